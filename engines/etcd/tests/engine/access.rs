@@ -1,15 +1,12 @@
 //! Servers with access control: passwords, and certificates on both sides.
-#![cfg(test)]
 
-mod servers;
-
+use crate::servers::line::Lines;
+use crate::servers::{Etcd, free_port, until};
 use deedbook::ids::Position;
 use deedbook::log::{Append, AppendError, Guard, TailItem};
 use deedbook::testing::conformance::entry;
 use deedbook_etcd::{Error, EtcdCluster, Options, Tls, TlsFault};
 use etcd_client::{GetOptions, Permission, PermissionType};
-use servers::line::Lines;
-use servers::{Etcd, free_port, until};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -296,7 +293,11 @@ fn the_authorities_of_the_machine_are_trusted() {
     let etcd = encrypted(&[]);
     let connects = |authorities| {
         Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "trusts_what_the_machine_trusts", "--ignored"])
+            .args([
+                "--exact",
+                "access::trusts_what_the_machine_trusts",
+                "--ignored",
+            ])
             .env("SSL_CERT_FILE", file(authorities))
             .env_remove("SSL_CERT_DIR")
             .env(ENDPOINT, &etcd.endpoints()[0])

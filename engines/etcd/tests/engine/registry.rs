@@ -1,13 +1,10 @@
 //! What the registry on etcd says of sessions: which rules they know, and how they ended.
-#![cfg(test)]
 
-mod servers;
-
+use crate::servers::{Etcd, until};
 use deedbook::ids::{Holder, Position};
 use deedbook::log::{Member, Payload, SessionEnd, TailItem};
 use deedbook::registry::{Registration, Registry};
 use deedbook_etcd::Options;
-use servers::{Etcd, until};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);

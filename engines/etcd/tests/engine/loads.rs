@@ -1,15 +1,12 @@
 //! Load reports across connections, as between machines, and the balancer that uses them.
-#![cfg(test)]
 
-mod servers;
-
+use crate::servers::{Etcd, until};
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule};
 use deedbook::channel::Channel;
 use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace};
 use deedbook::planner::avg::{AvgShedder, Config};
 use deedbook::planner::{BrokerLoad, BundleLoad, LoadReport, Resource, Traffic};
 use deedbook_etcd::{EtcdCluster, Options};
-use servers::{Etcd, until};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;

@@ -1,15 +1,12 @@
 //! If an older state of the servers is restored, it is another history. Readers notice that and
 //! stop. An older state at a single server is none.
-#![cfg(test)]
 
-mod servers;
-
+use crate::servers::Etcd;
+use crate::servers::line::Lines;
 use deedbook::ids::Position;
 use deedbook::log::{Append, EventLog, Guard, ReadError, TailItem};
 use deedbook::testing::conformance::entry;
 use deedbook_etcd::{EtcdCluster, Options};
-use servers::Etcd;
-use servers::line::Lines;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,15 +1,12 @@
 //! What connections and readers cost that do nothing.
-#![cfg(test)]
 
-mod servers;
-
+use crate::servers::line::Lines;
+use crate::servers::{Etcd, pass, until};
 use deedbook::ids::{Cuts, KeyRange, Position};
 use deedbook::log::{Append, EventLog, Guard, Tail, TailItem};
 use deedbook::state::{Body, Entry};
 use deedbook::testing::conformance::entry;
 use deedbook_etcd::{EtcdCluster, Options};
-use servers::line::Lines;
-use servers::{Etcd, pass, until};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,9 +1,7 @@
 //! The command `deedbook` with logs on etcd: it reads them beside running brokers, copies them
 //! between engines, and plays scenarios on them.
-#![cfg(test)]
 
-mod servers;
-
+use crate::servers::Etcd;
 use deedbook::channel::Channel;
 use deedbook::ids::{BundleId, Cuts, KeyRange};
 use deedbook::planner::{BrokerLoad, BundleLoad, Resource, Traffic};
@@ -11,7 +9,6 @@ use deedbook::protocol::signals::is_balancing_off;
 use deedbook_cli::Status;
 use deedbook_etcd::Options;
 use serde_json::Value;
-use servers::Etcd;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -279,7 +276,7 @@ fn balancing_is_switched_off_and_on_for_all_brokers() {
         let status = good(&["cluster", &address]);
         assert_eq!(status["balancing"], switch == "on");
         assert_eq!(status["bundles"], 0, "the signal counts as no bundle");
-        servers::until("the broker knows it", Duration::from_secs(30), || {
+        crate::servers::until("the broker knows it", Duration::from_secs(30), || {
             a.read(is_balancing_off) == (switch == "off")
         });
     }
@@ -297,7 +294,7 @@ fn a_cluster_is_balanced_by_the_load_that_its_brokers_report() {
         let (plan, _) = run(&["plan", &address]);
         plan["brokers"][0]["bundles"] == 8 && plan["brokers"][1]["bundles"] == 0
     };
-    servers::until("the loads are there", Duration::from_secs(30), has_reported);
+    crate::servers::until("the loads are there", Duration::from_secs(30), has_reported);
 
     let planned = good(&["cluster", &address, "plan", "--strategy", "avg"]);
     let planned = planned["moves"].as_array().unwrap().len();

@@ -1,13 +1,11 @@
 //! The example of an HTTP service, `examples/tokio_axum.rs`: two processes of it answer alike, and
 //! one of them may leave at any time.
-#![cfg(test)]
 
-mod servers;
 // Its `main` is `pub(crate)` for this test.
-#[path = "../examples/tokio_axum.rs"]
+#[path = "../../examples/tokio_axum.rs"]
 mod service;
 
-use servers::{Etcd, free_port, pass, signal, until};
+use crate::servers::{Etcd, free_port, pass, signal, until};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command};
@@ -34,7 +32,7 @@ fn start(etcd: &Etcd) -> (Running, String) {
     let process = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "a_process_leaves_and_the_other_one_answers",
+            "axum_example::a_process_leaves_and_the_other_one_answers",
             "--nocapture",
         ])
         .env("ETCD", &etcd.endpoints()[0])

@@ -1,12 +1,9 @@
 //! A broker whose connection to etcd shares the only thread for tasks with its embedder.
-#![cfg(test)]
 
-mod servers;
-
+use crate::servers::{Etcd, free_port};
 use deedbook::planner::{LeastLoaded, UsageConfig};
 use deedbook::{BrokerLoad, Channel, Follower, HookError, Route, Strategy, Topic};
 use deedbook_etcd::{Address, Error, EtcdCluster, Options};
-use servers::{Etcd, free_port};
 use std::sync::mpsc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle};

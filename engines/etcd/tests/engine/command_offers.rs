@@ -1,15 +1,12 @@
 //! The command `deedbook` beside brokers that prepare hand-overs and merge.
-#![cfg(test)]
 
-mod servers;
-
+use crate::servers::{Etcd, until};
 use deedbook::{
     BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, Origin, OwnershipHandler,
 };
 use deedbook_cli::Status;
 use deedbook_etcd::Options;
 use serde_json::Value;
-use servers::{Etcd, until};
 use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
 

@@ -1,11 +1,8 @@
 //! The promises of every engine, tested for the engine on etcd with real servers.
-#![cfg(test)]
 
-mod servers;
-
+use crate::servers::{Etcd, pass};
 use deedbook::testing::conformance::Subject;
 use deedbook_etcd::Options;
-use servers::{Etcd, pass};
 use std::time::Duration;
 
 deedbook::conformance_tests!(|| {

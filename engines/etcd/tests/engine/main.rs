@@ -1,0 +1,15 @@
+//! The engine against real servers, which the tests start.
+#![cfg(test)]
+
+mod access;
+mod axum_example;
+mod command;
+mod command_offers;
+mod conformance;
+mod idle;
+mod loads;
+mod put_back;
+mod registry;
+mod runtimes;
+#[path = "../servers/mod.rs"]
+mod servers;
