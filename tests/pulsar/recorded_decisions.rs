@@ -170,15 +170,21 @@ fn a_recorded_fact_that_is_changed_is_found_wherever_it_can_be_compared() {
     let mut found = BTreeSet::new();
     for file in FILES {
         for scenario in scenarios(&sample(), file) {
-            let before = judge(&scenario);
             let diverges = from(&scenario, "order_dependent_from");
             for round in 0..scenario["rounds"].as_array().unwrap().len() {
+                // Later rounds have no part in the verdict on this one.
+                let mut scenario = scenario.clone();
+                for list in ["rounds", "expected"] {
+                    scenario[list].as_array_mut().unwrap().truncate(round + 1);
+                }
+                let before = judge(&scenario);
+                let recorded = scenario["expected"][round].clone();
                 for (what, change) in CHANGES {
-                    let mut changed = scenario.clone();
-                    if change(&mut changed["expected"][round]).is_none() {
+                    scenario["expected"][round] = recorded.clone();
+                    if change(&mut scenario["expected"][round]).is_none() {
                         continue;
                     }
-                    let after = judge(&changed);
+                    let after = judge(&scenario);
                     let context = format!("{}, round {round}, {what}", scenario["name"]);
                     if round < diverges || FIGURES.contains(&what) {
                         assert_eq!(after.different, 1, "{context}");
