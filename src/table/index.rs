@@ -10,35 +10,62 @@ use std::hash::Hash;
 pub(super) struct Indexes {
     pub(super) held: Sets<Holder>,
     pub(super) destined: Sets<BrokerId>,
-    /// The rows in the middle of a change, and the deleted parents.
-    unfinished: Sets<Unfinished>,
+    /// The rows in the middle of a change.
+    in_flight: Vec<SlotId>,
+    /// The deleted rows, which wait for their removal.
+    deleted: Vec<SlotId>,
+    /// The places in these two.
+    unfinished: Places,
 }
 
-/// What is unfinished about a row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Unfinished {
-    /// A change is in progress.
-    InFlight,
-    /// It is deleted and waits for its removal.
-    Deleted,
-}
-
-/// Sets of slots, by key. A slot is in at most one set. Empty sets are removed.
+/// The place of each slot in its set. A slot is in at most one set.
 ///
-/// A slot knows its place in its set. If a slot is removed, the last one takes its place. So the
-/// order in a set means nothing, and depends on when the sets were built.
+/// If a slot is removed, the last one takes its place. So the order in a set means nothing, and
+/// depends on when the sets were built.
+#[derive(Clone, Debug, Default)]
+struct Places(Vec<u32>);
+
+impl Places {
+    fn insert(&mut self, set: &mut Vec<SlotId>, slot: SlotId) {
+        let index = slot as usize;
+        if index >= self.0.len() {
+            self.0.resize(index + 1, 0);
+        }
+        if let Some(place) = self.0.get_mut(index) {
+            *place = set.len() as u32;
+        }
+        set.push(slot);
+    }
+
+    fn remove(&mut self, set: &mut Vec<SlotId>, slot: SlotId) {
+        let Some(&place) = self.0.get(slot as usize) else {
+            return;
+        };
+        assert_eq!(
+            set.swap_remove(place as usize),
+            slot,
+            "a slot is in its place"
+        );
+        if let Some(&moved) = set.get(place as usize)
+            && let Some(its) = self.0.get_mut(moved as usize)
+        {
+            *its = place;
+        }
+    }
+}
+
+/// Sets of slots, by key. Empty sets are removed.
 #[derive(Clone, Debug)]
 pub(super) struct Sets<K> {
     sets: IdMap<K, Vec<SlotId>>,
-    /// The place of each slot in its set.
-    places: Vec<u32>,
+    places: Places,
 }
 
 impl<K> Default for Sets<K> {
     fn default() -> Self {
         Self {
             sets: IdMap::default(),
-            places: Vec::new(),
+            places: Places::default(),
         }
     }
 }
@@ -58,58 +85,31 @@ impl<K: Eq + Hash + Clone> Sets<K> {
         if before == after {
             return;
         }
-        if let Some(key) = before {
-            self.remove(slot, key);
+        if let Some(key) = before
+            && let Some(set) = self.sets.get_mut(key)
+        {
+            self.places.remove(set, slot);
+            if set.is_empty() {
+                self.sets.remove(key);
+            }
         }
         if let Some(key) = after {
-            self.insert(slot, key);
-        }
-    }
-
-    fn insert(&mut self, slot: SlotId, key: &K) {
-        let set = match self.sets.get_mut(key) {
-            Some(set) => set,
-            None => self.sets.entry(key.clone()).or_default(),
-        };
-        let index = slot as usize;
-        if index >= self.places.len() {
-            self.places.resize(index + 1, 0);
-        }
-        if let Some(place) = self.places.get_mut(index) {
-            *place = set.len() as u32;
-        }
-        set.push(slot);
-    }
-
-    fn remove(&mut self, slot: SlotId, key: &K) {
-        let (Some(set), Some(&place)) = (self.sets.get_mut(key), self.places.get(slot as usize))
-        else {
-            return;
-        };
-        assert_eq!(
-            set.get(place as usize),
-            Some(&slot),
-            "a slot is in its place"
-        );
-        set.swap_remove(place as usize);
-        if let Some(&moved) = set.get(place as usize)
-            && let Some(its) = self.places.get_mut(moved as usize)
-        {
-            *its = place;
-        }
-        if set.is_empty() {
-            self.sets.remove(key);
+            let set = match self.sets.get_mut(key) {
+                Some(set) => set,
+                None => self.sets.entry(key.clone()).or_default(),
+            };
+            self.places.insert(set, slot);
         }
     }
 }
 
 impl Indexes {
     pub(super) fn in_flight(&self) -> &[SlotId] {
-        self.unfinished.get(&Unfinished::InFlight)
+        &self.in_flight
     }
 
     pub(super) fn deleted(&self) -> &[SlotId] {
-        self.unfinished.get(&Unfinished::Deleted)
+        &self.deleted
     }
 
     /// Updates the indexes after the row in a slot has changed.
@@ -123,15 +123,19 @@ impl Indexes {
         self.held.shift(slot, holder(before), holder(after));
         self.destined
             .shift(slot, destination(before), destination(after));
-        let (before, after) = (unfinished(before), unfinished(after));
-        self.unfinished.shift(slot, before.as_ref(), after.as_ref());
-    }
-}
-
-fn unfinished(row: Option<&Row>) -> Option<Unfinished> {
-    match Row::state_of(row) {
-        state if state.is_in_flight() => Some(Unfinished::InFlight),
-        State::Deleted => Some(Unfinished::Deleted),
-        _ => None,
+        let (before, after) = (Row::state_of(before), Row::state_of(after));
+        if before.is_in_flight() && after.is_in_flight() {
+            return;
+        }
+        if before.is_in_flight() {
+            self.unfinished.remove(&mut self.in_flight, slot);
+        } else if before == State::Deleted {
+            self.unfinished.remove(&mut self.deleted, slot);
+        }
+        if after.is_in_flight() {
+            self.unfinished.insert(&mut self.in_flight, slot);
+        } else if after == State::Deleted {
+            self.unfinished.insert(&mut self.deleted, slot);
+        }
     }
 }
