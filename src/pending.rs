@@ -5,12 +5,16 @@
 //! dropped without a result, the waiting side gets [`Abandoned`], which means that the outcome is
 //! unknown.
 
+mod polling;
+
+pub(crate) use polling::poll_while;
+
 use crate::sync::{Condvar, Mutex};
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 /// The completing side went away without a result. The requested operation may or may not have
@@ -75,6 +79,9 @@ pub(crate) trait SharedWork: Send + Sync {
     /// Tells the work's own thread that a result is wanted by something that cannot drive: a task,
     /// or a thread that waits with a limit.
     fn wake_worker(&self);
+
+    /// Whether the work has a thread of its own.
+    fn has_worker(&self) -> bool;
 }
 
 /// A completer and the result that it provides.
@@ -173,7 +180,7 @@ impl<T: Clone> Shared<T> {
             if let Some(answer) = &state.answer {
                 return answer.clone();
             }
-            self.changed.wait(&mut state);
+            poll_while(&self.changed, &mut state, |state| state.answer.is_none());
         }
     }
 
@@ -240,6 +247,66 @@ impl<T: Clone> Pending<T> {
         self.0.changed.wait_while_for(&mut state, waits, limit);
         state.answer.clone()
     }
+}
+
+impl<T: Clone + Send + 'static> Pending<T> {
+    /// Calls `then` once with the result: here if it is there, else on the thread that provides
+    /// it. Work without a thread of its own is done here.
+    pub(crate) fn on_answer(mut self, then: impl Fn(Result<T, Abandoned>) + Send + Sync + 'static) {
+        if self.0.work.as_ref().is_some_and(|work| !work.has_worker()) {
+            return then(self.wait());
+        }
+        if let Some(answer) = self.get() {
+            return then(answer);
+        }
+        let waker = Waker::from(Arc::new(Callback(self.clone(), then)));
+        if Pin::new(&mut self)
+            .poll(&mut Context::from_waker(&waker))
+            .is_ready()
+        {
+            waker.wake();
+        }
+    }
+}
+
+/// Passes a result to a function when it is woken.
+struct Callback<T, F>(Pending<T>, F);
+
+impl<T: Clone, F: Fn(Result<T, Abandoned>)> Wake for Callback<T, F> {
+    fn wake(self: Arc<Self>) {
+        if let Some(answer) = self.0.get() {
+            (self.1)(answer);
+        }
+    }
+}
+
+/// One result for many, in their order. `abandoned` stands for each one that is abandoned.
+pub(crate) fn join<T: Clone + Send + 'static, All: FromIterator<T> + Send + 'static>(
+    parts: Vec<Pending<T>>,
+    abandoned: T,
+) -> Pending<All> {
+    if parts.is_empty() {
+        return ready(All::from_iter([]));
+    }
+    let (completer, all) = channel();
+    let open = Some((vec![abandoned; parts.len()], parts.len(), completer));
+    let open = Arc::new(Mutex::new(open));
+    for (index, part) in parts.into_iter().enumerate() {
+        let open = Arc::clone(&open);
+        part.on_answer(move |answer| {
+            let complete = open.lock().take_if(|(answers, missing, _)| {
+                if let (Some(place), Ok(answer)) = (answers.get_mut(index), answer) {
+                    *place = answer;
+                }
+                *missing -= 1;
+                *missing == 0
+            });
+            if let Some((answers, _, completer)) = complete {
+                completer.complete(All::from_iter(answers));
+            }
+        });
+    }
+    all
 }
 
 impl<T: Clone, E: Clone + From<Abandoned>> Pending<Result<T, E>> {
@@ -327,7 +394,6 @@ impl<T> fmt::Debug for Completer<T> {
 mod tests {
     use super::*;
     use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::task::Wake;
     use std::thread;
 
     struct Count(AtomicUsize);
@@ -391,6 +457,16 @@ mod tests {
         let (completer, pending) = channel::<Result<u8, CallError>>();
         drop(completer);
         assert_eq!(pending.wait_result(), Err(CallError::Unknown));
+    }
+
+    #[test]
+    fn joined_results_come_with_the_last_one_and_keep_their_order() {
+        let [(first, a), (second, b)] = [channel(), channel()];
+        let all = join(vec![a, b, ready(3)], 0);
+        drop(second);
+        assert_eq!(all.get(), None);
+        first.complete(1);
+        assert_eq!(all.get(), Some(Ok(vec![1, 0, 3])));
     }
 
     #[test]

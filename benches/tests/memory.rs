@@ -34,7 +34,7 @@ fn resident_bytes() -> usize {
     kib.unwrap_or_default() << 10
 }
 
-/// Goal G9 of the comparisons, in bytes.
+/// The most memory that a table may take for a bundle.
 const BYTES_A_BUNDLE_MAX: usize = 160;
 
 /// The first is just above a power of two, where maps that double have the most unused room.
@@ -85,10 +85,10 @@ fn table(count: usize) -> Table {
     Table::from_snapshot(Position::new(2), facts, rows).unwrap()
 }
 
-/// The size of the buffers for reading and writing, in bytes.
-const BUFFER_BYTES: usize = 1 << 20;
+/// The size of the buffers for reading, for what is decoded ahead, and for writing, in bytes.
+const BUFFER_BYTES: usize = 3 << 20;
 
-/// Goal G8 of the comparisons: for a log of any length, a compaction takes the memory of its table,
+/// For a log of any length, a compaction takes the memory of its table,
 /// twice the size of the snapshot, and buffers.
 #[test]
 fn a_compaction_takes_as_much_memory_whatever_the_length_of_the_log() {

@@ -262,7 +262,7 @@ impl<T> Channel<T> {
     /// ```
     pub fn end_drain(&self) -> Pending<()> {
         let (completer, pending) = pending::channel();
-        self.core().queue.push_and_wake(Event::EndDrain(completer));
+        self.core().queue.push(Event::EndDrain(completer));
         pending
     }
 }

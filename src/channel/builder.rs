@@ -5,20 +5,18 @@ use super::balancing::{self, BalancerHandle};
 use super::cluster::Cluster;
 use super::compaction::Compaction;
 use super::core::Core;
-use super::driver::{self, Driver, Threads};
+use super::driver::Driver;
 use super::effects::Effects;
 use super::handle::{Channel, Parts};
 use super::handler::{Ignore, OwnershipHandler};
 use super::load_reports::{self, LoadReports};
 use super::outages::Outages;
-use super::queue::Queue;
 use super::router::Router;
 use super::served::{Noting, OpenBundles};
 use super::splitting::OwnSplits;
-use super::tail;
 use super::tasks::Tasks;
+use super::threads::{self, Threads};
 use super::trace;
-use super::workers;
 use crate::balance::{LeaderBalancer, Schedule, Splitter};
 use crate::compactor::Policy;
 use crate::ids::BrokerId;
@@ -296,40 +294,42 @@ impl<T> Builder<T> {
         if self.replaces_predecessor {
             protocol.replace_predecessor();
         }
-        let (wake, woken) = mpsc::channel();
-        let core = Arc::new(Core::new(protocol, outages, clock, Queue::new(wake)));
+        let core = Arc::new(Core::new(protocol, outages, clock));
         let schedule = self.balancer.as_ref().map(LeaderBalancer::schedule);
         let report_ttl = schedule.unwrap_or(&Schedule::default()).report_ttl;
         let (sender, messages) = mpsc::channel();
         let handle = |balancer| Arc::new(BalancerHandle::new(balancer, Arc::clone(&loads), sender));
         let balancer = self.balancer.map(handle);
-        let (effects, queues) = Effects::new(Arc::clone(&log));
+        let (effects, registry_calls) = Effects::new(Arc::clone(&log));
         let compaction = Compaction::new(Arc::clone(&log), self.policy);
-        let driver = Driver::new(Arc::clone(&core), effects, compaction, balancer.clone());
+        let driver = Driver::new(
+            Arc::clone(&core),
+            effects,
+            compaction,
+            balancer.clone(),
+            first,
+        );
         let driver = Arc::new(driver);
         let start_threads = || {
-            let workers = workers::start(queues, &driver, registry, self.handler)?;
-            let reader = Arc::clone(&driver);
-            let log_reader = workers::spawn("deedbook-tail", move || tail::run(log, &reader))?;
             let balancing = match balancer.clone() {
                 Some(balancer) => {
                     let core = Arc::clone(&core);
                     let run = move || balancing::run(&core, &balancer, &messages);
-                    Some(workers::spawn("deedbook-balance", run)?)
+                    Some(threads::spawn("deedbook-balance", run)?)
                 }
                 None => None,
             };
-            let driver = Arc::clone(&driver);
             let threads = Threads {
-                log_reader,
+                log,
+                registry,
+                registry_calls,
+                handler: self.handler,
                 balancer: balancing,
-                workers,
             };
-            let run = move || driver::run(&driver, first, &woken, threads);
-            workers::spawn("deedbook-driver", run)
+            threads.start(&driver)
         };
         let thread = start_threads().map_err(|source| {
-            driver.end();
+            driver.end(|| {});
             StartError::Thread { broker, source }
         })?;
         let router = Router::new(Arc::clone(&core), self.open);

@@ -44,19 +44,14 @@ pub(super) struct Core {
 }
 
 impl Core {
-    pub(super) fn new(
-        protocol: Protocol,
-        outages: Outages,
-        clock: Arc<dyn Clock>,
-        queue: Queue,
-    ) -> Self {
+    pub(super) fn new(protocol: Protocol, outages: Outages, clock: Arc<dyn Clock>) -> Self {
         Self {
             broker: protocol.broker().clone(),
             holdings: protocol.holdings(),
             layouts: Layouts::default(),
             protocol: RwLock::new(protocol),
             clock,
-            queue,
+            queue: Queue::default(),
             replies: Replies::default(),
             listeners: Listeners::default(),
             progress: Progress::default(),
@@ -74,7 +69,7 @@ impl Core {
             return;
         };
         let deadline = within.map(|within| self.clock.now().after(within));
-        self.queue.push_and_wake(Event::Input(Input::Ask {
+        self.queue.push(Event::Input(Input::Ask {
             ticket,
             request,
             deadline,
@@ -85,8 +80,7 @@ impl Core {
     pub(super) fn submit_merge(&self, merge: Merge, within: Option<Duration>, reply_to: ReplyTo) {
         if let Some(ticket) = self.replies.add_request(reply_to) {
             let deadline = within.map(|within| self.clock.now().after(within));
-            self.queue
-                .push_and_wake(Event::Merge(ticket, merge, deadline));
+            self.queue.push(Event::Merge(ticket, merge, deadline));
         }
     }
 

@@ -5,35 +5,26 @@ use super::compaction::{Compaction, LogState};
 use super::core::Core;
 use super::effects::Effects;
 use super::handler::HookCall;
-use super::queue::{Event, Turn};
+use super::queue::Event;
 use super::trace::{self, StateTrace};
 use crate::clock::{Tick, UnixTime};
 use crate::ids::{Epoch, Position};
-use crate::log::{Payload, TailItem};
+use crate::log::{Append, Payload, TailItem};
 use crate::pending::Completer;
 use crate::protocol::{CloseReport, Effect, Input, Protocol};
-use crate::state::{CHANGES_MAX, Entry};
-use crate::sync::mpsc::{Receiver, RecvTimeoutError};
-use crate::sync::thread::JoinHandle;
-use crate::sync::{self, Mutex};
+use crate::state::Entry;
+use crate::sync::Mutex;
 use std::mem;
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How many events a thread handles before it goes back to its own work.
-const TURN_EVENTS_MAX: usize = 256;
-
-/// How long the end of a broker waits for the log and the registry.
-const WORKERS_END_WAIT: Duration = Duration::from_secs(2);
 
 /// Steps the protocol and starts its effects, on whichever thread has the right to drive.
 #[derive(Debug)]
 pub(super) struct Driver {
     pub(super) core: Arc<Core>,
     /// Guards what only the driving thread uses; none once the broker has ended, so that no thread
-    /// that is held up keeps the log. The driving thread holds it for its whole turn, and locks
+    /// that is held up keeps the log. The driving thread holds it for its whole batch, and locks
     /// everything else inside.
     stepper: Mutex<Option<Stepper>>,
 }
@@ -50,6 +41,8 @@ struct Stepper {
     acting_epoch: Option<Epoch>,
     /// Callers that wait until this broker may get bundles again.
     drain_ends: Vec<Completer<()>>,
+    /// The emptied list of the last effects.
+    spare: Vec<Effect>,
     end: End,
 }
 
@@ -57,67 +50,64 @@ struct Stepper {
 type End = Option<CloseReport>;
 
 impl Driver {
+    /// Starts the `first` effects of the protocol.
     pub(super) fn new(
         core: Arc<Core>,
         effects: Effects,
         compaction: Compaction,
         balancer: Option<Arc<BalancerHandle>>,
+        first: Vec<Effect>,
     ) -> Self {
-        let stepper = Stepper {
+        let mut stepper = Stepper {
             effects,
             compaction,
             balancer,
             trace: StateTrace::new(core.broker.clone()),
             acting_epoch: None,
             drain_ends: Vec::new(),
+            spare: Vec::new(),
             end: None,
         };
+        let _ = stepper.start(&core, first);
+        // After the first step the next timer is known.
+        core.queue.push(Event::Input(Input::Wake));
         Self {
             core,
             stepper: Mutex::new(Some(stepper)),
         }
     }
 
-    /// Adds an event, and drives if no other thread does.
-    pub(super) fn submit(&self, event: Event) {
-        self.core.queue.push(event);
-        self.drive();
-    }
-
-    /// Handles the events of the queue, unless another thread drives: that one handles them too. A
-    /// panic poisons the broker.
-    pub(super) fn drive(&self) {
-        if !self.core.queue.try_drive() {
-            return;
-        }
+    /// Handles a batch of the queue. A panic poisons the broker.
+    pub(super) fn drive(&self, batch: Vec<Event>) {
         let mut stepper = self.stepper.lock();
         let Some(stepper) = stepper.as_mut() else {
             return;
         };
-        let outcome = catch_unwind(AssertUnwindSafe(|| stepper.run_turn(&self.core)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| stepper.run_batch(&self.core, batch)));
+        self.core.queue.push_hooks(&mut stepper.effects.hooks);
         match outcome {
-            Ok(ControlFlow::Continue(())) => return,
+            Ok(ControlFlow::Continue(next_timer)) => return self.core.queue.end_batch(next_timer),
             Ok(ControlFlow::Break(end)) => stepper.end = end,
             Err(_) => {
                 self.core.poison();
                 trace::panicked(&self.core.broker);
             }
         }
-        // No thread drives after this one. The driver's own thread does the rest.
+        // No thread drives after this one. The standby thread does the rest.
         self.core.queue.close();
     }
 
     /// Ends the broker, or the parts of one that could not start: answers all who wait, and closes
-    /// the queues of its threads.
-    pub(super) fn end(&self) {
+    /// the queues of its threads. One that has closed waits for its last calls of the registry.
+    pub(super) fn end(&self, wait_for_registry: impl FnOnce()) {
         self.core.queue.close();
         let Some(mut stepper) = self.stepper.lock().take() else {
             return;
         };
+        stepper.effects.registry_calls = None;
         if stepper.end.is_some() {
-            stepper.effects.finish_registry();
+            wait_for_registry();
         }
-        stepper.effects.close();
         self.core.end(&stepper.end.take().unwrap_or_default());
         if let Some(balancer) = &stepper.balancer {
             balancer.stop();
@@ -125,97 +115,41 @@ impl Driver {
     }
 }
 
-/// The other threads of a broker, for which its end waits.
-pub(super) struct Threads {
-    pub(super) log_reader: JoinHandle<()>,
-    pub(super) balancer: Option<JoinHandle<()>>,
-    /// Disconnected once the threads that call the log and the registry have ended.
-    pub(super) workers: Receiver<()>,
-}
-
-impl Threads {
-    /// Waits until the threads have ended, so that nothing of the broker holds the log. A log or a
-    /// registry that does not answer delays this by [`WORKERS_END_WAIT`] at most. Hooks are not
-    /// waited for: one of them may be what drops the last handle.
-    fn join(self) {
-        let _ = self.log_reader.join();
-        if let Some(balancer) = self.balancer {
-            let _ = balancer.join();
-        }
-        let _ = self.workers.recv_timeout(WORKERS_END_WAIT);
-    }
-}
-
-/// The driver's own thread: drives when no other thread does, wakes the protocol when a timer is
-/// due, and ends the broker. `woken` gets a message when the queue has work for it.
-pub(super) fn run(driver: &Driver, first: Vec<Effect>, woken: &Receiver<()>, threads: Threads) {
-    let core = &driver.core;
-    if let Some(stepper) = driver.stepper.lock().as_mut() {
-        let _ = stepper.start(core, first);
-    }
-    // After the first step the next timer is known.
-    driver.submit(Event::Input(Input::Wake));
-    while !core.queue.is_closed() {
-        let limit = core.queue.sleep_for(core.clock.now());
-        match sync::receive_within(woken, limit) {
-            Err(RecvTimeoutError::Timeout) => driver.submit(Event::Input(Input::Wake)),
-            Ok(()) | Err(RecvTimeoutError::Disconnected) => driver.drive(),
-        }
-    }
-    driver.end();
-    threads.join();
-}
-
 impl Stepper {
-    /// Handles events until there are none, the turn is over, or the broker has ended.
-    fn run_turn(&mut self, core: &Core) -> ControlFlow<End> {
-        let (mut batch, mut count, mut next_timer) = (Vec::new(), 0, None);
-        loop {
-            let turn = if count < TURN_EVENTS_MAX {
-                Turn::GoesOn
-            } else {
-                Turn::Ends
-            };
-            if !core.queue.next_batch(&mut batch, turn, next_timer) {
-                return ControlFlow::Continue(());
-            }
-            count += batch.len();
-            for (index, event) in (1..).zip(batch.drain(..)) {
-                if index % CHANGES_MAX == 0 {
-                    self.send(core)?;
+    /// Handles the events, unless the broker ends. Says when the next timer is due.
+    fn run_batch(&mut self, core: &Arc<Core>, batch: Vec<Event>) -> ControlFlow<End, Option<Tick>> {
+        for event in batch {
+            match event {
+                Event::Input(input) => self.step(core, input)?,
+                Event::ReadFailed(error) => {
+                    trace::read_failed(&error);
+                    core.progress.fail(error);
+                    self.step(core, Input::ReadFailed)?;
                 }
-                match event {
-                    Event::Input(input) => self.step(core, input)?,
-                    Event::ReadFailed(error) => {
-                        trace::read_failed(&error);
-                        core.progress.fail(error);
-                        self.step(core, Input::ReadFailed)?;
-                    }
-                    Event::EndDrain(completer) => {
-                        let now = core.clock.now();
-                        self.drain_ends.push(completer);
-                        self.step_by(core, now, |protocol| protocol.end_drain(now))?;
-                        self.step(core, Input::Wake)?;
-                    }
-                    Event::Merge(ticket, merge, deadline) => {
-                        let now = core.clock.now();
-                        self.step_by(core, now, |protocol| {
-                            protocol.merge(now, ticket, merge, deadline)
-                        })?;
-                    }
-                    Event::Progress(id) => {
-                        core.protocol.write().hook_progressed(core.clock.now(), id)
-                    }
-                    Event::Stop => return ControlFlow::Break(None),
+                Event::EndDrain(completer) => {
+                    let now = core.clock.now();
+                    self.drain_ends.push(completer);
+                    self.step_by(core, now, |protocol| protocol.end_drain(now))?;
+                    self.step(core, Input::Wake)?;
                 }
+                Event::Merge(ticket, merge, deadline) => {
+                    let now = core.clock.now();
+                    self.step_by(core, now, |protocol| {
+                        protocol.merge(now, ticket, merge, deadline)
+                    })?;
+                }
+                Event::Progress(id) => core.protocol.write().hook_progressed(core.clock.now(), id),
+                Event::Stop => return ControlFlow::Break(None),
             }
-            self.send(core)?;
-            next_timer = self.check_compaction(core);
         }
+        // What the steps have gathered shares entries.
+        let effects = core.protocol.write().send();
+        self.start(core, effects)?;
+        ControlFlow::Continue(self.check_compaction(core))
     }
 
     /// Steps the protocol with one input.
-    fn step(&mut self, core: &Core, input: Input) -> ControlFlow<End> {
+    fn step(&mut self, core: &Arc<Core>, input: Input) -> ControlFlow<End> {
         trace::of_input(&input, &core.failed_hooks);
         if let Input::Tail(TailItem::Payload {
             payload: Payload::Entry(entry),
@@ -250,11 +184,12 @@ impl Stepper {
     /// Takes a step, starts its effects, and notifies those who wait for what has changed.
     fn step_by(
         &mut self,
-        core: &Core,
+        core: &Arc<Core>,
         now: Tick,
         step: impl FnOnce(&mut Protocol) -> Vec<Effect>,
     ) -> ControlFlow<End> {
         let mut protocol = core.protocol.write();
+        protocol.reuse(mem::take(&mut self.spare));
         let before = protocol.table().next();
         let effects = step(&mut protocol);
         let preparations = protocol.take_preparations();
@@ -267,7 +202,7 @@ impl Stepper {
         }
         for preparation in preparations {
             trace::of_preparation(&preparation);
-            self.effects.run_hook(HookCall::Preparation(preparation));
+            self.effects.hooks.push(HookCall::Preparation(preparation));
         }
         self.start(core, effects)?;
         if trace::EMITS {
@@ -291,45 +226,27 @@ impl Stepper {
     }
 
     /// Starts the effects in order, until the broker closes.
-    fn start(&mut self, core: &Core, effects: Vec<Effect>) -> ControlFlow<End> {
-        for effect in effects {
+    fn start(&mut self, core: &Arc<Core>, mut effects: Vec<Effect>) -> ControlFlow<End> {
+        for effect in effects.drain(..) {
             trace::of_effect(&effect);
             match effect {
-                Effect::Append { entry, guard } => self.effects.append(entry, guard),
-                Effect::RunHook { id, hook } => self.effects.run_hook(HookCall::Hook(id, hook)),
+                Effect::Append { entry, guard } => {
+                    self.effects.append(core, Append { entry, guard })
+                }
+                Effect::RunHook { id, hook } => self.effects.hooks.push(HookCall::Hook(id, hook)),
                 Effect::Answer { ticket, answer } => core.replies.answer(ticket, answer),
                 Effect::Applied(applied) => {
                     core.listeners.notify(applied.outcome.iter().flatten());
                 }
                 Effect::Jumped { changes, .. } => core.listeners.notify(&changes),
-                Effect::Closed(report) => {
-                    self.flush(core);
-                    return ControlFlow::Break(Some(report));
-                }
-                registry_call => {
-                    // Earlier appends are to reach the log before the registry is called.
-                    self.flush(core);
-                    self.effects.call_registry(registry_call);
-                }
+                Effect::Closed(report) => return ControlFlow::Break(Some(report)),
+                registry_call => self.effects.call_registry(registry_call),
             }
         }
-        if self.effects.is_full() {
-            self.flush(core);
+        if effects.capacity() > 0 {
+            self.spare = effects;
         }
         ControlFlow::Continue(())
-    }
-
-    /// Appends what the last steps have gathered.
-    fn send(&mut self, core: &Core) -> ControlFlow<End> {
-        let effects = core.protocol.write().send();
-        self.start(core, effects)?;
-        self.flush(core);
-        ControlFlow::Continue(())
-    }
-
-    fn flush(&mut self, core: &Core) {
-        self.effects
-            .flush(|answer| core.queue.push(Event::Input(answer)));
     }
 
     /// Compacts the log if it is time, once for each batch. Says when the next timer is due.

@@ -57,7 +57,7 @@ pub struct Channel<T = ()> {
 struct Inner<T> {
     parts: Parts,
     router: Router<T>,
-    /// Guards the driver's own thread until it is joined.
+    /// Guards the standby thread until it is joined.
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -90,13 +90,13 @@ pub(super) struct Parts {
 impl<T> Drop for Inner<T> {
     fn drop(&mut self) {
         let queue = &self.parts.core.queue;
-        queue.push_and_wake(Event::Stop);
+        queue.push(Event::Stop);
         // Other logs may need the very thread that drops this, if it runs tasks.
         if self.parts.log_use == LogUse::Shared {
             return;
         }
         // A listener may drop the last handle. It runs on the thread that drives, which the
-        // driver's own thread waits for, or is.
+        // standby thread waits for, or is.
         if queue.is_driven_here() {
             return;
         }
@@ -400,8 +400,7 @@ impl<T> Channel<T> {
         let core = self.core();
         core.replies.add_close(completer);
         let deadline = core.clock.now().after(within);
-        core.queue
-            .push_and_wake(Event::Input(Input::Close { deadline }));
+        core.queue.push(Event::Input(Input::Close { deadline }));
         pending
     }
 

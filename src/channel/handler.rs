@@ -131,7 +131,7 @@ fn guarded(done: Completion, hook: impl FnOnce(Completion)) {
     let called = catch_unwind(AssertUnwindSafe(|| hook(done)));
     run.called_on(None);
     if let Err(panic) = called {
-        run.end(Err(panicked(&*panic)));
+        run.end(Err(&panicked(&*panic)));
     }
 }
 
@@ -155,19 +155,27 @@ pub(crate) const fn hook_result(end: &HookEnd) -> HookResult {
 
 /// Reports that a hook has ended. If it is dropped without a report, the hook has failed.
 #[must_use = "a completion that is dropped says that the hook failed"]
-pub struct Completion(Arc<Run>);
+pub struct Completion(Arc<Run<dyn HookReport>>);
 
-/// A run of a hook.
-struct Run {
-    /// Guards the state; nothing is called and nothing else is locked inside.
-    state: Mutex<RunState>,
+/// Gets what a hook reports.
+pub(crate) trait HookReport: Send + Sync + 'static {
     /// Gets each sign of life.
-    progress: Box<dyn Fn() + Send + Sync>,
+    fn progress(&self);
+
+    /// Gets the end of the hook, once.
+    fn end(&self, end: HookEnd);
 }
 
+/// A run of a hook.
+struct Run<R: ?Sized> {
+    /// Guards the state; nothing is called and nothing else is locked inside.
+    state: Mutex<RunState>,
+    report: R,
+}
+
+#[derive(Default)]
 struct RunState {
-    /// Gets the end of the hook, once.
-    report: Option<Box<dyn FnOnce(HookEnd) + Send>>,
+    has_ended: bool,
     /// The thread that is calling the hook. If it panics, the call says so itself, with the text.
     called_on: Option<ThreadId>,
 }
@@ -179,24 +187,15 @@ impl fmt::Debug for Completion {
 }
 
 impl Completion {
-    /// `report` gets the end of the hook, once; `progress` gets its signs of life.
-    pub(crate) fn new(
-        progress: impl Fn() + Send + Sync + 'static,
-        report: impl FnOnce(HookEnd) + Send + 'static,
-    ) -> Self {
-        Self(Arc::new(Run {
-            progress: Box::new(progress),
-            state: Mutex::new(RunState {
-                report: Some(Box::new(report)),
-                called_on: None,
-            }),
-        }))
+    pub(crate) fn new(report: impl HookReport) -> Self {
+        let state = Mutex::default();
+        Self(Arc::new(Run { state, report }))
     }
 
     /// Gives a sign of life: the hook's [limit](crate::protocol::Config::hook_limit) begins again.
     /// Cheap; call it after each piece of a long work.
     pub fn progress(&self) {
-        (self.0.progress)();
+        self.0.report.progress();
     }
 
     /// Reports success.
@@ -207,7 +206,7 @@ impl Completion {
     /// Reports failure, with the reason: an error or a text. The
     /// [status](super::Status::failed_hooks) and the event `deedbook.hook.failed` show it.
     pub fn fail(self, reason: impl fmt::Display) {
-        self.0.end(Err(reason.to_string()));
+        self.0.end(Err(&reason.to_string()));
     }
 
     /// Reports failure without a reason.
@@ -219,12 +218,12 @@ impl Completion {
 impl Drop for Completion {
     fn drop(&mut self) {
         if !self.0.panics_here() {
-            self.0.end(Err("its completion was dropped".to_owned()));
+            self.0.end(Err("its completion was dropped"));
         }
     }
 }
 
-impl Run {
+impl Run<dyn HookReport> {
     fn called_on(&self, thread: Option<ThreadId>) {
         self.state.lock().called_on = thread;
     }
@@ -235,10 +234,9 @@ impl Run {
     }
 
     /// Reports the end, unless that is done.
-    fn end(&self, end: HookEnd) {
-        let report = self.state.lock().report.take();
-        if let Some(report) = report {
-            report(end);
+    fn end(&self, end: Result<(), &str>) {
+        if !std::mem::replace(&mut self.state.lock().has_ended, true) {
+            self.report.end(end.map_err(str::to_owned));
         }
     }
 }
@@ -260,11 +258,19 @@ mod tests {
         fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, _: Completion) {}
     }
 
+    impl HookReport for mpsc::Sender<HookEnd> {
+        fn progress(&self) {}
+
+        fn end(&self, end: HookEnd) {
+            self.send(end).unwrap();
+        }
+    }
+
     fn end_of(hook: fn(Completion)) -> Vec<HookEnd> {
         let (sender, ends) = mpsc::channel();
         let bundle = BundleId::new("acme/orders".parse().unwrap(), KeyRange::FULL);
         let fence = Fence::new(1);
-        let done = Completion::new(|| {}, move |end| sender.send(end).unwrap());
+        let done = Completion::new(sender);
         call_hook(&By(hook), &Hook::Acquire { bundle, fence }, done);
         ends.iter().collect()
     }

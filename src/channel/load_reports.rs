@@ -2,7 +2,7 @@
 
 use super::core::Core;
 use super::queue::Event;
-use super::workers::spawn;
+use super::threads::spawn;
 use crate::balance::{LeaderBalancer, LoadStore, Reported};
 use crate::planner::{AtRandom, ClusterLoad, LoadReport, Placement, Shared};
 use crate::protocol::Input;
@@ -135,5 +135,5 @@ fn show(core: &Core, reports: Vec<Reported>, ttl: Duration) {
         }
     }
     let load = Input::Load(Box::new(recent));
-    core.queue.push_and_wake(Event::Input(load));
+    core.queue.push(Event::Input(load));
 }

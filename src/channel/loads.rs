@@ -88,7 +88,7 @@ impl<T> Channel<T> {
     /// ```
     pub fn constrain(&self, constraints: Constraints) {
         let input = Input::Constrain(Box::new(constraints));
-        self.core().queue.push_and_wake(Event::Input(input));
+        self.core().queue.push(Event::Input(input));
     }
 
     /// Turns splitting by this broker of its own bundles on or off, or pauses it. False if this

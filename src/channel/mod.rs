@@ -4,19 +4,19 @@
 //! carries out the effects that it returns. One thread at a time does that, the one that *drives*:
 //!
 //! ```text
-//!  embedder's threads                 threads of the channel
-//!  Channel, commands         tail       acks       hooks       registry     driver
-//!        |                     |          |          |            |            |
-//!        |                     +----------+----------+------------+            |
-//!        | add an event                   | add an event, and drive            | drives if no
-//!        v                                v if no other thread does            v other does
-//!     Queue -----------------------> Driver: steps the Protocol, one event after another
-//!                                         |
-//!         +--------------+----------------+-------------------+------------------+
-//!         v              v                v                   v                  v
-//!      Replies       Listeners        Effects            Compaction       BalancerHandle
-//!    to callers    of the table     to log, hooks       of the log         to its thread
-//!                                   and registry
+//!  embedder's threads          the log                 registry thread     standby thread
+//!  commands, look-ups,     entries, and answers        sessions, members   due timers
+//!  ends of hooks           to appends                        |                  |
+//!         +----------------------+-------------+-------------+------------------+
+//!                                              v
+//!                                         event queue
+//!                                              |
+//!      driver thread:    a batch of events, a step of the protocol each  <-->  a round of hooks
+//!                                              |
+//!         +---------------+--------------------+------------------+
+//!         v               v                    v                  v
+//!      replies        listeners          appends, calls      balancer thread,
+//!     to callers     of the table        of the registry     compactor thread
 //! ```
 //!
 //! [`is_mine`](Channel::is_mine), [`route`](Channel::route), reads of the table, and look-ups whose
@@ -35,13 +35,14 @@
 //!
 //! # Threads
 //!
+//! `threads.rs` starts and ends them.
+//!
 //! | thread | does | waits for |
 //! | --- | --- | --- |
-//! | `deedbook-tail` | reads the log; drives | the log; room in the queue |
-//! | `deedbook-acks` | takes the log's answers to appends; drives | these answers, and may write the log meanwhile |
-//! | `deedbook-hooks` | calls the embedder's hooks, one at a time; drives | the next hook, and its return |
-//! | `deedbook-registry` | calls the registry; drives | the next call, and the registry |
-//! | `deedbook-driver` | drives when no other thread does; wakes the protocol when a timer is due; ends the broker | an event that no thread handles; the next timer |
+//! | `deedbook-driver` | drives, and calls the embedder's hooks, in turn | an event; the return of a hook |
+//! | `deedbook-standby` | keeps the timers; drives while hooks hold the driver thread up; ends the broker | the next timer; a slow hook |
+//! | `deedbook-tail` | reads the log; sleeps while a log of this process passes its entries on by itself | the log; room in the event queue |
+//! | `deedbook-registry` | calls the registry: sessions, members, leadership | the next call, and the registry |
 //! | `deedbook-balance` | plans rounds while this broker leads | a message; the next round |
 //! | `deedbook-loads` | reads all load reports, if placement needs them and the store may wait | the next own report; the store |
 //!
@@ -52,9 +53,8 @@
 //!
 //! | queue | from | to | bound |
 //! | --- | --- | --- | --- |
-//! | `Queue` | all threads | the one that drives | 1024 events of the log, then its reader waits; the protocol refuses requests beyond [`waiting_max`](crate::protocol::Config::waiting_max) |
-//! | appends | the one that drives | `deedbook-acks` | none: one item for each append without an answer |
-//! | hooks | the one that drives | `deedbook-hooks` | one hook for each bundle |
+//! | events of the `Queue` | all threads | the one that drives | 1024 events of the log, then its reader waits; the protocol refuses requests beyond [`waiting_max`](crate::protocol::Config::waiting_max) |
+//! | hooks of the `Queue` | the one that drives | `deedbook-driver` | one hook for each bundle |
 //! | registry calls | the one that drives | `deedbook-registry` | none: timers space them out |
 //! | balancer's messages | the one that drives; handles | `deedbook-balance` | none: one for each move that ends |
 //! | [`Subscription`] | the one that drives | the subscriber | [`size_max`](SubscriptionConfig::size_max), then one net change for each bundle |
@@ -70,21 +70,22 @@
 //! | --- | --- | --- | --- |
 //! | `Driver::stepper` | what only the driving thread uses | while a thread drives | all but `balancer` and `splitter` |
 //! | `Core::protocol` | the protocol and its table | to write: one step, or a change by a handle; to read: a look | to read: `Replies`, `Listeners`, `Outages`, `recent` |
-//! | `Queue::state` | the events, and who drives | to add or take events | |
+//! | `Queue::state` | the events, the hooks, and who drives | to add or take some | |
+//! | `SharedReader::reader` | the place in the log | while entries are read; only the tail thread waits for it | the log's locks, `Queue::state` |
 //! | `Replies::waiting` | callers that wait | to add or take one | |
 //! | `Listeners::list` | the listeners | to add one, or to take all out before they are called | |
 //! | `Progress::error` | why the log can't be read | to copy it | |
 //! | `Outages::dead` | since when owners are dead | to read or replace it | |
 //! | `FailedHooks::last` | the hooks that failed last | to add or copy some | |
-//! | `OpenBundles::open` | what keeps the embedder's values alive | to add, take or copy some | |
-//! | `Completion`'s state | who gets the end of a hook | to take that out | |
+//! | `OpenBundle::kept` | what keeps a value of the embedder alive | to take it out | |
+//! | `Completion`'s state | whether a hook has ended | to note that | |
 //! | `LoadReports::reader` | the way to the thread that reads load reports | to ask or start it | |
 //! | `BalancerHandle::balancer` | the balancer | for a whole round | `recent`, `shown`, `protocol` to read |
 //! | `BalancerHandle::recent` | bundles that moved lately | to note or to copy them | |
 //! | `BalancerHandle::shown` | the state that handles see | to copy a pointer | |
 //! | `OwnSplits::splitter` | the splitter | while a round is planned | `progress`, `protocol` to read |
 //! | `OwnSplits::progress` | how splits ended | to note or to copy it | |
-//! | `Inner::thread` | the driver's own thread | to take it out, before it is joined | |
+//! | `Inner::thread` | the standby thread | to take it out, before it is joined | |
 
 mod admin;
 mod async_handler;
@@ -101,6 +102,7 @@ mod failed_hooks;
 mod follower;
 mod handle;
 mod handler;
+mod hook_run;
 mod layouts;
 mod listeners;
 mod load_reports;
@@ -109,6 +111,7 @@ mod metrics;
 mod outages;
 mod progress;
 mod queue;
+mod registry_calls;
 mod replies;
 mod results;
 mod route;
@@ -120,8 +123,8 @@ mod status;
 mod subscription;
 mod tail;
 mod tasks;
+mod threads;
 mod trace;
-mod workers;
 
 pub use admin::{BrokerCommand, NamespaceCommand};
 pub use async_handler::{AsyncHandler, HookError, HookTask, Spawn};
@@ -135,7 +138,7 @@ pub use follower::Follower;
 pub use handle::Channel;
 pub use handler::{Completion, Ignore, OwnershipHandler};
 #[cfg(feature = "sim")]
-pub(crate) use handler::{HookCall, hook_result};
+pub(crate) use handler::{HookCall, HookEnd, HookReport, hook_result};
 pub use metrics::{METRICS, Metric, MetricKind, Sample};
 pub use outages::NotServed;
 pub use results::{CommandError, CommandResult, Completed, LookUpError, LookUpResult, Owner};

@@ -1,24 +1,32 @@
-//! The queue of events for a broker, and the right to drive it.
+//! The events and hooks that wait for a broker, and the choice of the thread that takes them.
 //!
-//! One thread at a time drives: it takes events out and steps the protocol. A thread of the channel
-//! that brings an event drives by itself if no other thread does, since waking another thread costs
-//! more than most steps. A thread of the embedder never drives: it may hold locks that a listener
-//! wants. Its events wake the driver's own thread.
+//! The driver thread takes both in turn: a batch of events, then the hooks that these asked for. So
+//! a hook that returns at once costs no switch of threads. If hooks keep the driver thread busy,
+//! the standby thread takes the events meanwhile.
 
+use super::handler::HookCall;
 use crate::clock::Tick;
-use crate::pending::Completer;
+use crate::pending::{Completer, poll_while};
 use crate::protocol::{HookId, Input, Merge, Ticket};
-use crate::sync::mpsc::Sender;
+use crate::state::CHANGES_MAX;
 use crate::sync::thread::{self, ThreadId};
-use crate::sync::{Condvar, Mutex};
+use crate::sync::{self, Condvar, Mutex, MutexGuard};
 use crate::table::Error;
+use std::collections::VecDeque;
 use std::mem;
 use std::time::Duration;
 
 /// How many events of the log may lie here before its reader waits.
 const LOG_EVENTS_MAX: usize = 1024;
 
-/// How long the driver's own thread sleeps if the protocol has no timer.
+/// A round has a quarter of the hooks that wait, so that other brokers can go on with these
+/// bundles meanwhile. It has at least this many, if they wait.
+const ROUND_HOOKS_MIN: usize = 16;
+
+/// How long a round of hooks may last before the standby thread drives.
+const HOOKS_WAIT: Duration = Duration::from_millis(2);
+
+/// How long the standby thread sleeps if the protocol has no timer.
 const IDLE_WAIT: Duration = Duration::from_secs(3600);
 
 /// What happens to a broker.
@@ -38,135 +46,164 @@ pub(super) enum Event {
     Stop,
 }
 
-/// The events that no thread has taken out yet, and which thread drives.
+/// What a thread has taken out of the queue.
 #[derive(Debug)]
+pub(super) enum Job {
+    /// Step the protocol, and then call [`Queue::end_batch`]. No other thread drives until then.
+    Drive(Vec<Event>),
+    /// Call these hooks.
+    Hooks(Vec<HookCall>),
+}
+
+/// The events and hooks that no thread has taken out yet.
+#[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// Guards the events and who drives. Held for a moment; nothing else is locked inside, and no
-    /// thread is woken.
+    /// Guards what waits and what the two threads do. Held for a moment; nothing else is locked
+    /// inside.
     state: Mutex<State>,
-    /// There is room for events of the log, or the queue is closed.
+    /// Wakes the reader of the log.
     has_room: Condvar,
-    /// Wakes the driver's own thread.
-    wake: Sender<()>,
+    wakes_driver: Condvar,
+    wakes_standby: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    events: Vec<Event>,
+    events: VecDeque<Event>,
     /// How many of the events are of the log.
     log_event_count: usize,
+    hooks: VecDeque<HookCall>,
     /// The thread that drives.
     driving: Option<ThreadId>,
-    /// When the protocol's next timer is due, as the last driving thread saw it.
+    /// When the protocol's next timer is due, as of the last batch.
     next_timer: Option<Tick>,
-    own_thread: OwnThread,
+    /// Whether the driver thread calls hooks.
+    is_in_hooks: bool,
+    /// Whether a round of hooks has begun since the standby thread last looked.
+    is_new_round: bool,
+    /// When the standby thread wakes by itself; none unless it sleeps for long.
+    standby_until: Option<Tick>,
     is_closed: bool,
 }
 
-/// What the driver's own thread does.
-#[derive(Debug, Default)]
-enum OwnThread {
-    /// It looks at the queue before it sleeps.
-    #[default]
-    Awake,
-    /// It sleeps until this time, or until it is woken.
-    Asleep { until: Option<Tick> },
-}
-
-/// Whether the driving thread goes on if there are more events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Turn {
-    GoesOn,
-    /// It has other work to do.
-    Ends,
-}
-
 impl State {
-    /// Whether the driver's own thread must be woken. If so, it counts as awake.
-    fn must_wake(&mut self) -> bool {
-        let OwnThread::Asleep { until } = self.own_thread else {
-            return false;
-        };
-        let timer = self.next_timer;
-        let is_earlier = timer.is_some_and(|timer| until.is_none_or(|until| timer < until));
-        let has_work = !self.events.is_empty() || is_earlier;
-        // A driving thread takes the events by itself, and reports the next timer.
-        let must_wake = self.is_closed || (self.driving.is_none() && has_work);
-        if must_wake {
-            self.own_thread = OwnThread::Awake;
-        }
-        must_wake
+    /// Whether events wait for a thread.
+    fn needs_driving(&self) -> bool {
+        self.driving.is_none() && !self.events.is_empty()
+    }
+
+    fn has_job(&self) -> bool {
+        self.needs_driving() || !self.hooks.is_empty()
+    }
+
+    /// Whether the standby thread must be woken. If so, it counts as awake.
+    fn must_wake_standby(&mut self) -> bool {
+        let (has_work, timer) = (self.is_in_hooks && self.needs_driving(), self.next_timer);
+        let is_late = |until: &mut Tick| has_work || timer.is_some_and(|timer| timer < *until);
+        self.standby_until.take_if(is_late).is_some()
     }
 }
 
 impl Queue {
-    /// An empty queue; a message to `wake` wakes the driver's own thread.
-    pub(super) fn new(wake: Sender<()>) -> Self {
-        Self {
-            state: Mutex::default(),
-            has_room: Condvar::new(),
-            wake,
-        }
-    }
-
-    /// Adds an event for the thread that drives. If there is none, the driver's own thread wakes.
-    pub(super) fn push_and_wake(&self, event: Event) {
-        self.change(|state| state.events.push(event));
-    }
-
-    /// Adds an event and wakes no thread: the caller drives next.
+    /// Adds an event.
     pub(super) fn push(&self, event: Event) {
         let mut state = self.state.lock();
         if !state.is_closed {
-            state.events.push(event);
+            state.events.push_back(event);
+            self.unlock_and_wake(state);
         }
     }
 
-    /// As [`push`](Self::push), for events of the log. Waits while too many of them lie here.
+    /// Adds events of the log. The caller calls [`wake`](Self::wake) once it holds no lock.
     pub(super) fn push_from_log(&self, events: &mut Vec<Event>) {
+        let mut state = self.state.lock();
+        if !state.is_closed {
+            state.log_event_count += events.len();
+            state.events.extend(events.drain(..));
+        }
+    }
+
+    /// Wakes the thread that has work, if there is one.
+    pub(super) fn wake(&self) {
+        self.unlock_and_wake(self.state.lock());
+    }
+
+    /// Whether more events of the log are wanted.
+    pub(super) fn has_room(&self) -> bool {
+        let state = self.state.lock();
+        state.log_event_count < LOG_EVENTS_MAX && !state.is_closed
+    }
+
+    /// Waits until they are; false if the queue is closed.
+    pub(super) fn wait_for_room(&self) -> bool {
         let mut state = self.state.lock();
         while state.log_event_count >= LOG_EVENTS_MAX && !state.is_closed {
             self.has_room.wait(&mut state);
         }
-        if !state.is_closed {
-            state.log_event_count += events.len();
-            state.events.append(events);
+        !state.is_closed
+    }
+
+    /// Adds hooks, for the thread that drives. They are called after its batch.
+    pub(super) fn push_hooks(&self, hooks: &mut Vec<HookCall>) {
+        if !hooks.is_empty() {
+            self.state.lock().hooks.extend(hooks.drain(..));
         }
     }
 
-    /// Gives the caller the right to drive, if there are events and no other thread has it.
-    pub(super) fn try_drive(&self) -> bool {
+    /// Gives the right to drive back, and says when the protocol's next timer is due.
+    pub(super) fn end_batch(&self, next_timer: Option<Tick>) {
         let mut state = self.state.lock();
-        let drives = state.driving.is_none() && !state.events.is_empty() && !state.is_closed;
-        if drives {
-            state.driving = Some(thread::current().id());
-        }
-        drives
-    }
-
-    /// Moves all events into the empty `batch` of the driving thread. If there is none, or if the
-    /// thread's turn ends, this takes the right to drive back and says false. `next_timer` is when
-    /// the protocol's next timer is due.
-    pub(super) fn next_batch(
-        &self,
-        batch: &mut Vec<Event>,
-        turn: Turn,
-        next_timer: Option<Tick>,
-    ) -> bool {
-        let mut state = self.state.lock();
-        if turn == Turn::GoesOn && !state.events.is_empty() {
-            mem::swap(&mut state.events, batch);
-            state.log_event_count = 0;
-            drop(state);
-            self.has_room.notify_all();
-            return true;
-        }
         state.driving = None;
         state.next_timer = next_timer;
-        let must_wake = state.must_wake();
-        drop(state);
-        self.wake_if(must_wake);
-        false
+        self.unlock_and_wake(state);
+    }
+
+    /// Waits for the next job of the driver thread. None once the queue is closed and all hooks
+    /// are called.
+    pub(super) fn next_job(&self) -> Option<Job> {
+        let mut state = self.state.lock();
+        let was_in_hooks = mem::take(&mut state.is_in_hooks);
+        poll_while(&self.wakes_driver, &mut state, |state| {
+            !state.has_job() && !state.is_closed
+        });
+        if state.needs_driving() && (was_in_hooks || state.hooks.is_empty()) {
+            return Some(Job::Drive(self.begin_batch(state)));
+        }
+        if state.hooks.is_empty() {
+            return None;
+        }
+        let waiting = state.hooks.len();
+        let count = (waiting / 4)
+            .clamp(ROUND_HOOKS_MIN, CHANGES_MAX)
+            .min(waiting);
+        let hooks = state.hooks.drain(..count).collect();
+        (state.is_in_hooks, state.is_new_round) = (true, true);
+        self.unlock_and_wake(state);
+        Some(Job::Hooks(hooks))
+    }
+
+    /// One look of the standby thread. Gives a batch to drive with, as [`Job::Drive`] does; or
+    /// turns a due timer into an event; or sleeps until it is to look again.
+    pub(super) fn stand_by(&self, now: Tick) -> Option<Vec<Event>> {
+        let mut state = self.state.lock();
+        if state.is_closed {
+            return None;
+        }
+        if state.next_timer.take_if(|timer| *timer <= now).is_some() {
+            drop(state);
+            self.push(Event::Input(Input::Wake));
+        } else if mem::take(&mut state.is_new_round) {
+            // Events do not end this wait: nearly every hook brings one.
+            self.wakes_standby.wait_for(&mut state, HOOKS_WAIT);
+        } else if state.is_in_hooks && state.needs_driving() {
+            return Some(self.begin_batch(state));
+        } else {
+            let until = state.next_timer.unwrap_or(now.after(IDLE_WAIT));
+            state.standby_until = Some(until);
+            sync::wait_within(&self.wakes_standby, &mut state, until.since(now));
+            state.standby_until = None;
+        }
+        None
     }
 
     /// Whether the calling thread drives.
@@ -176,45 +213,41 @@ impl Queue {
 
     /// Drops all events, and takes no more.
     pub(super) fn close(&self) {
-        let mut dropped = Vec::new();
-        self.change(|state| {
-            state.is_closed = true;
-            dropped = mem::take(&mut state.events);
-        });
-        self.has_room.notify_all();
+        let mut state = self.state.lock();
+        state.is_closed = true;
+        let _dropped = mem::take(&mut state.events);
+        drop(state);
+        for waiting in [&self.has_room, &self.wakes_driver, &self.wakes_standby] {
+            waiting.notify_all();
+        }
     }
 
     pub(super) fn is_closed(&self) -> bool {
         self.state.lock().is_closed
     }
 
-    /// How long the driver's own thread may sleep. It is woken if there is work earlier.
-    pub(super) fn sleep_for(&self, now: Tick) -> Duration {
-        let mut state = self.state.lock();
-        if state.is_closed || (state.driving.is_none() && !state.events.is_empty()) {
-            return Duration::ZERO;
-        }
-        // A driving thread reports the next timer when it stops.
-        let until = state.next_timer.filter(|_| state.driving.is_none());
-        state.own_thread = OwnThread::Asleep { until };
-        until.map_or(IDLE_WAIT, |timer| timer.since(now))
-    }
-
-    fn change(&self, change: impl FnOnce(&mut State)) {
-        let mut state = self.state.lock();
-        if state.is_closed {
-            return;
-        }
-        change(&mut state);
-        let must_wake = state.must_wake();
+    /// Takes the right to drive, and as many events as can share an entry.
+    fn begin_batch(&self, mut state: MutexGuard<'_, State>) -> Vec<Event> {
+        state.driving = Some(thread::current().id());
+        let count = state.events.len().min(CHANGES_MAX);
+        let batch: Vec<_> = state.events.drain(..count).collect();
+        let is_of_log =
+            |event: &&Event| matches!(event, Event::Input(Input::Tail(_) | Input::Jumped(_)));
+        state.log_event_count -= batch.iter().filter(is_of_log).count();
         drop(state);
-        self.wake_if(must_wake);
+        self.has_room.notify_one();
+        batch
     }
 
-    fn wake_if(&self, must_wake: bool) {
-        if must_wake {
-            // Its receiver is gone only after the end.
-            let _ = self.wake.send(());
+    fn unlock_and_wake(&self, mut state: MutexGuard<'_, State>) {
+        let has_job = state.has_job();
+        let wakes_standby = state.must_wake_standby();
+        drop(state);
+        if has_job {
+            self.wakes_driver.notify_one();
+        }
+        if wakes_standby {
+            self.wakes_standby.notify_one();
         }
     }
 }
@@ -222,73 +255,81 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sync::mpsc::{self, Receiver};
+    use crate::protocol::Preparation;
 
-    fn queue() -> (Queue, Receiver<()>) {
-        let (wake, woken) = mpsc::channel();
-        (Queue::new(wake), woken)
+    fn hooks(count: usize) -> Vec<HookCall> {
+        let bundle = "acme/orders/0x00000000_0xffffffff".parse().unwrap();
+        vec![HookCall::Preparation(Preparation::Cancel { bundle }); count]
     }
 
-    fn wake() -> Event {
-        Event::Input(Input::Wake)
-    }
-
-    const LATE: Tick = Tick::from_nanos(9);
-    const EARLY: Tick = Tick::from_nanos(5);
-
-    #[test]
-    fn one_thread_drives_until_it_finds_no_event() {
-        let (queue, _woken) = queue();
-        assert!(!queue.try_drive(), "there is no event");
-        queue.push(wake());
-        queue.push(wake());
-        assert!(queue.try_drive());
-        assert!(!queue.try_drive(), "a thread drives already");
-        let mut batch = Vec::new();
-        assert!(queue.next_batch(&mut batch, Turn::GoesOn, None));
-        assert_eq!(batch.len(), 2);
-        batch.clear();
-        assert!(queue.is_driven_here());
-        assert!(!queue.next_batch(&mut batch, Turn::GoesOn, None));
-        assert!(!queue.is_driven_here());
-    }
-
-    #[test]
-    fn the_own_thread_wakes_only_for_work_that_no_other_thread_does() {
-        let (queue, woken) = queue();
-        let has_woken = || woken.try_recv().is_ok();
-        queue.push_and_wake(wake());
-        assert!(!has_woken(), "it is awake and looks before it sleeps");
-        assert_eq!(queue.sleep_for(Tick::ZERO), Duration::ZERO);
-        assert!(queue.try_drive());
-        assert_eq!(queue.sleep_for(Tick::ZERO), IDLE_WAIT);
-        queue.push_and_wake(wake());
-        assert!(!has_woken(), "the driving thread takes the event");
-        assert!(!queue.next_batch(&mut Vec::new(), Turn::Ends, Some(LATE)));
-        assert!(has_woken(), "the driving thread has left events behind");
-    }
-
-    #[test]
-    fn the_own_thread_wakes_for_an_earlier_timer_and_for_the_end() {
-        let (queue, woken) = queue();
-        let stop_at = |timer| {
-            queue.push(wake());
-            assert!(queue.try_drive());
-            let mut batch = Vec::new();
-            while queue.next_batch(&mut batch, Turn::GoesOn, Some(timer)) {
-                batch.clear();
+    /// Does the next job of the driver thread; says what it was.
+    fn next(queue: &Queue) -> Option<(&'static str, usize)> {
+        Some(match queue.next_job()? {
+            Job::Drive(events) => {
+                assert!(queue.is_driven_here());
+                queue.end_batch(None);
+                ("events", events.len())
             }
+            Job::Hooks(hooks) => ("hooks", hooks.len()),
+        })
+    }
+
+    #[test]
+    fn events_and_hooks_take_turns() {
+        let queue = Queue::default();
+        (0..=CHANGES_MAX).for_each(|_| queue.push(Event::Stop));
+        queue.push_hooks(&mut hooks(ROUND_HOOKS_MIN + 1));
+        let turns = [
+            ("hooks", ROUND_HOOKS_MIN),
+            ("events", CHANGES_MAX),
+            ("hooks", 1),
+            ("events", 1),
+        ];
+        assert_eq!(turns.map(|_| next(&queue)), turns.map(Some));
+    }
+
+    #[test]
+    fn the_standby_thread_drives_once_it_sees_the_same_hooks_again() {
+        let queue = Queue::default();
+        queue.push_hooks(&mut hooks(1));
+        assert_eq!(next(&queue), Some(("hooks", 1)));
+        queue.push(Event::Stop);
+        assert!(queue.stand_by(Tick::ZERO).is_none(), "the hook may return");
+        assert!(matches!(
+            queue.stand_by(Tick::ZERO).as_deref(),
+            Some([Event::Stop])
+        ));
+
+        let due = Tick::from_nanos(5);
+        queue.end_batch(Some(due));
+        assert!(queue.stand_by(due).is_none());
+        assert!(matches!(
+            queue.stand_by(due).as_deref(),
+            Some([Event::Input(Input::Wake)])
+        ));
+    }
+
+    #[test]
+    fn the_standby_thread_is_woken_for_an_earlier_timer_only() {
+        let wakes = |timer| {
+            let mut state = State {
+                standby_until: Some(Tick::from_nanos(5)),
+                next_timer: Some(Tick::from_nanos(timer)),
+                events: [Event::Stop].into(),
+                ..State::default()
+            };
+            state.must_wake_standby()
         };
-        stop_at(LATE);
-        assert_eq!(queue.sleep_for(Tick::ZERO), LATE.since(Tick::ZERO));
-        stop_at(LATE);
-        assert!(woken.try_recv().is_err(), "it wakes by itself");
-        stop_at(EARLY);
-        assert!(woken.try_recv().is_ok());
-        assert_eq!(queue.sleep_for(Tick::ZERO), EARLY.since(Tick::ZERO));
+        assert_eq!([4, 5, 6].map(wakes), [true, false, false]);
+    }
+
+    #[test]
+    fn a_closed_queue_gives_its_hooks_and_no_event() {
+        let queue = Queue::default();
+        queue.push(Event::Stop);
+        queue.push_hooks(&mut hooks(2));
         queue.close();
-        assert!(woken.try_recv().is_ok());
-        queue.push(wake());
-        assert!(!queue.try_drive(), "a closed queue takes no event");
+        queue.push(Event::Stop);
+        assert_eq!([next(&queue), next(&queue)], [Some(("hooks", 2)), None]);
     }
 }

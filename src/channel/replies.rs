@@ -1,12 +1,12 @@
 //! Callers that wait for an answer of the broker.
 
 use super::results::{CommandResult, LookUpResult, command_result, look_up_result};
-use crate::ids::Position;
+use crate::ids::{IdMap, Position};
 use crate::pending::{self, Completer, Pending};
 use crate::protocol::{Answer, CloseReport, Ticket};
 use crate::sync::Mutex;
 use crate::sync::atomic::{AtomicBool, Ordering};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::mem;
 
@@ -45,7 +45,7 @@ struct Waiting {
     ticket_count: u64,
     /// The broker has ended: no further request gets an answer from the protocol.
     is_closed: bool,
-    requests: HashMap<Ticket, ReplyTo>,
+    requests: IdMap<Ticket, ReplyTo>,
     positions: BTreeMap<Position, Vec<Completer<()>>>,
     /// One result for all callers that wait for the broker to take commands.
     ready: Option<(Completer<()>, Pending<()>)>,

@@ -1,7 +1,7 @@
 //! What this process has open: its bundles, each with a value of the embedder.
 
 use super::handler::{Completion, OwnershipHandler};
-use crate::ids::{BrokerId, BundleId, Fence, IdMap, SharedIdMap};
+use crate::ids::{BrokerId, BundleId, Fence, SharedIdMap};
 use crate::protocol::Origin;
 use crate::sync::Mutex;
 use std::fmt;
@@ -71,20 +71,29 @@ impl<T> fmt::Debug for Served<T> {
 
 /// The bundles that hooks have opened and not closed. Whether this broker still owns one of them,
 /// [`Holdings`](crate::protocol::Holdings) know.
-pub(super) struct OpenBundles<T> {
-    /// Guards what keeps the values alive. Held to add or take one, or to copy all.
-    open: Mutex<IdMap<BundleId, Served<T>>>,
-    /// The same for threads that must not wait. It keeps nothing alive, since it may drop an entry
-    /// long after that was removed.
-    found: SharedIdMap<BundleId, Weak<Opened<T>>>,
+pub(super) struct OpenBundles<T>(SharedIdMap<BundleId, OpenBundle<T>>);
+
+/// An entry of the map, which may drop it long after it was removed.
+struct OpenBundle<T> {
+    /// Guards what keeps the value alive, until the entry is removed.
+    kept: Mutex<Option<Served<T>>>,
+    /// The same for threads that must not wait.
+    found: Weak<Opened<T>>,
+}
+
+impl<T> OpenBundle<T> {
+    fn find(&self) -> Option<Served<T>> {
+        self.found.upgrade().map(Served)
+    }
+
+    fn close(&self) -> Option<Served<T>> {
+        self.kept.lock().take()
+    }
 }
 
 impl<T> Default for OpenBundles<T> {
     fn default() -> Self {
-        Self {
-            open: Mutex::default(),
-            found: SharedIdMap::default(),
-        }
+        Self(SharedIdMap::default())
     }
 }
 
@@ -97,26 +106,28 @@ impl<T> OpenBundles<T> {
             value,
         }));
         let found = Arc::downgrade(&served.0);
-        self.found.pin().insert(bundle.clone(), found);
-        let before = self.open.lock().insert(bundle, served);
+        let kept = Mutex::new(Some(served));
+        let before = self
+            .0
+            .pin()
+            .insert(bundle, OpenBundle { kept, found })
+            .map(OpenBundle::close);
         drop(before);
     }
 
     /// Takes out a bundle that is to be closed.
     pub(super) fn close(&self, bundle: &BundleId) -> Option<Served<T>> {
-        self.found.pin().remove(bundle);
-        self.open.lock().remove(bundle)
+        self.0.pin().remove(bundle)?.close()
     }
 
     /// An open bundle. Takes no lock.
     pub(super) fn find(&self, bundle: &BundleId) -> Option<Served<T>> {
-        let found = self.found.pin();
-        found.get(bundle)?.upgrade().map(Served)
+        self.0.pin().get(bundle)?.find()
     }
 
     /// All open bundles, in order.
     pub(super) fn all(&self) -> Vec<Served<T>> {
-        let mut all: Vec<_> = self.open.lock().values().cloned().collect();
+        let mut all: Vec<_> = self.0.pin().values().filter_map(OpenBundle::find).collect();
         all.sort_unstable_by(|a, b| a.bundle().cmp(b.bundle()));
         all
     }

@@ -1,66 +1,153 @@
-//! The thread that reads the log for a broker.
+//! Reads the log for a broker.
+//!
+//! The tail thread does all reading that may wait. Once it has caught up with a log of this
+//! process it sleeps, and the thread that appends passes new entries on ([`Tail::poll_ready`]).
+//!
+//! [`Tail::poll_ready`]: crate::log::Tail::poll_ready
 
-use super::driver::Driver;
-use super::progress::{Progress, STOP_CHECK, is_passing};
+use super::core::Core;
+use super::progress::{STOP_CHECK, is_passing};
 use super::queue::Event;
 use crate::log::{EventLog, TailItem};
 use crate::protocol::Input;
-use crate::sync::thread;
-use crate::table::{Feed, FeedItem};
+use crate::sync::mpsc::{Receiver, Sender};
+use crate::sync::{self, Mutex, thread};
+use crate::table::{Error, Feed, FeedItem};
+use std::mem;
 use std::sync::Arc;
+use std::task::{Poll, Wake, Waker};
 
 /// How many items go into the queue at once.
 const BATCH_MAX: usize = 64;
 
-/// Reads the log, and drives with what it has read, until the broker ends or the log can't be read.
-pub(super) fn run(log: Arc<dyn EventLog>, driver: &Driver) {
-    let core = &driver.core;
-    let mut feed = Feed::gathered(log);
-    let (mut batch, mut at_end) = (Vec::new(), false);
-    while !core.queue.is_closed() {
-        // Only an empty batch is worth a wait.
-        let next = if batch.is_empty() {
-            feed.wait(STOP_CHECK)
-        } else {
-            feed.poll()
-        };
-        let failure = match next {
-            Ok(Some(item)) => {
-                at_end = matches!(item, FeedItem::Tail(TailItem::CaughtUp { .. }));
-                batch.push(Event::Input(input(item, &core.progress)));
-                if !at_end && batch.len() < BATCH_MAX {
-                    continue;
-                }
-                None
-            }
-            Ok(None) => None,
-            Err(error) => Some(error),
-        };
-        if at_end && failure.is_none() {
-            core.progress.note_end(feed.live_at());
-        }
-        if !batch.is_empty() {
-            core.queue.push_from_log(&mut batch);
-            driver.drive();
-        }
-        match failure {
-            None => {}
+/// What the log wakes when it has grown.
+struct SharedReader {
+    /// Guards the reader; none after the end, so that nothing of the broker keeps the log. Only the
+    /// tail thread waits for it.
+    reader: Mutex<Option<Reader>>,
+    wake_thread: Sender<()>,
+}
+
+struct Reader {
+    core: Arc<Core>,
+    feed: Feed,
+    batch: Vec<Event>,
+    is_at_end: bool,
+    has_caught_up: bool,
+}
+
+/// The tail thread: reads until the broker ends or the log can't be read. A message wakes it.
+pub(super) fn run(
+    log: Arc<dyn EventLog>,
+    core: &Arc<Core>,
+    (wake_thread, woken): (Sender<()>, Receiver<()>),
+) {
+    let reader = Mutex::new(Some(Reader {
+        core: Arc::clone(core),
+        feed: Feed::gathered(log),
+        batch: Vec::new(),
+        is_at_end: false,
+        has_caught_up: false,
+    }));
+    let shared = Arc::new(SharedReader {
+        reader,
+        wake_thread,
+    });
+    let waker = Waker::from(Arc::clone(&shared));
+    while core.queue.wait_for_room() {
+        let read = shared.reader.lock().as_mut().map(|reader| {
+            let ready = reader.read_ready(&waker);
+            ready.map(|()| reader.read())
+        });
+        core.queue.wake();
+        match read {
+            None | Some(Poll::Pending) => _ = sync::receive_within(&woken, STOP_CHECK),
+            Some(Poll::Ready(Ok(()))) => {}
             // The feed goes on where it stopped.
-            Some(error) if is_passing(&error) => thread::park_timeout(STOP_CHECK),
-            Some(error) => return driver.submit(Event::ReadFailed(error)),
+            Some(Poll::Ready(Err(error))) if is_passing(&error) => thread::park_timeout(STOP_CHECK),
+            Some(Poll::Ready(Err(error))) => {
+                core.queue.push(Event::ReadFailed(error));
+                break;
+            }
+        }
+    }
+    let _reader = shared.reader.lock().take();
+}
+
+impl Wake for SharedReader {
+    fn wake(self: Arc<Self>) {
+        let waker = Waker::from(Arc::clone(&self));
+        let done = self.reader.try_lock().and_then(|mut reader| {
+            let reader = reader.as_mut()?;
+            let is_done = reader.core.queue.has_room() && reader.read_ready(&waker).is_pending();
+            is_done.then(|| Arc::clone(&reader.core))
+        });
+        match done {
+            Some(core) => core.queue.wake(),
+            // The receiver is gone only after the end.
+            None => _ = self.wake_thread.send(()),
         }
     }
 }
 
-fn input(item: FeedItem, progress: &Progress) -> Input {
-    match item {
-        FeedItem::Tail(item) => {
-            progress.note_next(item.next());
-            Input::Tail(item)
+impl Reader {
+    /// Takes what the log has ready. Pending if that was all and is in the queue; otherwise the
+    /// tail thread goes on with [`read`](Self::read).
+    fn read_ready(&mut self, waker: &Waker) -> Poll<()> {
+        while self.batch.len() < BATCH_MAX {
+            match self.feed.poll_ready(waker) {
+                Poll::Ready(Some(item)) => self.add(FeedItem::Tail(item)),
+                Poll::Ready(None) => break,
+                Poll::Pending => {
+                    self.pass_on();
+                    return Poll::Pending;
+                }
+            }
         }
-        FeedItem::Jump(table) => {
-            progress.note_next(table.next());
-            Input::Jumped(table)
+        Poll::Ready(())
+    }
+
+    /// Reads a batch into the queue. May wait for the log.
+    fn read(&mut self) -> Result<(), Error> {
+        let result = loop {
+            // Only an empty batch is worth a wait.
+            let next = if self.batch.is_empty() {
+                self.feed.wait(STOP_CHECK)
+            } else {
+                self.feed.poll()
+            };
+            match next {
+                Ok(Some(item)) => self.add(item),
+                end => break end.map(drop),
+            }
+            if self.is_at_end || self.batch.len() >= BATCH_MAX {
+                break Ok(());
+            }
+        };
+        match result {
+            Ok(()) => self.pass_on(),
+            Err(_) => self.core.queue.push_from_log(&mut self.batch),
         }
+        result
+    }
+
+    fn add(&mut self, item: FeedItem) {
+        self.is_at_end = matches!(item, FeedItem::Tail(TailItem::CaughtUp { .. }));
+        let (next, input) = match item {
+            FeedItem::Tail(item) => (item.next(), Input::Tail(item)),
+            FeedItem::Jump(table) => (table.next(), Input::Jumped(table)),
+        };
+        self.core.progress.note_next(next);
+        // Only the first end of the log is news to the protocol.
+        if !self.is_at_end || !mem::replace(&mut self.has_caught_up, true) {
+            self.batch.push(Event::Input(input));
+        }
+    }
+
+    fn pass_on(&mut self) {
+        if self.is_at_end {
+            self.core.progress.note_end(self.feed.live_at());
+        }
+        self.core.queue.push_from_log(&mut self.batch);
     }
 }

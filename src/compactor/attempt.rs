@@ -12,7 +12,8 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// How many entries to read, or rows to write, in one step. Default 1,024.
+    /// How many entries to read, or rows to write, in one step. Default 1,024. A log in files is
+    /// read by whole frames, and a long one by up to a quarter of a million changes.
     pub step_items: usize,
     /// The approximate size of a snapshot block, in bytes. Default [`BLOCK_BYTES`].
     pub block_bytes: usize,

@@ -11,6 +11,7 @@ pub(crate) type IdMap<K, V> = HashMap<K, V, BuildHasherDefault<IdHasher>>;
 pub(crate) type SharedIdMap<K, V> = papaya::HashMap<K, V, BuildHasherDefault<IdHasher>>;
 
 /// The hash of an id in these maps.
+#[inline]
 pub(crate) fn id_hash(id: &impl Hash) -> u64 {
     let mut hasher = IdHasher::default();
     id.hash(&mut hasher);
@@ -26,12 +27,14 @@ pub(crate) struct IdHasher(u64);
 const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Hasher for IdHasher {
+    #[inline]
     fn write_u64(&mut self, number: u64) {
         // The upper half of the product depends on all bits, the lower half only on the lower ones.
         let product = u128::from(self.0 ^ number) * u128::from(FACTOR);
         self.0 = (product >> 64) as u64 ^ product as u64;
     }
 
+    #[inline]
     fn write_u32(&mut self, number: u32) {
         self.write_u64(number.into());
     }
@@ -50,6 +53,7 @@ impl Hasher for IdHasher {
         }
     }
 
+    #[inline]
     fn finish(&self) -> u64 {
         self.0
     }

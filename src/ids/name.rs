@@ -51,10 +51,20 @@ pub struct Namespace(Name);
 #[derive(Clone)]
 struct Name(Arc<Text>);
 
+#[repr(C)]
 struct Text {
+    text: Box<str>,
+    /// Keeps the hash out of the cache line with the count of clones, which all threads write.
+    _gap: [u64; 4],
     /// Differs between processes, so that it is impossible to choose names whose hashes collide.
     hash: u64,
-    text: Box<str>,
+}
+
+impl Text {
+    #[inline(never)]
+    fn is_same(&self, other: &Self) -> bool {
+        self.hash == other.hash && self.text == other.text
+    }
 }
 
 impl Name {
@@ -62,7 +72,11 @@ impl Name {
         static KEYS: OnceLock<RandomState> = OnceLock::new();
         let hash = KEYS.get_or_init(RandomState::new).hash_one(text);
         let text = text.into();
-        Self(Arc::new(Text { hash, text }))
+        Self(Arc::new(Text {
+            text,
+            _gap: [0; 4],
+            hash,
+        }))
     }
 
     fn as_str(&self) -> &str {
@@ -71,9 +85,9 @@ impl Name {
 }
 
 impl PartialEq for Name {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-            || (self.0.hash == other.0.hash && self.0.text == other.0.text)
+        Arc::ptr_eq(&self.0, &other.0) || self.0.is_same(&other.0)
     }
 }
 
@@ -92,6 +106,7 @@ impl PartialOrd for Name {
 }
 
 impl Ord for Name {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         if Arc::ptr_eq(&self.0, &other.0) {
             return Ordering::Equal;

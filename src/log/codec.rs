@@ -18,7 +18,8 @@ mod plain;
 pub(crate) use bytes::{from_bytes, to_bytes};
 pub use dictionary::{Dictionary, Mark};
 pub use error::Error;
-pub(super) use numbered::{Head, NumberedChange};
+pub(super) use numbered::{Head, Names, NumberedChange};
+pub(super) use numbers::PREFETCH_COUNT;
 
 use super::stored::StoredRecordV1;
 use super::{ENTRY_BYTES_MAX, Payload};
@@ -30,11 +31,9 @@ use std::sync::Arc;
 /// Room for a payload with names of usual length.
 const USUAL_BYTES: usize = 256;
 
-/// An entry with at most this many changes certainly fits if none of them has cuts: each change
-/// brings at most three names and a few numbers, and the author is one more name.
-const SMALL_CHANGES_MAX: usize = ENTRY_BYTES_MAX / (4 * (NAME_BYTES_MAX + 64)) - 1;
-
-const _: () = assert!(SMALL_CHANGES_MAX <= CHANGES_MAX);
+// Changes without cuts always fit: each brings at most three names and a few numbers, and the
+// author is one more name.
+const _: () = assert!((CHANGES_MAX + 1) * 3 * (NAME_BYTES_MAX + 64) <= ENTRY_BYTES_MAX);
 
 /// Encodes a payload that stands alone.
 ///
@@ -65,7 +64,7 @@ pub fn encode(payload: &Payload) -> Result<Vec<u8>, Error> {
 pub(crate) fn check(payload: &Payload) -> Result<(), Error> {
     if let Payload::Entry(entry) = payload
         && let Body::Changes(changes) = &entry.body
-        && changes.len() <= SMALL_CHANGES_MAX
+        && changes.len() <= CHANGES_MAX
         && !changes
             .iter()
             .any(|change| matches!(change.next, Some(Record::Splitting { .. })))
@@ -103,15 +102,26 @@ impl Dictionary {
         payload: &Payload,
         bytes: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        Self::check(payload)?;
         bytes.clear();
+        let mark = self.mark();
         if let Payload::Entry(entry) = payload
             && plain::write(self, entry, bytes).is_some()
         {
-            return within_limit(bytes.len());
+            return within_limit(bytes.len()).inspect_err(|_| self.roll_back(mark));
         }
-        bytes.clear();
+        Self::check(payload)?;
         self.encode_any(payload, bytes)
+    }
+
+    /// Brings the numbers of the payloads' bundles into the processor's cache.
+    pub(super) fn prefetch<'a>(&self, payloads: impl Iterator<Item = &'a Payload>) {
+        self.bundles.prefetch(
+            payloads.filter_map(|payload| match payload {
+                Payload::Entry(entry) => Some(&entry.changes().first()?.bundle),
+                Payload::Member(_) => None,
+            }),
+            |bundle| bundle.range().lower(),
+        );
     }
 
     /// Encodes any payload, by way of the stored types.
@@ -143,10 +153,15 @@ impl Dictionary {
         changes.clear();
         let head = self.decode_into(bytes, &mut changes);
         let entry = head.map(|head| Entry {
-            author: self.author(&head).map(|name| BrokerId::clone(name)),
+            author: self.names().author(&head).map(|name| BrokerId::clone(name)),
             counter: head.counter,
             epoch: head.epoch,
-            body: Body::Changes(changes.iter().map(|change| self.named(change)).collect()),
+            body: Body::Changes(
+                changes
+                    .iter()
+                    .map(|change| self.names().named(change))
+                    .collect(),
+            ),
         });
         self.changes = changes;
         entry

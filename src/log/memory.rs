@@ -1,6 +1,7 @@
 //! A log in memory: for tests, for simulations, and for clusters that live in a single process.
 
 use super::codec;
+use super::wakers::Wakers;
 use super::{
     Append, AppendError, AppendRefused, AppendResult, Appended, EventLog, Guard, Limits, Member,
     MemberLog, Members, Payload, ReadError, SnapshotError, SnapshotSink, SnapshotSource, Tail,
@@ -12,6 +13,7 @@ use crate::pending::{self, Pending};
 use crate::sync::{Condvar, Mutex};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 /// A log in memory. Clones are handles to the same log.
@@ -50,6 +52,7 @@ struct Inner {
     ids: HashMap<EntryId, Position>,
     members: Members,
     snapshot: Option<Snapshot>,
+    wakers: Wakers,
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +71,7 @@ impl MemoryLog {
             ids: HashMap::new(),
             members: Members::default(),
             snapshot: None,
+            wakers: Wakers::default(),
         };
         let shared = Shared {
             id,
@@ -88,8 +92,12 @@ impl MemoryLog {
 
     fn submit(&self, payload: Payload, guard: Guard) -> AppendResult {
         codec::check(&payload).map_err(AppendRefused::not_encoded)?;
-        let appended = self.shared.inner.lock().take(payload, guard)?;
+        let mut inner = self.shared.inner.lock();
+        let appended = inner.take(payload, guard)?;
+        let wakers = std::mem::take(&mut inner.wakers);
+        drop(inner);
         self.shared.grew.notify_all();
+        wakers.wake();
         Ok(appended)
     }
 }
@@ -280,6 +288,16 @@ impl Tail for MemoryTail {
                 self.read(&inner)
             }
         }
+    }
+
+    fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
+        let log = Arc::clone(&self.log);
+        let mut inner = log.inner.lock();
+        let Some(item) = self.read(&inner).transpose() else {
+            inner.wakers.add(waker);
+            return Poll::Pending;
+        };
+        Poll::Ready(item.ok())
     }
 
     fn live_at(&self) -> Tick {

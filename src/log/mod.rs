@@ -3,14 +3,18 @@
 //! Snapshots, the table view and the protocol build on it. It knows entries, but nothing else of
 //! the layers above. To it a snapshot is a series of opaque blocks with a horizon.
 
+mod batch;
 pub mod codec;
 mod error;
 pub mod file;
 mod member;
 mod memory;
+mod read_ahead;
 mod replayed;
 mod stored;
+mod wakers;
 
+pub use batch::AppendResults;
 #[deprecated(note = "renamed to `AppendRefused`")]
 #[doc(hidden)]
 pub use error::AppendRefused as Refusal;
@@ -20,15 +24,17 @@ pub use error::Indeterminate as Doubt;
 pub use error::{AppendError, AppendRefused, Indeterminate, ReadError, SnapshotError, TrimError};
 pub use member::{Leader, Member, MemberInfo, Members, SessionEnd};
 pub use memory::MemoryLog;
+pub(crate) use read_ahead::ReadAhead;
 pub use replayed::{Entries, Replayed, ReplayedEntry};
 pub(crate) use stored::{StoredName, StoredState};
 
 use crate::clock::Tick;
 use crate::ids::{Epoch, LogId, Position, SessionToken};
-use crate::pending::Pending;
+use crate::pending::{self, Pending};
 use crate::state::Entry;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 /// The largest encoded entry, in bytes, on every engine.
@@ -167,6 +173,17 @@ pub trait EventLog: Send + Sync + Debug {
     /// Submits an entry and returns immediately.
     fn append(&self, append: Append) -> Pending<AppendResult>;
 
+    /// Submits many entries with one answer: the result of each, in their order. Each entry counts
+    /// on its own, as after [`append`](Self::append). The embedded engines write them in this
+    /// order; others may not.
+    ///
+    /// The log in files does this much faster than single appends. It refuses all of them as
+    /// [busy](AppendRefused::Busy) if more than [`file::PENDING_APPENDS_MAX`] would wait.
+    fn append_batch(&self, appends: Vec<Append>) -> Pending<AppendResults> {
+        let parts = appends.into_iter().map(|append| self.append(append));
+        pending::join(parts.collect(), Err(Indeterminate::NoAnswer.into()))
+    }
+
     /// Reads from position `from` on, and follows the log.
     ///
     /// # Errors
@@ -225,6 +242,15 @@ pub trait Tail: Send + Debug {
     ///
     /// As [`Tail::poll`].
     fn next(&mut self, limit: Duration) -> Result<Option<TailItem>, ReadError>;
+
+    /// The next item if it is in memory; never waits. `Pending` if there is no item: the log wakes
+    /// `waker` when it grows or closes, and holds none of its locks meanwhile. `Ready(None)` if
+    /// [`Tail::next`] must be called instead, also for errors. Implement it to save a broker a
+    /// switch of threads for each entry.
+    fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
+        let _ = waker;
+        Poll::Ready(None)
+    }
 
     /// Passes some of the next payloads to `take` by reference, for readers that keep none of them.
     /// Returns false if [`Tail::poll`] must be called instead. Implement it if payloads by

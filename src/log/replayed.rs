@@ -1,7 +1,7 @@
 //! Payloads by reference, for readers that read much of a log and keep none of it.
 
 use super::Payload;
-use super::codec::{Dictionary, Head, NumberedChange};
+use super::codec::{Dictionary, Head, Names, NumberedChange};
 use crate::ids::{BrokerId, BundleId, Position};
 use crate::state::{Change, Signature};
 use std::ops::Range;
@@ -18,7 +18,9 @@ pub enum Replayed<'a> {
 /// Consecutive entries that consist of changes.
 #[derive(Clone, Copy, Debug)]
 pub struct Entries<'a> {
-    names: &'a Dictionary,
+    /// The first position of the segment, whose numbers these are.
+    pub(crate) segment: Position,
+    pub(super) names: Names<'a>,
     heads: &'a [(Head, Range<usize>)],
     changes: &'a [NumberedChange],
 }
@@ -26,22 +28,37 @@ pub struct Entries<'a> {
 /// One entry of [`Entries`].
 #[derive(Clone, Copy, Debug)]
 pub struct ReplayedEntry<'a> {
-    names: &'a Dictionary,
+    names: Names<'a>,
     head: &'a Head,
     changes: &'a [NumberedChange],
 }
 
 /// The memory behind [`Entries`]. It holds numbers in place of names, so it can be reused.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Run {
+    segment: Position,
     heads: Vec<(Head, Range<usize>)>,
     changes: Vec<NumberedChange>,
 }
 
 impl Run {
+    /// An empty run of the segment that begins at this position.
+    pub(super) const fn new(segment: Position) -> Self {
+        Self {
+            segment,
+            heads: Vec::new(),
+            changes: Vec::new(),
+        }
+    }
+
     /// How many entries it holds.
     pub(super) fn len(&self) -> usize {
         self.heads.len()
+    }
+
+    /// Whether it is to be passed on. The rows of a run fit into the processor's cache.
+    pub(super) fn is_full(&self) -> bool {
+        self.heads.len().max(self.changes.len()) >= 128
     }
 
     pub(super) fn clear(&mut self) {
@@ -49,9 +66,10 @@ impl Run {
         self.changes.clear();
     }
 
-    /// The entries, with the dictionary that decoded them.
-    pub(super) fn entries<'a>(&'a self, names: &'a Dictionary) -> Entries<'a> {
+    /// The entries, with the names of their segment.
+    pub(super) fn entries<'a>(&'a self, names: Names<'a>) -> Entries<'a> {
         Entries {
+            segment: self.segment,
             names,
             heads: &self.heads,
             changes: &self.changes,
@@ -78,14 +96,23 @@ impl<'a> Entries<'a> {
         })
     }
 
+    /// A copy without the names.
+    pub(super) fn to_run(self) -> Run {
+        Run {
+            segment: self.segment,
+            heads: self.heads.to_vec(),
+            changes: self.changes.to_vec(),
+        }
+    }
+
     /// How many bundles have a number now. A segment begins with none.
     pub(crate) fn bundle_count(self) -> usize {
-        self.names.bundle_count()
+        self.names.bundles.len()
     }
 
     /// The bundles that the entries change, with their numbers.
-    pub(crate) fn bundles(self) -> impl Iterator<Item = (u32, &'a BundleId)> {
-        let bundle = |change: &NumberedChange| (change.bundle, self.names.bundle_of(change));
+    pub(crate) fn bundles(self) -> impl ExactSizeIterator<Item = (u32, &'a BundleId)> {
+        let bundle = move |change: &NumberedChange| (change.bundle, self.names.bundle_of(change));
         self.changes.iter().map(bundle)
     }
 }
@@ -93,11 +120,17 @@ impl<'a> Entries<'a> {
 impl<'a> ReplayedEntry<'a> {
     /// The author and epoch.
     #[must_use]
+    #[inline]
     pub fn signature(self) -> Signature<'a> {
         Signature {
             author: self.names.author(self.head),
             epoch: self.head.epoch,
         }
+    }
+
+    /// The number of the author's name.
+    pub(crate) const fn author_number(self) -> u32 {
+        self.head.author.broker
     }
 
     /// The changes.
@@ -108,6 +141,7 @@ impl<'a> ReplayedEntry<'a> {
     }
 
     /// The change and the number of its bundle, if there is exactly one change.
+    #[inline(always)]
     pub(crate) fn only_change(self) -> Option<(u32, Change<&'a BundleId, &'a BrokerId>)> {
         let [change] = self.changes else {
             return None;
@@ -117,6 +151,15 @@ impl<'a> ReplayedEntry<'a> {
 }
 
 impl Replayed<'_> {
+    /// About how much work it is to read and apply: its changes, at least 1.
+    pub(super) fn weight(&self) -> usize {
+        match self {
+            Self::Entries(entries) => entries.changes.len().max(1),
+            Self::Payload(Payload::Entry(entry)) => entry.changes().len().max(1),
+            Self::Payload(Payload::Member(_)) => 1,
+        }
+    }
+
     /// How many entries it holds.
     pub(crate) fn entry_count(&self) -> u64 {
         match self {

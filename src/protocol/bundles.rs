@@ -4,6 +4,7 @@ use super::hook::{Hook, HookId, HookResult, OverdueHook};
 use super::io::Effect;
 use super::output::Output;
 use super::timers::Timer;
+use super::touched::Touched;
 use super::view::BrokerView;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Cuts, Fence, IdMap};
@@ -18,7 +19,7 @@ pub(super) struct Bundles {
     overdue: BTreeMap<BundleId, HookId>,
     /// The last try to give each bundle away.
     pub(super) tried: IdMap<BundleId, Try>,
-    touched: BTreeSet<BundleId>,
+    touched: Touched,
     /// For a bundle whose hook runs, another one that waits for its end.
     awaited: IdMap<BundleId, BundleId>,
     /// Bundles that this broker frees to promise them to itself again.
@@ -176,6 +177,10 @@ impl Bundles {
         output.push(Effect::RunHook { id, hook });
     }
 
+    pub(super) fn is_running(&self, id: HookId) -> bool {
+        self.running.contains_key(&id)
+    }
+
     /// A hook shows a sign of life.
     pub(super) fn on_progress(&mut self, now: Tick, id: HookId) {
         if let Some(run) = self.running.get_mut(&id) {
@@ -232,11 +237,14 @@ impl Bundles {
         };
         let bundle = run.bundle;
         self.overdue.remove(&bundle);
-        self.touched.extend(self.awaited.remove(&bundle));
+        if !self.awaited.is_empty() {
+            self.touched.extend(self.awaited.remove(&bundle));
+        }
         let done = *result == HookResult::Done;
         let took = view.now.since(run.since);
         output.counters.count_hook(run.kind, took, done);
-        let next = match self.stages.remove(&bundle) {
+        let stage = self.stages.get_mut(&bundle);
+        let next = match stage.as_deref().cloned() {
             Some(Stage::Acquiring { fence, .. }) if done => Some(Stage::Acquired { fence }),
             Some(Stage::Acquiring { fence, .. }) => Some(Stage::Failed { fence }),
             Some(Stage::Splitting { fence, cuts }) if done => Some(Stage::Split { fence, cuts }),
@@ -245,8 +253,9 @@ impl Bundles {
             _ => None,
         };
         let retry_split = !done && matches!(next, Some(Stage::Acquired { .. }));
-        if let Some(next) = next {
-            self.stages.insert(bundle.clone(), next);
+        match stage.zip(next) {
+            Some((stage, next)) => *stage = next,
+            None => _ = self.stages.remove(&bundle),
         }
         if retry_split {
             let again = view.now.after(view.config.retry_interval);

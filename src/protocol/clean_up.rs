@@ -52,6 +52,7 @@ impl<'a> CleanUp<'a> {
         let mut overrides = self.orphans(room);
         overrides.extend(self.stuck(room.saturating_sub(overrides.len())));
         overrides.extend(self.old_parents(room.saturating_sub(overrides.len())));
+        self.leadership.has_more = overrides.len() >= room;
         for change in overrides {
             self.append(change);
         }

@@ -56,8 +56,8 @@ pub(super) enum Progress {
 }
 
 impl Goal {
-    /// How far the goal is, as the table says.
-    pub(super) fn progress(&self, table: &Table, bundle: &BundleId) -> Progress {
+    /// How far the goal is, as the table and the bundle's row in it say.
+    pub(super) fn progress(&self, table: &Table, bundle: &BundleId, row: Option<&Row>) -> Progress {
         match (self, table.offer(bundle)) {
             (Self::OwnedBy(broker), Some(Offer::Transfer { destination }))
                 if broker == destination =>
@@ -69,7 +69,6 @@ impl Goal {
             }
             _ => {}
         }
-        let row = table.get(bundle);
         let Some(row) = row else {
             return match self {
                 Self::Divided(_) | Self::Unloaded => Progress::Complete(Position::ZERO),

@@ -33,7 +33,14 @@ pub struct Holdings {
     /// Until when that session is certain to live, in nanoseconds of the broker's clock; 0 while
     /// the broker is certain of nothing.
     certain_until: AtomicU64,
-    held: SharedIdMap<BundleId, (SessionToken, Hold)>,
+    held: SharedIdMap<BundleId, Held>,
+}
+
+/// A bundle of a session. Its hold changes in place, which costs less than a new entry of the map.
+#[derive(Debug)]
+struct Held {
+    session: SessionToken,
+    hold: std::sync::atomic::AtomicU64,
 }
 
 /// How far a bundle is that the session holds.
@@ -44,13 +51,35 @@ pub(super) enum Hold {
     Releasing,
 }
 
+impl Hold {
+    /// A fence is a position, and no log gets this far.
+    const ACQUIRING: u64 = u64::MAX;
+    const RELEASING: u64 = u64::MAX - 1;
+
+    const fn to_bits(self) -> u64 {
+        match self {
+            Self::Acquiring => Self::ACQUIRING,
+            Self::Releasing => Self::RELEASING,
+            Self::Served(fence) => fence.get(),
+        }
+    }
+
+    const fn from_bits(bits: u64) -> Self {
+        match bits {
+            Self::ACQUIRING => Self::Acquiring,
+            Self::RELEASING => Self::Releasing,
+            fence => Self::Served(Fence::new(fence)),
+        }
+    }
+}
+
 impl Holdings {
     /// Whether the bundle is the broker's, now: never "yes" in doubt (invariant I3). `clock` gives
     /// the broker's time; it is read last, so that the session was still certain when the rest was
     /// read.
     #[must_use]
     pub fn is_mine(&self, bundle: &BundleId, clock: impl FnOnce() -> Tick) -> Mine {
-        let held = self.held.pin().get(bundle).copied();
+        let held = self.get(bundle);
         // A new session is stored before the time until which it is certain. So a thread that reads
         // the new time here also reads the new session, and does not count what the old one held.
         let certain_until = self.certain_until.load(Ordering::Acquire);
@@ -66,19 +95,34 @@ impl Holdings {
         }
     }
 
+    fn get(&self, bundle: &BundleId) -> Option<(SessionToken, Hold)> {
+        let all = self.held.pin();
+        let held = all.get(bundle)?;
+        Some((
+            held.session,
+            Hold::from_bits(held.hold.load(Ordering::Acquire)),
+        ))
+    }
+
     /// Whether the session serves the bundle, if it lives.
     pub(super) fn serves(&self, bundle: &BundleId, session: SessionToken) -> bool {
-        let held = self.held.pin().get(bundle).copied();
+        let held = self.get(bundle);
         matches!(held, Some((holder, Hold::Served(_))) if holder == session)
     }
 
     /// Publishes how far a bundle is; none if the session does not hold it.
     pub(super) fn set(&self, bundle: &BundleId, now: Option<(SessionToken, Hold)>) {
-        let held = self.held.pin();
-        match now {
-            None => _ = held.remove(bundle),
-            Some(now) if held.get(bundle) == Some(&now) => {}
-            Some(now) => _ = held.insert(bundle.clone(), now),
+        let all = self.held.pin();
+        let Some((session, hold)) = now else {
+            all.remove(bundle);
+            return;
+        };
+        match all.get(bundle).filter(|held| held.session == session) {
+            Some(held) => held.hold.store(hold.to_bits(), Ordering::Release),
+            None => {
+                let hold = hold.to_bits().into();
+                all.insert(bundle.clone(), Held { session, hold });
+            }
         }
     }
 

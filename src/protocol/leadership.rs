@@ -22,6 +22,8 @@ pub(super) struct Leadership {
     first_seen: IdMap<BundleId, (Position, Tick)>,
     /// When it first saw each holder dead.
     pub(super) dead_since: BTreeMap<Holder, Tick>,
+    /// Whether the last round had no room for all that is due.
+    pub(super) has_more: bool,
     /// When the next clean-up round in turn is due.
     pub(super) next_round: Tick,
     /// When a round for the namespaces that are being deleted is due, if one is planned.
@@ -39,6 +41,7 @@ impl Leadership {
             epoch,
             acts_from: None,
             acts: false,
+            has_more: false,
             first_seen: IdMap::default(),
             dead_since: BTreeMap::new(),
             next_round: view.now,
@@ -47,22 +50,33 @@ impl Leadership {
             next_aging: view.now,
         };
         let aging = view.table.in_flight().chain(view.table.deleted());
-        for (bundle, _) in aging {
-            leadership.watch_age(view, output, bundle);
+        for (bundle, row) in aging {
+            leadership.watch_age(view, output, bundle, Some(row));
         }
         leadership
     }
 
     /// A bundle has changed.
-    pub(super) fn on_change(&mut self, view: &BrokerView, output: &mut Output, bundle: &BundleId) {
-        self.watch_age(view, output, bundle);
+    pub(super) fn on_change(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        bundle: &BundleId,
+        row: Option<&Row>,
+    ) {
+        self.watch_age(view, output, bundle, row);
         self.watch_ending(view, output, bundle);
     }
 
     /// Notes when this leader first sees the present version of a bundle that must not stay as it
     /// is.
-    fn watch_age(&mut self, view: &BrokerView, output: &mut Output, bundle: &BundleId) {
-        let row = view.table.get(bundle);
+    fn watch_age(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        bundle: &BundleId,
+        row: Option<&Row>,
+    ) {
         let state = Row::state_of(row);
         let version = Row::version_of(row);
         let destination = row.filter(|_| state == State::Assigning);
@@ -74,12 +88,14 @@ impl Leadership {
         }
         if !state.is_in_flight() && state != State::Deleted {
             self.first_seen.remove(bundle);
-        } else if self
-            .first_seen
-            .get(bundle)
-            .is_none_or(|(seen, _)| *seen != version)
-        {
-            self.first_seen.insert(bundle.clone(), (version, view.now));
+        } else {
+            let seen = self
+                .first_seen
+                .entry(bundle.clone())
+                .or_insert((version, view.now));
+            if seen.0 != version {
+                *seen = (version, view.now);
+            }
         }
     }
 

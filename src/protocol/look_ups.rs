@@ -45,6 +45,7 @@ pub(super) struct WaitingLookUps {
 
 impl WaitingLookUps {
     /// Marks the look-ups of a bundle: they are checked before the step ends.
+    #[inline]
     pub(super) fn touch(&mut self, bundle: &BundleId) {
         if self.by_bundle.contains_key(bundle) {
             self.touched.insert(bundle.clone());

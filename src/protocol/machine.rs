@@ -30,9 +30,10 @@ use super::timers::Timer;
 use super::view::BrokerView;
 use super::wanted::Wanted;
 use crate::clock::{Tick, UnixTime};
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::BrokerId;
 use crate::log::{Payload, TailItem};
 use crate::planner::Placement;
+use crate::table::RowChange;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -140,8 +141,16 @@ impl Protocol {
         self.output.take_effects()
     }
 
+    /// Takes an emptied list of effects back, to use its memory again.
+    pub(crate) fn reuse(&mut self, empty: Vec<Effect>) {
+        self.output.reuse(empty);
+    }
+
     /// Gives the effects, with as many entries as may be under way.
     pub(crate) fn send(&mut self) -> Vec<Effect> {
+        self.output
+            .timers
+            .drop_ended(|id| self.bundles.is_running(id));
         if !self.view.leaving.is_closed() {
             self.appends.send(&self.view, &mut self.output);
         }
@@ -190,12 +199,12 @@ impl Protocol {
     }
 
     /// Marks all that depends on a bundle's row: it is reconciled before the step ends.
-    fn touch(&mut self, bundle: &BundleId) {
+    fn touch(&mut self, RowChange { bundle, after, .. }: &RowChange) {
         self.bundles.touch(bundle);
         self.operations.touch(bundle);
         self.look_ups.touch(bundle);
         if let Some(leadership) = &mut self.leadership {
-            leadership.on_change(&self.view, &mut self.output, bundle);
+            leadership.on_change(&self.view, &mut self.output, bundle, after.as_ref());
         }
     }
 

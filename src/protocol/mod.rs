@@ -83,6 +83,7 @@ mod requests;
 mod session;
 pub mod signals;
 mod timers;
+mod touched;
 mod view;
 mod wanted;
 

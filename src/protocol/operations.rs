@@ -5,28 +5,29 @@ use super::given_away::GivenAway;
 use super::goal::{Goal, Progress, Subject};
 use super::io::Ticket;
 use super::output::Output;
+use super::touched::Touched;
 use super::view::BrokerView;
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position, SessionToken};
 use crate::state::{Phase, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Names a command under way. Several requests may share one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct OperationId(u64);
 
 /// The commands under way.
 #[derive(Debug, Default)]
 pub(super) struct Operations {
     count: u64,
-    all: BTreeMap<OperationId, Operation>,
-    by_bundle: IdMap<BundleId, BTreeSet<OperationId>>,
+    all: IdMap<OperationId, Operation>,
+    by_bundle: IdMap<BundleId, Vec<OperationId>>,
     /// The first one about each namespace or broker.
     by_subject: IdMap<Subject, OperationId>,
-    by_ticket: BTreeMap<Ticket, OperationId>,
+    by_ticket: IdMap<Ticket, OperationId>,
     /// Those that drain a broker, and how far each is.
     drains: BTreeMap<OperationId, Drain>,
     /// Bundles whose operations are to be checked.
-    touched: BTreeSet<BundleId>,
+    touched: Touched,
 }
 
 /// How far a drain is.
@@ -89,7 +90,7 @@ impl Operations {
         self.count += 1;
         let id = OperationId(self.count);
         if let Some(bundle) = subject.bundle() {
-            self.by_bundle.entry(bundle.clone()).or_default().insert(id);
+            self.by_bundle.entry(bundle.clone()).or_default().push(id);
         } else {
             self.by_subject.entry(subject.clone()).or_insert(id);
         }
@@ -132,7 +133,7 @@ impl Operations {
         if let Some(bundle) = operation.subject.bundle()
             && let Some(ids) = self.by_bundle.get_mut(bundle)
         {
-            ids.remove(&id);
+            ids.retain(|other| *other != id);
             if ids.is_empty() {
                 self.by_bundle.remove(bundle);
             }
@@ -145,7 +146,7 @@ impl Operations {
 
     /// Ends all operations. Gives the requests that wait, and the bundle of each.
     pub(super) fn drain(&mut self) -> Vec<(Ticket, Option<BundleId>)> {
-        let tickets: Vec<Ticket> = self.by_ticket.keys().copied().collect();
+        let tickets: BTreeSet<Ticket> = self.by_ticket.keys().copied().collect();
         let waiting = tickets
             .into_iter()
             .filter_map(|ticket| Some((ticket, self.leave(ticket)?.bundle().cloned())));
@@ -159,8 +160,9 @@ impl Operations {
 
     /// What the operations are about whose entry has not been read.
     pub(super) fn unconfirmed(&self) -> impl Iterator<Item = &Subject> {
-        let open = self.all.values().filter(|operation| !operation.accepted);
-        open.map(|operation| &operation.subject)
+        let open = self.all.iter().filter(|(_, operation)| !operation.accepted);
+        let in_order: BTreeMap<_, _> = open.collect();
+        in_order.into_values().map(|operation| &operation.subject)
     }
 
     pub(super) fn has_drains(&self) -> bool {
@@ -196,9 +198,11 @@ impl Operations {
         output: &mut Output,
         bundle: &BundleId,
     ) {
-        let ids = self.by_bundle.get(bundle).cloned().unwrap_or_default();
-        for id in ids {
-            self.check(view, output, id);
+        match self.by_bundle.get(bundle).map_or(&[][..], Vec::as_slice) {
+            &[id] => self.check(view, output, id),
+            ids => Vec::from(ids)
+                .into_iter()
+                .for_each(|id| self.check(view, output, id)),
         }
     }
 
@@ -213,7 +217,7 @@ impl Operations {
             return;
         };
         let row = view.table.get(bundle);
-        match goal.progress(&view.table, bundle) {
+        match goal.progress(&view.table, bundle, row) {
             Progress::OnTheWay => {}
             Progress::Complete(position) => {
                 // If the row is gone, the last entry read has completed it.
@@ -254,7 +258,7 @@ impl Operations {
                 if operation.accepted && namespaces.get(namespace) != Some(&Phase::BeingDeleted))
         };
         let over = self.all.iter();
-        let over: Vec<OperationId> = over
+        let over: BTreeSet<OperationId> = over
             .filter(|(_, operation)| is_over(operation))
             .map(|(id, _)| *id)
             .collect();

@@ -44,6 +44,13 @@ impl Output {
         self.push(Effect::Answer { ticket, answer });
     }
 
+    /// Takes an emptied list back, to use its memory again.
+    pub(super) fn reuse(&mut self, empty: Vec<Effect>) {
+        if self.effects.capacity() == 0 {
+            self.effects = empty;
+        }
+    }
+
     /// Takes out the effects, in order.
     pub(super) fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)

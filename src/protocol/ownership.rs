@@ -58,7 +58,7 @@ impl Ownership<'_> {
         self.preparations
             .cancel_outdated(self.view, self.output, bundle);
         let is_overdue = self.bundles.is_overdue(bundle);
-        if !is_overdue && !matches!(want, Want::Serve) {
+        if !self.bundles.tried.is_empty() && !is_overdue && !matches!(want, Want::Serve) {
             self.bundles.tried.remove(bundle);
         }
         match (self.bundles.stage(bundle).cloned(), row) {

@@ -153,6 +153,9 @@ impl Preparations {
         output: &mut Output,
         bundle: &BundleId,
     ) {
+        if self.causes.is_empty() && self.targets.is_empty() {
+            return;
+        }
         let is_over = |cause: &Cause| !stands(view, bundle, cause.version);
         let is_over = self.causes.get(bundle).is_some_and(is_over);
         let ended = is_over.then(|| self.causes.remove(bundle)).flatten();

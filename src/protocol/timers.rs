@@ -6,7 +6,7 @@ use crate::clock::Tick;
 use crate::ids::{BundleId, EntryId, SessionToken};
 use std::collections::{BTreeSet, VecDeque};
 
-/// Something that becomes due. A timer is never cancelled: the code that it wakes checks whether
+/// Something that becomes due. A timer need not be cancelled: the code that it wakes checks whether
 /// there is still something to do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
@@ -63,6 +63,24 @@ impl Timers {
         }
     }
 
+    /// Drops the first timers of hooks for as long as their hooks have ended. Most end at once, and
+    /// their timers would take memory for a minute.
+    pub(super) fn drop_ended(&mut self, is_running: impl Fn(HookId) -> bool) {
+        for queue in &mut self.in_order {
+            while let Some((_, Timer::Hook(id) | Timer::Confirm(id))) = queue.front()
+                && !is_running(*id)
+            {
+                queue.pop_front();
+            }
+        }
+        self.find_next();
+    }
+
+    fn find_next(&mut self) {
+        let first = self.in_order.iter().filter_map(VecDeque::front);
+        self.next = first.chain(self.sorted.first()).map(|(at, _)| *at).min();
+    }
+
     /// When the next one becomes due.
     pub(super) const fn next(&self) -> Option<Tick> {
         self.next
@@ -74,8 +92,7 @@ impl Timers {
         let mut queues = self.in_order.iter_mut();
         let queue = queues.find(|queue| queue.front().is_some_and(|(at, _)| *at == due));
         let (_, timer) = queue.map_or_else(|| self.sorted.pop_first(), VecDeque::pop_front)?;
-        let first = self.in_order.iter().filter_map(VecDeque::front);
-        self.next = first.chain(self.sorted.first()).map(|(at, _)| *at).min();
+        self.find_next();
         Some(timer)
     }
 }

@@ -129,6 +129,7 @@ impl<Broker> Record<Broker> {
 
 impl<Broker> Record<Broker> {
     /// The same record, with each broker's name replaced by the result of `name`.
+    #[inline(always)]
     pub(crate) fn map<'a, Other>(&'a self, name: impl Fn(&'a Broker) -> Other) -> Record<Other> {
         match self {
             Self::Free => Record::Free,

@@ -13,9 +13,10 @@ use super::rejection::Rejection;
 use super::rules::{MERGES, OFFERS};
 use super::transition::{Context, destination, is_of_offers, resolve_by, resolve_change};
 use super::view::{Phase, View};
-use crate::ids::{BrokerId, BundleId, Cuts, Epoch, Fence, Holder, KeyRange, Namespace, Position};
+use crate::ids::{
+    BrokerId, BundleId, Cuts, Epoch, Fence, Holder, IdMap, KeyRange, Namespace, Position,
+};
 use std::borrow::Borrow;
-use std::collections::HashSet;
 
 /// Judges the entry at `position` against everything before it.
 ///
@@ -251,12 +252,13 @@ impl Merge {
 
 /// The first bundle that an entry would change twice.
 fn find_twice(rows: &[(BundleId, Option<Row>)]) -> Option<&BundleId> {
-    if rows.len() == 1 {
+    // Brokers mostly write their changes in order.
+    if rows.is_sorted_by(|(one, _), (next, _)| one < next) {
         return None;
     }
-    let mut seen = HashSet::with_capacity(rows.len());
+    let mut seen = IdMap::with_capacity_and_hasher(rows.len(), Default::default());
     let mut bundles = rows.iter().map(|(bundle, _)| bundle);
-    bundles.find(|bundle| !seen.insert(*bundle))
+    bundles.find(|bundle| seen.insert(*bundle, ()).is_some())
 }
 
 /// The children that a finished split creates. Their ranges come from the splitting record, and its

@@ -15,6 +15,7 @@ use std::borrow::Borrow;
 /// # Errors
 ///
 /// The [`Rejection`] if the change is not allowed.
+#[inline]
 pub fn resolve_change(
     kept: Option<&Row>,
     change: &Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>,
@@ -34,6 +35,7 @@ pub(super) fn is_of_offers(kept: &Row, next: &Record<impl Borrow<BrokerId>>) -> 
 }
 
 /// Like [`resolve_change`], by one table of rules.
+#[inline(always)]
 pub(super) fn resolve_by(
     table: &'static [Rule],
     kept: Option<&Row>,
@@ -114,6 +116,7 @@ pub(super) fn destination(record: &Record<impl Borrow<BrokerId>>) -> Option<&Bro
 
 /// Whether the author may make the transition. The caller has checked that the epoch of a leader is
 /// not outdated.
+#[inline]
 fn speaks(by: By, kept: &Record, author: Holder<&BrokerId>) -> bool {
     match by {
         By::Anyone | By::Leader => true,

@@ -28,6 +28,11 @@ pub(crate) fn receive_within<T>(
     })
 }
 
+/// Waits for a notification. As there is no time, the limit never ends the wait.
+pub(crate) fn wait_within<T>(on: &Condvar, guard: &mut MutexGuard<'_, T>, _limit: Duration) {
+    on.wait(guard);
+}
+
 /// A mutex without poisoning: a panic is handled where it happens.
 #[derive(Default)]
 pub(crate) struct Mutex<T>(sync::Mutex<T>);
@@ -35,6 +40,13 @@ pub(crate) struct Mutex<T>(sync::Mutex<T>);
 impl<T> Mutex<T> {
     pub(crate) fn new(value: T) -> Self {
         Self(sync::Mutex::new(value))
+    }
+
+    pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+        Some(MutexGuard {
+            mutex: &self.0,
+            held: Some(self.0.try_lock().ok()?),
+        })
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
@@ -60,6 +72,14 @@ impl<T> fmt::Debug for Mutex<T> {
 pub(crate) struct MutexGuard<'a, T> {
     mutex: &'a sync::Mutex<T>,
     held: Option<sync::MutexGuard<'a, T>>,
+}
+
+impl<T> MutexGuard<'_, T> {
+    pub(crate) fn unlocked(guard: &mut Self, meanwhile: impl FnOnce()) {
+        drop(guard.held.take());
+        meanwhile();
+        guard.held = Some(held(guard.mutex));
+    }
 }
 
 impl<T> Deref for MutexGuard<'_, T> {
@@ -138,9 +158,7 @@ impl Condvar {
 
     /// Lets other threads run, then returns.
     pub(crate) fn wait_for<T>(&self, guard: &mut MutexGuard<'_, T>, _limit: Duration) {
-        drop(guard.held.take());
-        thread::yield_now();
-        guard.held = Some(held(guard.mutex));
+        MutexGuard::unlocked(guard, thread::yield_now);
     }
 
     pub(crate) fn wait_while_for<T>(

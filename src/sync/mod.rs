@@ -6,13 +6,15 @@
 
 #[cfg(shuttle)]
 mod checked;
+mod pipeline;
+
+pub(crate) use pipeline::pipeline;
 
 #[cfg(shuttle)]
 pub(crate) use checked::{
-    Condvar, Mutex, MutexGuard, RwLock, atomic, mpsc, receive_within, thread,
+    Condvar, Mutex, MutexGuard, RwLock, atomic, mpsc, receive_within, thread, wait_within,
 };
 #[cfg(not(shuttle))]
-#[cfg_attr(not(feature = "receive"), allow(unused_imports))]
 pub(crate) use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 #[cfg(not(shuttle))]
 pub(crate) use std::{
@@ -27,4 +29,14 @@ pub(crate) fn receive_within<T>(
     limit: std::time::Duration,
 ) -> Result<T, mpsc::RecvTimeoutError> {
     from.recv_timeout(limit)
+}
+
+/// Waits for a notification, but no longer than the limit.
+#[cfg(not(shuttle))]
+pub(crate) fn wait_within<T>(
+    on: &Condvar,
+    guard: &mut MutexGuard<'_, T>,
+    limit: std::time::Duration,
+) {
+    on.wait_for(guard, limit);
 }

@@ -1,14 +1,14 @@
 //! Reads a log for a table: snapshots where entries were trimmed, entries everywhere else.
 
 use super::error::Error;
-use super::fold::Table;
-use super::rows::SlotHints;
+use super::fold::{Hints, Table};
 use crate::clock::Tick;
 use crate::ids::Position;
-use crate::log::{EventLog, Member, Payload, ReadError, Replayed, Tail, TailItem};
+use crate::log::{EventLog, Member, Payload, ReadAhead, ReadError, Replayed, Tail, TailItem};
 use crate::snapshot::Snapshot;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 impl Table {
@@ -64,8 +64,9 @@ pub struct Feed {
     gathers: bool,
     /// The gathered items that were not returned yet.
     gathered: VecDeque<FeedItem>,
-    /// Where the rows probably are in the table that is being replayed.
-    hints: SlotHints,
+    /// What is known by number of the table that is being replayed.
+    hints: Hints,
+    read_ahead: ReadAhead,
 }
 
 /// The result of [`Feed::replay`].
@@ -98,7 +99,8 @@ impl Feed {
             tail: None,
             gathers: false,
             gathered: VecDeque::new(),
-            hints: SlotHints::default(),
+            hints: Hints::default(),
+            read_ahead: ReadAhead::default(),
         }
     }
 
@@ -131,6 +133,16 @@ impl Feed {
         self.next_item(|tail| tail.next(limit))
     }
 
+    /// As [`Tail::poll_ready`].
+    pub(crate) fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
+        let tail = self.tail.as_mut().filter(|_| self.gathered.is_empty());
+        let item = tail.map_or(Poll::Ready(None), |tail| tail.poll_ready(waker));
+        if let Poll::Ready(Some(TailItem::Payload { position, .. })) = &item {
+            self.next = position.next();
+        }
+        item
+    }
+
     /// Applies some of the next entries to a table, which must have applied everything read so far.
     /// For callers that do not need the result of each entry. Applies nothing from `end` on. Waits
     /// if there is nothing to read yet, but no longer than `limit`.
@@ -156,6 +168,7 @@ impl Feed {
     ) -> Result<Replay, Error> {
         let (mut entries, mut read_to, mut applied) = (0, table.next(), Ok(()));
         let mut hints = std::mem::take(&mut self.hints);
+        let mut read_ahead = std::mem::take(&mut self.read_ahead);
         let mut take = |position: Position, replayed: Replayed<'_>| {
             read_to = replayed.end(position);
             let wanted = replayed.within(position, table.next()..end);
@@ -168,7 +181,7 @@ impl Feed {
             }
         };
         let read = self.read(|tail| {
-            if tail.replay(&mut take)? {
+            if read_ahead.replay(tail, end, &mut take)? {
                 return Ok(None);
             }
             let item = tail.next(limit)?;
@@ -184,7 +197,7 @@ impl Feed {
         }
         let has_caught_up = matches!(read, Ok(Some(Next::Tail(Some(_)))));
         if !has_caught_up {
-            self.hints = hints;
+            (self.hints, self.read_ahead) = (hints, read_ahead);
         }
         self.next = table.next();
         if read_to > self.next || read.is_err() {

@@ -4,6 +4,8 @@ mod queries;
 mod replay;
 mod view;
 
+pub(super) use replay::Hints;
+
 use super::digest::Digest;
 use super::error::Error;
 use super::index::Indexes;
@@ -47,6 +49,8 @@ pub struct Table {
     facts: Facts,
     /// The sessions among the facts, by hash.
     sessions: IdMap<BrokerId, SessionToken>,
+    /// How often they have changed.
+    session_changes: u64,
     rows: Rows,
     offers: IdMap<BundleId, Offer>,
     /// Built on first use, then kept up to date.
@@ -88,6 +92,7 @@ impl Default for Table {
         Self {
             facts: Facts::default(),
             sessions: IdMap::default(),
+            session_changes: 0,
             rows: Rows::default(),
             indexes: OnceLock::new(),
             offers: IdMap::default(),
@@ -156,7 +161,7 @@ impl Table {
     /// [`Error::NewerRules`] if the entry requires newer rules than this library knows. The table
     /// stays unchanged.
     pub fn apply(&mut self, position: Position, entry: &Entry) -> Result<Option<Applied>, Error> {
-        let mut changes = Vec::new();
+        let mut changes = Vec::with_capacity(entry.changes().len());
         let verdict = self.fold_entry(position, entry, Some(&mut changes))?;
         Ok(verdict.map(|verdict| {
             let (outcome, fact) = match verdict {
@@ -187,6 +192,7 @@ impl Table {
         entry: &Entry,
         changes: Option<&mut Vec<RowChange>>,
     ) -> Result<Option<Ruling>, Error> {
+        self.rows.prefetch_changes(entry.changes());
         self.fold(position, entry.signature(), changes, |table, rows| {
             resolve_into(table, position, entry, rows)
         })
@@ -224,7 +230,9 @@ impl Table {
             self.begin(fact);
         }
         for (bundle, after) in resolved.rows.drain(..) {
-            self.offers.remove(&bundle);
+            if !self.offers.is_empty() {
+                self.offers.remove(&bundle);
+            }
             let Some(changes) = &mut changes else {
                 self.set(&bundle, after);
                 continue;
@@ -251,6 +259,7 @@ impl Table {
         self.facts.note_author(&author, epoch);
         if known < Some(session) {
             self.sessions.insert(author.broker, session);
+            self.session_changes += 1;
         }
     }
 
@@ -345,6 +354,7 @@ impl Table {
     }
 
     /// Replaces a row, and returns the one before.
+    #[inline(always)]
     fn replace(&mut self, slot: SlotId, row: Row) -> Option<Row> {
         let before = self.rows.replace(slot, row);
         self.index(slot, before.as_ref());
@@ -352,6 +362,7 @@ impl Table {
     }
 
     /// Updates the indexes, if they exist, after the row in a slot has changed.
+    #[inline]
     fn index(&mut self, slot: SlotId, before: Option<&Row>) {
         if let Some(indexes) = self.indexes.get_mut() {
             let after = self.rows.row(slot).map(|(_, row)| row);

@@ -3,9 +3,10 @@
 use super::slots::{SlotId, Slots};
 use crate::ids::{BundleId, IdMap, KeyRange, Namespace, id_hash};
 use crate::log::Entries;
-use crate::state::{Phase, Row, State};
+use crate::state::{Change, Phase, Row, State};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
+use std::borrow::Borrow;
 
 /// All rows.
 #[derive(Clone, Debug, Default)]
@@ -16,6 +17,8 @@ pub(super) struct Rows {
     /// The occupied slots, by the hash of their bundle.
     by_bundle: HashTable<SlotId>,
     namespaces: IdMap<Namespace, NamespaceRows>,
+    /// How many namespaces are being deleted.
+    ending_count: usize,
 }
 
 /// The slots in which rows probably are, by the numbers that the log gives to their bundles. Any
@@ -98,10 +101,20 @@ impl Rows {
     }
 
     /// The phase of a namespace; none if it does not exist.
+    #[inline]
     pub(super) fn phase(&self, namespace: &Namespace) -> Option<Phase> {
         self.namespaces
             .get(namespace)
             .map(|namespace_rows| namespace_rows.phase)
+    }
+
+    /// The phase of the namespace of a bundle that has a row.
+    #[inline]
+    pub(super) fn phase_of_row(&self, bundle: &BundleId) -> Option<Phase> {
+        match self.ending_count {
+            0 => Some(Phase::Live),
+            _ => self.phase(bundle.namespace()),
+        }
     }
 
     /// The slot of a bundle.
@@ -110,10 +123,13 @@ impl Rows {
         self.by_bundle.find(id_hash(bundle), is_it).copied()
     }
 
-    /// Looks up the probable slots of the bundles in these entries, and reads their rows to bring
-    /// them into the processor's cache. No read depends on another one, so the processor waits for
-    /// many of them at once.
+    /// Looks up the probable slots of the bundles in these entries, and brings their names and rows
+    /// into the processor's cache.
     pub(super) fn prefetch(&self, hints: &mut SlotHints, entries: Entries<'_>) {
+        let names = entries
+            .bundles()
+            .map(|(number, bundle)| hints.get(number) ^ bundle.range().lower());
+        std::hint::black_box(names.fold(0, |all, one| all ^ one));
         let SlotHints(slots) = hints;
         slots.resize(entries.bundle_count(), NO_SLOT);
         for (number, bundle) in entries.bundles() {
@@ -126,29 +142,49 @@ impl Rows {
                 *slot = found.copied().unwrap_or(NO_SLOT);
             }
         }
-        let rows = entries
-            .bundles()
-            .filter_map(|(number, _)| self.row(hints.get(number)));
-        std::hint::black_box(rows.fold(0, |all, (_, row)| all ^ row.version.get()));
+        self.slots
+            .prefetch(entries.bundles().map(|(number, _)| hints.get(number)));
     }
 
-    /// The slot of a bundle: the one in its hint, or else by look-up.
+    /// The same for the changes of one entry, if it has many.
+    pub(super) fn prefetch_changes<Broker>(
+        &self,
+        changes: &[Change<impl Borrow<BundleId>, Broker>],
+    ) {
+        for changes in changes.as_chunks::<16>().0 {
+            let hashes = changes
+                .each_ref()
+                .map(|change| id_hash(change.bundle.borrow()));
+            let slots = hashes.map(|hash| self.by_bundle.find(hash, |_| true));
+            self.slots.prefetch(
+                slots
+                    .into_iter()
+                    .map(|slot| slot.copied().unwrap_or(NO_SLOT)),
+            );
+        }
+    }
+
+    /// The slot and row of a bundle: those of its hint, or else by look-up.
+    #[inline]
     pub(super) fn find(
         &self,
         hints: &mut SlotHints,
         number: u32,
         bundle: &BundleId,
-    ) -> Option<SlotId> {
+    ) -> Option<(SlotId, &Row)> {
         let hint = hints.get(number);
-        if self.row(hint).is_some_and(|(found, _)| found == bundle) {
-            return Some(hint);
+        if let Some((_, row)) = self.row(hint).filter(|(found, _)| *found == bundle) {
+            return Some((hint, row));
         }
         let slot = self.slot(bundle)?;
-        *hints.0.get_mut(number as usize)? = slot;
-        Some(slot)
+        if let Some(hint) = hints.0.get_mut(number as usize) {
+            *hint = slot;
+        }
+        self.row(slot).map(|(_, row)| (slot, row))
     }
 
     /// The row in a slot.
+    #[inline]
     pub(super) fn row(&self, slot: SlotId) -> Option<(&BundleId, &Row)> {
         let (bundle, row) = self.slots.get(slot)?;
         Some((bundle, row))
@@ -191,6 +227,8 @@ impl Rows {
 
     /// Sets the phase of a namespace. None removes the namespace, whose rows must go too.
     pub(super) fn set_phase(&mut self, namespace: &Namespace, phase: Option<Phase>) {
+        self.ending_count += usize::from(phase == Some(Phase::BeingDeleted));
+        self.ending_count -= usize::from(self.phase(namespace) == Some(Phase::BeingDeleted));
         match (phase, self.namespaces.get_mut(namespace)) {
             (Some(phase), Some(namespace_rows)) => namespace_rows.phase = phase,
             (Some(phase), None) => {
@@ -203,6 +241,7 @@ impl Rows {
     }
 
     /// Replaces a row, and returns the one before.
+    #[inline]
     pub(super) fn replace(&mut self, slot: SlotId, row: Row) -> Option<Row> {
         let (_, kept) = self.slots.get_mut(slot)?.as_mut()?;
         Some(std::mem::replace(kept, row))

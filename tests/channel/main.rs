@@ -8,6 +8,7 @@ mod end_to_end;
 mod executors;
 mod hello_example;
 mod loads;
+mod log_in_files;
 mod own_numbers;
 mod prepared;
 mod refresh;

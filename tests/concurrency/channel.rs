@@ -3,7 +3,7 @@
 
 use super::{explore, explore_some};
 use crate::support::by_hand::ByHand;
-use deedbook::channel::{Channel, Cluster, CommandError};
+use deedbook::channel::{Channel, Cluster, CommandError, Completion, OwnershipHandler};
 use deedbook::clock::{ManualClock, Tick};
 use deedbook::ids::{BrokerId, BundleId, Epoch, Fence, KeyRange, LogId, Position};
 use deedbook::log::{
@@ -112,6 +112,53 @@ fn a_listener_may_drop_the_last_handle() {
             created.wait().unwrap().unwrap();
             dropped.recv().unwrap();
             b.close(LIMIT).wait().unwrap();
+        },
+        SCHEDULES,
+    );
+}
+
+/// Its acquire hook for one namespace blocks until the test lets it go on.
+struct Blocking(Mutex<mpsc::Receiver<()>>);
+
+impl OwnershipHandler for Blocking {
+    fn acquire(&self, bundle: &BundleId, _: Fence, done: Completion) {
+        if bundle.namespace().as_str() == "acme/slow" {
+            self.0.lock().unwrap().recv().unwrap();
+        }
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+}
+
+/// The thread that steps the protocol also calls the hooks, so another one must take over.
+#[test]
+fn a_hook_that_blocks_holds_up_no_earlier_hook_and_no_command() {
+    explore_some(
+        || {
+            let (go_on, waits) = mpsc::channel();
+            let builder = Channel::join(cluster(), name("a"));
+            let a = builder
+                .handler(Blocking(Mutex::new(waits)))
+                .start()
+                .unwrap();
+            a.ready().wait().unwrap();
+            let create = |namespace: &str| {
+                let bundle = BundleId::new(namespace.parse().unwrap(), KeyRange::FULL);
+                a.create_namespace(bundle.namespace(), None)
+                    .wait_result()
+                    .unwrap();
+                bundle
+            };
+            let bundles = ["acme/quick", "acme/slow"].map(create);
+            let [quick, slow] = bundles.map(|bundle| a.on(&bundle).assign(name("a")));
+            quick.wait_result().unwrap();
+            create("acme/meanwhile");
+            assert_eq!(slow.get(), None);
+            go_on.send(()).unwrap();
+            slow.wait_result().unwrap();
         },
         SCHEDULES,
     );

@@ -2,6 +2,7 @@
 //! beside a writing process.
 #![cfg(test)]
 
+mod batches;
 mod corruption;
 mod crash;
 mod crash_programs;

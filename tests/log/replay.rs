@@ -5,11 +5,11 @@ use crate::support;
 use crate::support::at;
 use crate::support::files;
 use crate::support::history::{Step, World, steps};
-use deedbook::ids::Position;
+use deedbook::ids::{BundleId, Cuts, Holder, KeyRange, Position, SessionToken};
 use deedbook::log::file::FileLog;
 use deedbook::log::{EventLog, Member, MemberLog, Payload, TailItem};
-use deedbook::state::Body;
-use deedbook::storage::MemoryStorage;
+use deedbook::state::{Body, Change, Entry, Record};
+use deedbook::storage::{MemoryStorage, Storage};
 use deedbook::table::{Feed, FeedItem, Replay, Table};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -92,6 +92,88 @@ proptest! {
         let end = feed.replay(&mut table, at(u64::MAX), Duration::ZERO);
         prop_assert_eq!(end, Ok(Replay::CaughtUp));
     }
+}
+
+/// A log that is long enough to be read ahead, in several segments that number names differently.
+/// Each change counts only if the one before it of the same bundle did.
+fn long_log(storage: &MemoryStorage) -> Arc<dyn EventLog> {
+    let log = files::builder(storage)
+        .segment_bytes(128 << 10)
+        .open()
+        .unwrap();
+    let cuts = Cuts::even(KeyRange::FULL, 3001).unwrap();
+    let namespace = files::bundle(0).namespace().clone();
+    let bundles: Vec<_> = BundleId::new(namespace.clone(), KeyRange::FULL)
+        .children(&cuts)
+        .collect();
+    let create = Body::CreateNamespace {
+        namespace,
+        cuts: Some(cuts),
+        applied: at(0),
+    };
+    let created = files::append_now(&log, &Arc::new(support::entry("a2", None, create)));
+    assert_eq!(created.unwrap().position, at(2));
+    let brokers: Vec<_> = (0..7).map(files::broker).collect();
+    for (counter, bundle) in (0..50_000_u64).zip(bundles.iter().cycle()) {
+        // The destination passes the bundle on.
+        let [author, destination] =
+            [counter, counter + 3001].map(|turn| brokers[turn as usize % 7].clone());
+        let change = Change {
+            bundle: bundle.clone(),
+            expected: at(counter.saturating_sub(3000) + 2),
+            next: Some(Record::Assigning { destination }),
+        };
+        let author = Holder::new(author, SessionToken::new(9));
+        let body = Body::Changes(vec![change]);
+        drop(files::append(
+            &log,
+            &Arc::new(Entry {
+                author,
+                counter,
+                epoch: None,
+                body,
+            }),
+        ));
+        if counter % 500 == 499 {
+            log.drive();
+        }
+    }
+    drop(log);
+    Arc::new(files::builder(storage).open_read_only().unwrap())
+}
+
+#[test]
+fn a_long_replay_stops_where_it_is_told_to_and_at_damage() {
+    let storage = MemoryStorage::new();
+    let log = long_log(&storage);
+    let (mut feed, mut table) = (Feed::new(Arc::clone(&log), at(1)), Table::default());
+    for end in [at(40_123), at(50_003)] {
+        while table.next() < end {
+            feed.replay(&mut table, end, Duration::ZERO).unwrap();
+        }
+        assert_eq!(
+            (table.next(), table.digest()),
+            (end, table_at(&*log, end).digest())
+        );
+        assert!(
+            table
+                .rows()
+                .all(|(_, row)| row.version.get() + 3001 >= end.get())
+        );
+    }
+
+    let names = storage.list().unwrap();
+    let firsts = names
+        .iter()
+        .filter_map(|name| name.strip_suffix(".log")?.parse().ok());
+    let first: u64 = firsts.filter(|first| *first > 25_000).min().unwrap();
+    let before = table_at(&*log, at(first));
+    assert!(storage.flip(&format!("{first:020}.log"), 8 * 100));
+    let (mut feed, mut table) = (Feed::new(log, at(1)), Table::default());
+    while let Ok(replay) = feed.replay(&mut table, at(u64::MAX), Duration::ZERO) {
+        assert_ne!(replay, Replay::CaughtUp);
+    }
+    assert_eq!((table.next(), table.digest()), (at(first), before.digest()));
 }
 
 /// The next item, which must exist.

@@ -29,8 +29,6 @@ pub enum Bound {
 /// is not measured.
 #[derive(Clone, Copy, Debug)]
 pub struct Goal {
-    /// Its name.
-    pub name: &'static str,
     /// The figure that is compared.
     pub figure: &'static str,
     /// The subject whose figure is divided.
@@ -39,4 +37,12 @@ pub struct Goal {
     pub to: &'static str,
     /// The limit of the ratio.
     pub bound: Bound,
+}
+
+impl Goal {
+    /// Says which ratio it is.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("{} of {} to {}", self.figure, self.of, self.to)
+    }
 }

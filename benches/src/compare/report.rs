@@ -57,8 +57,8 @@ fn sentence(ratio: &Ratio) -> String {
     let (sign, bound) = sign(goal.bound);
     let verdict = if ratio.is_met() { "met" } else { "missed" };
     format!(
-        "{}: {} of {} to {} = {median:.2} ({min:.2}-{max:.2}), goal {sign} {bound}: {verdict}",
-        goal.name, goal.figure, goal.of, goal.to
+        "{} = {median:.2} ({min:.2}-{max:.2}), goal {sign} {bound}: {verdict}",
+        goal.name()
     )
 }
 
@@ -124,7 +124,7 @@ fn case(result: &CaseResult) -> Value {
     let goal = |ratio: &Ratio| {
         let (sign, bound) = sign(ratio.goal.bound);
         object!({
-            "name": ratio.goal.name,
+            "name": ratio.goal.name(),
             "figure": ratio.goal.figure,
             "of": ratio.goal.of,
             "to": ratio.goal.to,

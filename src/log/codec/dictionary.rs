@@ -1,11 +1,10 @@
 //! The names in a series of payloads, and their numbers.
 
 use super::error::Error;
-use super::numbered::{Head, NumberedChange};
+use super::numbered::{Names, NumberedChange};
 use super::numbers::Numbers;
-use crate::ids::{BrokerId, BundleId, Holder, KeyRange, Namespace};
+use crate::ids::{BrokerId, BundleId, KeyRange, Namespace};
 use crate::log::stored::StoredName;
-use crate::state::Change;
 
 /// The names that a series of payloads has introduced, with their numbers.
 ///
@@ -53,36 +52,12 @@ impl Dictionary {
         }
     }
 
-    /// How many bundles have a number.
-    pub(in crate::log) fn bundle_count(&self) -> usize {
-        self.bundles.len()
-    }
-
-    /// Turns the numbers in a change that was [read](Self::decode_into) into names.
-    pub(in crate::log) fn named<'a, Bundle, Broker>(
-        &'a self,
-        change: &NumberedChange,
-    ) -> Change<Bundle, Broker>
-    where
-        Bundle: From<&'a BundleId>,
-        Broker: From<&'a BrokerId>,
-    {
-        let next = change.next.as_ref();
-        Change {
-            bundle: self.bundle_of(change).into(),
-            expected: change.expected,
-            next: next.map(|next| next.map(|number| self.brokers.checked(*number).into())),
+    /// The names that changes refer to.
+    pub(in crate::log) fn names(&self) -> Names<'_> {
+        Names {
+            brokers: self.brokers.all(),
+            bundles: self.bundles.all(),
         }
-    }
-
-    /// The bundle of a change that was [read](Self::decode_into).
-    pub(in crate::log) fn bundle_of(&self, change: &NumberedChange) -> &BundleId {
-        self.bundles.checked(change.bundle)
-    }
-
-    /// The author of an entry that was [read](Self::decode_into).
-    pub(in crate::log) fn author(&self, head: &Head) -> Holder<&BrokerId> {
-        head.author.map(|number| self.brokers.checked(*number))
     }
 
     /// The current state, to roll back to.
@@ -152,6 +127,7 @@ impl Dictionary {
         Ok(())
     }
 
+    #[inline(always)]
     pub(crate) fn broker_number(&mut self, broker: &BrokerId) -> u32 {
         let (number, new) = self.brokers.number(broker);
         if new {

@@ -5,6 +5,9 @@ use crate::ids::id_hash;
 use hashbrown::{HashTable, hash_table};
 use std::hash::Hash;
 
+/// How many names are looked up ahead at a time.
+pub(in crate::log) const PREFETCH_COUNT: usize = 32;
+
 /// Names of one kind. The number of a name is its index in the list.
 #[derive(Clone, Debug)]
 pub(super) struct Numbers<T> {
@@ -24,6 +27,7 @@ impl<T> Default for Numbers<T> {
 
 impl<T: Clone + Eq + Hash> Numbers<T> {
     /// The number of a name, and whether the name is new.
+    #[inline(always)]
     pub(super) fn number(&mut self, name: &T) -> (u32, bool) {
         match self.known(name) {
             Some(number) => (number, false),
@@ -32,9 +36,33 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     }
 
     /// The number of a name that was introduced.
+    #[inline(always)]
     pub(super) fn known(&self, name: &T) -> Option<u32> {
         let is_it = |number: &u32| self.list.get(*number as usize) == Some(name);
         self.by_name.find(id_hash(name), is_it).copied()
+    }
+
+    /// Reads what the look-ups of these names will read. No read of a pass depends on another one,
+    /// so the processor waits for many of them at once.
+    pub(super) fn prefetch<'a>(
+        &'a self,
+        names: impl Iterator<Item = &'a T>,
+        read: impl Fn(&T) -> u32,
+    ) {
+        let mut found = [0; PREFETCH_COUNT];
+        for (hash, name) in found.iter_mut().zip(names) {
+            *hash = id_hash(name);
+        }
+        for hash in &mut found {
+            *hash = self
+                .by_name
+                .find(*hash, |_| true)
+                .map_or(0, |number| u64::from(*number));
+        }
+        let stored = found
+            .iter()
+            .filter_map(|number| self.list.get(*number as usize));
+        std::hint::black_box(stored.fold(0, |all, name| all ^ read(name)));
     }
 
     /// The stored clone of a name, if the name was introduced here.
@@ -64,11 +92,6 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
             .ok_or(Error::UnknownName { number })
     }
 
-    /// The name with a number that was checked when it was read.
-    pub(super) fn checked(&self, number: u32) -> &T {
-        self.name(number).expect("numbers are checked when read")
-    }
-
     /// Forgets all names but the first `len`.
     pub(super) fn truncate(&mut self, len: usize) {
         for number in len..self.list.len() {
@@ -87,7 +110,6 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     }
 
     /// All names, by number.
-    #[cfg(test)]
     pub(super) fn all(&self) -> &[T] {
         &self.list
     }

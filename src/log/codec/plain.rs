@@ -35,15 +35,19 @@ pub(super) fn read(
     Some(head)
 }
 
-/// Writes an entry of changes that only uses known names and has no splits. Returns none for any
-/// other entry. What was written until then means nothing.
-pub(super) fn write(dictionary: &Dictionary, entry: &Entry, bytes: &mut Vec<u8>) -> Option<()> {
+/// Writes an entry of changes without splits into an empty buffer, and introduces its new names.
+/// Returns none for any other entry, and does nothing.
+pub(super) fn write(dictionary: &mut Dictionary, entry: &Entry, bytes: &mut Vec<u8>) -> Option<()> {
     let Body::Changes(changes) = &entry.body else {
         return None;
     };
+    let splits = |change: &Change| matches!(change.next, Some(Record::Splitting { .. }));
+    if changes.len() > CHANGES_MAX || changes.iter().any(splits) {
+        return None;
+    }
     let mut writing = Writing { dictionary, bytes };
     writing.bytes.extend_from_slice(&[0, 0]); // no new names; an entry
-    writing.holder(&entry.author)?;
+    writing.holder(&entry.author);
     writing.number(entry.counter);
     writing.byte(u8::from(entry.epoch.is_some()));
     if let Some(epoch) = entry.epoch {
@@ -51,12 +55,16 @@ pub(super) fn write(dictionary: &Dictionary, entry: &Entry, bytes: &mut Vec<u8>)
     }
     writing.byte(0); // of changes
     writing.number(changes.len() as u64);
-    changes.iter().try_for_each(|change| writing.change(change))
+    changes.iter().for_each(|change| writing.change(change));
+    if !writing.dictionary.introduced.is_empty() {
+        writing.names();
+    }
+    Some(())
 }
 
 /// A record that is being written.
 struct Writing<'a> {
-    dictionary: &'a Dictionary,
+    dictionary: &'a mut Dictionary,
     bytes: &'a mut Vec<u8>,
 }
 
@@ -66,6 +74,7 @@ impl Writing<'_> {
     }
 
     /// Writes a number in as few bytes as possible.
+    #[inline(always)]
     fn number(&mut self, number: u64) {
         match number {
             0..=250 => self.byte(number as u8),
@@ -84,48 +93,79 @@ impl Writing<'_> {
         }
     }
 
-    fn broker(&mut self, name: &BrokerId) -> Option<()> {
-        self.number(self.dictionary.brokers.known(name)?.into());
-        Some(())
+    /// Puts the introduced names in place of the first byte, which says that there are none.
+    fn names(&mut self) {
+        let (mut names, end) = (self.dictionary.take_introduced(), self.bytes.len());
+        self.number(names.len() as u64);
+        for name in names.drain(..) {
+            match name {
+                StoredName::Broker(text) => self.text(0, &text),
+                StoredName::Namespace(text) => self.text(1, &text),
+                StoredName::Bundle {
+                    namespace,
+                    lower,
+                    upper,
+                } => {
+                    self.byte(2);
+                    for number in [namespace, lower, upper] {
+                        self.number(number.into());
+                    }
+                }
+            }
+        }
+        self.dictionary.introduced = names;
+        self.bytes.extend_from_within(1..end);
+        self.bytes.drain(..end);
     }
 
-    fn holder(&mut self, holder: &Holder) -> Option<()> {
-        self.broker(&holder.broker)?;
+    fn text(&mut self, tag: u8, text: &str) {
+        self.byte(tag);
+        self.number(text.len() as u64);
+        self.bytes.extend_from_slice(text.as_bytes());
+    }
+
+    #[inline(always)]
+    fn broker(&mut self, name: &BrokerId) {
+        let number = self.dictionary.broker_number(name);
+        self.number(number.into());
+    }
+
+    fn holder(&mut self, holder: &Holder) {
+        self.broker(&holder.broker);
         self.number(holder.session.get());
-        Some(())
     }
 
-    fn change(&mut self, change: &Change) -> Option<()> {
-        self.number(self.dictionary.bundles.known(&change.bundle)?.into());
+    fn change(&mut self, change: &Change) {
+        let number = self.dictionary.bundle_number(&change.bundle);
+        self.number(number.into());
         self.number(change.expected.get());
         self.byte(u8::from(change.next.is_some()));
-        change.next.iter().try_for_each(|next| self.record(next))
+        change.next.iter().for_each(|next| self.record(next));
     }
 
-    fn record(&mut self, record: &Record) -> Option<()> {
+    fn record(&mut self, record: &Record) {
         match record {
             Record::Free => self.byte(0),
             Record::Assigning { destination } => {
                 self.byte(1);
-                self.broker(destination)?;
+                self.broker(destination);
             }
             Record::Owned { owner } => {
                 self.byte(2);
-                self.holder(owner)?;
+                self.holder(owner);
             }
             Record::Releasing {
                 source,
                 destination,
             } => {
                 self.byte(3);
-                self.holder(source)?;
+                self.holder(source);
                 self.byte(u8::from(destination.is_some()));
-                destination.iter().try_for_each(|name| self.broker(name))?;
+                destination.iter().for_each(|name| self.broker(name));
             }
-            Record::Splitting { .. } => return None,
+            Record::Splitting { .. } => unreachable!("splits take the other way"),
             Record::Deleted => self.byte(5),
         }
-        Some(())
     }
 }
 
@@ -181,6 +221,7 @@ impl<'b> Bytes<'b> {
     }
 
     /// The names that a record introduces.
+    #[inline(always)]
     fn names(&mut self) -> Option<Vec<StoredName>> {
         let count = self.number()?;
         if count == 0 {

@@ -60,7 +60,7 @@ fn second_decode(bytes: &[u8]) -> Option<StoredRecordV1> {
 
 impl Dictionary {
     /// The names by number.
-    fn names(&self) -> (Vec<BrokerId>, Vec<Namespace>, Vec<BundleId>) {
+    fn all_names(&self) -> (Vec<BrokerId>, Vec<Namespace>, Vec<BundleId>) {
         (
             self.brokers.all().to_vec(),
             self.namespaces.all().to_vec(),
@@ -161,17 +161,17 @@ proptest! {
                     short.decode_any(bytes).unwrap();
                     whole.decode_any(bytes).unwrap();
                 }
-                let before = short.names();
+                let before = short.all_names();
                 let entry = short.decode_plain(&bytes).map(Arc::new);
                 let expected = whole.decode_any(&bytes);
                 match entry {
                     Some(entry) => {
                         prop_assert_eq!(expected, Ok(Payload::Entry(entry)));
-                        prop_assert_eq!(short.names(), whole.names());
+                        prop_assert_eq!(short.all_names(), whole.all_names());
                     }
                     None => {
                         prop_assert!(!expected.is_ok_and(|payload| is_plain(&payload)));
-                        prop_assert_eq!(short.names(), before);
+                        prop_assert_eq!(short.all_names(), before);
                     }
                 }
             }
@@ -450,7 +450,7 @@ fn what_counts_as_small_fits() {
         author: holder(broker("a", 0)),
         counter: u64::MAX,
         epoch: Some(Epoch::new(u64::MAX)),
-        body: Body::Changes((0..SMALL_CHANGES_MAX).map(change).collect()),
+        body: Body::Changes((0..CHANGES_MAX).map(change).collect()),
     }));
     let bytes = encode(&payload).unwrap().len();
     assert!(bytes > ENTRY_BYTES_MAX / 2, "{bytes} bytes are no test");

@@ -6,8 +6,8 @@ use super::sink::Sink;
 use super::tail::LiveTail;
 use crate::ids::{Epoch, LogId, Position};
 use crate::log::{
-    Append, AppendResult, EventLog, Guard, Limits, Member, MemberLog, Payload, ReadError,
-    SnapshotError, SnapshotSink, SnapshotSource, Tail, TrimError,
+    Append, AppendResult, AppendResults, EventLog, Guard, Limits, Member, MemberLog, Payload,
+    ReadError, SnapshotError, SnapshotSink, SnapshotSource, Tail, TrimError,
 };
 use crate::pending::Pending;
 use crate::sync::Mutex;
@@ -68,10 +68,11 @@ pub(super) enum Threads {
 impl FileLog {
     /// Starts the threads of an opened log.
     pub(super) fn start(
-        shared: Shared,
+        mut shared: Shared,
         repaired: Repaired,
         threads: Threads,
     ) -> Result<Self, std::io::Error> {
+        shared.has_worker = threads == Threads::Own;
         let shared = Arc::new(shared);
         let owner = Arc::new(Owner {
             shared: Arc::clone(&shared),
@@ -176,6 +177,10 @@ impl EventLog for FileLog {
     fn append(&self, append: Append) -> Pending<AppendResult> {
         self.shared
             .submit(Payload::Entry(append.entry), append.guard)
+    }
+
+    fn append_batch(&self, appends: Vec<Append>) -> Pending<AppendResults> {
+        self.shared.submit_batch(appends)
     }
 
     fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {

@@ -3,11 +3,12 @@
 use super::format::FRAME_PAYLOAD_BYTES_MAX;
 use super::frame::FrameBuilder;
 use super::known::KnownIds;
-use crate::ids::Position;
-use crate::log::codec::{Dictionary, Mark};
+use crate::ids::{Position, SessionToken};
+use crate::log::batch::ResultRun;
+use crate::log::codec::{Dictionary, Mark, PREFETCH_COUNT};
 use crate::log::{
-    AppendError, AppendRefused, AppendResult, Appended, Guard, Indeterminate, Member, Members,
-    Payload,
+    AppendError, AppendRefused, AppendResult, AppendResults, Appended, Guard, Indeterminate,
+    Member, Members, Payload, ReadError,
 };
 use crate::pending::Completer;
 use std::collections::VecDeque;
@@ -18,12 +19,31 @@ const GROUP_BYTES: usize = FRAME_PAYLOAD_BYTES_MAX / 2;
 /// The most submissions for which a new group reserves room.
 const ROOM_MAX: usize = 1024;
 
-/// A submitted payload, and the completer for its result.
+/// A submitted payload.
 #[derive(Debug)]
 pub(super) struct Submission {
     pub(super) payload: Payload,
     pub(super) guard: Guard,
-    pub(super) answer: Completer<AppendResult>,
+    /// Of a batch only the last submission has one.
+    pub(super) reply: Option<Reply>,
+}
+
+/// Where results go.
+#[derive(Debug)]
+pub(super) enum Reply {
+    One(Completer<AppendResult>),
+    /// It gets all results since the reply before it.
+    Batch(Completer<AppendResults>),
+}
+
+impl Reply {
+    /// Makes a thread that waits for it the driver; false if none waits.
+    pub(super) fn choose_driver(&self) -> bool {
+        match self {
+            Self::One(answer) => answer.choose_driver(),
+            Self::Batch(answer) => answer.choose_driver(),
+        }
+    }
 }
 
 /// What the writer remembers to check and encode further appends.
@@ -39,12 +59,16 @@ pub(super) struct Memory {
     pub(super) record: Vec<u8>,
     /// The position from which on the content of the log is uncertain, and why.
     pub(super) doubt: Option<(Position, Indeterminate)>,
+    /// Why it is unknown which entries of the sessions below this one are in the log.
+    pub(super) unreadable: Option<(SessionToken, ReadError)>,
+    /// The results so far of a batch that goes on in the next group.
+    pub(super) unanswered: Vec<ResultRun>,
 }
 
-/// A payload and how many bytes it takes in the log.
+/// The payloads of a group, and how many bytes they take in the log.
 #[derive(Clone, Debug)]
 pub(super) struct Written {
-    pub(super) payload: Payload,
+    pub(super) payloads: Vec<Payload>,
     pub(super) bytes: usize,
 }
 
@@ -54,8 +78,13 @@ pub(super) struct Group {
     /// The position of its first record.
     first: Position,
     /// The payloads to write, at `first` and the positions behind it.
-    written: Vec<Written>,
-    answers: Vec<(Completer<AppendResult>, AppendResult)>,
+    written: Vec<Payload>,
+    bytes: usize,
+    results: Vec<ResultRun>,
+    /// Whether the last result is that of the last payload, and its batch goes on.
+    is_run_open: bool,
+    /// Each reply, and how many results there are up to it.
+    replies: Vec<(Reply, usize)>,
     undo: Undo,
 }
 
@@ -77,7 +106,7 @@ pub(super) enum Full {
 
 impl Group {
     /// A group that begins at `first`. `waiting` is the number of submissions in the queue.
-    pub(super) fn begin(first: Position, waiting: usize, memory: &Memory) -> Self {
+    pub(super) fn begin(first: Position, waiting: usize, memory: &mut Memory) -> Self {
         // If submissions are large a group takes few of them, however many wait.
         let room = waiting.min(ROOM_MAX);
         let undo = Undo {
@@ -87,7 +116,10 @@ impl Group {
         Self {
             first,
             written: Vec::with_capacity(room),
-            answers: Vec::with_capacity(room),
+            results: std::mem::take(&mut memory.unanswered),
+            is_run_open: false,
+            bytes: 0,
+            replies: Vec::new(),
             undo,
         }
     }
@@ -103,8 +135,12 @@ impl Group {
     }
 
     /// Takes the payloads that it wrote.
-    pub(super) fn take_written(&mut self) -> Vec<Written> {
-        std::mem::take(&mut self.written)
+    pub(super) fn take_written(&mut self) -> Written {
+        self.written.shrink_to_fit();
+        Written {
+            payloads: std::mem::take(&mut self.written),
+            bytes: self.bytes,
+        }
     }
 
     /// Takes submissions from the front of the queue, as long as the frame stays within
@@ -117,10 +153,34 @@ impl Group {
         frame_bytes_max: usize,
     ) -> Full {
         while let Some(submission) = queue.pop_front() {
-            if let Err(submission) = self.add(submission, memory, frame, frame_bytes_max) {
+            if queue.len().is_multiple_of(PREFETCH_COUNT) {
+                let next = queue.iter().take(PREFETCH_COUNT);
+                memory.dictionary.prefetch(next.map(|next| &next.payload));
+            }
+            let names = memory.dictionary.mark();
+            if let Some(result) =
+                judge(&submission, memory).or_else(|| encode(&submission.payload, memory))
+            {
+                self.decide(submission.reply, result);
+                continue;
+            }
+            let bytes = memory.record.len();
+            if frame.bytes_with(bytes) > frame_bytes_max {
+                memory.dictionary.roll_back(names);
                 queue.push_front(submission);
                 return Full::Segment;
             }
+            frame.push(&memory.record);
+            let (position, payload, already) = (self.end(), submission.payload, false);
+            self.remember(position, &payload, memory);
+            self.written.push(payload);
+            self.bytes += bytes;
+            match self.results.last_mut().filter(|_| self.is_run_open) {
+                Some((_, count)) => *count += 1,
+                None => self.results.push((Ok(Appended { position, already }), 1)),
+            }
+            self.is_run_open = submission.reply.is_none();
+            self.add_reply(submission.reply);
             if frame.payload_bytes() >= GROUP_BYTES {
                 break;
             }
@@ -128,48 +188,17 @@ impl Group {
         Full::Enough
     }
 
-    /// Adds a submission to the frame, or decides its result. Returns the submission if the frame
-    /// has no room for it.
-    fn add(
-        &mut self,
-        submission: Submission,
-        memory: &mut Memory,
-        frame: &mut FrameBuilder,
-        frame_bytes_max: usize,
-    ) -> Result<(), Submission> {
-        let position = self.end();
-        if let Some(result) = judge(&submission, memory) {
-            self.answers.push((submission.answer, result));
-            return Ok(());
+    /// Gives its result to a submission that is not written.
+    fn decide(&mut self, reply: Option<Reply>, result: AppendResult) {
+        self.results.push((result, 1));
+        self.is_run_open = false;
+        self.add_reply(reply);
+    }
+
+    fn add_reply(&mut self, reply: Option<Reply>) {
+        if let Some(reply) = reply {
+            self.replies.push((reply, self.results.len()));
         }
-        let names = memory.dictionary.mark();
-        let Memory {
-            dictionary, record, ..
-        } = memory;
-        if let Err(error) = dictionary.encode_into(&submission.payload, record) {
-            self.answers.push((
-                submission.answer,
-                Err(AppendRefused::not_encoded(error).into()),
-            ));
-            return Ok(());
-        }
-        let bytes = record.len();
-        if frame.bytes_with(bytes) > frame_bytes_max {
-            dictionary.roll_back(names);
-            return Err(submission);
-        }
-        frame.push(record);
-        self.remember(position, &submission.payload, memory);
-        self.written.push(Written {
-            payload: submission.payload,
-            bytes,
-        });
-        let appended = Appended {
-            position,
-            already: false,
-        };
-        self.answers.push((submission.answer, Ok(appended)));
-        Ok(())
     }
 
     fn remember(&mut self, position: Position, payload: &Payload, memory: &mut Memory) {
@@ -193,11 +222,7 @@ impl Group {
     /// learned from it.
     pub(super) fn fail(&mut self, memory: &mut Memory, refusal: &AppendRefused) {
         memory.dictionary.roll_back(self.undo.names);
-        for written in &self.written {
-            if let Payload::Entry(entry) = &written.payload {
-                memory.known.remove(entry.id());
-            }
-        }
+        memory.known.keep(Position::ZERO..self.first);
         if let Some(members) = self.undo.members.take() {
             memory.members = members;
         }
@@ -212,7 +237,7 @@ impl Group {
 
     fn retract(&mut self, error: &AppendError) {
         self.written.clear();
-        for (_, result) in &mut self.answers {
+        for (result, _) in &mut self.results {
             // A repeated append keeps its result if its first attempt is older than this group.
             if matches!(result, Ok(appended) if appended.position >= self.first) {
                 *result = Err(error.clone());
@@ -229,14 +254,30 @@ impl Group {
     ) {
         for submission in submissions {
             let result = judge(&submission, memory).unwrap_or_else(|| Err(error.clone()));
-            self.answers.push((submission.answer, result));
+            self.decide(submission.reply, result);
         }
+    }
+
+    /// Leaves the results of an unfinished batch to the next group.
+    pub(super) fn finish(&mut self, memory: &mut Memory) {
+        let answered = self.replies.last().map_or(0, |(_, count)| *count);
+        memory.unanswered = self.results.split_off(answered);
     }
 
     /// Sends all results. This runs the wakers of the waiting tasks: hold no lock.
     pub(super) fn answer(self) {
-        for (answer, result) in self.answers {
-            answer.complete(result);
+        let (mut results, mut sent) = (self.results.into_iter(), 0);
+        for (reply, count) in self.replies {
+            match reply {
+                Reply::One(answer) => {
+                    let (result, _) = results.next().expect("each reply has a result");
+                    answer.complete(result);
+                }
+                Reply::Batch(answer) => {
+                    answer.complete(AppendResults(results.by_ref().take(count - sent).collect()))
+                }
+            }
+            sent = count;
         }
     }
 
@@ -247,6 +288,7 @@ impl Group {
 }
 
 /// The result of a submission that must not be written; none if it is to be written.
+#[inline(always)]
 fn judge(submission: &Submission, memory: &Memory) -> Option<AppendResult> {
     if let Payload::Entry(entry) = &submission.payload
         && let Some(position) = memory.known.get(entry.id())
@@ -257,8 +299,25 @@ fn judge(submission: &Submission, memory: &Memory) -> Option<AppendResult> {
             _ => Ok(Appended { position, already }),
         });
     }
-    let holds = submission.guard.holds(&memory.members);
-    (!holds).then(|| Err(AppendRefused::Fenced.into()))
+    if !submission.guard.holds(&memory.members) {
+        return Some(Err(AppendRefused::Fenced.into()));
+    }
+    let (opened, error) = memory.unreadable.as_ref()?;
+    is_older(submission, *opened).then(|| Err(Indeterminate::Unreadable(error.clone()).into()))
+}
+
+/// Whether it is an entry of a session before this one.
+pub(super) fn is_older(submission: &Submission, session: SessionToken) -> bool {
+    matches!(&submission.payload, Payload::Entry(entry) if entry.author.session < session)
+}
+
+/// Encodes a payload as the memory's record. Gives the result of one that cannot be encoded.
+fn encode(payload: &Payload, memory: &mut Memory) -> Option<AppendResult> {
+    let error = memory
+        .dictionary
+        .encode_into(payload, &mut memory.record)
+        .err()?;
+    Some(Err(AppendRefused::not_encoded(error).into()))
 }
 
 /// The record that ends all sessions of earlier openings.
@@ -266,6 +325,6 @@ pub(super) fn opened(answer: Completer<AppendResult>) -> Submission {
     Submission {
         payload: Payload::Member(Member::Opened),
         guard: Guard::None,
-        answer,
+        reply: Some(Reply::One(answer)),
     }
 }

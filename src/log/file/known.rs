@@ -5,96 +5,62 @@ use super::reader::LogReader;
 use crate::ids::{EntryId, LogId, Position, SessionToken};
 use crate::log::{Payload, ReadError};
 use crate::storage::Storage;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The ids and positions of retained entries.
 ///
-/// Sessions count their entries upwards, and positions grow. So the list of a session is nearly
-/// always sorted by counter, and appending to it is cheap. The list is kept in blocks, so that
-/// trimmed entries are forgotten a block at a time: appends wait while that happens.
+/// Sessions count their entries upwards, and positions grow. So a new id nearly always belongs at
+/// the end of its session's list, and a batch is one item of it.
 #[derive(Debug, Default)]
 pub(super) struct KnownIds {
-    sessions: BTreeMap<SessionToken, VecDeque<Block>>,
-    /// Entries below this position were trimmed, even if their blocks are still there.
-    first: Position,
+    /// The runs of each session, by counter.
+    sessions: BTreeMap<SessionToken, Vec<Run>>,
 }
 
-/// How many ids a block has. Ids that come out of order may exceed it.
-const BLOCK_IDS: usize = if cfg!(test) { 4 } else { 1024 };
-
-/// Some ids of one session, by counter.
-#[derive(Debug, Default)]
-struct Block {
-    ids: Vec<(u64, Position)>,
-    /// The newest position among them.
-    newest: Position,
+/// Entries whose counters follow each other, and whose positions do.
+#[derive(Debug)]
+struct Run {
+    /// The first counter.
+    counter: u64,
+    positions: Range<u64>,
 }
 
-impl Block {
-    fn last(&self) -> Option<u64> {
-        self.ids.last().map(|(counter, _)| *counter)
-    }
-
-    fn find(&self, counter: u64) -> Result<usize, usize> {
-        self.ids.binary_search_by_key(&counter, |(other, _)| *other)
-    }
-
-    fn insert(&mut self, index: usize, counter: u64, position: Position) {
-        self.ids.insert(index, (counter, position));
-        self.newest = self.newest.max(position);
+impl Run {
+    /// The position that a counter would have if the run reached it.
+    fn position(&self, counter: u64) -> u64 {
+        self.positions.start.saturating_add(counter - self.counter)
     }
 }
 
 impl KnownIds {
     /// The position of an entry, if it is known.
+    #[inline]
     pub(super) fn get(&self, id: EntryId) -> Option<Position> {
-        let blocks = self.sessions.get(&id.session)?;
-        let block = blocks.get(place(blocks, id.counter))?;
-        let (_, position) = block.ids.get(block.find(id.counter).ok()?)?;
-        (*position >= self.first).then_some(*position)
+        let runs = self.sessions.get(&id.session)?;
+        let run = runs.get(count_up_to(runs, id.counter).checked_sub(1)?)?;
+        let position = run.position(id.counter);
+        (position < run.positions.end).then_some(Position::new(position))
     }
 
-    /// Remembers an entry. If its id is known already the first position stays, unless it was
-    /// trimmed.
-    pub(super) fn insert(&mut self, id: EntryId, position: Position) {
-        let blocks = self.sessions.entry(id.session).or_default();
-        let place = place(blocks, id.counter);
-        if let Some(block) = blocks.get_mut(place) {
-            match block.find(id.counter) {
-                Err(index) => block.insert(index, id.counter, position),
-                Ok(index) => {
-                    if let Some((_, kept)) = block.ids.get_mut(index)
-                        && *kept < self.first
-                    {
-                        *kept = position;
-                        block.newest = block.newest.max(position);
-                    }
-                }
+    /// Remembers an entry. If its id is known already, the first position stays.
+    #[inline]
+    pub(super) fn insert(&mut self, EntryId { session, counter }: EntryId, position: Position) {
+        let runs = self.sessions.entry(session).or_default();
+        let (index, at) = (count_up_to(runs, counter), position.get());
+        match index.checked_sub(1).and_then(|before| runs.get_mut(before)) {
+            Some(run) if run.position(counter) < run.positions.end => {}
+            Some(run) if run.position(counter) == at && run.positions.end == at => {
+                run.positions.end += 1
             }
-            return;
-        }
-        let has_room = |block: &&mut Block| block.ids.len() < BLOCK_IDS;
-        if let Some(block) = blocks.back_mut().filter(has_room) {
-            block.insert(block.ids.len(), id.counter, position);
-        } else {
-            let mut block = Block::default();
-            block.insert(0, id.counter, position);
-            blocks.push_back(block);
-        }
-    }
-
-    /// Forgets an entry that did not get into the log.
-    pub(super) fn remove(&mut self, id: EntryId) {
-        if let Some(blocks) = self.sessions.get_mut(&id.session)
-            && let place = place(blocks, id.counter)
-            && let Some(block) = blocks.get_mut(place)
-            && let Ok(index) = block.find(id.counter)
-        {
-            block.ids.remove(index);
-            if block.ids.is_empty() {
-                blocks.remove(place);
-            }
+            _ => runs.insert(
+                index,
+                Run {
+                    counter,
+                    positions: at..at + 1,
+                },
+            ),
         }
     }
 
@@ -122,38 +88,33 @@ impl KnownIds {
         Ok(())
     }
 
-    /// Forgets the entries below `first`.
-    pub(super) fn trim(&mut self, first: Position) {
-        self.first = self.first.max(first);
-        self.sessions.retain(|_, blocks| {
-            while blocks.front().is_some_and(|block| block.newest < first) {
-                blocks.pop_front();
-            }
-            !blocks.is_empty()
+    /// Forgets the entries outside these positions: they were trimmed, or did not get into the log.
+    pub(super) fn keep(&mut self, kept: Range<Position>) {
+        self.sessions.retain(|_, runs| {
+            runs.retain_mut(|Run { counter, positions }| {
+                let start = positions.start.max(kept.start.get());
+                *counter = counter.saturating_add(start - positions.start);
+                *positions = start..positions.end.min(kept.end.get());
+                start < positions.end
+            });
+            !runs.is_empty()
         });
-    }
-
-    /// How many ids are in memory.
-    #[cfg(test)]
-    fn count(&self) -> usize {
-        let blocks = self.sessions.values().flatten();
-        blocks.map(|block| block.ids.len()).sum()
     }
 }
 
-/// The index of the block that holds a counter, or would hold it. The number of blocks if the
-/// counter is above all of them.
-fn place(blocks: &VecDeque<Block>, counter: u64) -> usize {
-    match blocks.back() {
-        Some(block) if block.last() >= Some(counter) => {}
-        _ => return blocks.len(),
+/// How many runs begin at or below a counter.
+#[inline]
+fn count_up_to(runs: &[Run], counter: u64) -> usize {
+    match runs.last() {
+        Some(last) if last.counter > counter => runs.partition_point(|run| run.counter <= counter),
+        _ => runs.len(),
     }
-    blocks.partition_point(|block| block.last() < Some(counter))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::collection::vec;
     use proptest::prelude::*;
 
     fn id((session, counter): (u64, u64)) -> EntryId {
@@ -161,66 +122,38 @@ mod tests {
         EntryId { session, counter }
     }
 
-    #[derive(Clone, Copy, Debug)]
-    enum Step {
-        Insert((u64, u64)),
-        Remove((u64, u64)),
-        Trim(u64),
-    }
-
-    fn steps() -> impl Strategy<Value = Vec<Step>> {
-        let raw = || (0..3_u64, 0..40_u64);
-        let step = prop_oneof![
-            6 => raw().prop_map(Step::Insert),
-            1 => raw().prop_map(Step::Remove),
-            1 => (0..120_u64).prop_map(Step::Trim),
-        ];
-        prop::collection::vec(step, 0..120)
-    }
-
     proptest! {
-        /// Compares it with a plain map, for counters in any order.
+        /// Compares it with a plain map, for batches in any order and cuts at both ends.
         #[test]
-        fn it_is_a_map(steps in steps()) {
-            let mut known = KnownIds::default();
-            let mut model = BTreeMap::new();
-            let mut trimmed = 0;
-            for (position, step) in (1..).zip(steps) {
-                match step {
-                    Step::Insert(raw) => {
-                        known.insert(id(raw), Position::new(position));
-                        model.entry(raw).or_insert(Position::new(position));
-                    }
-                    Step::Remove(raw) => {
-                        known.remove(id(raw));
-                        model.remove(&raw);
-                    }
-                    Step::Trim(first) => {
-                        // Only written positions are trimmed.
-                        trimmed = first.min(position).max(trimmed);
-                        known.trim(Position::new(trimmed));
-                        model.retain(|_, position| *position >= Position::new(trimmed));
-                    }
+        fn it_is_a_map(
+            steps in vec((0..2_u64, 0..35_u64, 1..6_u64, 0..60_u64, 0..3_u64), 0..40)
+        ) {
+            let (mut known, mut model, mut next) = (KnownIds::default(), BTreeMap::new(), 100);
+            for (session, first, count, retained, failed) in steps {
+                for counter in first..first + count {
+                    known.insert(id((session, counter)), Position::new(next));
+                    model.entry((session, counter)).or_insert(Position::new(next));
+                    next += 1;
                 }
-                let all = (0..120).map(|both| (both / 40, both % 40));
-                for raw in all {
+                next -= failed;
+                let kept = Position::new(next - retained)..Position::new(next);
+                model.retain(|_, position| kept.contains(position));
+                known.keep(kept);
+                for raw in (0..80).map(|both| (both / 40, both % 40)) {
                     prop_assert_eq!(known.get(id(raw)), model.get(&raw).copied());
                 }
             }
-            known.trim(Position::new(1000));
-            prop_assert_eq!(known.count(), 0);
         }
     }
 
     #[test]
-    fn what_was_trimmed_takes_no_room_but_for_one_block_of_each_session() {
+    fn a_batch_takes_the_room_of_one_entry_and_what_was_trimmed_takes_none() {
         let mut known = KnownIds::default();
         for counter in 0..100 {
-            known.insert(id((1, counter)), Position::new(1 + 2 * counter));
-            known.insert(id((2, counter)), Position::new(2 + 2 * counter));
+            known.insert(id((1, counter)), Position::new(1 + counter));
         }
-        known.trim(Position::new(102));
-        // 50 of session 1 remain and 51 of session 2: one is in a block with three before it.
-        assert_eq!(known.count(), 52 + 52);
+        assert_eq!(known.sessions.values().flatten().count(), 1);
+        known.keep(Position::new(101)..Position::new(102));
+        assert!(known.sessions.is_empty());
     }
 }

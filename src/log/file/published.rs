@@ -3,6 +3,7 @@
 use super::group::Written;
 use crate::ids::Position;
 use crate::log::Payload;
+use crate::log::wakers::Wakers;
 use std::collections::VecDeque;
 
 /// The most encoded bytes of recent payloads that stay in memory for tails.
@@ -16,8 +17,9 @@ pub(super) struct Published {
     /// The first positions of the retained segments, in order.
     pub(super) segments: Vec<Position>,
     pub(super) is_closed: bool,
-    /// The newest payloads, up to `end`.
-    recent: VecDeque<Written>,
+    pub(super) wakers: Wakers,
+    /// The newest groups, up to `end`, each with its first position.
+    recent: VecDeque<(Position, Written)>,
     recent_bytes: usize,
 }
 
@@ -29,6 +31,7 @@ impl Published {
             is_closed: false,
             recent: VecDeque::new(),
             recent_bytes: 0,
+            wakers: Wakers::default(),
         }
     }
 
@@ -39,10 +42,17 @@ impl Published {
 
     /// Up to `count` payloads from `from` on, if they are in memory.
     pub(super) fn recent(&self, from: Position, count: usize) -> Option<Vec<Payload>> {
-        let back = usize::try_from(self.end.get().checked_sub(from.get())?).ok()?;
-        let index = self.recent.len().checked_sub(back)?;
-        let payloads = self.recent.iter().skip(index).take(count);
-        Some(payloads.map(|written| written.payload.clone()).collect())
+        let index = self
+            .recent
+            .partition_point(|(first, _)| *first <= from)
+            .checked_sub(1)?;
+        let (first, _) = self.recent.get(index)?;
+        let skipped = usize::try_from(from.get() - first.get()).ok()?;
+        let payloads = self
+            .recent
+            .range(index..)
+            .flat_map(|(_, group)| &group.payloads);
+        Some(payloads.skip(skipped).take(count).cloned().collect())
     }
 
     /// Drops the segments that lie entirely below `horizon`. Returns the first position that is
@@ -55,17 +65,16 @@ impl Published {
     }
 
     /// Adds the payloads of a group, which stand in this segment.
-    pub(super) fn push(&mut self, segment: Position, written: Vec<Written>) {
+    pub(super) fn push(&mut self, segment: Position, written: Written) {
         if self.segments.last() != Some(&segment) {
             self.segments.push(segment);
         }
-        self.end = Position::new(self.end.get() + written.len() as u64);
-        for written in written {
-            self.recent_bytes += written.bytes;
-            self.recent.push_back(written);
-        }
+        let first = self.end;
+        self.end = Position::new(first.get() + written.payloads.len() as u64);
+        self.recent_bytes += written.bytes;
+        self.recent.push_back((first, written));
         while self.recent_bytes > RECENT_BYTES_MAX
-            && let Some(oldest) = self.recent.pop_front()
+            && let Some((_, oldest)) = self.recent.pop_front()
         {
             self.recent_bytes -= oldest.bytes;
         }

@@ -7,7 +7,7 @@
 //! log's worker writes: at once if a result is wanted by something that cannot drive, such as a
 //! task; otherwise after a moment.
 
-use super::group::Submission;
+use super::group::{Reply, Submission};
 use crate::clock::{Clock, Tick};
 use crate::log::AppendRefused;
 use crate::sync::{Condvar, Mutex};
@@ -68,21 +68,24 @@ pub(super) enum Job {
 }
 
 impl Queue {
-    /// Adds a submission at the end.
+    /// Adds submissions at the end, all or none.
     ///
     /// # Errors
     ///
-    /// [`AppendRefused::Closed`] and [`AppendRefused::Busy`]. The submission is dropped then.
-    pub(super) fn push(&self, submission: Submission) -> Result<(), AppendRefused> {
+    /// [`AppendRefused::Closed`] and [`AppendRefused::Busy`].
+    pub(super) fn push(
+        &self,
+        submissions: impl ExactSizeIterator<Item = Submission>,
+    ) -> Result<(), AppendRefused> {
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(AppendRefused::Closed);
         }
-        if state.waiting.len() >= PENDING_APPENDS_MAX {
+        if state.waiting.len() + submissions.len() > PENDING_APPENDS_MAX {
             let max = PENDING_APPENDS_MAX;
             return Err(AppendRefused::Busy { max });
         }
-        state.waiting.push_back(submission);
+        state.waiting.extend(submissions);
         let wakes = !state.is_driven && state.wakes_worker();
         drop(state);
         self.wake(wakes);
@@ -112,7 +115,11 @@ impl Queue {
             state.waiting.push_front(submission);
         }
         state.empty = rest;
-        state.is_driven = state.waiting.iter().any(|next| next.answer.choose_driver());
+        state.is_driven = state
+            .waiting
+            .iter()
+            .flat_map(|next| &next.reply)
+            .any(Reply::choose_driver);
         let is_left = !state.is_driven && !state.waiting.is_empty();
         let wakes = is_left && (state.is_urgent || state.wakes_worker()) || state.is_closed;
         drop(state);

@@ -71,9 +71,6 @@ pub(super) enum Taker<'a> {
     Replay(&'a mut dyn FnMut(Position, Replayed<'_>)),
 }
 
-/// The most entries that are passed on at a time.
-const RUN_ENTRIES_MAX: usize = 64;
-
 /// A fault in a file as an error of reading.
 pub(super) fn flawed(path: &Path, offset: u64, flaw: Flaw) -> ReadError {
     let path = path.to_owned();
@@ -117,7 +114,7 @@ impl SegmentReader {
             path,
             header,
             dictionary: Dictionary::default(),
-            run: Run::default(),
+            run: Run::new(first),
             buffer: Vec::new(),
             buffer_start: 0,
             chunk_bytes: CHUNK_BYTES_MAX,
@@ -326,7 +323,7 @@ fn decode(
         let record = record.map_err(DecodeError::Record)?;
         if let Taker::Replay(take) = taker {
             if run.push(dictionary, record) {
-                if run.len() == RUN_ENTRIES_MAX {
+                if run.is_full() {
                     hand_out(dictionary, run, &mut position, take);
                 }
                 continue;
@@ -357,7 +354,10 @@ fn hand_out(
     take: &mut dyn FnMut(Position, Replayed<'_>),
 ) {
     if run.len() > 0 {
-        take(*position, Replayed::Entries(run.entries(dictionary)));
+        take(
+            *position,
+            Replayed::Entries(run.entries(dictionary.names())),
+        );
         *position = Position::new(position.get() + run.len() as u64);
         run.clear();
     }

@@ -5,7 +5,7 @@
 //! of them is held.
 
 use super::directory;
-use super::group::{Group, Submission};
+use super::group::{Group, Reply, Submission};
 use super::published::Published;
 use super::queue::{Job, Queue};
 use super::snapshot::SnapshotReader;
@@ -13,7 +13,7 @@ use super::spare::Spare;
 use super::writer::Writer;
 use crate::clock::Clock;
 use crate::ids::{Epoch, LogId, Position};
-use crate::log::{AppendResult, Guard, Payload, SnapshotError, TrimError};
+use crate::log::{Append, AppendResult, AppendResults, Guard, Payload, SnapshotError, TrimError};
 use crate::pending::{self, Pending, SharedWork};
 use crate::storage::{self, Lock, Storage};
 use crate::sync::{Condvar, Mutex, thread};
@@ -29,6 +29,7 @@ pub(super) struct Shared {
     pub(super) snapshots_kept: usize,
     pub(super) spare: Spare,
     pub(super) queue: Queue,
+    pub(super) has_worker: bool,
     /// Guards the end of the log on disk. Held while a group is written and synced.
     writer: Mutex<Writer>,
     /// Guards what readers may see.
@@ -66,6 +67,7 @@ impl Shared {
             snapshots_kept: parts.snapshots_kept,
             spare: parts.spare,
             queue: Queue::default(),
+            has_worker: false,
             writer: Mutex::new(parts.writer),
             published: Mutex::new(parts.published),
             grew: Condvar::new(),
@@ -84,11 +86,32 @@ impl Shared {
         let submission = Submission {
             payload,
             guard,
-            answer,
+            reply: Some(Reply::One(answer)),
         };
-        match self.queue.push(submission) {
+        match self.queue.push([submission].into_iter()) {
             Ok(()) => pending,
             Err(refusal) => pending::ready(Err(refusal.into())),
+        }
+    }
+
+    pub(super) fn submit_batch(self: &Arc<Self>, appends: Vec<Append>) -> Pending<AppendResults> {
+        let count = appends.len();
+        if count == 0 {
+            return pending::ready(AppendResults::default());
+        }
+        let (answer, pending) = pending::driven_channel(Arc::clone(self) as Arc<dyn SharedWork>);
+        let mut reply = Some(Reply::Batch(answer));
+        let submissions = appends
+            .into_iter()
+            .enumerate()
+            .map(|(index, append)| Submission {
+                payload: Payload::Entry(append.entry),
+                guard: append.guard,
+                reply: reply.take_if(|_| index + 1 == count),
+            });
+        match self.queue.push(submissions) {
+            Ok(()) => pending,
+            Err(refusal) => pending::ready(AppendResults(vec![(Err(refusal.into()), count)])),
         }
     }
 
@@ -134,8 +157,14 @@ impl Shared {
         let group = self.commit(&mut batch);
         self.queue.hand_over(batch);
         std::mem::forget(driving);
+        self.wake_readers();
         group.answer();
         count
+    }
+
+    fn wake_readers(&self) {
+        let wakers = std::mem::take(&mut self.published.lock().wakers);
+        wakers.wake();
     }
 
     /// Writes one group and publishes it to readers.
@@ -145,7 +174,7 @@ impl Shared {
         let mut group = writer.step(batch, &self.spare, self.clock.now());
         let is_new = segment != writer.segment();
         let written = group.take_written();
-        if !written.is_empty() {
+        if !written.payloads.is_empty() {
             self.published.lock().push(writer.segment(), written);
             self.grew.notify_all();
         }
@@ -202,6 +231,7 @@ impl Shared {
         self.grew.notify_all();
         drop(snapshots);
         drop(self.lock.lock().take());
+        self.wake_readers();
     }
 
     /// Ends all waits after a thread panicked.
@@ -209,6 +239,7 @@ impl Shared {
         drop(self.queue.abandon());
         self.spare.end();
         self.published.lock().is_closed = true;
+        self.wake_readers();
         self.grew.notify_all();
     }
 
@@ -323,6 +354,10 @@ impl SharedWork for Shared {
 
     fn drive(&self) {
         self.write_group();
+    }
+
+    fn has_worker(&self) -> bool {
+        self.has_worker
     }
 
     fn wake_worker(&self) {

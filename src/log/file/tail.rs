@@ -10,6 +10,7 @@ use crate::storage::Storage;
 use crate::sync::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 /// How many payloads to take from memory at a time.
@@ -90,10 +91,10 @@ impl LiveTail {
         Ok(tail)
     }
 
-    /// Finds out where the next payloads are.
-    fn look(&self) -> Result<Source, ReadError> {
+    /// Finds out where the next payloads are. If there are none, the next one wakes `waker`.
+    fn look(&self, waker: Option<&Waker>) -> Result<Source, ReadError> {
         let next = self.outbox.next;
-        let published = self.shared.published.lock();
+        let mut published = self.shared.published.lock();
         let horizon = published.horizon();
         if next < horizon {
             return Err(ReadError::Trimmed { horizon });
@@ -105,12 +106,15 @@ impl LiveTail {
         if published.is_closed {
             return Err(ReadError::Closed);
         }
+        if let Some(waker) = waker {
+            published.wakers.add(waker);
+        }
         Ok(Source::Nowhere)
     }
 
     /// Reads the next payloads, from memory or from files.
     fn refill(&mut self) -> Result<(), ReadError> {
-        match self.look()? {
+        match self.look(None)? {
             Source::Nowhere => {}
             Source::Memory(payloads) => self.recall(payloads),
             Source::Files => {
@@ -184,11 +188,24 @@ impl Tail for LiveTail {
         self.poll()
     }
 
+    fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
+        if self.outbox.ready.is_empty() {
+            match self.look(Some(waker)) {
+                Ok(Source::Nowhere) => self.live_at = self.shared.clock.now(),
+                Ok(Source::Memory(payloads)) => self.recall(payloads),
+                Ok(Source::Files) | Err(_) => return Poll::Ready(None),
+            }
+        }
+        self.outbox
+            .item()
+            .map_or(Poll::Pending, |item| Poll::Ready(Some(item)))
+    }
+
     fn replay(&mut self, take: &mut dyn FnMut(Position, Replayed<'_>)) -> Result<bool, ReadError> {
         if self.outbox.replay(take) {
             return Ok(true);
         }
-        match self.look()? {
+        match self.look(None)? {
             Source::Nowhere => Ok(false),
             Source::Memory(payloads) => {
                 self.recall(payloads);

@@ -12,13 +12,13 @@
 use super::durability::Durability;
 use super::format::{FRAME_BYTES_MAX, header};
 use super::frame::{Before, FrameBuilder, Place};
-use super::group::{Full, Group, Memory, Submission};
+use super::group::{Full, Group, Memory, Submission, is_older};
 use super::header::{Header, Kind};
 use super::spare::{Spare, TakeError};
 use crate::clock::Tick;
 use crate::ids::{LogId, Position, SessionToken};
 use crate::log::codec;
-use crate::log::{AppendRefused, Indeterminate, Payload, ReadError};
+use crate::log::{AppendRefused, Indeterminate, ReadError};
 use crate::storage::{self, File, Storage, write_zeroes};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -108,7 +108,7 @@ impl Writer {
 
     /// Forgets trimmed entries.
     pub(super) fn forget_below(&mut self, first: Position) {
-        self.memory.known.trim(first);
+        self.memory.known.keep(first..self.next);
     }
 
     /// The first position of the current segment.
@@ -170,24 +170,16 @@ impl Writer {
         spare: &Spare,
         now: Tick,
     ) -> Group {
-        let mut group = Group::begin(self.next, queue.len(), &self.memory);
-        if let Err(error) = self.learn_older(queue) {
-            // Submissions that no earlier opening can hold do not depend on the unreadable entries.
-            let (older, rest) = queue.drain(..).partition(|next| self.is_older(next));
-            *queue = rest;
-            let older: VecDeque<_> = older;
-            group.refuse(
-                older,
-                &self.memory,
-                &Indeterminate::Unreadable(error).into(),
-            );
-        }
+        let mut group = Group::begin(self.next, queue.len(), &mut self.memory);
+        let unreadable = self.learn_older(queue).err();
+        self.memory.unreadable = unreadable.map(|error| (self.setting.opened, error));
         if let Err(refusal) = self.gather(&mut group, queue, spare) {
             group.refuse(queue.drain(..), &self.memory, &refusal.into());
         } else if !group.is_empty() {
             self.write(&mut group, now);
         }
         self.next = group.end();
+        group.finish(&mut self.memory);
         group
     }
 
@@ -341,19 +333,12 @@ impl Writer {
     /// An entry of an earlier opening may be in the log already. Such an entry is sent only to find
     /// that out. So the ids of all retained entries are read only then.
     fn learn_older(&mut self, queue: &VecDeque<Submission>) -> Result<(), ReadError> {
-        if !self.knows_older && queue.iter().any(|next| self.is_older(next)) {
+        if !self.knows_older && queue.iter().any(|next| is_older(next, self.setting.opened)) {
             let Setting { storage, log, .. } = &self.setting;
             self.memory.known.read(storage, *log, self.next)?;
             self.knows_older = true;
         }
         Ok(())
-    }
-
-    fn is_older(&self, submission: &Submission) -> bool {
-        match &submission.payload {
-            Payload::Entry(entry) => entry.author.session < self.setting.opened,
-            Payload::Member(_) => false,
-        }
     }
 }
 

@@ -12,6 +12,9 @@ use crate::state::{Entry, Fact, Rejection};
 use crate::table::{Error, Table};
 use std::time::Duration;
 
+/// While more of its changes are under way, a leader with nothing left over begins no round.
+const FEW_OVERRIDES: usize = 100;
+
 impl Protocol {
     pub(super) fn on_entry(&mut self, position: Position, entry: &Entry) {
         if self.view.stopped.is_some() {
@@ -25,7 +28,7 @@ impl Protocol {
         let resolution = match &applied.outcome {
             Ok(changes) => {
                 for change in changes {
-                    self.touch(&change.bundle);
+                    self.touch(change);
                 }
                 Resolution::Accepted { position }
             }
@@ -121,7 +124,7 @@ impl Protocol {
             self.membership().list_members_at_once();
         }
         for change in &changes {
-            self.touch(&change.bundle);
+            self.touch(change);
         }
         self.output.push(Effect::Jumped {
             horizon: self.view.table.next(),
@@ -167,7 +170,9 @@ impl Protocol {
             Purpose::Step(_) | Purpose::Operation(_) if fenced => self.on_session_lost(),
             Purpose::Operation(operation) => self.requests().on_entry(operation, resolution),
             Purpose::Step(bundle) => match resolution {
-                Resolution::Accepted { .. } | Resolution::Passed => self.bundles.touch(&bundle),
+                // Its row has changed, which has touched it.
+                Resolution::Accepted { .. } => {}
+                Resolution::Passed => self.bundles.touch(&bundle),
                 // If the row has changed, it is reconciled anyway. If not, another attempt at once
                 // would end alike.
                 Resolution::Rejected(_) | Resolution::Refused(_) => {
@@ -201,7 +206,16 @@ impl Protocol {
             | Resolution::Passed
             | Resolution::Rejected(Rejection::StaleVersion { .. }) => {
                 // A round costs the same for one bundle and for several.
-                if self.appends.override_count() <= self.view.config.overrides_max / 2 {
+                let has_more = self
+                    .leadership
+                    .as_ref()
+                    .is_some_and(|leader| leader.has_more);
+                let few = if has_more {
+                    self.view.config.overrides_max / 2
+                } else {
+                    FEW_OVERRIDES
+                };
+                if self.appends.override_count() <= few {
                     self.plan_clean_up(Duration::ZERO);
                 }
             }

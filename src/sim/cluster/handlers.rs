@@ -1,7 +1,7 @@
 //! Hooks of embedders, and how simulated hooks behave.
 
 use super::node_id::NodeId;
-use crate::channel::{Completion, HookCall, OwnershipHandler, hook_result};
+use crate::channel::{Completion, HookCall, HookEnd, HookReport, OwnershipHandler, hook_result};
 use crate::ids::BrokerId;
 use crate::protocol::{HookId, HookResult};
 use crate::sim::dice::Span;
@@ -81,11 +81,11 @@ impl Handlers {
         call.make(&**handler, |run, _, _| {
             self.open.insert((id, run));
             let (sender, signs) = (self.sender.clone(), self.signs.0.clone());
-            // If the cluster is gone, neither is needed.
-            Completion::new(
-                move || _ = signs.send((id, run)),
-                move |end| _ = sender.send((id, run, hook_result(&end))),
-            )
+            Completion::new(Report {
+                run: (id, run),
+                sender,
+                signs,
+            })
         });
         true
     }
@@ -115,5 +115,23 @@ impl fmt::Debug for Handlers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = f.debug_struct("Handlers");
         text.field("open", &self.open).finish_non_exhaustive()
+    }
+}
+
+/// Passes on what a hook reports, unless the cluster is gone.
+struct Report {
+    run: Run,
+    sender: Sender<Ended>,
+    signs: Sender<Run>,
+}
+
+impl HookReport for Report {
+    fn progress(&self) {
+        let _ = self.signs.send(self.run);
+    }
+
+    fn end(&self, end: HookEnd) {
+        let (id, run) = self.run;
+        let _ = self.sender.send((id, run, hook_result(&end)));
     }
 }

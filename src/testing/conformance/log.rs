@@ -5,10 +5,13 @@ use super::promise::{broken, kept};
 use super::subject::{PATIENCE, Subject};
 use crate::ids::{Epoch, Position};
 use crate::log::{
-    AppendError, AppendRefused, Appended, ENTRY_BYTES_MAX, Guard, Payload, ReadError,
+    Append, AppendError, AppendRefused, Appended, ENTRY_BYTES_MAX, Guard, Payload, ReadError,
     SnapshotError, TailItem, TrimError,
 };
 use crate::snapshot::BLOCK_BYTES_MAX;
+use crate::sync::mpsc;
+use std::sync::Arc;
+use std::task::{Poll, Wake, Waker};
 use std::time::Duration;
 
 /// A position beyond the end of any log under test.
@@ -48,6 +51,57 @@ pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
     let read = subject.entries(Position::ZERO);
     let found: Vec<_> = read.iter().map(|(position, _)| *position).collect();
     assert_eq!(found, positions);
+}
+
+/// A batch has one result for each entry, in its order, and each entry counts on its own.
+pub fn a_batch_says_what_became_of_each_entry(subject: &Subject) {
+    subject.must_append(9, 3);
+    let append = |counter| Append {
+        entry: entry(9, counter),
+        guard: Guard::None,
+    };
+    let answer = subject.log.append_batch((1..=5).map(append).collect());
+    let Some(Ok(results)) = answer.wait_for(PATIENCE) else {
+        broken("a batch is answered");
+    };
+    assert_eq!(results.iter().count(), 5);
+    for (counter, result) in (1..).zip(results.iter()) {
+        // A repeated append says where the entry is.
+        let position = subject.must_append(9, counter);
+        if !matches!(result, Err(AppendError::Unknown(_))) {
+            assert_eq!(kept("an entry is taken", result).position, position);
+        }
+    }
+    assert_eq!(subject.entries(Position::ZERO).len(), 5);
+}
+
+/// A tail that takes a waker wakes it for the next entry.
+pub fn a_reader_that_waits_is_woken(subject: &Subject) {
+    struct Signal(mpsc::Sender<()>);
+
+    impl Wake for Signal {
+        fn wake(self: Arc<Self>) {
+            let _ = self.0.send(());
+        }
+    }
+
+    let (sender, woken) = mpsc::channel();
+    let waker = Waker::from(Arc::new(Signal(sender)));
+    let mut tail = kept("a log can be read", subject.log.tail(Position::ZERO));
+    for counter in 1..=2 {
+        while let Poll::Ready(item) = tail.poll_ready(&waker) {
+            if item.is_none() {
+                return;
+            }
+        }
+        let position = subject.must_append(9, counter);
+        kept("the waker is woken", woken.recv_timeout(PATIENCE));
+        let payload = Payload::Entry(entry(9, counter));
+        assert_eq!(
+            tail.next(PATIENCE),
+            Ok(Some(TailItem::Payload { position, payload }))
+        );
+    }
 }
 
 /// An engine that checks guards refuses an entry whose session or epoch is over. An entry that is

@@ -38,7 +38,8 @@ mod subject;
 
 pub use entries::{AtLimit, at_limits, broker, entry, entry_of};
 pub use log::{
-    a_guard_that_does_not_hold_is_refused, a_reader_that_fell_behind_is_told_where_to_go_on,
+    a_batch_says_what_became_of_each_entry, a_guard_that_does_not_hold_is_refused,
+    a_reader_that_fell_behind_is_told_where_to_go_on, a_reader_that_waits_is_woken,
     a_snapshot_is_read_as_it_was_written, a_snapshot_that_is_not_committed_leaves_nothing_behind,
     a_tail_says_when_it_has_caught_up, an_append_that_is_repeated_is_the_same_append,
     every_reader_sees_the_same, positions_grow_and_none_is_given_twice,
@@ -70,6 +71,16 @@ macro_rules! conformance_tests {
         #[test]
         fn an_append_that_is_repeated_is_the_same_append() {
             promises::an_append_that_is_repeated_is_the_same_append(&$subject());
+        }
+
+        #[test]
+        fn a_batch_says_what_became_of_each_entry() {
+            promises::a_batch_says_what_became_of_each_entry(&$subject());
+        }
+
+        #[test]
+        fn a_reader_that_waits_is_woken() {
+            promises::a_reader_that_waits_is_woken(&$subject());
         }
 
         #[test]

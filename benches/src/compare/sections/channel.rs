@@ -1,14 +1,14 @@
 //! Brokers in one process, from a command to its end. Their hooks do nothing, and the log is in
 //! memory or in files.
 
-use super::log::{LIMIT, MANY, durable_groups};
+use super::log::{LIMIT, MANY, durable_groups, open};
 use crate::compare::{
     Bound, Case, Figure, Goal, Latencies, Section, Setting, Stopwatch, Subject, corpus,
 };
 use deedbook::channel::{Channel, Cluster, CommandError, CommandResult};
 use deedbook::clock::BootClock;
 use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, LogId, Namespace};
-use deedbook::log::file::{Durability, FileLog};
+use deedbook::log::file::Durability;
 use deedbook::log::{MemberLog, MemoryLog};
 use deedbook::pending::{self, Pending};
 use deedbook::protocol::Refused;
@@ -42,7 +42,6 @@ fn cases(setting: &Setting) -> Vec<Case> {
     let mut durable = operations(setting, always, MANY);
     durable.subjects.push(durable_groups(setting));
     durable.goals.push(Goal {
-        name: "G11",
         figure: "rate",
         of: TRANSFER,
         to: LIMIT,
@@ -110,7 +109,7 @@ fn operations(setting: &Setting, store: Store, in_flight: usize) -> Case {
 
 /// Gives commands, with a limit for those in flight; gives the rate and the latencies.
 fn run(
-    commands: impl ExactSizeIterator<Item = Pending<CommandResult>>,
+    mut commands: impl ExactSizeIterator<Item = Pending<CommandResult>>,
     in_flight: usize,
 ) -> Vec<Figure> {
     let count = commands.len();
@@ -121,8 +120,9 @@ fn run(
         latencies.note(since.elapsed());
     };
     let watch = Stopwatch::start();
-    for command in commands {
-        waiting.push_back((Stopwatch::start(), command));
+    // The time of a command begins before it is given.
+    while let (since, Some(command)) = (Stopwatch::start(), commands.next()) {
+        waiting.push_back((since, command));
         if waiting.len() >= in_flight {
             end(waiting.pop_front().unwrap());
         }
@@ -196,8 +196,8 @@ impl Brokers {
             }
             Store::Files(durability) => {
                 let dir = setting.scratch();
-                let log = FileLog::builder(dir.path()).durability(durability);
-                (cluster(log.open().unwrap(), ttl), Some(dir))
+                let log = open(dir.path(), setting, durability);
+                (cluster(log, ttl), Some(dir))
             }
         };
         let start = |index| {

@@ -32,7 +32,6 @@ fn cases(setting: &Setting) -> Vec<Case> {
         let size = setting.count(size, 1);
         let subject = |(name, times)| Subject::new(name, move || measure(size * times, work));
         let goal = |of| Goal {
-            name: "growth",
             figure: "rate",
             of,
             to: "1 time",

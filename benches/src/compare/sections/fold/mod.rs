@@ -77,7 +77,6 @@ fn replay(setting: &Setting) -> Vec<Case> {
         name: format!("{changes} changes of {bundles} bundles, {INVALID_PERCENT} % of them wrong"),
         subjects,
         goals: vec![Goal {
-            name: "G6",
             figure: "time",
             of: FOLD,
             to: RAFT_ENGINE,
@@ -218,7 +217,6 @@ fn appending(setting: &Setting, log: &Rc<Log>) -> Case {
         ),
         subjects: vec![subject(ALONE, false), subject(MEANWHILE, true)],
         goals: vec![Goal {
-            name: "G8",
             figure: "p99",
             of: MEANWHILE,
             to: ALONE,

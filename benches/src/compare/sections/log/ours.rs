@@ -65,12 +65,8 @@ pub(super) fn batches(name: &'static str, setting: &Setting, work: &Work, size: 
     subject(name, setting, work, move |setting, work| {
         let dir = setting.scratch();
         let log = open(dir.path(), setting, Durability::Always);
-        let mut waiting = Vec::with_capacity(size);
         let watch = Stopwatch::start();
-        for batch in work.first().chunks(size) {
-            waiting.extend(batch.iter().map(|entry| append(&log, entry)));
-            waiting.drain(..).for_each(wait);
-        }
+        in_batches(&log, work, size);
         vec![watch.rate("rate", work.count())]
     })
 }
@@ -81,16 +77,19 @@ pub(super) fn unsynced(name: &'static str, setting: &Setting, work: &Work, size:
         let dir = setting.scratch();
         let log = open(dir.path(), setting, Durability::Never);
         let watch = Stopwatch::start();
-        let in_flight = if size == 1 { IN_FLIGHT_MAX } else { 0 };
-        let mut waiting = VecDeque::new();
-        for batch in work.first().chunks(size) {
-            waiting.extend(batch.iter().map(|entry| append(&log, entry)));
-            while waiting.len() > in_flight {
-                wait(waiting.pop_front().unwrap());
+        if size == 1 {
+            let mut waiting = VecDeque::new();
+            for entry in work.first() {
+                waiting.push_back(append(&log, entry));
+                if waiting.len() > IN_FLIGHT_MAX {
+                    wait(waiting.pop_front().unwrap());
+                }
             }
+            waiting.into_iter().for_each(wait);
+        } else {
+            in_batches(&log, work, size);
         }
-        waiting.into_iter().for_each(wait);
-        log.close();
+        // As for the others, the time ends before the log is closed, which syncs.
         let rate = watch.rate("rate", work.count());
         drop(log);
         let bytes = used_bytes(dir.path()) as f64 / work.count() as f64;
@@ -101,17 +100,33 @@ pub(super) fn unsynced(name: &'static str, setting: &Setting, work: &Work, size:
 /// The most appends in flight where single answers are not waited for.
 const IN_FLIGHT_MAX: usize = 4096;
 
-fn open(dir: &Path, setting: &Setting, durability: Durability) -> FileLog {
+pub(in crate::compare) fn open(dir: &Path, setting: &Setting, durability: Durability) -> FileLog {
     let builder = FileLog::builder(dir).durability(durability);
     let segment_bytes = setting.count(64 << 20, 1 << 20);
-    builder.segment_bytes(segment_bytes as u64).open().unwrap()
+    let log = builder.segment_bytes(segment_bytes as u64).open().unwrap();
+    // Opening ends with the spare segment, which is written in the background.
+    while !dir.join("spare.ready").exists() {
+        std::thread::park_timeout(std::time::Duration::from_millis(1));
+    }
+    log
 }
 
 fn append(log: &FileLog, entry: &Arc<Entry>) -> Pending<AppendResult> {
-    log.append(Append {
+    log.append(unguarded(entry))
+}
+
+fn in_batches(log: &FileLog, work: &Work, size: usize) {
+    for batch in work.first().chunks(size) {
+        let results = log.append_batch(batch.iter().map(unguarded).collect());
+        assert!(results.wait().unwrap().is_ok());
+    }
+}
+
+fn unguarded(entry: &Arc<Entry>) -> Append {
+    Append {
         entry: Arc::clone(entry),
         guard: Guard::None,
-    })
+    }
 }
 
 fn wait(pending: Pending<AppendResult>) {

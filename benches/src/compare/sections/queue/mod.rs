@@ -74,8 +74,7 @@ fn handing_over(setting: &Setting, producers: usize) -> Case {
         subject(peers::CROSSBEAM, producers, count, peers::crossbeam),
         subject(peers::FLUME, producers, count, peers::flume),
     ]);
-    let goal = |name, to, least| Goal {
-        name,
+    let goal = |to, least| Goal {
         figure: "rate",
         of: FIXED,
         to,
@@ -86,18 +85,16 @@ fn handing_over(setting: &Setting, producers: usize) -> Case {
         subjects,
         goals: vec![
             // These two have no lock, and count neither permits nor bytes.
-            goal("Q1", STD, 0.1),
-            goal("Q2", "crossbeam-channel", 0.1),
-            goal("Q3", "flume", 0.5),
+            goal(STD, 0.1),
+            goal("crossbeam-channel", 0.1),
+            goal("flume", 0.5),
             Goal {
-                name: "Q4",
                 figure: "rate",
                 of: GROWING,
                 to: FIXED,
                 bound: Bound::AtLeast(0.9),
             },
             Goal {
-                name: "Q5",
                 figure: "rate",
                 of: LIMITED,
                 to: FIXED,
@@ -132,7 +129,6 @@ fn sharing(setting: &Setting) -> Case {
             ),
         ],
         goals: vec![Goal {
-            name: "Q6",
             figure: "rate",
             of: shared,
             to: each,

@@ -114,14 +114,12 @@ fn alone(setting: &Setting, bundles: &Rc<Vec<BundleId>>) -> Case {
         ],
         goals: vec![
             Goal {
-                name: "G7",
                 figure: "rate",
                 of: BY_KEY,
                 to: BY_BUNDLE,
                 bound: Bound::AtLeast(0.5),
             },
             Goal {
-                name: "G7",
                 figure: "rate",
                 of: BY_BUNDLE,
                 to: "std's map",
@@ -173,7 +171,6 @@ fn beside(
         })
     };
     let goal = |of| Goal {
-        name: "G7",
         figure: "reads",
         of,
         to: ALONE,

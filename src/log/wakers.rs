@@ -1,0 +1,21 @@
+//! The readers that are woken when a log grows.
+
+use std::task::Waker;
+
+/// Those who asked by [`Tail::poll_ready`](super::Tail::poll_ready), each once.
+#[derive(Debug, Default)]
+#[must_use = "readers wait until they are woken"]
+pub(super) struct Wakers(Vec<Waker>);
+
+impl Wakers {
+    pub(super) fn add(&mut self, waker: &Waker) {
+        if !self.0.iter().any(|other| other.will_wake(waker)) {
+            self.0.push(waker.clone());
+        }
+    }
+
+    /// Wakes all. They may read the log at once: hold none of its locks.
+    pub(super) fn wake(self) {
+        self.0.into_iter().for_each(Waker::wake);
+    }
+}

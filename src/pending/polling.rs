@@ -1,0 +1,35 @@
+//! A wait that polls for a moment before it sleeps, for as long as that pays.
+
+use crate::clock::{BootClock, Clock};
+use crate::sync::{Condvar, MutexGuard, thread};
+use std::cell::Cell;
+use std::time::Duration;
+
+/// The longest poll: a few times what it costs to wake a thread on another processor.
+const POLL_MAX: Duration = Duration::from_micros(60);
+
+thread_local! {
+    /// Whether this thread's last wait was shorter than that.
+    static WAS_SHORT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Waits while the condition holds. A thread whose last wait was short polls first, and lets other
+/// threads run between its looks. So it sleeps at once if it waits for a disk or a network, or if
+/// the processors are busy.
+pub(crate) fn poll_while<T>(
+    on: &Condvar,
+    guard: &mut MutexGuard<'_, T>,
+    condition: impl Fn(&mut T) -> bool,
+) {
+    if !condition(guard) {
+        return;
+    }
+    let start = BootClock.now();
+    // A checker of schedules has no time.
+    let is_short = || !cfg!(shuttle) && BootClock.now().since(start) < POLL_MAX;
+    while WAS_SHORT.get() && condition(guard) && is_short() {
+        MutexGuard::unlocked(guard, thread::yield_now);
+    }
+    on.wait_while(guard, condition);
+    WAS_SHORT.set(is_short());
+}

@@ -1,0 +1,69 @@
+//! A broker gets the entries of a log in files, whichever thread writes or reads them.
+
+use deedbook::clock::BootClock;
+use deedbook::ids::{Holder, SessionToken};
+use deedbook::log::file::{FileLog, FileLogBuilder};
+use deedbook::log::{Append, EventLog, Guard};
+use deedbook::state::{Body, Entry};
+use deedbook::storage::MemoryStorage;
+use deedbook::table::Table;
+use deedbook::{Channel, Cluster, Position};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+fn start(log: &FileLog) -> Channel {
+    let cluster = Cluster::embedded(
+        Arc::new(log.clone()),
+        Arc::new(BootClock),
+        Duration::from_secs(60),
+    );
+    let broker = Channel::join(cluster, "a".parse().unwrap())
+        .start()
+        .unwrap();
+    broker.ready().wait().unwrap();
+    broker
+}
+
+fn builder() -> FileLogBuilder {
+    FileLogBuilder::on(Arc::new(MemoryStorage::new())).segment_bytes(1 << 16)
+}
+
+#[test]
+fn a_broker_writes_a_log_that_has_no_threads() {
+    let broker = start(&builder().without_threads().open().unwrap());
+    let created = broker.create_namespace(&"acme/orders".parse().unwrap(), None);
+    created.wait_result().unwrap();
+    assert_eq!(broker.read(Table::row_count), 1);
+}
+
+#[test]
+fn a_broker_that_stands_still_holds_up_no_append_and_misses_no_entry() {
+    let log = builder().open().unwrap();
+    let broker = start(&log);
+    let (go_on, waits) = mpsc::channel::<()>();
+    broker.listen(move |_, _| _ = waits.recv());
+    // More than its queue takes.
+    for counter in 0..3000 {
+        let namespace = format!("acme/n{counter}").parse().unwrap();
+        let entry = Arc::new(Entry {
+            author: Holder::new("b".parse().unwrap(), SessionToken::new(99)),
+            counter,
+            epoch: None,
+            body: Body::CreateNamespace {
+                namespace,
+                cuts: None,
+                applied: Position::ZERO,
+            },
+        });
+        log.append(Append {
+            entry,
+            guard: Guard::None,
+        })
+        .wait()
+        .unwrap()
+        .unwrap();
+    }
+    drop(go_on);
+    broker.refresh(log.end().previous()).wait().unwrap();
+    assert_eq!(broker.read(Table::row_count), 3000);
+}
