@@ -315,7 +315,8 @@ fn a_slow_load_store_does_not_hold_up_the_switch() {
     store.enough.store(true, Ordering::SeqCst);
 }
 
-/// As a rolling restart leaves them: the last broker to come back has nothing. Nobody reports load.
+/// As a rolling restart leaves them: the last broker to come back has nothing. No broker reports
+/// load.
 #[test]
 fn brokers_get_equally_many_bundles_without_any_report() {
     let cluster = Cluster::memory();

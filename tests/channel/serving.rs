@@ -55,7 +55,7 @@ impl OwnershipHandler for ByTest {
     }
 }
 
-/// Why nobody serves the topic.
+/// Why no broker serves the topic.
 fn not_yet(channel: &Channel) -> NotServed {
     match channel.route(&topic()) {
         Route::NotYet { why, .. } => why,
@@ -228,7 +228,7 @@ fn while_an_owner_is_dead_a_route_says_when_to_ask_again() {
         retry_after: config.takeover_delay() - Duration::from_secs(1000),
     };
     assert_eq!(a.route(&topic()), expected);
-    // Nobody can serve it in time, so there is nothing to wait for.
+    // No broker can serve it in time, so there is nothing to wait for.
     let limit = Duration::from_secs(60);
     assert_eq!(a.route_within(&topic(), limit).wait(), expected);
 }

@@ -173,7 +173,7 @@ fn any_thread_that_waits_for_an_append_may_drive() {
 }
 
 #[test]
-fn what_nobody_waits_for_is_written_all_the_same() {
+fn what_no_thread_waits_for_is_written_all_the_same() {
     explore(|| {
         let log = open(&MemoryStorage::new());
         let end = log.end();
@@ -193,7 +193,7 @@ fn what_nobody_waits_for_is_written_all_the_same() {
 }
 
 #[test]
-fn a_failed_sync_reaches_everybody_and_nothing_succeeds_after_it() {
+fn a_failed_sync_reaches_all_callers_and_nothing_succeeds_after_it() {
     explore(|| {
         let storage = MemoryStorage::new();
         let log = open(&storage);
@@ -234,7 +234,7 @@ fn a_failed_sync_reaches_everybody_and_nothing_succeeds_after_it() {
 }
 
 #[test]
-fn closing_answers_everybody() {
+fn closing_answers_all_callers() {
     explore(|| {
         let storage = MemoryStorage::new();
         let log = open(&storage);

@@ -288,7 +288,7 @@ fn a_reader_sees_nothing_of_a_frame_that_is_half_written() {
 }
 
 #[test]
-fn nobody_else_writes_and_readers_write_nothing() {
+fn no_other_process_writes_and_readers_write_nothing() {
     let storage = MemoryStorage::new();
     let log = open(&storage).unwrap();
     let locked = matches!(

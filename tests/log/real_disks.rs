@@ -147,7 +147,7 @@ fn a_log_that_is_removed_takes_nothing_more_and_says_what_is_gone() {
 /// Even if there is nothing to write, the next snapshot or the next segment finds out that the log
 /// is gone.
 #[test]
-fn a_log_that_is_removed_is_seen_by_whoever_comes_next() {
+fn a_log_that_is_removed_is_seen_by_the_next_writer() {
     let place = tempfile::tempdir().unwrap();
     let dir = place.path().join("log");
     let log = FileLog::builder(&dir).without_threads().open().unwrap();
@@ -173,7 +173,7 @@ fn a_log_that_is_removed_is_seen_by_whoever_comes_next() {
 /// During a sync other threads may write, so that the segment is trimmed. Then only the segment is
 /// gone, and nothing of the log is lost.
 #[test]
-fn a_segment_that_is_trimmed_while_it_is_synced_is_missed_by_nobody() {
+fn a_segment_that_is_trimmed_while_it_is_synced_is_not_missed() {
     let place = tempfile::tempdir().unwrap();
     let storage = Watched::new(Arc::new(FsStorage::create(place.path()).unwrap()));
     let clock = ManualClock::default();

@@ -106,7 +106,7 @@ fn the_deadline_is_kept_whatever_is_left() {
 }
 
 #[test]
-fn whoever_asks_a_broker_that_leaves_is_sent_away_and_whoever_waits_is_answered() {
+fn a_broker_that_leaves_sends_new_clients_away_and_answers_waiting_ones() {
     let mut cluster = owned_by(&["a", "b", "c"], &["b"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "b", 3_000);
@@ -127,7 +127,7 @@ fn whoever_asks_a_broker_that_leaves_is_sent_away_and_whoever_waits_is_answered(
 
 /// A broker that leaves gets no bundle, neither from placement nor by name.
 #[test]
-fn nobody_is_sent_to_a_broker_that_leaves() {
+fn no_client_is_sent_to_a_broker_that_leaves() {
     let mut cluster = owned_by(&["a", "b"], &["b", "a"]);
     slow_hooks(&mut cluster, "b", 20_000);
     cluster.close(&broker("b"), seconds(60));

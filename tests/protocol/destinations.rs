@@ -131,7 +131,7 @@ fn a_broker_that_constraints_exclude_is_not_chosen() {
 /// The namespace in which a broker checks its own health belongs to that broker only. While it is
 /// down, its bundle has no owner, and no request makes another broker append anything about it.
 #[test]
-fn a_heartbeat_belongs_to_its_broker_or_to_nobody() {
+fn a_heartbeat_belongs_to_its_broker_alone() {
     let mut cluster = cluster(&["a:1", "b:1"]);
     let heartbeat = Namespace::new("pulsar/b:1").unwrap();
     let create = Request::CreateNamespace {
@@ -176,7 +176,7 @@ fn a_destination_that_joined_a_moment_ago_is_taken() {
 /// While the registry is out of reach, no broker can know whether there is such a broker. The
 /// client gets what is known when its time is over.
 #[test]
-fn a_destination_that_nobody_can_look_for_is_waited_for_within_the_limit() {
+fn a_destination_that_cannot_be_looked_for_is_waited_for_within_the_limit() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
     let bundle = bundle(0, 1);
     let last_seen = Some(row(&cluster, &bundle));

@@ -70,7 +70,7 @@ fn session(cluster: &Cluster, name: &str) -> SessionToken {
 }
 
 #[test]
-fn a_broker_gives_everything_away_and_whoever_asked_hears_when_it_is_empty() {
+fn a_broker_gives_everything_away_and_the_caller_hears_when_it_is_empty() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "a", "a", "b"]);
     slow_hooks(&mut cluster, "a", 2_000);
     // Two clients ask, and share one operation.
@@ -99,7 +99,7 @@ fn a_broker_gives_everything_away_and_whoever_asked_hears_when_it_is_empty() {
 
 /// The member list marks the broker before the log has shown what it got.
 #[test]
-fn who_reads_the_log_late_calls_nobody_empty() {
+fn a_late_reader_calls_no_broker_empty() {
     let mut cluster = owned_by(&["a", "b", "c"], &["c"]);
     let moved = bundle(0, 1);
     cluster.slow_tail(&broker("b"), seconds(5));
@@ -175,7 +175,7 @@ fn what_is_left_when_the_time_is_over_is_listed_and_goes_later() {
 }
 
 #[test]
-fn whoever_is_no_member_or_has_another_session_is_not_emptied() {
+fn a_broker_that_is_no_member_or_has_another_session_is_not_emptied() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let refused = answer(&mut cluster, "b", drain("nobody"));
     let expected = Answer::Refused(Refused::NotAMember {

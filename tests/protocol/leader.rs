@@ -86,7 +86,7 @@ fn a_promise_that_is_not_kept_goes_to_another() {
 }
 
 #[test]
-fn a_promise_to_a_dead_broker_goes_to_another_or_nobody() {
+fn a_promise_to_a_dead_broker_goes_to_another_or_ends() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);

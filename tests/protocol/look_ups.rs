@@ -65,7 +65,7 @@ fn a_look_up_waits_while_the_owner_is_dead() {
 
 /// When its time is over, the client gets what is known.
 #[test]
-fn a_look_up_ends_although_nobody_takes_over() {
+fn a_look_up_ends_although_no_broker_takes_over() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
     let bundle = bundle(0, 1);
     cluster.crash(&broker("b"));

@@ -49,7 +49,7 @@ fn unloading_leaves_it_free() {
 }
 
 #[test]
-fn whoever_asks_the_same_meanwhile_gets_the_same_answer() {
+fn a_client_that_asks_the_same_meanwhile_gets_the_same_answer() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 3_000);

@@ -48,7 +48,7 @@ fn a_lost_session_is_doubted_released_and_begun_anew() {
 }
 
 #[test]
-fn whoever_waits_at_a_broker_that_loses_its_session_hears_that_the_outcome_is_unknown() {
+fn a_client_of_a_broker_that_loses_its_session_hears_that_the_outcome_is_unknown() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 50_000);

@@ -76,7 +76,7 @@ fn a_broker_that_comes_back_in_time_keeps_its_bundles() {
 /// so has not yet waited for the session's end. Each seed has other clocks. The simulator checks
 /// after each event that no two processes serve.
 #[test]
-fn within_the_drift_bound_nobody_serves_what_is_taken_over() {
+fn within_the_drift_bound_no_broker_serves_what_is_taken_over() {
     for seed in 0..40 {
         let mut config = Config::default();
         config.drift = 0.2;

@@ -69,7 +69,7 @@ fn the_sample_clusters_are_read_whole() {
 
 #[test]
 fn percentages_are_those_that_the_reports_were_made_with() {
-    // `maxResourceUsage` in the files, times 100: written there by whoever made them, not by us.
+    // `maxResourceUsage` in the files, times 100: written there by their makers, not by us.
     for (name, percents) in [
         ("scale-out", vec![90.0, 10.0]),
         ("six-brokers", vec![40.0, 40.0, 40.0, 40.0, 69.0, 70.0]),

@@ -69,7 +69,7 @@ fn the_sample_is_part_of_the_full_set_and_lacks_no_kind() {
     assert_eq!(kinds(&sample), kinds(&full));
 }
 
-/// An owned bundle names a broker; an empty name names nobody.
+/// An owned bundle names a broker; an empty name names none.
 #[test]
 fn an_owned_record_names_a_broker() {
     for name in [None, Some("")] {

@@ -70,7 +70,7 @@ fn growth_stops_at_75_percent_and_shrinking_starts_above_95() {
 
 /// A reservation by the producer shrinks the queue of the consumer at once.
 #[test]
-fn whoever_reserves_everybody_shrinks() {
+fn any_reservation_shrinks_all_queues() {
     let (limit, [queue, other]) = sharing(100, 8);
     (0..3).for_each(|_| grow(&queue));
     (0..2).for_each(|_| grow(&other));

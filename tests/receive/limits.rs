@@ -53,7 +53,7 @@ fn waiters_are_served_in_order_whatever_they_want() {
 
 /// A wait that is dropped takes nothing, whether before or after it got its memory.
 #[test]
-fn whoever_gives_up_takes_nothing() {
+fn a_waiter_that_gives_up_takes_nothing() {
     let limit = MemoryLimit::new(10);
     let held = limit.try_reserve(11).unwrap();
     let (mut never, mut served, mut last) = (

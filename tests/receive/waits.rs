@@ -33,7 +33,7 @@ fn an_awaited_item_wakes_one_task() {
 
 /// A task was woken for an item and is dropped before taking it. The next task is woken.
 #[test]
-fn a_wake_is_passed_on_by_whoever_does_not_use_it() {
+fn a_wake_is_passed_on_by_a_waiter_that_does_not_use_it() {
     let queue = builder().size_min(4).build();
     let (first_wakes, second_wakes) = (Arc::default(), Arc::default());
     let (mut first, mut second) = (queue.take_async(), queue.take_async());
@@ -49,7 +49,7 @@ fn a_wake_is_passed_on_by_whoever_does_not_use_it() {
 
 /// The same for permits.
 #[test]
-fn a_permit_is_passed_on_by_whoever_does_not_use_it() {
+fn a_permit_is_passed_on_by_a_waiter_that_does_not_use_it() {
     let queue = builder().build();
     queue.try_put(1).unwrap();
     let (first_wakes, second_wakes) = (Arc::default(), Arc::default());

@@ -3,7 +3,7 @@
 use deedbook::ids::{BundleId, Fence, Holder};
 use deedbook::table::RowChange;
 
-/// Invariant I4: whoever held any of a key before got a lower fence.
+/// Invariant I4: each earlier holder of a key got a lower fence.
 #[derive(Default)]
 pub(crate) struct Fences {
     given: Vec<(BundleId, Holder, Fence)>,

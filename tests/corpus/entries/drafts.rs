@@ -80,7 +80,7 @@ fn any_cuts(bytes: &mut Bytes<'_>) -> Option<Cuts> {
     Cuts::new(cuts).ok()
 }
 
-/// One to three changes, in the name of somebody who may make the first one, or of anyone.
+/// One to three changes, in the name of a broker that may make the first one, or of anyone.
 fn changes(bytes: &mut Bytes<'_>, table: &Table) -> (Holder, Body) {
     let mut author = None;
     let mut changes = Vec::new();
@@ -115,7 +115,7 @@ fn bundle(bytes: &mut Bytes<'_>, table: &Table) -> BundleId {
     BundleId::new(namespace, range.unwrap_or(KeyRange::FULL))
 }
 
-/// Mostly whoever has the next step: the holder, or the destination in its newest session.
+/// Mostly the broker with the next step: the holder, or the destination in its newest session.
 fn actor(bytes: &mut Bytes<'_>, table: &Table, row: Option<&Row>) -> Holder {
     if bytes.below(4) == 0 {
         return anyone(bytes);

@@ -77,7 +77,7 @@ fn check_import(audit: &Audit) {
         .into_iter()
         .zip((2..).map(SessionToken::new))
         .collect();
-    // Nobody has two sessions at once.
+    // No broker has two sessions at once.
     let importer: BrokerId = "importer".parse().unwrap();
     let session = sessions.get(&importer).copied();
     let session = session.unwrap_or(SessionToken::new(1));

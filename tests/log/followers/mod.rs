@@ -302,7 +302,7 @@ fn a_copy_beside_a_writer_is_whole() {
 
 /// Readers stand at every record, in segments that are then trimmed and reused.
 #[test]
-fn whoever_stands_in_a_file_that_is_used_again_hears_that_it_was_trimmed() {
+fn a_reader_in_a_file_that_is_used_again_hears_that_it_was_trimmed() {
     for disks in DISKS {
         let (storage, _dir) = disks();
         let mut writer = Writer::new(&storage, SMALL);

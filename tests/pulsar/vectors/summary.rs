@@ -11,7 +11,7 @@ pub(crate) enum Agreement {
     /// What the original decides as well, when its hash maps happen to be in another order; what is
     /// other about it.
     Alternative(&'static str),
-    /// Nobody can say, and why not.
+    /// It cannot be judged, and why not.
     NotComparable(&'static str),
     /// Something else, in words.
     Different(String),

@@ -258,7 +258,7 @@ impl Model {
             let life = *life.ok_or("unknown_namespace")?;
             let Some(old) = self.bundles.get(&change.bundle) else {
                 refuse_if(change.expected.get() != 0, "stale_version")?;
-                // Its keys are somebody's already.
+                // Its keys belong to a bundle already.
                 return Err(if change.next.is_some() {
                     "overlaps"
                 } else {
