@@ -20,8 +20,9 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How many zeroes to write at a time.
-static ZEROES: [u8; 64 * 1024] = [0; 64 * 1024];
+/// How many zeroes to write at a time. Linux caches a file in pieces as large as the writes that
+/// made it, and each later write and sync walks through its whole piece.
+static ZEROES: [u8; 8 * 1024] = [0; 8 * 1024];
 
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

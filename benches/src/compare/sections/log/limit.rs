@@ -2,7 +2,7 @@
 
 use super::work::{Work, subject};
 use crate::compare::{Latencies, Setting, Stopwatch, Subject};
-use std::fs::{self, File};
+use std::fs::File;
 use std::hint::black_box;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -66,8 +66,12 @@ fn push(buffer: &mut Vec<u8>, record: &[u8]) {
 }
 
 fn zeroed(path: &Path, bytes: usize) -> File {
-    fs::write(path, vec![0; bytes]).unwrap();
-    let file = File::options().write(true).open(path).unwrap();
+    let file = File::create(path).unwrap();
+    // In small pieces, as the log does: later writes are faster then.
+    let zeroes = [0; 8 << 10];
+    for offset in (0..bytes as u64).step_by(zeroes.len()) {
+        file.write_all_at(&zeroes, offset).unwrap();
+    }
     file.sync_all().unwrap();
     file
 }
