@@ -6,6 +6,7 @@
 
 use super::handler::HookCall;
 use crate::clock::Tick;
+use crate::log::{Payload, TailItem};
 use crate::pending::{Completer, poll_while};
 use crate::protocol::{HookId, Input, Merge, Ticket};
 use crate::state::CHANGES_MAX;
@@ -19,9 +20,9 @@ use std::time::Duration;
 /// How many events of the log may lie here before its reader waits.
 const LOG_EVENTS_MAX: usize = 1024;
 
-/// A round has a quarter of the hooks that wait, so that other brokers can go on with these
-/// bundles meanwhile. It has at least this many, if they wait.
-const ROUND_HOOKS_MIN: usize = 16;
+/// So many hooks are a round while a few dozen wait, so that other brokers can go on with these
+/// bundles meanwhile. Of more, as many are a round as can share an entry.
+const SHORT_ROUND: usize = 16;
 
 /// How long a round of hooks may last before the standby thread drives.
 const HOOKS_WAIT: Duration = Duration::from_millis(2);
@@ -44,6 +45,19 @@ pub(super) enum Event {
     EndDrain(Completer<()>),
     /// The broker stops at once, as if its process had died.
     Stop,
+}
+
+impl Event {
+    /// How many bundles it is about, at least 1.
+    fn change_count(&self) -> usize {
+        match self {
+            Self::Input(Input::Tail(TailItem::Payload {
+                payload: Payload::Entry(entry),
+                ..
+            })) => entry.changes().len().max(1),
+            _ => 1,
+        }
+    }
 }
 
 /// What a thread has taken out of the queue.
@@ -173,9 +187,11 @@ impl Queue {
             return None;
         }
         let waiting = state.hooks.len();
-        let count = (waiting / 4)
-            .clamp(ROUND_HOOKS_MIN, CHANGES_MAX)
-            .min(waiting);
+        let count = waiting.min(if waiting <= 8 * SHORT_ROUND {
+            SHORT_ROUND
+        } else {
+            CHANGES_MAX
+        });
         let hooks = state.hooks.drain(..count).collect();
         (state.is_in_hooks, state.is_new_round) = (true, true);
         self.unlock_and_wake(state);
@@ -226,10 +242,17 @@ impl Queue {
         self.state.lock().is_closed
     }
 
-    /// Takes the right to drive, and as many events as can share an entry.
+    /// Takes the right to drive, and events for about as many changes as can share an entry. So
+    /// hooks keep pace with the log.
     fn begin_batch(&self, mut state: MutexGuard<'_, State>) -> Vec<Event> {
         state.driving = Some(thread::current().id());
-        let count = state.events.len().min(CHANGES_MAX);
+        let (mut count, mut changes) = (0, 0);
+        while changes < CHANGES_MAX
+            && let Some(event) = state.events.get(count)
+        {
+            count += 1;
+            changes += event.change_count();
+        }
         let batch: Vec<_> = state.events.drain(..count).collect();
         let is_of_log =
             |event: &&Event| matches!(event, Event::Input(Input::Tail(_) | Input::Jumped(_)));
@@ -278,9 +301,9 @@ mod tests {
     fn events_and_hooks_take_turns() {
         let queue = Queue::default();
         (0..=CHANGES_MAX).for_each(|_| queue.push(Event::Stop));
-        queue.push_hooks(&mut hooks(ROUND_HOOKS_MIN + 1));
+        queue.push_hooks(&mut hooks(SHORT_ROUND + 1));
         let turns = [
-            ("hooks", ROUND_HOOKS_MIN),
+            ("hooks", SHORT_ROUND),
             ("events", CHANGES_MAX),
             ("hooks", 1),
             ("events", 1),

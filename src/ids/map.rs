@@ -18,25 +18,56 @@ pub(crate) fn id_hash(id: &impl Hash) -> u64 {
     hasher.finish()
 }
 
+/// A hash for sets of any ids. Bundles that overlap and have about the same width may have the same
+/// [`id_hash`]. A table has few of these, but a log may name any number.
+#[inline]
+pub(crate) fn scattered_hash(id: &impl Hash) -> u64 {
+    let mut hasher = IdHasher::default();
+    id.hash(&mut hasher);
+    let [lower, upper] = hasher.bounds.map(u64::from);
+    mix(mix(hasher.mixed ^ hasher.last ^ lower) ^ upper)
+}
+
 /// Combines the hashes of names with numbers. The hashes of names are strong and differ between
 /// processes.
+///
+/// Work on many bundles takes them in order, and numbers its hooks and requests in order. So a few
+/// neighbours get neighbouring buckets, which one read of memory brings.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct IdHasher(u64);
+pub(crate) struct IdHasher {
+    mixed: u64,
+    /// The last number, which is not mixed in yet.
+    last: u64,
+    /// The bounds of a key range; no other part of an id has 32 bits.
+    bounds: [u32; 2],
+}
 
 /// An odd number without a pattern: the fraction of the golden ratio.
 const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
 
+/// How many neighbours stay together.
+const NEIGHBOURS: u64 = 8;
+
+/// Maps choose a bucket by the low bits of a hash, and tell its keys apart by these.
+const TAG_BITS: u64 = 0x7f << 57;
+
+#[inline]
+fn mix(number: u64) -> u64 {
+    // The upper half of the product depends on all bits, the lower half only on the lower ones.
+    let product = u128::from(number) * u128::from(FACTOR);
+    (product >> 64) as u64 ^ product as u64
+}
+
 impl Hasher for IdHasher {
     #[inline]
     fn write_u64(&mut self, number: u64) {
-        // The upper half of the product depends on all bits, the lower half only on the lower ones.
-        let product = u128::from(self.0 ^ number) * u128::from(FACTOR);
-        self.0 = (product >> 64) as u64 ^ product as u64;
+        self.mixed = mix(self.mixed ^ self.last);
+        self.last = number;
     }
 
     #[inline]
     fn write_u32(&mut self, number: u32) {
-        self.write_u64(number.into());
+        self.bounds = [self.bounds[1], number];
     }
 
     fn write_isize(&mut self, number: isize) {
@@ -55,6 +86,55 @@ impl Hasher for IdHasher {
 
     #[inline]
     fn finish(&self) -> u64 {
-        self.0
+        let mut all = *self;
+        let [lower, upper] = self.bounds;
+        if upper > 0 {
+            // The place of the range among those of about its width.
+            let width = (upper.wrapping_sub(lower) | 1).ilog2();
+            all.write_u64(u64::from(width) << 32 | u64::from(lower >> width));
+        }
+        let bucket = mix(all.mixed ^ (all.last / NEIGHBOURS)).wrapping_add(all.last % NEIGHBOURS);
+        bucket ^ (all.last.wrapping_mul(FACTOR) & TAG_BITS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::{Cuts, KeyRange};
+    use std::collections::BTreeSet;
+
+    /// Stands for the hash of a namespace.
+    const NAME: u64 = 0xd6e8_feb8_6659_fd93;
+
+    /// At random, 4096 keys take about 3200 of 8192 buckets.
+    fn is_spread(hashes: impl Iterator<Item = u64>) -> bool {
+        let buckets: BTreeSet<_> = hashes.take(4096).map(|hash| hash % 8192).collect();
+        buckets.len() > 2800
+    }
+
+    #[test]
+    fn neighbours_stay_together_and_all_spread_over_the_buckets() {
+        for parts in [4096, 5000, 65_536] {
+            let cuts = Cuts::even(KeyRange::FULL, parts).unwrap();
+            let hashes = || {
+                cuts.parts(KeyRange::FULL)
+                    .map(|range| id_hash(&(NAME, range)))
+            };
+            assert!(is_spread(hashes()), "{parts} parts");
+            let near = hashes()
+                .zip(hashes().skip(1))
+                .filter(|(a, b)| b.wrapping_sub(*a) % 8192 <= 2);
+            assert!(near.count() > parts as usize / 2, "{parts} parts");
+        }
+        assert!(is_spread((0_u64..).map(|number| id_hash(&number))));
+    }
+
+    #[test]
+    fn overlapping_ranges_are_scattered() {
+        let ranges = (0..).map(|lower| KeyRange::new(lower, 1 << 30).unwrap());
+        assert!(is_spread(
+            ranges.map(|range| scattered_hash(&(NAME, range)))
+        ));
     }
 }

@@ -19,7 +19,7 @@ pub use cuts::Cuts;
 pub use error::Error;
 pub use holder::Holder;
 pub use key_range::KeyRange;
-pub(crate) use map::{IdMap, SharedIdMap, id_hash};
+pub(crate) use map::{IdMap, SharedIdMap, id_hash, scattered_hash};
 pub use name::{BrokerId, NAME_BYTES_MAX, Namespace};
 pub use number::{EntryId, Epoch, Fence, LogId, Position, SessionToken};
 pub use topic::{Topic, key_of};

@@ -1,7 +1,7 @@
 //! Names and their numbers, in both directions.
 
 use super::error::Error;
-use crate::ids::id_hash;
+use crate::ids::scattered_hash;
 use hashbrown::{HashTable, hash_table};
 use std::hash::Hash;
 
@@ -39,7 +39,7 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     #[inline(always)]
     pub(super) fn known(&self, name: &T) -> Option<u32> {
         let is_it = |number: &u32| self.list.get(*number as usize) == Some(name);
-        self.by_name.find(id_hash(name), is_it).copied()
+        self.by_name.find(scattered_hash(name), is_it).copied()
     }
 
     /// Reads what the look-ups of these names will read. No read of a pass depends on another one,
@@ -51,7 +51,7 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     ) {
         let mut found = [0; PREFETCH_COUNT];
         for (hash, name) in found.iter_mut().zip(names) {
-            *hash = id_hash(name);
+            *hash = scattered_hash(name);
         }
         for hash in &mut found {
             *hash = self
@@ -74,8 +74,9 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     pub(super) fn introduce(&mut self, name: T) -> Result<u32, Error> {
         let list = &self.list;
         let is_it = |number: &u32| list.get(*number as usize) == Some(&name);
-        let hasher = |number: &u32| list.get(*number as usize).map_or(0, id_hash);
-        let hash_table::Entry::Vacant(vacant) = self.by_name.entry(id_hash(&name), is_it, hasher)
+        let hasher = |number: &u32| list.get(*number as usize).map_or(0, scattered_hash);
+        let hash_table::Entry::Vacant(vacant) =
+            self.by_name.entry(scattered_hash(&name), is_it, hasher)
         else {
             return Err(Error::NotCanonical);
         };
@@ -95,7 +96,7 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     /// Forgets all names but the first `len`.
     pub(super) fn truncate(&mut self, len: usize) {
         for number in len..self.list.len() {
-            let hash = self.list.get(number).map_or(0, id_hash);
+            let hash = self.list.get(number).map_or(0, scattered_hash);
             let is_it = |other: &u32| *other as usize == number;
             if let Ok(entry) = self.by_name.find_entry(hash, is_it) {
                 entry.remove();
