@@ -3,10 +3,6 @@
 use super::kept_bundles::KeptBundles;
 use super::{BrokerLoad, BundleLoad, KeepReason, Measure};
 use crate::ids::BundleId;
-use std::cmp::Ordering;
-
-/// Sorts one in this many bundles first, the biggest ones: usually no others move.
-const FIRST_ONE_OF: usize = 6;
 
 /// A bundle of known load, with its traffic in the requested measure.
 #[derive(Clone, Copy, Debug)]
@@ -14,16 +10,15 @@ pub(super) struct Candidate<'a> {
     pub(super) bundle: &'a BundleId,
     pub(super) load: &'a BundleLoad,
     pub(super) traffic: f64,
+    /// Whether all its traffic is usable. Found out while the report is read in order.
+    pub(super) is_sound: bool,
 }
 
-/// The bundles of a broker, sorted only as far as the caller asks for them.
+/// The bundles of a broker that were not returned yet.
 #[derive(Debug)]
 pub(super) struct Candidates<'a> {
-    /// Sorted, smallest first. Each of them is bigger than all of `rest`.
-    sorted: Vec<Candidate<'a>>,
-    /// Unsorted.
-    rest: Vec<Candidate<'a>>,
-    step: usize,
+    /// Biggest first.
+    sorted: std::vec::IntoIter<Candidate<'a>>,
     /// Whether to return bundles that are too big, too.
     all: bool,
 }
@@ -36,66 +31,61 @@ impl<'a> Candidates<'a> {
         measure: Measure,
         kept_bundles: &mut KeptBundles,
     ) -> Self {
-        let mut rest = Vec::with_capacity(of.bundles.len());
+        let mut known = Vec::with_capacity(of.bundles.len());
         for (bundle, load) in &of.bundles {
             match load {
-                Some(load) => rest.push(Candidate {
+                Some(load) => known.push(Candidate {
                     bundle,
                     load,
                     traffic: measure.of(&load.short_term),
+                    is_sound: load.short_term.is_sound(),
                 }),
                 None => kept_bundles.add(bundle, KeepReason::NoData),
             }
         }
-        let all = kept_bundles.is_explained();
         Self {
-            sorted: Vec::new(),
-            step: if all {
-                rest.len()
-            } else {
-                rest.len().div_ceil(FIRST_ONE_OF)
-            },
-            rest,
-            all,
+            sorted: biggest_first(&known, |of| of.traffic).into_iter(),
+            all: kept_bundles.is_explained(),
         }
     }
 
     /// Returns the biggest bundle not returned yet; names decide ties. Skips bundles with more
     /// traffic than `most` for good, unless the plan explains single bundles.
     pub(super) fn next(&mut self, most: f64) -> Option<Candidate<'a>> {
-        let fits = |one: &Candidate<'_>| self.all || one.traffic <= most;
-        loop {
-            while let Some(next) = self.sorted.pop() {
-                if fits(&next) {
-                    return Some(next);
-                }
-            }
-            self.rest.retain(fits);
-            let count = self.step.min(self.rest.len());
-            if count == 0 {
-                return None;
-            }
-            let behind = self.rest.len() - count;
-            if behind > 0 {
-                self.rest.select_nth_unstable_by(behind, smallest_first);
-            }
-            self.sorted.extend(self.rest.drain(behind..));
-            self.sorted.sort_unstable_by(smallest_first);
-            self.step *= 2;
-        }
+        self.sorted.find(|one| self.all || one.traffic <= most)
     }
 }
 
-/// Orders equal bundles by descending name, because the last one is taken first.
-fn smallest_first(a: &Candidate<'_>, b: &Candidate<'_>) -> Ordering {
-    let by_traffic = a.traffic.total_cmp(&b.traffic);
-    by_traffic.then_with(|| b.bundle.cmp(a.bundle))
+/// Sorts by descending size; equal ones keep their order.
+pub(super) fn biggest_first<T: Copy>(all: &[T], size: impl Fn(&T) -> f64) -> Vec<T> {
+    // Plain integers sort several times faster: the leading bits of the size, then the index.
+    let index_bits = (all.len() as u64).next_power_of_two() - 1;
+    let keys = (0..)
+        .zip(all)
+        .map(|(index, of)| !size(of).to_bits() & !index_bits | index);
+    let mut keys: Vec<u64> = keys.collect();
+    keys.sort_unstable();
+    let mut sorted = Vec::with_capacity(all.len());
+    sorted.extend(
+        keys.iter()
+            .filter_map(|key| all.get((key & index_bits) as usize)),
+    );
+    // One pass, unless sizes are negative or differ in their last bits only.
+    sorted.sort_by(|a, b| size(b).total_cmp(&size(a)));
+    sorted
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::ids::{KeyRange, Namespace};
+
+    #[test]
+    fn sizes_that_are_close_or_negative_are_sorted_exactly() {
+        let sizes = [1.0, -2.0, 1.0_f64.next_up(), 0.0, 1.0, -1.0, f64::INFINITY];
+        let sorted = biggest_first(&[0, 1, 2, 3, 4, 5, 6], |index: &usize| sizes[*index]);
+        assert_eq!(sorted, [6, 2, 0, 4, 3, 5, 1]);
+    }
 
     /// Bundles that fit come in the same order, whether or not the others are returned too.
     #[test]

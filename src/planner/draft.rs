@@ -169,6 +169,7 @@ impl<'a> Draft<'a> {
                 bundle,
                 load,
                 traffic,
+                ..
             } = candidate;
             let admitted = self.admit((broker, None), bundle, Some(load));
             if let Some(rule) = admitted.err().or_else(|| keep(traffic)) {

@@ -70,6 +70,7 @@ impl<'a> Selection<'_, 'a> {
                 bundle,
                 load,
                 traffic,
+                ..
             } = candidate;
             if let Some(rule) = self.keep(&candidate, remaining) {
                 kept_bundles.add(bundle, rule);
@@ -114,16 +115,14 @@ impl<'a> Selection<'_, 'a> {
     fn keep(&self, candidate: &Candidate<'a>, remaining: f64) -> Option<KeepReason> {
         let Candidate {
             bundle,
-            load,
             traffic,
+            is_sound,
+            ..
         } = *candidate;
-        let guard = &self.draft.guard;
-        let kept = match self.mode {
-            Mode::Safe => guard.keep(bundle, load),
-            Mode::Reference => guard.legality.keep(bundle),
-        };
-        if kept.is_some() {
-            kept
+        if let Some(rule) = self.draft.guard.legality.keep(bundle) {
+            Some(rule)
+        } else if self.mode == Mode::Safe && !is_sound {
+            Some(KeepReason::UnsoundTraffic)
         } else if traffic == 0.0 {
             Some(KeepReason::Idle)
         } else if traffic > remaining {

@@ -50,6 +50,7 @@ impl<'a> SearchState<'a> {
             return Vec::new();
         };
         let mut kept = std::mem::take(&mut source.kept);
+        kept.reserve(source.items.len());
         for item in 0..source.items.len() {
             let candidate = SearchMove {
                 from: index,

@@ -75,7 +75,10 @@ impl GlobalPlanner {
     pub fn new(mut config: Config) -> Result<Self, Error> {
         config.check()?;
         config.avg.mode = Mode::Safe;
-        let avg = AvgShedder::new(config.avg.clone())?;
+        // The search explains bundles itself.
+        let mut brief = config.avg.clone();
+        brief.explain_bundles = false;
+        let avg = AvgShedder::new(brief)?;
         Ok(Self { config, avg })
     }
 

@@ -131,8 +131,9 @@ impl<'a> SearchState<'a> {
     ) -> Option<SearchMove> {
         let beyond_bound = !self.outcome.imbalance.is_no_worse_than(bound);
         let coldest = self.hottest_first().next_back().map_or(0.0, |last| last.0);
-        let hot: Vec<_> = self.hottest_first().collect();
-        for (hotness, from) in hot {
+        let mut next = self.hottest_first().next();
+        while let Some((hotness, from)) = next {
+            next = self.next_colder((hotness, from));
             if hotness <= coldest || self.steps_left == 0 {
                 return None;
             }

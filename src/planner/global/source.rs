@@ -1,6 +1,7 @@
 //! The bundles of one broker, for the search.
 
 use crate::ids::BundleId;
+use crate::planner::candidates::biggest_first;
 use crate::planner::guard::{Guard, MovableBundle};
 use crate::planner::projection::Projection;
 use crate::planner::{BrokerLoad, KeepReason, Traffic};
@@ -58,7 +59,7 @@ impl<'a> SourceBundles<'a> {
             }
         }
         // The sort is stable, and the bundles come by name.
-        items.sort_by(|a, b| b.size.total_cmp(&a.size));
+        let items = biggest_first(&items, |of| of.size);
         Self { items, kept }
     }
 }

@@ -210,6 +210,12 @@ impl<'a> SearchState<'a> {
         order.map(|&(key, index)| (f64::from_bits(key), index))
     }
 
+    /// Returns the broker that follows another one in that order.
+    pub(super) fn next_colder(&self, (score, index): (f64, usize)) -> Option<(f64, usize)> {
+        let next = self.order.range(..(score.to_bits(), index)).next_back();
+        next.map(|&(key, index)| (f64::from_bits(key), index))
+    }
+
     /// Returns the highest score within the tolerance.
     pub(super) fn top(&self) -> f64 {
         self.level + self.config.tolerance_points
