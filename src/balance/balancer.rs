@@ -64,6 +64,8 @@ pub struct Balancer {
     spending: Spending,
     /// The latest time that a caller has told.
     now: Tick,
+    /// When the first round that the strategy remembers began.
+    first_round: Option<Tick>,
     /// When the last round began.
     last_round: Option<Tick>,
     /// When each move under way began.
@@ -128,6 +130,7 @@ impl Balancer {
             context: Context::default(),
             spending: Spending::default(),
             now: Tick::ZERO,
+            first_round: None,
             last_round: None,
             began: BTreeMap::new(),
         }
@@ -170,6 +173,7 @@ impl Balancer {
         context.budget = self.spending.left(now, hourly);
         context.budget.moves = context.budget.moves.min(self.config.moves_per_round_max);
         context.elapsed = self.last_round.map(|last| now.since(last));
+        context.observed = Some(now.since(self.first_round.unwrap_or(now)));
         context
             .hand_overs
             .retain(|bundle, _| table.get(bundle).is_some());
@@ -225,6 +229,7 @@ impl Balancer {
         let mut plan = self
             .shedder
             .plan_with(corrected, constraints, &self.context);
+        self.first_round.get_or_insert(self.now);
         self.last_round = Some(self.now);
         if let Some(placement) = &mut self.placement {
             placement.constrain(constraints.clone());
@@ -273,12 +278,14 @@ impl Balancer {
         self.fresh = shedder.boxed_clone();
         self.cool_down = shedder.cool_down().unwrap_or(self.config.cool_down);
         self.shedder = shedder;
+        self.first_round = None;
     }
 
     /// Forgets the planned moves and the strategy's memory. Moves under way go on.
     pub(super) fn reset(&mut self) {
         self.queue.clear();
         self.shedder = self.fresh.boxed_clone();
+        self.first_round = None;
     }
 
     /// Drops the planned moves. Moves under way go on.

@@ -18,6 +18,8 @@ pub struct Context {
     pub budget: Budget,
     /// The time since the round before; `None` if it is unknown.
     pub elapsed: Option<Duration>,
+    /// The time since this leader's first round; `None` takes the first reports for lasting load.
+    pub observed: Option<Duration>,
 }
 
 /// How many more moves may begin. Default: any number.

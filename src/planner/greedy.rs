@@ -1,11 +1,8 @@
 //! The greedy balancer of Uber's shard manager, written from its public description.
 
-use super::model::{Dimension, Estimator, Model, Report, Smoothing, Step};
+use super::model::{Model, Observer, Smoothing, Step};
 use super::two_modes::{check_numbers, with_settings};
-use super::unsettled::UnreportedMoves;
-use super::{
-    ClusterLoad, Constraints, Context, Plan, Shedder, StopReason, Trigger, Weights, seconds,
-};
+use super::{ClusterLoad, Constraints, Context, Plan, Shedder, StopReason, Weights, seconds};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,8 +50,7 @@ check_numbers!(Config: upper_band, lower_band, severe_ratio, moves_ratio_max);
 #[derive(Clone, Debug, Default)]
 pub struct GreedyShedder {
     config: Config,
-    estimator: Estimator,
-    unreported: UnreportedMoves,
+    observer: Observer,
 }
 
 with_settings!(GreedyShedder);
@@ -71,8 +67,6 @@ impl Shedder for GreedyShedder {
         context: &Context,
     ) -> Plan {
         let config = &self.config;
-        let reports = Report::all(load, &context.profiles);
-        let dimensions = Dimension::all(&reports, Weights::default(), &BTreeMap::new());
         let age = context
             .elapsed
             .unwrap_or(MINUTE)
@@ -80,28 +74,18 @@ impl Shedder for GreedyShedder {
         let smoothing = Smoothing {
             history_ratio: (-age).exp().max(0.0),
             burst_rounds: 0,
+            background_rounds: 0,
         };
-        let nodes = self.estimator.observe(&reports, &dimensions, smoothing);
-        let unsettled = self.unreported.unsettled(load);
-        let waits = |broker: &_| unsettled.contains(broker).then_some(StopReason::Unsettled);
-        let mut model = Model::new(
-            (load, constraints, &context.budget),
-            &dimensions,
-            nodes,
-            waits,
-        );
-        let bundles: usize = reports.iter().map(|of| of.load.bundles.len()).sum();
+        let weights = (Weights::default(), &BTreeMap::new());
+        let mut model = self
+            .observer
+            .model((load, constraints, context), weights, smoothing);
+        let bundles: usize = load.brokers.values().map(|of| of.bundles.len()).sum();
         let moves = (bundles as f64 * config.moves_ratio_max).ceil() as usize;
         model.moves_max = model.moves_max.min(moves);
         let level = model.level();
         while let Some(step) = next(&mut model, config, level) {
-            let source = model.node(step.from);
-            let (metric, points) = (model.name(source.fullest()), source.score());
-            let trigger = Trigger::Hotter {
-                metric,
-                points,
-                level,
-            };
+            let trigger = model.hotter(step.from, level);
             model.verdict(step.from).triggered.get_or_insert(trigger);
             model.make(step);
         }
@@ -119,8 +103,8 @@ impl Shedder for GreedyShedder {
             let verdict = model.verdict(index);
             verdict.stopped = verdict.triggered.is_none().then_some(reason);
         }
-        self.unreported.add(&model.plan.moves);
-        model.plan
+        let plan = model.plan;
+        self.observer.await_reports(plan)
     }
 
     fn cool_down(&self) -> Option<Duration> {

@@ -45,6 +45,7 @@ fn slow_hand_overs_raise_the_price_of_the_next_ones() {
             of.hand_over = Duration::from_secs(seconds);
         })
     };
-    assert!(with(1).len() > 50);
+    // Fifty moves bring the brokers within the trigger of 15 points.
+    assert!(with(1).len() >= 50);
     assert_eq!(with(600).len(), 2);
 }

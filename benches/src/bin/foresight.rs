@@ -5,7 +5,7 @@
 
 use deedbook::ids::Namespace;
 use deedbook::planner::payback::PaybackPlanner;
-use deedbook::planner::{ClusterLoad, Constraints, Placement, Plan, Shedder, Traffic};
+use deedbook::planner::{ClusterLoad, Constraints, Context, Placement, Plan, Shedder, Traffic};
 use deedbook::sim::FastRun;
 use deedbook::sim::measures::{History, Measure};
 use deedbook::sim::scenario::Scenario;
@@ -37,6 +37,15 @@ impl Foresight {
 
 impl Shedder for Foresight {
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
+        self.plan_with(load, constraints, &Context::default())
+    }
+
+    fn plan_with(
+        &mut self,
+        load: &ClusterLoad,
+        constraints: &Constraints,
+        context: &Context,
+    ) -> Plan {
         let brokers = || load.brokers.values();
         let cpu: f64 = brokers().filter_map(|of| Some(of.cpu?.usage)).sum();
         let cost = cpu / brokers().map(|of| of.traffic.messages()).sum::<f64>();
@@ -57,7 +66,7 @@ impl Shedder for Foresight {
             }
         }
         self.seen.push(today);
-        self.planner.plan(&coming, constraints)
+        self.planner.plan_with(&coming, constraints, context)
     }
 
     fn placement(&self, given: Option<Box<dyn Placement>>) -> Option<Box<dyn Placement>> {

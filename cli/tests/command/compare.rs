@@ -173,6 +173,7 @@ fn payback_is_closest_to_the_ideal_of_the_day() {
     let of = |row: usize, key: &str| found["ideal"][row][key]["median"].as_f64().unwrap();
     assert_eq!(found["ideal"][0]["name"], "ideal");
     assert!(of(0, "spread") < of(1, "spread"));
+    assert!(of(1, "even_of_possible") >= 80.0);
     for other in 2..5 {
         assert!(of(1, "lost") < of(other, "lost"), "{other}");
         assert!(
@@ -180,6 +181,14 @@ fn payback_is_closest_to_the_ideal_of_the_day() {
             "{other}"
         );
     }
+}
+
+/// The new one of eleven brokers should get an eleventh of the traffic, and nothing else move.
+#[test]
+fn payback_fills_an_added_broker_at_once_and_moves_nothing_twice() {
+    let found = contest("evidence/added-broker", "--seeds 3 --strategy payback");
+    assert_eq!(median(&found, "payback", "even_after"), 1.0);
+    assert!(median(&found, "payback", "moved") <= 100.0 / 11.0);
 }
 
 /// A node may keep 76 leases, so 124 must move. The greedy strategy stops once the two others have

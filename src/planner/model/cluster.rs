@@ -1,18 +1,19 @@
 //! A cluster on which a strategy makes moves and takes them back.
 
 use super::dimension::{Dimension, Report};
-use super::node::{Item, Node};
+use super::node::{Gauge, Item, Node};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::legality::{Legality, ProposedMove};
 use crate::planner::{
     BrokerVerdict, Budget, ClusterLoad, Constraints, KeepReason, Move, Plan, Score, StopReason,
+    Trigger,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The cluster after the moves so far.
 #[derive(Debug)]
 pub(in crate::planner) struct Model<'a> {
-    dimensions: &'a [Dimension],
+    dimensions: Vec<Dimension>,
     /// The brokers with a usable report that are not being drained, by name.
     pub(in crate::planner) nodes: Vec<Node<'a>>,
     /// Those that may give and get, by the bits of their scores.
@@ -35,12 +36,11 @@ pub(in crate::planner) struct Step<'a> {
 }
 
 impl<'a> Model<'a> {
-    /// Starts without moves. A broker for which `waits` gives a reason neither gives nor gets.
-    pub(in crate::planner) fn new(
+    /// Starts without moves.
+    pub(super) fn new(
         (load, constraints, budget): (&'a ClusterLoad, &'a Constraints, &Budget),
-        dimensions: &'a [Dimension],
+        dimensions: Vec<Dimension>,
         nodes: Vec<Node<'a>>,
-        waits: impl Fn(&BrokerId) -> Option<StopReason>,
     ) -> Self {
         let mut model = Self {
             dimensions,
@@ -56,7 +56,9 @@ impl<'a> Model<'a> {
         for (broker, of) in &load.brokers {
             let node = nodes.next_if(|node| node.report.id == broker);
             let mut verdict = BrokerVerdict {
-                score: node.as_ref().map(|node| score(&node.report, dimensions)),
+                score: node
+                    .as_ref()
+                    .map(|node| score(&node.report, &model.dimensions)),
                 smoothed: node.as_ref().map(Node::score),
                 bundles: of.bundles.len(),
                 stopped: Some(StopReason::NoData),
@@ -65,18 +67,41 @@ impl<'a> Model<'a> {
             if constraints.drained.contains(broker) {
                 verdict.stopped = Some(StopReason::Drained);
             } else if let Some(mut node) = node {
-                verdict.stopped = waits(broker);
-                if verdict.stopped.is_none() {
-                    node.moves_left = budget.of(broker);
-                    model
-                        .order
-                        .insert((node.score().to_bits(), model.nodes.len()));
-                }
+                verdict.stopped = None;
+                node.moves_left = budget.of(broker);
+                model
+                    .order
+                    .insert((node.score().to_bits(), model.nodes.len()));
                 model.nodes.push(node);
             }
             model.plan.brokers.insert(broker.clone(), verdict);
         }
         model
+    }
+
+    /// Lets a broker neither give nor get.
+    pub(in crate::planner) fn hold(&mut self, broker: &BrokerId, reason: StopReason) {
+        if let Ok(index) = self.nodes.binary_search_by_key(&broker, |of| of.report.id)
+            && let Some(node) = self.nodes.get_mut(index)
+        {
+            node.moves_left = 0;
+            self.order.remove(&(node.score().to_bits(), index));
+            self.verdict(index).stopped = Some(reason);
+        }
+    }
+
+    /// Counts room as used. `room` turns the points of a background's bursts into those to keep.
+    pub(in crate::planner) fn reserve(&mut self, room: impl Fn(f64) -> f64) {
+        for gauge in self.nodes.iter_mut().flat_map(|of| &mut of.gauges) {
+            gauge.reserve = room(gauge.swell * gauge.slope) / gauge.slope;
+            gauge.usage += gauge.reserve;
+            gauge.fixed += gauge.reserve;
+            gauge.surplus -= gauge.reserve;
+        }
+        let order = self
+            .coldest_first()
+            .map(|of| (self.node(of).score().to_bits(), of));
+        self.order = order.collect();
     }
 
     pub(in crate::planner) fn node(&self, index: usize) -> &Node<'a> {
@@ -95,15 +120,52 @@ impl<'a> Model<'a> {
             .map_or_else(String::new, |of| of.name.clone())
     }
 
+    /// Returns the index of a dimension.
+    pub(in crate::planner) fn dimension(&self, name: &str) -> Option<usize> {
+        self.dimensions.iter().position(|of| of.name == name)
+    }
+
+    /// Returns the bundles that are in a burst, each with its rise in one dimension.
+    pub(in crate::planner) fn rises(
+        &self,
+        index: usize,
+    ) -> impl Iterator<Item = (&'a BundleId, f64)> {
+        let bursts = move |of: &&Node<'a>| of.gauges.get(index).is_some_and(|of| of.burst > 0.0);
+        self.nodes.iter().filter(bursts).flat_map(move |node| {
+            node.items().filter_map(move |item| {
+                let level = item.levels.get(index).filter(|of| of.is_held())?;
+                let sample = self.dimensions.get(index)?.amount(
+                    &node.report,
+                    item.bundle,
+                    item.load.map(|of| &of.short_term),
+                )?;
+                Some((item.bundle, sample - level.value())).filter(|of| of.1 > 0.0)
+            })
+        })
+    }
+
     /// Returns the score of every broker if each dimension were used evenly.
     pub(in crate::planner) fn level(&self) -> f64 {
+        self.level_of(|_| None)
+    }
+
+    /// The same if some brokers keep an amount, and take no more.
+    pub(in crate::planner) fn level_of(&self, keeps: impl Fn(&Gauge) -> Option<f64>) -> f64 {
         let of = |dimension: usize| {
             let gauges = || {
                 self.coldest_first()
                     .filter_map(|of| self.node(of).gauges.get(dimension))
             };
-            let usage: f64 = gauges().map(|of| of.usage).sum();
-            usage / gauges().map(|of| 1.0 / of.slope).sum::<f64>()
+            let usage: f64 = gauges().map(|of| of.usage - keeps(of).unwrap_or(0.0)).sum();
+            let capacity: f64 = gauges()
+                .filter(|of| keeps(of).is_none())
+                .map(|of| 1.0 / of.slope)
+                .sum();
+            if capacity > 0.0 {
+                usage / capacity
+            } else {
+                0.0
+            }
         };
         (0..self.dimensions.len()).map(of).fold(0.0, f64::max)
     }
@@ -117,6 +179,17 @@ impl<'a> Model<'a> {
             (node.report.id.clone(), points.collect())
         };
         self.nodes.iter().map(of).collect()
+    }
+
+    /// Returns why a node above the level gives.
+    pub(in crate::planner) fn hotter(&self, index: usize, level: f64) -> Trigger {
+        let node = self.node(index);
+        let (metric, points) = (self.name(node.fullest()), node.score());
+        Trigger::Hotter {
+            metric,
+            points,
+            level,
+        }
     }
 
     /// Whether the plan holds the most moves allowed.

@@ -2,8 +2,7 @@
 
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{
-    BrokerLoad, BundleLoad, ClusterLoad, Metric, Profile, Profiles, ResourceKind, Traffic, Weights,
-    score,
+    BrokerLoad, ClusterLoad, Metric, Profile, Profiles, ResourceKind, Traffic, Weights, score,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -173,11 +172,11 @@ impl Dimension {
         &self,
         report: &Report<'_>,
         bundle: &BundleId,
-        load: Option<&BundleLoad>,
+        traffic: Option<&Traffic>,
     ) -> Option<f64> {
         sound(match self.rates {
             Some(Rates([.., each])) if each > 0.0 => each,
-            Some(rates) => rates.of(&load?.short_term, 1),
+            Some(rates) => rates.of(traffic?, 1),
             None => *self.metric(report)?.bundles.get(bundle)?,
         })
     }

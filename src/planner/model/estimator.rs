@@ -10,12 +10,9 @@ use std::time::Duration;
 /// A bundle takes along at most so many times its inferred amount.
 const CAUTION_MAX: f64 = 2.0;
 
-/// The biggest bundle is expected to reach so many times its level now and then.
-const SWING: f64 = 1.1;
-
 /// The lasting load of all bundles and brokers. The history of a bundle moves with it.
 #[derive(Clone, Debug, Default)]
-pub(in crate::planner) struct Estimator {
+pub(super) struct Estimator {
     dimensions: Vec<String>,
     tracks: BTreeMap<BrokerId, Track>,
     /// Those of the round before: the next owner may report a bundle later than the last one.
@@ -50,7 +47,7 @@ type Departed = IdMap<BundleId, Vec<Level>>;
 
 impl Estimator {
     /// Takes in one round of reports, which come by name. Returns a node for each usable one.
-    pub(in crate::planner) fn observe<'a>(
+    pub(super) fn observe<'a>(
         &'a mut self,
         reports: &[Report<'a>],
         dimensions: &[Dimension],
@@ -60,6 +57,7 @@ impl Estimator {
         if !names().eq(&self.dimensions) {
             self.dimensions = names().cloned().collect();
             self.tracks.clear();
+            self.departed.clear();
         }
         let reports: Vec<_> = reports
             .iter()
@@ -67,16 +65,24 @@ impl Estimator {
             .collect();
         let mut before = std::mem::take(&mut self.tracks);
         let (mut departed, mut arrived) = (Departed::default(), Vec::new());
+        let is_first = before.is_empty();
         for report in &reports {
             let mut track = before.remove(report.id).unwrap_or_default();
             let bundles = report.load.bundles.keys();
-            arrived.push(track.list(bundles, dimensions.len(), &mut departed));
+            let rows = track.list(bundles, dimensions.len(), &mut departed);
+            let waits = !is_first && !rows.is_empty();
+            if !waits {
+                // No history has to arrive first, and the report is still in the cache.
+                track.observe(report, dimensions, smoothing);
+            }
+            arrived.push(waits.then_some(rows));
             self.tracks.insert(report.id.clone(), track);
         }
         for mut left in before.into_values() {
             left.list([].iter(), dimensions.len(), &mut departed);
         }
         for ((track, report), rows) in self.tracks.values_mut().zip(&reports).zip(arrived) {
+            let Some(rows) = rows else { continue };
             track.adopt(&rows, &self.departed);
             track.adopt(&rows, &departed);
             track.observe(report, dimensions, smoothing);
@@ -86,11 +92,9 @@ impl Estimator {
             .map(|index| self.tide(index))
             .collect();
         let tracks = self.tracks.values().zip(reports);
-        let mut nodes: Vec<_> = tracks
+        tracks
             .map(|(track, report)| track.node(report, dimensions, &tides))
-            .collect();
-        (0..dimensions.len()).for_each(|index| trim_reserves(&mut nodes, index));
-        nodes
+            .collect()
     }
 
     /// Returns the factor by which all levels lag behind a cluster that rises or falls as one.
@@ -113,6 +117,12 @@ impl Track {
         let mut arrived = Vec::new();
         if bundles.clone().eq(&self.bundles) {
             return arrived;
+        }
+        if self.bundles.is_empty() {
+            // Fetched first: counting a reference waits for all reads from memory before it.
+            self.bundles = Vec::from_iter(bundles).into_iter().cloned().collect();
+            self.levels = vec![Level::default(); self.bundles.len() * width];
+            return (0..self.bundles.len()).collect();
         }
         let levels = std::mem::replace(&mut self.levels, Vec::with_capacity(bundles.len() * width));
         let old = std::mem::replace(&mut self.bundles, Vec::with_capacity(bundles.len()));
@@ -146,23 +156,27 @@ impl Track {
     }
 
     fn observe(&mut self, report: &Report<'_>, dimensions: &[Dimension], smoothing: Smoothing) {
-        self.sums = vec![Sums::default(); dimensions.len()];
-        let rows = self.levels.chunks_exact_mut(dimensions.len());
-        for ((bundle, load), levels) in report.load.bundles.iter().zip(rows) {
-            for ((dimension, level), sums) in dimensions.iter().zip(levels).zip(&mut self.sums) {
-                let Some(sample) = dimension.amount(report, bundle, load.as_ref()) else {
-                    *level = Level::default();
-                    continue;
+        // One tight loop fetches the report from memory; those over the dimensions then compute.
+        let bundles = report.load.bundles.iter();
+        let bundles: Vec<_> = bundles
+            .map(|(id, load)| (id, load.map(|of| of.short_term)))
+            .collect();
+        self.sums.clear();
+        for (index, dimension) in dimensions.iter().enumerate() {
+            let mut sums = Sums::default();
+            let rows = self.levels.chunks_exact_mut(dimensions.len());
+            for ((bundle, traffic), row) in bundles.iter().zip(rows) {
+                let Some(level) = row.get_mut(index) else {
+                    break;
                 };
-                level.observe(sample, smoothing);
-                sums.samples += sample;
-                sums.biggest = sums.biggest.max(level.value());
-                sums.levels += level.value();
-                if !level.is_held() {
-                    sums.calm_samples += sample;
-                    sums.calm_levels += level.value();
+                if let Some(sample) = dimension.amount(report, bundle, traffic.as_ref()) {
+                    level.observe(sample, smoothing);
+                    sums.add(sample, *level);
+                } else {
+                    *level = Level::default();
                 }
             }
+            self.sums.push(sums);
         }
         self.backgrounds
             .resize(dimensions.len(), Background::default());
@@ -191,8 +205,8 @@ impl Track {
             let bundles = sums.levels * tide;
             let lasting = bundles + background.value();
             // What looks like background may be bundles that cost more than others. To assume so
-            // moves too little at worst, which the next round mends.
-            let most = if dimension.is_inferred() {
+            // moves too little at worst, which the next round mends. One that bursts is not.
+            let most = if dimension.is_inferred() && background.swell() == 0.0 {
                 CAUTION_MAX
             } else {
                 1.0
@@ -202,15 +216,16 @@ impl Track {
             } else {
                 1.0
             };
-            let usage = lasting + background.reserve();
+
             Gauge {
                 slope: dimension.slope(report),
-                usage,
-                surplus: dimension.usage(report).unwrap_or(lasting) - usage,
-                fixed: usage - bundles * caution,
+                usage: lasting,
+                surplus: dimension.usage(report).unwrap_or(lasting) - lasting,
+                fixed: lasting - bundles * caution,
                 factor: tide * caution,
                 burst: (sums.samples - sums.calm_samples) - (sums.levels - sums.calm_levels),
-                reserve: background.reserve(),
+                swell: background.swell(),
+                reserve: 0.0,
                 biggest: sums.biggest * tide,
             }
         });
@@ -223,22 +238,17 @@ impl Track {
     }
 }
 
-/// Lowers all reserves by as many points as the biggest bundle alone stands above the level: up to
-/// there, a burst does not make its broker the hottest.
-fn trim_reserves(nodes: &mut [Node<'_>], dimension: usize) {
-    let gauges = || nodes.iter().filter_map(|of| of.gauges.get(dimension));
-    let level =
-        gauges().map(|of| of.usage).sum::<f64>() / gauges().map(|of| 1.0 / of.slope).sum::<f64>();
-    let above = gauges()
-        .map(|of| of.biggest * of.slope * SWING - level)
-        .fold(0.0, f64::max);
-    for gauge in nodes
-        .iter_mut()
-        .filter_map(|of| of.gauges.get_mut(dimension))
-    {
-        let less = gauge.reserve.min(above / gauge.slope);
-        gauge.usage -= less;
-        gauge.fixed -= less;
-        gauge.surplus += less;
+impl Sums {
+    fn add(&mut self, sample: f64, level: Level) {
+        let value = level.value();
+        self.samples += sample;
+        self.levels += value;
+        if value > self.biggest {
+            self.biggest = value;
+        }
+        if !level.is_held() {
+            self.calm_samples += sample;
+            self.calm_levels += value;
+        }
     }
 }

@@ -13,7 +13,7 @@ const CALM_ROUNDS: u16 = 4;
 const BURSTS_MAX: u16 = 3;
 
 /// The share of a remembered burst that is left after a calm round.
-const BURST_FADING: f64 = 0.995;
+const BURST_FADING: f64 = 0.998;
 
 /// How samples become a level.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +22,8 @@ pub(in crate::planner) struct Smoothing {
     pub(in crate::planner) history_ratio: f64,
     /// A jump counts once it has lasted longer; 0: jumps are samples like others.
     pub(in crate::planner) burst_rounds: u16,
+    /// The same for a background.
+    pub(in crate::planner) background_rounds: u16,
 }
 
 /// The lasting part of an amount. Small, because each bundle has one in each dimension.
@@ -72,7 +74,8 @@ impl Level {
     /// Takes in the amount of a bundle.
     #[inline]
     pub(super) fn observe(&mut self, sample: f64, smoothing: Smoothing) {
-        let value = self.value();
+        let value = f64::from(self.value);
+        // The first sample is no jump: comparisons with its missing value fail.
         if sample > value * JUMP_FACTOR || sample * JUMP_FACTOR < value {
             self.jump(sample, smoothing);
         } else {
@@ -113,14 +116,21 @@ impl Background {
         self.level.value()
     }
 
-    /// Returns the room to keep for its bursts. With half of their height, the broker is as
-    /// far below the others between bursts as it is above them in one.
-    pub(super) fn reserve(&self) -> f64 {
-        self.bursts / 2.0
+    /// Returns the usual height of its bursts. A much higher one counts at once.
+    pub(super) fn swell(&self) -> f64 {
+        if self.bursts < self.burst / 2.0 {
+            self.burst
+        } else {
+            self.bursts
+        }
     }
 
     /// Takes in a sample of a broker on which one unit makes `slope` points.
     pub(super) fn observe(&mut self, sample: f64, slope: f64, smoothing: Smoothing) {
+        let smoothing = Smoothing {
+            burst_rounds: smoothing.background_rounds,
+            ..smoothing
+        };
         let rise = sample - self.value();
         if rise * slope > JUMP_POINTS {
             self.level.jump(sample, smoothing);
@@ -139,6 +149,7 @@ impl Background {
         self.level.follow(sample, smoothing);
         self.bursts = match std::mem::take(&mut self.burst) {
             0.0 => self.bursts * BURST_FADING,
+            burst if self.bursts < burst / 2.0 => burst,
             burst => f64::midpoint(self.bursts, burst),
         };
     }

@@ -27,15 +27,17 @@ pub(in crate::planner) struct Gauge {
     /// By how much the reported usage exceeds it.
     pub(super) surplus: f64,
     /// The part of that which comes from bursts of bundles.
-    pub(super) burst: f64,
+    pub(in crate::planner) burst: f64,
     /// The part of the usage that stays if all bundles leave.
     pub(in crate::planner) fixed: f64,
     /// Turns the level of a bundle into the amount that it takes along.
     pub(super) factor: f64,
-    /// The room that the bursts of its background ask for.
-    pub(super) reserve: f64,
+    /// The height of the bursts of its background.
+    pub(in crate::planner) swell: f64,
+    /// The part of the usage that is room for them.
+    pub(in crate::planner) reserve: f64,
     /// The amount of its biggest bundle.
-    pub(super) biggest: f64,
+    pub(in crate::planner) biggest: f64,
 }
 
 /// A bundle of a broker.
@@ -45,7 +47,7 @@ pub(in crate::planner) struct Item<'a> {
     pub(super) load: Option<&'a BundleLoad>,
     /// Its points on its owner, in the dimension in which it has the most.
     pub(in crate::planner) points: f64,
-    levels: &'a [Level],
+    pub(super) levels: &'a [Level],
 }
 
 impl<'a> Node<'a> {
@@ -78,6 +80,11 @@ impl<'a> Node<'a> {
     /// Returns the score by the last report, without the bursts of its bundles.
     pub(in crate::planner) fn steady(&self) -> f64 {
         self.present_with(self.gauges.iter().map(|of| -of.burst))
+    }
+
+    /// Whether it keeps room for the bursts of other programs.
+    pub(in crate::planner) fn keeps_room(&self) -> bool {
+        self.gauges.iter().any(|of| of.reserve > 0.0)
     }
 
     /// Returns the index of its fullest dimension.

@@ -2,6 +2,7 @@
 
 use super::places::Places;
 use crate::ids::Namespace;
+use crate::planner::model::Smoothing;
 use crate::planner::{Error, Weights, seconds};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -12,14 +13,18 @@ use std::time::Duration;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Config {
-    /// It acts while the reports of two brokers differ by more points. Default: 12.
+    /// It acts while the reports of two brokers differ by more points. Default: 15.
     pub trigger_points: f64,
-    /// It evens out lasting load until no two brokers differ by more points. Default: 2.5.
-    pub target_points: f64,
+    /// It brings brokers within so many points of the level, and within a tenth of it. Default: 5.
+    pub tolerance_points: f64,
     /// The share of its history in the lasting load, below 1. Default: 0.8.
     pub history_ratio: f64,
     /// A jump of load that lasts no more rounds is a burst, and moves nothing. Default: 4.
     pub burst_rounds: u16,
+    /// Where rounds are rare, the jump of a bundle counts after this time already. A new leader
+    /// watches as long before it acts on up to 40 points of difference. Default: 240 s.
+    #[serde(with = "seconds")]
+    pub burst_time: Duration,
     /// A broker that lost all its bundles gets none for so many rounds: in a rolling restart it
     /// takes those of the next broker. Default: 2.
     pub restart_rounds: u32,
@@ -49,10 +54,11 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            trigger_points: 12.0,
-            target_points: 2.5,
+            trigger_points: 15.0,
+            tolerance_points: 5.0,
             history_ratio: 0.8,
             burst_rounds: 4,
+            burst_time: Duration::from_secs(240),
             restart_rounds: 2,
             payback: Duration::from_secs(300),
             move_seconds_min: 3.0,
@@ -69,6 +75,16 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Returns how to smooth a round that comes so long after the one before.
+    pub(super) fn smoothing(&self, elapsed: Option<Duration>) -> Smoothing {
+        let rounds = elapsed.map(|of| self.burst_time.div_duration_f64(of).ceil() as u16);
+        Smoothing {
+            history_ratio: self.history_ratio,
+            burst_rounds: self.burst_rounds.min(rounds.unwrap_or(u16::MAX)),
+            background_rounds: self.burst_rounds,
+        }
+    }
+
     /// Checks that every number is usable.
     ///
     /// # Errors
@@ -78,7 +94,7 @@ impl Config {
     pub fn check(&self) -> Result<(), Error> {
         Error::unless_usable([
             ("trigger_points", self.trigger_points),
-            ("target_points", self.target_points),
+            ("tolerance_points", self.tolerance_points),
             ("history_ratio", self.history_ratio),
             ("move_seconds_min", self.move_seconds_min),
             ("preference_points", self.preference_points),

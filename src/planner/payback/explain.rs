@@ -54,8 +54,8 @@ impl Round<'_> {
 
     /// Returns why a broker gives no more; `None` if that is up to its bundles.
     fn stop_reason(&self, node: usize) -> Option<StopReason> {
-        let (points, level) = (self.score(node), self.level);
-        if points <= level + self.target {
+        let (points, level) = (self.score(node), self.aim.level);
+        if !self.aim.is_hot(self.model.node(node)) {
             Some(StopReason::NearLevel { points, level })
         } else if self.model.is_full() {
             Some(StopReason::BudgetSpent {
@@ -97,7 +97,7 @@ impl Round<'_> {
 
     /// Sums up why the bundles of a hot broker stay.
     fn obstacle(&self, node: usize, kept: &[(BundleId, KeepReason)]) -> StopReason {
-        let (points, level) = (self.score(node), self.level);
+        let (points, level) = (self.score(node), self.aim.level);
         let metric = self.model.name(self.model.node(node).fullest());
         let told = kept.iter().find_map(|(_, rule)| match rule {
             KeepReason::NoLegalDestination { .. } => Some(StopReason::NoLegalDestination),

@@ -1,7 +1,10 @@
 //! The payback strategy: balances lasting load in any numbers, by moves that earn their price.
 
+mod aim;
+mod calm;
 mod config;
 mod explain;
+mod forecast;
 mod headroom;
 mod layout;
 mod placement;
@@ -10,35 +13,39 @@ mod price;
 mod repair;
 mod round;
 mod search;
+mod share;
+mod surge;
 
 pub use config::Config;
+pub use forecast::Forecast;
 pub use places::{Places, Selector};
 
-use super::model::{Dimension, Estimator, Model, Report, Smoothing};
+use super::model::Observer;
 use super::two_modes::with_settings;
-use super::unsettled::UnreportedMoves;
 use super::{ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder, StopReason};
 use crate::ids::BrokerId;
 use placement::ByPlaces;
 use round::Round;
 use std::collections::BTreeMap;
+use surge::Surge;
 
 /// Balances by whatever brokers report: resources, [metrics](super::Metric) of the application or,
 /// without any, the number of bundles.
 ///
-/// A round has three steps:
+/// A round has four steps:
 ///
 /// 1. It estimates the load that will last: bursts do not count, and the rest is smoothed.
 /// 2. It moves bundles to their [`Places`], and keeps room for failures.
 /// 3. If the cluster is uneven, the hottest broker gives to the coldest, as long as a move earns
 ///    its price in time.
+/// 4. It shares out bundles that keep bursting together.
 ///
 /// `examples/own_numbers.rs` shows a plan.
 #[derive(Clone, Debug, Default)]
 pub struct PaybackPlanner {
     config: Config,
-    estimator: Estimator,
-    unreported: UnreportedMoves,
+    observer: Observer,
+    surge: Surge,
     /// How many rounds ago each broker last owned a bundle, as long as that matters.
     emptied: BTreeMap<BrokerId, u32>,
     findings: Findings,
@@ -58,39 +65,37 @@ impl Shedder for PaybackPlanner {
         context: &Context,
     ) -> Plan {
         let config = &self.config;
-        let reports = Report::all(load, &context.profiles);
-        let dimensions = Dimension::all(&reports, config.weights, &config.metric_weights);
-        let smoothing = Smoothing {
-            history_ratio: config.history_ratio,
-            burst_rounds: config.burst_rounds,
-        };
-        let nodes = self.estimator.observe(&reports, &dimensions, smoothing);
+        let weights = (config.weights, &config.metric_weights);
+        let smoothing = config.smoothing(context.elapsed);
+        let mut model = self
+            .observer
+            .model((load, constraints, context), weights, smoothing);
         self.emptied.retain(|_, rounds| {
             *rounds = rounds.saturating_add(1);
             *rounds <= config.restart_rounds
         });
-        let owners = reports.iter().filter(|of| !of.load.bundles.is_empty());
-        self.emptied.extend(owners.map(|of| (of.id.clone(), 0)));
-        let unsettled = self.unreported.unsettled(load);
-        let waits = |broker: &_| match self.emptied.get(broker) {
-            Some(1..) => Some(StopReason::Restarted),
-            _ => unsettled.contains(broker).then_some(StopReason::Unsettled),
-        };
-        let model = Model::new(
-            (load, constraints, &context.budget),
-            &dimensions,
-            nodes,
-            waits,
-        );
+        let owners = load.brokers.iter().filter(|(_, of)| !of.bundles.is_empty());
+        self.emptied.extend(owners.map(|(id, _)| (id.clone(), 0)));
+        let mut restarts = false;
+        for (broker, _) in self.emptied.iter().filter(|(_, rounds)| **rounds > 0) {
+            model.hold(broker, StopReason::Restarted);
+            restarts |= load.brokers.contains_key(broker);
+        }
+        self.surge.observe(&model);
         let scores = model.scores();
-        let mut round = Round::new(config, context, model);
+        let mut round = Round::new(config, context, model, &self.surge);
         round.repair();
         // Older reports do not show yet where the bundles of a broker that has just left went.
         let is_blind = self.emptied.values().any(|rounds| *rounds == 1)
-            && reports.iter().any(|of| !of.load.age.is_zero());
-        let calm = round.calm().or(is_blind.then_some(StopReason::Unsettled));
+            && load.brokers.values().any(|of| !of.age.is_zero());
+        let pause = (restarts && round.can_wait()).then_some(StopReason::RollingRestart);
+        let pause = pause.or(is_blind.then_some(StopReason::Unsettled));
+        let calm = round.calm(context).or(pause.clone());
         if calm.is_none() {
             round.even_out();
+        }
+        if pause.is_none() {
+            round.share_surge();
         }
         self.findings = Findings {
             scores,
@@ -98,8 +103,7 @@ impl Shedder for PaybackPlanner {
             misplaced: round.misplaced(),
         };
         let plan = round.finish(calm.as_ref());
-        self.unreported.add(&plan.moves);
-        plan
+        self.observer.await_reports(plan)
     }
 
     fn findings(&self) -> Option<&Findings> {

@@ -58,26 +58,96 @@ impl ByPlaces {
         self.profiles.get(broker).map(|profile| &**profile)
     }
 
-    /// Returns the candidates that may have one more bundle of a namespace.
-    fn allowed(&self, namespace: &Namespace, places: &Places, all: &[BrokerId]) -> Vec<BrokerId> {
-        let admitted = || {
-            all.iter()
-                .filter_map(|of| Some((of, places.domain(self.profile(of))?)))
-        };
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for (broker, domain) in admitted() {
+    /// Returns the amounts of a bundle; those of the average one if no report lists it.
+    pub(super) fn reported(&self, bundle: &BundleId) -> &[f64] {
+        self.bundles
+            .get(bundle)
+            .map_or(&self.average, |of| &of.amounts)
+    }
+
+    /// Idle bundles count as average ones, so that they do not all go to one broker.
+    fn expected(&self, bundle: &BundleId) -> &[f64] {
+        let amounts = self.reported(bundle);
+        if amounts.iter().any(|of| *of > 0.0) {
+            amounts
+        } else {
+            &self.average
+        }
+    }
+
+    /// Returns the most points that `pick` makes of a broker's usage and a bundle's amount.
+    pub(super) fn highest(
+        &self,
+        broker: &BrokerId,
+        bundle: Option<&BundleId>,
+        pick: fn(f64, f64) -> f64,
+    ) -> Option<f64> {
+        let amounts = bundle.map_or(&*self.average, |of| self.reported(of));
+        let gauges = self.brokers.get(broker)?.gauges.iter().zip(amounts);
+        gauges
+            .map(|((usage, slope), amount)| pick(*usage, *amount).max(0.0) * slope)
+            .reduce(f64::max)
+    }
+
+    /// Returns the namespaces that break a rule of their places on these brokers.
+    pub(super) fn misplaced(&self, all: &[BrokerId]) -> Vec<Namespace> {
+        let broken = self.config.places.iter().filter(|(namespace, places)| {
+            let mut counts = self.counts(namespace, places, all);
+            let outside = counts.remove(&None).unwrap_or(0);
+            let ends = counts.values().max().zip(counts.values().min());
+            outside > 0 || ends.is_some_and(|(most, least)| most - least > places.skew_max)
+        });
+        broken.map(|(namespace, _)| namespace.clone()).collect()
+    }
+
+    /// Returns how many bundles of a namespace lie in each [domain](Places::domain).
+    fn counts(
+        &self,
+        namespace: &Namespace,
+        places: &Places,
+        all: &[BrokerId],
+    ) -> BTreeMap<Option<&str>, usize> {
+        let mut counts = BTreeMap::new();
+        for broker in all {
             let count = self
                 .brokers
                 .get(broker)
                 .and_then(|of| of.counts.get(namespace));
-            *counts.entry(domain).or_default() += count.unwrap_or(&0);
+            *counts
+                .entry(places.domain(self.profile(broker)))
+                .or_default() += count.unwrap_or(&0);
         }
-        let full = counts
-            .values()
-            .min()
-            .map(|least| least.saturating_add(places.skew_max));
-        let allowed = admitted().filter(|(_, domain)| counts.get(domain).copied() < full);
-        allowed.map(|(broker, _)| broker.clone()).collect()
+        counts
+    }
+
+    /// Returns the candidates that may have one more bundle of a namespace.
+    fn allowed(&self, namespace: &Namespace, places: &Places, all: &[BrokerId]) -> Vec<BrokerId> {
+        let mut counts = self.counts(namespace, places, all);
+        counts.remove(&None);
+        let least = counts.values().min().copied().unwrap_or(0);
+        counts.retain(|_, count| *count - least < places.skew_max);
+        let is_open = |of: &&BrokerId| counts.contains_key(&places.domain(self.profile(of)));
+        all.iter().filter(is_open).cloned().collect()
+    }
+
+    /// Returns the broker for a bundle, without counting it there.
+    pub(super) fn choose(&mut self, bundle: &BundleId, all: &[BrokerId]) -> Option<BrokerId> {
+        let places = self.config.places.get(bundle.namespace());
+        let allowed = places.map(|places| self.allowed(bundle.namespace(), places, all));
+        let candidates = allowed.as_deref().unwrap_or(all);
+        match &mut self.inner {
+            Some(inner) => inner.place(bundle, candidates),
+            None => self.coldest(candidates, self.expected(bundle), places),
+        }
+    }
+
+    /// Adds a bundle to a broker with 1, or takes it away with -1.
+    pub(super) fn book(&mut self, bundle: &BundleId, broker: &BrokerId, amounts: &[f64], sign: i8) {
+        let broker = self.brokers.entry(broker.clone()).or_default();
+        broker.count(bundle.namespace(), &self.config, sign.into());
+        for ((usage, _), amount) in broker.gauges.iter_mut().zip(amounts) {
+            *usage += f64::from(sign) * amount;
+        }
     }
 
     /// Returns the points of a broker with these amounts more, and the number of its bundles.
@@ -127,11 +197,11 @@ impl ByPlaces {
             broker.gauges = dimensions.iter().map(gauge).collect();
         }
         for (bundle, load) in &report.load.bundles {
-            broker.count(bundle.namespace(), &self.config);
+            broker.count(bundle.namespace(), &self.config, 1);
             let known = self.bundles.entry(bundle.clone()).or_default();
             let amounts = dimensions
                 .iter()
-                .map(|of| of.amount(report, bundle, load.as_ref()));
+                .map(|of| of.amount(report, bundle, load.as_ref().map(|of| &of.short_term)));
             known.amounts.clear();
             known.amounts.extend(amounts.map(Option::unwrap_or_default));
             known.reports_left = REPORTS_KEPT;
@@ -140,33 +210,20 @@ impl ByPlaces {
 }
 
 impl Broker {
-    fn count(&mut self, namespace: &Namespace, config: &Config) {
-        self.bundles += 1;
+    fn count(&mut self, namespace: &Namespace, config: &Config, change: isize) {
+        self.bundles = self.bundles.saturating_add_signed(change);
         if config.places.contains_key(namespace) {
-            *self.counts.entry(namespace.clone()).or_default() += 1;
+            let count = self.counts.entry(namespace.clone()).or_default();
+            *count = count.saturating_add_signed(change);
         }
     }
 }
 
 impl Placement for ByPlaces {
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
-        let places = self.config.places.get(bundle.namespace());
-        let allowed = places.map(|places| self.allowed(bundle.namespace(), places, candidates));
-        let candidates = allowed.as_deref().unwrap_or(candidates);
-        let known = self.bundles.get(bundle).map(|of| &of.amounts);
-        // Idle bundles count as average ones, so that they do not all go to one broker.
-        let amounts = known
-            .filter(|of| of.iter().any(|of| *of > 0.0))
-            .unwrap_or(&self.average);
-        let chosen = match &mut self.inner {
-            Some(inner) => inner.place(bundle, candidates),
-            None => self.coldest(candidates, amounts, places),
-        }?;
-        let broker = self.brokers.entry(chosen.clone()).or_default();
-        broker.count(bundle.namespace(), &self.config);
-        for ((usage, _), amount) in broker.gauges.iter_mut().zip(amounts) {
-            *usage += amount;
-        }
+        let chosen = self.choose(bundle, candidates)?;
+        let amounts = self.expected(bundle).to_vec();
+        self.book(bundle, &chosen, &amounts, 1);
         Some(chosen)
     }
 

@@ -1,9 +1,11 @@
 //! One round of the payback strategy: the rules for a move, and the moves so far.
 
+use super::aim::Aim;
 use super::config::Config;
 use super::headroom::Pool;
 use super::layout::Layout;
 use super::price::Prices;
+use super::surge::{Peaks, Surge};
 use crate::ids::Namespace;
 use crate::planner::model::{Item, Model, Step};
 use crate::planner::{Context, KeepReason, Trigger};
@@ -19,13 +21,11 @@ pub(super) struct Round<'a> {
     pub(super) config: &'a Config,
     pub(super) model: Model<'a>,
     pub(super) prices: Prices<'a>,
+    pub(super) peaks: Option<Peaks<'a>>,
     pub(super) layouts: BTreeMap<&'a Namespace, Layout<'a>>,
     /// The pools that keep room, each with its [ceiling](Pool::ceiling).
     pub(super) ceilings: Vec<(Pool, f64)>,
-    /// The score of every broker in an even cluster.
-    pub(super) level: f64,
-    /// Brokers that differ by no more points count as even.
-    pub(super) target: f64,
+    pub(super) aim: Aim,
     pub(super) checks_left: u64,
     /// How many moves were checked against the rules.
     pub(super) permits_asked: u64,
@@ -36,15 +36,20 @@ pub(super) struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    pub(super) fn new(config: &'a Config, context: &'a Context, mut model: Model<'a>) -> Self {
+    pub(super) fn new(
+        config: &'a Config,
+        context: &'a Context,
+        mut model: Model<'a>,
+        surge: &'a Surge,
+    ) -> Self {
         model.moves_max = model.moves_max.min(config.moves_max);
         Self {
             config,
             prices: Prices::new(config, context),
             layouts: Layout::all(&config.places, &model),
             ceilings: Vec::new(),
-            level: model.level(),
-            target: config.target_points,
+            peaks: surge.peaks(&model),
+            aim: Aim::take(&mut model, config),
             checks_left: CHECKS_MAX,
             permits_asked: 0,
             triggers: Vec::new(),
@@ -140,6 +145,9 @@ impl<'a> Round<'a> {
         if let Some(layout) = self.layouts.get_mut(step.item.bundle.namespace()) {
             layout.note(self.model.node(step.from), self.model.node(step.to));
         }
+        if let Some(peaks) = &mut self.peaks {
+            peaks.note(&step.item, step.from, step.to);
+        }
         self.triggers.push(trigger);
         self.model.make(step);
     }
@@ -150,6 +158,9 @@ impl<'a> Round<'a> {
         while self.model.steps.len() > keep
             && let Some(step) = self.model.undo()
         {
+            if let Some(peaks) = &mut self.peaks {
+                peaks.note(&step.item, step.to, step.from);
+            }
             if let Some(layout) = self.layouts.get_mut(step.item.bundle.namespace()) {
                 layout.note(self.model.node(step.to), self.model.node(step.from));
             }

@@ -1,8 +1,8 @@
 //! Moves that even out the lasting load.
 
 use super::round::{CHECKS_MAX, Round};
-use crate::planner::model::{Node, Step};
-use crate::planner::{StopReason, Trigger};
+use crate::planner::Trigger;
+use crate::planner::model::Step;
 use std::collections::BTreeSet;
 
 /// The most looks for one move, so that a broker whose bundles must stay leaves some to others.
@@ -14,64 +14,24 @@ const DESTINATIONS_TRIED: usize = 12;
 /// Of the coldest brokers, so many are asked to make room for a big bundle.
 const HOSTS_TRIED: usize = 8;
 
-/// The share of a spread that one round leaves.
-const INEXACT_RATIO: f64 = 0.1;
+/// A bundle of fewer points is taken only if no bigger one fits.
+const WANTED_POINTS_MIN: f64 = 1.25;
+
+/// A broker that keeps room prefers bundles of at most so many points.
+const SMALL_POINTS: f64 = 5.0;
 
 /// So many more bundles are looked at for a cheaper one.
 const CHEAPER_TRIED: usize = 16;
 
 impl<'a> Round<'a> {
-    /// Returns the hottest score minus the coldest. A broker with a single bundle that would be as
-    /// hot anywhere else is not the hottest: nothing helps it.
-    fn spread(&self, of: fn(&Node<'a>) -> f64) -> f64 {
-        let nodes = || self.model.coldest_first().map(|node| self.model.node(node));
-        let is_hopeless = |node: &Node<'a>| {
-            let slope = |other: &Node<'a>| other.gauges.get(node.fullest()).map(|of| of.slope);
-            node.report.load.bundles.len() == 1 && nodes().all(|other| slope(other) >= slope(node))
-        };
-        let coldest = nodes().map(of).reduce(f64::min).unwrap_or(0.0);
-        nodes()
-            .filter(|node| !is_hopeless(node))
-            .map(of)
-            .fold(coldest, f64::max)
-            - coldest
-    }
-
-    /// Returns why load moves nothing in this round, if so.
-    pub(super) fn calm(&self) -> Option<StopReason> {
-        let (difference, lasting) = (self.spread(Node::present), self.spread(Node::steady));
-        let threshold = self.config.trigger_points;
-        if difference <= threshold {
-            Some(StopReason::BelowThreshold {
-                difference,
-                threshold,
-            })
-        } else {
-            (lasting <= threshold).then_some(StopReason::NotLasting {
-                difference,
-                lasting,
-            })
-        }
-    }
-
     /// Lets the hottest broker that can give do so, until none can.
     pub(super) fn even_out(&mut self) {
         self.checks_left = CHECKS_MAX;
-        // The more has to move, the less exact is the forecast: its last part may be in vain.
-        let inexact = self.spread(Node::score) * INEXACT_RATIO;
-        self.target = self
-            .target
-            .max(inexact.min(self.config.trigger_points / 2.0));
         let mut stuck = BTreeSet::new();
         while !self.is_over() {
             let hottest = self.model.coldest_first().rfind(|of| !stuck.contains(of));
             let Some(from) = hottest else { return };
-            let source = self.model.node(from);
-            let trigger = Trigger::Hotter {
-                metric: self.model.name(source.fullest()),
-                points: source.score(),
-                level: self.level,
-            };
+            let trigger = self.model.hotter(from, self.aim.level);
             if let Some(step) = self.find(from) {
                 self.make(step, trigger);
             } else if !self.exchange(from, &trigger) {
@@ -80,12 +40,13 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Returns the nodes that are colder than one by more than the target, coldest first.
+    /// Returns the nodes that one should give to, coldest first: one of the two misses the aim.
     pub(super) fn colder(&self, from: usize) -> impl Iterator<Item = usize> {
-        let below = self.score(from) - self.target;
-        self.model
-            .coldest_first()
-            .take_while(move |to| self.score(*to) < below)
+        let (points, is_hot) = (self.score(from), self.aim.is_hot(self.model.node(from)));
+        self.model.coldest_first().take_while(move |to| {
+            self.score(*to) < points - self.config.tolerance_points / 2.0
+                && (is_hot || self.aim.is_cold(self.model.node(*to)))
+        })
     }
 
     /// Finds a move to the coldest broker that can take a bundle.
@@ -131,7 +92,17 @@ impl<'a> Round<'a> {
                 .or_else(|| lighter.next())?;
             Some(Step { item, from, to })
         });
-        let mut best = closest.find(|step| self.check(step).is_ok())?;
+        // A move that gathers a surge is the last resort of brokers that are far apart.
+        let is_far = self.score(from) - self.score(to) > self.config.tolerance_points;
+        let mut resort = None;
+        let best = closest.find(|step| {
+            if self.check(step).is_err() {
+                return false;
+            }
+            resort.get_or_insert(*step);
+            !self.gathers(step)
+        });
+        let mut best = best.or(resort.filter(|_| is_far))?;
         for step in closest.take(CHEAPER_TRIED) {
             if self.price(&step) * 2.0 < self.price(&best) && self.check(&step).is_ok() {
                 best = step;
@@ -140,8 +111,8 @@ impl<'a> Round<'a> {
         Some(best)
     }
 
-    /// Returns how many of its points a broker should give to another: until one of them reaches
-    /// the level, so that no load has to move twice.
+    /// Returns how many of its points a broker should give to another: until one of them nearly
+    /// reaches the level, so that no load has to move twice.
     fn wanted(&self, from: usize, to: usize) -> f64 {
         let dimension = self.model.node(from).fullest();
         let slope = |node| {
@@ -153,9 +124,16 @@ impl<'a> Round<'a> {
         };
         let ratio = slope(to) / slope(from);
         let (hot, cold) = (self.score(from), self.score(to));
-        let to_level = (hot - self.level).min((self.level - cold) / ratio);
-        to_level
-            .max(self.target / 2.0)
+        let to_level = (hot - self.aim.level).min((self.aim.level - cold) / ratio);
+        // Small bundles swing less, and let a broker adjust its room.
+        let most = if self.model.node(to).keeps_room() {
+            SMALL_POINTS / ratio
+        } else {
+            f64::INFINITY
+        };
+        (to_level - self.aim.below / 4.0)
+            .min(most)
+            .max(WANTED_POINTS_MIN)
             .min((hot - cold) / (1.0 + ratio))
     }
 
@@ -163,7 +141,7 @@ impl<'a> Round<'a> {
     /// for it. Keeps these moves if all their brokers end clearly below where the source was.
     fn exchange(&mut self, from: usize, trigger: &Trigger) -> bool {
         let (hot, margin) = (self.score(from), self.config.trigger_points / 2.0);
-        if hot <= self.level + margin {
+        if hot <= self.aim.level + margin {
             return false;
         }
         let items = self.items(from);

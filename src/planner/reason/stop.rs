@@ -251,6 +251,15 @@ pub enum StopReason {
     /// It has just lost all its bundles. In a rolling restart it takes those of the next broker.
     #[error("has just been emptied, and waits for the bundles of the next broker that restarts")]
     Restarted,
+    /// Brokers restart in turn, which moves their bundles anyway.
+    #[error("waits for the end of a rolling restart")]
+    RollingRestart,
+    /// The leader is too new to know whether a difference lasts.
+    #[error("the leader is new, and watches whether {difference:.1} points of difference last")]
+    NoHistory {
+        /// The hottest broker minus the coldest, in points.
+        difference: f64,
+    },
     /// As many moves have left or reached it as its budget allows.
     #[error("its budget of moves is spent")]
     BrokerBudgetSpent,
@@ -300,6 +309,8 @@ impl StopReason {
             Self::NothingPays { .. } => "nothing_pays",
             Self::NotLasting { .. } => "not_lasting",
             Self::Restarted => "restarted",
+            Self::RollingRestart => "rolling_restart",
+            Self::NoHistory { .. } => "no_history",
             Self::BrokerBudgetSpent => "broker_budget_spent",
         }
     }

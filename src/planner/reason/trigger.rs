@@ -85,6 +85,12 @@ pub enum Trigger {
         /// `require`, `spread` or `prefer`.
         rule: &'static str,
     },
+    /// It has more than its share of the bundles that keep bursting together.
+    #[error("reaches {points:.1} points when its bundles burst together")]
+    BurstsTogether {
+        /// Its score in such a burst.
+        points: f64,
+    },
     /// It must be able to take over bundles that few brokers may have.
     #[error("must stay below {ceiling:.1} points to take over after a failure")]
     KeepsRoom {
@@ -120,6 +126,7 @@ impl Trigger {
             Self::Hotter { .. } => "hotter",
             Self::Misplaced { .. } => "misplaced",
             Self::KeepsRoom { .. } => "keeps_room",
+            Self::BurstsTogether { .. } => "bursts_together",
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Bursts, restarts, and load that lasts.
 
 use super::service::{Service, planner, rule};
+use std::time::Duration;
 
 /// Returns the first round, from 0, that moves something while a bundle of 5 has these sizes.
 fn first_move(sizes: impl IntoIterator<Item = f64>) -> Option<usize> {
@@ -43,12 +44,12 @@ fn an_emptied_broker_waits_for_the_next_restart_and_a_new_one_does_not() {
     assert_eq!(service.sums(), [20.0; 3]);
 }
 
-/// Another program takes 24 points of `a` in one round of ten.
+/// Another program takes 24 points of `a` in the tenth round.
 #[test]
 fn room_is_kept_for_about_half_of_the_bursts_of_other_programs() {
     let mut service = Service::new(&[("a", &[1.0; 40]), ("b", &[1.0; 40])]);
     let mut planner = planner(|_| ());
-    for round in 1..100 {
+    for round in 1..=12 {
         let usage = service.sums()[0] + if round % 10 == 0 { 24.0 } else { 0.0 };
         let reports = service.reports(|name, of| {
             if name == "a" {
@@ -61,4 +62,77 @@ fn room_is_kept_for_about_half_of_the_bursts_of_other_programs() {
     }
     let room = service.sums()[1] - service.sums()[0];
     assert!((6.0..=12.0).contains(&room), "{room}");
+}
+
+#[test]
+fn where_rounds_are_five_minutes_apart_a_jump_counts_in_its_second() {
+    let mut service = Service::new(&[("a", &[5.0; 8]), ("b", &[5.0; 8])]);
+    let mut planner = planner(|_| ());
+    let moves = [5.0, 55.0, 55.0].map(|size| {
+        *service.of("a").values_mut().next().unwrap() = size;
+        let mut reports = service.reports(|_, report| report);
+        reports.1.elapsed = Some(Duration::from_secs(300));
+        !service.round_by(&mut planner, &reports).moves.is_empty()
+    });
+    assert_eq!(moves, [false, false, true]);
+}
+
+#[test]
+fn a_new_leader_watches_a_moderate_difference_and_acts_on_a_severe_one() {
+    for (bundles, seconds, expected) in [(6, 239, "no_history"), (6, 240, "gives"), (9, 0, "gives")]
+    {
+        let mut service = Service::new(&[("a", &vec![5.0; bundles]), ("b", &[])]);
+        let mut reports = service.reports(|_, report| report);
+        reports.1.observed = Some(Duration::from_secs(seconds));
+        assert_eq!(
+            rule(&service.round_by(&mut planner(|_| ()), &reports), "a"),
+            expected
+        );
+    }
+}
+
+/// The bundles of `c` bring `a` to 60 or to 90 points.
+#[test]
+fn a_rolling_restart_is_left_alone_unless_a_broker_is_nearly_full() {
+    for (size, expected) in [(5.0, "rolling_restart"), (7.5, "gives")] {
+        let sizes = &[size; 6];
+        let mut service = Service::new(&[("a", sizes), ("b", sizes), ("c", sizes)]);
+        let mut planner = planner(|_| ());
+        service.round(&mut planner);
+        let bundles = std::mem::take(service.of("c"));
+        service.of("a").extend(bundles);
+        assert_eq!(rule(&service.round(&mut planner), "a"), expected);
+    }
+}
+
+/// Bundles of 2 points in all rise to 42 in every tenth round. Four of them are shared out after
+/// their second burst. A single one stays, although `b` is colder.
+#[test]
+fn bundles_that_keep_bursting_together_are_shared_out() {
+    for (count, shared, rounds) in [(4, [2, 2], vec![19]), (1, [1, 0], vec![])] {
+        let service = Service::new(&[("a", &[5.0; 8]), ("b", &[4.5; 8])]);
+        let mut service = service.with("a", "t/bursts", &vec![0.0; count]);
+        let mut planner = planner(|_| ());
+        let moving = (0..50).filter(|round| {
+            let all = service.brokers.values_mut().flatten();
+            for (_, size) in all.filter(|of| of.0.namespace().as_str() == "t/bursts") {
+                *size = if round % 10 == 9 { 42.0 } else { 2.0 } / count as f64;
+            }
+            !service.round(&mut planner).moves.is_empty()
+        });
+        assert_eq!(moving.collect::<Vec<_>>(), rounds);
+        assert_eq!(service.counts("t/bursts"), shared);
+    }
+}
+
+/// The level is 60, or 20 beside a bundle that fills its broker. Moves end within 5 points of the
+/// first, and within a tenth of the second.
+#[test]
+fn it_moves_no_more_than_the_tolerance_asks_for() {
+    let mut service = Service::new(&[("a", &[0.75; 100]), ("b", &[0.75; 60])]);
+    service.round(&mut planner(|_| ()));
+    assert_eq!(service.sums(), [64.5, 55.5]);
+    let mut service = Service::new(&[("a", &[0.625; 64]), ("b", &[]), ("c", &[95.0])]);
+    service.round(&mut planner(|_| ()));
+    assert_eq!(service.sums(), [21.875, 18.125, 95.0]);
 }

@@ -68,7 +68,7 @@ const TRANSFER: &[Parameter] = &[
 
 const PAYBACK: &[Parameter] = &[
     parameter("trigger_points", LOW),
-    parameter("target_points", &[1.0, 2.0, 3.0, 5.0, 8.0, 12.0]),
+    parameter("tolerance_points", &[1.0, 2.0, 3.0, 5.0, 8.0]),
     parameter("history_ratio", &[0.0, 0.5, 0.7, 0.8, 0.9, 0.95]),
     parameter("burst_rounds", &[0.0, 1.0, 2.0, 4.0, 8.0]),
     parameter("restart_rounds", &[0.0, 1.0, 2.0, 4.0, 8.0]),

@@ -1,0 +1,52 @@
+//! The scores and places of a cluster while bundles move.
+
+use super::config::Config;
+use super::placement::ByPlaces;
+use crate::ids::{BrokerId, BundleId, Namespace};
+use crate::planner::{ClusterLoad, Placement, Profiles};
+
+/// A cluster as reported, with its metrics and places, on which to try any moves: those of another
+/// strategy, or those that empty a broker.
+#[derive(Debug)]
+pub struct Forecast(ByPlaces);
+
+impl Forecast {
+    /// Starts without moves, by the weights and places of these settings.
+    #[must_use]
+    pub fn new(config: Config, load: &ClusterLoad, profiles: &Profiles) -> Self {
+        let mut placement = ByPlaces::new(config, None);
+        placement.observe_profiles(profiles);
+        placement.observe(load);
+        Self(placement)
+    }
+
+    /// Returns the points of a broker's fullest resource or metric; `None` without a usable report.
+    #[must_use]
+    pub fn score(&self, broker: &BrokerId) -> Option<f64> {
+        self.0.highest(broker, None, |usage, _| usage)
+    }
+
+    /// Returns the points that a bundle makes on a broker, where it makes the most.
+    #[must_use]
+    pub fn points(&self, bundle: &BundleId, broker: &BrokerId) -> Option<f64> {
+        self.0.highest(broker, Some(bundle), |_, amount| amount)
+    }
+
+    /// Returns the namespaces that break the rule `require` or `spread` on these brokers.
+    #[must_use]
+    pub fn misplaced(&self, brokers: &[BrokerId]) -> Vec<Namespace> {
+        self.0.misplaced(brokers)
+    }
+
+    /// Returns the candidate that the strategy's placement chooses; `None` if places bar them all.
+    pub fn destination(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        self.0.choose(bundle, candidates)
+    }
+
+    /// Moves a bundle.
+    pub fn shift(&mut self, bundle: &BundleId, (from, to): (&BrokerId, &BrokerId)) {
+        let amounts = self.0.reported(bundle).to_vec();
+        self.0.book(bundle, from, &amounts, -1);
+        self.0.book(bundle, to, &amounts, 1);
+    }
+}
