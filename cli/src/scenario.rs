@@ -10,7 +10,7 @@ use deedbook::ids::{BrokerId, Namespace};
 use deedbook::planner::{Constraints, Mode, PlacementKind, Settings, Strategy, split};
 use deedbook::pulsar::reports::Issue;
 use deedbook::sim::Reporting;
-use deedbook::sim::load::{Described, DescribedBroker, DescribedNamespace};
+use deedbook::sim::load::{Described, DescribedBroker, DescribedNamespace, SyntheticMetric};
 use deedbook::sim::scenario::{Event, Rounds, Scenario};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,6 +106,10 @@ struct File {
     labels: BTreeMap<String, BTreeMap<String, Vec<BrokerId>>>,
     #[serde(default)]
     move_costs: BTreeMap<Namespace, humantime_serde::Serde<Duration>>,
+    #[serde(default)]
+    metrics: BTreeMap<String, SyntheticMetric>,
+    #[serde(default)]
+    prepare: bool,
     #[serde(default, with = "humantime_serde")]
     hand_over: Option<Duration>,
     #[serde(default, with = "humantime_serde")]
@@ -303,7 +307,7 @@ impl File {
         Scenario::synthetic(&described).map_err(|error| error.to_string())
     }
 
-    /// Adds the labels of brokers and the costs of moves.
+    /// Adds the labels of brokers, the metrics and the costs of moves.
     fn add_profiles(&self, scenario: &mut Scenario) -> Result<(), String> {
         for (key, values) in &self.labels {
             for (value, brokers) in values {
@@ -316,6 +320,13 @@ impl File {
             }
         }
         let namespaces = scenario.namespaces().map_err(|error| error.to_string())?;
+        for (name, metric) in &self.metrics {
+            let mut named = metric.fixed.keys().chain(metric.per_message.keys());
+            if let Some(other) = named.find(|of| !namespaces.contains_key(*of)) {
+                return Err(format!("the cluster has no {other} (in [metrics.{name}])"));
+            }
+            scenario.load.set_metric(name, metric.clone());
+        }
         for (namespace, cost) in &self.move_costs {
             if !namespaces.contains_key(namespace) {
                 return Err(format!("the cluster has no {namespace} (in [move_costs])"));
@@ -341,6 +352,9 @@ impl File {
         scenario.reporting = self.reporting;
         scenario.hand_over = self.hand_over.unwrap_or(scenario.hand_over);
         scenario.reconnect = self.reconnect;
+        if self.prepare {
+            scenario.prepare_hand_overs();
+        }
         scenario.undone_within = self.undone_within.unwrap_or(scenario.undone_within);
         let (form, balance) = (self.balance, &mut scenario.balance);
         let limits = [

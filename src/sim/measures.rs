@@ -48,7 +48,7 @@ pub struct Cost {
 /// The score of one broker.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct BrokerScore {
-    /// The use of its fullest resource, in percent.
+    /// The use of its fullest resource or metric, in percent.
     pub points: f32,
     /// How many bundles it serves.
     pub bundles: u32,
@@ -329,6 +329,19 @@ impl History {
         let last = self.moments.last().map_or(0, |moment| moment.round);
         self.moves.retain(|made| made.round <= last);
         self.events.retain(|(round, _)| *round <= last);
+    }
+
+    /// Repeats the last round, without cost, until there are as many as in a longer history. This
+    /// is for a run that ended because its cluster had come to rest.
+    pub fn extend_to(&mut self, rounds: usize, interval: Duration) {
+        while let Some(last) = self.moments.last().filter(|_| self.moments.len() < rounds) {
+            self.moments.push(Moment {
+                round: last.round + 1,
+                at: last.at + interval,
+                standings: last.standings.clone(),
+                cost: Cost::default(),
+            });
+        }
     }
 
     /// In what percentage of the rounds the scores lie within this many points.

@@ -3,6 +3,7 @@
 
 use deedbook::ids::LogId;
 use deedbook::log::MemoryLog;
+use deedbook::planner::payback::{Config, Places};
 use deedbook::planner::{Mode, Settings, Strategy};
 use deedbook::sim::load::{Shape, SyntheticBroker, SyntheticCluster, SyntheticNamespace};
 use deedbook::sim::measures::{History, MEASURES, Measure};
@@ -203,4 +204,49 @@ fn the_bundles_of_a_lost_broker_have_no_owner_for_a_while() {
         standings.map(|standing| standing.bundles).sum()
     };
     assert_eq!(bundles(0), bundles(1));
+}
+
+/// Of a hand-over of 8 s, opening the bundle takes half. Both a plan and a drain prepare.
+#[test]
+fn prepared_hand_overs_halve_the_time_without_an_owner() {
+    let drain = Event {
+        round: 1,
+        what: EventKind::Drain("a".parse().unwrap()),
+    };
+    for (events, rounds) in [(vec![], 2), (vec![drain], 1)] {
+        let mut plain = scenario(60_000.0);
+        (plain.events, plain.rounds.max) = (events, rounds);
+        plain.hand_over = Duration::from_secs(8);
+        let mut prepared = plain.clone();
+        prepared.prepare_hand_overs();
+        for run in [fast_run, cluster_run] {
+            let [plain, prepared] = [&plain, &prepared].map(|of| run(of, safe(Strategy::Avg)));
+            assert_eq!(moves(&plain), moves(&prepared));
+            let ratio = measured("unavailable", &prepared) / measured("unavailable", &plain);
+            assert!((0.35..0.65).contains(&ratio), "{rounds} rounds: {ratio}");
+        }
+    }
+}
+
+/// Only `b` may take the 40 hot bundles of `a`. It has 10 others.
+#[test]
+fn both_runs_place_by_the_places_of_the_strategy() {
+    let mut scenario = scenario(60_000.0);
+    scenario.load.set_label("b".parse().unwrap(), "disk", "ssd");
+    scenario.rounds.max = 1;
+    let mut config = Config::default();
+    config.places.insert(
+        "t/hot".parse().unwrap(),
+        Places::default().require("disk", ["ssd"]),
+    );
+    for what in [EventKind::Lose, EventKind::Drain] {
+        scenario.events = vec![Event {
+            round: 1,
+            what: what("a".parse().unwrap()),
+        }];
+        for run in [fast_run, cluster_run] {
+            let history = run(&scenario, Settings::Payback(config.clone()));
+            assert!(history.moments[0].standings[1].unwrap().bundles >= 50);
+        }
+    }
 }

@@ -12,10 +12,14 @@ use crate::balance::{
     Splitter,
 };
 use crate::ids::{BrokerId, BundleId};
+use crate::planner::payback::Places;
 use crate::planner::split::{TopicLoad, Topics};
-use crate::planner::{BrokerLoad, ClusterLoad, Mode, Strategy, Traffic};
+use crate::planner::{
+    BrokerLoad, ClusterLoad, LoadReport, Mode, Profiles, Settings, Strategy, Traffic,
+};
 use crate::protocol::{Answer, Protocol, Request, Ticket};
 use crate::sim::dice::{Dice, Span};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How many topics each bundle has.
@@ -34,6 +38,18 @@ impl RoundInput for ProcessInput<'_> {
 
     fn reports(&self) -> Vec<Reported> {
         self.cluster.reports_at(self.id)
+    }
+
+    /// Two zones, and a metric that is as wrong as the processor's usage.
+    fn profiles(&self) -> Profiles {
+        let zones = ["0", "1"].into_iter().cycle();
+        let reports = self.cluster.reports.arrived.iter().zip(zones);
+        let profiles = reports.map(|((broker, (_, load)), zone)| {
+            let usage = load.cpu.map_or(0.0, |of| of.usage);
+            let report = LoadReport::new().label("zone", zone).usage("queue", usage);
+            (broker.clone(), Arc::new(report.profile))
+        });
+        profiles.collect()
     }
 }
 
@@ -59,8 +75,26 @@ impl SimulatedCluster {
     }
 
     fn new_balancer(&mut self, every: Span) -> Option<LeaderBalancer> {
-        let strategy = *self.dice.pick(&Strategy::ALL)?;
-        let shedder = strategy.settings(Mode::Safe).build().ok()?;
+        let strategy = *self.dice.pick(&Vec::from_iter(Strategy::all()))?;
+        let mut settings = strategy.settings(Mode::Safe);
+        if let Settings::Payback(config) = &mut settings {
+            let any = Places::default;
+            let places = [
+                any().spread("zone"),
+                any().require("zone", ["0"]),
+                any().prefer("zone", ["1"]),
+            ];
+            config.places = self
+                .table()
+                .facts()
+                .namespaces
+                .keys()
+                .cloned()
+                .zip(places)
+                .collect();
+            config.burst_time = every.max;
+        }
+        let shedder = settings.build().ok()?;
         let config = Config {
             cool_down: every.max * 2,
             ..Config::default()

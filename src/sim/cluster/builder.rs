@@ -19,6 +19,7 @@ use crate::channel::{AsyncHandler, OwnershipHandler, polled_once};
 use crate::clock::{Clock, ManualClock, Tick};
 use crate::ids::{BrokerId, LogId};
 use crate::log::{MemberLog, MemoryLog};
+use crate::planner::Shared;
 use crate::protocol::Config;
 use crate::registry::LogRegistry;
 use crate::sim::dice::{Dice, Span};
@@ -50,6 +51,7 @@ pub struct Builder {
     on_disk: bool,
     rules: u32,
     is_supervised: bool,
+    balancing: Balancing,
 }
 
 impl SimulatedCluster {
@@ -72,6 +74,7 @@ impl SimulatedCluster {
             on_disk: false,
             rules: 1,
             is_supervised: false,
+            balancing: Balancing::default(),
         }
     }
 
@@ -203,6 +206,18 @@ impl Builder {
         self
     }
 
+    /// Gives all brokers one placement. Default: each places by chance.
+    pub(in crate::sim) fn placement(mut self, placement: Option<Shared>) -> Self {
+        self.balancing.placement = placement;
+        self
+    }
+
+    /// Lets brokers open a bundle in `prepare`, so that `acquire` then takes no time.
+    pub(in crate::sim) fn opening_in_prepare(mut self) -> Self {
+        self.balancing.opened.get_or_insert_default();
+        self.rules(RULES_VERSION)
+    }
+
     /// Sets the command that repeats this run, to be shown with a failure.
     pub fn repeat_with(mut self, command: impl Into<String>) -> Self {
         self.repeat = Some(command.into());
@@ -273,7 +288,7 @@ impl Builder {
             store: Store::default(),
             clients: Clients::default(),
             reads: Reads::default(),
-            balancing: Balancing::default(),
+            balancing: self.balancing,
             reports: LoadReports::default(),
             upgrade,
             is_supervised: self.is_supervised,

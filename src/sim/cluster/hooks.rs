@@ -5,6 +5,7 @@ use super::node_id::NodeId;
 use super::state::SimulatedCluster;
 use crate::channel::HookCall;
 use crate::protocol::{Hook, HookId, HookResult, Input, Preparation};
+use std::time::Duration;
 
 impl SimulatedCluster {
     pub(super) fn run_hook(&mut self, id: NodeId, hook: HookId, what: &Hook) {
@@ -12,7 +13,17 @@ impl SimulatedCluster {
         let result = self.hooks.began(id, &broker, hook, what);
         self.note(result);
         let may_go_on = self.load_or_drop(id, what);
-        if !self.handlers.call(id, &HookCall::Hook(hook, what.clone())) {
+        if let (Some(opened), Hook::Acquire { bundle, .. }) = (&mut self.balancing.opened, what)
+            && opened.remove(&(id, bundle.clone()))
+            && may_go_on
+        {
+            let done = Input::HookDone {
+                id: hook,
+                result: HookResult::Done,
+            };
+            self.queue
+                .schedule(Duration::ZERO, Event::Deliver(id, done));
+        } else if !self.handlers.call(id, &HookCall::Hook(hook, what.clone())) {
             let result = self.draw_result(id);
             self.end_hook(
                 id,
@@ -40,13 +51,19 @@ impl SimulatedCluster {
                     id: hook, bundle, ..
                 } => {
                     self.trace_node(id, format_args!("> hook {} prepare {bundle}", hook.0));
+                    if let Some(opened) = &mut self.balancing.opened {
+                        opened.insert((id, bundle));
+                    }
                     if !is_handled {
                         let result = self.draw_result(id);
                         self.end_hook(id, hook, result);
                     }
                 }
                 Preparation::Cancel { bundle } => {
-                    self.trace_node(id, format_args!("> cancel {bundle}"))
+                    self.trace_node(id, format_args!("> cancel {bundle}"));
+                    if let Some(opened) = &mut self.balancing.opened {
+                        opened.remove(&(id, bundle));
+                    }
                 }
             }
         }

@@ -9,6 +9,7 @@ use super::outcome::Outcome;
 use super::state::SimulatedCluster;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Position};
+use crate::planner::Placement;
 use crate::protocol::{AtRandom, Input, Protocol};
 use crate::table::Feed;
 use std::collections::{BTreeMap, VecDeque};
@@ -54,7 +55,10 @@ impl SimulatedCluster {
         let clock = LocalClock { offset, rate_ppm };
         let now = clock.local(self.queue.now());
         let config = self.config.clone();
-        let placement = Box::new(AtRandom::new(self.seed));
+        let placement: Box<dyn Placement> = match self.balancing.placement.clone() {
+            Some(shared) => Box::new(shared),
+            None => Box::new(AtRandom::new(self.seed)),
+        };
         let (mut protocol, effects) = Protocol::start(broker.clone(), config, placement, now);
         let is_older = self.upgrade.older.contains(broker);
         if is_older {

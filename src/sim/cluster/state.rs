@@ -20,7 +20,7 @@ use crate::balance::{LeaderBalancer, Splitter};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::log::MemberLog;
-use crate::planner::BrokerLoad;
+use crate::planner::{BrokerLoad, Shared};
 use crate::protocol::{Config, Ticket};
 use crate::registry::Registry;
 use crate::sim::dice::{Dice, Span};
@@ -41,7 +41,6 @@ use std::sync::Arc;
 /// use std::time::Duration;
 ///
 /// let brokers: [BrokerId; 3] = ["a:1", "b:1", "c:1"].map(|name| name.parse().unwrap());
-/// let mut builder = SimulatedCluster::builder(42);
 /// let mut builder = SimulatedCluster::builder(42);
 /// for broker in &brokers {
 ///     builder = builder.broker(broker.clone());
@@ -131,6 +130,10 @@ pub(super) struct Asked {
 /// The moves and splits that brokers plan and have asked for.
 #[derive(Debug, Default)]
 pub(super) struct Balancing {
+    /// The placement of all brokers; without one they place by chance.
+    pub(super) placement: Option<Shared>,
+    /// The bundles that processes have opened in `prepare`, if they do that.
+    pub(super) opened: Option<BTreeSet<(NodeId, BundleId)>>,
     /// The balancers of processes that lead, or have led.
     pub(super) balancers: BTreeMap<NodeId, LeaderBalancer>,
     /// The splitters of owners that split their own bundles.

@@ -3,11 +3,12 @@
 //! The best assignment is NP-hard to find. So this bounds the hottest broker from below and the
 //! coldest from above. Where bundles are many, or a few dominate, the bound is nearly reached.
 
-/// One number for each resource that is scored: processors, bandwidth in and out.
-pub(super) type PerResource = [f64; 3];
+/// One number for each resource that is scored: processors, bandwidth in and out, then the
+/// metrics. Missing ones are 0.
+pub(super) type PerResource = Vec<f64>;
 
 /// The points of a broker as a line in each resource: `idle` plus `slope` for each unit.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Capacity {
     pub(super) idle: PerResource,
     pub(super) slope: PerResource,
@@ -32,7 +33,7 @@ pub(super) fn least_spread(brokers: &[Capacity], bundles: &[PerResource]) -> f64
         brokers.len()
     ];
     let mut masses = vec![0.0_f64; bundles.len()];
-    for resource in 0..3 {
+    for resource in 0..brokers.first().map_or(0, |of| of.slope.len()) {
         let pick = |of: &PerResource| of.get(resource).copied().unwrap_or(0.0);
         let line = |of: &Capacity| Line {
             idle: pick(&of.idle),
@@ -108,10 +109,10 @@ mod tests {
 
     fn on_equal_brokers(brokers: usize, sizes: &[f64]) -> f64 {
         let broker = Capacity {
-            idle: [0.0; 3],
-            slope: [1.0, 0.0, 0.0],
+            idle: vec![0.0; 3],
+            slope: vec![1.0, 0.0, 0.0],
         };
-        let bundles: Vec<_> = sizes.iter().map(|size| [*size, 0.0, 0.0]).collect();
+        let bundles: Vec<_> = sizes.iter().map(|size| vec![*size, 0.0, 0.0]).collect();
         (least_spread(&vec![broker; brokers], &bundles) * 1e3).round() / 1e3
     }
 
@@ -132,13 +133,15 @@ mod tests {
         for seed in 0..60 {
             let draw = |what, of, shape: fn(f64) -> f64| {
                 let one = |resource| shape(Chance::new(seed).unit(what, of, resource));
-                [0, 1, 2].map(|resource| {
-                    if resource <= seed % 3 {
-                        one(resource)
-                    } else {
-                        0.0
-                    }
-                })
+                [0, 1, 2]
+                    .map(|resource| {
+                        if resource <= seed % 3 {
+                            one(resource)
+                        } else {
+                            0.0
+                        }
+                    })
+                    .to_vec()
             };
             let brokers = [0, 1, 2].map(|of| Capacity {
                 idle: draw("idle", of, |unit| unit * 5.0),
@@ -149,7 +152,7 @@ mod tests {
                 .collect();
             let bound = least_spread(&brokers, &bundles);
             for code in 0..3_usize.pow(7) {
-                let mut points = brokers.map(|of| of.idle);
+                let mut points = brokers.each_ref().map(|of| [0, 1, 2].map(|r| of.idle[r]));
                 for (digit, bundle) in (0..).zip(&bundles) {
                     let at = code / 3_usize.pow(digit) % 3;
                     points[at] =

@@ -90,12 +90,16 @@ impl Machine {
             (self.bandwidth_out, self.own.throughput_out, 0.0),
         ];
         Capacity {
-            idle: lines.map(|(line, own, foreign)| {
-                line.map_or(0.0, |of| {
-                    (of.idle + of.cost * own + foreign) * 100.0 / of.limit
+            idle: lines
+                .map(|(line, own, foreign)| {
+                    line.map_or(0.0, |of| {
+                        (of.idle + of.cost * own + foreign) * 100.0 / of.limit
+                    })
                 })
-            }),
-            slope: lines.map(|(line, ..)| line.map_or(0.0, |of| of.cost * 100.0 / of.limit)),
+                .into(),
+            slope: lines
+                .map(|(line, ..)| line.map_or(0.0, |of| of.cost * 100.0 / of.limit))
+                .into(),
         }
     }
 

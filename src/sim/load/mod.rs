@@ -8,16 +8,19 @@
 //! The model knows the true load. What the leader hears of it depends on
 //! [`Reporting`](super::Reporting).
 
+mod application;
 mod chance;
 mod demand;
 mod ideal;
 mod machine;
+mod metric;
 mod model;
 mod random;
 mod shape;
 mod synthetic;
 
 pub(super) use chance::Chance;
+pub use metric::SyntheticMetric;
 pub use model::LoadModel;
 pub use random::RandomLoad;
 pub(super) use random::broker_load;

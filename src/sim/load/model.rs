@@ -4,13 +4,13 @@ use super::chance::Chance;
 use super::demand::{Demand, Demands, ServedLoad};
 use super::ideal::least_spread;
 use super::machine::Machine;
+use super::metric::SyntheticMetric;
 use super::shape::Shape;
 use crate::ids::{BrokerId, BundleId, Namespace, key_of};
-use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Labels, Profile, Profiles, Traffic};
+use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Labels, Traffic};
 use crate::state::{Record, Row};
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The load of all brokers and bundles at any time, for any ownership.
@@ -27,9 +27,12 @@ pub struct LoadModel {
     factors: BTreeMap<Namespace, f64>,
     /// The topics that events have added.
     topics: Vec<Topic>,
-    labels: BTreeMap<BrokerId, Labels>,
+    pub(in crate::sim) metrics: BTreeMap<String, SyntheticMetric>,
+    pub(super) labels: BTreeMap<BrokerId, Labels>,
     /// How much longer the bundles of a namespace are unavailable when they move.
-    move_costs: BTreeMap<Namespace, Duration>,
+    pub(super) move_costs: BTreeMap<Namespace, Duration>,
+    /// Whether the next owner of a bundle opens it while the present one serves.
+    pub(in crate::sim) prepares: bool,
 }
 
 /// Machines and bundles from one moment on.
@@ -85,6 +88,8 @@ impl LoadModel {
             factor: 1.0,
             factors: BTreeMap::new(),
             topics: Vec::new(),
+            metrics: BTreeMap::new(),
+            prepares: false,
             labels: BTreeMap::new(),
             move_costs: BTreeMap::new(),
         }
@@ -166,45 +171,6 @@ impl LoadModel {
         });
     }
 
-    /// Gives a broker a label, which it reports.
-    pub fn set_label(&mut self, broker: BrokerId, key: &str, value: &str) {
-        self.labels
-            .entry(broker)
-            .or_default()
-            .insert(key.into(), value.into());
-    }
-
-    /// Sets how much longer a bundle of a namespace is unavailable when a plan moves it. Its owner
-    /// reports that.
-    pub fn set_move_cost(&mut self, namespace: Namespace, cost: Duration) {
-        self.move_costs.insert(namespace, cost);
-    }
-
-    pub(in crate::sim) fn longest_move_cost(&self) -> Duration {
-        self.move_costs.values().copied().max().unwrap_or_default()
-    }
-
-    pub(in crate::sim) fn move_cost(&self, bundle: &BundleId) -> Option<Duration> {
-        self.move_costs.get(bundle.namespace()).copied()
-    }
-
-    /// The labels and move costs that go with these reports.
-    pub(in crate::sim) fn profiles(&self, load: &ClusterLoad) -> Profiles {
-        let cost = |of: &BundleId| {
-            self.move_cost(of)
-                .map(|cost| (of.clone(), cost.as_secs_f64()))
-        };
-        let profiles = load.brokers.iter().map(|(broker, of)| {
-            let profile = Profile {
-                labels: self.labels.get(broker).cloned().unwrap_or_default(),
-                move_seconds: of.bundles.keys().filter_map(cost).collect(),
-                ..Profile::default()
-            };
-            (broker.clone(), Arc::new(profile))
-        });
-        profiles.collect()
-    }
-
     /// A spread that no assignment of these bundles to these brokers beats, in points.
     pub(in crate::sim) fn least_spread<'a>(
         &self,
@@ -215,14 +181,21 @@ impl LoadModel {
         let machines = brokers
             .iter()
             .filter_map(|of| self.moment(at)?.machines.get(*of));
-        let machines: Vec<_> = machines.map(|of| of.capacity(at, self.chance)).collect();
+        let mut machines: Vec<_> = machines.map(|of| of.capacity(at, self.chance)).collect();
+        for machine in &mut machines {
+            machine
+                .slope
+                .extend(self.metrics.values().map(SyntheticMetric::slope));
+        }
         let bundles = bundles.map(|bundle| {
             let ServedLoad { load, work } = self.served(bundle, at);
-            [
+            let resources = [
                 work,
                 load.short_term.throughput_in,
                 load.short_term.throughput_out,
-            ]
+            ];
+            let metrics = self.metrics.values().map(|of| of.amount(bundle, &load));
+            resources.into_iter().chain(metrics).collect()
         });
         least_spread(&machines, &bundles.collect::<Vec<_>>())
     }

@@ -54,7 +54,7 @@ pub(super) trait Brokers {
     fn assign(&mut self, bundle: &BundleId, broker: &BrokerId);
 
     /// Called before events happen, while every broker still reports.
-    fn before_events(&mut self, _: &mut Loads) {}
+    fn before_events(&mut self, loads: &mut Loads);
 
     /// Starts a broker; false if it runs already.
     fn start(&mut self, broker: &BrokerId) -> bool;

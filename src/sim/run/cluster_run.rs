@@ -28,7 +28,7 @@ impl ClusterRun {
         make_log: impl FnOnce(Arc<dyn Clock>) -> Arc<dyn MemberLog> + 'static,
     ) -> Result<Self, Error> {
         scenario.check()?;
-        let brokers = RealBrokers::start(&scenario, make_log)?;
+        let brokers = RealBrokers::start(&scenario, &*shedder, make_log)?;
         let rounds = RoundLoop::start(scenario, shedder, brokers)?;
         Ok(Self { rounds })
     }

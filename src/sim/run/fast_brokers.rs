@@ -25,6 +25,8 @@ pub(super) struct FastBrokers {
     now: Duration,
     /// About how long a hand-over takes.
     hand_over: Duration,
+    /// Whether its second half comes first where it is planned, while the owner still serves.
+    prepares: bool,
     /// How long the clients of a bundle take to reconnect.
     reconnect: Duration,
     unavailable: Duration,
@@ -51,6 +53,7 @@ impl FastBrokers {
             dice: Dice::new(seed),
             now: Duration::ZERO,
             hand_over: scenario.hand_over,
+            prepares: scenario.load.prepares,
             reconnect: scenario.reconnect,
             unavailable: Duration::ZERO,
             moving: BTreeMap::new(),
@@ -68,14 +71,45 @@ impl FastBrokers {
     /// Shows placement the reports that have arrived.
     fn observe(&mut self, loads: &mut Loads) {
         let known = loads.known(self);
-        self.placement
-            .observe_profiles(&loads.model.profiles(&known));
-        self.placement.observe(&known);
+        loads.show(&known, &mut self.placement);
     }
 
     fn choose(&mut self, bundle: &BundleId) -> Option<BrokerId> {
         let candidates: Vec<BrokerId> = self.table.brokers().cloned().collect();
         self.placement.place(bundle, &candidates)
+    }
+
+    /// Places as many at a time as the leader would. `pause` gives the time without an owner.
+    fn place_all(
+        &mut self,
+        bundles: BTreeSet<BundleId>,
+        loads: &mut Loads,
+        pause: fn(&mut Self, Duration) -> Duration,
+    ) -> Result<(), Error> {
+        self.observe(loads);
+        let at_once = Config::default().overrides_max.max(1);
+        for (index, bundle) in bundles.iter().enumerate() {
+            let takes = self.draw_hand_over();
+            if index % at_once == at_once - 1 {
+                loads.pass(self, self.now + takes)?;
+                loads.report(self);
+            }
+            let pause = pause(self, takes);
+            self.unavailable += pause + self.reconnect;
+            if let Some(to) = self.choose(bundle) {
+                self.table.assign(bundle, &to);
+            }
+        }
+        Ok(())
+    }
+
+    /// Prepares a planned hand-over, if brokers do that. Gives its time without an owner.
+    fn prepare(&mut self, takes: Duration) -> Duration {
+        if !self.prepares {
+            return takes;
+        }
+        self.table.count_offer();
+        takes / 2
     }
 
     fn done(&self) -> Answer {
@@ -165,25 +199,11 @@ impl Brokers for FastBrokers {
 
     fn close(&mut self, broker: &BrokerId, loads: &mut Loads) -> Result<(), Error> {
         let bundles = self.table.leave(broker);
-        self.place(bundles, loads)
+        self.place_all(bundles, loads, Self::prepare)
     }
 
-    /// Places as many at a time as the leader would.
     fn place(&mut self, bundles: BTreeSet<BundleId>, loads: &mut Loads) -> Result<(), Error> {
-        self.observe(loads);
-        let at_once = Config::default().overrides_max.max(1);
-        for (index, bundle) in bundles.iter().enumerate() {
-            let takes = self.draw_hand_over();
-            if index % at_once == at_once - 1 {
-                loads.pass(self, self.now + takes)?;
-                loads.report(self);
-            }
-            self.unavailable += takes + self.reconnect;
-            if let Some(to) = self.choose(bundle) {
-                self.table.assign(bundle, &to);
-            }
-        }
-        Ok(())
+        self.place_all(bundles, loads, |_, takes| takes)
     }
 
     fn transfer(
@@ -195,7 +215,8 @@ impl Brokers for FastBrokers {
             let to = to.or_else(|| self.choose(&bundle));
             self.table.release(&bundle, to.as_ref());
             let takes = self.draw_hand_over();
-            self.unavailable += takes + self.reconnect;
+            let pause = self.prepare(takes);
+            self.unavailable += pause + self.reconnect;
             self.moving.insert((self.now + takes, bundle), to);
         }
         let Some(((ends, bundle), to)) = self.moving.pop_first() else {

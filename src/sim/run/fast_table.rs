@@ -97,6 +97,11 @@ impl FastTable {
         self.own(bundle, to);
     }
 
+    /// Counts the entry that offers a bundle to its next owner. It changes no owner.
+    pub(super) const fn count_offer(&mut self) {
+        self.entries += 1;
+    }
+
     /// Begins a move: the owner serves the bundle no longer.
     pub(super) fn release(&mut self, bundle: &BundleId, to: Option<&BrokerId>) {
         let Some(source) = self.holder(bundle) else {

@@ -1,6 +1,7 @@
 //! The load of a scenario: what brokers bear, and what the leader has heard of it.
 
 use super::reporter::Reporter;
+use crate::planner::{ClusterLoad, Placement};
 use crate::sim::load::{Chance, LoadModel};
 use crate::sim::scenario::Scenario;
 
@@ -23,5 +24,11 @@ impl Loads {
                 scenario.owners.keys(),
             ),
         }
+    }
+
+    /// Shows a placement these reports, with their profiles.
+    pub(super) fn show(&self, known: &ClusterLoad, placement: &mut dyn Placement) {
+        placement.observe_profiles(&self.model.profiles(known));
+        placement.observe(known);
     }
 }

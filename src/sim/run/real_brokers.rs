@@ -9,7 +9,7 @@ use crate::clock::{Clock, Tick};
 use crate::compactor::{self, Attempt, End};
 use crate::ids::{BrokerId, BundleId, Cuts, Holder, Namespace, Position};
 use crate::log::MemberLog;
-use crate::planner::{self, ClusterLoad};
+use crate::planner::{self, ClusterLoad, Constrained, Shared, Shedder};
 use crate::protocol::{Action, Answer, Protocol, Request, Ticket};
 use crate::sim::scenario::{self, Scenario};
 use crate::sim::{Delays, Failure, Outcome, SimulatedCluster, Span};
@@ -64,6 +64,8 @@ pub(super) struct RealBrokers {
     /// How long the clients of a bundle take to reconnect.
     reconnect: Duration,
     outage: Outage,
+    /// The placement of all brokers, if the strategy brings one.
+    placement: Option<Shared>,
     /// The moves that were asked for and have not ended.
     moving: BTreeMap<Ticket, BundleId>,
     /// Reads the log from its first entry on and never needs a snapshot.
@@ -77,6 +79,7 @@ impl RealBrokers {
     /// Starts the cluster and waits until its brokers know each other.
     pub(super) fn start(
         scenario: &Scenario,
+        shedder: &dyn Shedder,
         make_log: impl FnOnce(Arc<dyn Clock>) -> Arc<dyn MemberLog> + 'static,
     ) -> Result<Self, Error> {
         let delays = Delays {
@@ -92,12 +95,18 @@ impl RealBrokers {
         for broker in scenario.owners.keys() {
             builder = builder.broker(broker.clone());
         }
+        let placement = placement(scenario, shedder)?;
+        builder = builder.placement(placement.clone());
+        if scenario.load.prepares {
+            builder = builder.opening_in_prepare();
+        }
         let cluster = builder.build()?;
         let mut brokers = Self {
             began_at: Tick::ZERO,
             first_entry: Position::ZERO,
             reconnect: scenario.reconnect,
             outage: Outage::new(&cluster, scenario.reconnect),
+            placement,
             moving: BTreeMap::new(),
             whole: Reader::new(Arc::clone(cluster.log()) as _),
             rejected: BTreeMap::new(),
@@ -321,6 +330,13 @@ impl Brokers for RealBrokers {
         self.ask_to_assign(bundle.clone(), Some(broker.clone()));
     }
 
+    fn before_events(&mut self, loads: &mut Loads) {
+        if let Some(mut placement) = self.placement.clone() {
+            let known = loads.known(self);
+            loads.show(&known, &mut placement);
+        }
+    }
+
     fn start(&mut self, broker: &BrokerId) -> bool {
         let starts = self.cluster.protocol(broker).is_none();
         self.cluster.add_broker(broker);
@@ -382,6 +398,18 @@ impl Brokers for RealBrokers {
         });
         Ok(ended.collect())
     }
+}
+
+/// The placement that the strategy brings, if any. Without one, brokers place by chance.
+fn placement(scenario: &Scenario, shedder: &dyn Shedder) -> Result<Option<Shared>, Error> {
+    let given = scenario
+        .placement
+        .map(|(kind, mode)| kind.build(mode, scenario.seed));
+    let own = shedder
+        .placement(None)
+        .and(shedder.placement(given.transpose()?));
+    let constrained = own.map(|own| Constrained::new(own, scenario.constraints.clone()));
+    Ok(constrained.map(|of| Shared::new(Box::new(of))))
 }
 
 /// The answer to a request. One whose broker died may have been carried out.

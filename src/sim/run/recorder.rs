@@ -64,19 +64,19 @@ impl Recorder {
         self.history
     }
 
-    /// Scores every broker. `load` gives what a broker uses and how many bundles it serves, or none
-    /// if it is not alive.
+    /// Scores every broker. `load` gives what a broker uses, the points of its fullest metric and
+    /// how many bundles it serves, or none if it is not alive.
     pub(super) fn scores(
         &self,
-        mut load: impl FnMut(&BrokerId) -> Option<(BrokerLoad, u32)>,
+        mut load: impl FnMut(&BrokerId) -> Option<(BrokerLoad, f64, u32)>,
     ) -> ClusterScores {
         let mut traffic = Traffic::default();
         let brokers = self.history.brokers.iter().map(|broker| {
-            let (load, bundles) = load(broker)?;
+            let (load, metrics, bundles) = load(broker)?;
             traffic = traffic + load.traffic;
             let score = planner::score(&load, Weights::default(), Mode::Safe)?;
             #[expect(clippy::cast_possible_truncation, reason = "a plot needs no more")]
-            let points = score.points as f32;
+            let points = score.points.max(metrics) as f32;
             Some(BrokerScore { points, bundles })
         });
         ClusterScores {

@@ -163,7 +163,8 @@ impl<B: Brokers> RoundLoop<B> {
             let mut bundles = 0;
             let served = brokers.served_by(alive).inspect(|_| bundles += 1);
             let load = model.broker(alive, served, brokers.now())?;
-            Some((load, bundles))
+            let metrics = model.metric_points(|| brokers.served_by(alive), brokers.now());
+            Some((load, metrics, bundles))
         })
     }
 

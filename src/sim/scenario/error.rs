@@ -19,6 +19,12 @@ pub enum Error {
         /// The most that it may have.
         max: usize,
     },
+    /// A metric has a number without sense.
+    #[error("the metric {name} needs a limit above 0, and finite amounts of at least 0")]
+    UnsoundMetric {
+        /// Its name.
+        name: String,
+    },
     /// A time is too long.
     #[error("{what} is longer than {} days", max.as_secs() / 86_400)]
     TooLong {

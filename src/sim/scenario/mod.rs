@@ -141,6 +141,13 @@ impl Scenario {
         }
     }
 
+    /// Lets the next owner of a bundle prepare while the present one serves, as under version 2 of
+    /// the rules. Of a planned [`hand_over`](Self::hand_over), clients then miss only the release.
+    /// Call it after replacing the [`load`](Self::load), which holds this setting.
+    pub const fn prepare_hand_overs(&mut self) {
+        self.load.prepares = true;
+    }
+
     /// Checks that it can be run.
     ///
     /// # Errors
@@ -151,6 +158,9 @@ impl Scenario {
             return Err(Error::NoBrokers);
         }
         self.check_times()?;
+        if let Some((name, _)) = self.load.metrics.iter().find(|(_, of)| !of.is_sound()) {
+            return Err(Error::UnsoundMetric { name: name.clone() });
+        }
         let namespaces = self.namespaces()?;
         for Event { round, what } in &self.events {
             let round = *round;

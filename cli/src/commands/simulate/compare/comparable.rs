@@ -1,9 +1,10 @@
-//! The runs of an interrupted comparison that can be compared.
+//! The runs of a comparison that can be compared, also if it was interrupted.
 
 use crate::Error;
 use crate::text::count;
 use crate::trials::{End, Run, Variant};
 use deedbook::sim::measures::History;
+use std::time::Duration;
 
 /// The runs that can be compared.
 #[derive(Debug)]
@@ -70,6 +71,17 @@ impl Comparable {
             notes,
         })
     }
+
+    /// Makes all runs as long as the longest. A run ends when its cluster is at rest, so a quick
+    /// strategy would otherwise have fewer good rounds in its averages than a slow one.
+    pub(super) fn aligned(mut self, interval: Duration) -> Self {
+        let lengths = self.histories.iter().map(|(_, of)| of.moments.len());
+        let rounds = lengths.max().unwrap_or(0);
+        for (_, history) in &mut self.histories {
+            history.extend_to(rounds, interval);
+        }
+        self
+    }
 }
 
 #[cfg(test)]
@@ -77,7 +89,6 @@ mod tests {
     use super::*;
     use deedbook::planner::{Mode, Strategy};
     use deedbook::sim::measures::{Cost, Moment};
-    use std::time::Duration;
 
     fn variants() -> Vec<Variant> {
         let strategies = [Strategy::Avg, Strategy::Global].into_iter();

@@ -104,7 +104,8 @@ impl Compare {
         bar.finish_and_clear();
         let ended = played.iter().filter(|(_, (_, end))| *end == End::Whole);
         let (ended, wanted) = (ended.count(), runs.len());
-        let comparable = Comparable::new(&variants, played)?;
+        let comparable =
+            Comparable::new(&variants, played)?.aligned(loaded.scenario.rounds.interval);
         let output = Compared {
             command: self.command(asked, first, loaded.conf()),
             interrupted: ended < wanted,
@@ -253,11 +254,11 @@ fn beside_ideal(
     mut ideals: BTreeMap<Run, Ideal>,
 ) -> Vec<IdealRow> {
     for (run, history) in &comparable.histories {
-        ideals
-            .entry(*run)
-            .or_default()
-            .spreads
-            .truncate(history.moments.len());
+        let spreads = &mut ideals.entry(*run).or_default().spreads;
+        spreads.resize(
+            history.moments.len(),
+            spreads.last().copied().unwrap_or(0.0),
+        );
     }
     let runs = |index: usize| -> Vec<_> {
         let own = comparable

@@ -1,0 +1,70 @@
+//! What a scenario says of the application: its metrics, labels and move costs.
+
+use super::metric::SyntheticMetric;
+use super::model::LoadModel;
+use crate::ids::{BrokerId, BundleId, Namespace};
+use crate::planner::{ClusterLoad, Profile, Profiles};
+use std::sync::Arc;
+use std::time::Duration;
+
+impl LoadModel {
+    /// Adds a metric, which brokers report and which counts in their scores.
+    pub fn set_metric(&mut self, name: &str, metric: SyntheticMetric) {
+        self.metrics.insert(name.into(), metric);
+    }
+
+    /// The points of the fullest metric on a broker with the bundles that `served` gives.
+    pub(in crate::sim) fn metric_points<'a, I: Iterator<Item = &'a BundleId>>(
+        &self,
+        served: impl Fn() -> I,
+        at: Duration,
+    ) -> f64 {
+        let points = self.metrics.values().map(|metric| {
+            let amounts = served().map(|of| metric.amount(of, &self.bundle(of, at)));
+            amounts.sum::<f64>() * metric.slope()
+        });
+        points.fold(0.0, f64::max)
+    }
+
+    /// Gives a broker a label, which it reports.
+    pub fn set_label(&mut self, broker: BrokerId, key: &str, value: &str) {
+        self.labels
+            .entry(broker)
+            .or_default()
+            .insert(key.into(), value.into());
+    }
+
+    /// Sets how much longer a bundle of a namespace is unavailable when a plan moves it. Its owner
+    /// reports that.
+    pub fn set_move_cost(&mut self, namespace: Namespace, cost: Duration) {
+        self.move_costs.insert(namespace, cost);
+    }
+
+    pub(in crate::sim) fn longest_move_cost(&self) -> Duration {
+        self.move_costs.values().copied().max().unwrap_or_default()
+    }
+
+    pub(in crate::sim) fn move_cost(&self, bundle: &BundleId) -> Option<Duration> {
+        self.move_costs.get(bundle.namespace()).copied()
+    }
+
+    /// The metrics, labels and move costs that go with these reports.
+    pub(in crate::sim) fn profiles(&self, load: &ClusterLoad) -> Profiles {
+        let cost = |of: &BundleId| {
+            self.move_cost(of)
+                .map(|cost| (of.clone(), cost.as_secs_f64()))
+        };
+        let profiles = load.brokers.iter().map(|(broker, of)| {
+            let metrics = self.metrics.iter();
+            let profile = Profile {
+                labels: self.labels.get(broker).cloned().unwrap_or_default(),
+                move_seconds: of.bundles.keys().filter_map(cost).collect(),
+                metrics: metrics
+                    .map(|(name, it)| (name.clone(), it.reported(of)))
+                    .collect(),
+            };
+            (broker.clone(), Arc::new(profile))
+        });
+        profiles.collect()
+    }
+}

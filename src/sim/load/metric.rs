@@ -1,0 +1,49 @@
+//! A number of the application, which simulated brokers report beside their resources.
+
+use crate::ids::{BundleId, KeyRange, Namespace};
+use crate::planner::{BrokerLoad, BundleLoad, Metric};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A [metric](Metric) of a scenario. A bundle bears the sum of its two parts.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SyntheticMetric {
+    /// How much each broker can bear; more than 0.
+    pub limit: f64,
+    /// The amount of a namespace, which its bundles share by their keys. Default: 0.
+    pub fixed: BTreeMap<Namespace, f64>,
+    /// By namespace, the amount for each message a second. Default: 0.
+    pub per_message: BTreeMap<Namespace, f64>,
+}
+
+impl SyntheticMetric {
+    pub(in crate::sim) fn is_sound(&self) -> bool {
+        let mut amounts = self.fixed.values().chain(self.per_message.values());
+        self.limit.is_normal() && self.limit > 0.0 && amounts.all(|of| of.is_finite() && *of >= 0.0)
+    }
+
+    /// The points that one unit makes.
+    pub(super) fn slope(&self) -> f64 {
+        100.0 / self.limit
+    }
+
+    pub(super) fn amount(&self, bundle: &BundleId, load: &BundleLoad) -> f64 {
+        let of = |part: &BTreeMap<Namespace, f64>| *part.get(bundle.namespace()).unwrap_or(&0.0);
+        let keys = bundle.range().width() as f64 / KeyRange::FULL.width() as f64;
+        of(&self.fixed) * keys + of(&self.per_message) * load.short_term.messages()
+    }
+
+    /// What a broker with this load reports.
+    pub(super) fn reported(&self, broker: &BrokerLoad) -> Metric {
+        let bundles = broker.bundles.iter();
+        let bundles =
+            bundles.map(|(id, load)| (id.clone(), self.amount(id, &load.unwrap_or_default())));
+        Metric {
+            limit: Some(self.limit),
+            usage: None,
+            bundles: bundles.collect(),
+        }
+    }
+}
