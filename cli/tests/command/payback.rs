@@ -66,3 +66,82 @@ fn labels_and_prices_of_strangers_are_refused() {
             .stderr_eq("error: [..]has no [..]stranger[..]\n");
     }
 }
+
+/// One of three brokers has all 90 points of sessions, the others 10 points of processors. Only
+/// `payback` sees that, and is even from the second round on.
+#[test]
+fn a_scenario_has_metrics() {
+    let flags =
+        "simulate scenarios/sessions.toml --strategy payback,avg --seeds 1 --json --measure";
+    let flags = Vec::from_iter(flags.split(' ').chain(["spread_max,moves,even_after"]));
+    let found: Value = serde_json::from_str(&text(&flags)).unwrap();
+    let medians = |variant: usize| {
+        [0, 1, 2].map(|of| {
+            found["variants"][variant]["measures"][of]["median"]
+                .as_f64()
+                .map(f64::round)
+        })
+    };
+    assert_eq!(medians(0), [Some(80.0), Some(6.0), Some(1.0)]);
+    assert_eq!(medians(1), [Some(80.0), Some(0.0), None]);
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("sessions.toml");
+    let toml = fs::read_to_string(root().join("scenarios/sessions.toml")).unwrap();
+    for (right, wrong) in [
+        ("limit = 10_000", ""),
+        ("7_200", "nan"),
+        ("chat\" = 2", "x\" = 2"),
+    ] {
+        fs::write(&path, toml.replace(right, wrong)).unwrap();
+        let run = deedbook().arg("simulate").arg(&path).assert();
+        run.code(2).stderr_eq("error: [..]metric[..]sessions[..]\n");
+    }
+}
+
+/// `payback` evens the cluster in the first round, `avg` in the second. Ten quiet rounds follow.
+#[test]
+fn strategies_are_compared_over_the_same_rounds() {
+    let flags = "simulate scenarios/reports/scale-out --strategy payback,avg --seeds 1 --json";
+    let found: Value = serde_json::from_str(&text(&Vec::from_iter(flags.split(' ')))).unwrap();
+    let uneven = [1, 2].map(|of| 100.0 - number(&found["ideal"][of]["even"]["median"]));
+    assert!((uneven[1] / uneven[0] - 2.0).abs() < 1e-3, "{uneven:?}");
+}
+
+/// Broker 6 alone has the zone `b`, and broker 5 alone has no backlog.
+#[test]
+fn a_drain_and_a_comparison_go_by_metrics_and_places() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("profiles.json");
+    let profiles = (1..=6)
+        .zip([1, 300, 300, 300, 0, 300])
+        .map(|(number, usage)| {
+            let labels = json!({"zone": if number == 6 { "b" } else { "a" }});
+            let limit = if number == 5 { 1000 } else { 100 };
+            let metrics = json!({"backlog": {"usage": usage, "limit": limit}});
+            (
+                format!("broker-{number}:8080"),
+                json!({"labels": labels, "metrics": metrics}),
+            )
+        });
+    fs::write(&path, Value::from_iter(profiles).to_string()).unwrap();
+    let run = |more: &str| {
+        let flags = ["--profiles", path.to_str().unwrap()]
+            .into_iter()
+            .chain(more.split(' '));
+        plan(&sample("six-brokers"), &Vec::from_iter(flags))
+    };
+    let zone_b = r#"places={"acme/metrics":{"require":{"zone":["b"]}}}"#;
+    for (places, to) in [("places={}", "broker-5:8080"), (zone_b, "broker-6:8080")] {
+        let flags = "--strategy payback --drain broker-1:8080 --set moves_max=0 --set";
+        let found = run(&format!("{flags} {places}"));
+        let moves = found["drained"]["moves"].as_array().unwrap();
+        assert!(
+            !moves.is_empty() && moves.iter().all(|of| of["to"] == to),
+            "{moves:?}"
+        );
+    }
+    let found = run(&format!("--strategy avg,payback --set {zone_b}"));
+    assert_eq!(number(&found["hottest_before"]), 300.0);
+    assert_eq!(found["compared"][0]["misplaced"], json!(["acme/metrics"]));
+    assert_eq!(found["compared"][1]["misplaced"], json!([]));
+}

@@ -2,6 +2,7 @@
 
 use super::verdict::unit;
 use crate::text::{Column, Details, count, paragraph, points, table};
+use deedbook::ids::Namespace;
 use deedbook::planner::{ClusterLoad, DryRunResult, Mode, Strategy};
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
@@ -35,6 +36,8 @@ struct Comparison {
     imbalance_after: Option<f64>,
     /// If nothing moves: what stopped the broker with the highest score.
     stopped: Option<Stop>,
+    /// The namespaces that break a rule of their places after the plan.
+    misplaced: Vec<Namespace>,
 }
 
 #[derive(Debug, Serialize)]
@@ -45,10 +48,14 @@ struct Stop {
 }
 
 impl Compared {
-    pub(super) fn new(load: &ClusterLoad, results: Vec<DryRunResult>, details: Details) -> Self {
-        let units = results.iter().map(|result| unit(&result.settings));
+    pub(super) fn new(
+        load: &ClusterLoad,
+        results: Vec<(DryRunResult, Vec<Namespace>)>,
+        details: Details,
+    ) -> Self {
+        let units = results.iter().map(|(result, _)| unit(&result.settings));
         let unit = units.reduce(|one, other| if one == other { one } else { "points" });
-        let effect = results.first().map(|first| first.effect);
+        let effect = results.first().map(|(first, _)| first.effect);
         let effect = effect.unwrap_or_default();
         let bundles = load.brokers.values().map(|of| of.bundles.len());
         let mut compared = Self {
@@ -115,8 +122,8 @@ impl Compared {
     }
 }
 
-impl From<DryRunResult> for Comparison {
-    fn from(result: DryRunResult) -> Self {
+impl From<(DryRunResult, Vec<Namespace>)> for Comparison {
+    fn from((result, misplaced): (DryRunResult, Vec<Namespace>)) -> Self {
         let DryRunResult {
             settings,
             rounds,
@@ -151,6 +158,7 @@ impl From<DryRunResult> for Comparison {
             hottest_after: effect.hottest_after,
             imbalance_after: effect.imbalance_after,
             stopped,
+            misplaced,
         }
     }
 }
@@ -194,6 +202,14 @@ impl Display for Compared {
         });
         let columns = columns.get(..shown).unwrap_or(&columns);
         f.write_str(&table(columns, rows))?;
+        for of in self.compared.iter().filter(|of| !of.misplaced.is_empty()) {
+            let names = Vec::from_iter(of.misplaced.iter().map(Namespace::as_str)).join(", ");
+            paragraph(
+                f,
+                "",
+                &format!("{} leaves out of place: {names}", of.strategy),
+            )?;
+        }
         let stopped = self.compared.iter().filter_map(|of| {
             let stopped = of.stopped.as_ref()?;
             let broker = stopped.broker.clone();

@@ -3,9 +3,10 @@
 use super::expected::{ExpectedLoad, Needs, weights};
 use super::splits::Staying;
 use deedbook::ids::{BrokerId, BundleId};
+use deedbook::planner::payback::Forecast;
 use deedbook::planner::{
-    ClusterLoad, Constrained, Constraints, DryRunResult, InTurn, KeepReason, Move, Placement,
-    Traffic,
+    ClusterLoad, Constrained, Constraints, DenyReason, DryRunResult, InTurn, KeepReason, Move,
+    Placement, Profiles, Settings, Traffic,
 };
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -29,22 +30,28 @@ struct Leaving<'a> {
 }
 
 /// The expected load of each broker.
-struct Expected<'a>(BTreeMap<&'a BrokerId, ExpectedLoad>);
+enum Expected<'a> {
+    ByResources(BTreeMap<&'a BrokerId, ExpectedLoad>),
+    /// With metrics and places, for the strategy that knows them.
+    ByProfiles(Box<Forecast>),
+}
 
 impl Drained {
     /// Gives the bundles away, the heaviest first, each to the broker that then has the lowest
     /// score. The moves of the plan count as done.
     pub(super) fn new(
         load: &ClusterLoad,
+        profiles: &Profiles,
         constraints: &Constraints,
         result: &DryRunResult,
     ) -> Self {
         let mut drained = Self::default();
-        let mut expected = Expected::new(load, result);
-        let leaving = expected.leaving(load, constraints);
-        if leaving.is_empty() {
+        if constraints.drained.is_empty() {
             return drained;
         }
+        let mut expected = Expected::new(load, profiles, result);
+        let leaving = expected.leaving(load, constraints);
+
         let others = load.brokers.keys();
         let others = others.filter(|broker| !constraints.drained.contains(*broker));
         let others: Vec<BrokerId> = others.cloned().collect();
@@ -61,11 +68,12 @@ impl Drained {
             }
             let barred = placement.barred(one.bundle, &others);
             let allowed = others.iter().filter(|broker| !barred.contains_key(*broker));
-            if let Some(to) = expected.lowest_with(one.needs, allowed) {
+            if let Some(to) = &expected.destination(&one, allowed) {
                 placement.place(one.bundle, slice::from_ref(to));
                 drained.moves.push(expected.give(&one, to));
             } else {
-                let barred = barred.into_values().next();
+                let by_places = (barred.len() < others.len()).then_some(DenyReason::LacksLabel);
+                let barred = by_places.or(barred.into_values().next());
                 let reason = barred.map_or(KeepReason::NoRoom, |barred| {
                     KeepReason::NoLegalDestination { barred }
                 });
@@ -108,15 +116,20 @@ impl Drained {
 
 impl<'a> Expected<'a> {
     /// The load after the moves of a plan.
-    fn new(load: &'a ClusterLoad, result: &DryRunResult) -> Self {
+    fn new(load: &'a ClusterLoad, profiles: &Profiles, result: &DryRunResult) -> Self {
         let weights = weights(&result.settings);
         let brokers = load.brokers.iter();
         let brokers = brokers.map(|(broker, of)| (broker, ExpectedLoad::new(of, weights)));
-        let mut expected = Self(brokers.collect());
+        let mut expected = match &result.settings {
+            Settings::Payback(config) => {
+                Self::ByProfiles(Box::new(Forecast::new(config.clone(), load, profiles)))
+            }
+            _ => Self::ByResources(brokers.collect()),
+        };
         for one in &result.plan.moves {
             if let Some(source) = load.brokers.get(&one.from) {
                 let known = source.bundles.get(&one.bundle).and_then(Option::as_ref);
-                expected.shift(Needs::new(known, source), &one.from, &one.to);
+                expected.shift(&one.bundle, Needs::new(known, source), &one.from, &one.to);
             }
         }
         expected
@@ -134,12 +147,16 @@ impl<'a> Expected<'a> {
             let bundles = of.bundles.iter();
             for (bundle, known) in bundles.filter(|(id, _)| id.namespace().as_str() != own) {
                 let needs = Needs::new(known.as_ref(), of);
+                let points = match self {
+                    Self::ByResources(all) => all.get(from).map(|of| of.points(needs)),
+                    Self::ByProfiles(forecast) => forecast.points(bundle, from),
+                };
                 leaving.push(Leaving {
                     bundle,
                     from,
                     load: known.map(|known| known.short_term).unwrap_or_default(),
                     needs,
-                    points: self.0.get(from).map_or(0.0, |of| of.points(needs)),
+                    points: points.unwrap_or(0.0),
                 });
             }
         }
@@ -149,20 +166,29 @@ impl<'a> Expected<'a> {
     }
 
     /// The broker that would have the lowest score with one more bundle.
-    fn lowest_with<'b>(
-        &self,
-        needs: Needs,
+    fn destination<'b>(
+        &mut self,
+        one: &Leaving<'_>,
         brokers: impl Iterator<Item = &'b BrokerId>,
-    ) -> Option<&'b BrokerId> {
-        let with_it = brokers.filter_map(|broker| Some((broker, self.0.get(broker)?.with(needs))));
+    ) -> Option<BrokerId> {
+        let all = match self {
+            Self::ByResources(all) => all,
+            Self::ByProfiles(forecast) => {
+                return forecast.destination(one.bundle, &Vec::from_iter(brokers.cloned()));
+            }
+        };
+        let with_it = brokers.filter_map(|broker| Some((broker, all.get(broker)?.with(one.needs))));
         let lowest = with_it.min_by(|(_, a), (_, b)| a.compare(b));
-        lowest.map(|(broker, _)| broker)
+        lowest.map(|(broker, _)| broker.clone())
     }
 
     /// Moves a bundle, and returns the move with the scores after it.
     fn give(&mut self, one: &Leaving<'_>, to: &BrokerId) -> Move {
-        self.shift(one.needs, one.from, to);
-        let score = |broker: &BrokerId| self.0.get(broker).map_or(0.0, ExpectedLoad::score);
+        self.shift(one.bundle, one.needs, one.from, to);
+        let score = |broker: &BrokerId| match &self {
+            Self::ByResources(all) => all.get(broker).map_or(0.0, ExpectedLoad::score),
+            Self::ByProfiles(forecast) => forecast.score(broker).unwrap_or(f64::INFINITY),
+        };
         Move {
             bundle: one.bundle.clone(),
             from: one.from.clone(),
@@ -173,11 +199,15 @@ impl<'a> Expected<'a> {
         }
     }
 
-    fn shift(&mut self, needs: Needs, from: &BrokerId, to: &BrokerId) {
-        if let Some(source) = self.0.get_mut(from) {
+    fn shift(&mut self, bundle: &BundleId, needs: Needs, from: &BrokerId, to: &BrokerId) {
+        let all = match self {
+            Self::ByResources(all) => all,
+            Self::ByProfiles(forecast) => return forecast.shift(bundle, (from, to)),
+        };
+        if let Some(source) = all.get_mut(from) {
             *source = source.without(needs);
         }
-        if let Some(target) = self.0.get_mut(to) {
+        if let Some(target) = all.get_mut(to) {
             *target = target.with(needs);
         }
     }

@@ -28,7 +28,6 @@ pub(super) fn weights(settings: &Settings) -> Weights {
         Settings::Threshold(config) => config.weights,
         Settings::Overload(config) => config.weights,
         Settings::Transfer(config) => config.weights,
-        Settings::Payback(config) => config.weights,
         _ => Weights::default(),
     }
 }

@@ -39,9 +39,9 @@ impl Deciding {
         let settings = self.strategy_flags.settings(&[self.strategy], None)?;
         self.strategy_flags.warn(&settings, err);
         let constraints = self.constraint_flags.resolve(constraints, load, err)?;
-        let result = dry_runs(load, profiles, &constraints, settings)?.0.pop();
+        let result = dry_runs(load, &profiles, &constraints, settings)?.0.pop();
         Ok(result.map(|result| {
-            let drained = Drained::new(load, &constraints, &result);
+            let drained = Drained::new(load, &profiles, &constraints, &result);
             drained.added_to(result, load)
         }))
     }

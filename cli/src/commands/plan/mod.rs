@@ -151,14 +151,21 @@ impl Plan {
             profiles.extend(profiles::read(path, &load)?);
         }
         let constraints = self.constraint_flags.resolve(constraints, &load, err)?;
-        let (results, findings) = profiles::dry_runs(&load, profiles, &constraints, strategies)?;
+        let (results, findings) = profiles::dry_runs(&load, &profiles, &constraints, strategies)?;
         if self.commands {
             let splits = Splits::new(&load, splits)?;
-            self.print_commands(printer, &load, &constraints, &results, &splits, err)?;
+            self.print_commands(
+                printer,
+                (&load, &profiles),
+                &constraints,
+                &results,
+                &splits,
+                err,
+            )?;
         } else {
             self.print(
                 printer,
-                &load,
+                (&load, &profiles),
                 &constraints,
                 splits,
                 (results, findings),
@@ -217,14 +224,14 @@ impl Plan {
     fn print(
         &self,
         printer: &mut Printer<'_>,
-        load: &ClusterLoad,
+        (load, profiles): (&ClusterLoad, &Profiles),
         constraints: &Constraints,
         splits: split::Config,
         (results, findings): (Vec<DryRunResult>, Option<Findings>),
         notes: Vec<Note>,
     ) -> Result<(), Error> {
         let with_drained = |result: DryRunResult| {
-            let drained = Drained::new(load, constraints, &result);
+            let drained = Drained::new(load, profiles, constraints, &result);
             drained.added_to(result, load)
         };
         if let Some(name) = &self.explain {
@@ -233,13 +240,14 @@ impl Plan {
             return printer.print(&Explained::new(&name.find(load)?, &results, splits, load));
         }
         if self.is_comparison() {
-            let results = results.into_iter().map(with_drained);
-            return printer.print(&Compared::new(load, results.collect(), self.details));
+            let results = results.into_iter().map(with_drained).collect();
+            let results = profiles::measure(load, profiles, constraints, results);
+            return printer.print(&Compared::new(load, results, self.details));
         }
         for one in results {
             let splits = Splits::new(load, splits.clone())?;
             let unit = verdict::unit(&one.settings);
-            let drained = Drained::new(load, constraints, &one);
+            let drained = Drained::new(load, profiles, constraints, &one);
             let output = Output::new(load, one, drained, splits, notes.clone(), self.details);
             printer.print(&output.with_findings(findings.clone()).with_verdict(unit))?;
         }
@@ -249,14 +257,14 @@ impl Plan {
     fn print_commands(
         &self,
         printer: &mut Printer<'_>,
-        load: &ClusterLoad,
+        (load, profiles): (&ClusterLoad, &Profiles),
         constraints: &Constraints,
         results: &[DryRunResult],
         splits: &Splits,
         err: &mut dyn Write,
     ) -> Result<(), Error> {
         let commands = results.iter().flat_map(|result| {
-            let drained = Drained::new(load, constraints, result);
+            let drained = Drained::new(load, profiles, constraints, result);
             match self.paths.as_slice() {
                 [address] if is_address(address) => {
                     live::commands(address, &result.plan, &drained, splits)

@@ -3,6 +3,8 @@
 use crate::Error;
 use crate::json::explain;
 use crate::load::read_text;
+use deedbook::ids::Namespace;
+use deedbook::planner::payback::Forecast;
 use deedbook::planner::{
     ClusterLoad, Constraints, Context, DryRun, DryRunResult, Findings, Profiles, Settings,
 };
@@ -29,12 +31,12 @@ pub(super) fn read(path: &Path, load: &ClusterLoad) -> Result<Profiles, Error> {
 /// What each strategy would do, and the findings of the first that has any.
 pub(super) fn dry_runs(
     load: &ClusterLoad,
-    profiles: Profiles,
+    profiles: &Profiles,
     constraints: &Constraints,
     strategies: Vec<Settings>,
 ) -> Result<(Vec<DryRunResult>, Option<Findings>), Error> {
     let mut context = Context::default();
-    context.profiles = profiles;
+    context.profiles.clone_from(profiles);
     let (mut results, mut findings) = (Vec::new(), None);
     for settings in strategies {
         let mut run = DryRun::new(settings)?.with_context(context.clone());
@@ -43,4 +45,46 @@ pub(super) fn dry_runs(
         results.push(run.finish(load));
     }
     Ok((results, findings))
+}
+
+/// Measures the plans of all strategies alike, by the metrics and by the weights and places of
+/// `payback`. Returns each result with the namespaces that it leaves misplaced.
+pub(super) fn measure(
+    load: &ClusterLoad,
+    profiles: &Profiles,
+    constraints: &Constraints,
+    results: Vec<DryRunResult>,
+) -> Vec<(DryRunResult, Vec<Namespace>)> {
+    let config = results.iter().find_map(|of| match &of.settings {
+        Settings::Payback(config) => Some(config.clone()),
+        _ => None,
+    });
+    let config = config.unwrap_or_default();
+    let has_metrics = profiles.values().any(|of| !of.metrics.is_empty());
+    let mut staying: Vec<_> = load.brokers.keys().cloned().collect();
+    staying.retain(|of| !constraints.drained.contains(of));
+    let figures = |forecast: &Forecast| {
+        let scores = load.brokers.keys().filter_map(|of| forecast.score(of));
+        scores.fold((0.0, 0.0), |(most, squares), of| {
+            (of.max(most), squares + of * of)
+        })
+    };
+    let measured = results.into_iter().map(|mut result| {
+        if !has_metrics && config.places.is_empty() {
+            return (result, Vec::new());
+        }
+        let mut forecast = Forecast::new(config.clone(), load, profiles);
+        let before = figures(&forecast);
+        for one in &result.plan.moves {
+            forecast.shift(&one.bundle, (&one.from, &one.to));
+        }
+        if has_metrics {
+            let after = result.plan.unloads.is_empty().then(|| figures(&forecast));
+            let effect = &mut result.effect;
+            (effect.hottest_before, effect.imbalance_before) = before;
+            (effect.hottest_after, effect.imbalance_after) = after.unzip();
+        }
+        (result, forecast.misplaced(&staying))
+    });
+    measured.collect()
 }
