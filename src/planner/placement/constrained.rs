@@ -103,6 +103,9 @@ impl Constrained {
                 None => legal.push(broker),
             }
         }
+        if self.constraints.versions.is_empty() && self.constraints.anti_affinity.is_empty() {
+            return barred;
+        }
         let mut prefer = |rank: &dyn Fn(&BrokerId) -> usize, rule| {
             let best = legal.iter().map(|broker| rank(broker)).min();
             legal.retain(|broker| {

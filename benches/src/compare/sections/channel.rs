@@ -14,7 +14,7 @@ use deedbook::pending::{self, Pending};
 use deedbook::protocol::Refused;
 use deedbook::state::{Row, State};
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -183,7 +183,8 @@ struct Brokers {
 }
 
 fn name(index: usize) -> BrokerId {
-    corpus::broker(index)
+    static NAMES: LazyLock<[BrokerId; 2]> = LazyLock::new(|| [0, 1].map(corpus::broker));
+    NAMES[index].clone()
 }
 
 impl Brokers {
