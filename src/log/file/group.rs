@@ -153,7 +153,7 @@ impl Group {
         frame_bytes_max: usize,
     ) -> Full {
         while let Some(submission) = queue.pop_front() {
-            if queue.len().is_multiple_of(PREFETCH_COUNT) {
+            if !queue.is_empty() && queue.len().is_multiple_of(PREFETCH_COUNT) {
                 let next = queue.iter().take(PREFETCH_COUNT);
                 memory.dictionary.prefetch(next.map(|next| &next.payload));
             }
