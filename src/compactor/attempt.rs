@@ -129,6 +129,14 @@ impl Attempt {
         }
     }
 
+    /// Leaves a processor to the broker beside it, whose appends would otherwise wait for one.
+    pub(super) fn in_background(mut self) -> Self {
+        if let Stage::Replay(replay) = &mut self.stage {
+            replay.0.spared = 1;
+        }
+        self
+    }
+
     /// Does a part of the work, and returns what comes next. Waits for the log if there is nothing
     /// to read yet, but no longer than `wait`.
     ///

@@ -174,7 +174,8 @@ impl Shared {
 
     fn compact(&self, request: &Request) -> Result<Report, Error> {
         let log = Arc::clone(&self.log);
-        let mut attempt = Attempt::new(log, request.epoch, request.end, self.config.clone());
+        let mut attempt =
+            Attempt::new(log, request.epoch, request.end, self.config.clone()).in_background();
         loop {
             self.check_in()?;
             if let Progress::Done(report) = attempt.step(WAIT)? {

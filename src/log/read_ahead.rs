@@ -21,6 +21,8 @@ type Take<'a> = &'a mut dyn FnMut(Position, Replayed<'_>);
 /// Replays a tail. No thread runs between its calls.
 #[derive(Debug, Default)]
 pub(crate) struct ReadAhead {
+    /// How many processors it leaves to other work.
+    pub(crate) spared: usize,
     changes_read: usize,
     /// A copy of the names of this segment, since the reader's dictionary changes meanwhile.
     segment: Position,
@@ -56,6 +58,7 @@ impl ReadAhead {
         let copied = (self.segment, self.brokers.len(), self.bundles.len());
         let piped = sync::pipeline(
             "deedbook-decode",
+            self.spared,
             |send| copy(copied, send, |take| read(tail, wanted, end, take)),
             |chunk| self.pass_on(chunk, take),
         );

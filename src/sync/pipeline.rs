@@ -7,13 +7,14 @@ use std::{panic, thread};
 const AHEAD_MAX: usize = 8;
 
 /// Runs `produce` on a thread of this name, and `consume` here with each item that it sends. Runs
-/// neither and returns none if there is no second processor, or no thread.
+/// neither and returns none if there are no two processors beside the `spared` ones, or no thread.
 pub(crate) fn pipeline<Item: Send, T: Send>(
     name: &str,
+    spared: usize,
     produce: impl FnOnce(&dyn Fn(Item)) -> T + Send,
     consume: impl FnMut(Item),
 ) -> Option<T> {
-    if cfg!(shuttle) || thread::available_parallelism().ok()?.get() < 2 {
+    if cfg!(shuttle) || thread::available_parallelism().ok()?.get() < 2 + spared {
         return None;
     }
     thread::scope(|scope| {

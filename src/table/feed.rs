@@ -67,6 +67,8 @@ pub struct Feed {
     /// What is known by number of the table that is being replayed.
     hints: Hints,
     read_ahead: ReadAhead,
+    /// How many processors a replay leaves to other work.
+    pub(crate) spared: usize,
 }
 
 /// The result of [`Feed::replay`].
@@ -101,6 +103,7 @@ impl Feed {
             gathered: VecDeque::new(),
             hints: Hints::default(),
             read_ahead: ReadAhead::default(),
+            spared: 0,
         }
     }
 
@@ -169,6 +172,7 @@ impl Feed {
         let (mut entries, mut read_to, mut applied) = (0, table.next(), Ok(()));
         let mut hints = std::mem::take(&mut self.hints);
         let mut read_ahead = std::mem::take(&mut self.read_ahead);
+        read_ahead.spared = self.spared;
         let mut take = |position: Position, replayed: Replayed<'_>| {
             read_to = replayed.end(position);
             let wanted = replayed.within(position, table.next()..end);

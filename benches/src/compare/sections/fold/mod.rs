@@ -6,7 +6,7 @@ mod peers;
 use crate::compare::stores::RAFT_ENGINE;
 use crate::compare::{Bound, Case, Goal, Latencies, Section, Setting, Stopwatch, Subject, corpus};
 use deedbook::clock::BootClock;
-use deedbook::compactor::{Attempt, Config, End};
+use deedbook::compactor::{Attempt, Compactor, Config, End};
 use deedbook::ids::{BrokerId, Epoch, Position};
 use deedbook::log::file::FileLog;
 use deedbook::log::{Append, EventLog, Guard, Payload, TailItem};
@@ -148,19 +148,33 @@ fn snapshot(setting: &Setting) -> Vec<Case> {
 /// Compacts the log.
 fn compact(log: &Log) -> usize {
     let writer = Arc::new(FileLog::open(log.dir.path()).unwrap());
-    compact_open(&writer)
+    let report = Attempt::new(
+        writer.clone(),
+        lead(&writer),
+        End::CaughtUp,
+        Config::default(),
+    )
+    .run();
+    usize::try_from(report.unwrap().entries_read).unwrap()
 }
 
-/// Compacts an open log in the name of a new leader.
-fn compact_open(writer: &Arc<FileLog>) -> usize {
+/// Compacts an open log as a broker does, in the background.
+fn compact_open(writer: &Arc<FileLog>) {
+    let compactor = Compactor::start(writer.clone(), Config::default()).unwrap();
+    compactor
+        .request(lead(writer), End::CaughtUp)
+        .wait()
+        .unwrap()
+        .unwrap();
+}
+
+/// Elects a new leader.
+fn lead(writer: &Arc<FileLog>) -> Epoch {
     let clock = Arc::new(BootClock);
     let registry = LogRegistry::new(writer.clone(), clock, Duration::from_secs(60));
     let broker = BrokerId::new("compactor").unwrap();
     let session = registry.register(&broker).unwrap();
-    let epoch: Epoch = registry.campaign(session).unwrap().unwrap();
-    let log = Arc::clone(writer) as Arc<dyn EventLog>;
-    let report = Attempt::new(log, epoch, End::CaughtUp, Config::default()).run();
-    usize::try_from(report.unwrap().entries_read).unwrap()
+    registry.campaign(session).unwrap().unwrap()
 }
 
 fn compaction(setting: &Setting) -> Vec<Case> {

@@ -11,15 +11,10 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Segments are small in the cases that time each append, so that many changes of segment are among
-/// them.
-const SEGMENT_BYTES_SMALL: u64 = 64 << 10;
-
 pub(super) fn one_at_a_time(name: &'static str, setting: &Setting, work: &Work) -> Subject {
     subject(name, setting, work, |setting, work| {
         let dir = setting.scratch();
-        let builder = FileLog::builder(dir.path()).segment_bytes(SEGMENT_BYTES_SMALL);
-        let log = builder.open().unwrap();
+        let log = open(dir.path(), setting, Durability::Always);
         one_by_one(work.first(), |entry| wait(append(&log, entry)))
     })
 }
