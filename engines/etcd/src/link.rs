@@ -49,13 +49,20 @@ struct Failure {
     was_silent: bool,
     /// What a server said last.
     refusal: Option<Fault>,
+    /// By how many the broken connections lead the other silent attempts.
+    broken_lead: u32,
 }
 
 impl Failure {
-    /// Notes that there was no answer, perhaps for this reason.
+    /// Notes that there was no answer, perhaps for this reason. A reason that came again and again
+    /// outlasts an attempt without one.
     fn be_silent(&mut self, cause: Option<TlsFault>) {
         self.was_silent = true;
-        if !matches!(self.refusal, Some(Fault::Tls(_))) {
+        self.broken_lead =
+            self.broken_lead
+                .saturating_add_signed(if cause.is_some() { 1 } else { -1 });
+        let outlasts = cause.is_none() && self.broken_lead > 0;
+        if !outlasts && !matches!(self.refusal, Some(Fault::Tls(_))) {
             self.refusal = cause.map(Fault::Broken);
         }
     }
@@ -320,6 +327,22 @@ pub(crate) fn kv(client: Client) -> KvClient {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_attempt_alone_does_not_decide_the_cause() {
+        let after = |attempts: &[_]| {
+            let mut failure = Failure::default();
+            attempts.iter().for_each(|cause| failure.be_silent(*cause));
+            failure.fault()
+        };
+        let broken = Some(TlsFault::ServerPlain);
+        assert_eq!(
+            after(&[broken, broken, None]),
+            Fault::Tls(TlsFault::ServerPlain)
+        );
+        // A server that stops breaks one connection.
+        assert_eq!(after(&[broken, None]), Fault::NoAnswer);
+    }
     use std::net::TcpListener;
     use tokio::time::Instant;
 
