@@ -53,16 +53,30 @@ struct Shared<T> {
     state: Mutex<State<T>>,
     /// Signals that the result is there, or that a waiter was chosen to drive.
     changed: Condvar,
-    work: Option<Arc<dyn SharedWork>>,
 }
 
-struct State<T> {
-    answer: Option<Result<T, Abandoned>>,
+enum State<T> {
+    Waiting(Waiting),
+    Answered(Result<T, Abandoned>),
+}
+
+#[derive(Default)]
+struct Waiting {
     wakers: Vec<Waker>,
-    /// How many threads wait that can drive the work.
-    candidates: usize,
-    /// Whether one of them was chosen to drive.
+    work: Option<Arc<dyn SharedWork>>,
+    /// Whether a thread waits that can drive the work.
+    has_candidate: bool,
+    /// Whether one such thread was chosen to drive.
     is_chosen: bool,
+}
+
+impl<T> State<T> {
+    const fn answer(&self) -> Option<&Result<T, Abandoned>> {
+        match self {
+            Self::Waiting(_) => None,
+            Self::Answered(answer) => Some(answer),
+        }
+    }
 }
 
 /// Work that produces results and that one thread at a time drives. A thread that waits for a
@@ -96,14 +110,11 @@ pub(crate) fn driven_channel<T>(work: Arc<dyn SharedWork>) -> (Completer<T>, Pen
 
 fn channel_with<T>(work: Option<Arc<dyn SharedWork>>) -> (Completer<T>, Pending<T>) {
     let shared = Arc::new(Shared {
-        state: Mutex::new(State {
-            answer: None,
-            wakers: Vec::new(),
-            candidates: 0,
-            is_chosen: false,
-        }),
+        state: Mutex::new(State::Waiting(Waiting {
+            work,
+            ..Waiting::default()
+        })),
         changed: Condvar::new(),
-        work,
     });
     (Completer(Some(Arc::clone(&shared))), Pending(shared))
 }
@@ -133,12 +144,10 @@ impl<T> Completer<T> {
     /// Makes a thread that waits for this result the driver; false if none waits.
     pub(crate) fn choose_driver(&self) -> bool {
         let Some(shared) = &self.0 else { return false };
-        let mut state = shared.state.lock();
-        if state.candidates == 0 {
-            return false;
+        match &mut *shared.state.lock() {
+            State::Waiting(waiting) if waiting.has_candidate => waiting.is_chosen = true,
+            _ => return false,
         }
-        state.is_chosen = true;
-        drop(state);
         shared.changed.notify_all();
         true
     }
@@ -154,19 +163,23 @@ impl<T> Drop for Completer<T> {
 
 impl<T> Shared<T> {
     fn answer(&self, answer: Result<T, Abandoned>) {
-        let wakers = {
-            let mut state = self.state.lock();
-            state.answer = Some(answer);
-            std::mem::take(&mut state.wakers)
-        };
+        let before = std::mem::replace(&mut *self.state.lock(), State::Answered(answer));
         self.changed.notify_all();
-        for waker in wakers {
-            waker.wake();
+        if let State::Waiting(waiting) = before {
+            waiting.wakers.into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// The work that produces the result, until that is there.
+    fn work(&self) -> Option<Arc<dyn SharedWork>> {
+        match &*self.state.lock() {
+            State::Waiting(waiting) => waiting.work.clone(),
+            State::Answered(_) => None,
         }
     }
 
     fn wake_worker(&self) {
-        if let Some(work) = &self.work {
+        if let Some(work) = self.work() {
             work.wake_worker();
         }
     }
@@ -177,39 +190,29 @@ impl<T: Clone> Shared<T> {
     fn sleep(&self) -> Result<T, Abandoned> {
         let mut state = self.state.lock();
         loop {
-            if let Some(answer) = &state.answer {
+            if let Some(answer) = state.answer() {
                 return answer.clone();
             }
-            poll_while(&self.changed, &mut state, |state| state.answer.is_none());
+            poll_while(&self.changed, &mut state, |state| state.answer().is_none());
         }
     }
 
     /// Waits for the result. Drives the work if there is no driver, or if this thread is chosen.
     fn wait_or_drive(&self, work: &dyn SharedWork) -> Result<T, Abandoned> {
-        {
-            let mut state = self.state.lock();
-            if let Some(answer) = &state.answer {
-                return answer.clone();
-            }
-            // From here on the thread can be chosen. It must say so before it looks for a driver: a
-            // driver that hands its role on at the same time then finds it.
-            state.candidates += 1;
-        }
         if work.try_drive() {
             work.drive();
         }
         let mut state = self.state.lock();
         loop {
-            if std::mem::take(&mut state.is_chosen) {
-                drop(state);
-                work.drive();
-                state = self.state.lock();
-            } else if let Some(answer) = &state.answer {
-                let answer = answer.clone();
-                state.candidates -= 1;
-                return answer;
-            } else {
-                self.changed.wait(&mut state);
+            match &mut *state {
+                State::Answered(answer) => return answer.clone(),
+                State::Waiting(waiting) if waiting.is_chosen => {
+                    waiting.is_chosen = false;
+                    drop(state);
+                    work.drive();
+                    state = self.state.lock();
+                }
+                State::Waiting(_) => self.changed.wait(&mut state),
             }
         }
     }
@@ -219,7 +222,7 @@ impl<T: Clone> Pending<T> {
     /// The result, if it is there.
     #[must_use]
     pub fn get(&self) -> Option<Result<T, Abandoned>> {
-        self.0.state.lock().answer.clone()
+        self.0.state.lock().answer().cloned()
     }
 
     /// Waits for the result without a limit. Meanwhile the thread may do the work that produces it,
@@ -229,8 +232,17 @@ impl<T: Clone> Pending<T> {
     ///
     /// [`Abandoned`] if the completer was dropped.
     pub fn wait(&self) -> Result<T, Abandoned> {
-        match &self.0.work {
-            Some(work) => self.0.wait_or_drive(&**work),
+        let work = match &mut *self.0.state.lock() {
+            State::Answered(answer) => return answer.clone(),
+            State::Waiting(waiting) => {
+                // From here on the thread can be chosen. It must say so before it looks for a
+                // driver: a driver that hands its role on at the same time then finds it.
+                waiting.has_candidate = true;
+                waiting.work.clone()
+            }
+        };
+        match work {
+            Some(work) => self.0.wait_or_drive(&*work),
             None => self.0.sleep(),
         }
     }
@@ -243,9 +255,9 @@ impl<T: Clone> Pending<T> {
         }
         self.0.wake_worker();
         let mut state = self.0.state.lock();
-        let waits = |state: &mut State<T>| state.answer.is_none();
+        let waits = |state: &mut State<T>| state.answer().is_none();
         self.0.changed.wait_while_for(&mut state, waits, limit);
-        state.answer.clone()
+        state.answer().cloned()
     }
 }
 
@@ -253,7 +265,7 @@ impl<T: Clone + Send + 'static> Pending<T> {
     /// Calls `then` once with the result: here if it is there, else on the thread that provides
     /// it. Work without a thread of its own is done here.
     pub(crate) fn on_answer(mut self, then: impl Fn(Result<T, Abandoned>) + Send + Sync + 'static) {
-        if self.0.work.as_ref().is_some_and(|work| !work.has_worker()) {
+        if self.0.work().is_some_and(|work| !work.has_worker()) {
             return then(self.wait());
         }
         if let Some(answer) = self.get() {
@@ -353,15 +365,12 @@ impl<T: Clone> Future for Pending<T> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut state = self.0.state.lock();
-        if let Some(answer) = &state.answer {
-            return Poll::Ready(answer.clone());
-        }
-        if !state
-            .wakers
-            .iter()
-            .any(|waker| waker.will_wake(context.waker()))
-        {
-            state.wakers.push(context.waker().clone());
+        let wakers = match &mut *state {
+            State::Waiting(waiting) => &mut waiting.wakers,
+            State::Answered(answer) => return Poll::Ready(answer.clone()),
+        };
+        if !wakers.iter().any(|waker| waker.will_wake(context.waker())) {
+            wakers.push(context.waker().clone());
             drop(state);
             self.0.wake_worker();
         }
@@ -377,7 +386,7 @@ impl<T> Clone for Pending<T> {
 
 impl<T> fmt::Debug for Pending<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let answered = self.0.state.lock().answer.is_some();
+        let answered = self.0.state.lock().answer().is_some();
         f.debug_struct("Pending")
             .field("answered", &answered)
             .finish()
