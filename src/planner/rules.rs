@@ -30,19 +30,19 @@ impl<'a> Rules<'a> {
         constraints: &'a Constraints,
         brokers: impl Iterator<Item = &'a BrokerId>,
     ) -> Self {
-        let groups = constraints.anti_affinity.iter();
         let mut rules = Self {
             constraints,
             allowed: BTreeMap::new(),
             taken: BTreeSet::new(),
-            group_of: groups
-                .flat_map(|(group, namespaces)| {
-                    namespaces
-                        .iter()
-                        .map(|namespace| (namespace, group.as_str()))
-                })
-                .collect(),
+            group_of: BTreeMap::new(),
         };
+        for (group, namespaces) in &constraints.anti_affinity {
+            rules.group_of.extend(
+                namespaces
+                    .iter()
+                    .map(|namespace| (namespace, group.as_str())),
+            );
+        }
         if !constraints.allowed.is_empty() {
             rules.allow(brokers);
         }

@@ -21,10 +21,11 @@ impl AtRandom {
 impl Placement for AtRandom {
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         use std::hash::{Hash, Hasher};
+        let mut of_bundle = siphasher::sip::SipHasher13::new_with_keys(self.seed, 0);
+        bundle.namespace().as_str().hash(&mut of_bundle);
+        of_bundle.write_u32(bundle.range().lower());
         let score = |broker: &BrokerId| {
-            let mut hasher = siphasher::sip::SipHasher13::new_with_keys(self.seed, 0);
-            bundle.namespace().as_str().hash(&mut hasher);
-            hasher.write_u32(bundle.range().lower());
+            let mut hasher = of_bundle;
             broker.as_str().hash(&mut hasher);
             hasher.finish()
         };

@@ -4,6 +4,7 @@ use super::Placement;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::rules::{BrokerCounts, Rules};
 use crate::planner::{ClusterLoad, Constraints, DenyReason, Plan, Profiles};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// For how many reports a bundle is remembered that no broker reports.
@@ -94,18 +95,16 @@ impl Constrained {
     ) -> BTreeMap<BrokerId, DenyReason> {
         let rules = Rules::new(&self.constraints, candidates.iter());
         let mut barred = BTreeMap::new();
-        let mut legal = Vec::new();
         for broker in candidates {
-            match self.bar_by(&rules, bundle, broker) {
-                Some(rule) => {
-                    barred.insert(broker.clone(), rule);
-                }
-                None => legal.push(broker),
+            if let Some(rule) = self.bar_by(&rules, bundle, broker) {
+                barred.insert(broker.clone(), rule);
             }
         }
         if self.constraints.versions.is_empty() && self.constraints.anti_affinity.is_empty() {
             return barred;
         }
+        let mut legal: Vec<_> = candidates.iter().collect();
+        legal.retain(|broker| !barred.contains_key(*broker));
         let mut prefer = |rank: &dyn Fn(&BrokerId) -> usize, rule| {
             let best = legal.iter().map(|broker| rank(broker)).min();
             legal.retain(|broker| {
@@ -188,11 +187,10 @@ impl Constrained {
 impl Placement for Constrained {
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         let barred = self.barred(bundle, candidates);
-        let legal: Vec<_> = candidates
-            .iter()
-            .filter(|broker| !barred.contains_key(*broker))
-            .cloned()
-            .collect();
+        let mut legal = Cow::Borrowed(candidates);
+        if !barred.is_empty() {
+            legal.to_mut().retain(|broker| !barred.contains_key(broker));
+        }
         let chosen = self.inner.place(bundle, &legal)?;
         self.note(bundle, &chosen);
         Some(chosen)
