@@ -5,7 +5,7 @@ use crate::writable::check_folder;
 use deedbook::clock::BootClock;
 use deedbook::ids::{BrokerId, Holder, SessionToken};
 use deedbook::log::file::FileLog;
-use deedbook::log::{Append, EventLog, Guard};
+use deedbook::log::{Append, AppendError, EventLog, Guard, Indeterminate};
 use deedbook::pulsar::ownership::Import;
 use deedbook::registry::{LogRegistry, Registry};
 use deedbook::state;
@@ -92,7 +92,7 @@ impl Writer {
         self.read()?;
         let bodies = import.entries(self.reader.table(), &self.sessions);
         let is_more = !bodies.is_empty();
-        let mut waiting = Vec::new();
+        let mut batch = Vec::new();
         for (author, body) in bodies {
             self.entries += 1;
             let session = author
@@ -105,12 +105,13 @@ impl Writer {
                 epoch: None,
                 body,
             });
-            waiting.push(self.log.append(Append { entry, guard }));
-            if waiting.len() == APPENDS_AT_ONCE {
-                wait_all(&mut waiting)?;
-            }
+            batch.push(Append { entry, guard });
         }
-        wait_all(&mut waiting)?;
+        for part in batch.chunks(APPENDS_AT_ONCE) {
+            let results = self.log.append_batch(part.to_vec()).wait();
+            let results = results.map_err(|_| AppendError::from(Indeterminate::NoAnswer))?;
+            results.iter().try_for_each(|result| result.map(drop))?;
+        }
         Ok(is_more)
     }
 
@@ -126,15 +127,4 @@ impl Writer {
         }
         Ok(())
     }
-}
-
-/// Waits until all appends are in the log.
-fn wait_all(
-    waiting: &mut Vec<deedbook::pending::Pending<deedbook::log::AppendResult>>,
-) -> Result<(), Error> {
-    for pending in waiting.drain(..) {
-        let outcome = pending.wait();
-        outcome.unwrap_or(Err(deedbook::log::Indeterminate::NoAnswer.into()))?;
-    }
-    Ok(())
 }
