@@ -1,7 +1,7 @@
 //! What this process has open: its bundles, each with a value of the embedder.
 
 use super::handler::{Completion, OwnershipHandler};
-use crate::ids::{BrokerId, BundleId, Fence, SharedIdMap};
+use crate::ids::{BrokerId, BundleId, Fence, Shards, SharedIdMap};
 use crate::protocol::Origin;
 use crate::sync::Mutex;
 use std::fmt;
@@ -71,7 +71,7 @@ impl<T> fmt::Debug for Served<T> {
 
 /// The bundles that hooks have opened and not closed. Whether this broker still owns one of them,
 /// [`Holdings`](crate::protocol::Holdings) know.
-pub(super) struct OpenBundles<T>(SharedIdMap<BundleId, OpenBundle<T>>);
+pub(super) struct OpenBundles<T>(Shards<SharedIdMap<BundleId, OpenBundle<T>>>);
 
 /// An entry of the map, which may drop it long after it was removed.
 struct OpenBundle<T> {
@@ -91,9 +91,9 @@ impl<T> OpenBundle<T> {
     }
 }
 
-impl<T> Default for OpenBundles<T> {
+impl<T: Send + Sync + 'static> Default for OpenBundles<T> {
     fn default() -> Self {
-        Self(SharedIdMap::default())
+        Self(Shards::shared())
     }
 }
 
@@ -109,6 +109,7 @@ impl<T> OpenBundles<T> {
         let kept = Mutex::new(Some(served));
         let before = self
             .0
+            .of(&bundle)
             .pin()
             .insert(bundle, OpenBundle { kept, found })
             .map(OpenBundle::close);
@@ -117,17 +118,20 @@ impl<T> OpenBundles<T> {
 
     /// Takes out a bundle that is to be closed.
     pub(super) fn close(&self, bundle: &BundleId) -> Option<Served<T>> {
-        self.0.pin().remove(bundle)?.close()
+        self.0.of(bundle).pin().remove(bundle)?.close()
     }
 
     /// An open bundle. Takes no lock.
     pub(super) fn find(&self, bundle: &BundleId) -> Option<Served<T>> {
-        self.0.pin().get(bundle)?.find()
+        self.0.of(bundle).pin().get(bundle)?.find()
     }
 
     /// All open bundles, in order.
     pub(super) fn all(&self) -> Vec<Served<T>> {
-        let mut all: Vec<_> = self.0.pin().values().filter_map(OpenBundle::find).collect();
+        let mut all = Vec::new();
+        for map in self.0.iter() {
+            all.extend(map.pin().values().filter_map(OpenBundle::find));
+        }
         all.sort_unstable_by(|a, b| a.bundle().cmp(b.bundle()));
         all
     }
@@ -161,5 +165,24 @@ impl<H: OwnershipHandler> OwnershipHandler for Noting<H> {
 
     fn cancel(&self, bundle: &BundleId) {
         self.handler.cancel(bundle);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bundles_of_many_namespaces_are_found_and_listed_in_order() {
+        let bundle = |number| {
+            format!("acme/{number:03}/0x00000000_0xffffffff")
+                .parse()
+                .unwrap()
+        };
+        let open = OpenBundles::default();
+        (0..100).for_each(|number| open.open(bundle(number), Fence::new(1), number));
+        assert_eq!(open.close(&bundle(0)).as_deref(), Some(&0));
+        assert_eq!(open.find(&bundle(7)).as_deref(), Some(&7));
+        assert!(open.all().iter().map(|served| **served).eq(1..100));
     }
 }

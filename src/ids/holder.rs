@@ -26,7 +26,10 @@ impl Holder {
 
 impl<Broker> Holder<Broker> {
     /// The same session, with the broker's name replaced by the result of `name`.
-    pub(crate) fn map<'a, Other>(&'a self, name: impl Fn(&'a Broker) -> Other) -> Holder<Other> {
+    pub(crate) fn map<'a, Other>(
+        &'a self,
+        name: impl FnOnce(&'a Broker) -> Other,
+    ) -> Holder<Other> {
         Holder {
             broker: name(&self.broker),
             session: self.session,

@@ -10,6 +10,18 @@ pub(crate) type IdMap<K, V> = HashMap<K, V, BuildHasherDefault<IdHasher>>;
 /// The same map for several threads. Reading takes no lock.
 pub(crate) type SharedIdMap<K, V> = papaya::HashMap<K, V, BuildHasherDefault<IdHasher>>;
 
+/// The first id that equals an earlier one, with its index. Ids in order need no map.
+pub(crate) fn first_repeated<'a, Id: Ord + Hash>(
+    ids: impl Iterator<Item = &'a Id> + Clone,
+) -> Option<(usize, &'a Id)> {
+    if ids.clone().is_sorted_by(|one, next| one < next) {
+        return None;
+    }
+    let mut seen = IdMap::with_capacity_and_hasher(ids.clone().count(), Default::default());
+    ids.enumerate()
+        .find(|(_, id)| seen.insert(*id, ()).is_some())
+}
+
 /// The hash of an id in these maps.
 #[inline]
 pub(crate) fn id_hash(id: &impl Hash) -> u64 {
@@ -18,14 +30,17 @@ pub(crate) fn id_hash(id: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// A hash for sets of any ids. Bundles that overlap and have about the same width may have the same
-/// [`id_hash`]. A table has few of these, but a log may name any number.
+/// A hash for any set of names. Bundles that overlap and have about the same width may have the
+/// same [`id_hash`]. A table has few of these, but a log may name any number.
 #[inline]
 pub(crate) fn scattered_hash(id: &impl Hash) -> u64 {
     let mut hasher = IdHasher::default();
     id.hash(&mut hasher);
-    let [lower, upper] = hasher.bounds.map(u64::from);
-    mix(mix(hasher.mixed ^ hasher.last ^ lower) ^ upper)
+    let name = hasher.mixed ^ hasher.last;
+    match hasher.bounds.map(u64::from) {
+        [0, 0] => name,
+        [lower, upper] => mix(mix(name ^ lower) ^ upper),
+    }
 }
 
 /// Combines the hashes of names with numbers. The hashes of names are strong and differ between
@@ -128,6 +143,14 @@ mod tests {
             assert!(near.count() > parts as usize / 2, "{parts} parts");
         }
         assert!(is_spread((0_u64..).map(|number| id_hash(&number))));
+    }
+
+    #[test]
+    fn a_repeated_id_is_found_in_any_order() {
+        assert_eq!(first_repeated([1_u64, 2, 3].iter()), None);
+        assert_eq!(first_repeated([3_u64, 1, 2].iter()), None);
+        assert_eq!(first_repeated([1_u64, 2, 2].iter()), Some((2, &2)));
+        assert_eq!(first_repeated([1_u64, 5, 2, 5, 1].iter()), Some((3, &5)));
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod key_range;
 mod map;
 mod name;
 mod number;
+mod shards;
 mod topic;
 
 pub use bundle::BundleId;
@@ -19,7 +20,8 @@ pub use cuts::Cuts;
 pub use error::Error;
 pub use holder::Holder;
 pub use key_range::KeyRange;
-pub(crate) use map::{IdMap, SharedIdMap, id_hash, scattered_hash};
+pub(crate) use map::{IdMap, SharedIdMap, first_repeated, id_hash, scattered_hash};
 pub use name::{BrokerId, NAME_BYTES_MAX, Namespace};
 pub use number::{EntryId, Epoch, Fence, LogId, Position, SessionToken};
+pub(crate) use shards::Shards;
 pub use topic::{Topic, key_of};

@@ -133,6 +133,12 @@ impl BrokerId {
     pub fn as_str(&self) -> &str {
         self.0.as_str()
     }
+
+    /// Whether the two share their text. If not, they may still be equal.
+    #[inline]
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0.0, &other.0.0)
+    }
 }
 
 impl Namespace {

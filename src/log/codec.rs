@@ -19,13 +19,12 @@ pub(crate) use bytes::{from_bytes, to_bytes};
 pub use dictionary::{Dictionary, Mark};
 pub use error::Error;
 pub(super) use numbered::{Head, Names, NumberedChange};
-pub(super) use numbers::PREFETCH_COUNT;
 
 use super::stored::StoredRecordV1;
 use super::{ENTRY_BYTES_MAX, Payload};
 use crate::ids::{BrokerId, NAME_BYTES_MAX};
 use crate::state::{Body, CHANGES_MAX, Entry, Record};
-use bytes::{within_limit, write_bytes};
+use bytes::write_bytes;
 use std::sync::Arc;
 
 /// Room for a payload with names of usual length.
@@ -96,35 +95,34 @@ impl Dictionary {
         Ok(bytes)
     }
 
-    /// Like [`Dictionary::encode`], but reuses a buffer. After an error its content means nothing.
+    /// Like [`Dictionary::encode`], but adds to a buffer. After an error what was added means
+    /// nothing.
     pub(crate) fn encode_into(
         &mut self,
         payload: &Payload,
         bytes: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        bytes.clear();
-        let mark = self.mark();
+        // Changes without cuts always fit.
         if let Payload::Entry(entry) = payload
             && plain::write(self, entry, bytes).is_some()
         {
-            return within_limit(bytes.len()).inspect_err(|_| self.roll_back(mark));
+            return Ok(());
         }
         Self::check(payload)?;
         self.encode_any(payload, bytes)
     }
 
-    /// Brings the numbers of the payloads' bundles into the processor's cache.
-    pub(super) fn prefetch<'a>(&self, payloads: impl Iterator<Item = &'a Payload>) {
-        self.bundles.prefetch(
-            payloads.filter_map(|payload| match payload {
+    /// Looks ahead for the first bundle of each of the next payloads.
+    pub(super) fn prefetch<'a>(&mut self, payloads: impl DoubleEndedIterator<Item = &'a Payload>) {
+        self.bundles
+            .prefetch(payloads.rev().filter_map(|payload| match payload {
                 Payload::Entry(entry) => Some(&entry.changes().first()?.bundle),
                 Payload::Member(_) => None,
-            }),
-            |bundle| bundle.range().lower(),
-        );
+            }));
     }
 
     /// Encodes any payload, by way of the stored types.
+    #[inline(never)]
     fn encode_any(&mut self, payload: &Payload, bytes: &mut Vec<u8>) -> Result<(), Error> {
         let mark = self.mark();
         let payload = self.store(payload);
@@ -170,6 +168,7 @@ impl Dictionary {
     /// Decodes an entry of changes without splits, like [`Self::decode`], but leaves the names as
     /// numbers. Adds its changes to `changes`. Returns none for any other payload, and learns
     /// nothing from it.
+    #[inline(always)]
     pub(super) fn decode_into(
         &mut self,
         bytes: &[u8],

@@ -56,9 +56,9 @@ impl Run {
         self.heads.len()
     }
 
-    /// Whether it is to be passed on. The rows of a run fit into the processor's cache.
+    /// Whether it is to be passed on. A run fits into the processor's cache.
     pub(super) fn is_full(&self) -> bool {
-        self.heads.len().max(self.changes.len()) >= 128
+        self.heads.len().max(self.changes.len()) >= 512
     }
 
     pub(super) fn clear(&mut self) {
@@ -79,10 +79,11 @@ impl Run {
     /// Adds a record if it is an entry of changes without splits. Returns whether it is one.
     pub(super) fn push(&mut self, names: &mut Dictionary, record: &[u8]) -> bool {
         let start = self.changes.len();
-        let head = names.decode_into(record, &mut self.changes);
-        let entry = head.map(|head| (head, start..self.changes.len()));
-        self.heads.extend(entry);
-        head.is_some()
+        let Some(head) = names.decode_into(record, &mut self.changes) else {
+            return false;
+        };
+        self.heads.push((head, start..self.changes.len()));
+        true
     }
 }
 
@@ -105,9 +106,9 @@ impl<'a> Entries<'a> {
         }
     }
 
-    /// How many bundles have a number now. A segment begins with none.
-    pub(crate) fn bundle_count(self) -> usize {
-        self.names.bundles.len()
+    /// The bundles that have a number, by number. A segment begins with none.
+    pub(crate) const fn bundle_names(self) -> &'a [BundleId] {
+        self.names.bundles
     }
 
     /// The bundles that the entries change, with their numbers.
@@ -140,13 +141,22 @@ impl<'a> ReplayedEntry<'a> {
             .map(move |change| self.names.named(change))
     }
 
-    /// The change and the number of its bundle, if there is exactly one change.
+    /// The bundle and its number, if there is exactly one change.
     #[inline(always)]
-    pub(crate) fn only_change(self) -> Option<(u32, Change<&'a BundleId, &'a BrokerId>)> {
+    pub(crate) fn only_bundle(self) -> Option<(u32, &'a BundleId)> {
         let [change] = self.changes else {
             return None;
         };
-        Some((change.bundle, self.names.named(change)))
+        Some((change.bundle, self.names.bundle_of(change)))
+    }
+
+    /// Gives that change to `take`.
+    #[inline(always)]
+    pub(crate) fn with_only_change<T>(
+        self,
+        take: impl FnOnce(Change<&'a BundleId, &'a BrokerId>) -> Option<T>,
+    ) -> Option<T> {
+        self.names.with_named(self.changes.first()?, take)
     }
 }
 

@@ -7,13 +7,13 @@ use super::timers::Timer;
 use super::touched::Touched;
 use super::view::BrokerView;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Cuts, Fence, IdMap};
+use crate::ids::{BrokerId, BundleId, Cuts, Fence, IdMap, Shards};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How far the hooks of each bundle are, and which bundles are to be reconciled.
 #[derive(Debug, Default)]
 pub(super) struct Bundles {
-    stages: IdMap<BundleId, Stage>,
+    stages: Shards<IdMap<BundleId, Stage>>,
     running: IdMap<HookId, Run>,
     /// The bundles whose hook has shown no sign of life for too long.
     overdue: BTreeMap<BundleId, HookId>,
@@ -107,7 +107,7 @@ impl Bundles {
 
     /// A split was called off: the next one runs its hook again.
     pub(super) fn forget_split(&mut self, bundle: &BundleId) {
-        if let Some(stage) = self.stages.get_mut(bundle)
+        if let Some(stage) = self.stages.of_mut(bundle).get_mut(bundle)
             && let Stage::Split { fence, .. } = *stage
         {
             *stage = Stage::Acquired { fence };
@@ -116,7 +116,8 @@ impl Bundles {
 
     /// Marks all bundles that have a stage.
     pub(super) fn touch_served(&mut self) {
-        self.touched.extend(self.stages.keys().cloned());
+        self.touched
+            .extend(self.stages.iter().flat_map(IdMap::keys).cloned());
     }
 
     pub(super) fn next_touched(&mut self) -> Option<BundleId> {
@@ -124,22 +125,22 @@ impl Bundles {
     }
 
     pub(super) fn stage(&self, bundle: &BundleId) -> Option<&Stage> {
-        self.stages.get(bundle)
+        self.stages.of(bundle).get(bundle)
     }
 
     /// Whether the bundle is served with this fence.
     pub(super) fn serves(&self, bundle: &BundleId, fence: Fence) -> bool {
-        self.stages.get(bundle).and_then(Stage::fence) == Some(fence)
+        self.stages.of(bundle).get(bundle).and_then(Stage::fence) == Some(fence)
     }
 
     /// Whether nothing is served and no hook runs, but for overdue ones.
     pub(super) fn is_idle(&self) -> bool {
-        self.stages.len() == self.overdue.len()
+        self.stages.iter().map(IdMap::len).sum::<usize>() == self.overdue.len()
     }
 
     /// Forgets that the acquire hook failed.
     pub(super) fn forget(&mut self, bundle: &BundleId) {
-        self.stages.remove(bundle);
+        self.stages.of_mut(bundle).remove(bundle);
     }
 
     /// Notes that the broker frees a bundle to promise it to itself again.
@@ -172,7 +173,9 @@ impl Bundles {
             output.set(confirm_at, Timer::Confirm(id));
         }
         self.running.insert(id, run);
-        self.stages.insert(hook.bundle().clone(), stage);
+        self.stages
+            .of_mut(hook.bundle())
+            .insert(hook.bundle().clone(), stage);
         output.set(view.now.after(view.config.hook_limit), Timer::Hook(id));
         output.push(Effect::RunHook { id, hook });
     }
@@ -243,7 +246,7 @@ impl Bundles {
         let done = *result == HookResult::Done;
         let took = view.now.since(run.since);
         output.counters.count_hook(run.kind, took, done);
-        let stage = self.stages.get_mut(&bundle);
+        let stage = self.stages.of_mut(&bundle).get_mut(&bundle);
         let next = match stage.as_deref().cloned() {
             Some(Stage::Acquiring { fence, .. }) if done => Some(Stage::Acquired { fence }),
             Some(Stage::Acquiring { fence, .. }) => Some(Stage::Failed { fence }),
@@ -255,7 +258,7 @@ impl Bundles {
         let retry_split = !done && matches!(next, Some(Stage::Acquired { .. }));
         match stage.zip(next) {
             Some((stage, next)) => *stage = next,
-            None => _ = self.stages.remove(&bundle),
+            None => _ = self.stages.of_mut(&bundle).remove(&bundle),
         }
         if retry_split {
             let again = view.now.after(view.config.retry_interval);

@@ -106,6 +106,8 @@ impl<'a> CleanUp<'a> {
                 }
             }
         }
+        // Entries whose bundles are in order cost less to build and to apply.
+        due.sort_by_key(|(bundle, _)| *bundle);
         let due = due.into_iter();
         due.map(|(bundle, row)| {
             let next = Some(self.without_holder(bundle, row));
@@ -124,7 +126,7 @@ impl<'a> CleanUp<'a> {
             Record::Releasing {
                 destination: None, ..
             } => Record::Free,
-            _ if !self.view.is_live(bundle.namespace()) => Record::Free,
+            _ if self.view.table.is_ending(bundle.namespace()) => Record::Free,
             record => {
                 let offer = self.view.table.offer(bundle).and_then(Offer::destination);
                 let chosen = record.destination().or(offer);
@@ -166,7 +168,7 @@ impl<'a> CleanUp<'a> {
                 break;
             }
             let next = match &row.record {
-                Record::Assigning { destination } => self.instead_of(bundle, destination),
+                Record::Assigning { destination } => self.instead_of(bundle, row, destination),
                 Record::Splitting { cuts, .. } => {
                     let source = self.new_source(bundle, None);
                     source.map(|source| Record::Splitting {
@@ -184,14 +186,19 @@ impl<'a> CleanUp<'a> {
     }
 
     /// What replaces a promise to `destination`; none if the promise remains.
-    fn instead_of(&mut self, bundle: &BundleId, destination: &BrokerId) -> Option<Record> {
+    fn instead_of(
+        &mut self,
+        bundle: &BundleId,
+        row: &Row,
+        destination: &BrokerId,
+    ) -> Option<Record> {
         let view = self.view;
         if !view.is_live(bundle.namespace()) {
             return Some(Record::Free);
         }
         let dead = !view.is_destination(destination);
         let limit = view.config.in_flight_limit;
-        if !dead && !self.leadership.is_older(view, self.output, bundle, limit) {
+        if !dead && !self.leadership.is_older(view, self.output, row, limit) {
             return None;
         }
         match self.destinations.place(view, bundle, Some(destination)) {
@@ -211,7 +218,7 @@ impl<'a> CleanUp<'a> {
             if overrides.len() == room {
                 break;
             }
-            let Some(since) = self.leadership.seen_since(bundle) else {
+            let Some(since) = self.leadership.seen_since(row) else {
                 continue;
             };
             let due = since.after(view.config.tombstone_delay);

@@ -5,7 +5,7 @@
 
 use super::io::{Mine, NotMine};
 use crate::clock::Tick;
-use crate::ids::{BundleId, Fence, SessionToken, SharedIdMap};
+use crate::ids::{BundleId, Fence, SessionToken, Shards, SharedIdMap};
 use crate::sync::atomic::{AtomicU64, Ordering};
 
 /// The bundles that a broker's session holds. Any thread may ask, also during a step of the
@@ -26,14 +26,24 @@ use crate::sync::atomic::{AtomicU64, Ordering};
 /// let said = std::thread::spawn(move || holdings.is_mine(&bundle, || Tick::ZERO));
 /// assert_eq!(said.join().unwrap(), Mine::Unknown);
 /// ```
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Holdings {
     /// The session whose bundles count; 0 without one.
     session: AtomicU64,
     /// Until when that session is certain to live, in nanoseconds of the broker's clock; 0 while
     /// the broker is certain of nothing.
     certain_until: AtomicU64,
-    held: SharedIdMap<BundleId, Held>,
+    held: Shards<SharedIdMap<BundleId, Held>>,
+}
+
+impl Default for Holdings {
+    fn default() -> Self {
+        Self {
+            session: AtomicU64::default(),
+            certain_until: AtomicU64::default(),
+            held: Shards::shared(),
+        }
+    }
 }
 
 /// A bundle of a session. Its hold changes in place, which costs less than a new entry of the map.
@@ -96,7 +106,7 @@ impl Holdings {
     }
 
     fn get(&self, bundle: &BundleId) -> Option<(SessionToken, Hold)> {
-        let all = self.held.pin();
+        let all = self.held.of(bundle).pin();
         let held = all.get(bundle)?;
         Some((
             held.session,
@@ -112,7 +122,7 @@ impl Holdings {
 
     /// Publishes how far a bundle is; none if the session does not hold it.
     pub(super) fn set(&self, bundle: &BundleId, now: Option<(SessionToken, Hold)>) {
-        let all = self.held.pin();
+        let all = self.held.of(bundle).pin();
         let Some((session, hold)) = now else {
             all.remove(bundle);
             return;

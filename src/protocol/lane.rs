@@ -1,7 +1,7 @@
 //! What waits to be appended: a few entries are under way, and what comes meanwhile goes together.
 
 use super::operations::OperationId;
-use crate::ids::{BrokerId, BundleId, Epoch, IdMap, Namespace};
+use crate::ids::{BrokerId, BundleId, Epoch, Namespace, first_repeated};
 use crate::log::ENTRY_BYTES_MAX;
 use crate::state::{Body, CHANGES_MAX, Change, Record};
 use std::collections::VecDeque;
@@ -92,18 +92,22 @@ impl Lane {
         if most == 1 {
             return 1;
         }
-        let (mut bundles, mut bytes) =
-            (IdMap::with_capacity_and_hasher(most, Default::default()), 0);
-        let fitting = self.waiting.iter().take(most).take_while(|item| {
-            let Content::Change(change) = &item.content else {
-                return false;
-            };
+        let changes = self
+            .waiting
+            .iter()
+            .take(most)
+            .map_while(|item| match &item.content {
+                Content::Change(change) if item.epoch == epoch => Some(change),
+                _ => None,
+            });
+        let mut bytes = 0;
+        let fitting = changes.clone().take_while(|change| {
             bytes += bytes_max(change);
-            item.epoch == epoch
-                && bytes <= ENTRY_BYTES_MAX / 2
-                && bundles.insert(&change.bundle, ()).is_none()
+            bytes <= ENTRY_BYTES_MAX / 2
         });
-        fitting.count()
+        let count = fitting.count();
+        first_repeated(changes.take(count).map(|change| &change.bundle))
+            .map_or(count, |(index, _)| index)
     }
 }
 

@@ -6,7 +6,8 @@ use super::view::BrokerView;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Epoch, Holder, IdMap, Namespace, Position};
 use crate::log::Members;
-use crate::state::{Phase, Row, State, View};
+use crate::state::{Phase, Record, Row};
+use crate::table::RowChange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -18,8 +19,8 @@ pub(super) struct Leadership {
     /// on.
     pub(super) acts_from: Option<u64>,
     pub(super) acts: bool,
-    /// When it first saw the present version of each bundle that is in flight or deleted.
-    first_seen: IdMap<BundleId, (Position, Tick)>,
+    /// When it first saw each version that rows in flight or deleted have, and how many have it.
+    first_seen: IdMap<Position, (Tick, usize)>,
     /// When it first saw each holder dead.
     pub(super) dead_since: BTreeMap<Holder, Tick>,
     /// Whether the last round had no room for all that is due.
@@ -50,59 +51,47 @@ impl Leadership {
             next_aging: view.now,
         };
         let aging = view.table.in_flight().chain(view.table.deleted());
-        for (bundle, row) in aging {
-            leadership.watch_age(view, output, bundle, Some(row));
+        for (_, row) in aging {
+            leadership.watch_age(view, output, row);
         }
         leadership
     }
 
     /// A bundle has changed.
-    pub(super) fn on_change(
-        &mut self,
-        view: &BrokerView,
-        output: &mut Output,
-        bundle: &BundleId,
-        row: Option<&Row>,
-    ) {
-        self.watch_age(view, output, bundle, row);
-        self.watch_ending(view, output, bundle);
+    pub(super) fn on_change(&mut self, view: &BrokerView, output: &mut Output, change: &RowChange) {
+        let ages =
+            |row: &&Row| row.record.state().is_in_flight() || matches!(row.record, Record::Deleted);
+        if let Some(row) = change.before.as_ref().filter(ages)
+            && let Some((_, count)) = self.first_seen.get_mut(&row.version)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.first_seen.remove(&row.version);
+            }
+        }
+        if let Some(row) = change.after.as_ref().filter(ages) {
+            self.watch_age(view, output, row);
+        }
+        self.watch_ending(view, output, &change.bundle);
     }
 
-    /// Notes when this leader first sees the present version of a bundle that must not stay as it
-    /// is.
-    fn watch_age(
-        &mut self,
-        view: &BrokerView,
-        output: &mut Output,
-        bundle: &BundleId,
-        row: Option<&Row>,
-    ) {
-        let state = Row::state_of(row);
-        let version = Row::version_of(row);
-        let destination = row.filter(|_| state == State::Assigning);
-        let destination = destination.and_then(|row| row.record.destination());
-        let is_gone = |broker| !view.members.has_destination(broker);
-        if view.members.list().is_some() && destination.is_some_and(is_gone) {
+    /// Notes when this leader first sees a row that must not stay as it is.
+    fn watch_age(&mut self, view: &BrokerView, output: &mut Output, row: &Row) {
+        if let Record::Assigning { destination } = &row.record
+            && view.members.list().is_some()
+            && !view.members.has_destination(destination)
+        {
             // The broker that promised the bundle did not know that its destination is gone.
             output.set(view.now.after(view.config.retry_interval), Timer::CleanUp);
         }
-        if !state.is_in_flight() && state != State::Deleted {
-            self.first_seen.remove(bundle);
-        } else {
-            let seen = self
-                .first_seen
-                .entry(bundle.clone())
-                .or_insert((version, view.now));
-            if seen.0 != version {
-                *seen = (version, view.now);
-            }
-        }
+        let (_, count) = self.first_seen.entry(row.version).or_insert((view.now, 0));
+        *count += 1;
     }
 
     /// Plans a round if the bundle's namespace is being deleted: perhaps the next step is possible.
     /// Many bundles change together, so one round a little later serves all of them.
     fn watch_ending(&mut self, view: &BrokerView, output: &mut Output, bundle: &BundleId) {
-        if view.table.namespace(bundle.namespace()) != Some(Phase::BeingDeleted) {
+        if !view.table.is_ending(bundle.namespace()) {
             return;
         }
         self.ending.insert(bundle.namespace().clone());
@@ -146,21 +135,21 @@ impl Leadership {
             .retain(|holder, _| view.table.held_by(holder).next().is_some());
     }
 
-    /// When this leader first saw the present version of a bundle that is in flight or deleted.
-    pub(super) fn seen_since(&self, bundle: &BundleId) -> Option<Tick> {
-        self.first_seen.get(bundle).map(|(_, since)| *since)
+    /// When this leader first saw a row that is in flight or deleted.
+    pub(super) fn seen_since(&self, row: &Row) -> Option<Tick> {
+        self.first_seen.get(&row.version).map(|(since, _)| *since)
     }
 
-    /// Whether this leader has seen the bundle's present version for `limit`. If not, plans a round
-    /// for when it will have.
+    /// Whether this leader has seen the row for `limit`. If not, plans a round for when it will
+    /// have.
     pub(super) fn is_older(
         &mut self,
         view: &BrokerView,
         output: &mut Output,
-        bundle: &BundleId,
+        row: &Row,
         limit: Duration,
     ) -> bool {
-        let Some(since) = self.seen_since(bundle) else {
+        let Some(since) = self.seen_since(row) else {
             return false;
         };
         let is_older = view.now.since(since) >= limit;

@@ -199,12 +199,13 @@ impl Protocol {
     }
 
     /// Marks all that depends on a bundle's row: it is reconciled before the step ends.
-    fn touch(&mut self, RowChange { bundle, after, .. }: &RowChange) {
+    fn touch(&mut self, change: &RowChange) {
+        let bundle = &change.bundle;
         self.bundles.touch(bundle);
         self.operations.touch(bundle);
         self.look_ups.touch(bundle);
         if let Some(leadership) = &mut self.leadership {
-            leadership.on_change(&self.view, &mut self.output, bundle, after.as_ref());
+            leadership.on_change(&self.view, &mut self.output, change);
         }
     }
 

@@ -126,7 +126,9 @@ impl Ownership<'_> {
                 self.confirm(bundle, row);
             }
             (Want::Serve, Some(row)) if fence == Some(row.fence) => {
-                self.bundles.forget_split(bundle);
+                if matches!(stage, Stage::Split { .. }) {
+                    self.bundles.forget_split(bundle);
+                }
                 if self.view.leaving.hands_over() {
                     self.hand_over(bundle, row);
                 }
@@ -183,7 +185,7 @@ impl Ownership<'_> {
         let Some(since) = view.session.since() else {
             return;
         };
-        if !view.is_live(bundle.namespace()) {
+        if view.table.is_ending(bundle.namespace()) {
             return self.append_step(bundle, row, Record::Free);
         }
         if view.leaving.is_leaving() {
@@ -237,7 +239,7 @@ impl Ownership<'_> {
 
     /// Whether this broker takes bundles of this namespace.
     fn may_take(&self, bundle: &BundleId) -> bool {
-        !self.view.leaving.is_leaving() && self.view.is_live(bundle.namespace())
+        !self.view.leaving.is_leaving() && !self.view.table.is_ending(bundle.namespace())
     }
 
     /// Says in the log that this broker owns a bundle that was promised to it.
@@ -257,7 +259,7 @@ impl Ownership<'_> {
 
     /// The process has released the bundle: it goes to its destination, or is free.
     fn finish_release(&mut self, bundle: &BundleId, row: &Row, destination: Option<BrokerId>) {
-        let live = self.view.is_live(bundle.namespace());
+        let live = !self.view.table.is_ending(bundle.namespace());
         let next = match destination.filter(|_| live) {
             Some(destination) => Record::Assigning { destination },
             None => Record::Free,

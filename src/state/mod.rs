@@ -73,6 +73,7 @@ pub use rejection::Rejection;
 pub use resolve::resolve_entry;
 pub(crate) use resolve::{Resolved, resolve_changes, resolve_into};
 pub use transition::{Context, resolve_change};
+pub(crate) use transition::{Fault, change_row};
 pub use view::{COVERING_MAX, Phase, View};
 
 #[cfg(feature = "pulsar")]

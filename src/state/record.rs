@@ -130,7 +130,10 @@ impl<Broker> Record<Broker> {
 impl<Broker> Record<Broker> {
     /// The same record, with each broker's name replaced by the result of `name`.
     #[inline(always)]
-    pub(crate) fn map<'a, Other>(&'a self, name: impl Fn(&'a Broker) -> Other) -> Record<Other> {
+    pub(crate) fn map<'a, Other>(
+        &'a self,
+        mut name: impl FnMut(&'a Broker) -> Other,
+    ) -> Record<Other> {
         match self {
             Self::Free => Record::Free,
             Self::Assigning { destination } => Record::Assigning {
@@ -143,7 +146,7 @@ impl<Broker> Record<Broker> {
                 source,
                 destination,
             } => Record::Releasing {
-                source: source.map(&name),
+                source: source.map(&mut name),
                 destination: destination.as_ref().map(name),
             },
             Self::Splitting { source, cuts } => Record::Splitting {
@@ -152,6 +155,31 @@ impl<Broker> Record<Broker> {
             },
             Self::Deleted => Record::Deleted,
         }
+    }
+}
+
+impl Record {
+    /// Becomes equal to `next`. Most transitions keep a name, which is moved and not cloned.
+    #[inline(always)]
+    pub(super) fn assign(&mut self, next: &Record<&BrokerId>) {
+        let (mut one, mut other) = match std::mem::replace(self, Self::Free) {
+            Self::Assigning { destination } => (Some(destination), None),
+            Self::Owned { owner } => (Some(owner.broker), None),
+            Self::Releasing {
+                source,
+                destination,
+            } => (destination, Some(source.broker)),
+            Self::Free | Self::Splitting { .. } | Self::Deleted => (None, None),
+        };
+        *self = next.map(
+            #[inline(always)]
+            |&name| {
+                let is_it = |kept: &mut BrokerId| kept.is_clone_of(name);
+                one.take_if(is_it)
+                    .or_else(|| other.take_if(is_it))
+                    .unwrap_or_else(|| name.clone())
+            },
+        );
     }
 }
 

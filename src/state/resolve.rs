@@ -14,7 +14,7 @@ use super::rules::{MERGES, OFFERS};
 use super::transition::{Context, destination, is_of_offers, resolve_by, resolve_change};
 use super::view::{Phase, View};
 use crate::ids::{
-    BrokerId, BundleId, Cuts, Epoch, Fence, Holder, IdMap, KeyRange, Namespace, Position,
+    BrokerId, BundleId, Cuts, Epoch, Fence, Holder, KeyRange, Namespace, Position, first_repeated,
 };
 use std::borrow::Borrow;
 
@@ -112,6 +112,13 @@ fn leaders(entry: &Entry) -> Result<Epoch, Rejection> {
     entry.epoch.ok_or(Rejection::NoEpoch)
 }
 
+fn phase_of(view: &impl View, namespace: &Namespace) -> Result<Phase, Rejection> {
+    view.namespace(namespace)
+        .ok_or_else(|| Rejection::UnknownNamespace {
+            namespace: namespace.clone(),
+        })
+}
+
 /// Judges an entry of changes at `position`, like [`resolve_into`]. The changes may own their names
 /// or borrow them.
 pub(crate) fn resolve_changes(
@@ -131,14 +138,15 @@ pub(crate) fn resolve_changes(
     }
     let has_offers = view.rules_version() >= OFFERS_SINCE && signature.epoch.is_none();
     let merge = has_offers.then(|| Merge::of(view, changes)).flatten();
+    let mut last = None;
     for change in changes {
         let bundle: &BundleId = change.bundle.borrow();
         let namespace = bundle.namespace();
-        let phase = view
-            .namespace(namespace)
-            .ok_or_else(|| Rejection::UnknownNamespace {
-                namespace: namespace.clone(),
-            })?;
+        let phase = match last {
+            Some((same, phase)) if same == namespace => phase,
+            _ => phase_of(view, namespace)?,
+        };
+        last = Some((namespace, phase));
         let context = Context {
             position,
             author: signature.author,
@@ -176,7 +184,7 @@ pub(crate) fn resolve_changes(
     if let Some(merge) = merge {
         merge.add_to(resolved, position);
     }
-    if let Some(twice) = find_twice(&resolved.rows) {
+    if let Some((_, twice)) = first_repeated(resolved.rows.iter().map(|(bundle, _)| bundle)) {
         return Err(Rejection::DuplicateBundle {
             bundle: twice.clone(),
         });
@@ -250,17 +258,6 @@ impl Merge {
     }
 }
 
-/// The first bundle that an entry would change twice.
-fn find_twice(rows: &[(BundleId, Option<Row>)]) -> Option<&BundleId> {
-    // Brokers mostly write their changes in order.
-    if rows.is_sorted_by(|(one, _), (next, _)| one < next) {
-        return None;
-    }
-    let mut seen = IdMap::with_capacity_and_hasher(rows.len(), Default::default());
-    let mut bundles = rows.iter().map(|(bundle, _)| bundle);
-    bundles.find(|bundle| seen.insert(*bundle, ()).is_some())
-}
-
 /// The children that a finished split creates. Their ranges come from the splitting record, and its
 /// source owns them.
 fn births(parent: &BundleId, kept: &Row, after: Option<&Row>) -> Vec<(BundleId, Option<Row>)> {
@@ -328,18 +325,15 @@ fn mark_namespace(
     namespace: &Namespace,
     applied: Position,
 ) -> Result<Fact, Rejection> {
-    match view.namespace(namespace) {
-        None => Err(Rejection::UnknownNamespace {
+    match phase_of(view, namespace)? {
+        Phase::BeingDeleted => Err(Rejection::NamespaceBeingDeleted {
             namespace: namespace.clone(),
         }),
-        Some(Phase::BeingDeleted) => Err(Rejection::NamespaceBeingDeleted {
-            namespace: namespace.clone(),
-        }),
-        Some(Phase::Live) if applied < view.floor() => Err(Rejection::StaleView {
+        Phase::Live if applied < view.floor() => Err(Rejection::StaleView {
             applied,
             floor: view.floor(),
         }),
-        Some(Phase::Live) => Ok(Fact::NamespaceMarked(namespace.clone())),
+        Phase::Live => Ok(Fact::NamespaceMarked(namespace.clone())),
     }
 }
 
@@ -348,18 +342,10 @@ fn end_namespace(
     namespace: &Namespace,
     rows: &mut Vec<(BundleId, Option<Row>)>,
 ) -> Result<Fact, Rejection> {
-    match view.namespace(namespace) {
-        None => {
-            return Err(Rejection::UnknownNamespace {
-                namespace: namespace.clone(),
-            });
-        }
-        Some(Phase::Live) => {
-            return Err(Rejection::NamespaceNotMarked {
-                namespace: namespace.clone(),
-            });
-        }
-        Some(Phase::BeingDeleted) => {}
+    if phase_of(view, namespace)? == Phase::Live {
+        return Err(Rejection::NamespaceNotMarked {
+            namespace: namespace.clone(),
+        });
     }
     for (bundle, row) in view.rows_of(namespace) {
         let state = row.record.state();

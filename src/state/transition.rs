@@ -42,53 +42,98 @@ pub(super) fn resolve_by(
     change: &Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>,
     context: Context<'_>,
 ) -> Result<Option<Row>, Rejection> {
-    let bundle = || change.bundle.borrow().clone();
-    let found = Row::version_of(kept);
-    if change.expected != found {
-        return Err(Rejection::StaleVersion {
-            bundle: bundle(),
-            expected: change.expected,
-            found,
-        });
-    }
-    let from = Row::state_of(kept);
-    let to = change.next.as_ref().map_or(State::Init, Record::state);
-    let (Some(rule), Some(kept)) = (find(table, from, to), kept) else {
-        return Err(Rejection::InvalidTransition {
-            bundle: bundle(),
-            from,
-            to,
-            forced: context.forced,
-        });
-    };
-    let next = change.next.as_ref();
-    if !speaks(rule.by, &kept.record, context.author) {
-        return Err(Rejection::WrongAuthor {
-            bundle: bundle(),
-            needed: rule.by,
-        });
-    }
-    for &term in rule.terms {
-        if !holds(term, &kept.record, next, change.bundle.borrow(), context) {
-            return Err(match term {
-                Term::CutsDivide => Rejection::NotAPartition { bundle: bundle() },
-                Term::NamespaceStays | Term::NamespaceStaysIfDestination => {
-                    Rejection::NamespaceBeingDeleted {
-                        namespace: change.bundle.borrow().namespace().clone(),
-                    }
-                }
-                term => Rejection::TermBroken {
-                    bundle: bundle(),
-                    term,
-                },
-            });
-        }
-    }
-    Ok(next.map(|next| Row {
+    let rule = judge(table, kept, change, context)
+        .map_err(|fault| fault.explain(kept, change, context))?;
+    Ok(kept.zip(change.next.as_ref()).map(|(kept, next)| Row {
         fence: fence(kept, next, rule, context.position),
         record: next.map(|name| name.borrow().clone()),
         version: context.position,
     }))
+}
+
+/// Like [`resolve_change`] for a change with a record, but changes the row in place.
+#[inline(always)]
+pub(crate) fn change_row(
+    row: &mut Row,
+    change: &Change<&BundleId, &BrokerId>,
+    context: Context<'_>,
+) -> Result<(), Fault> {
+    let table = if context.forced { FORCED } else { ORDINARY };
+    let rule = judge(table, Some(row), change, context)?;
+    if let Some(next) = &change.next {
+        (row.fence, row.version) = (fence(row, next, rule, context.position), context.position);
+        row.record.assign(next);
+    }
+    Ok(())
+}
+
+/// The rule that allows a change.
+#[inline(always)]
+fn judge(
+    table: &'static [Rule],
+    kept: Option<&Row>,
+    change: &Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>,
+    context: Context<'_>,
+) -> Result<&'static Rule, Fault> {
+    let found = Row::version_of(kept);
+    if change.expected != found {
+        return Err(Fault::Version);
+    }
+    let next = change.next.as_ref();
+    let to = next.map_or(State::Init, Record::state);
+    let (Some(rule), Some(kept)) = (find(table, Row::state_of(kept), to), kept) else {
+        return Err(Fault::Transition);
+    };
+    if !speaks(rule.by, &kept.record, context.author) {
+        return Err(Fault::Author(rule.by));
+    }
+    for &term in rule.terms {
+        if !holds(term, &kept.record, next, change.bundle.borrow(), context) {
+            return Err(Fault::Term(term));
+        }
+    }
+    Ok(rule)
+}
+
+/// What is wrong with a change: a [`Rejection`] without its details.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fault {
+    Version,
+    Transition,
+    Author(By),
+    Term(Term),
+}
+
+impl Fault {
+    fn explain<Broker>(
+        self,
+        kept: Option<&Row>,
+        change: &Change<impl Borrow<BundleId>, Broker>,
+        context: Context<'_>,
+    ) -> Rejection {
+        let bundle = change.bundle.borrow().clone();
+        match self {
+            Self::Version => Rejection::StaleVersion {
+                bundle,
+                expected: change.expected,
+                found: Row::version_of(kept),
+            },
+            Self::Transition => Rejection::InvalidTransition {
+                bundle,
+                from: Row::state_of(kept),
+                to: change.next.as_ref().map_or(State::Init, Record::state),
+                forced: context.forced,
+            },
+            Self::Author(needed) => Rejection::WrongAuthor { bundle, needed },
+            Self::Term(Term::CutsDivide) => Rejection::NotAPartition { bundle },
+            Self::Term(Term::NamespaceStays | Term::NamespaceStaysIfDestination) => {
+                Rejection::NamespaceBeingDeleted {
+                    namespace: bundle.namespace().clone(),
+                }
+            }
+            Self::Term(term) => Rejection::TermBroken { bundle, term },
+        }
+    }
 }
 
 /// The circumstances of a change, beside the row of its bundle.
@@ -116,7 +161,7 @@ pub(super) fn destination(record: &Record<impl Borrow<BrokerId>>) -> Option<&Bro
 
 /// Whether the author may make the transition. The caller has checked that the epoch of a leader is
 /// not outdated.
-#[inline]
+#[inline(always)]
 fn speaks(by: By, kept: &Record, author: Holder<&BrokerId>) -> bool {
     match by {
         By::Anyone | By::Leader => true,
@@ -129,6 +174,7 @@ fn speaks(by: By, kept: &Record, author: Holder<&BrokerId>) -> bool {
 }
 
 /// Whether the new record meets a condition. A change without a record violates every condition.
+#[inline(always)]
 fn holds(
     term: Term,
     kept: &Record,

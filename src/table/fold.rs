@@ -10,7 +10,6 @@ use super::digest::Digest;
 use super::error::Error;
 use super::index::Indexes;
 use super::rows::Rows;
-use super::slots::SlotId;
 use crate::ids::{BrokerId, BundleId, Holder, IdMap, Position, SessionToken};
 use crate::state::{
     Entry, Fact, Facts, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Rejection, Resolved, Row,
@@ -344,30 +343,18 @@ impl Table {
     /// Sets or removes a row, and returns the one before.
     fn set(&mut self, bundle: &BundleId, row: Option<Row>) -> Option<Row> {
         let (slot, before) = match (self.rows.slot(bundle), row) {
-            (Some(slot), Some(row)) => return self.replace(slot, row),
+            (Some(slot), Some(row)) => {
+                (slot, Some(std::mem::replace(self.rows.row_mut(slot)?, row)))
+            }
             (Some(slot), None) => (slot, self.rows.remove(slot)),
             (None, Some(row)) => (self.rows.insert(bundle, row)?, None),
             (None, None) => return None,
         };
-        self.index(slot, before.as_ref());
-        before
-    }
-
-    /// Replaces a row, and returns the one before.
-    #[inline(always)]
-    fn replace(&mut self, slot: SlotId, row: Row) -> Option<Row> {
-        let before = self.rows.replace(slot, row);
-        self.index(slot, before.as_ref());
-        before
-    }
-
-    /// Updates the indexes, if they exist, after the row in a slot has changed.
-    #[inline]
-    fn index(&mut self, slot: SlotId, before: Option<&Row>) {
         if let Some(indexes) = self.indexes.get_mut() {
             let after = self.rows.row(slot).map(|(_, row)| row);
-            indexes.update(slot, before, after);
+            indexes.update(slot, before.as_ref(), after);
         }
+        before
     }
 }
 

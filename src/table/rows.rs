@@ -6,7 +6,7 @@ use crate::log::Entries;
 use crate::state::{Change, Phase, Row, State};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
-use std::borrow::Borrow;
+use prefetch_index::prefetch_index;
 
 /// All rows.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +30,13 @@ pub(super) struct SlotHints(Vec<SlotId>);
 const NO_SLOT: SlotId = SlotId::MAX;
 
 impl SlotHints {
+    /// Begins to bring the hint and the name of a bundle into the processor's cache.
+    #[inline]
+    pub(super) fn prefetch(&self, (number, bundle): (u32, &BundleId)) {
+        prefetch_index(&self.0, number as usize);
+        prefetch_index(std::slice::from_ref(bundle), 0);
+    }
+
     fn get(&self, number: u32) -> SlotId {
         self.0.get(number as usize).copied().unwrap_or(NO_SLOT)
     }
@@ -108,13 +115,10 @@ impl Rows {
             .map(|namespace_rows| namespace_rows.phase)
     }
 
-    /// The phase of the namespace of a bundle that has a row.
+    /// Whether a namespace is being deleted.
     #[inline]
-    pub(super) fn phase_of_row(&self, bundle: &BundleId) -> Option<Phase> {
-        match self.ending_count {
-            0 => Some(Phase::Live),
-            _ => self.phase(bundle.namespace()),
-        }
+    pub(super) fn is_ending(&self, namespace: &Namespace) -> bool {
+        self.ending_count > 0 && self.phase(namespace) == Some(Phase::BeingDeleted)
     }
 
     /// The slot of a bundle.
@@ -123,64 +127,62 @@ impl Rows {
         self.by_bundle.find(id_hash(bundle), is_it).copied()
     }
 
-    /// Looks up the probable slots of the bundles in these entries, and brings their names and rows
-    /// into the processor's cache.
-    pub(super) fn prefetch(&self, hints: &mut SlotHints, entries: Entries<'_>) {
-        let names = entries
-            .bundles()
-            .map(|(number, bundle)| hints.get(number) ^ bundle.range().lower());
-        std::hint::black_box(names.fold(0, |all, one| all ^ one));
-        let SlotHints(slots) = hints;
-        slots.resize(entries.bundle_count(), NO_SLOT);
-        for (number, bundle) in entries.bundles() {
-            if let Some(slot) = slots
-                .get_mut(number as usize)
-                .filter(|slot| **slot == NO_SLOT)
-            {
-                // Nearly always the right one. Making sure would mean waiting for its row.
-                let found = self.by_bundle.find(id_hash(bundle), |_| true);
-                *slot = found.copied().unwrap_or(NO_SLOT);
+    /// Nearly always the slot of the bundle. Making sure would mean waiting for its row.
+    #[inline]
+    fn guess(&self, bundle: &BundleId) -> SlotId {
+        let found = self.by_bundle.find(id_hash(bundle), |_| true);
+        found.copied().unwrap_or(NO_SLOT)
+    }
+
+    /// Adds hints for the bundles that these entries introduce. No guess depends on another one, so
+    /// the processor waits for many at once.
+    pub(super) fn guess_new(&self, SlotHints(hints): &mut SlotHints, entries: Entries<'_>) {
+        let names = entries.bundle_names();
+        let older = names.len().saturating_sub(entries.bundles().len());
+        hints.resize(hints.len().clamp(older, names.len()), NO_SLOT);
+        hints.extend(
+            names
+                .iter()
+                .skip(hints.len())
+                .map(|bundle| self.guess(bundle)),
+        );
+    }
+
+    /// Begins to bring the probable row of a bundle into the processor's cache.
+    #[inline]
+    pub(super) fn prefetch(&self, hints: &mut SlotHints, (number, bundle): (u32, &BundleId)) {
+        if let Some(hint) = hints.0.get_mut(number as usize) {
+            if *hint == NO_SLOT {
+                *hint = self.guess(bundle);
             }
+            self.slots.prefetch(*hint);
         }
-        self.slots
-            .prefetch(entries.bundles().map(|(number, _)| hints.get(number)));
     }
 
     /// The same for the changes of one entry, if it has many.
-    pub(super) fn prefetch_changes<Broker>(
-        &self,
-        changes: &[Change<impl Borrow<BundleId>, Broker>],
-    ) {
-        for changes in changes.as_chunks::<16>().0 {
-            let hashes = changes
-                .each_ref()
-                .map(|change| id_hash(change.bundle.borrow()));
-            let slots = hashes.map(|hash| self.by_bundle.find(hash, |_| true));
-            self.slots.prefetch(
-                slots
-                    .into_iter()
-                    .map(|slot| slot.copied().unwrap_or(NO_SLOT)),
-            );
+    pub(super) fn prefetch_changes(&self, changes: &[Change]) {
+        for change in changes.iter().skip(1) {
+            self.slots.prefetch(self.guess(&change.bundle));
         }
     }
 
-    /// The slot and row of a bundle: those of its hint, or else by look-up.
+    /// The slot of a bundle: that of its hint, or else by look-up.
     #[inline]
     pub(super) fn find(
         &self,
         hints: &mut SlotHints,
         number: u32,
         bundle: &BundleId,
-    ) -> Option<(SlotId, &Row)> {
+    ) -> Option<SlotId> {
         let hint = hints.get(number);
-        if let Some((_, row)) = self.row(hint).filter(|(found, _)| *found == bundle) {
-            return Some((hint, row));
+        if bundle_in(&self.slots, hint) == Some(bundle) {
+            return Some(hint);
         }
         let slot = self.slot(bundle)?;
         if let Some(hint) = hints.0.get_mut(number as usize) {
             *hint = slot;
         }
-        self.row(slot).map(|(_, row)| (slot, row))
+        Some(slot)
     }
 
     /// The row in a slot.
@@ -240,15 +242,19 @@ impl Rows {
         }
     }
 
-    /// Replaces a row, and returns the one before.
+    /// The row in a slot, to change it.
     #[inline]
-    pub(super) fn replace(&mut self, slot: SlotId, row: Row) -> Option<Row> {
-        let (_, kept) = self.slots.get_mut(slot)?.as_mut()?;
-        Some(std::mem::replace(kept, row))
+    pub(super) fn row_mut(&mut self, slot: SlotId) -> Option<&mut Row> {
+        let (_, row) = self.slots.get_mut(slot)?.as_mut()?;
+        Some(row)
     }
 
     /// Adds a row for a bundle that has none, and returns its slot. The namespace must exist.
     pub(super) fn insert(&mut self, bundle: &BundleId, row: Row) -> Option<SlotId> {
+        if self.by_bundle.len() == self.by_bundle.capacity() {
+            // By itself the table would read the rows in no order, and wait for each.
+            self.index_with_room(self.slots.len() * 3 / 2).ok()?;
+        }
         let slot = self.place(bundle.clone(), row)?;
         let slots = &self.slots;
         self.by_bundle
@@ -278,8 +284,12 @@ impl Rows {
     ///
     /// The first bundle that has two rows.
     pub(super) fn index_all(&mut self) -> Result<(), BundleId> {
+        self.index_with_room(self.slots.len())
+    }
+
+    fn index_with_room(&mut self, room: usize) -> Result<(), BundleId> {
         let slots = &self.slots;
-        self.by_bundle = HashTable::with_capacity(slots.len());
+        self.by_bundle = HashTable::with_capacity(room);
         for (slot, bundle, _) in slots.iter() {
             let is_it = |other: &SlotId| bundle_in(slots, *other) == Some(bundle);
             let hasher = |other: &SlotId| hash_of(slots, *other);

@@ -2,6 +2,7 @@
 
 use crate::ids::BundleId;
 use crate::state::Row;
+use prefetch_index::prefetch_index;
 
 /// The number of a slot. A bundle keeps it as long as it has a row.
 pub(super) type SlotId = u32;
@@ -39,20 +40,12 @@ impl Slots {
         self.0.get(slot / BLOCK)?.get(slot % BLOCK)?.0.as_ref()
     }
 
-    /// Brings slots into the processor's cache. No read and no branch depends on another read, so
-    /// the processor waits for many of them at once.
-    pub(super) fn prefetch(&self, mut slots: impl ExactSizeIterator<Item = SlotId>) {
-        let last = self.len().saturating_sub(1);
-        while slots.len() > 0 {
-            let mut places = [&None; 32];
-            for (place, slot) in places.iter_mut().zip(&mut slots) {
-                let slot = last.min(slot as usize);
-                let block = self.0.get(slot / BLOCK);
-                *place = block
-                    .and_then(|block| block.get(slot % BLOCK))
-                    .map_or(&None, |slot| &slot.0);
-            }
-            std::hint::black_box(places.iter().filter(|place| place.is_some()).count());
+    /// Begins to bring a slot into the processor's cache.
+    #[inline]
+    pub(super) fn prefetch(&self, slot: SlotId) {
+        let slot = slot as usize;
+        if let Some(block) = self.0.get(slot / BLOCK) {
+            prefetch_index(block, slot % BLOCK);
         }
     }
 

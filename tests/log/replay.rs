@@ -14,6 +14,7 @@ use deedbook::table::{Feed, FeedItem, Replay, Table};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,6 +54,15 @@ fn table_at(log: &dyn EventLog, end: Position) -> Table {
     table
 }
 
+/// The bundles that are in flight, and those that are held.
+fn in_sets(table: &Table) -> [BTreeSet<&BundleId>; 2] {
+    let held = table.holders().flat_map(|holder| table.held_by(holder));
+    [
+        table.in_flight().map(|(bundle, _)| bundle).collect(),
+        held.map(|(bundle, _)| bundle).collect(),
+    ]
+}
+
 proptest! {
     #[test]
     fn a_replay_in_parts_comes_to_the_same_tables(
@@ -87,6 +97,8 @@ proptest! {
             let expected = table_at(&*log, end);
             prop_assert_eq!(table.next(), expected.next());
             prop_assert_eq!(table.digest(), expected.digest());
+            // From here on the table keeps its sets of rows.
+            prop_assert_eq!(in_sets(&table), in_sets(&expected));
         }
         prop_assert_eq!(count, steps.len() as u64);
         let end = feed.replay(&mut table, at(u64::MAX), Duration::ZERO);

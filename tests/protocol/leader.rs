@@ -4,7 +4,7 @@ use crate::scene::*;
 use deedbook::ids::Epoch;
 use deedbook::protocol::Action;
 use deedbook::sim::{Cluster, Delays, Span};
-use deedbook::state::{Record, State};
+use deedbook::state::{Body, Change, Entry, Record, State};
 
 /// The longest time that a bundle of a dead holder may wait.
 fn healed() -> std::time::Duration {
@@ -83,6 +83,42 @@ fn a_promise_that_is_not_kept_goes_to_another() {
     assert!(cluster.advance_until(seconds(62), kept).unwrap());
     let waited = cluster.now().since(promised);
     assert!(waited >= seconds(29), "{waited:?}");
+}
+
+#[test]
+fn a_promise_ages_although_another_of_its_entry_is_kept() {
+    let delays = Delays {
+        tail: Span::millis(300, 400),
+        ..Delays::default()
+    };
+    let mut cluster = cluster_with(Cluster::builder(1).delays(delays), &["a", "b", "c"]);
+    create(&mut cluster, 2);
+    cluster.advance(seconds(2)).unwrap();
+    cluster.slow_tail(&broker("b"), seconds(600));
+    cluster.advance(seconds(1)).unwrap();
+    let (slow, quick) = (bundle(0, 2), bundle(1, 2));
+    let changes = [(&slow, "b"), (&quick, "c")].map(|(bundle, to)| Change {
+        bundle: bundle.clone(),
+        expected: row(&cluster, bundle).version,
+        next: Some(Record::Assigning {
+            destination: broker(to),
+        }),
+    });
+    let entry = Entry {
+        author: holder("z", 900),
+        counter: 1,
+        epoch: None,
+        body: Body::Changes(changes.into()),
+    };
+    cluster.append(entry).unwrap();
+    cluster.advance(seconds(29)).unwrap();
+    assert_eq!(owner(&cluster, &quick).as_deref(), Some("c"));
+    assert_eq!(
+        row(&cluster, &slow).record.destination(),
+        Some(&broker("b"))
+    );
+    let moved = |cluster: &Cluster| owner(cluster, &slow).is_some_and(|owner| owner != "b");
+    assert!(cluster.advance_until(seconds(33), moved).unwrap());
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub(super) fn write_bytes<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Resul
     within_limit(written.map_err(|_| Error::Malformed)?)
 }
 
-pub(super) fn within_limit(bytes: usize) -> Result<(), Error> {
+fn within_limit(bytes: usize) -> Result<(), Error> {
     if bytes > ENTRY_BYTES_MAX {
         return Err(Error::TooLarge {
             bytes,

@@ -129,35 +129,43 @@ impl Dictionary {
 
     #[inline(always)]
     pub(crate) fn broker_number(&mut self, broker: &BrokerId) -> u32 {
-        let (number, new) = self.brokers.number(broker);
-        if new {
-            self.introduced
-                .push(StoredName::Broker(broker.as_str().to_owned()));
-        }
-        number
+        self.brokers
+            .known(broker)
+            .unwrap_or_else(|| self.introduce_broker(broker))
+    }
+
+    #[cold]
+    fn introduce_broker(&mut self, broker: &BrokerId) -> u32 {
+        self.introduced
+            .push(StoredName::Broker(broker.as_str().to_owned()));
+        self.brokers.push(broker.clone())
     }
 
     pub(crate) fn namespace_number(&mut self, namespace: &Namespace) -> u32 {
-        let (number, new) = self.namespaces.number(namespace);
-        if new {
+        self.namespaces.known(namespace).unwrap_or_else(|| {
             self.introduced
                 .push(StoredName::Namespace(namespace.as_str().to_owned()));
-        }
-        number
+            self.namespaces.push(namespace.clone())
+        })
     }
 
+    #[inline(always)]
     pub(in crate::log) fn bundle_number(&mut self, bundle: &BundleId) -> u32 {
-        let (number, new) = self.bundles.number(bundle);
-        if new {
-            let namespace = self.namespace_number(bundle.namespace());
-            let (lower, upper) = (bundle.range().lower(), bundle.range().upper());
-            self.introduced.push(StoredName::Bundle {
-                namespace,
-                lower,
-                upper,
-            });
-        }
-        number
+        self.bundles
+            .next_known(bundle)
+            .unwrap_or_else(|| self.introduce_bundle(bundle))
+    }
+
+    #[inline(never)]
+    fn introduce_bundle(&mut self, bundle: &BundleId) -> u32 {
+        let namespace = self.namespace_number(bundle.namespace());
+        let (lower, upper) = (bundle.range().lower(), bundle.range().upper());
+        self.introduced.push(StoredName::Bundle {
+            namespace,
+            lower,
+            upper,
+        });
+        self.bundles.push(bundle.clone())
     }
 
     pub(crate) fn broker(&self, number: u32) -> Result<BrokerId, Error> {

@@ -1,7 +1,7 @@
 //! Entries and changes with numbers in place of names.
 
-use crate::ids::{BrokerId, BundleId, Epoch, Holder};
-use crate::state::Change;
+use crate::ids::{BrokerId, BundleId, Epoch, Holder, Position, SessionToken};
+use crate::state::{Change, Record};
 
 /// An entry without its changes. The author is a number.
 #[derive(Clone, Copy, Debug)]
@@ -12,7 +12,22 @@ pub(in crate::log) struct Head {
 }
 
 /// A change with numbers in place of names.
-pub(in crate::log) type NumberedChange = Change<u32, u32>;
+#[derive(Clone, Copy, Debug)]
+pub(in crate::log) struct NumberedChange {
+    pub(in crate::log) bundle: u32,
+    pub(super) expected: Position,
+    pub(super) next: Option<NumberedRecord>,
+}
+
+/// Any [`Record`] but that of a split, which cannot be copied as bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum NumberedRecord {
+    Free,
+    Assigning(u32),
+    Owned(u32, SessionToken),
+    Releasing(u32, SessionToken, Option<u32>),
+    Deleted,
+}
 
 /// The names for these numbers.
 #[derive(Clone, Copy, Debug)]
@@ -32,11 +47,47 @@ impl<'a> Names<'a> {
         Bundle: From<&'a BundleId>,
         Broker: From<&'a BrokerId>,
     {
-        let next = change.next.as_ref();
-        Change {
-            bundle: self.bundle_of(change).into(),
-            expected: change.expected,
-            next: next.map(|next| next.map(|number| name(self.brokers, *number).into())),
+        self.with_named(change, |change| change)
+    }
+
+    /// Gives such a change to `take`, which is compiled once for each kind of record.
+    #[inline(always)]
+    pub(in crate::log) fn with_named<Bundle, Broker, T>(
+        self,
+        change: &NumberedChange,
+        take: impl FnOnce(Change<Bundle, Broker>) -> T,
+    ) -> T
+    where
+        Bundle: From<&'a BundleId>,
+        Broker: From<&'a BrokerId>,
+    {
+        let broker = |number| name(self.brokers, number).into();
+        let holder = |number, session| Holder {
+            broker: broker(number),
+            session,
+        };
+        let (bundle, expected) = (self.bundle_of(change).into(), change.expected);
+        let with = |next| Change {
+            bundle,
+            expected,
+            next,
+        };
+        match change.next {
+            None => take(with(None)),
+            Some(NumberedRecord::Free) => take(with(Some(Record::Free))),
+            Some(NumberedRecord::Assigning(to)) => take(with(Some(Record::Assigning {
+                destination: broker(to),
+            }))),
+            Some(NumberedRecord::Owned(by, session)) => take(with(Some(Record::Owned {
+                owner: holder(by, session),
+            }))),
+            Some(NumberedRecord::Releasing(from, session, to)) => {
+                take(with(Some(Record::Releasing {
+                    source: holder(from, session),
+                    destination: to.map(broker),
+                })))
+            }
+            Some(NumberedRecord::Deleted) => take(with(Some(Record::Deleted))),
         }
     }
 

@@ -2,11 +2,9 @@
 
 use super::error::Error;
 use crate::ids::scattered_hash;
-use hashbrown::{HashTable, hash_table};
+use hashbrown::HashTable;
+use prefetch_index::prefetch_index;
 use std::hash::Hash;
-
-/// How many names are looked up ahead at a time.
-pub(in crate::log) const PREFETCH_COUNT: usize = 32;
 
 /// Names of one kind. The number of a name is its index in the list.
 #[derive(Clone, Debug)]
@@ -14,6 +12,8 @@ pub(super) struct Numbers<T> {
     list: Vec<T>,
     /// The numbers, by the hash of the name.
     by_name: HashTable<u32>,
+    /// The probable numbers of the next names, the last one first.
+    guesses: Vec<u64>,
 }
 
 impl<T> Default for Numbers<T> {
@@ -21,20 +21,12 @@ impl<T> Default for Numbers<T> {
         Self {
             list: Vec::new(),
             by_name: HashTable::new(),
+            guesses: Vec::new(),
         }
     }
 }
 
 impl<T: Clone + Eq + Hash> Numbers<T> {
-    /// The number of a name, and whether the name is new.
-    #[inline(always)]
-    pub(super) fn number(&mut self, name: &T) -> (u32, bool) {
-        match self.known(name) {
-            Some(number) => (number, false),
-            None => (self.introduce(name.clone()).unwrap_or(u32::MAX), true),
-        }
-    }
-
     /// The number of a name that was introduced.
     #[inline(always)]
     pub(super) fn known(&self, name: &T) -> Option<u32> {
@@ -42,27 +34,31 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
         self.by_name.find(scattered_hash(name), is_it).copied()
     }
 
-    /// Reads what the look-ups of these names will read. No read of a pass depends on another one,
-    /// so the processor waits for many of them at once.
-    pub(super) fn prefetch<'a>(
-        &'a self,
-        names: impl Iterator<Item = &'a T>,
-        read: impl Fn(&T) -> u32,
-    ) {
-        let mut found = [0; PREFETCH_COUNT];
-        for (hash, name) in found.iter_mut().zip(names) {
-            *hash = scattered_hash(name);
-        }
-        for hash in &mut found {
-            *hash = self
+    /// Guesses the numbers of the names that [`next_known`](Self::next_known) will be asked for,
+    /// the last one first. No guess depends on another one, so the processor waits for many at
+    /// once.
+    pub(super) fn prefetch<'a>(&mut self, names: impl Iterator<Item = &'a T>)
+    where
+        T: 'a,
+    {
+        self.guesses.clear();
+        self.guesses.extend(names.map(scattered_hash));
+        for guess in &mut self.guesses {
+            *guess = self
                 .by_name
-                .find(*hash, |_| true)
+                .find(*guess, |_| true)
                 .map_or(0, |number| u64::from(*number));
+            prefetch_index(&self.list, *guess as usize);
         }
-        let stored = found
-            .iter()
-            .filter_map(|number| self.list.get(*number as usize));
-        std::hint::black_box(stored.fold(0, |all, name| all ^ read(name)));
+    }
+
+    /// As [`known`](Self::known), and uses the next guess up.
+    #[inline(always)]
+    pub(super) fn next_known(&mut self, name: &T) -> Option<u32> {
+        match self.guesses.pop() {
+            Some(guess) if self.list.get(guess as usize) == Some(name) => Some(guess as u32),
+            _ => self.known(name),
+        }
     }
 
     /// The stored clone of a name, if the name was introduced here.
@@ -70,20 +66,29 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
         self.name(self.known(name)?).ok().cloned()
     }
 
-    /// Adds a name and returns its number. The name must be new.
+    /// Adds a name that was read. It must be new.
     pub(super) fn introduce(&mut self, name: T) -> Result<u32, Error> {
-        let list = &self.list;
-        let is_it = |number: &u32| list.get(*number as usize) == Some(&name);
-        let hasher = |number: &u32| list.get(*number as usize).map_or(0, scattered_hash);
-        let hash_table::Entry::Vacant(vacant) =
-            self.by_name.entry(scattered_hash(&name), is_it, hasher)
-        else {
-            return Err(Error::NotCanonical);
-        };
-        let number = u32::try_from(list.len()).unwrap_or(u32::MAX);
-        vacant.insert(number);
-        self.list.push(name);
-        Ok(number)
+        match self.known(&name) {
+            Some(_) => Err(Error::NotCanonical),
+            None => Ok(self.push(name)),
+        }
+    }
+
+    /// Adds a name that is not known, and returns its number.
+    pub(super) fn push(&mut self, name: T) -> u32 {
+        let Self { list, by_name, .. } = self;
+        let hash = |number: &u32| list.get(*number as usize).map_or(0, scattered_hash);
+        let next = u32::try_from(list.len()).unwrap_or(u32::MAX);
+        if by_name.len() == by_name.capacity() {
+            // By itself the table would read the names in no order, and wait for each.
+            *by_name = HashTable::with_capacity(room_for(list.len()));
+            for number in 0..next {
+                by_name.insert_unique(hash(&number), number, hash);
+            }
+        }
+        by_name.insert_unique(scattered_hash(&name), next, hash);
+        list.push(name);
+        next
     }
 
     /// The name with a number that was read and not yet checked.
@@ -114,4 +119,10 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     pub(super) fn all(&self) -> &[T] {
         &self.list
     }
+}
+
+/// The room of a table that was full with so many names. In a sparse table look-ups meet fewer
+/// wrong names, and for the brokers of a cluster that costs a few KiB.
+fn room_for(count: usize) -> usize {
+    (8 * count).min(2048).max(2 * count)
 }

@@ -5,7 +5,7 @@
 //! that way. Only those types define the format, and tests compare this module with them.
 
 use super::dictionary::{Dictionary, Mark};
-use super::numbered::{Head, NumberedChange};
+use super::numbered::{Head, NumberedChange, NumberedRecord};
 use crate::ids::{BrokerId, Epoch, Holder, Position, SessionToken};
 use crate::log::{ENTRY_BYTES_MAX, StoredName};
 use crate::state::{Body, CHANGES_MAX, Change, Entry, Record};
@@ -15,27 +15,51 @@ use crate::state::{Body, CHANGES_MAX, Change, Entry, Record};
 ///
 /// Returns none for any other record and learns nothing from it. What was added to `changes` means
 /// nothing then.
+#[inline(always)]
 pub(super) fn read(
     dictionary: &mut Dictionary,
     bytes: &[u8],
     changes: &mut Vec<NumberedChange>,
 ) -> Option<Head> {
     let mut bytes = Bytes::new(bytes)?;
-    let names = bytes.names()?;
     let known = dictionary.mark();
+    let count = bytes.number()?;
+    if count == 0 {
+        let uses = Uses { known, names: &[] };
+        return Reading { bytes, uses }.entry(changes);
+    }
+    read_with_names(dictionary, bytes, count, changes)
+}
+
+/// Reads the rest of an entry that introduces so many names.
+#[inline(never)]
+fn read_with_names(
+    dictionary: &mut Dictionary,
+    mut bytes: Bytes<'_>,
+    count: u64,
+    changes: &mut Vec<NumberedChange>,
+) -> Option<Head> {
+    let known = dictionary.mark();
+    // Between two records the list is empty, and only its memory is taken.
+    let mut names = dictionary.take_introduced();
+    for _ in 0..count {
+        names.push(bytes.name()?);
+    }
     let uses = Uses {
         known,
         names: &names,
     };
     let head = Reading { bytes, uses }.entry(changes)?;
-    if !names.is_empty() && dictionary.take_in(&names).is_err() {
+    if dictionary.take_in(&names).is_err() {
         dictionary.roll_back(known);
         return None;
     }
+    names.clear();
+    dictionary.introduced = names;
     Some(head)
 }
 
-/// Writes an entry of changes without splits into an empty buffer, and introduces its new names.
+/// Writes an entry of changes without splits at the end of a buffer, and introduces its new names.
 /// Returns none for any other entry, and does nothing.
 pub(super) fn write(dictionary: &mut Dictionary, entry: &Entry, bytes: &mut Vec<u8>) -> Option<()> {
     let Body::Changes(changes) = &entry.body else {
@@ -45,22 +69,22 @@ pub(super) fn write(dictionary: &mut Dictionary, entry: &Entry, bytes: &mut Vec<
     if changes.len() > CHANGES_MAX || changes.iter().any(splits) {
         return None;
     }
+    let start = bytes.len();
     let mut writing = Writing { dictionary, bytes };
-    writing.bytes.extend_from_slice(&[0, 0]); // no new names; an entry
-    writing.holder(&entry.author);
-    writing.number(entry.counter);
-    writing.byte(u8::from(entry.epoch.is_some()));
-    if let Some(epoch) = entry.epoch {
-        writing.number(epoch.get());
-    }
-    writing.byte(0); // of changes
-    writing.number(changes.len() as u64);
+    writing.head(entry, changes.len() as u64);
     changes.iter().for_each(|change| writing.change(change));
     if !writing.dictionary.introduced.is_empty() {
-        writing.names();
+        writing.names(start);
     }
     Some(())
 }
+
+/// The most bytes of a number: a mark and its value.
+const NUMBER_BYTES_MAX: usize = 9;
+
+/// The tags of an `Option`.
+const NONE: u64 = 0;
+const SOME: u64 = 1;
 
 /// A record that is being written.
 struct Writing<'a> {
@@ -69,34 +93,38 @@ struct Writing<'a> {
 }
 
 impl Writing<'_> {
-    fn byte(&mut self, byte: u8) {
-        self.bytes.push(byte);
-    }
-
-    /// Writes a number in as few bytes as possible.
+    /// Writes numbers and tags, each in as few bytes as possible.
     #[inline(always)]
-    fn number(&mut self, number: u64) {
-        match number {
-            0..=250 => self.byte(number as u8),
-            251..=0xffff => {
-                self.byte(251);
-                self.bytes.extend_from_slice(&(number as u16).to_le_bytes());
-            }
-            0x1_0000..=0xffff_ffff => {
-                self.byte(252);
-                self.bytes.extend_from_slice(&(number as u32).to_le_bytes());
-            }
-            _ => {
-                self.byte(253);
-                self.bytes.extend_from_slice(&number.to_le_bytes());
-            }
+    fn numbers<const N: usize>(&mut self, numbers: [u64; N]) {
+        let (start, mut used) = (self.bytes.len(), 0);
+        self.bytes
+            .extend_from_slice([[0; NUMBER_BYTES_MAX]; N].as_flattened());
+        let room = self
+            .bytes
+            .get_mut(start..start + N * NUMBER_BYTES_MAX)
+            .expect("it was just added");
+        for number in numbers {
+            let place = room
+                .get_mut(used..)
+                .and_then(<[u8]>::first_chunk_mut::<NUMBER_BYTES_MAX>);
+            let [first, value @ ..] = place.expect("each number has room");
+            let (mark, width) = match number {
+                0..=250 => (number as u8, 0),
+                251..=0xffff => (251, 2),
+                0x1_0000..=0xffff_ffff => (252, 4),
+                _ => (253, 8),
+            };
+            (*first, *value) = (mark, number.to_le_bytes());
+            used += 1 + width;
         }
+        self.bytes.truncate(start + used);
     }
 
-    /// Puts the introduced names in place of the first byte, which says that there are none.
-    fn names(&mut self) {
+    /// Puts the introduced names in place of the byte at `start`, which says that there are none.
+    #[inline(never)]
+    fn names(&mut self, start: usize) {
         let (mut names, end) = (self.dictionary.take_introduced(), self.bytes.len());
-        self.number(names.len() as u64);
+        self.numbers([names.len() as u64]);
         for name in names.drain(..) {
             match name {
                 StoredName::Broker(text) => self.text(0, &text),
@@ -105,66 +133,66 @@ impl Writing<'_> {
                     namespace,
                     lower,
                     upper,
-                } => {
-                    self.byte(2);
-                    for number in [namespace, lower, upper] {
-                        self.number(number.into());
-                    }
-                }
+                } => self.numbers([2, namespace, lower, upper].map(u64::from)),
             }
         }
         self.dictionary.introduced = names;
-        self.bytes.extend_from_within(1..end);
-        self.bytes.drain(..end);
+        self.bytes.extend_from_within(start + 1..end);
+        self.bytes.drain(start..end);
     }
 
-    fn text(&mut self, tag: u8, text: &str) {
-        self.byte(tag);
-        self.number(text.len() as u64);
+    fn text(&mut self, tag: u64, text: &str) {
+        self.numbers([tag, text.len() as u64]);
         self.bytes.extend_from_slice(text.as_bytes());
     }
 
     #[inline(always)]
-    fn broker(&mut self, name: &BrokerId) {
-        let number = self.dictionary.broker_number(name);
-        self.number(number.into());
+    fn broker(&mut self, name: &BrokerId) -> u64 {
+        self.dictionary.broker_number(name).into()
     }
 
-    fn holder(&mut self, holder: &Holder) {
-        self.broker(&holder.broker);
-        self.number(holder.session.get());
+    #[inline(always)]
+    fn holder(&mut self, holder: &Holder) -> (u64, u64) {
+        (self.broker(&holder.broker), holder.session.get())
+    }
+
+    /// The zeroes say: no new names, an entry, of changes.
+    fn head(&mut self, entry: &Entry, count: u64) {
+        let (broker, session) = self.holder(&entry.author);
+        match entry.epoch.map(Epoch::get) {
+            None => self.numbers([0, 0, broker, session, entry.counter, NONE, 0, count]),
+            Some(epoch) => {
+                self.numbers([0, 0, broker, session, entry.counter, SOME, epoch, 0, count])
+            }
+        }
     }
 
     fn change(&mut self, change: &Change) {
-        let number = self.dictionary.bundle_number(&change.bundle);
-        self.number(number.into());
-        self.number(change.expected.get());
-        self.byte(u8::from(change.next.is_some()));
-        change.next.iter().for_each(|next| self.record(next));
-    }
-
-    fn record(&mut self, record: &Record) {
-        match record {
-            Record::Free => self.byte(0),
-            Record::Assigning { destination } => {
-                self.byte(1);
-                self.broker(destination);
+        let bundle = self.dictionary.bundle_number(&change.bundle).into();
+        let version = change.expected.get();
+        match &change.next {
+            None => self.numbers([bundle, version, NONE]),
+            Some(Record::Free) => self.numbers([bundle, version, SOME, 0]),
+            Some(Record::Assigning { destination }) => {
+                let to = self.broker(destination);
+                self.numbers([bundle, version, SOME, 1, to]);
             }
-            Record::Owned { owner } => {
-                self.byte(2);
-                self.holder(owner);
+            Some(Record::Owned { owner }) => {
+                let (broker, session) = self.holder(owner);
+                self.numbers([bundle, version, SOME, 2, broker, session]);
             }
-            Record::Releasing {
+            Some(Record::Releasing {
                 source,
                 destination,
-            } => {
-                self.byte(3);
-                self.holder(source);
-                self.byte(u8::from(destination.is_some()));
-                destination.iter().for_each(|name| self.broker(name));
+            }) => {
+                let (broker, session) = self.holder(source);
+                match destination.as_ref().map(|name| self.broker(name)) {
+                    None => self.numbers([bundle, version, SOME, 3, broker, session, NONE]),
+                    Some(to) => self.numbers([bundle, version, SOME, 3, broker, session, SOME, to]),
+                }
             }
-            Record::Splitting { .. } => unreachable!("splits take the other way"),
-            Record::Deleted => self.byte(5),
+            Some(Record::Splitting { .. }) => unreachable!("splits take the other way"),
+            Some(Record::Deleted) => self.numbers([bundle, version, SOME, 5]),
         }
     }
 }
@@ -213,6 +241,7 @@ impl<'b> Bytes<'b> {
         u32::try_from(self.number()?).ok()
     }
 
+    #[inline(always)]
     fn text(&mut self) -> Option<String> {
         let length = usize::try_from(self.number()?).ok()?;
         let (text, rest) = self.0.split_at_checked(length)?;
@@ -220,26 +249,19 @@ impl<'b> Bytes<'b> {
         String::from_utf8(text.to_vec()).ok()
     }
 
-    /// The names that a record introduces.
+    /// A name that a record introduces.
     #[inline(always)]
-    fn names(&mut self) -> Option<Vec<StoredName>> {
-        let count = self.number()?;
-        if count == 0 {
-            return Some(Vec::new());
-        }
-        let names = (0..count).map(|_| {
-            Some(match self.byte()? {
-                0 => StoredName::Broker(self.text()?),
-                1 => StoredName::Namespace(self.text()?),
-                2 => StoredName::Bundle {
-                    namespace: self.small_number()?,
-                    lower: self.small_number()?,
-                    upper: self.small_number()?,
-                },
-                _ => return None,
-            })
-        });
-        names.collect()
+    fn name(&mut self) -> Option<StoredName> {
+        Some(match self.byte()? {
+            0 => StoredName::Broker(self.text()?),
+            1 => StoredName::Namespace(self.text()?),
+            2 => StoredName::Bundle {
+                namespace: self.small_number()?,
+                lower: self.small_number()?,
+                upper: self.small_number()?,
+            },
+            _ => return None,
+        })
     }
 }
 
@@ -305,9 +327,13 @@ struct Reading<'b> {
 }
 
 impl Reading<'_> {
+    #[inline(always)]
     fn entry(mut self, changes: &mut Vec<NumberedChange>) -> Option<Head> {
         self.bytes.tag(0)?; // an entry
-        let author = self.holder()?;
+        let author = Holder {
+            broker: self.broker()?,
+            session: self.session()?,
+        };
         let counter = self.bytes.number()?;
         let epoch = match self.bytes.byte()? {
             0 => None,
@@ -338,18 +364,15 @@ impl Reading<'_> {
     }
 
     #[inline(always)]
-    fn holder(&mut self) -> Option<Holder<u32>> {
-        Some(Holder {
-            broker: self.broker()?,
-            session: SessionToken::new(self.bytes.number()?),
-        })
+    fn session(&mut self) -> Option<SessionToken> {
+        self.bytes.number().map(SessionToken::new)
     }
 
     #[inline(always)]
     fn change(&mut self) -> Option<NumberedChange> {
         let bundle = self.bytes.small_number()?;
         self.uses.bundle(bundle)?;
-        Some(Change {
+        Some(NumberedChange {
             bundle,
             expected: Position::new(self.bytes.number()?),
             next: match self.bytes.byte()? {
@@ -361,24 +384,21 @@ impl Reading<'_> {
     }
 
     #[inline(always)]
-    fn record(&mut self) -> Option<Record<u32>> {
+    fn record(&mut self) -> Option<NumberedRecord> {
         Some(match self.bytes.byte()? {
-            0 => Record::Free,
-            1 => Record::Assigning {
-                destination: self.broker()?,
-            },
-            2 => Record::Owned {
-                owner: self.holder()?,
-            },
-            3 => Record::Releasing {
-                source: self.holder()?,
-                destination: match self.bytes.byte()? {
+            0 => NumberedRecord::Free,
+            1 => NumberedRecord::Assigning(self.broker()?),
+            2 => NumberedRecord::Owned(self.broker()?, self.session()?),
+            3 => {
+                let (source, session) = (self.broker()?, self.session()?);
+                let destination = match self.bytes.byte()? {
                     0 => None,
                     1 => Some(self.broker()?),
                     _ => return None,
-                },
-            },
-            5 => Record::Deleted,
+                };
+                NumberedRecord::Releasing(source, session, destination)
+            }
+            5 => NumberedRecord::Deleted,
             _ => return None,
         })
     }

@@ -73,25 +73,36 @@ impl FrameBuilder {
         frame::PAYLOAD + RECORD_LENGTH_BYTES_MAX + record_bytes
     }
 
-    /// The most bytes that the frame would take with one more record.
-    pub(super) fn bytes_with(&self, record_bytes: usize) -> usize {
-        self.bytes.len() + RECORD_LENGTH_BYTES_MAX + record_bytes
-    }
-
     /// How many bytes the records take.
     pub(super) fn payload_bytes(&self) -> usize {
         self.bytes.len().saturating_sub(frame::PAYLOAD)
     }
 
-    /// Adds a record. The caller has checked that it fits.
-    pub(super) fn push(&mut self, record: &[u8]) {
-        let mut rest = record.len();
-        while rest > 0x7f {
-            self.bytes.push((rest & 0x7f) as u8 | 0x80);
-            rest >>= 7;
+    /// Adds the record that `write` appends to the bytes. Adds nothing if that fails, and nothing
+    /// if the frame might take more than `bytes_max` with it; the result is false then.
+    #[inline]
+    pub(super) fn push<E>(
+        &mut self,
+        bytes_max: usize,
+        write: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
+    ) -> Result<bool, E> {
+        let mut at = self.bytes.len();
+        // Most lengths take one byte.
+        self.bytes.push(0);
+        let written = write(&mut self.bytes);
+        let mut length = self.bytes.len() - at - 1;
+        if written.is_err() || at + RECORD_LENGTH_BYTES_MAX + length > bytes_max {
+            self.bytes.truncate(at);
+            return written.map(|()| false);
         }
-        self.bytes.push(rest as u8);
-        self.bytes.extend_from_slice(record);
+        while length > 0x7f {
+            self.bytes.insert(at, (length & 0x7f) as u8 | 0x80);
+            (at, length) = (at + 1, length >> 7);
+        }
+        if let Some(last) = self.bytes.get_mut(at) {
+            *last = length as u8;
+        }
+        Ok(true)
     }
 
     /// Finishes the frame for this place and returns its bytes.
@@ -241,7 +252,13 @@ mod tests {
     fn frame(records: &[&[u8]], place: Place, before: Before) -> Vec<u8> {
         let mut builder = FrameBuilder::default();
         builder.clear();
-        records.iter().for_each(|record| builder.push(record));
+        for record in records {
+            assert!(
+                builder
+                    .push(usize::MAX, |bytes| std::io::Write::write_all(bytes, record))
+                    .unwrap()
+            );
+        }
         builder.finish(place, before).to_vec()
     }
 
@@ -261,6 +278,24 @@ mod tests {
         for wrong in [place(10, 13), place(11, 13), place(12, 12), place(20, 22)] {
             assert!(matches!(read(&bytes, wrong), Parsed::Bad(_)), "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn a_record_that_fails_or_has_no_room_leaves_nothing() {
+        let mut builder = FrameBuilder::default();
+        builder.clear();
+        let room = FrameBuilder::bytes_of(20_000);
+        let mut push = |length, result| {
+            builder.push(room, |bytes| {
+                bytes.extend(vec![7; length]);
+                result
+            })
+        };
+        assert_eq!(push(20_001, Ok(())), Ok(false));
+        assert_eq!(push(5, Err("broken")), Err("broken"));
+        assert_eq!(push(20_000, Ok(())), Ok(true));
+        let bytes = builder.finish(place(1, 1), Before::Synced);
+        assert_eq!(records_of(read(bytes, place(1, 1))), [vec![7; 20_000]]);
     }
 
     #[test]

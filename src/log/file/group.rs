@@ -5,12 +5,13 @@ use super::frame::FrameBuilder;
 use super::known::KnownIds;
 use crate::ids::{Position, SessionToken};
 use crate::log::batch::ResultRun;
-use crate::log::codec::{Dictionary, Mark, PREFETCH_COUNT};
+use crate::log::codec::{Dictionary, Mark};
 use crate::log::{
     AppendError, AppendRefused, AppendResult, AppendResults, Appended, Guard, Indeterminate,
     Member, Members, Payload, ReadError,
 };
 use crate::pending::Completer;
+use prefetch_index::prefetch_index;
 use std::collections::VecDeque;
 
 /// A group is closed once its records take this many bytes.
@@ -18,6 +19,9 @@ const GROUP_BYTES: usize = FRAME_PAYLOAD_BYTES_MAX / 2;
 
 /// The most submissions for which a new group reserves room.
 const ROOM_MAX: usize = 1024;
+
+/// How many submissions are looked at ahead.
+const PREFETCH_COUNT: usize = 32;
 
 /// A submitted payload.
 #[derive(Debug)]
@@ -55,8 +59,6 @@ pub(super) struct Memory {
     pub(super) known: KnownIds,
     /// The living sessions and the leader.
     pub(super) members: Members,
-    /// A reused buffer for one record.
-    pub(super) record: Vec<u8>,
     /// The position from which on the content of the log is uncertain, and why.
     pub(super) doubt: Option<(Position, Indeterminate)>,
     /// Why it is unknown which entries of the sessions below this one are in the log.
@@ -152,36 +154,41 @@ impl Group {
         frame: &mut FrameBuilder,
         frame_bytes_max: usize,
     ) -> Full {
-        while let Some(submission) = queue.pop_front() {
-            if !queue.is_empty() && queue.len().is_multiple_of(PREFETCH_COUNT) {
-                let next = queue.iter().take(PREFETCH_COUNT);
-                memory.dictionary.prefetch(next.map(|next| &next.payload));
-            }
-            let names = memory.dictionary.mark();
-            if let Some(result) =
-                judge(&submission, memory).or_else(|| encode(&submission.payload, memory))
-            {
+        while let Some(submission) = pop_prefetching(queue, &mut memory.dictionary) {
+            if let Some(result) = judge(&submission, memory) {
                 self.decide(submission.reply, result);
                 continue;
             }
-            let bytes = memory.record.len();
-            if frame.bytes_with(bytes) > frame_bytes_max {
-                memory.dictionary.roll_back(names);
-                queue.push_front(submission);
-                return Full::Segment;
+            let dictionary = &mut memory.dictionary;
+            let names = dictionary.mark();
+            match frame.push(frame_bytes_max, |bytes| {
+                dictionary.encode_into(&submission.payload, bytes)
+            }) {
+                Ok(true) => {}
+                Ok(false) => {
+                    dictionary.roll_back(names);
+                    queue.push_front(submission);
+                    return Full::Segment;
+                }
+                Err(error) => {
+                    self.decide(
+                        submission.reply,
+                        Err(AppendRefused::not_encoded(error).into()),
+                    );
+                    continue;
+                }
             }
-            frame.push(&memory.record);
             let (position, payload, already) = (self.end(), submission.payload, false);
             self.remember(position, &payload, memory);
             self.written.push(payload);
-            self.bytes += bytes;
+            self.bytes = frame.payload_bytes();
             match self.results.last_mut().filter(|_| self.is_run_open) {
                 Some((_, count)) => *count += 1,
                 None => self.results.push((Ok(Appended { position, already }), 1)),
             }
             self.is_run_open = submission.reply.is_none();
             self.add_reply(submission.reply);
-            if frame.payload_bytes() >= GROUP_BYTES {
+            if self.bytes >= GROUP_BYTES {
                 break;
             }
         }
@@ -287,6 +294,23 @@ impl Group {
     }
 }
 
+/// Takes the first submission, and begins to bring what later ones need into the processor's cache.
+#[inline(always)]
+fn pop_prefetching(
+    queue: &mut VecDeque<Submission>,
+    dictionary: &mut Dictionary,
+) -> Option<Submission> {
+    if let Some(Payload::Entry(entry)) = queue.get(PREFETCH_COUNT).map(|later| &later.payload) {
+        // Both ends of the first change, which may lie in two lines of the cache.
+        prefetch_index(entry.changes(), 0);
+        prefetch_index(entry.changes(), 1);
+    }
+    if queue.len() >= PREFETCH_COUNT && queue.len().is_multiple_of(PREFETCH_COUNT) {
+        dictionary.prefetch(queue.range(..PREFETCH_COUNT).map(|next| &next.payload));
+    }
+    queue.pop_front()
+}
+
 /// The result of a submission that must not be written; none if it is to be written.
 #[inline(always)]
 fn judge(submission: &Submission, memory: &Memory) -> Option<AppendResult> {
@@ -309,15 +333,6 @@ fn judge(submission: &Submission, memory: &Memory) -> Option<AppendResult> {
 /// Whether it is an entry of a session before this one.
 pub(super) fn is_older(submission: &Submission, session: SessionToken) -> bool {
     matches!(&submission.payload, Payload::Entry(entry) if entry.author.session < session)
-}
-
-/// Encodes a payload as the memory's record. Gives the result of one that cannot be encoded.
-fn encode(payload: &Payload, memory: &mut Memory) -> Option<AppendResult> {
-    let error = memory
-        .dictionary
-        .encode_into(payload, &mut memory.record)
-        .err()?;
-    Some(Err(AppendRefused::not_encoded(error).into()))
 }
 
 /// The record that ends all sessions of earlier openings.

@@ -47,7 +47,10 @@ impl KnownIds {
     /// Remembers an entry. If its id is known already, the first position stays.
     #[inline]
     pub(super) fn insert(&mut self, EntryId { session, counter }: EntryId, position: Position) {
-        let runs = self.sessions.entry(session).or_default();
+        let runs = match self.sessions.get_mut(&session) {
+            Some(runs) => runs,
+            None => self.sessions.entry(session).or_default(),
+        };
         let (index, at) = (count_up_to(runs, counter), position.get());
         match index.checked_sub(1).and_then(|before| runs.get_mut(before)) {
             Some(run) if run.position(counter) < run.positions.end => {}

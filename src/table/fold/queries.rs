@@ -112,6 +112,11 @@ impl Table {
         })
     }
 
+    /// Whether a namespace is being deleted. Costs nothing while none is.
+    pub(crate) fn is_ending(&self, namespace: &Namespace) -> bool {
+        self.rows.is_ending(namespace)
+    }
+
     fn in_slots<'a>(
         &'a self,
         slots: &'a [SlotId],
