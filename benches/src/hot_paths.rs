@@ -1,15 +1,17 @@
 //! Paths that run once for each entry, look-up or item. Each is prepared so that only the path
 //! itself runs between two lines: `scripts/instructions` counts its instructions.
 
-use crate::compare::{Stopwatch, corpus};
+use crate::compare::Stopwatch;
+use crate::compare::corpus::{self, unguarded};
 use deedbook::clock::ManualClock;
 use deedbook::ids::{BundleId, Position};
 use deedbook::log::codec::Dictionary;
 use deedbook::log::file::{Durability, FileLog, FileLogBuilder, ReadOnlyFileLog};
-use deedbook::log::{Append, EventLog, Guard, Payload, TailItem};
+use deedbook::log::{EventLog, Payload, TailItem};
 use deedbook::planner::{Constraints, Mode, Strategy};
 use deedbook::receive::Queue;
 use deedbook::sim::RandomLoad;
+use deedbook::state::Entry;
 use deedbook::storage::MemoryStorage;
 use deedbook::table::{Feed, Replay, Table};
 use deedbook_cli::history::{Shape, write_log};
@@ -31,7 +33,7 @@ pub struct HotPath {
 type Work = Box<dyn FnMut()>;
 
 /// All paths.
-pub const ALL: [HotPath; 10] = [
+pub const ALL: [HotPath; 11] = [
     path(
         "encode",
         "an entry whose names are known becomes bytes",
@@ -43,6 +45,7 @@ pub const ALL: [HotPath; 10] = [
         "an entry gets into the log in files, not synced",
         append,
     ),
+    path("batch", "the same, as one of a batch of 64", batch),
     path(
         "replay",
         "an entry of the log in files gets into a table",
@@ -157,25 +160,35 @@ fn log() -> FileLog {
 }
 
 fn append() -> (usize, Work) {
+    appending(|log, group| {
+        let waiting: Vec<_> = group
+            .iter()
+            .map(|entry| log.append(unguarded(entry)))
+            .collect();
+        waiting
+            .iter()
+            .for_each(|pending| _ = pending.wait().unwrap().unwrap());
+    })
+}
+
+fn batch() -> (usize, Work) {
+    appending(|log, group| {
+        let results = log.append_batch(group.iter().map(unguarded).collect());
+        assert!(results.wait().unwrap().is_ok());
+    })
+}
+
+fn appending(append_group: fn(&FileLog, &[Arc<Entry>])) -> (usize, Work) {
     let log = log();
     let entries = corpus::entries(&corpus::bundles(BUNDLES), 2, 2 * BUNDLES);
-    let append = |log: &FileLog, entries: &[Arc<_>]| {
-        for group in entries.chunks(64) {
-            let submit = |entry: &Arc<_>| {
-                log.append(Append {
-                    entry: Arc::clone(entry),
-                    guard: Guard::None,
-                })
-            };
-            let waiting: Vec<_> = group.iter().map(submit).collect();
-            waiting
-                .iter()
-                .for_each(|pending| _ = pending.wait().unwrap().unwrap());
-        }
+    let append = move |entries: &[_]| {
+        entries
+            .chunks(64)
+            .for_each(|group| append_group(&log, group))
     };
     // These appends introduce the names.
-    append(&log, &entries[..BUNDLES]);
-    (BUNDLES, Box::new(move || append(&log, &entries[BUNDLES..])))
+    append(&entries[..BUNDLES]);
+    (BUNDLES, Box::new(move || append(&entries[BUNDLES..])))
 }
 
 /// A log with a history, opened by a reader.

@@ -3,7 +3,7 @@
 use deedbook::ids::{
     BrokerId, BundleId, Cuts, Holder, KeyRange, Namespace, Position, SessionToken,
 };
-use deedbook::log::{Payload, codec};
+use deedbook::log::{Append, Guard, Payload, codec};
 use deedbook::state::{Body, Change, Entry, Record};
 use std::sync::Arc;
 
@@ -69,6 +69,15 @@ pub fn entries(bundles: &[BundleId], session: u64, count: usize) -> Vec<Arc<Entr
         })
     };
     (0..count).map(entry).collect()
+}
+
+/// The append of an entry, without a guard.
+#[must_use]
+pub fn unguarded(entry: &Arc<Entry>) -> Append {
+    Append {
+        entry: Arc::clone(entry),
+        guard: Guard::None,
+    }
 }
 
 /// The entries as bytes that stand alone, for logs without a dictionary of names.

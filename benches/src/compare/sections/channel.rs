@@ -12,7 +12,7 @@ use deedbook::log::file::Durability;
 use deedbook::log::{MemberLog, MemoryLog};
 use deedbook::pending::{self, Pending};
 use deedbook::protocol::Refused;
-use deedbook::state::{Row, State};
+use deedbook::state::{RULES_VERSION, Row, State};
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -74,10 +74,10 @@ enum Operation {
 
 fn operations(setting: &Setting, store: Store, in_flight: usize) -> Case {
     let bundles = setting.count(10_000, 20);
-    let subject = |name, operation| {
+    let subject = |name, operation, rules| {
         let setting = setting.clone();
         Subject::new(name, move || {
-            let brokers = Brokers::start(&setting, store, Duration::from_secs(20), bundles);
+            let brokers = Brokers::start(&setting, store, Duration::from_secs(20), bundles, rules);
             if operation != Operation::Assign {
                 brokers.give_all_to(1);
             }
@@ -98,10 +98,11 @@ fn operations(setting: &Setting, store: Store, in_flight: usize) -> Case {
     Case {
         name: format!("{how}, {place} ({bundles} bundles)"),
         subjects: vec![
-            subject("assign", Operation::Assign),
-            subject(TRANSFER, Operation::Transfer),
-            subject("unload", Operation::Unload),
-            subject("split", Operation::Split),
+            subject("assign", Operation::Assign, 1),
+            subject(TRANSFER, Operation::Transfer, 1),
+            subject("prepared transfer", Operation::Transfer, RULES_VERSION),
+            subject("unload", Operation::Unload, 1),
+            subject("split", Operation::Split, 1),
         ],
         goals: Vec::new(),
     }
@@ -139,7 +140,8 @@ fn failover(setting: &Setting) -> Case {
     Case {
         name: format!("a broker with {bundles} bundles dies"),
         subjects: vec![Subject::new("until all are owned again", move || {
-            let mut brokers = Brokers::start(&setting, Store::Memory, SHORT, bundles);
+            let mut brokers =
+                Brokers::start(&setting, Store::Memory, SHORT, bundles, RULES_VERSION);
             brokers.give_all_to(1);
             let owned = brokers.all_owned();
             drop(brokers.channels.pop());
@@ -157,7 +159,7 @@ fn look_ups(setting: &Setting) -> Case {
     Case {
         name: format!("{count} look-ups wait for one bundle"),
         subjects: vec![Subject::new("until all are answered", move || {
-            let brokers = Brokers::start(&setting, Store::Memory, Duration::from_secs(20), 1);
+            let brokers = Brokers::start(&setting, Store::Memory, Duration::from_secs(20), 1, 1);
             let bundle = &brokers.bundles[0];
             let watch = Stopwatch::start();
             let look_up = |_| {
@@ -188,7 +190,7 @@ fn name(index: usize) -> BrokerId {
 }
 
 impl Brokers {
-    fn start(setting: &Setting, store: Store, ttl: Duration, bundles: usize) -> Self {
+    fn start(setting: &Setting, store: Store, ttl: Duration, bundles: usize, rules: u32) -> Self {
         let clock = Arc::new(BootClock);
         let (cluster, dir) = match store {
             Store::Memory => {
@@ -202,7 +204,7 @@ impl Brokers {
             }
         };
         let start = |index| {
-            let channel = Channel::builder(name(index)).cluster(cluster.clone());
+            let channel = Channel::join(cluster.clone(), name(index)).rules(rules);
             let channel = channel.start().unwrap();
             assert!(channel.wait_ready(LIMIT_OF_ALL));
             channel
@@ -212,6 +214,9 @@ impl Brokers {
             bundles: Vec::new(),
             _dir: dir,
         };
+        while brokers.channels[0].status().rules_version < rules {
+            std::thread::park_timeout(Duration::from_millis(1));
+        }
         brokers.meet();
         brokers.create(bundles);
         brokers

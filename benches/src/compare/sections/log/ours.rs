@@ -1,9 +1,10 @@
 //! The log in files.
 
 use super::work::{Work, one_by_one, subject, threads};
+use crate::compare::corpus::unguarded;
 use crate::compare::{Setting, Stopwatch, Subject, Unit};
 use deedbook::log::file::{Durability, FileLog, inspect};
-use deedbook::log::{Append, AppendResult, EventLog, Guard};
+use deedbook::log::{AppendResult, EventLog};
 use deedbook::pending::Pending;
 use deedbook::state::Entry;
 use deedbook::storage::FsStorage;
@@ -114,13 +115,6 @@ fn in_batches(log: &FileLog, work: &Work, size: usize) {
     for batch in work.first().chunks(size) {
         let results = log.append_batch(batch.iter().map(unguarded).collect());
         assert!(results.wait().unwrap().is_ok());
-    }
-}
-
-fn unguarded(entry: &Arc<Entry>) -> Append {
-    Append {
-        entry: Arc::clone(entry),
-        guard: Guard::None,
     }
 }
 
