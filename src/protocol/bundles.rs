@@ -130,7 +130,7 @@ impl Bundles {
 
     /// Whether the bundle is served with this fence.
     pub(super) fn serves(&self, bundle: &BundleId, fence: Fence) -> bool {
-        self.stages.of(bundle).get(bundle).and_then(Stage::fence) == Some(fence)
+        self.stage(bundle).and_then(Stage::fence) == Some(fence)
     }
 
     /// Whether nothing is served and no hook runs, but for overdue ones.

@@ -327,6 +327,8 @@ pub(crate) fn kv(client: Client) -> KvClient {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::TcpListener;
+    use tokio::time::Instant;
 
     #[test]
     fn the_last_attempt_alone_does_not_decide_the_cause() {
@@ -343,8 +345,6 @@ mod tests {
         // A server that stops breaks one connection.
         assert_eq!(after(&[broken, None]), Fault::NoAnswer);
     }
-    use std::net::TcpListener;
-    use tokio::time::Instant;
 
     /// How much virtual time a small request takes if the first of two servers stands still.
     async fn time_to_answer(options: Options) -> Duration {
