@@ -19,7 +19,8 @@ use deedbook::log::file::{Durability, FileLog, FileLogBuilder};
 use deedbook::log::{AppendError, AppendResult, Refusal};
 use deedbook::pending;
 use deedbook::storage::MemoryStorage;
-use shuttle::thread;
+use shuttle::scheduler::{PctScheduler, RandomScheduler};
+use shuttle::{Config, Runner, thread};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +30,8 @@ use support::files;
 const SCHEDULES: usize = 2_000;
 /// How many changes of priority a PCT schedule has.
 const DEPTH: usize = 3;
+/// An eighth of a thread's stack. The checker's default is too small for the unoptimised decoder.
+const STACK_BYTES: usize = 256 << 10;
 /// What each thread appends.
 const COUNT: u64 = 2;
 /// Large enough that no second segment is made, because its syncs would count, too.
@@ -44,8 +47,10 @@ fn explore_some(test: fn(), usual: usize) {
     let wanted = std::env::var("SCHEDULES").ok();
     let count = wanted.and_then(|count| count.parse().ok());
     let count = count.unwrap_or(usual);
-    shuttle::check_random(test, count);
-    shuttle::check_pct(test, count, DEPTH);
+    let mut config = Config::new();
+    config.stack_size = STACK_BYTES;
+    Runner::new(RandomScheduler::new(count), config.clone()).run(test);
+    Runner::new(PctScheduler::new(DEPTH, count), config).run(test);
 }
 
 /// A log with its own threads.
