@@ -34,7 +34,8 @@ use std::time::Duration;
 ///
 /// let bundle = BundleId::new("acme/orders".parse()?, KeyRange::FULL);
 /// guest.create_namespace(bundle.namespace(), None).wait_result()?;
-/// guest.place(&bundle).wait_result()?; // only the broker can get it
+/// let placed = guest.place(&bundle).wait_result()?; // only the broker can get it
+/// broker.refresh(placed.position).wait()?; // the guest may have read of it first
 /// assert_eq!(broker.owned(), [bundle]);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
