@@ -1,6 +1,7 @@
 //! Files on a real file system. No other file of the library accesses it.
 
 use super::{Access, Error, File, Lock, Storage};
+use crate::sync::Mutex;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
@@ -173,12 +174,20 @@ struct FsFile {
     file: fs::File,
     /// The path when the file was opened. A rename does not change it.
     path: PathBuf,
+    /// Guards the first failure of a sync, and is held during each. The system reports a lost write
+    /// only once, so a sync beside or after that one would report success.
+    synced: Mutex<Result<(), Error>>,
 }
 
 impl FsFile {
+    fn new(file: fs::File, path: PathBuf) -> Self {
+        let synced = Mutex::new(Ok(()));
+        Self { file, path, synced }
+    }
+
     fn opened(file: io::Result<fs::File>, path: PathBuf) -> Result<Arc<dyn File>, Error> {
         match file {
-            Ok(file) => Ok(Arc::new(Self { file, path })),
+            Ok(file) => Ok(Arc::new(Self::new(file, path))),
             Err(error) => Err(Error::of(&path, &error)),
         }
     }
@@ -216,7 +225,11 @@ impl File for FsFile {
     }
 
     fn sync(&self) -> Result<(), Error> {
-        self.with_path(self.file.sync_data())
+        let mut synced = self.synced.lock();
+        if synced.is_ok() {
+            *synced = self.with_path(self.file.sync_data());
+        }
+        synced.clone()
     }
 
     fn check_name(&self) -> Result<(), Error> {
@@ -314,11 +327,20 @@ mod tests {
     }
 
     #[test]
+    fn no_sync_succeeds_after_one_has_failed() {
+        let (_, pipe) = io::pipe().unwrap();
+        let mut file = FsFile::new(std::os::fd::OwnedFd::from(pipe).into(), "a".into());
+        let error = file.sync().unwrap_err();
+        file.file = tempfile::tempfile().unwrap();
+        assert_eq!(file.sync(), Err(error));
+    }
+
+    #[test]
     fn a_full_disk_has_a_name() {
         let full = fs::OpenOptions::new().write(true).open("/dev/full");
         let Ok(file) = full else { return };
         let path = PathBuf::from("/dev/full");
-        let file = FsFile { file, path };
+        let file = FsFile::new(file, path);
         assert!(matches!(file.write_at(0, b"x"), Err(Error::Full { .. })));
     }
 }
