@@ -7,7 +7,7 @@
 
 mod polling;
 
-pub(crate) use polling::poll_while;
+pub(crate) use polling::{poll_before, poll_while};
 
 use crate::sync::{Condvar, Mutex};
 use std::fmt;

@@ -13,16 +13,25 @@ thread_local! {
     static WAS_SHORT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Waits while the condition holds. A thread whose last wait was short polls first, and lets other
-/// threads run between its looks. So it sleeps at once if it waits for a disk or a network, or if
-/// the processors are busy.
+/// Waits while the condition holds, and may [poll](poll_before) first.
 pub(crate) fn poll_while<T>(
     on: &Condvar,
     guard: &mut MutexGuard<'_, T>,
     condition: impl Fn(&mut T) -> bool,
 ) {
+    poll_before(guard, &condition, |guard| on.wait_while(guard, &condition));
+}
+
+/// Calls `wait`. A thread whose last wait was short polls first while the condition holds, and lets
+/// other threads run between its looks. So it sleeps at once if it waits for a disk or a network,
+/// or if the processors are busy.
+pub(crate) fn poll_before<'a, T, End>(
+    guard: &mut MutexGuard<'a, T>,
+    condition: impl Fn(&mut T) -> bool,
+    wait: impl FnOnce(&mut MutexGuard<'a, T>) -> End,
+) -> End {
     if !condition(guard) {
-        return;
+        return wait(guard);
     }
     let start = BootClock.now();
     // A checker of schedules has no time.
@@ -30,6 +39,7 @@ pub(crate) fn poll_while<T>(
     while WAS_SHORT.get() && condition(guard) && is_short() {
         MutexGuard::unlocked(guard, thread::yield_now);
     }
-    on.wait_while(guard, condition);
+    let end = wait(guard);
     WAS_SHORT.set(is_short());
+    end
 }

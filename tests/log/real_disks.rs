@@ -170,6 +170,33 @@ fn a_log_that_is_removed_is_seen_by_the_next_writer() {
     assert_eq!(refused, Some(AppendError::Refused(gone)));
 }
 
+/// A wait with a limit never writes, just like a task or a broker.
+#[test]
+fn awaited_appends_go_on_during_the_sync_of_an_interval() {
+    let place = tempfile::tempdir().unwrap();
+    let storage = Watched::new(Arc::new(FsStorage::create(place.path()).unwrap()));
+    let (clock, wait) = (ManualClock::default(), Duration::from_millis(1));
+    let log = FileLogBuilder::on(Arc::new(storage.clone()))
+        .segment_bytes(1 << 16)
+        .durability(Durability::Interval(wait))
+        .clock(Arc::new(clock.clone()))
+        .open()
+        .unwrap();
+    let (sender, answers) = std::sync::mpsc::channel();
+    let (same, limit) = (log.clone(), Duration::from_secs(30));
+    let event = move || {
+        sender
+            .send(files::append(&same, &entry(1, 1)).wait_for(limit))
+            .unwrap();
+        None
+    };
+    storage.before_sync(FIRST, Box::new(event));
+    clock.advance(wait);
+    let answer = answers.recv_timeout(2 * limit);
+    assert!(matches!(answer, Ok(Some(Ok(Ok(_))))), "{answer:?}");
+    log.close();
+}
+
 /// During a sync other threads may write, so that the segment is trimmed. Then only the segment is
 /// gone, and nothing of the log is lost.
 #[test]

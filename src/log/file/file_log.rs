@@ -83,6 +83,9 @@ impl FileLog {
             // If a thread cannot be started, dropping the owner ends the threads that were.
             owner.spawn("deedbook-log", Shared::work)?;
             owner.spawn("deedbook-log-spare", |shared| shared.spare.work())?;
+            if shared.has_interval() {
+                owner.spawn("deedbook-log-sync", Shared::keep_interval)?;
+            }
             shared.spare.order();
         }
         Ok(Self { shared, owner })

@@ -10,7 +10,8 @@
 use super::group::{Reply, Submission};
 use crate::clock::{Clock, Tick};
 use crate::log::AppendRefused;
-use crate::sync::{Condvar, Mutex};
+use crate::pending::poll_before;
+use crate::sync::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ pub(super) struct Queue {
     state: Mutex<State>,
     /// Wakes the worker, or the thread that closes the log.
     changed: Condvar,
+    /// Wakes the thread that syncs.
+    sync_planned: Condvar,
 }
 
 #[derive(Debug, Default)]
@@ -56,15 +59,6 @@ enum Worker {
     Away,
     /// It sleeps until it is woken.
     Asleep,
-}
-
-/// A job for the worker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Job {
-    /// Write a group, as the driver.
-    Write,
-    /// Sync what was written.
-    Sync,
 }
 
 impl Queue {
@@ -141,43 +135,56 @@ impl Queue {
         let mut state = self.state.lock();
         let is_new = due.is_some() && state.sync_due.is_none();
         state.sync_due = due;
-        let wakes = is_new && state.wakes_worker();
         drop(state);
-        self.wake(wakes);
+        if is_new {
+            self.sync_planned.notify_one();
+        }
     }
 
-    /// Waits for the worker's next job. None once the log is closed and everything is written.
-    pub(super) fn next_job(&self, clock: &dyn Clock) -> Option<Job> {
+    /// Waits until a sync is due. False once the log is closed.
+    pub(super) fn wait_for_sync(&self, clock: &dyn Clock) -> bool {
         let mut state = self.state.lock();
+        while !state.is_closed {
+            match state.sync_due.map(|due| due.since(clock.now())) {
+                Some(Duration::ZERO) => return true,
+                Some(left) => _ = self.sync_planned.wait_for(&mut state, left),
+                None => self.sync_planned.wait(&mut state),
+            }
+        }
+        false
+    }
+
+    /// Waits until the worker is to write, and makes it the driver. False once the log is closed
+    /// and everything is written.
+    pub(super) fn wait_for_group(&self) -> bool {
+        let is_idle = |state: &mut State| !state.is_urgent && !state.is_closed;
+        poll_before(&mut self.state.lock(), is_idle, |state| {
+            self.sleep_until_group(state)
+        })
+    }
+
+    fn sleep_until_group(&self, state: &mut MutexGuard<'_, State>) -> bool {
         let mut has_waited = false;
         loop {
             let has_work = !state.waiting.is_empty();
             let wanted = state.is_urgent || state.is_closed || has_waited;
             if has_work && wanted && !state.is_driven {
                 state.is_driven = true;
-                return Some(Job::Write);
-            }
-            let due = state.sync_due.map(|due| due.since(clock.now()));
-            if due == Some(Duration::ZERO) {
-                return Some(Job::Sync);
+                return true;
             }
             if state.is_closed && !has_work && !state.is_driven {
-                return None;
+                return false;
             }
             let count = state.group_count;
             if has_work && !state.is_driven || count != state.seen_count {
                 state.seen_count = count;
-                let moment = due.map_or(UNWANTED_WAIT, |due| due.min(UNWANTED_WAIT));
-                self.changed.wait_for(&mut state, moment);
+                self.changed.wait_for(state, UNWANTED_WAIT);
                 has_waited = !state.waiting.is_empty() && state.group_count == count;
                 continue;
             }
             has_waited = false;
             state.worker = Worker::Asleep;
-            match due {
-                Some(due) => _ = self.changed.wait_for(&mut state, due),
-                None => self.changed.wait(&mut state),
-            }
+            self.changed.wait(state);
             state.worker = Worker::Away;
         }
     }
@@ -186,6 +193,7 @@ impl Queue {
     pub(super) fn close(&self) {
         self.state.lock().is_closed = true;
         self.changed.notify_all();
+        self.sync_planned.notify_one();
     }
 
     /// Waits until there is no driver. If submissions are left, makes the caller the driver and
@@ -203,10 +211,9 @@ impl Queue {
             let mut state = self.state.lock();
             state.is_closed = true;
             state.is_driven = false;
-            state.sync_due = None;
             std::mem::take(&mut state.waiting)
         };
-        self.changed.notify_all();
+        self.close();
         waiting
     }
 

@@ -7,7 +7,7 @@
 use super::directory;
 use super::group::{Group, Reply, Submission};
 use super::published::Published;
-use super::queue::{Job, Queue};
+use super::queue::Queue;
 use super::snapshot::SnapshotReader;
 use super::spare::Spare;
 use super::writer::Writer;
@@ -115,16 +115,24 @@ impl Shared {
         }
     }
 
-    /// Runs the worker: it writes and syncs when no waiting thread does, until the log is closed
-    /// and nothing is left.
+    /// Runs the worker: it writes when no waiting thread does, until the log is closed and nothing
+    /// is left.
     pub(super) fn work(&self) {
-        while let Some(job) = self.queue.next_job(&*self.clock) {
-            match job {
-                Job::Write => _ = self.write_group(),
-                // A failure poisons the writer, so later appends report it.
-                Job::Sync => _ = self.sync(),
-            }
+        while self.queue.wait_for_group() {
+            self.write_group();
         }
+    }
+
+    /// Syncs whenever that is due, until the log is closed.
+    pub(super) fn keep_interval(&self) {
+        while self.queue.wait_for_sync(&*self.clock) {
+            // A failure poisons the writer, so later appends report it.
+            let _ = self.sync();
+        }
+    }
+
+    pub(super) fn has_interval(&self) -> bool {
+        self.writer.lock().has_interval()
     }
 
     /// Writes one group of the waiting appends, unless another thread is about to, and syncs if

@@ -116,6 +116,10 @@ impl Writer {
         self.segment.first
     }
 
+    pub(super) const fn has_interval(&self) -> bool {
+        matches!(self.setting.durability, Durability::Interval(_))
+    }
+
     /// When the next sync is due, with [`Durability::Interval`].
     pub(super) fn due(&self) -> Option<Tick> {
         match self.setting.durability {

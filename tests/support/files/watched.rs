@@ -23,6 +23,7 @@ pub(crate) struct Watched {
     count: Arc<AtomicU64>,
     reads: Arc<Mutex<Reads>>,
     event: Arc<Mutex<Option<(u64, Event)>>>,
+    sync_events: Arc<Mutex<BTreeMap<String, Event>>>,
 }
 
 impl fmt::Debug for Watched {
@@ -38,11 +39,17 @@ impl Watched {
             count: Arc::default(),
             reads: Arc::default(),
             event: Arc::default(),
+            sync_events: Arc::default(),
         }
     }
 
     pub(crate) fn before(&self, operation: u64, event: Event) {
         *self.event.lock() = Some((operation, event));
+    }
+
+    /// Lets something happen before the next sync of a file.
+    pub(crate) fn before_sync(&self, name: &str, event: Event) {
+        self.sync_events.lock().insert(name.to_owned(), event);
     }
 
     /// What has not happened yet does not happen any more.
@@ -73,10 +80,14 @@ impl Watched {
         let operation = self.count.fetch_add(1, Ordering::Relaxed) + 1;
         // What happens may use this storage, too.
         let event = self.event.lock().take_if(|(at, _)| *at == operation);
-        match event.and_then(|(_, mut happen)| happen()) {
-            Some(kind) => Err(Error::of(path, &kind.into())),
-            None => Ok(()),
-        }
+        happen(event.map(|(_, event)| event), path)
+    }
+}
+
+fn happen(event: Option<Event>, path: &Path) -> Result<(), Error> {
+    match event.and_then(|mut event| event()) {
+        Some(kind) => Err(Error::of(path, &kind.into())),
+        None => Ok(()),
     }
 }
 
@@ -154,6 +165,8 @@ impl File for WatchedFile {
 
     fn sync(&self) -> Result<(), Error> {
         self.storage.tick(&self.path)?;
+        let event = self.storage.sync_events.lock().remove(&self.name);
+        happen(event, &self.path)?;
         self.file.sync()
     }
 
