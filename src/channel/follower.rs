@@ -120,7 +120,7 @@ impl Follower {
     pub fn subscribe(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);
         let listeners = &self.shared.listeners;
-        listeners.add_keeping(move |change| Interest::stays_if(sender.send(change)));
+        listeners.add_keeping(move |notice| Interest::stays_if(sender.send(notice.shared())));
         subscription
     }
 

@@ -272,7 +272,7 @@ impl<T> Channel<T> {
     pub fn subscribe_with(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);
         let listeners = &self.core().listeners;
-        listeners.add_keeping(move |change| Interest::stays_if(sender.send(change)));
+        listeners.add_keeping(move |notice| Interest::stays_if(sender.send(notice.shared())));
         subscription
     }
 
@@ -303,9 +303,9 @@ impl<T> Channel<T> {
     pub fn watch(&self, bundle: &BundleId) -> Subscription {
         let (subscription, mut sender) = Subscription::new(&SubscriptionConfig::default());
         let watched = bundle.clone();
-        self.core().listeners.add_keeping(move |change| {
-            Interest::stays_if(if change.bundle == watched {
-                sender.send(change)
+        self.core().listeners.add_keeping(move |notice| {
+            Interest::stays_if(if notice.change.bundle == watched {
+                sender.send(notice.shared())
             } else {
                 sender.is_wanted()
             })

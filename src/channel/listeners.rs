@@ -2,6 +2,7 @@
 
 use crate::sync::Mutex;
 use crate::table::RowChange;
+use std::cell::OnceCell;
 use std::fmt;
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,8 +22,25 @@ impl Interest {
     }
 }
 
+/// A change, and the one copy of it that all share who keep it.
+pub(super) struct Notice<'a> {
+    pub(super) change: &'a RowChange,
+    #[cfg_attr(
+        not(feature = "receive"),
+        expect(dead_code, reason = "only subscriptions keep changes")
+    )]
+    shared: OnceCell<Arc<RowChange>>,
+}
+
+#[cfg(feature = "receive")]
+impl Notice<'_> {
+    pub(super) fn shared(&self) -> &Arc<RowChange> {
+        self.shared.get_or_init(|| Arc::new(self.change.clone()))
+    }
+}
+
 /// Called with one change after another, in log order.
-type Listener = Box<dyn FnMut(&Arc<RowChange>) -> Interest + Send>;
+type Listener = Box<dyn FnMut(&Notice<'_>) -> Interest + Send>;
 
 /// The listeners of one table.
 #[derive(Default)]
@@ -43,13 +61,13 @@ struct List {
 impl Listeners {
     /// Adds a listener. After the end it drops the listener, which tells a subscriber of the end.
     pub(super) fn add(&self, mut listener: impl FnMut(&RowChange) -> Interest + Send + 'static) {
-        self.add_keeping(move |change| listener(change));
+        self.add_keeping(move |notice| listener(notice.change));
     }
 
-    /// The same for a listener that keeps changes: all share one copy of each.
+    /// The same for a listener that keeps changes.
     pub(super) fn add_keeping(
         &self,
-        listener: impl FnMut(&Arc<RowChange>) -> Interest + Send + 'static,
+        listener: impl FnMut(&Notice<'_>) -> Interest + Send + 'static,
     ) {
         let mut list = self.list.lock();
         if !list.is_closed {
@@ -65,9 +83,10 @@ impl Listeners {
             return;
         }
         for change in changes {
-            let change = &Arc::new(change.clone());
+            let shared = OnceCell::new();
+            let notice = Notice { change, shared };
             listeners.retain_mut(|listener| {
-                let interest = catch_unwind(AssertUnwindSafe(|| listener(change)));
+                let interest = catch_unwind(AssertUnwindSafe(|| listener(&notice)));
                 matches!(interest, Ok(Interest::Stays))
             });
         }
