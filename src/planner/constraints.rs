@@ -172,6 +172,16 @@ impl Default for Constraints {
 }
 
 impl Constraints {
+    /// Whether no rule is about where the bundles of a namespace are placed.
+    pub(super) fn allows_every_broker(&self, namespace: &Namespace) -> bool {
+        self.drained.is_empty()
+            && self.allowed.is_empty()
+            && self.anti_affinity.is_empty()
+            && self.versions.is_empty()
+            && self.topics_max.is_none()
+            && heartbeat_of(namespace).is_none()
+    }
+
     /// Returns the rule that keeps a bundle on its broker, if there is one.
     ///
     /// Bundles of heartbeat namespaces always stay: each such namespace belongs to the one broker

@@ -21,6 +21,9 @@ impl AtRandom {
 impl Placement for AtRandom {
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         use std::hash::{Hash, Hasher};
+        if let [only] = candidates {
+            return Some(only.clone());
+        }
         let mut of_bundle = siphasher::sip::SipHasher13::new_with_keys(self.seed, 0);
         bundle.namespace().as_str().hash(&mut of_bundle);
         of_bundle.write_u32(bundle.range().lower());

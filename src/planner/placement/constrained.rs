@@ -138,6 +138,9 @@ impl Constrained {
         broker: &BrokerId,
         candidates: &[BrokerId],
     ) -> Option<DenyReason> {
+        if self.constraints.allows_every_broker(bundle.namespace()) {
+            return None;
+        }
         let rules = Rules::new(&self.constraints, candidates.iter());
         self.bar_by(&rules, bundle, broker)
     }
@@ -186,6 +189,9 @@ impl Constrained {
 
 impl Placement for Constrained {
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        if self.constraints.allows_every_broker(bundle.namespace()) {
+            return self.inner.place(bundle, candidates);
+        }
         let barred = self.barred(bundle, candidates);
         let mut legal = Cow::Borrowed(candidates);
         if !barred.is_empty() {
