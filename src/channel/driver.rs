@@ -14,10 +14,10 @@ use crate::pending::Completer;
 use crate::protocol::{CloseReport, Effect, Input, Protocol};
 use crate::state::Entry;
 use crate::sync::Mutex;
-use std::mem;
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::{mem, vec};
 
 /// Steps the protocol and starts its effects, on whichever thread has the right to drive.
 #[derive(Debug)]
@@ -118,7 +118,8 @@ impl Driver {
 impl Stepper {
     /// Handles the events, unless the broker ends. Says when the next timer is due.
     fn run_batch(&mut self, core: &Arc<Core>, batch: Vec<Event>) -> ControlFlow<End, Option<Tick>> {
-        for event in batch {
+        let mut batch = batch.into_iter();
+        while let Some(event) = self.end_hooks(core, &mut batch)? {
             match event {
                 Event::Input(input) => self.step(core, input)?,
                 Event::ReadFailed(error) => {
@@ -148,6 +149,27 @@ impl Stepper {
         ControlFlow::Continue(self.check_compaction(core))
     }
 
+    /// Handles the ends of hooks that come next, and takes out the event after them. They come by
+    /// the thousand and seldom have effects, so they share the lock and a look at the clock.
+    fn end_hooks(
+        &mut self,
+        core: &Arc<Core>,
+        batch: &mut vec::IntoIter<Event>,
+    ) -> ControlFlow<End, Option<Event>> {
+        let mut count = 0;
+        while let Some(Event::Input(end @ Input::HookDone { .. })) = batch.as_slice().get(count) {
+            trace::of_input(end, &core.failed_hooks);
+            count += 1;
+        }
+        let mut ends = batch.by_ref().take(count);
+        while ends.len() > 0 {
+            let now = core.clock.now();
+            let inputs = ends.by_ref().filter_map(Event::into_input);
+            self.step_by(core, now, |protocol| protocol.step_gathering(now, inputs))?;
+        }
+        ControlFlow::Continue(batch.next())
+    }
+
     /// Steps the protocol with one input.
     fn step(&mut self, core: &Arc<Core>, input: Input) -> ControlFlow<End> {
         trace::of_input(&input, &core.failed_hooks);
@@ -170,7 +192,7 @@ impl Stepper {
             if let Some(time) = time {
                 protocol.tell_time(now, time);
             }
-            let effects = protocol.step_gathering(now, input);
+            let effects = protocol.step_gathering(now, [input]);
             if is_from_registry {
                 core.outages.watch(now, protocol);
             }

@@ -22,7 +22,7 @@ const LOG_EVENTS_MAX: usize = 1024;
 
 /// So many hooks are a round while a few dozen wait, so that other brokers can go on with these
 /// bundles meanwhile. Of more, as many are a round as can share an entry.
-const SHORT_ROUND: usize = 16;
+const SHORT_ROUND: usize = 32;
 
 /// How long a round of hooks may last before the standby thread drives.
 const HOOKS_WAIT: Duration = Duration::from_millis(2);
@@ -48,6 +48,13 @@ pub(super) enum Event {
 }
 
 impl Event {
+    pub(super) fn into_input(self) -> Option<Input> {
+        match self {
+            Self::Input(input) => Some(input),
+            _ => None,
+        }
+    }
+
     /// How many bundles it is about, at least 1.
     fn change_count(&self) -> usize {
         match self {
@@ -187,7 +194,7 @@ impl Queue {
             return None;
         }
         let waiting = state.hooks.len();
-        let count = waiting.min(if waiting <= 8 * SHORT_ROUND {
+        let count = waiting.min(if waiting <= 4 * SHORT_ROUND {
             SHORT_ROUND
         } else {
             CHANGES_MAX

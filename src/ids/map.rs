@@ -73,6 +73,14 @@ fn mix(number: u64) -> u64 {
     (product >> 64) as u64 ^ product as u64
 }
 
+/// The order of a range's width in the upper half, and in the lower half its place among the ranges
+/// of about that width.
+#[inline]
+pub(crate) fn place_of(lower: u32, upper: u32) -> u64 {
+    let width = (upper.wrapping_sub(lower) | 1).ilog2();
+    u64::from(width) << 32 | u64::from(lower >> width)
+}
+
 impl Hasher for IdHasher {
     #[inline]
     fn write_u64(&mut self, number: u64) {
@@ -104,9 +112,7 @@ impl Hasher for IdHasher {
         let mut all = *self;
         let [lower, upper] = self.bounds;
         if upper > 0 {
-            // The place of the range among those of about its width.
-            let width = (upper.wrapping_sub(lower) | 1).ilog2();
-            all.write_u64(u64::from(width) << 32 | u64::from(lower >> width));
+            all.write_u64(place_of(lower, upper));
         }
         let bucket = mix(all.mixed ^ (all.last / NEIGHBOURS)).wrapping_add(all.last % NEIGHBOURS);
         bucket ^ (all.last.wrapping_mul(FACTOR) & TAG_BITS)

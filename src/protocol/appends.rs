@@ -147,7 +147,10 @@ impl Appends {
     /// Appends a change of the leader.
     pub(super) fn append_override(&mut self, change: Change, epoch: Epoch) {
         self.overridden.insert(change.bundle.clone(), ());
-        let purpose = Purpose::Override(change.bundle.clone());
+        let purpose = Purpose::Override {
+            bundle: change.bundle.clone(),
+            removes: change.next.is_none(),
+        };
         self.push(Kind::Leader, Content::Change(change), Some(epoch), purpose);
     }
 
@@ -338,7 +341,7 @@ impl Appends {
         for (purpose, _) in &ended {
             match purpose {
                 Purpose::Step(bundle) => _ = self.steps.remove(bundle),
-                Purpose::Override(bundle) => _ = self.overridden.remove(bundle),
+                Purpose::Override { bundle, .. } => _ = self.overridden.remove(bundle),
                 Purpose::End(namespace) => _ = self.ending.remove(namespace),
                 Purpose::Rules => self.raises_rules = false,
                 Purpose::Operation(_) | Purpose::LeaderStarted => {}

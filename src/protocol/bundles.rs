@@ -7,19 +7,22 @@ use super::timers::Timer;
 use super::touched::Touched;
 use super::view::BrokerView;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Cuts, Fence, IdMap, Shards};
+use crate::ids::{BrokerId, BundleId, Cuts, Fence, FingerMap, IdMap, Shards};
+use crate::table::RowHint;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How far the hooks of each bundle are, and which bundles are to be reconciled.
 #[derive(Debug, Default)]
 pub(super) struct Bundles {
-    stages: Shards<IdMap<BundleId, Stage>>,
+    stages: Shards<FingerMap<BundleId, Stage>>,
     running: IdMap<HookId, Run>,
     /// The bundles whose hook has shown no sign of life for too long.
     overdue: BTreeMap<BundleId, HookId>,
     /// The last try to give each bundle away.
     pub(super) tried: IdMap<BundleId, Try>,
     touched: Touched,
+    /// The hint of the bundle that is being reconciled.
+    hint: RowHint,
     /// For a bundle whose hook runs, another one that waits for its end.
     awaited: IdMap<BundleId, BundleId>,
     /// Bundles that this broker frees to promise them to itself again.
@@ -40,6 +43,7 @@ pub(super) struct Try {
 #[derive(Debug)]
 struct Run {
     bundle: BundleId,
+    hint: RowHint,
     kind: &'static str,
     since: Tick,
     /// Its last sign of life.
@@ -89,7 +93,11 @@ impl Stage {
 impl Bundles {
     /// Marks the bundle: it is reconciled before the step ends.
     pub(super) fn touch(&mut self, bundle: &BundleId) {
-        self.touched.insert(bundle.clone());
+        self.touch_hinted(bundle, RowHint::default());
+    }
+
+    pub(super) fn touch_hinted(&mut self, bundle: &BundleId, hint: RowHint) {
+        self.touched.insert(bundle.clone(), hint);
     }
 
     /// Marks the bundle of a hook, if that still runs.
@@ -107,7 +115,7 @@ impl Bundles {
 
     /// A split was called off: the next one runs its hook again.
     pub(super) fn forget_split(&mut self, bundle: &BundleId) {
-        if let Some(stage) = self.stages.of_mut(bundle).get_mut(bundle)
+        if let Some(stage) = self.stages.of_mut(bundle).find(bundle)
             && let Stage::Split { fence, .. } = *stage
         {
             *stage = Stage::Acquired { fence };
@@ -117,25 +125,27 @@ impl Bundles {
     /// Marks all bundles that have a stage.
     pub(super) fn touch_served(&mut self) {
         self.touched
-            .extend(self.stages.iter().flat_map(IdMap::keys).cloned());
+            .extend(self.stages.iter().flat_map(FingerMap::keys).cloned());
     }
 
-    pub(super) fn next_touched(&mut self) -> Option<BundleId> {
-        self.touched.pop_first()
+    pub(super) fn next_touched(&mut self) -> Option<(BundleId, RowHint)> {
+        self.touched
+            .pop_first()
+            .inspect(|(_, hint)| self.hint = *hint)
     }
 
-    pub(super) fn stage(&self, bundle: &BundleId) -> Option<&Stage> {
-        self.stages.of(bundle).get(bundle)
+    pub(super) fn stage(&mut self, bundle: &BundleId) -> Option<&Stage> {
+        Some(self.stages.of_mut(bundle).find(bundle)?)
     }
 
     /// Whether the bundle is served with this fence.
-    pub(super) fn serves(&self, bundle: &BundleId, fence: Fence) -> bool {
+    pub(super) fn serves(&mut self, bundle: &BundleId, fence: Fence) -> bool {
         self.stage(bundle).and_then(Stage::fence) == Some(fence)
     }
 
     /// Whether nothing is served and no hook runs, but for overdue ones.
     pub(super) fn is_idle(&self) -> bool {
-        self.stages.iter().map(IdMap::len).sum::<usize>() == self.overdue.len()
+        self.stages.iter().map(FingerMap::len).sum::<usize>() == self.overdue.len()
     }
 
     /// Forgets that the acquire hook failed.
@@ -164,19 +174,28 @@ impl Bundles {
         let id = output.next_hook();
         let run = Run {
             bundle: hook.bundle().clone(),
+            hint: self.hint,
             kind: hook.kind(),
             since: view.now,
             alive_at: view.now,
             has_cost_session: false,
         };
-        if let Stage::Acquiring { confirm_at, .. } = stage {
-            output.set(confirm_at, Timer::Confirm(id));
+        let due = view.now.after(view.config.hook_limit);
+        let confirm_at = match stage {
+            Stage::Acquiring { confirm_at, .. } => Some(confirm_at),
+            _ => None,
+        };
+        if let Some(at) = confirm_at {
+            output.set(at, Timer::Confirm(id));
+        }
+        // If that timer comes first it sets this one, which most hooks never need.
+        if confirm_at.is_none_or(|at| due < at) {
+            output.set(due, Timer::Hook(id));
         }
         self.running.insert(id, run);
         self.stages
             .of_mut(hook.bundle())
             .insert(hook.bundle().clone(), stage);
-        output.set(view.now.after(view.config.hook_limit), Timer::Hook(id));
         output.push(Effect::RunHook { id, hook });
     }
 
@@ -201,7 +220,7 @@ impl Bundles {
             return output.set(due, Timer::Hook(id));
         }
         self.overdue.insert(run.bundle.clone(), id);
-        self.touched.insert(run.bundle.clone());
+        self.touched.insert(run.bundle.clone(), run.hint);
     }
 
     pub(super) fn is_overdue(&self, bundle: &BundleId) -> bool {
@@ -246,7 +265,7 @@ impl Bundles {
         let done = *result == HookResult::Done;
         let took = view.now.since(run.since);
         output.counters.count_hook(run.kind, took, done);
-        let stage = self.stages.of_mut(&bundle).get_mut(&bundle);
+        let stage = self.stages.of_mut(&bundle).find(&bundle);
         let next = match stage.as_deref().cloned() {
             Some(Stage::Acquiring { fence, .. }) if done => Some(Stage::Acquired { fence }),
             Some(Stage::Acquiring { fence, .. }) => Some(Stage::Failed { fence }),
@@ -258,13 +277,13 @@ impl Bundles {
         let retry_split = !done && matches!(next, Some(Stage::Acquired { .. }));
         match stage.zip(next) {
             Some((stage, next)) => *stage = next,
-            None => _ = self.stages.of_mut(&bundle).remove(&bundle),
+            None => self.stages.of_mut(&bundle).remove(&bundle),
         }
         if retry_split {
             let again = view.now.after(view.config.retry_interval);
             output.set(again, Timer::Reconcile(bundle));
         } else {
-            self.touched.insert(bundle);
+            self.touched.insert(bundle, run.hint);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What a broker has counted since it started: the numbers behind its metrics.
 
 use super::answer::Answer;
-use crate::state::{Rejection, Row};
+use crate::state::Rejection;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -53,11 +53,12 @@ impl Counters {
         *self.conflicts.entry(rejection.name()).or_default() += 1;
     }
 
-    /// A forced change counts; `row` is what it left.
-    pub(super) fn count_override(&mut self, row: Option<&Row>) {
-        match row {
-            Some(_) => self.overrides += 1,
-            None => self.clean_ups += 1,
+    /// A forced change counts, which `removes` its row or not.
+    pub(super) const fn count_override(&mut self, removes: bool) {
+        if removes {
+            self.clean_ups += 1;
+        } else {
+            self.overrides += 1;
         }
     }
 

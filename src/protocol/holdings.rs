@@ -5,8 +5,11 @@
 
 use super::io::{Mine, NotMine};
 use crate::clock::Tick;
-use crate::ids::{BundleId, Fence, SessionToken, Shards, SharedIdMap};
+use crate::ids::{BundleId, Fence, Namespace, SessionToken, SharedIdMap};
 use crate::sync::atomic::{AtomicU64, Ordering};
+use ranges::{Full, HeldRanges};
+
+mod ranges;
 
 /// The bundles that a broker's session holds. Any thread may ask, also during a step of the
 /// protocol, and never waits.
@@ -26,31 +29,14 @@ use crate::sync::atomic::{AtomicU64, Ordering};
 /// let said = std::thread::spawn(move || holdings.is_mine(&bundle, || Tick::ZERO));
 /// assert_eq!(said.join().unwrap(), Mine::Unknown);
 /// ```
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Holdings {
     /// The session whose bundles count; 0 without one.
     session: AtomicU64,
     /// Until when that session is certain to live, in nanoseconds of the broker's clock; 0 while
     /// the broker is certain of nothing.
     certain_until: AtomicU64,
-    held: Shards<SharedIdMap<BundleId, Held>>,
-}
-
-impl Default for Holdings {
-    fn default() -> Self {
-        Self {
-            session: AtomicU64::default(),
-            certain_until: AtomicU64::default(),
-            held: Shards::shared(),
-        }
-    }
-}
-
-/// A bundle of a session. Its hold changes in place, which costs less than a new entry of the map.
-#[derive(Debug)]
-struct Held {
-    session: SessionToken,
-    hold: std::sync::atomic::AtomicU64,
+    held: SharedIdMap<Namespace, HeldRanges>,
 }
 
 /// How far a bundle is that the session holds.
@@ -59,28 +45,6 @@ pub(super) enum Hold {
     Acquiring,
     Served(Fence),
     Releasing,
-}
-
-impl Hold {
-    /// A fence is a position, and no log gets this far.
-    const ACQUIRING: u64 = u64::MAX;
-    const RELEASING: u64 = u64::MAX - 1;
-
-    const fn to_bits(self) -> u64 {
-        match self {
-            Self::Acquiring => Self::ACQUIRING,
-            Self::Releasing => Self::RELEASING,
-            Self::Served(fence) => fence.get(),
-        }
-    }
-
-    const fn from_bits(bits: u64) -> Self {
-        match bits {
-            Self::ACQUIRING => Self::Acquiring,
-            Self::RELEASING => Self::Releasing,
-            fence => Self::Served(Fence::new(fence)),
-        }
-    }
 }
 
 impl Holdings {
@@ -106,12 +70,9 @@ impl Holdings {
     }
 
     fn get(&self, bundle: &BundleId) -> Option<(SessionToken, Hold)> {
-        let all = self.held.of(bundle).pin();
-        let held = all.get(bundle)?;
-        Some((
-            held.session,
-            Hold::from_bits(held.hold.load(Ordering::Acquire)),
-        ))
+        let all = self.held.pin();
+        let ranges = all.get(bundle.namespace())?;
+        Some((ranges.session, ranges.get(bundle.range())?))
     }
 
     /// Whether the session serves the bundle, if it lives.
@@ -120,18 +81,22 @@ impl Holdings {
         matches!(held, Some((holder, Hold::Served(_))) if holder == session)
     }
 
-    /// Publishes how far a bundle is; none if the session does not hold it.
+    /// Publishes how far a bundle is; none if the session does not hold it. One thread at a time
+    /// calls this, and never with an earlier session than before.
     pub(super) fn set(&self, bundle: &BundleId, now: Option<(SessionToken, Hold)>) {
-        let all = self.held.of(bundle).pin();
-        let Some((session, hold)) = now else {
-            all.remove(bundle);
-            return;
-        };
-        match all.get(bundle).filter(|held| held.session == session) {
-            Some(held) => held.hold.store(hold.to_bits(), Ordering::Release),
-            None => {
-                let hold = hold.to_bits().into();
-                all.insert(bundle.clone(), Held { session, hold });
+        let (all, namespace, range) = (self.held.pin(), bundle.namespace(), bundle.range());
+        let (session, hold) = now.unzip();
+        let ranges = all
+            .get(namespace)
+            .filter(|ranges| session.is_none_or(|session| session == ranges.session));
+        match ranges.map(|ranges| ranges.set(range, hold)) {
+            Some(Ok(true)) => {}
+            Some(Ok(false)) => _ = all.remove(namespace),
+            Some(Err(Full)) | None => {
+                if let Some((session, hold)) = now {
+                    let ranges = HeldRanges::new(session, namespace, (range, hold), ranges);
+                    all.insert(namespace.clone(), ranges);
+                }
             }
         }
     }
@@ -150,6 +115,73 @@ impl Holdings {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::KeyRange;
+    use std::collections::BTreeMap;
+
+    /// Bundles of two namespaces and several widths, many of which overlap.
+    fn bundles(count: u32) -> Vec<BundleId> {
+        let bundle = |number: u32| {
+            let range = KeyRange::new(number / 2, number / 2 + (1 << (number / 2 % 9))).unwrap();
+            BundleId::new(format!("acme/{}", number % 2).parse().unwrap(), range)
+        };
+        (0..count).map(bundle).collect()
+    }
+
+    #[test]
+    fn they_say_what_was_set_last_and_keep_nothing_of_an_empty_namespace() {
+        let (holdings, all, session) = (Holdings::default(), bundles(101), SessionToken::new(1));
+        let mut expected = BTreeMap::new();
+        for step in 0..1000 {
+            let served = Hold::Served(Fence::new(step as u64));
+            let hold = [
+                None,
+                Some(Hold::Acquiring),
+                Some(served),
+                None,
+                Some(Hold::Releasing),
+            ][step % 5];
+            let (bundle, now) = (
+                &all[(step / 10 + step % 7) % 101],
+                hold.map(|hold| (session, hold)),
+            );
+            holdings.set(bundle, now);
+            expected.insert(bundle, now);
+            for bundle in &all {
+                assert_eq!(
+                    holdings.get(bundle),
+                    expected.get(bundle).copied().flatten(),
+                    "step {step}"
+                );
+            }
+        }
+        all.iter().for_each(|bundle| holdings.set(bundle, None));
+        assert!(holdings.held.is_empty());
+    }
+
+    #[test]
+    fn a_reader_keeps_its_bundle_and_gains_none_while_others_come_and_go() {
+        let (holdings, all, session) = (Holdings::default(), bundles(20_000), SessionToken::new(1));
+        let [served, acquiring] =
+            [Hold::Served(Fence::new(7)), Hold::Acquiring].map(|hold| Some((session, hold)));
+        let (kept, others) = all.split_first().unwrap();
+        holdings.set(kept, served);
+        let coming = std::sync::atomic::AtomicUsize::new(0);
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for (index, bundle) in others.iter().enumerate() {
+                    coming.store(index, Ordering::Relaxed);
+                    holdings.set(bundle, acquiring);
+                    holdings.set(bundle, None);
+                }
+            });
+            while !writer.is_finished() {
+                assert_eq!(holdings.get(kept), served);
+                let other = holdings.get(&others[coming.load(Ordering::Relaxed)]);
+                assert!(other.is_none() || other == acquiring, "{other:?}");
+            }
+        });
+        assert_eq!(holdings.get(kept), served);
+    }
 
     /// Between two sessions the map still says what the first one held. That does not count for the
     /// second one, however certain the broker is of it.
@@ -165,6 +197,10 @@ mod tests {
         assert_eq!(ask(9), Mine::Yes { fence });
         assert_eq!(ask(10), Mine::Unknown);
         holdings.set_session(second, Tick::from_nanos(30));
+        assert_eq!(ask(20), Mine::No(NotMine::NotHeld));
+        let other = BundleId::new(bundle.namespace().clone(), KeyRange::new(0, 1).unwrap());
+        holdings.set(&other, Some((second, Hold::Served(fence))));
+        assert!(holdings.serves(&other, second));
         assert_eq!(ask(20), Mine::No(NotMine::NotHeld));
     }
 }

@@ -14,7 +14,7 @@ pub(super) enum Purpose {
     /// A command.
     Operation(OperationId),
     /// The leader's change of a bundle.
-    Override(BundleId),
+    Override { bundle: BundleId, removes: bool },
     /// The leader's first entry.
     LeaderStarted,
     /// The leader ends a namespace that is being deleted.

@@ -33,7 +33,7 @@ use crate::clock::{Tick, UnixTime};
 use crate::ids::BrokerId;
 use crate::log::{Payload, TailItem};
 use crate::planner::Placement;
-use crate::table::RowChange;
+use crate::table::{RowChange, RowHint};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -134,10 +134,19 @@ impl Protocol {
         self.send()
     }
 
-    /// Like [`step`](Self::step), but what it appends waits for [`send`](Self::send), to share
-    /// entries with the steps that follow at once.
-    pub(crate) fn step_gathering(&mut self, now: Tick, input: Input) -> Vec<Effect> {
-        self.advance(now, input);
+    /// Takes a [`step`](Self::step) with each input, until one has effects or preparations. What
+    /// they append waits for [`send`](Self::send), to share entries with the steps that follow.
+    pub(crate) fn step_gathering(
+        &mut self,
+        now: Tick,
+        inputs: impl IntoIterator<Item = Input>,
+    ) -> Vec<Effect> {
+        for input in inputs {
+            self.advance(now, input);
+            if !self.output.is_empty() {
+                break;
+            }
+        }
         self.output.take_effects()
     }
 
@@ -183,8 +192,8 @@ impl Protocol {
     fn reconcile(&mut self) {
         self.touch_last_bundles();
         loop {
-            if let Some(bundle) = self.bundles.next_touched() {
-                self.ownership().reconcile(&bundle);
+            if let Some((bundle, hint)) = self.bundles.next_touched() {
+                self.ownership().reconcile(&bundle, hint);
                 // This broker names itself once it serves, and that depends on its hooks.
                 self.look_ups.touch(&bundle);
             } else if let Some(bundle) = self.operations.next_touched() {
@@ -199,9 +208,9 @@ impl Protocol {
     }
 
     /// Marks all that depends on a bundle's row: it is reconciled before the step ends.
-    fn touch(&mut self, change: &RowChange) {
+    fn touch(&mut self, change: &RowChange, hint: RowHint) {
         let bundle = &change.bundle;
-        self.bundles.touch(bundle);
+        self.bundles.touch_hinted(bundle, hint);
         self.operations.touch(bundle);
         self.look_ups.touch(bundle);
         if let Some(leadership) = &mut self.leadership {
@@ -282,7 +291,10 @@ impl Protocol {
                 self.end_session()
             }
             Timer::GiveUp(_) => {}
-            Timer::Confirm(id) => self.bundles.touch_running(id),
+            Timer::Confirm(id) => {
+                self.bundles.touch_running(id);
+                self.bundles.check_hook(&self.view, &mut self.output, id);
+            }
             Timer::Resend(id) => self.appends.resend(id, &mut self.output),
             Timer::Reconcile(bundle) => self.bundles.touch(&bundle),
             Timer::CloseHurry => {

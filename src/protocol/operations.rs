@@ -50,12 +50,12 @@ impl Operations {
     /// Marks the operations of a bundle: they are checked before the step ends.
     pub(super) fn touch(&mut self, bundle: &BundleId) {
         if self.by_bundle.contains_key(bundle) {
-            self.touched.insert(bundle.clone());
+            self.touched.extend([bundle.clone()]);
         }
     }
 
     pub(super) fn next_touched(&mut self) -> Option<BundleId> {
-        self.touched.pop_first()
+        self.touched.pop_first().map(|(bundle, _)| bundle)
     }
 
     /// How many requests wait.

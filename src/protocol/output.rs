@@ -23,6 +23,11 @@ impl Output {
         self.effects.push(effect);
     }
 
+    /// Whether nothing is to be done at once.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.effects.is_empty() && self.preparations.is_empty()
+    }
+
     /// Names the next run of a hook.
     pub(super) const fn next_hook(&mut self) -> HookId {
         self.hook_count += 1;

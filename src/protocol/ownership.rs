@@ -16,6 +16,7 @@ use super::view::BrokerView;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Cuts, Fence, Holder, SessionToken};
 use crate::state::{Record, Row};
+use crate::table::RowHint;
 
 mod giving_up;
 mod offers;
@@ -49,11 +50,11 @@ enum Want {
 
 impl Ownership<'_> {
     /// Brings a bundle one step closer to what its row wants: runs a hook, or appends.
-    pub(super) fn reconcile(&mut self, bundle: &BundleId) {
+    pub(super) fn reconcile(&mut self, bundle: &BundleId, hint: RowHint) {
         if !self.view.caught_up {
             return;
         }
-        let row = self.view.table.get(bundle);
+        let row = self.view.table.get_hinted(bundle, hint);
         let want = self.want(row);
         self.preparations
             .cancel_outdated(self.view, self.output, bundle);
@@ -332,7 +333,7 @@ impl Ownership<'_> {
     }
 
     /// Publishes whether the bundle is served here.
-    fn publish(&self, bundle: &BundleId, row: Option<&Row>) {
+    fn publish(&mut self, bundle: &BundleId, row: Option<&Row>) {
         let hold = self.view.holder().and_then(|session| {
             let row = row?;
             let hold = match &row.record {

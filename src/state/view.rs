@@ -10,6 +10,11 @@ pub const COVERING_MAX: usize = 8;
 pub trait View {
     /// The row of a bundle; none if it is absent.
     fn row(&self, bundle: &BundleId) -> Option<&Row>;
+    /// The same for the change at an index of the entry, which a view may have looked for already.
+    #[doc(hidden)]
+    fn row_of_change(&self, _index: usize, bundle: &BundleId) -> Option<&Row> {
+        self.row(bundle)
+    }
     /// The phase of a namespace; none if it does not exist.
     fn namespace(&self, namespace: &Namespace) -> Option<Phase>;
     /// The bundles that hold keys of this one, in order, at most [`COVERING_MAX`] of them.

@@ -9,7 +9,7 @@ use crate::protocol::lane::Purpose;
 use crate::protocol::signals::end_of_drain;
 use crate::protocol::timers::Timer;
 use crate::state::{Entry, Fact, Rejection};
-use crate::table::{Error, Table};
+use crate::table::{Error, RowHint, Table};
 use std::time::Duration;
 
 /// While more of its changes are under way, a leader with nothing left over begins no round.
@@ -27,8 +27,8 @@ impl Protocol {
         };
         let resolution = match &applied.outcome {
             Ok(changes) => {
-                for change in changes {
-                    self.touch(change);
+                for (index, change) in changes.iter().enumerate() {
+                    self.touch(change, self.view.table.hint(index));
                 }
                 Resolution::Accepted { position }
             }
@@ -124,7 +124,7 @@ impl Protocol {
             self.membership().list_members_at_once();
         }
         for change in &changes {
-            self.touch(change);
+            self.touch(change, RowHint::default());
         }
         self.output.push(Effect::Jumped {
             horizon: self.view.table.next(),
@@ -181,10 +181,9 @@ impl Protocol {
                 }
             },
             Purpose::LeaderStarted => self.on_leader_started(&resolution),
-            Purpose::Override(bundle) => {
+            Purpose::Override { removes, .. } => {
                 if matches!(resolution, Resolution::Accepted { .. }) {
-                    let row = self.view.table.get(&bundle);
-                    self.output.counters.count_override(row);
+                    self.output.counters.count_override(removes);
                 }
                 self.on_override(&resolution);
             }
