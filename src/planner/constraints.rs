@@ -174,11 +174,20 @@ impl Default for Constraints {
 impl Constraints {
     /// Whether no rule is about where the bundles of a namespace are placed.
     pub(super) fn allows_every_broker(&self, namespace: &Namespace) -> bool {
-        self.drained.is_empty()
-            && self.allowed.is_empty()
-            && self.anti_affinity.is_empty()
-            && self.versions.is_empty()
-            && self.topics_max.is_none()
+        let Self {
+            drained,
+            pinned: _,
+            excluded_namespaces: _,
+            allowed,
+            anti_affinity,
+            topics_max,
+            versions,
+        } = self;
+        drained.is_empty()
+            && allowed.is_empty()
+            && anti_affinity.is_empty()
+            && versions.is_empty()
+            && topics_max.is_none()
             && heartbeat_of(namespace).is_none()
     }
 

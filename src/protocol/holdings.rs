@@ -1,7 +1,7 @@
 //! What this broker holds, for other threads, which must not wait.
 //!
 //! Each step of the protocol publishes what has changed, and readers take no lock. It is small: it
-//! contains only what the broker's own session holds.
+//! knows only of what the broker's own session holds.
 
 use super::io::{Mine, NotMine};
 use crate::clock::Tick;

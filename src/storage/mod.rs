@@ -131,7 +131,8 @@ pub trait File: Send + Sync + Debug {
     /// [`Error`] if the operating system cannot.
     fn set_size(&self, bytes: u64) -> Result<(), Error>;
 
-    /// Makes its bytes and its size durable.
+    /// Makes its bytes and its size durable. Two threads may call it at once; if a write was lost,
+    /// both must fail.
     ///
     /// # Errors
     ///
