@@ -160,6 +160,11 @@ fn what_happens_is_told_by_events_and_how_things_stand_by_metrics() {
     tracing::subscriber::set_global_default(collector.clone()).unwrap();
     let cluster = Cluster::memory();
     let a = start("a:1", &cluster);
+    // A broker is ready before it campaigns.
+    let acts = |(name, _): &Event| *name == "deedbook.lead.acts";
+    while !collector.0.lock().unwrap().iter().any(acts) {
+        std::thread::yield_now();
+    }
     let b = start("b:1", &cluster);
     let namespace = Namespace::new("acme/orders").unwrap();
     let done = a.create_namespace(&namespace, None).wait().unwrap();

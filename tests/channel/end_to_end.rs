@@ -297,6 +297,10 @@ fn closing_hands_over_and_the_last_one_frees() {
     for bundle in &bundles {
         a.on(bundle).assign(broker("a")).wait().unwrap().unwrap();
     }
+    // It hands bundles over only to a broker that it knows.
+    while a.members().session_of(&broker("b")).is_none() {
+        std::thread::yield_now();
+    }
     let report = a.close(LIMIT).wait().unwrap();
     assert!(report.left.is_empty(), "{report:?}");
     for bundle in &bundles {

@@ -101,7 +101,10 @@ fn a_subscriber_that_never_reads_holds_up_nothing_and_arrives_in_the_end() {
             drain(subscription, &mut copy),
             "three of many were kept one by one"
         );
-        assert_eq!(copy, expected);
+        // The table has a change a moment before its subscribers.
+        while copy != expected {
+            take_over(&mut copy, subscription.next_for(LIMIT).unwrap().unwrap());
+        }
         if is_over {
             // The subscription ends after the channel has closed.
             assert_eq!(subscription.next_for(LIMIT), Err(Closed));
