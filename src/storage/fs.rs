@@ -1,4 +1,4 @@
-//! Files on a real file system. No other file of the library accesses it.
+//! Files on a real file system. No other module of the library accesses it.
 
 use super::{Access, Error, File, Lock, Storage};
 use crate::sync::Mutex;
@@ -7,6 +7,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+#[cfg(target_os = "linux")]
+mod direct;
 
 /// The file that a writer locks. It stays in the directory, empty.
 const LOCK: &str = "LOCK";
@@ -230,6 +233,13 @@ impl File for FsFile {
             *synced = self.with_path(self.file.sync_data());
         }
         synced.clone()
+    }
+
+    #[cfg(target_os = "linux")]
+    fn direct_writer(&self, from: u64) -> Option<Box<dyn super::DirectWriter>> {
+        Some(Box::new(direct::DirectFile::open(
+            &self.file, &self.path, from,
+        )?))
     }
 
     fn check_name(&self) -> Result<(), Error> {

@@ -147,6 +147,22 @@ pub trait File: Send + Sync + Debug {
     /// [`Error::NotFound`] if it was removed, or replaced by a rename. A file that was moved, alone
     /// or with its directory, still has a name.
     fn check_name(&self) -> Result<(), Error>;
+
+    /// A writer for the part from an offset on, which must hold durable zeroes. Nothing else may
+    /// write to the file while it is used. None if there is no direct I/O, which is the default.
+    fn direct_writer(&self, _from: u64) -> Option<Box<dyn DirectWriter>> {
+        None
+    }
+}
+
+/// Writes a file in order, past the system's cache.
+pub trait DirectWriter: Send + Debug {
+    /// Writes bytes behind the last ones, durably.
+    ///
+    /// # Errors
+    ///
+    /// As [`File::sync`]: the bytes may be durable all the same.
+    fn append(&mut self, bytes: &[u8]) -> Result<(), Error>;
 }
 
 /// The lock of the writer. Dropping it releases it.

@@ -40,6 +40,8 @@ const SEGMENT_BYTES: u64 = 4 << 10;
 
 /// Tells a process to write to the log in this directory until it is killed.
 const DIR: &str = "DEEDBOOK_KILLED_DIR";
+/// Whether it writes with direct I/O.
+const DIRECT: &str = "DEEDBOOK_KILLED_DIRECT";
 /// How many snapshots the log keeps.
 const KEPT: &str = "DEEDBOOK_KILLED_KEPT";
 
@@ -135,7 +137,11 @@ fn victim() {
         return;
     };
     let kept = std::env::var(KEPT).unwrap().parse().unwrap();
-    let log = open(Path::new(&dir), kept);
+    let log = open(
+        Path::new(&dir),
+        kept,
+        std::env::var(DIRECT).unwrap().parse().unwrap(),
+    );
     say("opened");
     let epoch = lead(&log);
     let log = &log;
@@ -148,11 +154,17 @@ fn victim() {
     });
 }
 
-fn open(dir: &Path, kept: usize) -> FileLog {
+fn open(dir: &Path, kept: usize, is_direct: bool) -> FileLog {
+    // Each kind of writer continues what the other one left.
+    let durability = if is_direct {
+        Durability::Direct
+    } else {
+        Durability::Always
+    };
     FileLog::builder(dir)
         .segment_bytes(SEGMENT_BYTES)
         .snapshots_kept(kept)
-        .durability(Durability::Always)
+        .durability(durability)
         .open()
         .unwrap()
 }
@@ -266,6 +278,7 @@ fn run_and_kill(dir: &Path, kept: usize, lines: u64, said: &mut Said) {
     let mut process = Command::new(std::env::current_exe().unwrap())
         .args(["--ignored", "--exact", "killed::victim", "--nocapture"])
         .env(DIR, dir)
+        .env(DIRECT, lines.is_multiple_of(2).to_string())
         .env(KEPT, kept.to_string())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
@@ -318,7 +331,7 @@ impl Found {
 
 /// Opens the log and checks its content. Returns how many entries there are.
 fn check(dir: &Path, kept: usize, said: &Said, case: &str) -> usize {
-    let log = open(dir, kept);
+    let log = open(dir, kept, false);
     let horizon = log
         .snapshot()
         .unwrap()

@@ -6,6 +6,7 @@ mod batches;
 mod corruption;
 mod crash;
 mod crash_programs;
+mod direct;
 mod faults;
 mod file_log;
 mod followers;

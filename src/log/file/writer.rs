@@ -19,7 +19,7 @@ use crate::clock::Tick;
 use crate::ids::{LogId, Position, SessionToken};
 use crate::log::codec;
 use crate::log::{AppendRefused, Indeterminate, ReadError};
-use crate::storage::{self, File, Storage, write_zeroes};
+use crate::storage::{self, DirectWriter, File, Storage, write_zeroes};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -32,6 +32,15 @@ pub(super) struct ActiveSegment {
     pub(super) offset: u64,
     /// How far the zeroes reach.
     pub(super) size: u64,
+}
+
+impl ActiveSegment {
+    fn direct_writer(&self, durability: Durability) -> Option<Box<dyn DirectWriter>> {
+        match durability {
+            Durability::Direct => self.file.direct_writer(self.offset),
+            _ => None,
+        }
+    }
 }
 
 /// The settings of the writer.
@@ -67,6 +76,8 @@ pub(super) struct WrittenSegment {
 pub(super) struct Writer {
     setting: Setting,
     segment: ActiveSegment,
+    /// Writes all frames of the segment, with [`Durability::Direct`].
+    direct: Option<Box<dyn DirectWriter>>,
     memory: Memory,
     frame: FrameBuilder,
     next: Position,
@@ -89,6 +100,7 @@ impl Writer {
         next: Position,
     ) -> Self {
         Self {
+            direct: segment.direct_writer(setting.durability),
             setting,
             segment,
             memory,
@@ -228,17 +240,22 @@ impl Writer {
         };
         let bytes = self.frame.finish(place, before);
         let end = self.segment.offset + bytes.len() as u64;
-        if let Err(error) = self.segment.file.write_at(self.segment.offset, bytes) {
+        if let Some(direct) = &mut self.direct {
+            self.poison = direct.append(bytes).err();
+        } else if let Err(error) = self.segment.file.write_at(self.segment.offset, bytes) {
             // A part of the frame may be on the disk. It is not a valid frame, and is removed
             // before the next one is written.
             self.scrub_to = Some(end);
             group.fail(&mut self.memory, &unwritten(&error));
             return;
+        } else {
+            self.unsynced_since.get_or_insert(now);
         }
         self.segment.offset = end;
-        self.unsynced_since.get_or_insert(now);
-        if self.setting.durability == Durability::Always
-            && let Err(error) = self.sync()
+        if matches!(
+            self.setting.durability,
+            Durability::Always | Durability::Direct
+        ) && let Err(error) = self.sync()
         {
             let (path, kind) = (error.path().to_owned(), error.kind());
             group.doubt(&mut self.memory, Indeterminate::Unsynced { path, kind });
@@ -305,6 +322,8 @@ impl Writer {
         self.sync().map_err(poisoned)?;
         let bytes = (header::BYTES + frame_bytes) as u64;
         if self.segment.first == self.next {
+            // The new size needs a sync.
+            self.direct = None;
             let file = &*self.segment.file;
             write_zeroes(file, self.segment.size, bytes).map_err(|error| unwritten(&error))?;
             self.segment.size = bytes;
@@ -324,6 +343,7 @@ impl Writer {
                     offset: header::BYTES as u64,
                     size,
                 };
+                self.direct = self.segment.direct_writer(self.setting.durability);
                 Ok(())
             }
             Err(TakeError::Make(error)) => Err(unwritten(&error)),

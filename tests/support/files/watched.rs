@@ -1,7 +1,7 @@
 //! A storage between whose operations something happens, or of which one fails.
 #![allow(dead_code, reason = "not every test uses every one")]
 
-use deedbook::storage::{Access, Error, File, Lock, Storage};
+use deedbook::storage::{Access, DirectWriter, Error, File, Lock, Storage};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -131,7 +131,7 @@ impl Storage for Watched {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct WatchedFile {
     file: Arc<dyn File>,
     path: PathBuf,
@@ -173,5 +173,22 @@ impl File for WatchedFile {
     fn check_name(&self) -> Result<(), Error> {
         self.storage.tick(&self.path)?;
         self.file.check_name()
+    }
+
+    fn direct_writer(&self, from: u64) -> Option<Box<dyn DirectWriter>> {
+        Some(Box::new(WatchedDirect(self.clone(), from)))
+    }
+}
+
+/// Stands for direct I/O, at an offset: one operation, which writes even if it fails.
+#[derive(Debug)]
+struct WatchedDirect(WatchedFile, u64);
+
+impl DirectWriter for WatchedDirect {
+    fn append(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        let Self(watched, offset) = self;
+        watched.file.write_at(*offset, bytes)?;
+        *offset += bytes.len() as u64;
+        watched.sync()
     }
 }

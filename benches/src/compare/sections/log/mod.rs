@@ -6,6 +6,7 @@ mod peers;
 mod work;
 
 use crate::compare::{Bound, Case, Goal, Section, Setting, Subject};
+use deedbook::log::file::Durability;
 pub(super) use ours::open;
 pub(super) use work::MANY;
 use work::Work;
@@ -23,6 +24,7 @@ const BATCH: usize = 1000;
 const UNSYNCED: [usize; 3] = [1, 64, 1024];
 
 const OURS: &str = "deedbook";
+const DIRECT: &str = "deedbook, direct";
 pub(super) const LIMIT: &str = "write + fdatasync";
 
 fn cases(setting: &Setting) -> Vec<Case> {
@@ -49,14 +51,28 @@ pub(super) fn durable_groups(setting: &Setting) -> Subject {
 fn one_at_a_time(setting: &Setting) -> Case {
     let count = setting.count(4000, 10);
     let work = Work::new(count, 1);
-    case(
+    let mut case = case(
         format!("durable, one at a time ({count} appends)"),
         [
             limit::groups(LIMIT, setting, &work, 1),
-            ours::one_at_a_time(OURS, setting, &work),
+            ours::one_at_a_time(OURS, setting, &work, Durability::Always),
         ],
         peers::one_at_a_time(setting, &work),
-    )
+    );
+    case.subjects.insert(
+        2,
+        ours::one_at_a_time(DIRECT, setting, &work, Durability::Direct),
+    );
+    let goals: Vec<_> = case
+        .goals
+        .iter()
+        .map(|goal| Goal {
+            of: DIRECT,
+            ..*goal
+        })
+        .collect();
+    case.goals.extend(goals);
+    case
 }
 
 fn many_threads(setting: &Setting) -> Case {

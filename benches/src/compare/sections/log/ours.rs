@@ -12,10 +12,15 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
-pub(super) fn one_at_a_time(name: &'static str, setting: &Setting, work: &Work) -> Subject {
-    subject(name, setting, work, |setting, work| {
+pub(super) fn one_at_a_time(
+    name: &'static str,
+    setting: &Setting,
+    work: &Work,
+    durability: Durability,
+) -> Subject {
+    subject(name, setting, work, move |setting, work| {
         let dir = setting.scratch();
-        let log = open(dir.path(), setting, Durability::Always);
+        let log = open(dir.path(), setting, durability);
         one_by_one(work.first(), |entry| wait(append(&log, entry)))
     })
 }

@@ -1,0 +1,172 @@
+//! Durable writes past the system's cache.
+
+use crate::storage::{DirectWriter, Error};
+use rustix::fs::{Advice, AtFlags, Mode, OFlags, StatxFlags, fadvise, open, statx};
+use rustix::io::{ReadWriteFlags, pwritev2, retry_on_intr};
+use std::io::{self, IoSlice};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
+
+/// The alignment of the buffer, and the largest block.
+const PAGE: usize = 4096;
+
+/// It writes whole blocks, so it keeps what the last one begins with.
+pub(super) struct DirectFile {
+    file: fs::File,
+    path: PathBuf,
+    /// Offsets and lengths of writes are multiples of this.
+    block: usize,
+    /// Where the last block begins in the file.
+    offset: u64,
+    /// From its first aligned address on: the `kept` bytes of the last block, then zeroes.
+    buffer: Vec<u8>,
+    kept: usize,
+}
+
+impl DirectFile {
+    /// None if the file system has no direct I/O, or if the file ends within a block.
+    pub(super) fn open(file: &fs::File, path: &Path, from: u64) -> Option<Self> {
+        let block = block_of(file)?;
+        // The same file, whatever its name has become.
+        let same = format!("/proc/self/fd/{}", file.as_raw_fd());
+        let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+        let direct = open(same, flags, Mode::empty()).ok()?;
+        let writer = Self::new(file, direct.into(), path, block, from);
+        // Each write would search the cached pages, to drop its own.
+        let _ = fadvise(file, 0, None, Advice::DontNeed);
+        writer
+    }
+
+    fn new(
+        cached: &fs::File,
+        file: fs::File,
+        path: &Path,
+        block: usize,
+        from: u64,
+    ) -> Option<Self> {
+        let kept = (from % block as u64) as usize;
+        let (offset, mut buffer) = (from - kept as u64, vec![0; 2 * PAGE]);
+        cached
+            .read_exact_at(aligned(&mut buffer, kept), offset)
+            .ok()?;
+        Some(Self {
+            file,
+            path: path.to_owned(),
+            block,
+            offset,
+            buffer,
+            kept,
+        })
+    }
+}
+
+impl DirectWriter for DirectFile {
+    fn append(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        let end = self.kept + bytes.len();
+        let padded = end.next_multiple_of(self.block);
+        if self.buffer.len() < padded + PAGE {
+            let mut larger = vec![0; padded + PAGE];
+            aligned(&mut larger, PAGE).copy_from_slice(aligned(&mut self.buffer, PAGE));
+            self.buffer = larger;
+        }
+        let blocks = aligned(&mut self.buffer, padded);
+        blocks
+            .get_mut(self.kept..end)
+            .expect("the blocks reach to the end")
+            .copy_from_slice(bytes);
+        let written = write_durably(&self.file, blocks, self.offset);
+        self.kept = end % self.block;
+        let full = end - self.kept;
+        if full > 0 {
+            blocks.copy_within(full..end, 0);
+            blocks.split_at_mut(self.kept).1.fill(0);
+            self.offset += full as u64;
+        }
+        written.map_err(|error| Error::of(&self.path, &error))
+    }
+}
+
+impl fmt::Debug for DirectFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("DirectFile").field(&self.path).finish()
+    }
+}
+
+/// The flag goes with the write: rustix's `OFlags::DSYNC` may be `O_SYNC`, which also syncs times.
+fn write_durably(file: &fs::File, blocks: &[u8], offset: u64) -> io::Result<()> {
+    let write = || pwritev2(file, &[IoSlice::new(blocks)], offset, ReadWriteFlags::DSYNC);
+    if retry_on_intr(write)? < blocks.len() {
+        return Err(io::ErrorKind::WriteZero.into());
+    }
+    Ok(())
+}
+
+/// So many bytes from the first aligned address on.
+fn aligned(buffer: &mut [u8], len: usize) -> &mut [u8] {
+    let start = buffer.as_ptr().addr().wrapping_neg() % PAGE;
+    buffer
+        .get_mut(start..start + len)
+        .expect("it has a page to spare")
+}
+
+/// The smallest direct write, if the whole file can be written in such blocks.
+fn block_of(file: &fs::File) -> Option<usize> {
+    let wanted = StatxFlags::DIOALIGN | StatxFlags::SIZE;
+    let found = statx(file, "", AtFlags::EMPTY_PATH, wanted).ok()?;
+    // Both are 0 where there is no direct I/O.
+    let (memory, block) = (
+        found.stx_dio_mem_align as usize,
+        found.stx_dio_offset_align as usize,
+    );
+    let fits = PAGE.is_multiple_of(memory) && PAGE.is_multiple_of(block);
+    (fits && found.stx_size.is_multiple_of(block as u64)).then_some(block)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Through the cache, so that it runs on every file system.
+    #[test]
+    fn the_file_has_all_bytes_and_then_zeroes_wherever_writes_begin_and_end() {
+        let starts = [0, 1, PAGE - 1, PAGE, PAGE + 7];
+        for (block, from) in starts
+            .into_iter()
+            .flat_map(|from| [(512, from), (PAGE, from)])
+        {
+            let file = tempfile::tempfile().unwrap();
+            let mut expected = vec![0xff; from];
+            file.write_all_at(&expected, 0).unwrap();
+            file.set_len(12 * PAGE as u64).unwrap();
+            let mut writer = DirectFile::new(
+                &file,
+                file.try_clone().unwrap(),
+                Path::new("a"),
+                block,
+                from as u64,
+            )
+            .unwrap();
+            for (byte, len) in (1..).zip([1, PAGE - 1, 3 * PAGE + 900, 5, PAGE - 800, 1, 2 * PAGE])
+            {
+                writer.append(&vec![byte; len]).unwrap();
+                expected.resize(expected.len() + len, byte);
+                let mut found = vec![0; 12 * PAGE];
+                file.read_exact_at(&mut found, 0).unwrap();
+                let rest = found.strip_prefix(&expected[..]);
+                assert!(
+                    rest.is_some_and(|rest| rest.iter().all(|byte| *byte == 0)),
+                    "write {byte} from {from}, blocks of {block}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_file_that_ends_within_a_block_is_not_written_directly() {
+        let file = tempfile::tempfile().unwrap();
+        file.set_len(PAGE as u64 + 1).unwrap();
+        assert!(DirectFile::open(&file, Path::new("a"), 0).is_none());
+    }
+}
