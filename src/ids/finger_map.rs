@@ -64,7 +64,7 @@ mod tests {
         for (last, gone, wanted) in (0..64_u64).map(|case| (case / 16, case / 4 % 4, case % 4)) {
             let mut map = FingerMap::default();
             (0..4).for_each(|key| map.insert(key, 10 * key));
-            map.find(&last);
+            assert_eq!(map.find(&last).copied(), Some(10 * last));
             map.remove(&gone);
             let expected = (wanted != gone).then_some(10 * wanted);
             assert_eq!(
