@@ -33,6 +33,11 @@ fn seeds_from_50() {
     check(50..100);
 }
 
+#[test]
+fn a_creation_that_is_outdated_and_sent_again_is_done() {
+    check([70_048]);
+}
+
 /// `DEEDBOOK_SEEDS`: one number, or `from..to`.
 fn chosen_seeds() -> std::ops::Range<u64> {
     let text = std::env::var("DEEDBOOK_SEEDS").unwrap_or_default();

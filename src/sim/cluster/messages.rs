@@ -94,7 +94,7 @@ impl SimulatedCluster {
             let who = format_args!("log");
             let position = item.position;
             if let (Payload::Entry(entry), Some(applied)) = (&item.payload, &item.applied) {
-                let judged = self.outcomes.judged(entry.id(), applied);
+                let judged = self.outcomes.judged(entry, applied);
                 self.note(judged);
             }
             match (&item.payload, item.applied.map(|applied| applied.outcome)) {

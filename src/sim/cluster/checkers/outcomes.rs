@@ -7,7 +7,7 @@ use crate::ids::{BrokerId, BundleId, EntryId, Namespace};
 use crate::protocol::{Answer, Effect, Input, Merge, Request, Ticket};
 use crate::state::{Body, Entry};
 use crate::table::Applied;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of commands that are kept.
 const KEPT: usize = 1 << 16;
@@ -17,16 +17,18 @@ const KEPT: usize = 1 << 16;
 pub(in crate::sim) struct Outcomes {
     entries: BTreeMap<Ticket, EntryId>,
     tickets: BTreeMap<EntryId, Written>,
+    /// The rejected entries whose commands have no answer yet. Their broker may send them again.
+    rejected: BTreeSet<EntryId>,
 }
 
 /// The command that wrote an entry.
 #[derive(Debug)]
 struct Written {
-    ticket: Ticket,
+    command: Command,
     /// Whether the entry stands in the log and was accepted.
     counts: bool,
     /// Whether the command may be done although its entry was rejected: another command may have
-    /// deleted the namespace.
+    /// deleted the namespace, or a later entry of the session has done it.
     is_shared: bool,
     /// The broker that said that the command failed, and its answer.
     failed: Option<(BrokerId, &'static str)>,
@@ -96,10 +98,10 @@ impl Outcomes {
         let ticket = command.ticket;
         self.entries.insert(ticket, id);
         let written = Written {
-            ticket,
             counts: false,
             is_shared: matches!(command.about, About::Deleted(_)),
             failed: None,
+            command,
         };
         self.tickets.insert(id, written);
     }
@@ -107,16 +109,29 @@ impl Outcomes {
     /// Checks an entry of the history against the answer to its command.
     pub(in crate::sim) fn judged(
         &mut self,
-        id: EntryId,
+        entry: &Entry,
         applied: &Applied,
     ) -> Result<(), Violation> {
+        let id = entry.id();
+        for earlier in self
+            .rejected
+            .iter()
+            .filter(|earlier| earlier.session == id.session)
+        {
+            if let Some(written) = self.tickets.get_mut(earlier) {
+                written.is_shared |= applied.outcome.is_ok() && written.command.is_done_by(entry);
+            }
+        }
         let Some(written) = self.tickets.get_mut(&id) else {
             return Ok(());
         };
         written.counts |= applied.outcome.is_ok();
+        if !written.counts && self.entries.contains_key(&written.command.ticket) {
+            self.rejected.insert(id);
+        }
         match &written.failed {
             Some((broker, answer)) if written.counts => Err(Violation::WrongOutcome {
-                ticket: written.ticket,
+                ticket: written.command.ticket,
                 broker: broker.clone(),
                 answer,
                 what: "then its entry was accepted",
@@ -132,7 +147,10 @@ impl Outcomes {
         ticket: Ticket,
         answer: &Answer,
     ) -> Result<(), Violation> {
-        let id = self.entries.remove(&ticket);
+        let id = self
+            .entries
+            .remove(&ticket)
+            .inspect(|id| _ = self.rejected.remove(id));
         let Some(written) = id.and_then(|id| self.tickets.get_mut(&id)) else {
             return Ok(());
         };
