@@ -210,7 +210,11 @@ impl Ownership<'_> {
                 }
                 self.promise(bundle, row, destination);
             }
-            // The log tells of the session in a moment.
+            // The log tells of the session, however far this broker lags.
+            Addressee::Unknown if is_unread && view.session.is_in_log => {
+                self.reconcile_later(bundle)
+            }
+            // Or it may do so in a moment.
             Addressee::Unknown if is_unread && view.now < known_by => {
                 self.output.set(known_by, Timer::Reconcile(bundle.clone()));
             }

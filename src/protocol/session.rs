@@ -20,6 +20,8 @@ pub(super) struct Session {
     pub(super) is_outdated: bool,
     /// Whether a supervisor says that the earlier processes of this name are gone.
     pub(super) replaces_predecessor: bool,
+    /// Whether the log has told of any session. Some registries write nothing there.
+    pub(super) is_in_log: bool,
     /// The newest session of this broker that the log tells of.
     named: Option<Named>,
     /// Where the log was read on after the last jump. Below may be sessions of this broker that it
@@ -139,14 +141,21 @@ impl Session {
     /// begins, so a promise is to the last one before it. Processes before `gone_below` are gone:
     /// the first session after them has their promises.
     pub(super) fn addressee(&self, position: Position, gone_below: SessionToken) -> Addressee {
-        let (Some(own), Some(named)) = (self.token(), &self.named) else {
+        let Some(own) = self.token() else {
             return Addressee::Unknown;
         };
         let promised = SessionToken::at(position);
+        let Some(named) = self.named.as_ref().filter(|named| named.token >= own) else {
+            // The record of the session lies below a snapshot, and the promise before it.
+            let is_earlier = promised < own && own < self.jumped_to;
+            return if is_earlier {
+                Addressee::Earlier
+            } else {
+                Addressee::Unknown
+            };
+        };
         let is_left = promised < gone_below && named.before < gone_below;
-        if named.token < own {
-            Addressee::Unknown
-        } else if named.token > own || named.doubted_until.is_some() {
+        if named.token > own || named.doubted_until.is_some() {
             Addressee::PerhapsLater
         } else if promised > own || is_left {
             Addressee::This

@@ -38,6 +38,11 @@ fn a_creation_that_is_outdated_and_sent_again_is_done() {
     check([70_048]);
 }
 
+#[test]
+fn a_process_that_lags_behind_its_session_shares_no_fence_with_the_one_before() {
+    check([70_273, 72_258, 72_807, 73_817]);
+}
+
 /// `DEEDBOOK_SEEDS`: one number, or `from..to`.
 fn chosen_seeds() -> std::ops::Range<u64> {
     let text = std::env::var("DEEDBOOK_SEEDS").unwrap_or_default();

@@ -89,6 +89,7 @@ impl Protocol {
             return;
         }
         self.view.table.skip(position);
+        self.view.session.is_in_log |= matches!(member, Member::Joined { .. });
         match member {
             Member::Opened => {
                 self.view.gone_below = SessionToken::at(position);
