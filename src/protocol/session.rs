@@ -185,3 +185,29 @@ impl Session {
         present.is_some_and(|present| own.is_some_and(|own| present > *own))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_promise_before_a_session_that_was_jumped_over_is_to_an_earlier_one() {
+        let mut session = Session::default();
+        session.begin(Alive {
+            holder: Holder::new("a".parse().unwrap(), SessionToken::new(10)),
+            since: Tick::ZERO,
+            renew_at: Tick::ZERO,
+            valid_until: Tick::ZERO,
+            listed_from: 0,
+        });
+        let addressees = |session: &Session| {
+            [9, 11].map(|at| session.addressee(Position::new(at), SessionToken::default()))
+        };
+        assert_eq!(addressees(&session), [Addressee::Unknown; 2]);
+        session.on_jump(Position::new(20), 1);
+        assert_eq!(
+            addressees(&session),
+            [Addressee::Earlier, Addressee::Unknown]
+        );
+    }
+}
