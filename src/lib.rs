@@ -62,12 +62,9 @@
 //! - [`compactor`], [`snapshot`]: how the log stays short
 //! - [`log::file::inspect`], [`log::file::repair`]: what a log's files hold, and how to repair them
 //! - [`protocol`]: the decisions of a broker, without threads and I/O
-//! - [`receive`]: the queue of subscriptions, for streams of your own (feature `receive`)
-//! - [`pulsar`]: load reports and ownership logs of Apache Pulsar (feature `pulsar`)
+//! - [`receive`]: the queue of subscriptions, for streams of your own
+//! - [`pulsar`]: load reports and ownership logs of Apache Pulsar
 //! - `sim`: a whole cluster in virtual time (feature `sim`)
-//!
-//! The features `pulsar`, `receive` and `strategies` are on by default. The channel needs none of
-//! them: with `default-features = false` it builds faster.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -80,9 +77,7 @@ pub mod log;
 pub mod pending;
 pub mod planner;
 pub mod protocol;
-#[cfg(feature = "pulsar")]
 pub mod pulsar;
-#[cfg(feature = "receive")]
 pub mod receive;
 pub mod registry;
 #[cfg(feature = "sim")]
@@ -100,7 +95,6 @@ pub use channel::{
     AsyncHandler, Channel, Cluster, CommandError, Completion, Follower, HookError, LookUpError,
     Owner, OwnershipHandler, Route, Served, Status,
 };
-#[cfg(feature = "receive")]
 #[doc(inline)]
 pub use channel::{Subscription, Update};
 #[doc(inline)]
@@ -112,11 +106,9 @@ pub use planner::{BrokerLoad, Constraints, Strategy};
 #[doc(inline)]
 pub use protocol::{Mine, NotMine, Origin};
 
-#[cfg(feature = "pulsar")]
 #[deprecated(note = "moved to `deedbook::pulsar::ownership`")]
 #[doc(hidden)]
 pub use pulsar::ownership as foreign;
-#[cfg(feature = "pulsar")]
 #[deprecated(note = "moved to `deedbook::pulsar::reports`")]
 #[doc(hidden)]
 pub use pulsar::reports;

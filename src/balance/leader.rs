@@ -148,7 +148,6 @@ impl LeaderBalancer {
     }
 
     /// Ignores load reports: each bundle counts the same.
-    #[cfg(feature = "strategies")]
     pub(super) fn counting(mut self) -> Self {
         self.counts = true;
         self

@@ -15,7 +15,6 @@
 //! saw, so a bundle that has changed since then is left alone.
 
 mod balancer;
-#[cfg(feature = "strategies")]
 mod by_count;
 mod command;
 mod counted_load;
@@ -29,7 +28,6 @@ mod splitter;
 mod switch;
 
 pub use balancer::{Balancer, Config, MoveReport, Transfer};
-#[cfg(feature = "strategies")]
 pub use by_count::ByCount;
 pub use command::BalanceCommand;
 pub use leader::{LeaderBalancer, LoadView, Round, RoundInput};

@@ -1,12 +1,10 @@
 //! A reader of the log that is no member of the cluster.
 
 use super::cluster::{Cluster, LogUse};
-#[cfg(feature = "receive")]
 use super::listeners::Interest;
 use super::listeners::Listeners;
 use super::progress::{STOP_CHECK, is_passing};
 use super::replies::Replies;
-#[cfg(feature = "receive")]
 use super::subscription::{Subscription, SubscriptionConfig};
 use crate::ids::{BundleId, Position, Topic};
 use crate::log::EventLog;
@@ -115,7 +113,6 @@ impl Follower {
 
     /// The changes of the table from now on, to be read at any pace: a slow reader does not hold up
     /// the follower. Ends with the follower.
-    #[cfg(feature = "receive")]
     #[must_use = "dropped, it ends"]
     pub fn subscribe(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);

@@ -10,7 +10,6 @@ use super::replies::ReplyTo;
 use super::results::{LookUpError, LookUpResult};
 use super::router::Router;
 use super::splitting::OwnSplits;
-#[cfg(feature = "receive")]
 use super::subscription::{Subscription, SubscriptionConfig};
 use crate::ids::{BundleId, Namespace, Position, Topic};
 use crate::log::Members;
@@ -260,14 +259,12 @@ impl<T> Channel<T> {
 
     /// The changes of the table from now on, to be read at any pace: a slow reader holds up neither
     /// the channel nor other readers. Uses the [default settings](SubscriptionConfig).
-    #[cfg(feature = "receive")]
     #[must_use = "dropped, it ends"]
     pub fn subscribe(&self) -> Subscription {
         self.subscribe_with(&SubscriptionConfig::default())
     }
 
     /// As [`subscribe`](Self::subscribe), with settings.
-    #[cfg(feature = "receive")]
     #[must_use = "dropped, it ends"]
     pub fn subscribe_with(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);
@@ -298,7 +295,6 @@ impl<T> Channel<T> {
     /// assert_eq!(change.after.map(|row| row.record.state()), Some(State::Free));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    #[cfg(feature = "receive")]
     #[must_use = "dropped, it ends"]
     pub fn watch(&self, bundle: &BundleId) -> Subscription {
         let (subscription, mut sender) = Subscription::new(&SubscriptionConfig::default());

@@ -25,14 +25,9 @@ impl Interest {
 /// A change, and the one copy of it that all share who keep it.
 pub(super) struct Notice<'a> {
     pub(super) change: &'a RowChange,
-    #[cfg_attr(
-        not(feature = "receive"),
-        expect(dead_code, reason = "only subscriptions keep changes")
-    )]
     shared: OnceCell<Arc<RowChange>>,
 }
 
-#[cfg(feature = "receive")]
 impl Notice<'_> {
     pub(super) fn shared(&self) -> &Arc<RowChange> {
         self.shared.get_or_init(|| Arc::new(self.change.clone()))

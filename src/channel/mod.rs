@@ -119,7 +119,6 @@ mod router;
 mod served;
 mod splitting;
 mod status;
-#[cfg(feature = "receive")]
 mod subscription;
 mod tail;
 mod tasks;
@@ -149,7 +148,6 @@ pub use router::Route;
 pub use served::Served;
 pub use splitting::Splitting;
 pub use status::Status;
-#[cfg(feature = "receive")]
 pub use subscription::{NextUpdate, Subscription, SubscriptionConfig, Update};
 #[cfg(feature = "sim")]
 pub(crate) use tasks::polled_once;

@@ -5,16 +5,6 @@
 //! protocol, which places bundles that have no chosen broker, and the balancer, which carries plans
 //! out.
 
-#![cfg_attr(
-    not(feature = "strategies"),
-    allow(
-        dead_code,
-        unused_imports,
-        unused_macros,
-        reason = "avg uses a part of what strategies share"
-    )
-)]
-
 pub mod avg;
 mod candidates;
 mod constraints;
@@ -26,20 +16,15 @@ mod effect;
 mod error;
 mod explain;
 mod findings;
-#[cfg(feature = "strategies")]
 pub mod global;
-#[cfg(feature = "strategies")]
 pub mod greedy;
 mod guard;
 mod kept_bundles;
 mod legality;
 mod load;
 mod mode;
-#[cfg(feature = "strategies")]
 mod model;
-#[cfg(feature = "strategies")]
 pub mod overload;
-#[cfg(feature = "strategies")]
 pub mod payback;
 mod placement;
 mod plan;
@@ -49,20 +34,16 @@ mod reason;
 mod rebalancer;
 mod rules;
 mod score;
-#[cfg(feature = "strategies")]
 mod seconds;
 mod settings;
 mod shedder;
 mod smoother;
 pub mod split;
 mod strategy;
-#[cfg(feature = "strategies")]
 pub mod threshold;
 mod traffic;
-#[cfg(feature = "strategies")]
 pub mod transfer;
 mod two_modes;
-#[cfg(feature = "strategies")]
 pub mod uniform;
 mod unsettled;
 

@@ -1,19 +1,12 @@
 //! The settings of the strategies, and how to build a strategy from them.
 
 use super::avg::{self, AvgShedder};
-#[cfg(feature = "strategies")]
 use super::global::{self, GlobalPlanner};
-#[cfg(feature = "strategies")]
 use super::greedy::{self, GreedyShedder};
-#[cfg(feature = "strategies")]
 use super::overload::{self, OverloadShedder};
-#[cfg(feature = "strategies")]
 use super::payback::{self, PaybackPlanner};
-#[cfg(feature = "strategies")]
 use super::threshold::{self, ThresholdShedder};
-#[cfg(feature = "strategies")]
 use super::transfer::{self, TransferShedder};
-#[cfg(feature = "strategies")]
 use super::uniform::{self, UniformShedder};
 use super::{Error, Mode, Shedder, Strategy};
 use serde::{Deserialize, Serialize};
@@ -29,31 +22,24 @@ impl Strategy {
                 mode,
                 ..avg::Config::default()
             }),
-            #[cfg(feature = "strategies")]
             Self::Threshold => Settings::Threshold(threshold::Config {
                 mode,
                 ..threshold::Config::default()
             }),
-            #[cfg(feature = "strategies")]
             Self::Overload => Settings::Overload(overload::Config {
                 mode,
                 ..overload::Config::default()
             }),
-            #[cfg(feature = "strategies")]
             Self::Uniform => Settings::Uniform(uniform::Config {
                 mode,
                 ..uniform::Config::default()
             }),
-            #[cfg(feature = "strategies")]
             Self::Transfer => Settings::Transfer(transfer::Config {
                 mode,
                 ..transfer::Config::default()
             }),
-            #[cfg(feature = "strategies")]
             Self::Global => Settings::Global(global::Config::default()),
-            #[cfg(feature = "strategies")]
             Self::Payback => Settings::Payback(payback::Config::default()),
-            #[cfg(feature = "strategies")]
             Self::Greedy => Settings::Greedy(greedy::Config::default()),
         }
     }
@@ -88,25 +74,18 @@ pub enum Settings {
     /// Of [`Strategy::Avg`].
     Avg(avg::Config),
     /// Of [`Strategy::Threshold`].
-    #[cfg(feature = "strategies")]
     Threshold(threshold::Config),
     /// Of [`Strategy::Overload`].
-    #[cfg(feature = "strategies")]
     Overload(overload::Config),
     /// Of [`Strategy::Uniform`].
-    #[cfg(feature = "strategies")]
     Uniform(uniform::Config),
     /// Of [`Strategy::Transfer`].
-    #[cfg(feature = "strategies")]
     Transfer(transfer::Config),
     /// Of [`Strategy::Global`].
-    #[cfg(feature = "strategies")]
     Global(global::Config),
     /// Of [`Strategy::Payback`].
-    #[cfg(feature = "strategies")]
     Payback(payback::Config),
     /// Of [`Strategy::Greedy`].
-    #[cfg(feature = "strategies")]
     Greedy(greedy::Config),
 }
 
@@ -116,19 +95,12 @@ impl Settings {
     pub const fn strategy(&self) -> Strategy {
         match self {
             Self::Avg(_) => Strategy::Avg,
-            #[cfg(feature = "strategies")]
             Self::Threshold(_) => Strategy::Threshold,
-            #[cfg(feature = "strategies")]
             Self::Overload(_) => Strategy::Overload,
-            #[cfg(feature = "strategies")]
             Self::Uniform(_) => Strategy::Uniform,
-            #[cfg(feature = "strategies")]
             Self::Transfer(_) => Strategy::Transfer,
-            #[cfg(feature = "strategies")]
             Self::Global(_) => Strategy::Global,
-            #[cfg(feature = "strategies")]
             Self::Payback(_) => Strategy::Payback,
-            #[cfg(feature = "strategies")]
             Self::Greedy(_) => Strategy::Greedy,
         }
     }
@@ -138,15 +110,10 @@ impl Settings {
     pub const fn mode(&self) -> Mode {
         match self {
             Self::Avg(config) => config.mode,
-            #[cfg(feature = "strategies")]
             Self::Threshold(config) => config.mode,
-            #[cfg(feature = "strategies")]
             Self::Overload(config) => config.mode,
-            #[cfg(feature = "strategies")]
             Self::Uniform(config) => config.mode,
-            #[cfg(feature = "strategies")]
             Self::Transfer(config) => config.mode,
-            #[cfg(feature = "strategies")]
             Self::Global(_) | Self::Payback(_) | Self::Greedy(_) => Mode::Safe,
         }
     }
@@ -155,11 +122,8 @@ impl Settings {
     pub(super) fn rounds_waited(&self) -> u32 {
         match self {
             Self::Avg(config) => config.low_hits.max(config.high_hits),
-            #[cfg(feature = "strategies")]
             Self::Global(config) => config.avg.low_hits.max(config.avg.high_hits),
-            #[cfg(feature = "strategies")]
             Self::Transfer(config) => config.rounds_exceeded.saturating_add(1),
-            #[cfg(feature = "strategies")]
             _ => 1,
         }
     }
@@ -172,19 +136,12 @@ impl Settings {
     pub fn build(self) -> Result<Box<dyn Shedder>, Error> {
         Ok(match self {
             Self::Avg(config) => Box::new(AvgShedder::new(config)?),
-            #[cfg(feature = "strategies")]
             Self::Threshold(config) => Box::new(ThresholdShedder::new(config)?),
-            #[cfg(feature = "strategies")]
             Self::Overload(config) => Box::new(OverloadShedder::new(config)?),
-            #[cfg(feature = "strategies")]
             Self::Uniform(config) => Box::new(UniformShedder::new(config)?),
-            #[cfg(feature = "strategies")]
             Self::Transfer(config) => Box::new(TransferShedder::new(config)?),
-            #[cfg(feature = "strategies")]
             Self::Global(config) => Box::new(GlobalPlanner::new(config)?),
-            #[cfg(feature = "strategies")]
             Self::Payback(config) => Box::new(PaybackPlanner::new(config)?),
-            #[cfg(feature = "strategies")]
             Self::Greedy(config) => Box::new(GreedyShedder::new(config)?),
         })
     }

@@ -76,7 +76,6 @@ pub use transition::{Context, resolve_change};
 pub(crate) use transition::{Fault, change_row};
 pub use view::{COVERING_MAX, Phase, View};
 
-#[cfg(feature = "pulsar")]
 #[deprecated(note = "moved to `deedbook::pulsar::rules`")]
 #[doc(hidden)]
 pub use crate::pulsar::rules as pulsar;

@@ -2,7 +2,6 @@
 
 use super::{Hits, Measure, Wanted};
 use crate::ids::BrokerId;
-#[cfg(feature = "strategies")]
 use crate::planner::transfer::Skip;
 use std::time::Duration;
 
@@ -160,7 +159,6 @@ pub enum StopReason {
     NotUnevenForLong(Hits),
     /// The strategy skipped the round.
     #[error("{0}")]
-    #[cfg(feature = "strategies")]
     RoundSkipped(Skip),
     /// The round ended before this broker's turn: the cluster was even, or enough brokers had
     /// given.
@@ -295,7 +293,6 @@ impl StopReason {
             Self::BundlesUnknown => "bundles_unknown",
             Self::SoleReportedBundle => "sole_reported_bundle",
             Self::NotUnevenForLong(_) => "not_uneven_for_long",
-            #[cfg(feature = "strategies")]
             Self::RoundSkipped(_) => "round_skipped",
             Self::NotItsTurn => "not_its_turn",
             Self::NearLevel { .. } => "near_level",

@@ -2,7 +2,6 @@
 
 use super::Measure;
 use crate::ids::{BrokerId, Namespace};
-#[cfg(feature = "strategies")]
 use crate::planner::transfer::Uneven;
 
 /// Why a broker should give bundles away, for strategies that do not compare pairs.
@@ -59,7 +58,6 @@ pub enum Trigger {
     },
     /// It is the most loaded of the brokers that have not given yet.
     #[error("{0}")]
-    #[cfg(feature = "strategies")]
     Uneven(Uneven),
     /// It gives in return for a bundle that did not fit otherwise.
     #[error("gives in return for what {to} gives")]
@@ -116,11 +114,8 @@ impl Trigger {
             Self::MostLoaded { .. } => "most_loaded",
             Self::AboveLimit { .. } => "above_limit",
             Self::Busiest { .. } => "busiest",
-            #[cfg(feature = "strategies")]
             Self::Uneven(Uneven::Deviation) => "deviation",
-            #[cfg(feature = "strategies")]
             Self::Uneven(Uneven::Underloaded) => "underloaded",
-            #[cfg(feature = "strategies")]
             Self::Uneven(Uneven::Overloaded) => "overloaded",
             Self::InReturn { .. } => "in_return",
             Self::Hotter { .. } => "hotter",
