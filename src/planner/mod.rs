@@ -5,72 +5,50 @@
 //! protocol, which places bundles that have no chosen broker, and the balancer, which carries plans
 //! out.
 
-pub mod avg;
-mod candidates;
-mod constraints;
-mod context;
-mod demand;
-mod draft;
-mod dry_run;
-mod effect;
-mod error;
-mod explain;
-mod findings;
-pub mod global;
-pub mod greedy;
-mod guard;
-mod kept_bundles;
-mod legality;
-mod load;
-mod mode;
-mod model;
-pub mod overload;
-pub mod payback;
-mod placement;
-mod plan;
-mod profile;
-mod projection;
-mod reason;
-mod rebalancer;
-mod rules;
-mod score;
-mod seconds;
-mod settings;
-mod shedder;
-mod smoother;
-pub mod split;
-mod strategy;
-pub mod threshold;
-mod traffic;
-pub mod transfer;
-mod two_modes;
-pub mod uniform;
-mod unsettled;
+// input/       load reports, constraints and the context of a round
+// strategies/  the shedders, and how to build one from its name and settings
+// engine/      what the strategies share: legality, projections and safety rules
+// output/      plans, findings and the reasons in them
+// placement/   where a bundle without a destination goes
+// split/       which bundles to split, and where
 
-pub use constraints::{Allowed, Constraints, Version};
-pub use context::{Budget, Context};
+mod dry_run;
+mod engine;
+mod error;
+mod input;
+mod output;
+mod placement;
+mod shedder;
+pub mod split;
+mod strategies;
+
 pub use dry_run::{DryRun, DryRunResult, compare};
-pub use effect::Effect;
 pub use error::Error;
-pub use explain::{BundleOutcome, Cause};
-pub use findings::{Findings, Headroom};
-pub use load::{BrokerLoad, BundleLoad, ClusterLoad, Resource, ResourceKind, Smoothed};
-pub use mode::Mode;
+pub use input::constraints::{Allowed, Constraints, Version};
+pub use input::context::{Budget, Context};
+pub use input::load::{BrokerLoad, BundleLoad, ClusterLoad, Resource, ResourceKind, Smoothed};
+pub use input::profile::{Labels, LoadReport, Metric, Profile, Profiles};
+pub use input::score::Weights;
+pub(crate) use input::score::score;
+pub use input::smoother::{Smoother, SmootherConfig};
+pub use input::traffic::Traffic;
+pub use output::effect::Effect;
+pub use output::explain::{BundleOutcome, Cause};
+pub use output::findings::{Findings, Headroom};
+pub use output::plan::{
+    Amount, BrokerVerdict, Move, PairVerdict, Plan, Score, SearchVerdict, Unload,
+};
+pub use output::reason::{DenyReason, Hits, KeepReason, Measure, StopReason, Trigger, Wanted};
 pub use placement::{
     AtRandom, ByPlan, Constrained, InTurn, LeastLoaded, LeastLongTermMessageRate,
     LeastReportedUsage, LeastResourceUsage, Placement, PlacementKind, RoundRobin, Shared, Sticky,
     UsageConfig,
 };
-pub use plan::{Amount, BrokerVerdict, Move, PairVerdict, Plan, Score, SearchVerdict, Unload};
-pub use profile::{Labels, LoadReport, Metric, Profile, Profiles};
-pub use reason::{DenyReason, Hits, KeepReason, Measure, StopReason, Trigger, Wanted};
-pub use score::Weights;
-pub(crate) use score::score;
-pub use settings::Settings;
 pub use shedder::{BoxedClone, Shedder};
-pub use smoother::{Smoother, SmootherConfig};
-pub use strategy::Strategy;
-pub use traffic::Traffic;
+pub use strategies::mode::Mode;
+pub use strategies::settings::Settings;
+pub use strategies::strategy::Strategy;
+pub use strategies::{avg, global, greedy, overload, payback, threshold, transfer, uniform};
 
 #[deprecated(note = "renamed to `DryRun`")]
 #[doc(hidden)]
@@ -80,13 +58,13 @@ pub use dry_run::DryRun as Rehearsal;
 pub use dry_run::DryRunResult as Rehearsed;
 #[deprecated(note = "renamed to `BundleOutcome`")]
 #[doc(hidden)]
-pub use explain::BundleOutcome as Fate;
+pub use output::explain::BundleOutcome as Fate;
 #[deprecated(note = "renamed to `DenyReason`")]
 #[doc(hidden)]
-pub use reason::DenyReason as Barred;
+pub use output::reason::DenyReason as Barred;
 #[deprecated(note = "renamed to `KeepReason`")]
 #[doc(hidden)]
-pub use reason::KeepReason as Kept;
+pub use output::reason::KeepReason as Kept;
 #[deprecated(note = "renamed to `StopReason`")]
 #[doc(hidden)]
-pub use reason::StopReason as Stopped;
+pub use output::reason::StopReason as Stopped;

@@ -5,7 +5,8 @@ use super::expected_loads::ExpectedLoads;
 use super::least_long_term::long_term_messages;
 use super::{Placement, UsageConfig};
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::{BrokerLoad, ClusterLoad, Error, Mode, Weights, score};
+use crate::planner::input::score;
+use crate::planner::{BrokerLoad, ClusterLoad, Error, Mode, Weights};
 use std::collections::BTreeMap;
 
 /// Returns the least loaded candidate, in exact arithmetic. A bundle placed since the last report

@@ -2,7 +2,8 @@
 
 use super::{AtRandom, Placement};
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::{BrokerLoad, ClusterLoad, Mode, Score, Weights, score};
+use crate::planner::input::score;
+use crate::planner::{BrokerLoad, ClusterLoad, Mode, Score, Weights};
 use std::collections::BTreeMap;
 
 /// The assumed load of an unreported bundle, in messages per second.

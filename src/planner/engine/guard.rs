@@ -1,0 +1,228 @@
+//! The safety rules for every plan of a safe mode.
+//!
+//! A bundle moves only if its load is known and usable, no rule keeps it, its destination may have
+//! it, and both brokers are better off afterwards. Each accepted move counts for the checks after
+//! it.
+
+use super::legality::{Legality, ProposedMove};
+use super::projection::{LoadShare, Projection, Scores};
+use crate::ids::{BrokerId, BundleId, IdMap};
+use crate::planner::{
+    BrokerLoad, BundleLoad, ClusterLoad, Constraints, KeepReason, Measure, Move, Weights,
+};
+
+/// Reserves memory for the move of one in this many bundles.
+const MOVING_ONE_OF: usize = 16;
+
+/// The safety rules, and the moves accepted so far.
+#[derive(Debug)]
+pub(crate) struct Guard<'a> {
+    load: &'a ClusterLoad,
+    pub(crate) legality: Legality<'a>,
+    /// The bundles that move. Used for look-ups only, so its order is never visible.
+    moving: IdMap<&'a BundleId, ()>,
+}
+
+/// A broker that may give or receive bundles.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BrokerState<'a> {
+    pub(crate) id: &'a BrokerId,
+    pub(crate) load: &'a BrokerLoad,
+    /// Its load after the moves planned so far.
+    pub(crate) projection: Projection,
+}
+
+/// A bundle that may move.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MovableBundle<'a> {
+    pub(crate) bundle: &'a BundleId,
+    pub(crate) load: &'a BundleLoad,
+    /// The share of its broker's load that it takes along.
+    pub(crate) load_share: LoadShare,
+}
+
+/// The load of two brokers after one more move.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AfterMove {
+    pub(crate) source: Projection,
+    pub(crate) destination: Projection,
+}
+
+impl<'a> BrokerState<'a> {
+    /// Starts with the broker as reported.
+    pub(crate) fn new(id: &'a BrokerId, load: &'a BrokerLoad, weights: Weights) -> Self {
+        let projection = Projection::new(load, weights);
+        Self {
+            id,
+            load,
+            projection,
+        }
+    }
+
+    /// Returns the expected score in points, by the forecast with the higher one.
+    pub(crate) fn score(&self) -> f64 {
+        self.projection.scores().worst()
+    }
+}
+
+impl AfterMove {
+    /// Computes the result of moving a bundle with this load.
+    pub(crate) fn new(
+        source: &Projection,
+        destination: &Projection,
+        load_share: &LoadShare,
+    ) -> Self {
+        Self {
+            source: source.without(load_share),
+            destination: destination.with(load_share),
+        }
+    }
+
+    /// Whether the move is an improvement: the sum of the squares of both scores falls, whether cpu
+    /// and memory follow messages or bytes, and the destination becomes less hot than the source
+    /// was.
+    fn improves_on(&self, source: &Projection, destination: &Projection) -> bool {
+        let imbalance = |a: Scores, b: Scores| a.squared().plus(b.squared());
+        let (hot, cold) = (source.scores(), destination.scores());
+        let (hot_after, cold_after) = (self.source.scores(), self.destination.scores());
+        cold_after.worst() < hot.worst()
+            && imbalance(hot_after, cold_after).improves_on(imbalance(hot, cold))
+    }
+
+    /// Returns the move with this result; `shown` picks the forecast of the scores.
+    pub(crate) fn of(
+        &self,
+        movable: &MovableBundle<'_>,
+        (from, to): (&BrokerId, &BrokerId),
+        shown: impl Fn(Scores) -> f64,
+    ) -> Move {
+        Move {
+            bundle: movable.bundle.clone(),
+            from: from.clone(),
+            to: to.clone(),
+            load: movable.load.short_term,
+            from_score_after: shown(self.source.scores()),
+            to_score_after: shown(self.destination.scores()),
+        }
+    }
+}
+
+impl<'a> Guard<'a> {
+    /// Starts without any moves.
+    pub(crate) fn new(constraints: &'a Constraints, load: &'a ClusterLoad) -> Self {
+        Self {
+            load,
+            legality: Legality::new(constraints, load),
+            moving: IdMap::default(),
+        }
+    }
+
+    /// Returns the rule that keeps a bundle of this load on its broker, whatever the destination.
+    pub(crate) fn keep(&self, bundle: &'a BundleId, load: &BundleLoad) -> Option<KeepReason> {
+        if let Some(rule) = self.legality.keep(bundle) {
+            Some(rule)
+        } else if !load.short_term.is_sound() {
+            Some(KeepReason::UnsoundTraffic)
+        } else if load.short_term.messages() == 0.0 && load.short_term.bytes() == 0.0 {
+            Some(KeepReason::Idle)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the result of moving one more bundle, or the rule that keeps it.
+    pub(crate) fn check(
+        &mut self,
+        movable: &MovableBundle<'a>,
+        from: &BrokerState<'a>,
+        to: &BrokerState<'a>,
+    ) -> Result<AfterMove, KeepReason> {
+        let after = AfterMove::new(&from.projection, &to.projection, &movable.load_share);
+        if after.improves_on(&from.projection, &to.projection) {
+            self.permit(movable, from, to).map(|()| after)
+        } else {
+            Err(KeepReason::WouldNotGain)
+        }
+    }
+
+    /// Checks whether a bundle may go to a broker, whatever the result for the load.
+    pub(crate) fn permit(
+        &mut self,
+        movable: &MovableBundle<'a>,
+        from: &BrokerState<'a>,
+        to: &BrokerState<'a>,
+    ) -> Result<(), KeepReason> {
+        if let Some(barred) = self.legality.bar(movable.proposed(from.id, to.id)) {
+            Err(KeepReason::NoLegalDestination { barred })
+        } else if to.load.bundles.contains_key(movable.bundle) || self.is_moving(movable.bundle) {
+            Err(KeepReason::Disputed)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether a bundle moves already, perhaps away from another broker that lists it too.
+    pub(crate) fn is_moving(&self, bundle: &BundleId) -> bool {
+        self.moving.contains_key(bundle)
+    }
+
+    /// Records a move to a destination.
+    pub(crate) fn record_move(
+        &mut self,
+        movable: &MovableBundle<'a>,
+        from: &'a BrokerId,
+        to: &'a BrokerId,
+    ) {
+        self.record(movable.bundle, movable.load.topics, (from, Some(to)));
+    }
+
+    /// Records that a bundle leaves, to a destination or to one that placement chooses later.
+    pub(crate) fn record(
+        &mut self,
+        bundle: &'a BundleId,
+        topics: u64,
+        (from, to): (&'a BrokerId, Option<&'a BrokerId>),
+    ) {
+        if let Some(to) = to {
+            self.legality.note(ProposedMove {
+                bundle,
+                topics,
+                from,
+                to,
+            });
+        }
+        if self.moving.is_empty() {
+            // With many moves, growing step by step would take longer than everything else.
+            let bundles = self.load.brokers.values().map(|of| of.bundles.len());
+            self.moving.reserve(bundles.sum::<usize>() / MOVING_ONE_OF);
+        }
+        self.moving.insert(bundle, ());
+    }
+
+    /// Undoes the record of a move.
+    pub(crate) fn undo(
+        &mut self,
+        movable: &MovableBundle<'a>,
+        from: &'a BrokerId,
+        to: &'a BrokerId,
+    ) {
+        self.legality.note(movable.proposed(to, from));
+        self.moving.remove(movable.bundle);
+    }
+}
+
+impl<'a> MovableBundle<'a> {
+    const fn proposed(&self, from: &'a BrokerId, to: &'a BrokerId) -> ProposedMove<'a> {
+        ProposedMove {
+            bundle: self.bundle,
+            topics: self.load.topics,
+            from,
+            to,
+        }
+    }
+}
+
+/// Picks the score of one forecast.
+pub(crate) const fn by(follows: Measure) -> impl Fn(Scores) -> f64 {
+    move |scores: Scores| scores.by(follows)
+}

@@ -1,0 +1,170 @@
+//! Checks whether a bundle may move to a broker, and keeps the counts current while a plan grows.
+
+use super::rules::{BrokerCounts, Rules};
+use crate::ids::{BrokerId, BundleId, Namespace};
+use crate::planner::{ClusterLoad, Constraints, DenyReason, KeepReason};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+/// The constraints during one round.
+///
+/// Costs nothing without constraints: counts are made on first use.
+#[derive(Clone, Debug)]
+pub(crate) struct Legality<'a> {
+    constraints: &'a Constraints,
+    load: &'a ClusterLoad,
+    /// The last namespace asked about, and whether it is excluded.
+    asked: Cell<Option<(&'a Namespace, bool)>>,
+    rules: Rules<'a>,
+    /// The counts of the brokers asked about so far.
+    counted: BTreeMap<&'a BrokerId, BrokerCounts>,
+}
+
+/// A move of one bundle that is being checked.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ProposedMove<'a> {
+    pub(crate) bundle: &'a BundleId,
+    pub(crate) topics: u64,
+    pub(crate) from: &'a BrokerId,
+    pub(crate) to: &'a BrokerId,
+}
+
+impl<'a> Legality<'a> {
+    /// Starts with the cluster as reported, before any move.
+    pub(crate) fn new(constraints: &'a Constraints, load: &'a ClusterLoad) -> Self {
+        Self {
+            constraints,
+            load,
+            asked: Cell::new(None),
+            rules: Rules::new(constraints, load.brokers.keys()),
+            counted: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the rule that keeps a bundle on its broker, whatever the destination.
+    #[inline]
+    pub(crate) fn keep(&self, bundle: &'a BundleId) -> Option<KeepReason> {
+        if self.constraints.pinned.contains(bundle) {
+            Some(KeepReason::Pinned)
+        } else if self.excludes(bundle.namespace()) {
+            Some(KeepReason::ExcludedNamespace)
+        } else if self.load.recently_moved.contains(bundle) {
+            Some(KeepReason::RecentlyMoved)
+        } else {
+            None
+        }
+    }
+
+    /// Whether the bundles of a namespace stay. Caches the last answer: bundles mostly come grouped
+    /// by namespace.
+    #[inline]
+    fn excludes(&self, namespace: &'a Namespace) -> bool {
+        match self.asked.get() {
+            Some((asked, excluded)) if asked == namespace => excluded,
+            _ => {
+                let excluded = self.constraints.excludes(namespace);
+                self.asked.set(Some((namespace, excluded)));
+                excluded
+            }
+        }
+    }
+
+    /// Returns the rule that bars a bundle from a broker, if there is one.
+    pub(crate) fn bar(&mut self, proposed: ProposedMove<'a>) -> Option<DenyReason> {
+        let ProposedMove {
+            bundle, from, to, ..
+        } = proposed;
+        let namespace = bundle.namespace();
+        if from == to {
+            return Some(DenyReason::Owner);
+        }
+        if let Some(barred) = self.rules.bar(namespace, to) {
+            return Some(barred);
+        }
+        if self.rules.version(to) < self.rules.version(from) {
+            return Some(DenyReason::OlderVersion);
+        }
+        if let Some(max) = self.constraints.topics_max
+            && self.counts_of(to).topics.saturating_add(proposed.topics) > max
+        {
+            return Some(DenyReason::TooManyTopics { max });
+        }
+        if self.rules.has_group(namespace)
+            && self.relatives(namespace, to) > self.relatives(namespace, from)
+        {
+            return Some(DenyReason::AntiAffinity);
+        }
+        None
+    }
+
+    /// Returns the rule that bars a bundle from the first broker, if every broker is barred.
+    pub(crate) fn bar_everywhere(&mut self, proposed: ProposedMove<'a>) -> Option<DenyReason> {
+        if self.is_free() {
+            return None;
+        }
+        let mut first = None;
+        for to in self.load.brokers.keys().filter(|to| *to != proposed.from) {
+            let barred = self.bar(ProposedMove { to, ..proposed })?;
+            first = first.or(Some(barred));
+        }
+        first
+    }
+
+    /// Whether every bundle may go to every broker.
+    pub(crate) fn is_free(&self) -> bool {
+        let Constraints {
+            drained,
+            allowed,
+            anti_affinity,
+            topics_max,
+            versions,
+            ..
+        } = self.constraints;
+        drained.is_empty()
+            && allowed.is_empty()
+            && anti_affinity.is_empty()
+            && topics_max.is_none()
+            && versions.is_empty()
+    }
+
+    /// Returns the brokers listed for a namespace. `None`: not listed, so it may use all brokers
+    /// that are no namespace's primary.
+    pub(crate) fn listed(
+        &self,
+        namespace: &Namespace,
+    ) -> Option<impl Iterator<Item = &'a BrokerId>> {
+        self.rules.listed(namespace)
+    }
+
+    /// Counts the other namespaces of the same anti-affinity group on a broker.
+    pub(crate) fn relatives(&mut self, namespace: &Namespace, broker: &'a BrokerId) -> usize {
+        self.counts_of(broker);
+        let counts = self.counted.get(broker);
+        counts.map_or(0, |counts| self.rules.relatives(namespace, counts))
+    }
+
+    /// Records a planned move.
+    pub(crate) fn note(&mut self, proposed: ProposedMove<'a>) {
+        let namespace = proposed.bundle.namespace();
+        if !self.rules.is_counted(namespace) {
+            return;
+        }
+        for broker in [proposed.from, proposed.to] {
+            self.counts_of(broker);
+        }
+        if let Some(counts) = self.counted.get_mut(proposed.from) {
+            counts.remove(namespace, proposed.topics);
+        }
+        if let Some(counts) = self.counted.get_mut(proposed.to) {
+            self.rules.add(counts, namespace, proposed.topics);
+        }
+    }
+
+    /// Returns the counts of a broker, made on first use.
+    fn counts_of(&mut self, broker: &'a BrokerId) -> &BrokerCounts {
+        let (load, rules) = (self.load, &self.rules);
+        self.counted
+            .entry(broker)
+            .or_insert_with(|| rules.count(load.brokers.get(broker)))
+    }
+}

@@ -1,0 +1,14 @@
+//! What the strategies share: legality of moves, projected load and safety rules.
+
+pub(super) mod candidates;
+pub(super) mod demand;
+pub(super) mod draft;
+pub(super) mod guard;
+pub(super) mod kept_bundles;
+pub(super) mod legality;
+pub(super) mod model;
+pub(super) mod projection;
+pub(super) mod rebalancer;
+pub(super) mod rules;
+pub(super) mod two_modes;
+pub(super) mod unsettled;

@@ -1,0 +1,324 @@
+//! A cluster on which a strategy makes moves and takes them back.
+
+use super::dimension::{Dimension, Report};
+use super::node::{Gauge, Item, Node};
+use crate::ids::{BrokerId, BundleId, IdMap};
+use crate::planner::engine::legality::{Legality, ProposedMove};
+use crate::planner::{
+    BrokerVerdict, Budget, ClusterLoad, Constraints, KeepReason, Move, Plan, Score, StopReason,
+    Trigger,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The cluster after the moves so far.
+#[derive(Debug)]
+pub(in crate::planner) struct Model<'a> {
+    dimensions: Vec<Dimension>,
+    /// The brokers with a usable report that are not being drained, by name.
+    pub(in crate::planner) nodes: Vec<Node<'a>>,
+    /// Those that may give and get, by the bits of their scores.
+    order: BTreeSet<(u64, usize)>,
+    legality: Legality<'a>,
+    /// The moves so far.
+    pub(in crate::planner) steps: Vec<Step<'a>>,
+    /// Their bundles. Used for look-ups only.
+    moving: IdMap<&'a BundleId, ()>,
+    pub(in crate::planner) moves_max: usize,
+    pub(in crate::planner) plan: Plan,
+}
+
+/// The move of a bundle, by the indexes of two nodes.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::planner) struct Step<'a> {
+    pub(in crate::planner) item: Item<'a>,
+    pub(in crate::planner) from: usize,
+    pub(in crate::planner) to: usize,
+}
+
+impl<'a> Model<'a> {
+    /// Starts without moves.
+    pub(super) fn new(
+        (load, constraints, budget): (&'a ClusterLoad, &'a Constraints, &Budget),
+        dimensions: Vec<Dimension>,
+        nodes: Vec<Node<'a>>,
+    ) -> Self {
+        let mut model = Self {
+            dimensions,
+            nodes: Vec::with_capacity(nodes.len()),
+            order: BTreeSet::new(),
+            legality: Legality::new(constraints, load),
+            steps: Vec::new(),
+            moving: IdMap::default(),
+            moves_max: budget.moves,
+            plan: Plan::default(),
+        };
+        let mut nodes = nodes.into_iter().peekable();
+        for (broker, of) in &load.brokers {
+            let node = nodes.next_if(|node| node.report.id == broker);
+            let mut verdict = BrokerVerdict {
+                score: node
+                    .as_ref()
+                    .map(|node| score(&node.report, &model.dimensions)),
+                smoothed: node.as_ref().map(Node::score),
+                bundles: of.bundles.len(),
+                stopped: Some(StopReason::NoData),
+                ..BrokerVerdict::default()
+            };
+            if constraints.drained.contains(broker) {
+                verdict.stopped = Some(StopReason::Drained);
+            } else if let Some(mut node) = node {
+                verdict.stopped = None;
+                node.moves_left = budget.of(broker);
+                model
+                    .order
+                    .insert((node.score().to_bits(), model.nodes.len()));
+                model.nodes.push(node);
+            }
+            model.plan.brokers.insert(broker.clone(), verdict);
+        }
+        model
+    }
+
+    /// Lets a broker neither give nor get.
+    pub(in crate::planner) fn hold(&mut self, broker: &BrokerId, reason: StopReason) {
+        if let Ok(index) = self.nodes.binary_search_by_key(&broker, |of| of.report.id)
+            && let Some(node) = self.nodes.get_mut(index)
+        {
+            node.moves_left = 0;
+            self.order.remove(&(node.score().to_bits(), index));
+            self.verdict(index).stopped = Some(reason);
+        }
+    }
+
+    /// Counts room as used. `room` turns the points of a background's bursts into those to keep.
+    pub(in crate::planner) fn reserve(&mut self, room: impl Fn(f64) -> f64) {
+        for gauge in self.nodes.iter_mut().flat_map(|of| &mut of.gauges) {
+            gauge.reserve = room(gauge.swell * gauge.slope) / gauge.slope;
+            gauge.usage += gauge.reserve;
+            gauge.fixed += gauge.reserve;
+            gauge.surplus -= gauge.reserve;
+        }
+        let order = self
+            .coldest_first()
+            .map(|of| (self.node(of).score().to_bits(), of));
+        self.order = order.collect();
+    }
+
+    pub(in crate::planner) fn node(&self, index: usize) -> &Node<'a> {
+        self.nodes.get(index).expect("indexes come from this model")
+    }
+
+    /// Returns the nodes that may give and get, coldest first; names decide ties.
+    pub(in crate::planner) fn coldest_first(&self) -> impl DoubleEndedIterator<Item = usize> {
+        self.order.iter().map(|(_, index)| *index)
+    }
+
+    /// Returns the name of a dimension.
+    pub(in crate::planner) fn name(&self, dimension: usize) -> String {
+        self.dimensions
+            .get(dimension)
+            .map_or_else(String::new, |of| of.name.clone())
+    }
+
+    /// Returns the index of a dimension.
+    pub(in crate::planner) fn dimension(&self, name: &str) -> Option<usize> {
+        self.dimensions.iter().position(|of| of.name == name)
+    }
+
+    /// Returns the bundles that are in a burst, each with its rise in one dimension.
+    pub(in crate::planner) fn rises(
+        &self,
+        index: usize,
+    ) -> impl Iterator<Item = (&'a BundleId, f64)> {
+        let bursts = move |of: &&Node<'a>| of.gauges.get(index).is_some_and(|of| of.burst > 0.0);
+        self.nodes.iter().filter(bursts).flat_map(move |node| {
+            node.items().filter_map(move |item| {
+                let level = item.levels.get(index).filter(|of| of.is_held())?;
+                let sample = self.dimensions.get(index)?.amount(
+                    &node.report,
+                    item.bundle,
+                    item.load.map(|of| &of.short_term),
+                )?;
+                Some((item.bundle, sample - level.value())).filter(|of| of.1 > 0.0)
+            })
+        })
+    }
+
+    /// Returns the score of every broker if each dimension were used evenly.
+    pub(in crate::planner) fn level(&self) -> f64 {
+        self.level_of(|_| None)
+    }
+
+    /// The same if some brokers keep an amount, and take no more.
+    pub(in crate::planner) fn level_of(&self, keeps: impl Fn(&Gauge) -> Option<f64>) -> f64 {
+        let of = |dimension: usize| {
+            let gauges = || {
+                self.coldest_first()
+                    .filter_map(|of| self.node(of).gauges.get(dimension))
+            };
+            let usage: f64 = gauges().map(|of| of.usage - keeps(of).unwrap_or(0.0)).sum();
+            let capacity: f64 = gauges()
+                .filter(|of| keeps(of).is_none())
+                .map(|of| 1.0 / of.slope)
+                .sum();
+            if capacity > 0.0 {
+                usage / capacity
+            } else {
+                0.0
+            }
+        };
+        (0..self.dimensions.len()).map(of).fold(0.0, f64::max)
+    }
+
+    /// Returns the reported points of each broker in each dimension.
+    pub(in crate::planner) fn scores(&self) -> BTreeMap<BrokerId, BTreeMap<String, f64>> {
+        let of = |node: &Node<'_>| {
+            let gauges = self.dimensions.iter().zip(&node.gauges);
+            let points =
+                gauges.map(|(it, of)| (it.name.clone(), (of.usage + of.surplus) * of.slope));
+            (node.report.id.clone(), points.collect())
+        };
+        self.nodes.iter().map(of).collect()
+    }
+
+    /// Returns why a node above the level gives.
+    pub(in crate::planner) fn hotter(&self, index: usize, level: f64) -> Trigger {
+        let node = self.node(index);
+        let (metric, points) = (self.name(node.fullest()), node.score());
+        Trigger::Hotter {
+            metric,
+            points,
+            level,
+        }
+    }
+
+    /// Whether the plan holds the most moves allowed.
+    pub(in crate::planner) const fn is_full(&self) -> bool {
+        self.steps.len() >= self.moves_max
+    }
+
+    pub(in crate::planner) fn is_moving(&self, item: &Item<'a>) -> bool {
+        self.moving.contains_key(item.bundle)
+    }
+
+    /// Returns the rule that keeps a bundle on its broker, whatever the destination.
+    pub(in crate::planner) fn keep(&self, item: &Item<'a>) -> Option<KeepReason> {
+        let is_unsound = item.load.is_some_and(|of| !of.short_term.is_sound());
+        self.legality
+            .keep(item.bundle)
+            .or(is_unsound.then_some(KeepReason::UnsoundTraffic))
+    }
+
+    /// Returns the scores of the source and of the destination after a move.
+    pub(in crate::planner) fn after(&self, step: &Step<'a>) -> (f64, f64) {
+        let from = self.node(step.from);
+        let source = from.score_with(from.amounts(&step.item).map(|amount| -amount));
+        (
+            source,
+            self.node(step.to).score_with(from.amounts(&step.item)),
+        )
+    }
+
+    /// Checks a move against the constraints and the budget, whatever it does to the load.
+    pub(in crate::planner) fn permit(&mut self, step: &Step<'a>) -> Result<(), KeepReason> {
+        let (from, to) = (self.node(step.from), self.node(step.to));
+        if let Some(rule) = self.keep(&step.item) {
+            Err(rule)
+        } else if self.is_full() || from.moves_left == 0 || to.moves_left == 0 {
+            Err(KeepReason::CountReached)
+        } else if self.is_moving(&step.item)
+            || to.report.load.bundles.contains_key(step.item.bundle)
+        {
+            Err(KeepReason::Disputed)
+        } else if let Some(barred) = self
+            .legality
+            .bar(self.proposed(&step.item, step.from, step.to))
+        {
+            Err(KeepReason::NoLegalDestination { barred })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Makes a move that is [permitted](Self::permit).
+    pub(in crate::planner) fn make(&mut self, step: Step<'a>) {
+        self.legality
+            .note(self.proposed(&step.item, step.from, step.to));
+        self.moving.insert(step.item.bundle, ());
+        self.shift(&step, 1);
+        self.steps.push(step);
+        let (from, to) = (self.node(step.from), self.node(step.to));
+        self.plan.moves.push(Move {
+            bundle: step.item.bundle.clone(),
+            from: from.report.id.clone(),
+            to: to.report.id.clone(),
+            load: step.item.load.map(|of| of.short_term).unwrap_or_default(),
+            from_score_after: from.score(),
+            to_score_after: to.score(),
+        });
+    }
+
+    /// Takes the last move back, and returns it.
+    pub(in crate::planner) fn undo(&mut self) -> Option<Step<'a>> {
+        let step = self.steps.pop()?;
+        self.plan.moves.pop();
+        self.legality
+            .note(self.proposed(&step.item, step.to, step.from));
+        self.moving.remove(step.item.bundle);
+        self.shift(&step, -1);
+        Some(step)
+    }
+
+    /// Returns the verdict about a node, to extend it.
+    pub(in crate::planner) fn verdict(&mut self, index: usize) -> &mut BrokerVerdict {
+        let broker = self.node(index).report.id.clone();
+        self.plan.brokers.entry(broker).or_default()
+    }
+
+    /// Books a move on both nodes: forward with 1, backward with -1.
+    fn shift(&mut self, step: &Step<'a>, direction: i8) {
+        let amounts: Vec<_> = self.node(step.from).amounts(&step.item).collect();
+        for (index, sign) in [(step.from, -direction), (step.to, direction)] {
+            let Some(node) = self.nodes.get_mut(index) else {
+                continue;
+            };
+            self.order.remove(&(node.score().to_bits(), index));
+            for (gauge, amount) in node.gauges.iter_mut().zip(&amounts) {
+                gauge.usage += f64::from(sign) * amount;
+            }
+            node.moves_left = node.moves_left.saturating_add_signed((-direction).into());
+            self.order.insert((node.score().to_bits(), index));
+        }
+    }
+
+    fn proposed(&self, item: &Item<'a>, from: usize, to: usize) -> ProposedMove<'a> {
+        ProposedMove {
+            bundle: item.bundle,
+            topics: item.load.map_or(0, |of| of.topics),
+            from: self.node(from).report.id,
+            to: self.node(to).report.id,
+        }
+    }
+}
+
+/// Returns the score of a broker as reported.
+fn score(report: &Report<'_>, dimensions: &[Dimension]) -> Score {
+    let mut score = Score {
+        points: 0.0,
+        resource: None,
+        unknown: Vec::new(),
+    };
+    for dimension in dimensions {
+        match dimension
+            .usage(report)
+            .map(|usage| usage * dimension.slope(report))
+        {
+            Some(points) if points > score.points => {
+                (score.points, score.resource) = (points, dimension.resource());
+            }
+            Some(_) => {}
+            None => score.unknown.extend(dimension.resource()),
+        }
+    }
+    score
+}

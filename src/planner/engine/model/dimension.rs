@@ -1,0 +1,241 @@
+//! One number to balance by: a resource, a metric of the application, or the count of bundles.
+
+use crate::ids::{BrokerId, BundleId};
+use crate::planner::input::score;
+use crate::planner::{
+    BrokerLoad, ClusterLoad, Metric, Profile, Profiles, ResourceKind, Traffic, Weights,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most metrics that count, the first by name.
+const METRICS_MAX: usize = 32;
+
+/// The points of the average broker in a dimension without limits.
+const AVERAGE_POINTS: f64 = 50.0;
+
+/// A greater number makes no sense. Sums of smaller ones stay finite in single precision.
+const AMOUNT_MAX: f64 = 1e30;
+
+/// The report of one broker.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::planner) struct Report<'a> {
+    pub(in crate::planner) id: &'a BrokerId,
+    pub(in crate::planner) load: &'a BrokerLoad,
+    pub(in crate::planner) profile: Option<&'a Profile>,
+}
+
+/// One number to balance by.
+#[derive(Clone, Debug)]
+pub(in crate::planner) struct Dimension {
+    pub(in crate::planner) name: String,
+    source: Source,
+    weight: f64,
+    /// The limit of a broker that reports none.
+    limit: f64,
+    /// How the amount of a bundle follows from its traffic; `None` if brokers list the amounts.
+    rates: Option<Rates>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    Resource(ResourceKind),
+    Metric,
+    Count,
+}
+
+/// The usage for each message, byte in, byte out, and bundle.
+#[derive(Clone, Copy, Debug)]
+struct Rates([f64; 4]);
+
+impl<'a> Report<'a> {
+    /// Returns the reports of all brokers, by name.
+    pub(in crate::planner) fn all(load: &'a ClusterLoad, profiles: &'a Profiles) -> Vec<Self> {
+        let report = |(id, load)| {
+            let profile = profiles.get(id).map(|profile| &**profile);
+            Self { id, load, profile }
+        };
+        load.brokers.iter().map(report).collect()
+    }
+
+    /// Returns the value of a label.
+    pub(in crate::planner) fn label(&self, key: &str) -> Option<&'a str> {
+        self.profile?.labels.get(key).map(String::as_str)
+    }
+
+    /// Whether it says enough to take part. A broker that owns bundles and reports none of the
+    /// metrics of the others would seem empty.
+    pub(in crate::planner) fn is_usable(&self, dimensions: &[Dimension]) -> bool {
+        let is_known = |dimension: &Dimension| dimension.usage(self).is_some();
+        let metrics = || dimensions.iter().filter(|of| of.source == Source::Metric);
+        if metrics().next().is_some() {
+            self.load.bundles.is_empty() || metrics().any(is_known)
+        } else {
+            dimensions.iter().any(is_known)
+        }
+    }
+
+    /// Returns the traffic of the broker, or that of its bundles if it reports no usable total.
+    fn traffic(&self) -> Traffic {
+        let total = self.load.traffic;
+        if total.is_sound() && total != Traffic::default() {
+            return total;
+        }
+        let bundles = self.load.bundles.values().flatten();
+        bundles
+            .map(|of| of.short_term)
+            .filter(Traffic::is_sound)
+            .sum()
+    }
+}
+
+impl Dimension {
+    /// Returns all that brokers report and that has a weight; without any, the count of bundles.
+    pub(in crate::planner) fn all(
+        reports: &[Report<'_>],
+        weights: Weights,
+        metric_weights: &BTreeMap<String, f64>,
+    ) -> Vec<Self> {
+        let resources = weights.counted();
+        let resources =
+            resources.map(|(of, weight)| (of.to_string(), Source::Resource(of), weight));
+        let profiles = reports.iter().filter_map(|report| report.profile);
+        let names: BTreeSet<_> = profiles.flat_map(|of| of.metrics.keys()).collect();
+        let weight = |name| metric_weights.get(name).copied().unwrap_or(1.0);
+        let metrics = names.into_iter().filter(|name| weight(*name) > 0.0);
+        let metrics = metrics.map(|name| (name.clone(), Source::Metric, weight(name)));
+        let wanted = resources.chain(metrics.take(METRICS_MAX));
+        let mut all: Vec<_> = wanted.filter_map(|of| Self::new(of, reports)).collect();
+        if all.is_empty() {
+            all.extend(Self::new(("bundles".into(), Source::Count, 1.0), reports));
+        }
+        all
+    }
+
+    /// Returns `None` if no broker reports it.
+    fn new((name, source, weight): (String, Source, f64), reports: &[Report<'_>]) -> Option<Self> {
+        let mut new = Self {
+            name,
+            source,
+            weight,
+            limit: 0.0,
+            rates: None,
+        };
+        let known = reports.iter().filter_map(|of| Some((of, new.usage(of)?)));
+        let known: Vec<_> = known.collect();
+        known.first()?;
+        new.limit = score::average(reports.iter().filter_map(|of| new.limit_of(of)));
+        if new.limit == 0.0 {
+            let average = known.iter().map(|of| of.1).sum::<f64>() / reports.len() as f64;
+            new.limit = (average * 100.0 / AVERAGE_POINTS).max(1.0 / AMOUNT_MAX);
+        }
+        let lists = |report| new.metric(report).is_some_and(|of| !of.bundles.is_empty());
+        new.rates = (!reports.iter().any(lists)).then(|| Rates::fit(source, &known));
+        Some(new)
+    }
+
+    /// Returns the resource, if it is one of the five.
+    pub(super) const fn resource(&self) -> Option<ResourceKind> {
+        match self.source {
+            Source::Resource(kind) => Some(kind),
+            Source::Metric | Source::Count => None,
+        }
+    }
+
+    /// Whether the amounts of bundles are inferred, not reported.
+    pub(super) const fn is_inferred(&self) -> bool {
+        self.rates.is_some()
+    }
+
+    /// Returns what a broker uses; `None` without a usable number.
+    pub(in crate::planner) fn usage(&self, report: &Report<'_>) -> Option<f64> {
+        match self.source {
+            Source::Resource(kind) => {
+                self.limit_of(report)?;
+                sound(report.load.resource(kind)?.usage)
+            }
+            Source::Metric => {
+                let metric = self.metric(report)?;
+                let sum = || metric.bundles.values().filter_map(|of| sound(*of)).sum();
+                sound(metric.usage.unwrap_or_else(sum))
+            }
+            Source::Count => Some(report.load.bundles.len() as f64),
+        }
+    }
+
+    /// Returns the points that one unit makes on a broker.
+    pub(in crate::planner) fn slope(&self, report: &Report<'_>) -> f64 {
+        self.weight * 100.0 / self.limit_of(report).unwrap_or(self.limit)
+    }
+
+    /// Returns the amount of a bundle; `None` without a usable number.
+    #[inline]
+    pub(in crate::planner) fn amount(
+        &self,
+        report: &Report<'_>,
+        bundle: &BundleId,
+        traffic: Option<&Traffic>,
+    ) -> Option<f64> {
+        sound(match self.rates {
+            Some(Rates([.., each])) if each > 0.0 => each,
+            Some(rates) => rates.of(traffic?, 1),
+            None => *self.metric(report)?.bundles.get(bundle)?,
+        })
+    }
+
+    fn limit_of(&self, report: &Report<'_>) -> Option<f64> {
+        let limit = match self.resource() {
+            Some(kind) => report.load.resource(kind)?.limit,
+            None => self.metric(report)?.limit?,
+        };
+        sound(limit).filter(|limit| *limit >= 1.0 / AMOUNT_MAX)
+    }
+
+    fn metric<'a>(&self, report: &Report<'a>) -> Option<&'a Metric> {
+        let profile = report.profile.filter(|_| self.source == Source::Metric)?;
+        profile.metrics.get(&self.name)
+    }
+}
+
+impl Rates {
+    /// Finds the rates of the median broker, so that other programs on a few machines do not count.
+    /// Bandwidth follows its bytes, everything else messages and bytes in equal parts.
+    fn fit(source: Source, usages: &[(&Report<'_>, f64)]) -> Self {
+        let traffics: Vec<_> = usages.iter().map(|(of, _)| of.traffic()).collect();
+        let all: Traffic = traffics.iter().copied().sum();
+        let per = |all: f64| if all > 0.0 { 1.0 / all } else { 0.0 };
+        let shape = Self(match source {
+            _ if source == Source::Count || all == Traffic::default() => [0.0, 0.0, 0.0, 1.0],
+            Source::Resource(ResourceKind::BandwidthIn) => [0.0, 1.0, 0.0, 0.0],
+            Source::Resource(ResourceKind::BandwidthOut) => [0.0, 0.0, 1.0, 0.0],
+            _ => [per(all.messages()), per(all.bytes()), per(all.bytes()), 0.0],
+        });
+        let costs = usages
+            .iter()
+            .zip(&traffics)
+            .filter_map(|((of, usage), traffic)| {
+                let work = shape.of(traffic, of.load.bundles.len());
+                (work > 0.0).then(|| (usage / work, work))
+            });
+        let mut costs: Vec<_> = costs.collect();
+        costs.sort_by(|a, b| a.0.total_cmp(&b.0));
+        // Weighted by work: a nearly idle broker tells little about the cost of a message.
+        let mut half = costs.iter().map(|of| of.1).sum::<f64>() / 2.0;
+        let median = costs.iter().find(|(_, work)| {
+            half -= work;
+            half <= 0.0
+        });
+        Self(shape.0.map(|rate| rate * median.map_or(0.0, |of| of.0)))
+    }
+
+    fn of(self, traffic: &Traffic, bundles: usize) -> f64 {
+        let Self([message, byte_in, byte_out, bundle]) = self;
+        message * traffic.messages()
+            + byte_in * traffic.throughput_in
+            + byte_out * traffic.throughput_out
+            + bundle * bundles as f64
+    }
+}
+
+fn sound(amount: f64) -> Option<f64> {
+    (0.0..=AMOUNT_MAX).contains(&amount).then_some(amount.abs())
+}

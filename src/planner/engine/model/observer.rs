@@ -1,0 +1,41 @@
+//! Makes the model of each round from its reports and from those before.
+
+use super::cluster::Model;
+use super::dimension::{Dimension, Report};
+use super::estimator::Estimator;
+use super::level::Smoothing;
+use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::{ClusterLoad, Constraints, Context, Plan, StopReason, Weights};
+use std::collections::BTreeMap;
+
+/// What a strategy remembers of loads and of its own moves.
+#[derive(Clone, Debug, Default)]
+pub(in crate::planner) struct Observer {
+    estimator: Estimator,
+    unreported: UnreportedMoves,
+}
+
+impl Observer {
+    /// Takes in one round. Brokers whose reports do not show a move yet wait.
+    pub(in crate::planner) fn model<'a>(
+        &'a mut self,
+        (load, constraints, context): (&'a ClusterLoad, &'a Constraints, &'a Context),
+        (weights, metric_weights): (Weights, &BTreeMap<String, f64>),
+        smoothing: Smoothing,
+    ) -> Model<'a> {
+        let reports = Report::all(load, &context.profiles);
+        let dimensions = Dimension::all(&reports, weights, metric_weights);
+        let nodes = self.estimator.observe(&reports, &dimensions, smoothing);
+        let mut model = Model::new((load, constraints, &context.budget), dimensions, nodes);
+        for broker in self.unreported.unsettled(load) {
+            model.hold(&broker, StopReason::Unsettled);
+        }
+        model
+    }
+
+    /// Remembers the moves of a plan until the reports show them.
+    pub(in crate::planner) fn await_reports(&mut self, plan: Plan) -> Plan {
+        self.unreported.add(&plan.moves);
+        plan
+    }
+}

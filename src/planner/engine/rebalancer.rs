@@ -1,0 +1,407 @@
+//! Lets loaded brokers give bundles to brokers with room, in one round of a safe mode.
+//!
+//! The strategy decides which broker gives how much. The rebalancer finds a destination for each
+//! bundle before any leaves, by the rules of the [guard](crate::planner::engine::guard). It considers each bundle of
+//! a giving broker once.
+
+use super::candidates::{Candidate, Candidates};
+use super::demand::Demand;
+use super::draft::Draft;
+use super::guard::{AfterMove, BrokerState, MovableBundle};
+use super::kept_bundles::KeptBundles;
+use super::projection::{Projection, Scores};
+use crate::ids::{BrokerId, Namespace};
+use crate::planner::input::score;
+use crate::planner::{
+    Amount, ClusterLoad, Constraints, KeepReason, Measure, Mode, Plan, StopReason, Traffic,
+    Trigger, Wanted, Weights,
+};
+use std::collections::BTreeSet;
+
+/// The most destinations tried that may have a bundle but would not gain by it.
+const DESTINATIONS_TRIED: usize = 8;
+
+/// The most destinations considered for the bundles of one broker, and for those of all brokers.
+/// Only reached where few brokers may have a bundle although most would gain by it.
+const CHECKS_MAX: u32 = 20_000;
+const CHECKS_MAX_OF_ALL: u32 = 4_000_000;
+
+/// A plan under construction, and the projected load of the cluster.
+#[derive(Debug)]
+pub(crate) struct Rebalancer<'a> {
+    pub(crate) draft: Draft<'a>,
+    /// The brokers that take part, by name.
+    participants: Vec<Participant<'a>>,
+    weights: Weights,
+    rank: Rank,
+    /// The same brokers by rank, whose value is never negative, stored as bits.
+    order: BTreeSet<(u64, usize)>,
+    /// How many destinations may still be considered: for the giving broker, and for all brokers.
+    checks_left: u32,
+    checks_left_of_all: u32,
+}
+
+/// A broker that takes part.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Participant<'a> {
+    pub(crate) index: usize,
+    pub(crate) broker: BrokerState<'a>,
+    /// Its reported score, in points.
+    pub(crate) points: f64,
+    /// Its traffic after the moves planned so far.
+    pub(crate) traffic: Traffic,
+}
+
+/// Which destinations to try first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rank {
+    /// Those with the lowest score.
+    Score,
+    /// Those with the least traffic.
+    Traffic(Measure),
+}
+
+impl Participant<'_> {
+    /// Returns the demand for points of this broker's score: at most `most`, stopping at `enough`.
+    pub(crate) fn demand(&self, most: f64, enough: f64) -> Demand {
+        Demand::of_points(&self.broker.load.traffic, self.points, [most, enough])
+    }
+}
+
+impl<'a> Rebalancer<'a> {
+    /// Starts without any moves. Brokers that are drained, unsettled or without a usable report
+    /// take no part.
+    pub(crate) fn new(
+        load: &'a ClusterLoad,
+        constraints: &'a Constraints,
+        weights: Weights,
+        unsettled: &BTreeSet<BrokerId>,
+    ) -> Self {
+        let mut draft = Draft::new(load, constraints, |of| {
+            score::score(of, weights, Mode::Safe)
+        });
+        let mut brokers = Vec::with_capacity(load.brokers.len());
+        for (broker, of, _) in draft.scored_brokers(unsettled) {
+            if of.traffic.is_sound() {
+                brokers.push(BrokerState::new(broker, of, weights));
+            } else {
+                let id = broker.clone();
+                draft.stop(broker, StopReason::UnsoundTraffic { broker: id });
+            }
+        }
+        Self::continuing(draft, brokers.into_iter(), weights)
+    }
+
+    /// Continues a plan. `brokers` are the brokers that take part, with the moves so far, by name.
+    pub(crate) fn continuing(
+        draft: Draft<'a>,
+        brokers: impl Iterator<Item = BrokerState<'a>>,
+        weights: Weights,
+    ) -> Self {
+        let participant = |(index, broker): (usize, BrokerState<'a>)| Participant {
+            index,
+            broker,
+            points: broker.score(),
+            traffic: broker.load.traffic,
+        };
+        let participants = brokers.enumerate().map(participant).collect();
+        let mut rebalancer = Self {
+            draft,
+            participants,
+            weights,
+            rank: Rank::Score,
+            order: BTreeSet::new(),
+            checks_left: 0,
+            checks_left_of_all: CHECKS_MAX_OF_ALL,
+        };
+        rebalancer.rank_by(Rank::Score);
+        rebalancer
+    }
+
+    /// Excludes the brokers for which `condition` returns a reason.
+    pub(crate) fn exclude(&mut self, condition: impl Fn(&Participant<'a>) -> Option<StopReason>) {
+        let mut participants = std::mem::take(&mut self.participants);
+        participants.retain(|participant| match condition(participant) {
+            Some(stopped) => {
+                self.draft.stop(participant.broker.id, stopped);
+                false
+            }
+            None => true,
+        });
+        for (index, participant) in participants.iter_mut().enumerate() {
+            participant.index = index;
+        }
+        self.participants = participants;
+        self.rank_by(self.rank);
+    }
+
+    /// Changes which destinations to try first.
+    pub(crate) fn rank_by(&mut self, rank: Rank) {
+        self.rank = rank;
+        let order = self
+            .participants
+            .iter()
+            .map(|participant| (self.key(participant), participant.index));
+        self.order = order.collect();
+    }
+
+    /// Returns the brokers that take part, by name.
+    pub(crate) fn participants(&self) -> &[Participant<'a>] {
+        &self.participants
+    }
+
+    /// Returns the first broker by rank; names decide ties.
+    pub(crate) fn coldest(&self) -> Option<&Participant<'a>> {
+        self.participants.get(self.order.first()?.1)
+    }
+
+    /// Returns the brokers by reported score, highest first; names decide ties.
+    pub(crate) fn hottest_first(&self) -> Vec<Participant<'a>> {
+        let mut participants = self.participants.clone();
+        participants.sort_by(|a, b| b.points.total_cmp(&a.points));
+        participants
+    }
+
+    /// Lets a triggered broker give, if its demand is worth a move. Returns the traffic given, per
+    /// second.
+    pub(crate) fn relieve(
+        &mut self,
+        participant: &Participant<'a>,
+        trigger: Trigger,
+        demand: Demand,
+    ) -> f64 {
+        let broker = participant.broker.id;
+        self.draft.trigger(broker, trigger);
+        let wanted = Wanted {
+            measure: demand.measure,
+            amount: demand.enough,
+            minimum: demand.minimum,
+        };
+        if wanted.amount < wanted.minimum {
+            self.draft.stop(broker, StopReason::TooLittle { wanted });
+            return 0.0;
+        }
+        self.give(participant, demand)
+    }
+
+    /// Lets a broker give bundles, the biggest one that fits first. Each goes to the first
+    /// destination that may have it, if both brokers are better off. Records why the other bundles
+    /// stay. Returns the traffic given, per second.
+    fn give(&mut self, participant: &Participant<'a>, demand: Demand) -> f64 {
+        let mut kept_bundles =
+            KeptBundles::new(self.draft.explained, participant.broker.load.bundles.len());
+        let mut candidates =
+            Candidates::new(participant.broker.load, demand.measure, &mut kept_bundles);
+        let mut amount = Amount {
+            measure: demand.measure,
+            wanted: demand.amount,
+            reached: 0.0,
+        };
+        let mut count = 0;
+        self.checks_left = CHECKS_MAX.min(self.checks_left_of_all);
+        self.checks_left_of_all -= self.checks_left;
+        // A bundle takes along its share of the reported load, not of the projected one.
+        let reported = Projection::new(participant.broker.load, self.weights);
+        while let Some(candidate) = candidates.next(demand.room(&amount, count)) {
+            let Candidate { bundle, load, .. } = candidate;
+            let kept = self.draft.guard.keep(bundle, load);
+            let outcome = match kept.or_else(|| demand.keep(&candidate, &amount, count)) {
+                Some(rule) => Err(rule),
+                None => {
+                    let load_share = reported.load_share_of(&load.short_term);
+                    let movable = MovableBundle {
+                        bundle,
+                        load,
+                        load_share,
+                    };
+                    let found =
+                        self.find_destination(participant.index, &movable, demand.limit_points);
+                    found.map(|(to, after)| self.make_move(participant.index, to, &movable, &after))
+                }
+            };
+            match outcome {
+                Ok(()) => {
+                    amount.reached += candidate.traffic;
+                    count += 1;
+                }
+                Err(rule) => kept_bundles.add(bundle, rule),
+            }
+        }
+        self.checks_left_of_all += self.checks_left;
+        if let Some(verdict) = self.draft.verdict(participant.broker.id) {
+            verdict.stopped = match participant.broker.load.bundles.len() {
+                _ if count > 0 => None,
+                0 => Some(StopReason::NoBundles),
+                _ => Some(kept_bundles.stopped(amount)),
+            };
+            verdict.amount = Some(amount);
+            verdict.kept = kept_bundles.explained();
+        }
+        amount.reached
+    }
+
+    /// Moves one bundle of a broker to the first destination that may have it, if both are better
+    /// off. Returns whether there is one.
+    pub(crate) fn move_one(&mut self, from: &BrokerId, movable: &MovableBundle<'a>) -> bool {
+        let Some(from) = self.participant(from).map(|participant| participant.index) else {
+            return false;
+        };
+        self.checks_left = CHECKS_MAX.min(self.checks_left_of_all);
+        self.checks_left_of_all -= self.checks_left;
+        let found = self.find_destination(from, movable, f64::INFINITY);
+        self.checks_left_of_all += self.checks_left;
+        if let Ok((to, after)) = &found {
+            self.make_move(from, *to, movable, after);
+        }
+        found.is_ok()
+    }
+
+    /// Returns a broker that takes part.
+    fn participant(&self, id: &BrokerId) -> Option<&Participant<'a>> {
+        let found = self
+            .participants
+            .binary_search_by(|participant| participant.broker.id.cmp(id));
+        self.participants.get(found.ok()?)
+    }
+
+    /// Finds the first destination that may have a bundle, so that both brokers are better off.
+    fn find_destination(
+        &mut self,
+        from: usize,
+        movable: &MovableBundle<'a>,
+        limit_points: f64,
+    ) -> Result<(usize, AfterMove), KeepReason> {
+        let Some(listed) = self.listed(movable.bundle.namespace()) else {
+            let order = std::mem::take(&mut self.order);
+            let found = self.first_destination(from, movable, limit_points, order.iter());
+            self.order = order;
+            return found;
+        };
+        match self.first_destination(from, movable, limit_points, listed.iter()) {
+            Err(KeepReason::WouldNotGain) => {
+                // If another broker would gain but may not have it, that reason tells more.
+                let coldest = self.order.first().copied();
+                self.first_destination(from, movable, limit_points, coldest.iter())
+            }
+            found => found,
+        }
+    }
+
+    /// Tries destinations in this order.
+    fn first_destination<'o>(
+        &mut self,
+        from: usize,
+        movable: &MovableBundle<'a>,
+        limit_points: f64,
+        order: impl Iterator<Item = &'o (u64, usize)>,
+    ) -> Result<(usize, AfterMove), KeepReason> {
+        let giver = self.participants.get(from).ok_or(KeepReason::NoData)?;
+        let mut rule = KeepReason::WouldNotGain;
+        let mut tried = 0;
+        for &(key, index) in order {
+            let Some(taker) = self.participants.get(index).filter(|_| index != from) else {
+                continue;
+            };
+            let hotter = self.rank == Rank::Score && f64::from_bits(key) >= giver.broker.score();
+            if hotter || tried == DESTINATIONS_TRIED {
+                break;
+            }
+            if self.checks_left == 0 {
+                return Err(KeepReason::NotReached);
+            }
+            self.checks_left -= 1;
+            let checked = self
+                .draft
+                .guard
+                .check(movable, &giver.broker, &taker.broker);
+            let refused = match checked {
+                Ok(after) if after.destination.scores().worst() < limit_points => {
+                    return Ok((index, after));
+                }
+                Ok(_) => KeepReason::NoRoom,
+                Err(refused) => refused,
+            };
+            // Barred brokers cost little to check. Give up after some that would not gain.
+            tried += usize::from(matches!(
+                refused,
+                KeepReason::WouldNotGain | KeepReason::NoRoom
+            ));
+            if rule == KeepReason::WouldNotGain {
+                rule = refused;
+            }
+        }
+        Err(rule)
+    }
+
+    /// Returns the brokers listed for a namespace, by rank; `None` if none are listed.
+    fn listed(&self, namespace: &Namespace) -> Option<Vec<(u64, usize)>> {
+        let listed = self.draft.guard.legality.listed(namespace)?;
+        let participants = listed.filter_map(|id| self.participant(id));
+        let mut listed: Vec<_> = participants
+            .map(|participant| (self.key(participant), participant.index))
+            .collect();
+        listed.sort_unstable();
+        Some(listed)
+    }
+
+    /// Records a move, and updates both brokers.
+    fn make_move(
+        &mut self,
+        from: usize,
+        to: usize,
+        movable: &MovableBundle<'a>,
+        after: &AfterMove,
+    ) {
+        let id = |index: usize| {
+            self.participants
+                .get(index)
+                .map(|participant| participant.broker.id)
+        };
+        let (Some(from_id), Some(to_id)) = (id(from), id(to)) else {
+            return;
+        };
+        self.draft.guard.record_move(movable, from_id, to_id);
+        let planned = after.of(movable, (from_id, to_id), Scores::worst);
+        self.draft.plan.moves.push(planned);
+        let traffic = movable.load.short_term;
+        for (index, projection, sign) in [(from, after.source, -1.0), (to, after.destination, 1.0)]
+        {
+            let Some(participant) = self.participants.get(index).copied() else {
+                continue;
+            };
+            self.order.remove(&(self.key(&participant), index));
+            if let Some(participant) = self.participants.get_mut(index) {
+                participant.broker.projection = projection;
+                participant.traffic = changed(&participant.traffic, &traffic, sign);
+            }
+            if let Some(participant) = self.participants.get(index) {
+                self.order.insert((self.key(participant), index));
+            }
+        }
+    }
+
+    /// Returns the rank of a broker, as bits.
+    fn key(&self, participant: &Participant<'_>) -> u64 {
+        let key = match self.rank {
+            Rank::Score => participant.broker.score(),
+            Rank::Traffic(measure) => measure.of(&participant.traffic),
+        };
+        key.max(0.0).to_bits()
+    }
+
+    /// Returns the finished plan.
+    pub(crate) fn finish(self) -> Plan {
+        self.draft.finish()
+    }
+}
+
+/// Adds traffic, or subtracts it with a negative sign.
+fn changed(traffic: &Traffic, by: &Traffic, sign: f64) -> Traffic {
+    let change = |a: f64, b: f64| (a + sign * b).max(0.0);
+    Traffic {
+        message_rate_in: change(traffic.message_rate_in, by.message_rate_in),
+        message_rate_out: change(traffic.message_rate_out, by.message_rate_out),
+        throughput_in: change(traffic.throughput_in, by.throughput_in),
+        throughput_out: change(traffic.throughput_out, by.throughput_out),
+    }
+}

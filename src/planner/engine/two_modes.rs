@@ -1,0 +1,94 @@
+//! Code that the strategies share: checks of their settings, constructors, and rounds in two modes.
+
+/// Generates `check` for settings: every listed number must be finite and not negative.
+macro_rules! check_numbers {
+    ($config:ty: $($number:ident),+ $(; $weights:ident)?) => {
+        impl $config {
+            /// Checks that every number is usable.
+            ///
+            /// # Errors
+            ///
+            /// [`Error::OutOfRange`](crate::planner::Error::OutOfRange) for the first number that
+            /// is negative or not finite.
+            pub fn check(&self) -> Result<(), $crate::planner::Error> {
+                let numbers = [$((stringify!($number), self.$number)),+];
+                $(let numbers = numbers.into_iter().chain(self.$weights.settings());)?
+                $crate::planner::Error::unless_usable(numbers)
+            }
+        }
+    };
+}
+
+/// Generates the constructor of a strategy and the access to its settings.
+macro_rules! with_settings {
+    ($shedder:ident) => {
+        impl $shedder {
+            /// Creates the strategy, without memory of earlier rounds.
+            ///
+            /// # Errors
+            ///
+            /// [`Error::OutOfRange`](crate::planner::Error::OutOfRange) if the configuration holds
+            /// an unusable number.
+            pub fn new(config: Config) -> Result<Self, $crate::planner::Error> {
+                config.check()?;
+                Ok(Self {
+                    config,
+                    ..Self::default()
+                })
+            }
+
+            /// Returns the settings.
+            #[must_use]
+            pub const fn config(&self) -> &Config {
+                &self.config
+            }
+        }
+    };
+}
+
+/// Generates everything that strategies with two modes have in common, [`Shedder`] included.
+///
+/// The strategy itself provides `decide_safely`, which lets brokers give, and
+/// `decide_like_reference`, which sheds without destinations. The second argument gives the weights
+/// of the scores.
+///
+/// [`Shedder`]: crate::planner::Shedder
+macro_rules! two_modes {
+    ($shedder:ident, $config:pat => $weights:expr) => {
+        $crate::planner::engine::two_modes::with_settings!($shedder);
+
+        impl $crate::planner::Shedder for $shedder {
+            fn plan(
+                &mut self,
+                load: &$crate::planner::ClusterLoad,
+                constraints: &$crate::planner::Constraints,
+            ) -> $crate::planner::Plan {
+                use $crate::planner::engine::{draft::Draft, rebalancer::Rebalancer};
+                use $crate::planner::{Mode, score};
+                let $config = &self.config;
+                let weights = $weights;
+                match self.config.mode {
+                    Mode::Safe => {
+                        let unsettled = self.unreported.unsettled(load);
+                        let mut rebalancer =
+                            Rebalancer::new(load, constraints, weights, &unsettled);
+                        rebalancer.draft.explained = self.config.explain_bundles;
+                        self.decide_safely(&mut rebalancer);
+                        let plan = rebalancer.finish();
+                        self.unreported.add(&plan.moves);
+                        plan
+                    }
+                    Mode::Reference => {
+                        let mut draft =
+                            Draft::new(load, constraints, |of| score(of, weights, Mode::Reference));
+                        draft.explained = self.config.explain_bundles;
+                        self.decide_like_reference(&mut draft);
+                        draft.finish()
+                    }
+                }
+            }
+        }
+    };
+}
+
+pub(crate) use {check_numbers, two_modes, with_settings};

@@ -1,0 +1,79 @@
+//! What a round knows beside the load and the constraints.
+
+use crate::ids::{BrokerId, BundleId};
+use crate::planner::{ClusterLoad, LoadReport, Profiles};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What a round knows beside the load and the constraints. The balancer fills it in.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Context {
+    /// The metrics, labels and move costs that brokers report.
+    pub profiles: Profiles,
+    /// How long the last hand-over of a bundle took, with its hooks.
+    pub hand_overs: BTreeMap<BundleId, Duration>,
+    /// How many moves the plan may hold.
+    pub budget: Budget,
+    /// The time since the round before; `None` if it is unknown.
+    pub elapsed: Option<Duration>,
+    /// The time since this leader's first round; `None` takes the first reports for lasting load.
+    pub observed: Option<Duration>,
+}
+
+/// How many more moves may begin. Default: any number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Budget {
+    /// In the whole cluster.
+    pub moves: usize,
+    /// From or to each broker. An unlisted broker has no limit.
+    pub brokers: BTreeMap<BrokerId, usize>,
+}
+
+impl Context {
+    /// Divides the reports of all brokers into the two inputs of
+    /// [`Shedder::plan_with`](crate::planner::Shedder::plan_with).
+    #[must_use]
+    pub fn split(reports: impl IntoIterator<Item = (BrokerId, LoadReport)>) -> (ClusterLoad, Self) {
+        let (mut cluster, mut context) = (ClusterLoad::default(), Self::default());
+        for (broker, LoadReport { load, profile }) in reports {
+            cluster.brokers.insert(broker.clone(), load);
+            context.profiles.insert(broker, Arc::new(profile));
+        }
+        (cluster, context)
+    }
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self {
+            moves: usize::MAX,
+            brokers: BTreeMap::new(),
+        }
+    }
+}
+
+impl Budget {
+    /// Returns how many more moves may leave or reach a broker.
+    #[must_use]
+    pub fn of(&self, broker: &BrokerId) -> usize {
+        self.brokers.get(broker).copied().unwrap_or(usize::MAX)
+    }
+
+    /// Pays for one move. Returns false, and pays nothing, if the budget does not cover it.
+    pub(crate) fn spend(&mut self, from: &BrokerId, to: Option<&BrokerId>) -> bool {
+        let ends = || to.into_iter().chain([from]);
+        if self.moves == 0 || ends().any(|broker| self.of(broker) == 0) {
+            return false;
+        }
+        self.moves -= 1;
+        for broker in ends() {
+            if let Some(left) = self.brokers.get_mut(broker) {
+                *left = left.saturating_sub(1);
+            }
+        }
+        true
+    }
+}

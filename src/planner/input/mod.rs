@@ -1,0 +1,9 @@
+//! The input of a round: load reports, constraints and context.
+
+pub(super) mod constraints;
+pub(super) mod context;
+pub(super) mod load;
+pub(super) mod profile;
+pub(super) mod score;
+pub(super) mod smoother;
+pub(super) mod traffic;

@@ -1,0 +1,115 @@
+//! What a broker reports beside the five resources: its own numbers, its labels, and move costs.
+
+use crate::ids::{BrokerId, BundleId};
+use crate::planner::BrokerLoad;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Where a broker stands or what it is, such as `zone` = `eu-1a`.
+pub type Labels = BTreeMap<String, String>;
+
+/// The profile of each broker that has one.
+pub type Profiles = BTreeMap<BrokerId, Arc<Profile>>;
+
+/// What a broker reports beside its [`BrokerLoad`]. [`LoadReport`] builds both.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Profile {
+    /// Its labels.
+    pub labels: Labels,
+    /// The numbers that the application balances by, by name.
+    pub metrics: BTreeMap<String, Metric>,
+    /// For how many seconds a move disturbs a bundle: state to load, clients to reconnect.
+    pub move_seconds: BTreeMap<BundleId, f64>,
+}
+
+/// One of the application's numbers on one broker, in a unit that all brokers share.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Metric {
+    /// How much the broker can bear. Default: the average limit of the others. If no broker has a
+    /// limit, the average broker stands at 50 points.
+    pub limit: Option<f64>,
+    /// How much the whole broker bears. Default: the sum of its bundles.
+    pub usage: Option<f64>,
+    /// The amount of each bundle. If no broker lists any, bundles share the usage by their traffic
+    /// or, without traffic, equally.
+    pub bundles: BTreeMap<BundleId, f64>,
+}
+
+/// Everything that one broker reports.
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::planner::LoadReport;
+///
+/// let bundle = "acme/chat/0x00000000_0xffffffff".parse()?;
+/// let report = LoadReport::new()
+///     .label("zone", "eu-1a")
+///     .limit("connections", 10_000.0)
+///     .amounts("connections", [(bundle, 700.0)]);
+/// assert_eq!(report.load.bundles.len(), 1);
+/// # Ok::<(), deedbook::ids::Error>(())
+/// ```
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+#[must_use]
+pub struct LoadReport {
+    /// The five resources, the traffic, and the bundles that the broker owns.
+    pub load: BrokerLoad,
+    /// The rest.
+    pub profile: Profile,
+}
+
+impl From<BrokerLoad> for LoadReport {
+    fn from(load: BrokerLoad) -> Self {
+        let profile = Profile::default();
+        Self { load, profile }
+    }
+}
+
+impl LoadReport {
+    /// Starts a report that says nothing.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Gives the broker a label.
+    pub fn label(mut self, key: &str, value: &str) -> Self {
+        self.profile.labels.insert(key.into(), value.into());
+        self
+    }
+
+    /// Says how much of a metric each bundle bears, and lists the bundles as the broker's own.
+    pub fn amounts(mut self, name: &str, of: impl IntoIterator<Item = (BundleId, f64)>) -> Self {
+        let metric = self.profile.metrics.entry(name.into()).or_default();
+        for (bundle, amount) in of {
+            self.load.bundles.entry(bundle.clone()).or_default();
+            metric.bundles.insert(bundle, amount);
+        }
+        self
+    }
+
+    /// Sets the [limit](Metric::limit) of a metric.
+    pub fn limit(mut self, name: &str, limit: f64) -> Self {
+        self.profile.metrics.entry(name.into()).or_default().limit = Some(limit);
+        self
+    }
+
+    /// Sets the [usage](Metric::usage) of a metric.
+    pub fn usage(mut self, name: &str, usage: f64) -> Self {
+        self.profile.metrics.entry(name.into()).or_default().usage = Some(usage);
+        self
+    }
+
+    /// Says for how long a move disturbs a bundle.
+    pub fn move_cost(mut self, bundle: BundleId, cost: Duration) -> Self {
+        self.profile.move_seconds.insert(bundle, cost.as_secs_f64());
+        self
+    }
+}

@@ -1,0 +1,179 @@
+//! What a plan says about one bundle.
+
+use crate::ids::{BrokerId, BundleId};
+use crate::planner::{
+    ClusterLoad, KeepReason, Move, PairVerdict, Plan, SearchVerdict, StopReason, Trigger, Unload,
+};
+use std::fmt;
+
+/// What happens to one bundle, and why.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum BundleOutcome<'p> {
+    /// It moves.
+    Moves {
+        /// The move.
+        planned: &'p Move,
+        /// Why its owner gives bundles away; `None` if the plan does not say.
+        because: Option<Cause<'p>>,
+    },
+    /// It leaves its owner, and placement chooses the destination.
+    Leaves {
+        /// The unload.
+        planned: &'p Unload,
+        /// Why its owner gives bundles away; `None` if the plan does not say.
+        because: Option<Cause<'p>>,
+    },
+    /// It was considered, and a rule keeps it.
+    Kept {
+        /// The owner.
+        owner: &'p BrokerId,
+        /// The rule.
+        rule: &'p KeepReason,
+    },
+    /// It was not considered, because its owner gives nothing away.
+    OwnerGivesNothing {
+        /// The owner.
+        owner: &'p BrokerId,
+        /// The rule that stopped the owner.
+        rule: &'p StopReason,
+    },
+    /// It stays, and the plan does not say why: the strategy was not to explain single bundles.
+    Unexplained {
+        /// The owner.
+        owner: &'p BrokerId,
+    },
+    /// No broker reports it.
+    Unknown,
+}
+
+/// Why a broker gives bundles away.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Cause<'p> {
+    /// Its load, compared with all brokers.
+    Trigger(&'p Trigger),
+    /// Its load, compared with one other broker.
+    Pair(&'p PairVerdict),
+    /// A search for the best plan for the whole cluster.
+    Search(&'p SearchVerdict),
+}
+
+impl Plan {
+    /// Returns what happens to a bundle of the cluster that this plan was made for, and why.
+    #[must_use]
+    pub fn outcome<'p>(&'p self, bundle: &BundleId, load: &'p ClusterLoad) -> BundleOutcome<'p> {
+        if let Some(planned) = self.moves.iter().find(|one| one.bundle == *bundle) {
+            let because = self.cause(&planned.from);
+            return BundleOutcome::Moves { planned, because };
+        }
+        if let Some(planned) = self.unloads.iter().find(|one| one.bundle == *bundle) {
+            let because = self.cause(&planned.from);
+            return BundleOutcome::Leaves { planned, because };
+        }
+        let mut owners = load.brokers.iter();
+        let Some((owner, _)) = owners.find(|(_, of)| of.bundles.contains_key(bundle)) else {
+            return BundleOutcome::Unknown;
+        };
+        let Some(verdict) = self.brokers.get(owner) else {
+            return BundleOutcome::Unexplained { owner };
+        };
+        let mut kept = verdict.kept.iter();
+        if let Some((_, rule)) = kept.find(|(kept, _)| kept == bundle) {
+            return BundleOutcome::Kept { owner, rule };
+        }
+        match &verdict.stopped {
+            Some(rule) => BundleOutcome::OwnerGivesNothing { owner, rule },
+            None => BundleOutcome::Unexplained { owner },
+        }
+    }
+
+    #[deprecated(note = "renamed to `outcome`")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fate<'p>(&'p self, bundle: &BundleId, load: &'p ClusterLoad) -> BundleOutcome<'p> {
+        self.outcome(bundle, load)
+    }
+
+    /// Returns why a broker gives bundles away; `None` if it gives none.
+    #[must_use]
+    pub fn cause(&self, broker: &BrokerId) -> Option<Cause<'_>> {
+        let verdict = self.brokers.get(broker)?;
+        if verdict.stopped.is_some() {
+            return None;
+        }
+        if let Some(search) = &self.search {
+            return Some(Cause::Search(search));
+        }
+        let pair = self.pairs.iter().find(|pair| pair.hot == *broker);
+        let trigger = verdict.triggered.as_ref().map(Cause::Trigger);
+        trigger.or(pair.map(Cause::Pair))
+    }
+}
+
+impl BundleOutcome<'_> {
+    /// Returns a short name that never changes between releases: `moves`, `leaves`, `unexplained`,
+    /// `unknown`, or the name of the rule that keeps the bundle or stopped its owner, such as
+    /// `pinned`.
+    #[must_use]
+    pub const fn rule(&self) -> &'static str {
+        match self {
+            Self::Moves { .. } => "moves",
+            Self::Leaves { .. } => "leaves",
+            Self::Kept { rule, .. } => rule.rule(),
+            Self::OwnerGivesNothing { rule, .. } => rule.rule(),
+            Self::Unexplained { .. } => "unexplained",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+impl fmt::Display for BundleOutcome<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let why = |f: &mut fmt::Formatter<'_>, because: &Option<Cause<'_>>| match because {
+            Some(cause) => write!(f, ", because {cause}"),
+            None => Ok(()),
+        };
+        match self {
+            Self::Moves { planned, because } => {
+                let Move { from, to, .. } = planned;
+                write!(f, "moves from {from} to {to}")?;
+                why(f, because)
+            }
+            Self::Leaves { planned, because } => {
+                write!(f, "leaves {}", planned.from)?;
+                why(f, because)
+            }
+            Self::Kept { owner, rule } => write!(f, "stays on {owner}: {rule}"),
+            Self::OwnerGivesNothing { owner, rule } => {
+                write!(f, "stays on {owner}, which gives nothing: {rule}")
+            }
+            Self::Unexplained { owner } => {
+                write!(
+                    f,
+                    "stays on {owner}; the plan does not explain single bundles"
+                )
+            }
+            Self::Unknown => f.write_str("no report has it"),
+        }
+    }
+}
+
+impl fmt::Display for Cause<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Trigger(trigger) => write!(f, "its owner stands out: {trigger}"),
+            Self::Pair(pair) => write!(
+                f,
+                "its owner stood {:.1} points above {}: {} rounds over the low threshold, {} over \
+                 the high one",
+                pair.difference, pair.cold, pair.low, pair.high
+            ),
+            Self::Search(search) => write!(
+                f,
+                "all brokers should stand near {:.1} points, for as little moved load as can be",
+                search.level
+            ),
+        }
+    }
+}

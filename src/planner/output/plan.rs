@@ -1,0 +1,202 @@
+//! What should move, and the rule that keeps everything else.
+
+use crate::ids::{BrokerId, BundleId};
+use crate::planner::{Hits, KeepReason, Measure, ResourceKind, StopReason, Traffic, Trigger};
+use serde::ser::SerializeMap;
+use serde::{Serialize, Serializer};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The result of one round: the moves, and the reason for every decision.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Plan {
+    /// The moves, in the order in which to carry them out: for each pair of brokers the biggest
+    /// bundle first, then the bundles that the colder broker of a pair may not have.
+    pub moves: Vec<Move>,
+    /// Bundles that should leave their broker, in the order chosen; placement picks the
+    /// destinations. Used by strategies that choose none.
+    pub unloads: Vec<Unload>,
+    /// The verdict about each broker.
+    pub brokers: BTreeMap<BrokerId, BrokerVerdict>,
+    /// The verdict about each pair, the largest difference first.
+    pub pairs: Vec<PairVerdict>,
+    /// The global planner's verdict about the whole cluster, if it searched.
+    pub search: Option<SearchVerdict>,
+}
+
+/// A bundle that should move to a certain destination.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Move {
+    /// The bundle.
+    pub bundle: BundleId,
+    /// The owner.
+    pub from: BrokerId,
+    /// The destination.
+    pub to: BrokerId,
+    /// The traffic of the bundle. Serialized as its sums, `message_rate` and `throughput`.
+    #[serde(flatten, serialize_with = "serialize_sums")]
+    pub load: Traffic,
+    /// The expected score of the source after this move and those before it, in points.
+    pub from_score_after: f64,
+    /// The expected score of the destination after this move and those before it, in points.
+    pub to_score_after: f64,
+}
+
+/// A bundle that should leave its broker; placement chooses the destination.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Unload {
+    /// The bundle.
+    pub bundle: BundleId,
+    /// The owner.
+    pub from: BrokerId,
+    /// The traffic of the bundle. Serialized as its sums, `message_rate` and `throughput`.
+    #[serde(flatten, serialize_with = "serialize_sums")]
+    pub load: Traffic,
+}
+
+/// How loaded a broker is: 100 points are a fully used resource.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Score {
+    /// The weighted percentage of the fullest resource; more than 100 is possible.
+    pub points: f64,
+    /// The resource with that percentage; `None` if all of them stand at zero.
+    pub resource: Option<ResourceKind>,
+    /// Resources without a usable report.
+    pub unknown: Vec<ResourceKind>,
+}
+
+/// The verdict about one broker.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct BrokerVerdict {
+    /// How loaded it is; `None` without any usable report.
+    pub score: Option<Score>,
+    /// The score with its history, in points, for strategies that decide by that.
+    pub smoothed: Option<f64>,
+    /// The number of bundles that it owns.
+    pub bundles: usize,
+    /// The rule that stopped it from giving bundles away; `None` if a bundle moves away from it.
+    pub stopped: Option<StopReason>,
+    /// Why bundles should leave it, for strategies that look at one broker at a time.
+    pub triggered: Option<Trigger>,
+    /// How much should leave it, for strategies that look at one broker at a time; `None` if the
+    /// strategy did not get that far.
+    pub amount: Option<Amount>,
+    /// The bundles that stay on a broker that should give, in the order considered. Empty if the
+    /// strategy is not to explain single bundles.
+    pub kept: Vec<(BundleId, KeepReason)>,
+}
+
+/// The verdict about a pair of brokers.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct PairVerdict {
+    /// The hotter broker.
+    pub hot: BrokerId,
+    /// The colder broker; the hotter one again for a broker that is paired with itself.
+    pub cold: BrokerId,
+    /// The difference of their scores in points, never negative.
+    pub difference: f64,
+    /// Consecutive rounds over the low threshold, as far as they count for this pair.
+    #[serde(rename = "low_hits")]
+    pub low: Hits,
+    /// Consecutive rounds over the high threshold, as far as they count for this pair.
+    #[serde(rename = "high_hits")]
+    pub high: Hits,
+    /// How much should move; `None` if the strategy did not get that far.
+    pub amount: Option<Amount>,
+}
+
+/// The verdict of a search over the whole cluster.
+///
+/// The imbalance is the sum of the squares of all scores, by the forecast with the higher one.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct SearchVerdict {
+    /// The score of every broker if all were equally loaded, in points.
+    pub level: f64,
+    /// The imbalance before all moves.
+    #[serde(rename = "imbalance_before")]
+    pub potential_before: f64,
+    /// The expected imbalance after all moves.
+    #[serde(rename = "imbalance_after")]
+    pub potential_after: f64,
+    /// The expected imbalance after the moves of the avg strategy.
+    #[serde(rename = "imbalance_after_avg")]
+    pub potential_after_avg: f64,
+    /// The share of the cluster's traffic that moves, averaged over messages and bytes; 1.0 is all
+    /// of it.
+    pub moved_share: f64,
+    /// The same share for the avg strategy.
+    pub moved_share_avg: f64,
+    /// The sum of the squares of all points above the tolerance, before all moves.
+    #[serde(skip)]
+    pub excess_before: f64,
+    /// The same after all moves.
+    #[serde(skip)]
+    pub excess_after: f64,
+    /// The number of brokers above the tolerance before all moves.
+    pub above_before: usize,
+    /// The number of brokers above the tolerance after all moves.
+    pub above_after: usize,
+    /// How many steps the search took.
+    pub steps: u64,
+}
+
+/// How much traffic should leave a broker, and how much does.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct Amount {
+    /// The unit of the two numbers.
+    pub measure: Measure,
+    /// How much should move, per second.
+    pub wanted: f64,
+    /// How much the moves carry, per second.
+    pub reached: f64,
+}
+
+impl PairVerdict {
+    /// Whether the pair differed by enough for enough rounds.
+    #[must_use]
+    pub const fn is_due(&self) -> bool {
+        self.low.suffice() || self.high.suffice()
+    }
+}
+
+impl Score {
+    /// Returns the score as a ratio; 1.0 is a fully used resource.
+    #[must_use]
+    pub fn ratio(&self) -> f64 {
+        self.points / 100.0
+    }
+}
+
+impl fmt::Display for Score {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:.1} points", self.points)?;
+        if let Some(resource) = self.resource {
+            write!(f, " ({resource})")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Move {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            bundle, from, to, ..
+        } = self;
+        write!(
+            f,
+            "{bundle} from {from} to {to}: {:.1} msg/s, {:.1} B/s; then {:.1} and {:.1} points",
+            self.load.messages(),
+            self.load.bytes(),
+            self.from_score_after,
+            self.to_score_after
+        )
+    }
+}
+
+/// Serializes traffic as messages and bytes per second, in and out together.
+fn serialize_sums<S: Serializer>(traffic: &Traffic, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut map = serializer.serialize_map(Some(2))?;
+    map.serialize_entry("message_rate", &traffic.messages())?;
+    map.serialize_entry("throughput", &traffic.bytes())?;
+    map.end()
+}

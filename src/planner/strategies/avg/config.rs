@@ -1,0 +1,56 @@
+//! The settings of the avg strategy.
+
+use crate::planner::engine::two_modes::check_numbers;
+use crate::planner::{Mode, Weights};
+use serde::{Deserialize, Serialize};
+
+/// The settings of the avg strategy. The defaults are those of Apache Pulsar 5.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Config {
+    /// Whether to decide better than Apache Pulsar or exactly like it. Default: safe.
+    pub mode: Mode,
+    /// A difference of this many points between the two brokers of a pair counts as a low hit.
+    /// Default: 15.
+    pub low_threshold_points: f64,
+    /// A difference of this many points counts as a high hit too. Default: 40.
+    pub high_threshold_points: f64,
+    /// Bundles move after this many low hits in a row. Default: 8.
+    pub low_hits: u32,
+    /// Bundles move after this many high hits in a row. Default: 2.
+    pub high_hits: u32,
+    /// The largest share of a pair's difference in traffic that moves. Default: 0.5, which makes
+    /// both brokers even.
+    pub unload_ratio_max: f64,
+    /// Traffic moves by messages if more than this many per second should move. Default: 1000.
+    pub message_rate_min: f64,
+    /// Otherwise it moves by bytes if more than this many per second should move. Default: 1 MiB.
+    pub throughput_min: f64,
+    /// The weight of each resource.
+    pub weights: Weights,
+    /// Whether the plan explains for each bundle of a giving broker why it stays. Planning large
+    /// clusters is faster without. Default: yes.
+    pub explain_bundles: bool,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            mode: Mode::Safe,
+            low_threshold_points: 15.0,
+            high_threshold_points: 40.0,
+            low_hits: 8,
+            high_hits: 2,
+            unload_ratio_max: 0.5,
+            message_rate_min: 1000.0,
+            throughput_min: 1_048_576.0,
+            weights: Weights::default(),
+            explain_bundles: true,
+        }
+    }
+}
+
+check_numbers!(
+    Config: low_threshold_points, high_threshold_points, unload_ratio_max, message_rate_min,
+    throughput_min; weights
+);

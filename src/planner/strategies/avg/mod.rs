@@ -1,0 +1,305 @@
+//! The avg strategy: pairs the most loaded broker with the least loaded one, and evens out pairs
+//! that differ by much for long enough.
+
+mod config;
+mod hits;
+mod select;
+
+pub use crate::planner::{Mode, Weights};
+pub use config::Config;
+pub use hits::HitCounts;
+
+use crate::ids::BrokerId;
+use crate::planner::engine::draft::Draft;
+use crate::planner::engine::guard::BrokerState;
+use crate::planner::engine::rebalancer::Rebalancer;
+use crate::planner::engine::two_modes::with_settings;
+use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::input::score;
+use crate::planner::{
+    BrokerLoad, ClusterLoad, Constraints, PairVerdict, Plan, Score, Shedder, StopReason,
+};
+use hits::{HitCounter, Pair};
+use select::{Chosen, Selection};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Pairs the most loaded broker with the least loaded one, the second with the second, and so on.
+///
+/// A pair is triggered if its scores differ by the low threshold for some rounds, or by the high
+/// one for a few. Then a share of the difference in traffic moves from the hotter to the colder
+/// broker: by messages if that is worth a move, else by bytes, the biggest bundle that fits first.
+///
+/// [`Mode::Reference`] decides like Apache Pulsar. [`Mode::Safe`], the default, differs:
+///
+/// - Percentages are exact. Names decide ties of brokers and bundles.
+/// - A resource without a usable report is ignored; a broker without any takes no part.
+/// - Rounds count for the hotter broker alone, and in a row: the count of a broker starts again if
+///   it is not the hotter one of a pair over the threshold, or if it leaves.
+/// - A count starts again after a move, not after a vain attempt.
+/// - A bundle moves only if the sum of the squares of both scores falls, whether cpu and memory
+///   follow messages or bytes.
+/// - A bundle that the colder broker may not have goes to the least loaded broker that may, after
+///   every pair has had its turn.
+/// - A broker whose report does not show a move yet takes no part, for at most three rounds.
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::planner::avg::{AvgShedder, Config};
+/// use deedbook::planner::{BrokerLoad, ClusterLoad, Constraints, Resource, Shedder};
+///
+/// let mut load = ClusterLoad::default();
+/// for (name, percent) in [("a", 80.0), ("b", 20.0)] {
+///     let broker = load.brokers.entry(name.parse()?).or_default();
+///     broker.cpu = Some(Resource::new(percent, 100.0));
+/// }
+/// let mut shedder = AvgShedder::new(Config::default())?;
+/// let plan = shedder.plan(&load, &Constraints::default());
+/// assert!(plan.moves.is_empty());
+/// let stopped = plan.brokers[&"a".parse()?].stopped.as_ref().map(ToString::to_string);
+/// assert_eq!(
+///     stopped.as_deref(),
+///     Some("too few hits in a row: 1 of 8 over the low threshold, 1 of 2 over the high one")
+/// );
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, Default)]
+pub struct AvgShedder {
+    config: Config,
+    hits: HitCounter,
+    unreported: UnreportedMoves,
+}
+
+with_settings!(AvgShedder);
+
+/// A broker that takes part, with its score.
+#[derive(Clone, Copy, Debug)]
+struct RankedBroker<'a> {
+    broker: &'a BrokerId,
+    load: &'a BrokerLoad,
+    points: f64,
+}
+
+/// The verdict about a pair, with the chosen bundles or the rule that stopped it.
+type Judged<'a> = (PairVerdict, Result<Chosen<'a>, StopReason>);
+
+impl AvgShedder {
+    /// Returns the counts for the next round, by broker; a broker that is not listed has none.
+    #[must_use]
+    pub const fn hits(&self) -> &BTreeMap<BrokerId, HitCounts> {
+        self.hits.counts()
+    }
+
+    /// Returns the score of a broker. The reference converts it into a ratio and back, which rounds
+    /// twice.
+    fn score(&self, load: &BrokerLoad) -> Option<Score> {
+        let mut score = score::score(load, self.config.weights, self.config.mode)?;
+        if self.config.mode == Mode::Reference {
+            score.points = score.points / 100.0 * 100.0;
+        }
+        Some(score)
+    }
+
+    /// Decides about one pair.
+    fn judge<'a>(&mut self, pair: &Pair<'a>, draft: &mut Draft<'a>) -> Judged<'a> {
+        let (low, high) = self.hits.of(pair, &self.config);
+        let verdict = PairVerdict {
+            hot: pair.hot.clone(),
+            cold: pair.cold.clone(),
+            difference: pair.difference,
+            low,
+            high,
+            amount: None,
+        };
+        let outcome = if pair.difference < self.config.low_threshold_points {
+            Err(StopReason::BelowThreshold {
+                difference: pair.difference,
+                threshold: self.config.low_threshold_points,
+            })
+        } else if !low.suffice() && !high.suffice() {
+            Err(StopReason::TooFewHits { low, high })
+        } else {
+            if self.config.mode == Mode::Reference {
+                self.hits.reset(pair);
+            }
+            self.shed(pair, draft)
+        };
+        (verdict, outcome)
+    }
+
+    /// Chooses bundles of a triggered pair.
+    fn shed<'a>(&self, pair: &Pair<'a>, draft: &mut Draft<'a>) -> Result<Chosen<'a>, StopReason> {
+        let brokers = &draft.load.brokers;
+        let (Some(hot), Some(cold)) = (brokers.get(pair.hot), brokers.get(pair.cold)) else {
+            return Err(StopReason::NoData);
+        };
+        if self.config.mode == Mode::Safe {
+            let halves = [(pair.hot, hot), (pair.cold, cold)];
+            if let Some((broker, _)) = halves.iter().find(|(_, load)| !load.traffic.is_sound()) {
+                let broker = (*broker).clone();
+                return Err(StopReason::UnsoundTraffic { broker });
+            }
+        }
+        let (messages, bytes) = select::wanted(hot, cold, &self.config);
+        let wanted = if messages.is_enough() {
+            messages
+        } else if bytes.is_enough() {
+            bytes
+        } else {
+            return Err(StopReason::BelowMinimum { messages, bytes });
+        };
+        let selection = Selection {
+            mode: self.config.mode,
+            draft,
+            hot: BrokerState::new(pair.hot, hot, self.config.weights),
+            cold: BrokerState::new(pair.cold, cold, self.config.weights),
+            wanted,
+        };
+        Ok(selection.choose())
+    }
+
+    /// Finds other destinations for bundles that the partner may not have, after every partner has
+    /// got its share: the least loaded broker that may have the bundle and is better off with it.
+    fn divert<'a>(
+        &self,
+        draft: Draft<'a>,
+        ranking: &[RankedBroker<'a>],
+        judged: &mut [Judged<'a>],
+    ) -> Draft<'a> {
+        let mut chosen: Vec<_> = judged.iter_mut().flat_map(|(_, of)| of).collect();
+        if chosen.iter().all(|of| of.barred.is_empty()) {
+            return draft;
+        }
+        let sound = ranking.iter().filter(|one| one.load.traffic.is_sound());
+        let weights = self.config.weights;
+        let mut states: BTreeMap<_, _> = sound
+            .map(|one| (one.broker, BrokerState::new(one.broker, one.load, weights)))
+            .collect();
+        let halves = chosen.iter().flat_map(|of| of.halves);
+        states.extend(halves.map(|state| (state.id, state)));
+        let mut rebalancer = Rebalancer::continuing(draft, states.into_values(), weights);
+        for of in &mut chosen {
+            for refused in std::mem::take(&mut of.barred) {
+                let fits = refused.traffic <= of.amount.wanted - of.amount.reached;
+                let [hot, _] = of.halves;
+                if fits && rebalancer.move_one(hot.id, &refused.movable) {
+                    of.amount.reached += refused.traffic;
+                    of.count += 1;
+                } else {
+                    of.kept_bundles.add(refused.movable.bundle, refused.rule);
+                }
+            }
+        }
+        rebalancer.draft
+    }
+
+    /// Plans one round without remembering the moves: the global planner may still change them.
+    pub(crate) fn decide(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
+        let unsettled = self.unreported.unsettled(load);
+        let mut draft = Draft::new(load, constraints, |of| self.score(of));
+        draft.explained = self.config.explain_bundles;
+        let ranking = rank(&mut draft, &unsettled);
+        let (pairs, middle) = pair_up(&ranking, self.config.mode);
+        self.hits.count(&pairs, &self.config);
+        let judged = pairs.iter().map(|pair| self.judge(pair, &mut draft));
+        let mut judged: Vec<_> = judged.collect();
+        let mut draft = self.divert(draft, &ranking, &mut judged);
+        for (pair, (verdict, outcome)) in pairs.iter().zip(judged) {
+            if outcome.as_ref().is_ok_and(|chosen| chosen.count > 0) {
+                self.hits.reset(pair);
+            }
+            record(&mut draft.plan, verdict, outcome);
+        }
+        if let Some(middle) = middle {
+            draft.stop(middle, StopReason::Middle);
+        }
+        draft.finish()
+    }
+
+    /// Restarts the counts of all brokers of a changed plan.
+    pub(crate) fn spend_hits(&mut self, plan: &Plan) {
+        for planned in &plan.moves {
+            self.hits.forget(&planned.from);
+            self.hits.forget(&planned.to);
+        }
+    }
+
+    /// Remembers the moves of a plan until the reports show them. The reference does not.
+    pub(crate) fn await_reports(&mut self, plan: &Plan) {
+        if self.config.mode == Mode::Safe {
+            self.unreported.add(&plan.moves);
+        }
+    }
+}
+
+impl Shedder for AvgShedder {
+    fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
+        let plan = self.decide(load, constraints);
+        self.await_reports(&plan);
+        plan
+    }
+}
+
+/// Returns the brokers that take part, least loaded first; names decide ties.
+fn rank<'a>(draft: &mut Draft<'a>, unsettled: &BTreeSet<BrokerId>) -> Vec<RankedBroker<'a>> {
+    let scored = draft.scored_brokers(unsettled).into_iter();
+    let scored = scored.map(|(broker, load, points)| RankedBroker {
+        broker,
+        load,
+        points,
+    });
+    let mut ranking: Vec<_> = scored.collect();
+    // The sort is stable, and the brokers come by name.
+    ranking.sort_by(|a, b| a.points.total_cmp(&b.points));
+    ranking
+}
+
+/// Pairs the last with the first, the last but one with the second, and so on. The broker in the
+/// middle of an odd number has no partner; in the reference it is its own partner.
+fn pair_up<'a>(ranking: &[RankedBroker<'a>], mode: Mode) -> (Vec<Pair<'a>>, Option<&'a BrokerId>) {
+    let half = ranking.len() / 2;
+    let middle = (ranking.len() % 2 == 1)
+        .then(|| ranking.get(half))
+        .flatten();
+    let cold = ranking.iter().take(half);
+    let hot = ranking.iter().rev().take(half);
+    let mut pairs: Vec<_> = hot
+        .zip(cold)
+        .map(|(hot, cold)| Pair::new(hot, cold))
+        .collect();
+    if mode == Mode::Reference {
+        pairs.extend(middle.map(|middle| Pair::new(middle, middle)));
+    }
+    (pairs, middle.map(|middle| middle.broker))
+}
+
+impl<'a> Pair<'a> {
+    fn new(hot: &RankedBroker<'a>, cold: &RankedBroker<'a>) -> Self {
+        Self {
+            hot: hot.broker,
+            cold: cold.broker,
+            difference: hot.points - cold.points,
+        }
+    }
+}
+
+/// Records the result of a pair in the plan.
+fn record(plan: &mut Plan, mut pair: PairVerdict, outcome: Result<Chosen<'_>, StopReason>) {
+    if let Some(cold) = plan.brokers.get_mut(&pair.cold) {
+        let hot = pair.hot.clone();
+        cold.stopped = Some(StopReason::Colder { hot });
+    }
+    let (stopped, kept) = match outcome {
+        Err(rule) => (Some(rule), Vec::new()),
+        Ok(chosen) => {
+            pair.amount = Some(chosen.amount);
+            let none = chosen.count == 0;
+            let stopped = none.then(|| chosen.kept_bundles.stopped(chosen.amount));
+            (stopped, chosen.kept_bundles.explained())
+        }
+    };
+    if let Some(hot) = plan.brokers.get_mut(&pair.hot) {
+        (hot.stopped, hot.kept) = (stopped, kept);
+    }
+    plan.pairs.push(pair);
+}

@@ -1,0 +1,269 @@
+//! Searches for the moves that even out a cluster.
+
+use super::state::{Outcome, SearchMove, SearchState};
+use crate::ids::BundleId;
+use crate::planner::Move;
+use crate::planner::engine::projection::Imbalance;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Tries this many bundles of about the right size.
+const ITEMS_TRIED: usize = 8;
+
+/// Prefers one bundle of up to this many times the needed size to several smaller ones.
+const SURPLUS: f64 = 1.5;
+
+/// How much load one move should carry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MoveSize {
+    /// Until one of the two brokers reaches the limit of the tolerance: no more than necessary.
+    Sufficient,
+    /// Until both brokers are even: the fewest moves.
+    Even,
+}
+
+impl<'a> SearchState<'a> {
+    /// Finds moves that are never worse than the given ones, and returns the outcome of the given
+    /// ones.
+    pub(super) fn run(&mut self, given: &[Move]) -> Outcome {
+        self.follow(given);
+        let of_given = self.outcome;
+        let bound = of_given.imbalance;
+        let mut best = (self.outcome, self.undo(0));
+        for move_size in [MoveSize::Sufficient, MoveSize::Even] {
+            self.extend(move_size, bound);
+            let found = self.outcome;
+            let moves = self.undo(0);
+            if found.imbalance.is_no_worse_than(bound) && found.is_better_than(&best.0) {
+                best = (found, moves);
+            }
+        }
+        for candidate in best.1 {
+            self.make(candidate);
+        }
+        loop {
+            let before = self.outcome;
+            self.extend(MoveSize::Sufficient, bound);
+            self.refine(bound);
+            if self.steps_left == 0 || !self.outcome.is_better_than(&before) {
+                return of_given;
+            }
+        }
+    }
+
+    /// Makes the given moves, as far as they are improvements.
+    fn follow(&mut self, given: &[Move]) {
+        let index_of: BTreeMap<_, _> = self
+            .brokers
+            .iter()
+            .enumerate()
+            .map(|(i, s)| (s.state.id, i))
+            .collect();
+        let mut items: BTreeMap<usize, BTreeMap<&'a BundleId, usize>> = BTreeMap::new();
+        for planned in given.iter().take(self.config.moves_max) {
+            let (Some(&from), Some(&to)) = (index_of.get(&planned.from), index_of.get(&planned.to))
+            else {
+                continue;
+            };
+            self.open(from);
+            let sources = &self.sources;
+            let known = items.entry(from).or_insert_with(|| {
+                let items = sources.get(&from).map_or(&[][..], |source| &source.items);
+                items
+                    .iter()
+                    .enumerate()
+                    .map(|(i, item)| (item.movable.bundle, i))
+                    .collect()
+            });
+            let Some(&item) = known.get(&planned.bundle) else {
+                continue;
+            };
+            let candidate = SearchMove { from, item, to };
+            if self.improves(candidate) {
+                self.make(candidate);
+            }
+        }
+    }
+
+    /// Makes one move after the other, each from the hottest broker that can give to the coldest
+    /// one that can take, until the cluster is even, no move helps, or the plan is full. Returns to
+    /// the best state on the way.
+    fn extend(&mut self, move_size: MoveSize, bound: Imbalance) {
+        let mut best = (self.outcome, self.made.len());
+        let mut stuck = BTreeSet::new();
+        let mut moved_since = false;
+        while self.steps_left > 0 && !self.is_full() && !self.is_balanced(bound) {
+            if let Some(candidate) = self.next(move_size, bound, &mut stuck) {
+                self.make(candidate);
+                moved_since = true;
+                if self.is_eligible(best.0, bound) {
+                    best = (self.outcome, self.made.len());
+                }
+            } else if std::mem::take(&mut moved_since) {
+                // After other moves, a broker that could not give may have new destinations.
+                stuck.clear();
+            } else {
+                break;
+            }
+        }
+        self.undo(best.1);
+    }
+
+    /// Whether the current state is better than another one.
+    fn is_eligible(&self, best: Outcome, bound: Imbalance) -> bool {
+        let within = |outcome: Outcome| outcome.imbalance.is_no_worse_than(bound);
+        match (within(self.outcome), within(best)) {
+            (true, false) => true,
+            (false, true) => false,
+            (false, false) => self.outcome.imbalance.improves_on(best.imbalance),
+            (true, true) => self.outcome.is_better_than(&best),
+        }
+    }
+
+    fn is_balanced(&self, bound: Imbalance) -> bool {
+        self.outcome.above == 0 && self.outcome.imbalance.is_no_worse_than(bound)
+    }
+
+    fn next(
+        &mut self,
+        move_size: MoveSize,
+        bound: Imbalance,
+        stuck: &mut BTreeSet<usize>,
+    ) -> Option<SearchMove> {
+        let beyond_bound = !self.outcome.imbalance.is_no_worse_than(bound);
+        let coldest = self.hottest_first().next_back().map_or(0.0, |last| last.0);
+        let mut next = self.hottest_first().next();
+        while let Some((hotness, from)) = next {
+            next = self.next_colder((hotness, from));
+            if hotness <= coldest || self.steps_left == 0 {
+                return None;
+            }
+            if hotness <= self.top() && !beyond_bound {
+                return None;
+            }
+            if stuck.contains(&from) {
+                continue;
+            }
+            self.open(from);
+            for to in self.destinations(from) {
+                if self.score(to) < hotness
+                    && let Some(candidate) = self.fit(from, to, move_size)
+                {
+                    return Some(candidate);
+                }
+            }
+            stuck.insert(from);
+        }
+        None
+    }
+
+    /// Finds a bundle of the right size for two brokers.
+    fn fit(&mut self, from: usize, to: usize, move_size: MoveSize) -> Option<SearchMove> {
+        let (hot, cold) = (self.score(from), self.score(to));
+        let top = self.top();
+        let items = &self.sources.get(&from)?.items;
+        let stands = |item: &usize| items.get(*item).is_some_and(|item| !item.gone);
+        // Biggest first: items before the middle are bigger than `size`, the nearest one last.
+        let around = |size: f64| {
+            let middle = items.partition_point(|item| item.size > size);
+            let smaller: Vec<_> = (middle..items.len())
+                .filter(stands)
+                .take(ITEMS_TRIED)
+                .collect();
+            let bigger: Vec<_> = (0..middle).rev().filter(stands).take(ITEMS_TRIED).collect();
+            (smaller, bigger)
+        };
+        let need = hot - top;
+        let tried = if move_size == MoveSize::Sufficient && need > 0.0 && cold < top {
+            // The bundle that just suffices is best, unless it is much bigger than needed.
+            let (smaller, bigger) = around(need.min(top - cold));
+            let suffices = |item: &usize| {
+                let size = items.get(*item).map_or(f64::INFINITY, |item| item.size);
+                size <= (need * SURPLUS).min(top - cold)
+            };
+            let (enough, too_big): (Vec<_>, Vec<_>) = bigger.into_iter().partition(suffices);
+            [enough, smaller, too_big].concat()
+        } else {
+            let (smaller, bigger) = around((hot - cold) / 2.0);
+            [smaller, bigger].concat()
+        };
+        let mut tried = tried.into_iter().map(|item| SearchMove { from, item, to });
+        tried.find(|candidate| self.improves(*candidate))
+    }
+
+    /// Removes or replaces moves as long as that improves the outcome.
+    fn refine(&mut self, bound: Imbalance) {
+        let mut index = 0;
+        while index < self.made.len() && self.steps_left > 0 {
+            let changed = self
+                .alternatives(index)
+                .into_iter()
+                .any(|alternative| self.steps_left > 0 && self.replace(index, alternative, bound));
+            if !changed {
+                index += 1;
+            }
+        }
+    }
+
+    /// Returns the alternatives to one of the moves: none, a bundle with less traffic, another
+    /// destination.
+    fn alternatives(&self, index: usize) -> Vec<Option<SearchMove>> {
+        let Some(made) = self.made.get(index) else {
+            return Vec::new();
+        };
+        let candidate = made.candidate;
+        let mut alternatives = vec![None];
+        let Some(source) = self.sources.get(&candidate.from) else {
+            return alternatives;
+        };
+        let weight = source
+            .items
+            .get(candidate.item)
+            .map_or(0.0, |item| item.weight);
+        let lighter = source.items.iter().enumerate().skip(candidate.item + 1);
+        let lighter = lighter.filter(|(_, item)| item.weight < weight && !item.gone);
+        alternatives.extend(
+            lighter
+                .take(ITEMS_TRIED)
+                .map(|(item, _)| Some(SearchMove { item, ..candidate })),
+        );
+        let others = self
+            .destinations(candidate.from)
+            .into_iter()
+            .filter(|to| *to != candidate.to);
+        alternatives.extend(others.map(|to| Some(SearchMove { to, ..candidate })));
+        alternatives
+    }
+
+    /// Replaces one move and repeats the later ones. Undoes that unless each move is still an
+    /// improvement and the outcome is better.
+    fn replace(&mut self, index: usize, instead: Option<SearchMove>, bound: Imbalance) -> bool {
+        let before = self.outcome;
+        let better = |outcome: &Outcome| {
+            outcome.imbalance.is_no_worse_than(bound) && outcome.is_better_than(&before)
+        };
+        self.steps_left = self.steps_left.saturating_sub(1);
+        if !self
+            .estimate(index, instead)
+            .is_some_and(|outcome| better(&outcome))
+        {
+            return false;
+        }
+        let old = self.undo(index);
+        let followers = old.iter().skip(1).copied();
+        let sound = instead.into_iter().chain(followers).all(|candidate| {
+            let improves = self.steps_left > 0 && self.improves(candidate);
+            if improves {
+                self.make(candidate);
+            }
+            improves
+        });
+        let kept = sound && better(&self.outcome);
+        if !kept {
+            self.undo(index);
+            for candidate in old {
+                self.make(candidate);
+            }
+        }
+        kept
+    }
+}

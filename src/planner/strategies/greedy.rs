@@ -1,0 +1,141 @@
+//! The greedy balancer of Uber's shard manager, written from its public description.
+
+use super::seconds;
+use crate::planner::engine::model::{Model, Observer, Smoothing, Step};
+use crate::planner::engine::two_modes::{check_numbers, with_settings};
+use crate::planner::{ClusterLoad, Constraints, Context, Plan, Shedder, StopReason, Weights};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// The settings of the greedy strategy. The defaults are those of the original.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Config {
+    /// A broker above so many times the mean gives. Default: 1.15.
+    pub upper_band: f64,
+    /// A broker below so many times the mean gets. Default: 0.9.
+    pub lower_band: f64,
+    /// If the hottest reaches so many times the mean, the coldest gets in any case. Default: 1.3.
+    pub severe_ratio: f64,
+    /// The share of all bundles that moves in a round at most, rounded up. Default: 0.01.
+    pub moves_ratio_max: f64,
+    /// How long a moved bundle rests, in place of the balancer's time. Default: 60 s.
+    #[serde(with = "seconds")]
+    pub cool_down: Duration,
+    /// The time constant with which loads are smoothed. Default: 60 s.
+    #[serde(with = "seconds")]
+    pub smoothing: Duration,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            upper_band: 1.15,
+            lower_band: 0.9,
+            severe_ratio: 1.3,
+            moves_ratio_max: 0.01,
+            cool_down: MINUTE,
+            smoothing: MINUTE,
+        }
+    }
+}
+
+check_numbers!(Config: upper_band, lower_band, severe_ratio, moves_ratio_max);
+
+/// Moves the bundle that gains most from a broker above a band around the mean to the coldest
+/// broker, a few in each round. It is here to be compared with, and explains no single bundles.
+#[derive(Clone, Debug, Default)]
+pub struct GreedyShedder {
+    config: Config,
+    observer: Observer,
+}
+
+with_settings!(GreedyShedder);
+
+impl Shedder for GreedyShedder {
+    fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
+        self.plan_with(load, constraints, &Context::default())
+    }
+
+    fn plan_with(
+        &mut self,
+        load: &ClusterLoad,
+        constraints: &Constraints,
+        context: &Context,
+    ) -> Plan {
+        let config = &self.config;
+        let age = context
+            .elapsed
+            .unwrap_or(MINUTE)
+            .div_duration_f64(config.smoothing);
+        let smoothing = Smoothing {
+            history_ratio: (-age).exp().max(0.0),
+            burst_rounds: 0,
+            background_rounds: 0,
+        };
+        let weights = (Weights::default(), &BTreeMap::new());
+        let mut model = self
+            .observer
+            .model((load, constraints, context), weights, smoothing);
+        let bundles: usize = load.brokers.values().map(|of| of.bundles.len()).sum();
+        let moves = (bundles as f64 * config.moves_ratio_max).ceil() as usize;
+        model.moves_max = model.moves_max.min(moves);
+        let level = model.level();
+        while let Some(step) = next(&mut model, config, level) {
+            let trigger = model.hotter(step.from, level);
+            model.verdict(step.from).triggered.get_or_insert(trigger);
+            model.make(step);
+        }
+        for index in model.coldest_first().collect::<Vec<_>>() {
+            let points = model.node(index).score();
+            let reason = if points <= level * config.upper_band {
+                StopReason::NearLevel { points, level }
+            } else if model.is_full() {
+                StopReason::BudgetSpent {
+                    moves: model.moves_max,
+                }
+            } else {
+                StopReason::NothingHelps { points, level }
+            };
+            let verdict = model.verdict(index);
+            verdict.stopped = verdict.triggered.is_none().then_some(reason);
+        }
+        let plan = model.plan;
+        self.observer.await_reports(plan)
+    }
+
+    fn cool_down(&self) -> Option<Duration> {
+        Some(self.config.cool_down)
+    }
+}
+
+/// Returns the best move of the hottest broker that has one.
+fn next<'a>(model: &mut Model<'a>, config: &Config, mean: f64) -> Option<Step<'a>> {
+    let score = |index| model.node(index).score();
+    let to = model.coldest_first().next()?;
+    let cold = score(to);
+    let is_severe = score(model.coldest_first().next_back()?) >= mean * config.severe_ratio;
+    if model.is_full() || cold >= mean * config.lower_band && !is_severe {
+        return None;
+    }
+    let hottest_first = model.coldest_first().rev();
+    let sources = hottest_first.take_while(|of| score(*of) > mean * config.upper_band);
+    sources.collect::<Vec<_>>().into_iter().find_map(|from| {
+        let before = model.node(from).score().hypot(cold);
+        // Rounding alone is no gain.
+        let (mut least, mut best) = ((before * (1.0 - 1e-6)).powi(2), None);
+        for item in model.node(from).items().collect::<Vec<_>>() {
+            let step = Step { item, from, to };
+            let (source, destination) = model.after(&step);
+            let squares = source.powi(2) + destination.powi(2);
+            if squares < least && model.permit(&step).is_ok() {
+                (least, best) = (squares, Some(step));
+            }
+        }
+        best
+    })
+}

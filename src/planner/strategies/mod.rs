@@ -1,0 +1,14 @@
+//! The strategies, their names and their settings.
+
+pub mod avg;
+pub mod global;
+pub mod greedy;
+pub(super) mod mode;
+pub mod overload;
+pub mod payback;
+pub(super) mod seconds;
+pub(super) mod settings;
+pub(super) mod strategy;
+pub mod threshold;
+pub mod transfer;
+pub mod uniform;

@@ -1,0 +1,33 @@
+//! The settings of the overload strategy.
+
+use crate::planner::engine::two_modes::check_numbers;
+use crate::planner::{Mode, Weights};
+use serde::{Deserialize, Serialize};
+
+/// The settings of the overload strategy. The defaults are those of Apache Pulsar 5.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Config {
+    /// Whether to decide better than Apache Pulsar or exactly like it. Default: safe.
+    pub mode: Mode,
+    /// A broker sheds once it reaches this many points. Default: 85.
+    pub limit_points: f64,
+    /// The weight of each resource.
+    pub weights: Weights,
+    /// Whether the plan explains for each bundle of a giving broker why it stays. Planning large
+    /// clusters is faster without. Default: yes.
+    pub explain_bundles: bool,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            mode: Mode::Safe,
+            limit_points: 85.0,
+            weights: Weights::default(),
+            explain_bundles: true,
+        }
+    }
+}
+
+check_numbers!(Config: limit_points; weights);

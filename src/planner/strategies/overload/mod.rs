@@ -1,0 +1,134 @@
+//! The overload strategy: brokers above a fixed limit shed until they are below it, whatever the
+//! load of the others.
+
+mod config;
+
+pub use config::Config;
+
+use crate::planner::engine::demand::Demand;
+use crate::planner::engine::draft::{Draft, until};
+use crate::planner::engine::rebalancer::Rebalancer;
+use crate::planner::engine::two_modes::two_modes;
+use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::input::score;
+use crate::planner::{BrokerLoad, Measure, Mode, Score, StopReason, Trigger, Weights};
+
+/// How far below the limit a broker is brought, as a ratio.
+const MARGIN: f64 = 0.05;
+
+/// All resources count alike, as in releases of Apache Pulsar that have no weights here.
+const UNWEIGHTED: Weights = Weights {
+    cpu: 1.0,
+    direct_memory: 1.0,
+    bandwidth_in: 1.0,
+    bandwidth_out: 1.0,
+};
+
+/// Sheds from every broker whose fullest resource reaches a limit: the excess and 5 points more, in
+/// bytes, the biggest bundle first, at least one.
+///
+/// [`Mode::Reference`] decides like Apache Pulsar and leaves the destination to placement. It does
+/// not check whether other brokers have room: if all brokers are overloaded, all shed. With all
+/// weights at 1 it decides like Apache Pulsar 3, which has no weights here and keeps usage in
+/// single precision to the end: 90 of 100 are less than 90 %, and 85 of 100 are 85 %.
+/// [`Mode::Safe`], the default, differs:
+///
+/// - Percentages are exact, and brokers without a usable report take no part.
+/// - The excess counts as a share of the broker's bytes, or of its messages if it has no bytes. A
+///   broker gives at most what brings it down to the average, and stops once it is 5 points below
+///   the limit.
+/// - Each bundle gets its destination before it leaves: the least loaded broker that may have it
+///   and stays below the limit with it. It moves only if the sum of the squares of both scores
+///   falls, whether cpu and memory follow messages or bytes.
+/// - A broker whose report does not show a move yet takes no part, for at most three rounds.
+#[derive(Clone, Debug, Default)]
+pub struct OverloadShedder {
+    config: Config,
+    unreported: UnreportedMoves,
+}
+
+two_modes!(OverloadShedder, config => config.weights);
+
+impl OverloadShedder {
+    fn decide_safely(&self, rebalancer: &mut Rebalancer<'_>) {
+        let participants = rebalancer.hottest_first();
+        let average = score::average(participants.iter().map(|participant| participant.points));
+        let limit = self.config.limit_points;
+        for participant in &participants {
+            let points = participant.points;
+            if points < limit {
+                let stopped = StopReason::WithinLimit { points, limit };
+                rebalancer.draft.stop(participant.broker.id, stopped);
+                continue;
+            }
+            let enough = points - limit + MARGIN * 100.0;
+            let demand = Demand {
+                limit_points: limit,
+                ..participant.demand(points - average, enough)
+            };
+            rebalancer.relieve(participant, Trigger::AboveLimit { points, limit }, demand);
+        }
+    }
+
+    fn decide_like_reference(&self, draft: &mut Draft<'_>) {
+        let limit = self.config.limit_points / 100.0;
+        for broker in draft.brokers() {
+            let usage = usage(broker.1, self.config.weights);
+            let (points, limit_points) = (usage * 100.0, self.config.limit_points);
+            if usage < limit {
+                let stopped = StopReason::WithinLimit {
+                    points,
+                    limit: limit_points,
+                };
+                draft.stop(broker.0, stopped);
+                continue;
+            }
+            let trigger = Trigger::AboveLimit {
+                points,
+                limit: limit_points,
+            };
+            draft.trigger(broker.0, trigger);
+            let wanted = broker.1.traffic.bytes() * (usage - limit + MARGIN);
+            draft.shed(broker, (Measure::Bytes, wanted), until(wanted));
+        }
+    }
+}
+
+/// Returns the usage as a ratio, like the reference. Without weights it divides before it leaves
+/// single precision.
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "without weights the points come from single precision, so nothing is lost"
+)]
+fn usage(load: &BrokerLoad, weights: Weights) -> f64 {
+    let score = score::score(load, weights, Mode::Reference);
+    let ratio = |score: Score| {
+        if weights == UNWEIGHTED {
+            f64::from(score.points as f32 / 100.0)
+        } else {
+            score.points / 100.0
+        }
+    };
+    score.map_or(0.0, ratio)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::planner::Resource;
+
+    #[test]
+    fn without_weights_usage_stays_in_single_precision_to_the_end() {
+        for (percent, unweighted, weighted) in [
+            (90.0, 0.899_999_976_158_142_1, 0.9),
+            (85.0, 0.850_000_023_841_857_9, 0.85),
+        ] {
+            let load = BrokerLoad {
+                cpu: Some(Resource::new(percent, 100.0)),
+                ..BrokerLoad::default()
+            };
+            assert_eq!(usage(&load, UNWEIGHTED), unweighted);
+            assert_eq!(usage(&load, Weights::default()), weighted);
+        }
+    }
+}

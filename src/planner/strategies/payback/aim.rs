@@ -1,0 +1,82 @@
+//! Where the brokers should stand, and how exactly.
+
+use super::config::Config;
+use crate::planner::engine::model::{Model, Node};
+
+/// The biggest bundle is expected to reach so many times its lasting load now and then.
+const SWING: f64 = 1.15;
+
+/// The share of a burst of other programs for which a broker keeps room. With half, it would be as
+/// far below the others between bursts as above them in one; but calm rounds are more frequent.
+const RESERVE_RATIO: f64 = 0.45;
+
+/// A broker within this share of the level needs no move: loads vary by as much.
+const SLACK_RATIO: f64 = 0.1;
+
+/// A bundle that stands so many triggers above the level keeps the cluster uneven in any case.
+const HOPELESS_RATIO: f64 = 1.6;
+
+/// A tight cluster is evened out from this share of the trigger on.
+pub(super) const EARLY_RATIO: f64 = 0.8;
+
+/// The scores that a round aims at.
+///
+/// A cluster is *tight* if bursts or a big bundle use up most of the allowed spread. Then it pays
+/// to act earlier and to fill the coldest broker more exactly.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Aim {
+    /// The score of the brokers in a cluster that is as even as its biggest bundles allow.
+    pub(super) level: f64,
+    /// The round acts if two brokers differ by more points.
+    pub(super) trigger: f64,
+    /// A broker gives if it is more points above the level.
+    above: f64,
+    /// A broker gets if it is more points below the level.
+    pub(super) below: f64,
+}
+
+impl Aim {
+    /// Keeps room on the brokers where other programs burst, and returns the aim with that room.
+    pub(super) fn take(model: &mut Model<'_>, config: &Config) -> Self {
+        let nodes = model.coldest_first().map(|of| model.node(of));
+        let biggest = nodes
+            .flat_map(|of| &of.gauges)
+            .map(|of| of.biggest * of.slope);
+        let excess = (biggest.fold(0.0, f64::max) * SWING - level(model)).max(0.0);
+        // Room below the level and a bundle above it add up to the spread of calm rounds.
+        let room = (config.trigger_points - excess).max(0.0);
+        model.reserve(|swell| (swell * RESERVE_RATIO).min(room));
+        let level = level(model);
+        let slack = (level * SLACK_RATIO).min(config.tolerance_points);
+        let is_tight = model.nodes.iter().any(Node::keeps_room)
+            || excess > slack && excess < config.trigger_points * HOPELESS_RATIO;
+        let close = slack.min(config.tolerance_points / 4.0);
+        Self {
+            level,
+            trigger: config.trigger_points * if is_tight { EARLY_RATIO } else { 1.0 },
+            above: slack,
+            below: if is_tight { close } else { slack },
+        }
+    }
+
+    /// Whether a broker should give.
+    pub(super) fn is_hot(&self, node: &Node<'_>) -> bool {
+        let slack = if node.keeps_room() {
+            self.below
+        } else {
+            self.above
+        };
+        node.score() > self.level + slack
+    }
+
+    /// Whether a broker should get.
+    pub(super) fn is_cold(&self, node: &Node<'_>) -> bool {
+        node.score() < self.level - self.below
+    }
+}
+
+/// Returns the level without the brokers that one bundle alone lifts above it.
+fn level(model: &Model<'_>) -> f64 {
+    let all = model.level();
+    model.level_of(|of| (of.biggest * of.slope > all).then_some(of.biggest + of.fixed))
+}

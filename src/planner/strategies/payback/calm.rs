@@ -1,0 +1,63 @@
+//! When load is no reason to move anything.
+
+use super::round::Round;
+use crate::planner::engine::model::Node;
+use crate::planner::{Context, StopReason};
+
+/// A new leader does not wait to see whether so many points of difference last.
+const SEVERE_POINTS: f64 = 40.0;
+
+/// A rolling restart is left alone while no broker is above this share of its limit.
+const RESTART_LIMIT_RATIO: f64 = 0.8;
+
+impl<'a> Round<'a> {
+    /// Returns why load moves nothing in this round, if so.
+    pub(super) fn calm(&self, context: &Context) -> Option<StopReason> {
+        let (difference, lasting) = (self.spread(Node::present), self.spread(Node::steady));
+        let threshold = self.aim.trigger;
+        let is_new = context
+            .observed
+            .is_some_and(|of| of < self.config.burst_time);
+        // The reports would show a lack of room only in the next burst.
+        let lacks_room = self.model.nodes.iter().any(Node::keeps_room)
+            && self.spread(Node::score) > self.config.tolerance_points;
+        if difference <= threshold && !lacks_room {
+            Some(StopReason::BelowThreshold {
+                difference,
+                threshold,
+            })
+        } else if lasting <= threshold && !lacks_room {
+            Some(StopReason::NotLasting {
+                difference,
+                lasting,
+            })
+        } else {
+            (is_new && difference <= SEVERE_POINTS).then_some(StopReason::NoHistory { difference })
+        }
+    }
+
+    /// Whether all brokers can bear their load until a rolling restart is over.
+    pub(super) fn can_wait(&self) -> bool {
+        let limit = self.config.limit_points * RESTART_LIMIT_RATIO;
+        self.givers().all(|of| of.score() <= limit)
+    }
+
+    /// Returns the hottest score of the brokers that can give, minus the coldest of all.
+    fn spread(&self, of: fn(&Node<'a>) -> f64) -> f64 {
+        let coldest = self.active().map(of).reduce(f64::min).unwrap_or(0.0);
+        self.givers().map(of).fold(coldest, f64::max) - coldest
+    }
+
+    /// Returns the nodes except those with a single bundle that would be as hot anywhere else.
+    fn givers(&self) -> impl Iterator<Item = &Node<'a>> {
+        self.active().filter(|node| {
+            let slope = |other: &Node<'a>| other.gauges.get(node.fullest()).map(|of| of.slope);
+            node.report.load.bundles.len() != 1
+                || self.active().any(|other| slope(other) < slope(node))
+        })
+    }
+
+    fn active(&self) -> impl Iterator<Item = &Node<'a>> {
+        self.model.coldest_first().map(|node| self.model.node(node))
+    }
+}

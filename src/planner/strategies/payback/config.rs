@@ -1,0 +1,123 @@
+//! The settings of the payback strategy.
+
+use super::places::Places;
+use crate::ids::Namespace;
+use crate::planner::engine::model::Smoothing;
+use crate::planner::strategies::seconds;
+use crate::planner::{Error, Weights};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The settings of the payback strategy.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Config {
+    /// It acts while the reports of two brokers differ by more points. Default: 15.
+    pub trigger_points: f64,
+    /// It brings brokers within so many points of the level, and within a tenth of it. Default: 5.
+    pub tolerance_points: f64,
+    /// The share of its history in the lasting load, below 1. Default: 0.8.
+    pub history_ratio: f64,
+    /// A jump of load that lasts no more rounds is a burst, and moves nothing. Default: 4.
+    pub burst_rounds: u16,
+    /// Where rounds are rare, the jump of a bundle counts after this time already. A new leader
+    /// watches as long before it acts on up to 40 points of difference. Default: 240 s.
+    #[serde(with = "seconds")]
+    pub burst_time: Duration,
+    /// A broker that lost all its bundles gets none for so many rounds: in a rolling restart it
+    /// takes those of the next broker. Default: 2.
+    pub restart_rounds: u32,
+    /// A move must earn its price within this time. Default: 300 s.
+    #[serde(with = "seconds")]
+    pub payback: Duration,
+    /// The least time for which a move disturbs a bundle, in seconds. Default: 3.
+    pub move_seconds_min: f64,
+    /// The most moves of one round. Default: 1000.
+    pub moves_max: usize,
+    /// The weight of each resource.
+    pub weights: Weights,
+    /// The weights of the application's metrics, by name. Default: 1 for each.
+    pub metric_weights: BTreeMap<String, f64>,
+    /// Where the bundles of a namespace belong. Default: anywhere.
+    pub places: BTreeMap<Namespace, Places>,
+    /// A preferred broker may be so many points hotter than another one. Default: 20.
+    pub preference_points: f64,
+    /// The failures to keep room for: `broker`, or labels such as `zone`. Default: `broker`.
+    pub survive: Vec<String>,
+    /// The points that brokers may reach after such a failure, or by a preference. Default: 100.
+    pub limit_points: f64,
+    /// Whether the plan explains for each bundle of a hot broker why it stays. Default: yes.
+    pub explain_bundles: bool,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            trigger_points: 15.0,
+            tolerance_points: 5.0,
+            history_ratio: 0.8,
+            burst_rounds: 4,
+            burst_time: Duration::from_secs(240),
+            restart_rounds: 2,
+            payback: Duration::from_secs(300),
+            move_seconds_min: 3.0,
+            moves_max: 1000,
+            weights: Weights::default(),
+            metric_weights: BTreeMap::new(),
+            places: BTreeMap::new(),
+            preference_points: 20.0,
+            survive: vec!["broker".to_owned()],
+            limit_points: 100.0,
+            explain_bundles: true,
+        }
+    }
+}
+
+impl Config {
+    /// Returns how to smooth a round that comes so long after the one before.
+    pub(super) fn smoothing(&self, elapsed: Option<Duration>) -> Smoothing {
+        let rounds = elapsed.map(|of| self.burst_time.div_duration_f64(of).ceil() as u16);
+        Smoothing {
+            history_ratio: self.history_ratio,
+            burst_rounds: self.burst_rounds.min(rounds.unwrap_or(u16::MAX)),
+            background_rounds: self.burst_rounds,
+        }
+    }
+
+    /// Checks that every number is usable.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::OutOfRange`] for the first number that is negative or not finite, for a history
+    /// of 1 or more, and for a skew of 0.
+    pub fn check(&self) -> Result<(), Error> {
+        Error::unless_usable([
+            ("trigger_points", self.trigger_points),
+            ("tolerance_points", self.tolerance_points),
+            ("history_ratio", self.history_ratio),
+            ("move_seconds_min", self.move_seconds_min),
+            ("preference_points", self.preference_points),
+            ("limit_points", self.limit_points),
+        ])?;
+        Error::unless_usable(self.weights.settings())?;
+        Error::unless_usable(
+            self.metric_weights
+                .values()
+                .map(|of| ("metric_weights", *of)),
+        )?;
+        let (what, value, expected) = if self.history_ratio >= 1.0 {
+            ("history_ratio", self.history_ratio, "less than 1")
+        } else if self.places.values().any(|of| of.skew_max == 0) {
+            ("skew_max", 0.0, "at least 1")
+        } else {
+            return Ok(());
+        };
+        Err(Error::OutOfRange {
+            what,
+            value,
+            expected,
+        })
+    }
+}

@@ -1,0 +1,113 @@
+//! Puts the reasons of a round into its plan.
+
+use super::headroom::Pool;
+use super::round::{CHECKS_MAX, Round};
+use crate::ids::{BundleId, Namespace};
+use crate::planner::engine::model::Step;
+use crate::planner::{Headroom, KeepReason, Plan, StopReason};
+
+impl Round<'_> {
+    /// Returns the worst failure of each kind.
+    pub(super) fn headroom(&self) -> Vec<Headroom> {
+        let mut pools = Pool::required(&self.model, &self.layouts);
+        pools.push(Pool::whole(&self.model));
+        let badness = |of: &Headroom| of.points.unwrap_or(f64::INFINITY);
+        let worst = self.config.survive.iter().filter_map(|domain| {
+            let losses = pools
+                .iter()
+                .filter_map(|of| of.worst(&self.model, self.config, domain));
+            losses.max_by(|a, b| badness(a).total_cmp(&badness(b)))
+        });
+        worst.collect()
+    }
+
+    /// Returns the namespaces that break a rule of their places.
+    pub(super) fn misplaced(&self) -> Vec<Namespace> {
+        let broken = self.layouts.iter().filter(|(_, layout)| layout.is_broken());
+        broken.map(|(namespace, _)| (*namespace).clone()).collect()
+    }
+
+    /// Returns the plan. `calm` is why load moved nothing, if so.
+    pub(super) fn finish(mut self, calm: Option<&StopReason>) -> Plan {
+        let sources: Vec<_> = self.model.steps.iter().map(|step| step.from).collect();
+        for (from, trigger) in sources.into_iter().zip(std::mem::take(&mut self.triggers)) {
+            self.model.verdict(from).triggered.get_or_insert(trigger);
+        }
+        let nodes = self.model.coldest_first();
+        let reasons = nodes.map(|node| (node, calm.cloned().or_else(|| self.stop_reason(node))));
+        for (node, reason) in reasons.collect::<Vec<_>>() {
+            let gives = self.model.verdict(node).triggered.is_some();
+            let explains = self.config.explain_bundles;
+            let mut kept = Vec::new();
+            if reason.is_none() || gives && explains {
+                kept = self.kept(node, reason.as_ref());
+            }
+            let reason = reason.unwrap_or_else(|| self.obstacle(node, &kept));
+            let verdict = self.model.verdict(node);
+            verdict.stopped = (!gives).then_some(reason);
+            if explains {
+                verdict.kept = kept;
+            }
+        }
+        self.model.plan
+    }
+
+    /// Returns why a broker gives no more; `None` if that is up to its bundles.
+    fn stop_reason(&self, node: usize) -> Option<StopReason> {
+        let (points, level) = (self.score(node), self.aim.level);
+        if !self.aim.is_hot(self.model.node(node)) {
+            Some(StopReason::NearLevel { points, level })
+        } else if self.model.is_full() {
+            Some(StopReason::BudgetSpent {
+                moves: self.model.moves_max,
+            })
+        } else if self.model.node(node).moves_left == 0 {
+            Some(StopReason::BrokerBudgetSpent)
+        } else {
+            (self.checks_left == 0).then_some(StopReason::OutOfSteps { steps: CHECKS_MAX })
+        }
+    }
+
+    /// Returns why each bundle of a broker stays, or does not go to the coldest broker.
+    fn kept(&mut self, from: usize, stopped: Option<&StopReason>) -> Vec<(BundleId, KeepReason)> {
+        let coldest = self.colder(from).next();
+        let mut items: Vec<_> = self.model.node(from).items().collect();
+        items.retain(|item| !self.model.is_moving(item));
+        let kept = items.into_iter().map(|item| {
+            let rule = self
+                .model
+                .keep(&item)
+                .unwrap_or_else(|| match (stopped, coldest) {
+                    _ if item.points == 0.0 => KeepReason::Weightless,
+                    (None, Some(to)) => self
+                        .check(&Step { item, from, to })
+                        .err()
+                        .unwrap_or(KeepReason::NotReached),
+                    (None, None) => KeepReason::WouldNotGain,
+                    (Some(StopReason::BudgetSpent { .. } | StopReason::BrokerBudgetSpent), _) => {
+                        KeepReason::CountReached
+                    }
+                    (Some(StopReason::OutOfSteps { .. }), _) => KeepReason::NotReached,
+                    (Some(_), _) => KeepReason::NotNeeded,
+                });
+            (item.bundle.clone(), rule)
+        });
+        kept.collect()
+    }
+
+    /// Sums up why the bundles of a hot broker stay.
+    fn obstacle(&self, node: usize, kept: &[(BundleId, KeepReason)]) -> StopReason {
+        let (points, level) = (self.score(node), self.aim.level);
+        let metric = self.model.name(self.model.node(node).fullest());
+        let told = kept.iter().find_map(|(_, rule)| match rule {
+            KeepReason::NoLegalDestination { .. } => Some(StopReason::NoLegalDestination),
+            KeepReason::NoRoom => Some(StopReason::NoRoom),
+            _ => None,
+        });
+        told.unwrap_or(StopReason::NothingPays {
+            metric,
+            points,
+            level,
+        })
+    }
+}

@@ -1,0 +1,157 @@
+//! Whether the other brokers can take over when one broker, or one zone, is lost.
+
+use super::config::Config;
+use super::layout::Layout;
+use super::places::selects;
+use crate::ids::Namespace;
+use crate::planner::Headroom;
+use crate::planner::engine::model::{Item, Model};
+use std::collections::BTreeMap;
+
+/// Brokers that must take over from each other: all, or those that some namespaces require.
+#[derive(Debug)]
+pub(super) struct Pool {
+    /// For each of its nodes, the load in each dimension that cannot leave the pool.
+    bound: BTreeMap<usize, Vec<f64>>,
+}
+
+/// Some brokers in one dimension, added up.
+#[derive(Clone, Copy, Debug, Default)]
+struct Total {
+    brokers: usize,
+    usage: f64,
+    bound: f64,
+    /// The units that make one point.
+    capacity: f64,
+}
+
+impl<'a> Pool {
+    /// Returns the pool of all brokers, after the moves so far.
+    pub(super) fn whole(model: &Model<'a>) -> Self {
+        let nodes = model.nodes.iter();
+        let bound = nodes.map(|node| node.gauges.iter().map(|of| of.usage - of.fixed).collect());
+        Self {
+            bound: bound.enumerate().collect(),
+        }
+    }
+
+    /// Returns the pools that namespaces require, after the moves so far.
+    pub(super) fn required(
+        model: &Model<'a>,
+        layouts: &BTreeMap<&Namespace, Layout<'a>>,
+    ) -> Vec<Self> {
+        let moved: BTreeMap<_, _> = model
+            .steps
+            .iter()
+            .map(|of| (of.item.bundle, of.to))
+            .collect();
+        let mut pools = BTreeMap::new();
+        for layout in layouts.values().filter(|of| !of.places.require.is_empty()) {
+            let selector = &layout.places.require;
+            let pool = pools.entry(selector).or_insert_with(|| {
+                let nodes = model.nodes.iter().enumerate();
+                let nodes = nodes.filter(|(_, of)| selects(selector, of.report.profile));
+                let bound = nodes.map(|(index, of)| (index, vec![0.0; of.gauges.len()]));
+                Self {
+                    bound: bound.collect(),
+                }
+            });
+            for (from, item) in &layout.items {
+                pool.bind(
+                    model,
+                    (*from, item),
+                    *moved.get(item.bundle).unwrap_or(from),
+                );
+            }
+        }
+        pools.into_values().collect()
+    }
+
+    fn bind(&mut self, model: &Model<'a>, (from, item): (usize, &Item<'a>), at: usize) {
+        let bound = self.bound.get_mut(&at).into_iter().flatten();
+        for (sum, amount) in bound.zip(model.node(from).amounts(item)) {
+            *sum += amount;
+        }
+    }
+
+    pub(super) fn contains(&self, node: usize) -> bool {
+        self.bound.contains_key(&node)
+    }
+
+    /// Whether it survives every failure that it should.
+    pub(super) fn has_room(&self, model: &Model<'a>, config: &Config) -> bool {
+        let mut worst = config
+            .survive
+            .iter()
+            .filter_map(|of| self.worst(model, config, of));
+        worst.all(|of| of.has_room())
+    }
+
+    /// Returns the worst loss of one broker, or of all with one value of a label.
+    pub(super) fn worst(
+        &self,
+        model: &Model<'a>,
+        config: &Config,
+        domain: &str,
+    ) -> Option<Headroom> {
+        let losses = self.losses(model, domain).into_iter();
+        let losses = losses.map(|(dimension, name, lost, left)| {
+            let points = (left.brokers > 0).then(|| (left.usage + lost.bound) / left.capacity);
+            (points, dimension, name)
+        });
+        let badness = |points: Option<f64>| points.unwrap_or(f64::INFINITY);
+        let (points, dimension, lost) =
+            losses.min_by(|a, b| badness(b.0).total_cmp(&badness(a.0)))?;
+        Some(Headroom {
+            domain: domain.to_owned(),
+            lost: lost.to_owned(),
+            metric: model.name(dimension),
+            points,
+            limit: config.limit_points,
+        })
+    }
+
+    /// Returns the points up to which its brokers may hold load that could lie elsewhere; `None` if
+    /// it would not survive even without such load.
+    pub(super) fn ceiling(&self, model: &Model<'a>, config: &Config) -> Option<f64> {
+        let mut losses = config.survive.iter().flat_map(|of| self.losses(model, of));
+        let limit = config.limit_points;
+        losses.try_fold(f64::INFINITY, |ceiling, (_, _, lost, left)| {
+            let can = left.brokers > 0 && (left.bound + lost.bound) / left.capacity <= limit;
+            can.then(|| ceiling.min(limit - lost.bound / left.capacity))
+        })
+    }
+
+    /// Returns each loss in each dimension: its name, the brokers that are lost, and the others.
+    fn losses(&self, model: &Model<'a>, domain: &str) -> Vec<(usize, &'a str, Total, Total)> {
+        let mut all: BTreeMap<usize, Total> = BTreeMap::new();
+        let mut parts: BTreeMap<_, Total> = BTreeMap::new();
+        for (index, bound) in &self.bound {
+            let node = model.node(*index);
+            let name = match domain {
+                "broker" => node.report.id.as_str(),
+                label => node.report.label(label).unwrap_or("(none)"),
+            };
+            for (dimension, (gauge, bound)) in node.gauges.iter().zip(bound).enumerate() {
+                let part = parts.entry((dimension, name)).or_default();
+                for total in [all.entry(dimension).or_default(), part] {
+                    total.brokers += 1;
+                    total.usage += gauge.usage;
+                    total.bound += bound;
+                    total.capacity += 1.0 / gauge.slope;
+                }
+            }
+        }
+        let losses = parts.into_iter().filter_map(|((dimension, name), lost)| {
+            let all = all.get(&dimension)?;
+            let left = Total {
+                brokers: all.brokers - lost.brokers,
+                usage: all.usage - lost.usage,
+                bound: all.bound - lost.bound,
+                capacity: all.capacity - lost.capacity,
+            };
+            Some((dimension, name, lost, left))
+        });
+        losses.collect()
+    }
+}

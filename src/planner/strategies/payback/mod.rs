@@ -1,0 +1,122 @@
+//! The payback strategy: balances lasting load in any numbers, by moves that earn their price.
+
+mod aim;
+mod calm;
+mod config;
+mod explain;
+mod forecast;
+mod headroom;
+mod layout;
+mod placement;
+mod places;
+mod price;
+mod repair;
+mod round;
+mod search;
+mod share;
+mod surge;
+
+pub use config::Config;
+pub use forecast::Forecast;
+pub use places::{Places, Selector};
+
+use crate::ids::BrokerId;
+use crate::planner::engine::model::Observer;
+use crate::planner::engine::two_modes::with_settings;
+use crate::planner::{
+    ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder, StopReason,
+};
+use placement::ByPlaces;
+use round::Round;
+use std::collections::BTreeMap;
+use surge::Surge;
+
+/// Balances by whatever brokers report: resources, [metrics](crate::planner::Metric) of the
+/// application or, without any, the number of bundles.
+///
+/// A round has four steps:
+///
+/// 1. It estimates the load that will last: bursts do not count, and the rest is smoothed.
+/// 2. It moves bundles to their [`Places`], and keeps room for failures.
+/// 3. If the cluster is uneven, the hottest broker gives to the coldest, as long as a move earns
+///    its price in time.
+/// 4. It shares out bundles that keep bursting together.
+///
+/// `examples/own_numbers.rs` shows a plan.
+#[derive(Clone, Debug, Default)]
+pub struct PaybackPlanner {
+    config: Config,
+    observer: Observer,
+    surge: Surge,
+    /// How many rounds ago each broker last owned a bundle, as long as that matters.
+    emptied: BTreeMap<BrokerId, u32>,
+    findings: Findings,
+}
+
+with_settings!(PaybackPlanner);
+
+impl Shedder for PaybackPlanner {
+    fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
+        self.plan_with(load, constraints, &Context::default())
+    }
+
+    fn plan_with(
+        &mut self,
+        load: &ClusterLoad,
+        constraints: &Constraints,
+        context: &Context,
+    ) -> Plan {
+        let config = &self.config;
+        let weights = (config.weights, &config.metric_weights);
+        let smoothing = config.smoothing(context.elapsed);
+        let mut model = self
+            .observer
+            .model((load, constraints, context), weights, smoothing);
+        self.emptied.retain(|_, rounds| {
+            *rounds = rounds.saturating_add(1);
+            *rounds <= config.restart_rounds
+        });
+        let owners = load.brokers.iter().filter(|(_, of)| !of.bundles.is_empty());
+        self.emptied.extend(owners.map(|(id, _)| (id.clone(), 0)));
+        let mut restarts = false;
+        for (broker, _) in self.emptied.iter().filter(|(_, rounds)| **rounds > 0) {
+            model.hold(broker, StopReason::Restarted);
+            restarts |= load.brokers.contains_key(broker);
+        }
+        self.surge.observe(&model);
+        let scores = model.scores();
+        let mut round = Round::new(config, context, model, &self.surge);
+        round.repair();
+        // Older reports do not show yet where the bundles of a broker that has just left went.
+        let is_blind = self.emptied.values().any(|rounds| *rounds == 1)
+            && load.brokers.values().any(|of| !of.age.is_zero());
+        let pause = (restarts && round.can_wait()).then_some(StopReason::RollingRestart);
+        let pause = pause.or(is_blind.then_some(StopReason::Unsettled));
+        let calm = round.calm(context).or(pause.clone());
+        if calm.is_none() {
+            round.even_out();
+        }
+        if pause.is_none() {
+            round.share_surge();
+        }
+        self.findings = Findings {
+            scores,
+            headroom: round.headroom(),
+            misplaced: round.misplaced(),
+        };
+        let plan = round.finish(calm.as_ref());
+        self.observer.await_reports(plan)
+    }
+
+    fn findings(&self) -> Option<&Findings> {
+        Some(&self.findings)
+    }
+
+    fn counts_bundles(&self) -> bool {
+        true
+    }
+
+    fn placement(&self, given: Option<Box<dyn Placement>>) -> Option<Box<dyn Placement>> {
+        Some(Box::new(ByPlaces::new(self.config.clone(), given)))
+    }
+}

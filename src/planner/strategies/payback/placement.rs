@@ -1,0 +1,268 @@
+//! Places bundles without an owner by the same loads and places as the plans.
+
+use super::config::Config;
+use super::places::{Places, selects};
+use crate::ids::{BrokerId, BundleId, IdMap, Namespace};
+use crate::planner::engine::model::{Dimension, Report};
+use crate::planner::{ClusterLoad, Placement, Plan, Profile, Profiles};
+use std::collections::BTreeMap;
+
+/// For how many rounds of reports a bundle is remembered that no broker reports.
+const REPORTS_KEPT: u8 = 3;
+
+/// Leaves the candidates that the places of a namespace allow. Of these another placement chooses,
+/// or else the one that is the coldest with the bundle.
+#[derive(Debug)]
+pub(super) struct ByPlaces {
+    config: Config,
+    inner: Option<Box<dyn Placement>>,
+    profiles: Profiles,
+    dimensions: Vec<String>,
+    brokers: BTreeMap<BrokerId, Broker>,
+    /// Its order is never visible.
+    bundles: IdMap<BundleId, Known>,
+    /// The amounts of the average bundle.
+    average: Vec<f64>,
+}
+
+/// A broker, with the bundles placed on it since its report.
+#[derive(Debug, Default)]
+struct Broker {
+    /// Usage and points per unit in each dimension; empty without a usable report.
+    gauges: Vec<(f64, f64)>,
+    bundles: usize,
+    /// The number of bundles of each namespace that has places.
+    counts: BTreeMap<Namespace, usize>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    amounts: Vec<f64>,
+    reports_left: u8,
+}
+
+impl ByPlaces {
+    pub(super) fn new(config: Config, inner: Option<Box<dyn Placement>>) -> Self {
+        Self {
+            config,
+            inner,
+            profiles: Profiles::new(),
+            dimensions: Vec::new(),
+            brokers: BTreeMap::new(),
+            bundles: IdMap::default(),
+            average: Vec::new(),
+        }
+    }
+
+    fn profile(&self, broker: &BrokerId) -> Option<&Profile> {
+        self.profiles.get(broker).map(|profile| &**profile)
+    }
+
+    /// Returns the amounts of a bundle; those of the average one if no report lists it.
+    pub(super) fn reported(&self, bundle: &BundleId) -> &[f64] {
+        self.bundles
+            .get(bundle)
+            .map_or(&self.average, |of| &of.amounts)
+    }
+
+    /// Idle bundles count as average ones, so that they do not all go to one broker.
+    fn expected(&self, bundle: &BundleId) -> &[f64] {
+        let amounts = self.reported(bundle);
+        if amounts.iter().any(|of| *of > 0.0) {
+            amounts
+        } else {
+            &self.average
+        }
+    }
+
+    /// Returns the most points that `pick` makes of a broker's usage and a bundle's amount.
+    pub(super) fn highest(
+        &self,
+        broker: &BrokerId,
+        bundle: Option<&BundleId>,
+        pick: fn(f64, f64) -> f64,
+    ) -> Option<f64> {
+        let amounts = bundle.map_or(&*self.average, |of| self.reported(of));
+        let gauges = self.brokers.get(broker)?.gauges.iter().zip(amounts);
+        gauges
+            .map(|((usage, slope), amount)| pick(*usage, *amount).max(0.0) * slope)
+            .reduce(f64::max)
+    }
+
+    /// Returns the namespaces that break a rule of their places on these brokers.
+    pub(super) fn misplaced(&self, all: &[BrokerId]) -> Vec<Namespace> {
+        let broken = self.config.places.iter().filter(|(namespace, places)| {
+            let mut counts = self.counts(namespace, places, all);
+            let outside = counts.remove(&None).unwrap_or(0);
+            let ends = counts.values().max().zip(counts.values().min());
+            outside > 0 || ends.is_some_and(|(most, least)| most - least > places.skew_max)
+        });
+        broken.map(|(namespace, _)| namespace.clone()).collect()
+    }
+
+    /// Returns how many bundles of a namespace lie in each [domain](Places::domain).
+    fn counts(
+        &self,
+        namespace: &Namespace,
+        places: &Places,
+        all: &[BrokerId],
+    ) -> BTreeMap<Option<&str>, usize> {
+        let mut counts = BTreeMap::new();
+        for broker in all {
+            let count = self
+                .brokers
+                .get(broker)
+                .and_then(|of| of.counts.get(namespace));
+            *counts
+                .entry(places.domain(self.profile(broker)))
+                .or_default() += count.unwrap_or(&0);
+        }
+        counts
+    }
+
+    /// Returns the candidates that may have one more bundle of a namespace.
+    fn allowed(&self, namespace: &Namespace, places: &Places, all: &[BrokerId]) -> Vec<BrokerId> {
+        let mut counts = self.counts(namespace, places, all);
+        counts.remove(&None);
+        let least = counts.values().min().copied().unwrap_or(0);
+        counts.retain(|_, count| *count - least < places.skew_max);
+        let is_open = |of: &&BrokerId| counts.contains_key(&places.domain(self.profile(of)));
+        all.iter().filter(is_open).cloned().collect()
+    }
+
+    /// Returns the broker for a bundle, without counting it there.
+    pub(super) fn choose(&mut self, bundle: &BundleId, all: &[BrokerId]) -> Option<BrokerId> {
+        let places = self.config.places.get(bundle.namespace());
+        let allowed = places.map(|places| self.allowed(bundle.namespace(), places, all));
+        let candidates = allowed.as_deref().unwrap_or(all);
+        match &mut self.inner {
+            Some(inner) => inner.place(bundle, candidates),
+            None => self.coldest(candidates, self.expected(bundle), places),
+        }
+    }
+
+    /// Adds a bundle to a broker with 1, or takes it away with -1.
+    pub(super) fn book(&mut self, bundle: &BundleId, broker: &BrokerId, amounts: &[f64], sign: i8) {
+        let broker = self.brokers.entry(broker.clone()).or_default();
+        broker.count(bundle.namespace(), &self.config, sign.into());
+        for ((usage, _), amount) in broker.gauges.iter_mut().zip(amounts) {
+            *usage += f64::from(sign) * amount;
+        }
+    }
+
+    /// Returns the points of a broker with these amounts more, and the number of its bundles.
+    fn rank(&self, broker: &BrokerId, amounts: &[f64], places: Option<&Places>) -> (f64, usize) {
+        let Some(known) = self.brokers.get(broker) else {
+            return (f64::INFINITY, 0);
+        };
+        let gauges = known.gauges.iter().zip(amounts);
+        let points = gauges.map(|((usage, slope), more)| (usage + more) * slope);
+        let mut points = points.reduce(f64::max).unwrap_or(f64::INFINITY);
+        let is_preferred = places.is_some_and(|of| selects(&of.prefer, self.profile(broker)));
+        if is_preferred && points <= self.config.limit_points {
+            points -= self.config.preference_points;
+        }
+        (points, known.bundles)
+    }
+
+    /// Returns the coldest candidate. One without a report is chosen while it has the fewest
+    /// bundles: it may just have started.
+    fn coldest(
+        &self,
+        all: &[BrokerId],
+        amounts: &[f64],
+        places: Option<&Places>,
+    ) -> Option<BrokerId> {
+        let ranked: Vec<_> = all
+            .iter()
+            .map(|of| (self.rank(of, amounts, places), of))
+            .collect();
+        let emptiest = ranked.iter().min_by_key(|((_, bundles), _)| *bundles);
+        let unknown = emptiest.filter(|((points, _), _)| points.is_infinite());
+        let coldest = || {
+            ranked
+                .iter()
+                .min_by(|(a, _), (b, _)| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)))
+        };
+        unknown
+            .or_else(coldest)
+            .map(|(_, broker)| (*broker).clone())
+    }
+
+    /// Takes in the report of one broker.
+    fn note(&mut self, report: &Report<'_>, dimensions: &[Dimension]) {
+        let broker = self.brokers.entry(report.id.clone()).or_default();
+        if report.is_usable(dimensions) {
+            let gauge = |of: &Dimension| (of.usage(report).unwrap_or(0.0), of.slope(report));
+            broker.gauges = dimensions.iter().map(gauge).collect();
+        }
+        for (bundle, load) in &report.load.bundles {
+            broker.count(bundle.namespace(), &self.config, 1);
+            let known = self.bundles.entry(bundle.clone()).or_default();
+            let amounts = dimensions
+                .iter()
+                .map(|of| of.amount(report, bundle, load.as_ref().map(|of| &of.short_term)));
+            known.amounts.clear();
+            known.amounts.extend(amounts.map(Option::unwrap_or_default));
+            known.reports_left = REPORTS_KEPT;
+        }
+    }
+}
+
+impl Broker {
+    fn count(&mut self, namespace: &Namespace, config: &Config, change: isize) {
+        self.bundles = self.bundles.saturating_add_signed(change);
+        if config.places.contains_key(namespace) {
+            let count = self.counts.entry(namespace.clone()).or_default();
+            *count = count.saturating_add_signed(change);
+        }
+    }
+}
+
+impl Placement for ByPlaces {
+    fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        let chosen = self.choose(bundle, candidates)?;
+        let amounts = self.expected(bundle).to_vec();
+        self.book(bundle, &chosen, &amounts, 1);
+        Some(chosen)
+    }
+
+    fn observe_profiles(&mut self, profiles: &Profiles) {
+        self.profiles.clone_from(profiles);
+        if let Some(inner) = &mut self.inner {
+            inner.observe_profiles(profiles);
+        }
+    }
+
+    fn observe(&mut self, load: &ClusterLoad) {
+        let profiles = self.profiles.clone();
+        let reports = Report::all(load, &profiles);
+        let dimensions = Dimension::all(&reports, self.config.weights, &self.config.metric_weights);
+        let names: Vec<_> = dimensions.iter().map(|of| of.name.clone()).collect();
+        let is_same = names == self.dimensions;
+        self.dimensions = names;
+        self.bundles.retain(|_, known| {
+            known.reports_left -= 1;
+            is_same && known.reports_left > 0
+        });
+        self.brokers.clear();
+        for report in &reports {
+            self.note(report, &dimensions);
+        }
+        let bundles: usize = reports.iter().map(|of| of.load.bundles.len()).sum();
+        let usage = |of: &Dimension| reports.iter().filter_map(|it| of.usage(it)).sum::<f64>();
+        self.average = dimensions
+            .iter()
+            .map(|of| usage(of) / bundles.max(1) as f64)
+            .collect();
+        if let Some(inner) = &mut self.inner {
+            inner.observe(load);
+        }
+    }
+
+    fn adopt(&mut self, plan: &Plan) {
+        if let Some(inner) = &mut self.inner {
+            inner.adopt(plan);
+        }
+    }
+}

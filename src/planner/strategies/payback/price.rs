@@ -1,0 +1,69 @@
+//! What a move costs, and whether it earns that in time.
+
+use super::config::Config;
+use crate::ids::{BundleId, Namespace};
+use crate::planner::engine::model::Report;
+use crate::planner::{Context, KeepReason};
+use std::collections::BTreeMap;
+
+/// A gain of fewer points may be rounding.
+const GAIN_MIN: f64 = 1e-3;
+
+/// The prices of one round.
+#[derive(Debug)]
+pub(super) struct Prices<'a> {
+    config: &'a Config,
+    context: &'a Context,
+    /// By namespace, the seconds of all measured hand-overs and their number.
+    measured: BTreeMap<&'a Namespace, (f64, f64)>,
+}
+
+impl<'a> Prices<'a> {
+    pub(super) fn new(config: &'a Config, context: &'a Context) -> Self {
+        let mut measured = BTreeMap::new();
+        for (bundle, took) in &context.hand_overs {
+            let (sum, count) = measured.entry(bundle.namespace()).or_default();
+            *sum += took.as_secs_f64();
+            *count += 1.0;
+        }
+        Self {
+            config,
+            context,
+            measured,
+        }
+    }
+
+    /// Returns for how many seconds a move disturbs a bundle: as its owner reports, else as long as
+    /// its last hand-over took, else as long as those of its namespace.
+    pub(super) fn seconds(&self, owner: &Report<'_>, bundle: &BundleId) -> f64 {
+        let reported = owner
+            .profile
+            .and_then(|of| of.move_seconds.get(bundle).copied());
+        let seconds = reported
+            .filter(|seconds| *seconds >= 0.0)
+            .or_else(|| Some(self.context.hand_overs.get(bundle)?.as_secs_f64()))
+            .or_else(|| {
+                self.measured
+                    .get(bundle.namespace())
+                    .map(|(sum, count)| sum / count)
+            });
+        seconds.unwrap_or(0.0).max(self.config.move_seconds_min)
+    }
+
+    /// Checks that a gain in points earns a price in time. Each point earns a hundredth of a second
+    /// in each second.
+    pub(super) fn check(&self, seconds: f64, gain: f64) -> Result<(), KeepReason> {
+        let payback = self.config.payback.as_secs_f64();
+        if gain.is_nan() || gain < GAIN_MIN {
+            Err(KeepReason::WouldNotGain)
+        } else if seconds * 100.0 > gain * payback {
+            Err(KeepReason::TooExpensive {
+                seconds,
+                gain,
+                payback,
+            })
+        } else {
+            Ok(())
+        }
+    }
+}

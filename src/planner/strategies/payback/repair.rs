@@ -1,0 +1,145 @@
+//! Moves that places and headroom ask for, however even the load is.
+
+use super::headroom::Pool;
+use super::layout::Layout;
+use super::round::Round;
+use crate::ids::Namespace;
+use crate::planner::Trigger;
+use crate::planner::engine::model::{Item, Node, Step};
+
+/// Chooses brokers by the layout of a namespace.
+type Filter<'a> = fn(&Layout<'a>, &Node<'a>) -> bool;
+
+/// Of the coldest preferred brokers, a bundle tries so many.
+const PREFERRED_TRIED: usize = 4;
+
+impl<'a> Round<'a> {
+    /// Makes the moves that the rules ask for, the strictest rule first.
+    pub(super) fn repair(&mut self) {
+        let namespaces = self.config.places.keys();
+        for namespace in namespaces.clone() {
+            self.mend(namespace, |layout, node| !layout.admits(node), "require");
+            while self.mend(namespace, Layout::is_crowded, "spread") {}
+        }
+        self.keep_room();
+        for namespace in namespaces {
+            self.attract(namespace);
+        }
+    }
+
+    /// Moves bundles from the brokers that break a rule, at any price. Returns whether any moved.
+    fn mend(&mut self, namespace: &Namespace, breaks: Filter<'a>, rule: &'static str) -> bool {
+        let before = self.model.steps.len();
+        for (from, item) in self.items_on(namespace, breaks) {
+            if self.is_over() || !self.is(namespace, breaks, from) {
+                continue;
+            }
+            let mut destinations = self.nodes(namespace, Layout::is_sparse, usize::MAX);
+            if !self.is(namespace, Layout::admits, from) {
+                destinations.extend(self.nodes(namespace, Layout::admits, usize::MAX));
+            }
+            let mut steps = destinations.into_iter().map(|to| Step { item, from, to });
+            if let Some(step) = steps.find(|step| self.permit(step).is_ok()) {
+                let namespace = namespace.clone();
+                self.make(step, Trigger::Misplaced { namespace, rule });
+            }
+        }
+        self.model.steps.len() > before
+    }
+
+    /// Moves bundles to preferred brokers, as far as that earns its price.
+    fn attract(&mut self, namespace: &Namespace) {
+        let is_wanted: Filter<'a> = |layout, node| layout.prefers(node) && layout.admits(node);
+        let mut destinations = self.nodes(namespace, is_wanted, PREFERRED_TRIED);
+        for (from, item) in self.items_on(namespace, |layout, node| !layout.prefers(node)) {
+            let mut steps = destinations.iter().map(|&to| Step { item, from, to });
+            if !self.is_over()
+                && let Some(step) = steps.find(|step| self.check(step).is_ok())
+            {
+                let trigger = Trigger::Misplaced {
+                    namespace: namespace.clone(),
+                    rule: "prefer",
+                };
+                self.make(step, trigger);
+                destinations = self.nodes(namespace, is_wanted, PREFERRED_TRIED);
+            }
+        }
+    }
+
+    /// Moves load that may lie anywhere off the brokers that must take over from each other.
+    fn keep_room(&mut self) {
+        let (model, config) = (&self.model, self.config);
+        let pools = Pool::required(model, &self.layouts);
+        if pools.is_empty() || !Pool::whole(model).has_room(model, config) {
+            return;
+        }
+        let pools = pools.into_iter();
+        let ceilings = pools.filter_map(|pool| pool.ceiling(model, config).map(|of| (pool, of)));
+        self.ceilings = ceilings.collect();
+        let mut tight = Vec::new();
+        for (pool, ceiling) in self
+            .ceilings
+            .iter()
+            .filter(|of| !of.0.has_room(model, config))
+        {
+            let sides: (Vec<_>, Vec<_>) = model.coldest_first().partition(|of| pool.contains(*of));
+            tight.push((sides, *ceiling));
+        }
+        for ((inside, mut outside), ceiling) in tight {
+            for from in inside {
+                self.lower(from, ceiling, &mut outside);
+            }
+        }
+    }
+
+    /// Lets a node give to others until it is below a ceiling, the lightest bundles first.
+    fn lower(&mut self, from: usize, ceiling: f64, others: &mut [usize]) {
+        for &item in self.items(from).iter() {
+            if self.score(from) <= ceiling || self.is_over() {
+                return;
+            }
+            others.sort_by(|a, b| self.score(*a).total_cmp(&self.score(*b)));
+            let mut steps = others.iter().map(|&to| Step { item, from, to });
+            let limit = self.config.limit_points;
+            let found = steps.find(|of| self.permit(of).is_ok() && self.model.after(of).1 <= limit);
+            if let Some(step) = found {
+                self.make(step, Trigger::KeepsRoom { ceiling });
+            }
+        }
+    }
+
+    fn is(&self, namespace: &Namespace, filter: Filter<'a>, node: usize) -> bool {
+        self.layouts
+            .get(namespace)
+            .is_some_and(|layout| filter(layout, self.model.node(node)))
+    }
+
+    /// Returns the coldest nodes that pass a filter.
+    fn nodes(&mut self, namespace: &Namespace, filter: Filter<'a>, count: usize) -> Vec<usize> {
+        self.checks_left = self
+            .checks_left
+            .saturating_sub(self.model.nodes.len().min(count) as u64);
+        let nodes = self.model.coldest_first();
+        nodes
+            .filter(|node| self.is(namespace, filter, *node))
+            .take(count)
+            .collect()
+    }
+
+    /// Returns the movable bundles of a namespace on the nodes that pass a filter. The nodes take
+    /// turns, so that none is emptied.
+    fn items_on(&self, namespace: &Namespace, filter: Filter<'a>) -> Vec<(usize, Item<'a>)> {
+        let items = self.layouts.get(namespace).map_or(&[][..], |of| &of.items);
+        let nodes = items.chunk_by(|a, b| a.0 == b.0);
+        let nodes = nodes.filter(|of| {
+            of.first()
+                .is_some_and(|of| self.is(namespace, filter, of.0))
+        });
+        let mut turns: Vec<_> = nodes.flat_map(|of| of.iter().enumerate()).collect();
+        turns.retain(|(_, (_, item))| {
+            self.model.keep(item).is_none() && !self.model.is_moving(item)
+        });
+        turns.sort_by_key(|(turn, _)| *turn);
+        turns.into_iter().map(|(_, of)| *of).collect()
+    }
+}

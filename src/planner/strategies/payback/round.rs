@@ -1,0 +1,169 @@
+//! One round of the payback strategy: the rules for a move, and the moves so far.
+
+use super::aim::Aim;
+use super::config::Config;
+use super::headroom::Pool;
+use super::layout::Layout;
+use super::price::Prices;
+use super::surge::{Peaks, Surge};
+use crate::ids::Namespace;
+use crate::planner::engine::model::{Item, Model, Step};
+use crate::planner::{Context, KeepReason, Trigger};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The most moves that each part of a round looks at.
+pub(super) const CHECKS_MAX: u64 = 500_000;
+
+/// A plan under construction.
+#[derive(Debug)]
+pub(super) struct Round<'a> {
+    pub(super) config: &'a Config,
+    pub(super) model: Model<'a>,
+    pub(super) prices: Prices<'a>,
+    pub(super) peaks: Option<Peaks<'a>>,
+    pub(super) layouts: BTreeMap<&'a Namespace, Layout<'a>>,
+    /// The pools that keep room, each with its [ceiling](Pool::ceiling).
+    pub(super) ceilings: Vec<(Pool, f64)>,
+    pub(super) aim: Aim,
+    pub(super) checks_left: u64,
+    /// How many moves were checked against the rules.
+    pub(super) permits_asked: u64,
+    /// Why each move so far is made.
+    pub(super) triggers: Vec<Trigger>,
+    /// The bundles with load of the nodes that were asked to give, lightest first.
+    pub(super) opened: BTreeMap<usize, Rc<Vec<Item<'a>>>>,
+}
+
+impl<'a> Round<'a> {
+    pub(super) fn new(
+        config: &'a Config,
+        context: &'a Context,
+        mut model: Model<'a>,
+        surge: &'a Surge,
+    ) -> Self {
+        model.moves_max = model.moves_max.min(config.moves_max);
+        Self {
+            config,
+            prices: Prices::new(config, context),
+            layouts: Layout::all(&config.places, &model),
+            ceilings: Vec::new(),
+            peaks: surge.peaks(&model),
+            aim: Aim::take(&mut model, config),
+            checks_left: CHECKS_MAX,
+            permits_asked: 0,
+            triggers: Vec::new(),
+            opened: BTreeMap::new(),
+            model,
+        }
+    }
+
+    pub(super) fn score(&self, node: usize) -> f64 {
+        self.model.node(node).score()
+    }
+
+    /// Whether the plan is full, or the search has used its steps.
+    pub(super) const fn is_over(&self) -> bool {
+        self.model.is_full() || self.checks_left == 0
+    }
+
+    /// Returns the movable bundles of a node that have load, lightest first; names decide ties.
+    pub(super) fn items(&mut self, node: usize) -> Rc<Vec<Item<'a>>> {
+        let items = self.opened.entry(node).or_insert_with(|| {
+            let mut items: Vec<_> = self.model.node(node).items().collect();
+            items.retain(|item| item.points > 0.0 && self.model.keep(item).is_none());
+            items.sort_by_cached_key(|item| item.points.to_bits());
+            Rc::new(items)
+        });
+        Rc::clone(items)
+    }
+
+    /// Returns for how many seconds a move disturbs its bundle.
+    pub(super) fn price(&self, step: &Step<'a>) -> f64 {
+        self.prices
+            .seconds(&self.model.node(step.from).report, step.item.bundle)
+    }
+
+    /// Returns the points that a move gains or loses by the preference of its namespace.
+    pub(super) fn bonus(&self, step: &Step<'a>) -> f64 {
+        let Some(layout) = self.layouts.get(step.item.bundle.namespace()) else {
+            return 0.0;
+        };
+        let worth = |node: usize, points: f64| {
+            let counts =
+                layout.prefers(self.model.node(node)) && points <= self.config.limit_points;
+            if counts {
+                self.config.preference_points
+            } else {
+                0.0
+            }
+        };
+        worth(step.to, self.model.after(step).1) - worth(step.from, self.score(step.from))
+    }
+
+    /// Checks that a move is allowed and earns its price.
+    pub(super) fn check(&mut self, step: &Step<'a>) -> Result<(), KeepReason> {
+        self.checks_left = self.checks_left.saturating_sub(1);
+        let (from, to) = (self.model.node(step.from), self.model.node(step.to));
+        let (hot, cold) = (from.score(), to.score());
+        let (hot_after, cold_after) = self.model.after(step);
+        let bonus = self.bonus(step);
+        let relieves = from.amounts(&step.item).nth(from.fullest()) > Some(0.0);
+        // No bundle goes into a burst, however short.
+        let heats = to.present_with(from.amounts(&step.item)) >= hot.max(from.present()) + bonus;
+        if heats || !relieves && bonus <= 0.0 {
+            return Err(KeepReason::WouldNotGain);
+        }
+        // Both are the same between equal machines. The second spares a small one being emptied.
+        let gain = (hot - cold_after).min(f64::midpoint(hot - cold_after, hot_after - cold));
+        self.prices.check(self.price(step), gain + bonus)?;
+        self.permit(step)
+    }
+
+    /// Checks that a move is allowed, whatever it earns.
+    pub(super) fn permit(&mut self, step: &Step<'a>) -> Result<(), KeepReason> {
+        self.checks_left = self.checks_left.saturating_sub(1);
+        self.permits_asked += 1;
+        self.model.permit(step)?;
+        let (from, to) = (self.model.node(step.from), self.model.node(step.to));
+        let layout = self.layouts.get(step.item.bundle.namespace());
+        if let Some(barred) = layout.and_then(|layout| layout.bar(from, to)) {
+            return Err(KeepReason::NoLegalDestination { barred });
+        }
+        let fills = |(pool, ceiling): &(Pool, f64)| {
+            pool.contains(step.to)
+                && !pool.contains(step.from)
+                && self.model.after(step).1 > *ceiling
+        };
+        if self.ceilings.iter().any(fills) {
+            return Err(KeepReason::NoRoom);
+        }
+        Ok(())
+    }
+
+    pub(super) fn make(&mut self, step: Step<'a>, trigger: Trigger) {
+        if let Some(layout) = self.layouts.get_mut(step.item.bundle.namespace()) {
+            layout.note(self.model.node(step.from), self.model.node(step.to));
+        }
+        if let Some(peaks) = &mut self.peaks {
+            peaks.note(&step.item, step.from, step.to);
+        }
+        self.triggers.push(trigger);
+        self.model.make(step);
+    }
+
+    /// Takes back all but the first `keep` moves.
+    pub(super) fn undo(&mut self, keep: usize) {
+        self.triggers.truncate(keep);
+        while self.model.steps.len() > keep
+            && let Some(step) = self.model.undo()
+        {
+            if let Some(peaks) = &mut self.peaks {
+                peaks.note(&step.item, step.to, step.from);
+            }
+            if let Some(layout) = self.layouts.get_mut(step.item.bundle.namespace()) {
+                layout.note(self.model.node(step.to), self.model.node(step.from));
+            }
+        }
+    }
+}

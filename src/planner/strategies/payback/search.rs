@@ -1,0 +1,193 @@
+//! Moves that even out the lasting load.
+
+use super::round::{CHECKS_MAX, Round};
+use crate::planner::Trigger;
+use crate::planner::engine::model::Step;
+use std::collections::BTreeSet;
+
+/// The most looks for one move, so that a broker whose bundles must stay leaves some to others.
+const CHECKS_OF_MOVE_MAX: u64 = 20_000;
+
+/// The search for a move ends after so many brokers to which no bundle would earn its price.
+const DESTINATIONS_TRIED: usize = 12;
+
+/// Of the coldest brokers, so many are asked to make room for a big bundle.
+const HOSTS_TRIED: usize = 8;
+
+/// A bundle of fewer points is taken only if no bigger one fits.
+const WANTED_POINTS_MIN: f64 = 1.25;
+
+/// A broker that keeps room prefers bundles of at most so many points.
+const SMALL_POINTS: f64 = 5.0;
+
+/// So many more bundles are looked at for a cheaper one.
+const CHEAPER_TRIED: usize = 16;
+
+impl<'a> Round<'a> {
+    /// Lets the hottest broker that can give do so, until none can.
+    pub(super) fn even_out(&mut self) {
+        self.checks_left = CHECKS_MAX;
+        let mut stuck = BTreeSet::new();
+        while !self.is_over() {
+            let hottest = self.model.coldest_first().rfind(|of| !stuck.contains(of));
+            let Some(from) = hottest else { return };
+            let trigger = self.model.hotter(from, self.aim.level);
+            if let Some(step) = self.find(from) {
+                self.make(step, trigger);
+            } else if !self.exchange(from, &trigger) {
+                stuck.insert(from);
+            }
+        }
+    }
+
+    /// Returns the nodes that one should give to, coldest first: one of the two misses the aim.
+    pub(super) fn colder(&self, from: usize) -> impl Iterator<Item = usize> {
+        let (points, is_hot) = (self.score(from), self.aim.is_hot(self.model.node(from)));
+        self.model.coldest_first().take_while(move |to| {
+            self.score(*to) < points - self.config.tolerance_points / 2.0
+                && (is_hot || self.aim.is_cold(self.model.node(*to)))
+        })
+    }
+
+    /// Finds a move to the coldest broker that can take a bundle.
+    fn find(&mut self, from: usize) -> Option<Step<'a>> {
+        let until = self.checks_left.saturating_sub(CHECKS_OF_MOVE_MAX);
+        let can = |node: &usize| self.model.node(*node).moves_left > 0;
+        let coldest = self.colder(from).find(can).filter(|_| can(&from))?;
+        if let Some(step) = self.fit(from, coldest) {
+            return Some(step);
+        }
+        let mut in_vain = 0;
+        for to in self.colder(from).collect::<Vec<_>>() {
+            if self.checks_left <= until || in_vain == DESTINATIONS_TRIED {
+                break;
+            }
+            if to == coldest || self.model.node(to).moves_left == 0 {
+                continue;
+            }
+            let asked = self.permits_asked;
+            if let Some(step) = self.fit(from, to) {
+                return Some(step);
+            }
+            // Where only a rule stood in the way, a hotter broker may still do.
+            in_vain += usize::from(asked == self.permits_asked);
+        }
+        None
+    }
+
+    /// Finds the bundle that earns its price and comes closest to the wanted size, or one nearly
+    /// as close that costs less than half.
+    fn fit(&mut self, from: usize, to: usize) -> Option<Step<'a>> {
+        let wanted = self.wanted(from, to);
+        let items = self.items(from);
+        let (lighter, heavier) = items.split_at(items.partition_point(|of| of.points < wanted));
+        let (mut lighter, mut heavier) =
+            (lighter.iter().rev().peekable(), heavier.iter().peekable());
+        let mut closest = std::iter::from_fn(|| {
+            let short = lighter
+                .peek()
+                .map_or(f64::INFINITY, |of| wanted - of.points);
+            let item = *heavier
+                .next_if(|of| of.points - wanted < short)
+                .or_else(|| lighter.next())?;
+            Some(Step { item, from, to })
+        });
+        // A move that gathers a surge is the last resort of brokers that are far apart.
+        let is_far = self.score(from) - self.score(to) > self.config.tolerance_points;
+        let mut resort = None;
+        let best = closest.find(|step| {
+            if self.check(step).is_err() {
+                return false;
+            }
+            resort.get_or_insert(*step);
+            !self.gathers(step)
+        });
+        let mut best = best.or(resort.filter(|_| is_far))?;
+        for step in closest.take(CHEAPER_TRIED) {
+            if self.price(&step) * 2.0 < self.price(&best) && self.check(&step).is_ok() {
+                best = step;
+            }
+        }
+        Some(best)
+    }
+
+    /// Returns how many of its points a broker should give to another: until one of them nearly
+    /// reaches the level, so that no load has to move twice.
+    fn wanted(&self, from: usize, to: usize) -> f64 {
+        let dimension = self.model.node(from).fullest();
+        let slope = |node| {
+            self.model
+                .node(node)
+                .gauges
+                .get(dimension)
+                .map_or(1.0, |of| of.slope)
+        };
+        let ratio = slope(to) / slope(from);
+        let (hot, cold) = (self.score(from), self.score(to));
+        let to_level = (hot - self.aim.level).min((self.aim.level - cold) / ratio);
+        // Small bundles swing less, and let a broker adjust its room.
+        let most = if self.model.node(to).keeps_room() {
+            SMALL_POINTS / ratio
+        } else {
+            f64::INFINITY
+        };
+        (to_level - self.aim.below / 4.0)
+            .min(most)
+            .max(WANTED_POINTS_MIN)
+            .min((hot - cold) / (1.0 + ratio))
+    }
+
+    /// Moves a bundle that is too big for every other broker to one that gives smaller ones away
+    /// for it. Keeps these moves if all their brokers end clearly below where the source was.
+    fn exchange(&mut self, from: usize, trigger: &Trigger) -> bool {
+        let (hot, margin) = (self.score(from), self.config.trigger_points / 2.0);
+        if hot <= self.aim.level + margin {
+            return false;
+        }
+        let items = self.items(from);
+        let mut big = items
+            .iter()
+            .filter(|of| of.points > margin && !self.model.is_moving(of));
+        let Some(&item) = big.next() else {
+            return false;
+        };
+        let (before, owner) = (self.model.steps.len(), self.model.node(from).report.id);
+        for to in self.colder(from).take(HOSTS_TRIED).collect::<Vec<_>>() {
+            let step = Step { item, from, to };
+            let fixed = self
+                .model
+                .node(to)
+                .gauges
+                .iter()
+                .map(|of| of.fixed - of.usage);
+            let alone = self
+                .model
+                .node(from)
+                .amounts(&item)
+                .zip(fixed)
+                .map(|(a, b)| a + b);
+            if self.model.node(to).score_with(alone) >= hot - margin || self.permit(&step).is_err()
+            {
+                continue;
+            }
+            let bonus = self.bonus(&step).min(0.0);
+            self.make(step, trigger.clone());
+            while !self.is_over()
+                && let Some(step) = self.find(to)
+            {
+                self.make(step, Trigger::InReturn { to: owner.clone() });
+            }
+            let made = || self.model.steps.iter().skip(before);
+            let hottest = made()
+                .map(|of| self.score(of.to))
+                .fold(self.score(from), f64::max);
+            let price = made().map(|of| self.price(of)).fold(0.0, f64::max);
+            let gain = hot - hottest + bonus;
+            if gain > margin && self.prices.check(price, gain).is_ok() {
+                return true;
+            }
+            self.undo(before);
+        }
+        false
+    }
+}

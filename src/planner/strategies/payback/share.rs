@@ -1,0 +1,72 @@
+//! Moves that share out the bundles of a surge.
+
+use super::aim::EARLY_RATIO;
+use super::round::{CHECKS_MAX, Round};
+use crate::planner::Trigger;
+use crate::planner::engine::model::Step;
+
+/// So many of the hottest and of the coldest brokers in a surge are tried for a move.
+const ENDS_TRIED: usize = 8;
+
+impl<'a> Round<'a> {
+    /// Moves bundles that burst together apart, as far as the lasting load stays even.
+    pub(super) fn share_surge(&mut self) {
+        self.checks_left = CHECKS_MAX;
+        let mut apart = self.config.trigger_points * EARLY_RATIO;
+        while let Some((step, points)) = self.find_share(apart) {
+            self.make(step, Trigger::BurstsTogether { points });
+            apart = self.config.trigger_points / 2.0;
+        }
+    }
+
+    /// Whether a move makes the cluster less even in a surge.
+    pub(super) fn gathers(&self, step: &Step<'a>) -> bool {
+        self.surge_gain(step).is_some_and(|gain| gain < 0.0)
+    }
+
+    /// Returns `None` for a bundle that has no part in a surge.
+    fn surge_gain(&self, step: &Step<'a>) -> Option<f64> {
+        let peaks = self.peaks.as_ref().filter(|of| of.rise(&step.item) > 0.0)?;
+        Some(peaks.gain(&self.model, step))
+    }
+
+    /// Finds a move between brokers that are so many points apart in a surge. Returns it with the
+    /// points of its source there.
+    fn find_share(&mut self, apart: f64) -> Option<(Step<'a>, f64)> {
+        let peaks = self.peaks.as_ref().filter(|_| !self.is_over())?;
+        let nodes = self.model.coldest_first();
+        let mut nodes: Vec<_> = nodes
+            .map(|of| (peaks.points(&self.model, of, 0.0), of))
+            .collect();
+        self.checks_left = self.checks_left.saturating_sub(nodes.len() as u64);
+        nodes.sort_by(|a, b| a.0.total_cmp(&b.0));
+        for &(hot, from) in nodes.iter().rev().take(ENDS_TRIED) {
+            for &(cold, to) in nodes
+                .iter()
+                .take(ENDS_TRIED)
+                .filter(|of| hot - of.0 > apart)
+            {
+                let items = self.items(from);
+                let mut steps = items.iter().rev().map(|&item| Step { item, from, to });
+                if let Some(step) = steps.find(|step| self.shares(step, hot - cold)) {
+                    return Some((step, hot));
+                }
+            }
+        }
+        None
+    }
+
+    /// Whether a move is allowed, earns its price in a surge, and does no harm between surges.
+    fn shares(&mut self, step: &Step<'a>, apart: f64) -> bool {
+        self.checks_left = self.checks_left.saturating_sub(1);
+        self.surge_gain(step).is_some_and(|gain| {
+            let (source, destination) = self.model.after(step);
+            let gain = gain + self.bonus(step).min(0.0);
+            // A bundle that makes the whole difference would only take it along.
+            gain > apart / 3.0
+                && destination - source < self.config.tolerance_points
+                && self.prices.check(self.price(step), gain).is_ok()
+                && self.permit(step).is_ok()
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! Bundles that burst together, again and again.
+
+use crate::ids::{BundleId, IdMap};
+use crate::planner::engine::model::{Item, Model, Node, Step};
+
+/// A burst that lifts no broker by so many points is not remembered.
+const POINTS_MIN: f64 = 6.0;
+
+/// A burst is forgotten after so many rounds without it.
+const ROUNDS_KEPT: u32 = 240;
+
+/// The last big burst of bundles.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Surge {
+    /// The dimension in which it was the highest.
+    metric: String,
+    /// By how much each bundle rose. Used for look-ups only.
+    rises: IdMap<BundleId, f64>,
+    /// The greatest sum of these in one round.
+    total: f64,
+    rounds_ago: u32,
+    /// Whether mostly the same bundles made an earlier one.
+    has_returned: bool,
+}
+
+/// What a surge that returns would do to the brokers, after the moves so far.
+#[derive(Debug)]
+pub(super) struct Peaks<'a> {
+    surge: &'a Surge,
+    dimension: usize,
+    /// By how much each node would rise.
+    rises: Vec<f64>,
+}
+
+impl Surge {
+    /// Takes in one round. A burst replaces the remembered one unless it is less than half as big.
+    pub(super) fn observe(&mut self, model: &Model<'_>) {
+        self.rounds_ago += 1;
+        let bundles: usize = model
+            .nodes
+            .iter()
+            .map(|of| of.report.load.bundles.len())
+            .sum();
+        // Bundles that were split or deleted would pile up.
+        if self.rounds_ago > ROUNDS_KEPT || self.rises.len() > bundles * 2 {
+            *self = Self::default();
+        }
+        let gauges = model
+            .nodes
+            .iter()
+            .flat_map(|of| of.gauges.iter().enumerate());
+        let bursts = gauges.map(|(index, of)| (index, of.burst * of.slope));
+        let highest = bursts.max_by(|a, b| a.1.total_cmp(&b.1));
+        let Some((index, _)) = highest.filter(|of| of.1 >= POINTS_MIN) else {
+            return;
+        };
+        let rises: Vec<_> = model.rises(index).collect();
+        let (metric, total) = (model.name(index), rises.iter().map(|of| of.1).sum::<f64>());
+        let known = rises.iter().filter(|of| self.rises.contains_key(of.0));
+        let is_same = known.map(|of| of.1).sum::<f64>() > total / 2.0;
+        if !is_same {
+            if metric == self.metric && total < self.total / 2.0 {
+                return;
+            }
+            *self = Self::default();
+        }
+        self.has_returned |= self.rounds_ago > 1;
+        self.rounds_ago = 0;
+        if metric != self.metric {
+            self.rises.clear();
+        }
+        self.metric = metric;
+        self.total = self.total.max(total);
+        // Reports are of different moments, so one round may show only a part of it.
+        self.rises.extend(
+            rises
+                .into_iter()
+                .map(|(bundle, rise)| (bundle.clone(), rise)),
+        );
+    }
+
+    /// Returns what it would do to a cluster; `None` unless it has returned.
+    pub(super) fn peaks(&self, model: &Model<'_>) -> Option<Peaks<'_>> {
+        let dimension = model
+            .dimension(&self.metric)
+            .filter(|_| self.has_returned)?;
+        let rise = |node: &Node<'_>| {
+            let bundles = node.report.load.bundles.keys();
+            bundles.filter_map(|of| self.rises.get(of)).sum()
+        };
+        Some(Peaks {
+            surge: self,
+            dimension,
+            rises: model.nodes.iter().map(rise).collect(),
+        })
+    }
+}
+
+impl Peaks<'_> {
+    /// Returns by how much a bundle rises.
+    pub(super) fn rise(&self, item: &Item<'_>) -> f64 {
+        self.surge.rises.get(item.bundle).copied().unwrap_or(0.0)
+    }
+
+    /// Returns the points of a node in the surge, with this amount more.
+    pub(super) fn points(&self, model: &Model<'_>, node: usize, more: f64) -> f64 {
+        let gauge = model.node(node).gauges.get(self.dimension);
+        let both = gauge.zip(self.rises.get(node));
+        both.map_or(0.0, |(of, rise)| {
+            (of.usage - of.reserve + rise + more) * of.slope
+        })
+    }
+
+    /// Returns by how many points a bundle's new broker is colder in the surge than its old one.
+    pub(super) fn gain<'a>(&self, model: &Model<'a>, step: &Step<'a>) -> f64 {
+        let lasting = model
+            .node(step.from)
+            .amounts(&step.item)
+            .nth(self.dimension);
+        let amount = lasting.unwrap_or(0.0) + self.rise(&step.item);
+        self.points(model, step.from, 0.0) - self.points(model, step.to, amount)
+    }
+
+    /// Records a move.
+    pub(super) fn note(&mut self, item: &Item<'_>, from: usize, to: usize) {
+        let rise = self.rise(item);
+        for (node, change) in [(from, -rise), (to, rise)] {
+            if let Some(sum) = self.rises.get_mut(node) {
+                *sum += change;
+            }
+        }
+    }
+}

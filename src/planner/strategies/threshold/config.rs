@@ -1,0 +1,43 @@
+//! The settings of the threshold strategy.
+
+use crate::planner::engine::two_modes::check_numbers;
+use crate::planner::{Mode, Weights};
+use serde::{Deserialize, Serialize};
+
+/// The settings of the threshold strategy. The defaults are those of Apache Pulsar 5.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Config {
+    /// Whether to decide better than Apache Pulsar or exactly like it. Default: safe.
+    pub mode: Mode,
+    /// A broker sheds if it stands this many points above the average. Default: 10.
+    pub threshold_points: f64,
+    /// The weight of the history in a broker's load; the rest is the current report. Default: 0.9.
+    pub history_ratio: f64,
+    /// The least amount worth a move, in bytes per second. Default: 10 MiB.
+    pub throughput_min: f64,
+    /// Whether the most loaded broker sheds if no broker is far above the average, but one is far
+    /// below it. Default: no.
+    pub lower_boundary: bool,
+    /// The weight of each resource.
+    pub weights: Weights,
+    /// Whether the plan explains for each bundle of a giving broker why it stays. Planning large
+    /// clusters is faster without. Default: yes.
+    pub explain_bundles: bool,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            mode: Mode::Safe,
+            threshold_points: 10.0,
+            history_ratio: 0.9,
+            throughput_min: 10.0 * 1_048_576.0,
+            lower_boundary: false,
+            weights: Weights::default(),
+            explain_bundles: true,
+        }
+    }
+}
+
+check_numbers!(Config: threshold_points, history_ratio, throughput_min; weights);

@@ -1,0 +1,211 @@
+//! The threshold strategy: brokers far above the average shed until they are near it.
+
+mod config;
+mod history;
+mod safe;
+
+pub use config::Config;
+
+use crate::ids::BrokerId;
+use crate::planner::engine::draft::{Draft, until};
+use crate::planner::engine::two_modes::two_modes;
+use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::input::score;
+use crate::planner::{BrokerLoad, Measure, Mode, Score, StopReason, Trigger, Wanted};
+use history::History;
+use std::collections::BTreeMap;
+
+/// How far below the threshold a broker is brought, as a ratio.
+const MARGIN: f64 = 0.05;
+/// The share of the threshold that leaves the most loaded broker if another one is far below the
+/// average.
+const LOWER_BOUNDARY_SHARE: f64 = 0.5;
+
+/// Sheds from every broker whose load is far above the average: what it has above the threshold and
+/// 5 points more, in bytes, the biggest bundle first, at least one.
+///
+/// The load is that of the fullest resource, smoothed: nine parts history and one part current
+/// report. So a broker sheds for some rounds after it has become even, and a broker that became hot
+/// is found late; [`BrokerVerdict`](crate::planner::BrokerVerdict) has both numbers. A share of a resource
+/// counts as the same share of bytes.
+///
+/// With [`Config::lower_boundary`], if no broker sheds and one is far below the average, the most
+/// loaded broker with more than one bundle sheds half a threshold. For that, the history takes in
+/// the same report a second time.
+///
+/// [`Mode::Reference`] decides like this, as Apache Pulsar does, and leaves the destination to
+/// placement. [`Mode::Safe`], the default, differs:
+///
+/// - A broker gives only if its current load is far above the average, too, not just its history.
+/// - The excess counts as a share of the broker's bytes, or of its messages if it has no bytes. A
+///   broker gives at most what brings it down to the average, and stops once it is 5 points below
+///   the threshold.
+/// - Each bundle gets its destination before it leaves: the least loaded broker that may have it.
+///   It moves only if the sum of the squares of both scores falls, whether cpu and memory follow
+///   messages or bytes.
+/// - The history takes in each report once, and forgets brokers that have left.
+/// - A broker whose report does not show a move yet takes no part, for at most three rounds.
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::planner::threshold::{Config, ThresholdShedder};
+/// use deedbook::planner::{BrokerLoad, ClusterLoad, Constraints, Resource, Shedder};
+///
+/// let mut load = ClusterLoad::default();
+/// for (name, percent) in [("a", 55.0), ("b", 45.0)] {
+///     let broker = load.brokers.entry(name.parse()?).or_default();
+///     broker.cpu = Some(Resource::new(percent, 100.0));
+/// }
+/// let mut shedder = ThresholdShedder::new(Config::default())?;
+/// let plan = shedder.plan(&load, &Constraints::default());
+/// let stopped = plan.brokers[&"a".parse()?].stopped.as_ref().map(ToString::to_string);
+/// assert_eq!(
+///     stopped.as_deref(),
+///     Some("55.0 points with history (55.0 without) are less than 10 above the average of 50.0")
+/// );
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, Default)]
+pub struct ThresholdShedder {
+    config: Config,
+    history: History,
+    unreported: UnreportedMoves,
+}
+
+two_modes!(ThresholdShedder, config => config.weights);
+
+/// What all brokers are compared with, as ratios.
+#[derive(Clone, Copy, Debug)]
+struct Baseline {
+    /// The average of all brokers.
+    average: f64,
+    threshold: f64,
+}
+
+impl ThresholdShedder {
+    /// Returns the smoothed load of each broker after the last round; 1.0 is a fully used resource.
+    #[must_use]
+    pub const fn usage(&self) -> &BTreeMap<BrokerId, f64> {
+        self.history.usage()
+    }
+
+    fn usage_of(&self, broker: &BrokerId) -> f64 {
+        self.usage().get(broker).copied().unwrap_or_default()
+    }
+
+    /// Records the smoothed loads in the verdicts.
+    fn show_usage(&self, draft: &mut Draft<'_>) {
+        for (broker, usage) in self.usage() {
+            if let Some(verdict) = draft.verdict(broker) {
+                verdict.smoothed = Some(usage * 100.0);
+            }
+        }
+    }
+
+    fn decide_like_reference(&mut self, draft: &mut Draft<'_>) {
+        let baseline = self.smooth(draft);
+        for broker in draft.brokers() {
+            if baseline.average == 0.0 {
+                draft.stop(broker.0, StopReason::AllIdle);
+            } else {
+                self.judge(draft, broker, baseline);
+            }
+        }
+        if self.config.lower_boundary && draft.is_empty() && baseline.average != 0.0 {
+            self.shed_for_the_coldest(draft);
+        }
+    }
+
+    /// Takes in the reports, and returns what to compare the brokers with.
+    fn smooth(&mut self, draft: &mut Draft<'_>) -> Baseline {
+        let usage = draft.brokers().map(|(broker, load)| {
+            let score = score::score(load, self.config.weights, Mode::Reference);
+            (broker, score.as_ref().map_or(0.0, Score::ratio))
+        });
+        let average = self.history.smooth(usage, self.config.history_ratio);
+        self.show_usage(draft);
+        Baseline {
+            average,
+            threshold: self.config.threshold_points / 100.0,
+        }
+    }
+
+    /// Sheds from one broker if it is far above the average.
+    fn judge<'a>(
+        &self,
+        draft: &mut Draft<'a>,
+        broker: (&'a BrokerId, &'a BrokerLoad),
+        baseline: Baseline,
+    ) {
+        let usage = self.usage_of(broker.0);
+        let Baseline { average, threshold } = baseline;
+        let verdict = draft.verdict(broker.0);
+        let current = verdict.and_then(|verdict| verdict.score.as_ref());
+        let current = current.map_or(0.0, |score| score.points);
+        if usage < average + threshold {
+            let stopped = StopReason::NearAverage {
+                smoothed: usage * 100.0,
+                current,
+                average: average * 100.0,
+                threshold: self.config.threshold_points,
+            };
+            return draft.stop(broker.0, stopped);
+        }
+        let trigger = Trigger::AboveAverage {
+            smoothed: usage * 100.0,
+            current,
+            average: average * 100.0,
+            threshold: self.config.threshold_points,
+        };
+        draft.trigger(broker.0, trigger);
+        let amount = broker.1.traffic.bytes() * (usage - average - threshold + MARGIN);
+        self.shed(draft, broker, amount);
+    }
+
+    /// Sheds from the most loaded broker if another one is far below the average.
+    fn shed_for_the_coldest(&mut self, draft: &mut Draft<'_>) {
+        let Baseline { average, threshold } = self.smooth(draft);
+        let floor = average - threshold;
+        if !draft
+            .brokers()
+            .any(|(broker, _)| self.usage_of(broker) < floor)
+        {
+            return;
+        }
+        let mut top = None;
+        let mut highest = floor;
+        for broker in draft.brokers() {
+            let usage = self.usage_of(broker.0);
+            if usage > highest && broker.1.bundles.len() > 1 {
+                (top, highest) = (Some(broker), usage);
+            }
+        }
+        let Some(top) = top else {
+            return;
+        };
+        let trigger = Trigger::MostLoaded {
+            smoothed: highest * 100.0,
+            average: average * 100.0,
+        };
+        draft.trigger(top.0, trigger);
+        let amount = top.1.traffic.bytes() * threshold * LOWER_BOUNDARY_SHARE;
+        self.shed(draft, top, amount);
+    }
+
+    /// Sheds so many bytes per second, if that is worth a move.
+    fn shed<'a>(&self, draft: &mut Draft<'a>, broker: (&'a BrokerId, &'a BrokerLoad), amount: f64) {
+        let minimum = self.config.throughput_min;
+        if amount < minimum {
+            let measure = Measure::Bytes;
+            let wanted = Wanted {
+                measure,
+                amount,
+                minimum,
+            };
+            draft.stop(broker.0, StopReason::TooLittle { wanted });
+        } else {
+            draft.shed(broker, (Measure::Bytes, amount), until(amount));
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The settings of the transfer strategy.
+
+use crate::planner::engine::two_modes::check_numbers;
+use crate::planner::strategies::seconds;
+use crate::planner::{Mode, Weights};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The settings of the transfer strategy. The defaults are those of Apache Pulsar 5.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Config {
+    /// Whether to decide better than Apache Pulsar or exactly like it. Default: safe.
+    pub mode: Mode,
+    /// The highest standard deviation of the loads of an even cluster; 1.0 is a fully used
+    /// resource. Default: 0.25.
+    pub deviation_target: f64,
+    /// Bundles move once the cluster was uneven in more than this many rounds in a row. Default: 3.
+    pub rounds_exceeded: u32,
+    /// Whether to choose destinations and to swap bundles. Default: yes.
+    pub transfer: bool,
+    /// The most brokers that give bundles away in one round. Default: 3.
+    pub brokers_max: usize,
+    /// Bundles move only if the report of a broker is at least this much newer than the last move
+    /// away from it. Default: 3 min.
+    #[serde(with = "seconds")]
+    pub delay: Duration,
+    /// Reports older than this do not count. Default: 30 min.
+    #[serde(with = "seconds")]
+    pub report_age_max: Duration,
+    /// A broker is overloaded above this many points, if it is also far enough above the average.
+    /// Default: 85.
+    pub limit_points: f64,
+    /// The weight of each resource in safe mode. In reference mode brokers weight and smooth their
+    /// load themselves: see [`SmootherConfig`](crate::planner::SmootherConfig).
+    pub weights: Weights,
+    /// Whether to count the bundles that come back in a swap. Apache Pulsar counts them in its
+    /// debug mode only, which changes its decisions. Default: no.
+    pub count_swaps: bool,
+    /// Whether the plan explains for each bundle of a giving broker why it stays. Planning large
+    /// clusters is faster without. Default: yes.
+    pub explain_bundles: bool,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            mode: Mode::Safe,
+            deviation_target: 0.25,
+            rounds_exceeded: 3,
+            transfer: true,
+            brokers_max: 3,
+            delay: Duration::from_secs(180),
+            report_age_max: Duration::from_secs(30 * 60),
+            limit_points: 85.0,
+            weights: Weights::default(),
+            count_swaps: false,
+            explain_bundles: true,
+        }
+    }
+}
+
+check_numbers!(Config: deviation_target, limit_points; weights);
+
+impl Config {
+    /// Returns the share of the average, or of the busiest broker's bytes, below which a broker is
+    /// underloaded.
+    pub(super) fn underloaded_share(&self) -> f64 {
+        (self.deviation_target / 2.0).clamp(0.0, 0.5)
+    }
+}

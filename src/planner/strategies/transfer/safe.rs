@@ -1,0 +1,75 @@
+//! The decisions of the safe mode.
+
+use super::statistics::{Extreme, Statistics};
+use super::{Skip, TransferShedder, Uneven};
+use crate::planner::engine::rebalancer::{Participant, Rebalancer};
+use crate::planner::{StopReason, Trigger};
+
+impl TransferShedder {
+    pub(super) fn decide_safely(&mut self, rebalancer: &mut Rebalancer<'_>) {
+        rebalancer.exclude(|participant| self.unfit(participant));
+        for participant in rebalancer.participants().to_vec() {
+            let broker = participant.broker.id;
+            rebalancer.draft.stop(broker, StopReason::NotItsTurn);
+        }
+        self.statistics = None;
+        self.skipped = self.even_out(rebalancer);
+        self.explain(&mut rebalancer.draft);
+    }
+
+    /// Returns why a report is unusable.
+    fn unfit(&self, participant: &Participant<'_>) -> Option<StopReason> {
+        let reported = participant.broker.load;
+        let (age, age_max) = (reported.age, self.config.report_age_max);
+        if age > age_max {
+            return Some(StopReason::OldReport { age, age_max });
+        }
+        let delay = self.config.delay;
+        let since = reported.since_unload.filter(|since| *since < delay)?;
+        Some(StopReason::CoolDown { since, delay })
+    }
+
+    /// Lets one broker after the other give while the cluster is uneven.
+    fn even_out(&mut self, rebalancer: &mut Rebalancer<'_>) -> Option<Skip> {
+        let mut givers = rebalancer.hottest_first().into_iter().peekable();
+        let Some(first) = givers.peek() else {
+            return Some(Skip::NoReports);
+        };
+        self.statistics = Some(statistics(rebalancer));
+        if !self.count(self.uneven(rebalancer, first)) {
+            return Some(Skip::NotForLong);
+        }
+        let mut served = 0;
+        while let Some(giver) = givers.next_if(|_| served < self.config.brokers_max)
+            && let Some(why) = self.uneven(rebalancer, &giver)
+        {
+            let coldest = rebalancer.coldest();
+            let coldest = coldest.map_or(0.0, |participant| participant.broker.score());
+            let half = (giver.points - coldest) / 2.0;
+            let demand = giver.demand(half, half);
+            let given = rebalancer.relieve(&giver, Trigger::Uneven(why), demand);
+            served += usize::from(given > 0.0);
+        }
+        if served == 0 {
+            return Some(Skip::NoBundles);
+        }
+        self.hits = 0;
+        None
+    }
+
+    /// Returns why the next giver should give.
+    fn uneven(&self, rebalancer: &Rebalancer<'_>, giver: &Participant<'_>) -> Option<Uneven> {
+        let extreme = |participant: &Participant<'_>| Extreme {
+            usage: participant.broker.score() / 100.0,
+            throughput: participant.traffic.bytes(),
+        };
+        let bottom = rebalancer.coldest()?;
+        statistics(rebalancer).uneven(extreme(giver), extreme(bottom), &self.config)
+    }
+}
+
+/// Returns how even the projected loads are.
+fn statistics(rebalancer: &Rebalancer<'_>) -> Statistics {
+    let participants = rebalancer.participants().iter();
+    Statistics::of_all(participants.map(|participant| participant.broker.score() / 100.0))
+}

@@ -1,0 +1,49 @@
+//! The settings of the uniform strategy.
+
+use crate::planner::Mode;
+use crate::planner::engine::two_modes::check_numbers;
+use serde::{Deserialize, Serialize};
+
+/// The settings of the uniform strategy. The defaults are those of Apache Pulsar 5.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Config {
+    /// Whether to decide better than Apache Pulsar or exactly like it. Default: safe.
+    pub mode: Mode,
+    /// The busiest broker sheds if it has more messages than the idlest by over this many percent.
+    /// 0 ignores messages. Default: 50.
+    pub messages_percent: f64,
+    /// Otherwise it sheds if it has over this many times the bytes. 0 ignores bytes. Default: 4.
+    pub bytes_factor: f64,
+    /// The largest share of the difference in traffic that moves. Default: 0.5, which makes both
+    /// brokers even; Apache Pulsar 4 and earlier move 0.2.
+    pub unload_ratio_max: f64,
+    /// The least amount worth a move by messages, per second. Default: 1000.
+    pub message_rate_min: f64,
+    /// The least amount worth a move by bytes, per second. Default: 1 MiB.
+    pub throughput_min: f64,
+    /// The most bundles that leave in one round. Default: no limit.
+    pub bundles_max: Option<usize>,
+    /// Whether the plan explains for each bundle of a giving broker why it stays. Planning large
+    /// clusters is faster without. Default: yes.
+    pub explain_bundles: bool,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            mode: Mode::Safe,
+            messages_percent: 50.0,
+            bytes_factor: 4.0,
+            unload_ratio_max: 0.5,
+            message_rate_min: 1000.0,
+            throughput_min: 1_048_576.0,
+            bundles_max: None,
+            explain_bundles: true,
+        }
+    }
+}
+
+check_numbers!(
+    Config: messages_percent, bytes_factor, unload_ratio_max, message_rate_min, throughput_min
+);

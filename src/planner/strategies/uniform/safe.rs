@@ -1,0 +1,112 @@
+//! The decisions of the safe mode.
+
+use super::UniformShedder;
+use crate::planner::engine::demand::Demand;
+use crate::planner::engine::rebalancer::{Participant, Rank, Rebalancer};
+use crate::planner::{Measure, StopReason, Trigger};
+
+/// The most and the least traffic of all participants, in exact numbers; names decide ties.
+#[derive(Clone, Copy, Debug)]
+struct Spread<'a> {
+    measure: Measure,
+    busiest: Participant<'a>,
+    /// Per second.
+    most: f64,
+    /// Per second.
+    least: f64,
+}
+
+impl<'a> Spread<'a> {
+    /// Returns `None` if no broker takes part.
+    fn of(participants: &[Participant<'a>], measure: Measure) -> Option<Self> {
+        let traffic = |participant: &Participant<'_>| measure.of(&participant.traffic);
+        let more = |a: Participant<'a>, b: &Participant<'a>| {
+            if traffic(b) > traffic(&a) { *b } else { a }
+        };
+        let first = *participants.first()?;
+        let busiest = participants.iter().skip(1).fold(first, more);
+        Some(Self {
+            measure,
+            busiest,
+            most: traffic(&busiest),
+            least: participants
+                .iter()
+                .map(traffic)
+                .fold(f64::INFINITY, f64::min),
+        })
+    }
+
+    /// Returns the most divided by the least.
+    fn factor(&self) -> f64 {
+        if self.most > self.least {
+            self.most / self.least
+        } else {
+            1.0
+        }
+    }
+
+    /// Returns by how many percent the most exceeds the least.
+    fn percent(&self) -> f64 {
+        (self.factor() - 1.0) * 100.0
+    }
+}
+
+impl UniformShedder {
+    pub(super) fn decide_safely(&self, rebalancer: &mut Rebalancer<'_>) {
+        let participants = rebalancer.participants().to_vec();
+        let spread = |measure| Spread::of(&participants, measure);
+        let (Some(messages), Some(bytes)) = (spread(Measure::Messages), spread(Measure::Bytes))
+        else {
+            return;
+        };
+        let by_messages =
+            self.config.messages_percent > 0.0 && messages.percent() > self.config.messages_percent;
+        let by_bytes = self.config.bytes_factor > 0.0 && bytes.factor() > self.config.bytes_factor;
+        let due = [(by_messages, messages), (by_bytes, bytes)];
+        let due: Vec<_> = due.iter().filter(|(due, _)| *due).collect();
+        for participant in &participants {
+            let stopped = match due.first() {
+                Some((_, spread)) => StopReason::NotTheBusiest {
+                    measure: spread.measure,
+                    busiest: spread.busiest.broker.id.clone(),
+                },
+                None => StopReason::EvenEnough {
+                    messages_percent: messages.percent(),
+                    bytes_factor: bytes.factor(),
+                },
+            };
+            rebalancer.draft.stop(participant.broker.id, stopped);
+        }
+        for (_, spread) in due {
+            if self.relieve(rebalancer, spread) > 0.0 {
+                break;
+            }
+        }
+    }
+
+    /// Lets the busiest broker give. Returns the traffic given, per second.
+    fn relieve<'a>(&self, rebalancer: &mut Rebalancer<'a>, spread: &Spread<'a>) -> f64 {
+        let Spread {
+            measure,
+            busiest,
+            most,
+            least,
+        } = *spread;
+        let trigger = Trigger::Busiest {
+            measure,
+            most,
+            least,
+        };
+        let amount = (most - least) * self.config.unload_ratio_max;
+        let demand = Demand {
+            measure,
+            minimum: self.minimum(measure),
+            amount,
+            enough: amount,
+            bundles_max: self.bundles_max(),
+            limit_points: f64::INFINITY,
+        };
+        rebalancer.rank_by(Rank::Traffic(measure));
+        rebalancer.relieve(&busiest, trigger, demand)
+    }
+}
