@@ -7,7 +7,7 @@ use super::timers::Timer;
 use super::touched::Touched;
 use super::view::BrokerView;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Cuts, Fence, FingerMap, IdMap, Shards};
+use crate::ids::{BrokerId, BundleId, Cuts, Fence, FingerMap, IdMap, KeyRange, Shards};
 use crate::table::RowHint;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +23,10 @@ pub(super) struct Bundles {
     touched: Touched,
     /// The hint of the bundle that is being reconciled.
     hint: RowHint,
-    /// For a bundle whose hook runs, another one that waits for its end.
-    awaited: IdMap<BundleId, BundleId>,
+    /// For a bundle whose hook runs, the bundles that wait for its end.
+    awaited: IdMap<BundleId, Vec<BundleId>>,
+    /// Bundles that are still open here although other bundles have their keys by now.
+    replaced: BTreeSet<BundleId>,
     /// Bundles that this broker frees to promise them to itself again.
     renewed: BTreeSet<BundleId>,
 }
@@ -109,8 +111,48 @@ impl Bundles {
     /// Marks `waiting` when the hook of `bundle` ends, if one runs.
     pub(super) fn touch_after_hook(&mut self, bundle: &BundleId, waiting: &BundleId) {
         if self.stage(bundle).is_some_and(Stage::is_running) {
-            self.awaited.insert(bundle.clone(), waiting.clone());
+            self.wait_for(bundle.clone(), waiting);
         }
+    }
+
+    fn wait_for(&mut self, bundle: BundleId, waiting: &BundleId) {
+        self.awaited
+            .entry(bundle)
+            .or_default()
+            .push(waiting.clone());
+    }
+
+    fn touch_waiting(&mut self, bundle: &BundleId) {
+        if !self.awaited.is_empty() {
+            self.touched
+                .extend(self.awaited.remove(bundle).unwrap_or_default());
+        }
+    }
+
+    /// The bundle was split, merged or removed with its namespace.
+    pub(super) fn on_replaced(&mut self, bundle: &BundleId) {
+        if self.stage(bundle).is_some() {
+            self.replaced.insert(bundle.clone());
+        }
+    }
+
+    /// Whether a replaced bundle that shares keys with this one has yet to be released. If so, this
+    /// one is reconciled again after that. An overdue hook holds up no other bundle.
+    pub(super) fn awaits_release(&mut self, bundle: &BundleId) -> bool {
+        if self.replaced.is_empty() {
+            return false;
+        }
+        // The greatest bundle that can share a key with it.
+        let last = KeyRange::new(bundle.range().upper() - 1, u32::MAX).unwrap_or(KeyRange::FULL);
+        let below = self
+            .replaced
+            .range(..=BundleId::new(bundle.namespace().clone(), last));
+        let open = below
+            .rev()
+            .take_while(|other| other.namespace() == bundle.namespace())
+            .find(|other| *other != bundle && other.overlaps(bundle) && !self.is_overdue(other));
+        let open = open.cloned();
+        open.map(|open| self.wait_for(open, bundle)).is_some()
     }
 
     /// A split was called off: the next one runs its hook again.
@@ -148,9 +190,11 @@ impl Bundles {
         self.stages.iter().map(FingerMap::len).sum::<usize>() == self.overdue.len()
     }
 
-    /// Forgets that the acquire hook failed.
+    /// Forgets a bundle that is not open here: it was released, or its acquire hook failed.
     pub(super) fn forget(&mut self, bundle: &BundleId) {
         self.stages.of_mut(bundle).remove(bundle);
+        self.replaced.remove(bundle);
+        self.touch_waiting(bundle);
     }
 
     /// Notes that the broker frees a bundle to promise it to itself again.
@@ -219,8 +263,10 @@ impl Bundles {
         if view.now < due {
             return output.set(due, Timer::Hook(id));
         }
-        self.overdue.insert(run.bundle.clone(), id);
-        self.touched.insert(run.bundle.clone(), run.hint);
+        let bundle = run.bundle.clone();
+        self.touched.insert(bundle.clone(), run.hint);
+        self.touch_waiting(&bundle);
+        self.overdue.insert(bundle, id);
     }
 
     pub(super) fn is_overdue(&self, bundle: &BundleId) -> bool {
@@ -259,9 +305,7 @@ impl Bundles {
         };
         let bundle = run.bundle;
         self.overdue.remove(&bundle);
-        if !self.awaited.is_empty() {
-            self.touched.extend(self.awaited.remove(&bundle));
-        }
+        self.touch_waiting(&bundle);
         let done = *result == HookResult::Done;
         let took = view.now.since(run.since);
         output.counters.count_hook(run.kind, took, done);
@@ -277,7 +321,7 @@ impl Bundles {
         let retry_split = !done && matches!(next, Some(Stage::Acquired { .. }));
         match stage.zip(next) {
             Some((stage, next)) => *stage = next,
-            None => self.stages.of_mut(&bundle).remove(&bundle),
+            None => self.forget(&bundle),
         }
         if retry_split {
             let again = view.now.after(view.config.retry_interval);

@@ -33,6 +33,7 @@ use crate::clock::{Tick, UnixTime};
 use crate::ids::BrokerId;
 use crate::log::{Payload, TailItem};
 use crate::planner::Placement;
+use crate::state::{Row, State};
 use crate::table::{RowChange, RowHint};
 use std::sync::Arc;
 use std::time::Duration;
@@ -211,6 +212,12 @@ impl Protocol {
     fn touch(&mut self, change: &RowChange, hint: RowHint) {
         let bundle = &change.bundle;
         self.bundles.touch_hinted(bundle, hint);
+        if matches!(
+            Row::state_of(change.after.as_ref()),
+            State::Deleted | State::Init
+        ) {
+            self.bundles.on_replaced(bundle);
+        }
         self.operations.touch(bundle);
         self.look_ups.touch(bundle);
         if let Some(leadership) = &mut self.leadership {

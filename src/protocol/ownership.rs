@@ -225,6 +225,9 @@ impl Ownership<'_> {
     }
 
     fn acquire(&mut self, bundle: &BundleId, row: &Row) {
+        if self.bundles.awaits_release(bundle) {
+            return;
+        }
         self.preparations.on_acquire(self.output, bundle);
         let fence = row.fence;
         let hook = Hook::Acquire {
@@ -264,6 +267,10 @@ impl Ownership<'_> {
 
     /// The process has released the bundle: it goes to its destination, or is free.
     fn finish_release(&mut self, bundle: &BundleId, row: &Row, destination: Option<BrokerId>) {
+        // A child that was never acquired here may still have unflushed keys in its parent.
+        if self.bundles.awaits_release(bundle) {
+            return;
+        }
         let live = !self.view.table.is_ending(bundle.namespace());
         let next = match destination.filter(|_| live) {
             Some(destination) => Record::Assigning { destination },

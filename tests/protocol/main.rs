@@ -18,6 +18,7 @@ mod counting;
 mod destinations;
 mod drain;
 mod held_hooks;
+mod hook_order;
 mod leader;
 mod look_ups;
 mod merge;

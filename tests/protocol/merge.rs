@@ -37,8 +37,11 @@ fn one_entry_replaces_both_by_a_prepared_bundle() {
     let (left, right, whole) = (bundle(0, 2), bundle(1, 2), bundle(0, 1));
     let fence = row(&cluster, &right).fence;
     hooks.finish();
-    let acquire = Duration::from_millis(1);
-    assert_eq!(unserved_during(&mut cluster, seconds(2)), acquire);
+    let release_and_acquire = Duration::from_millis(2);
+    assert_eq!(
+        unserved_during(&mut cluster, seconds(2)),
+        release_and_acquire
+    );
     assert_eq!(outcome(&mut cluster, ticket), "done");
     assert!(cluster.is_mine(&broker("a"), &whole) > Some(fence));
     for part in [&left, &right] {

@@ -165,8 +165,11 @@ fn splitting() -> (Cluster, Hooks, Ticket) {
 fn children_are_opened_before_their_parent_stops() {
     let (mut cluster, hooks, ticket) = splitting();
     hooks.finish();
-    let acquire = Duration::from_millis(1);
-    assert_eq!(unserved_during(&mut cluster, seconds(2)), acquire);
+    let release_and_acquire = Duration::from_millis(2);
+    assert_eq!(
+        unserved_during(&mut cluster, seconds(2)),
+        release_and_acquire
+    );
     assert_eq!(outcome(&mut cluster, ticket), "done");
     assert!(!hooks.calls().contains(&"a cancel".to_owned()));
 }
