@@ -72,6 +72,7 @@ pub mod balance;
 pub mod channel;
 pub mod clock;
 pub mod compactor;
+mod compat;
 pub mod ids;
 pub mod log;
 pub mod pending;

@@ -3,7 +3,7 @@
 use super::command::Command;
 use super::core::Core;
 use super::handle::Channel;
-use super::queue::Event;
+use super::queue::Message;
 use super::replies::ReplyTo;
 use super::results::{CommandError, CommandResult, Completed, command_result};
 use crate::ids::{BrokerId, Cuts, Namespace, Position, SessionToken};
@@ -262,7 +262,7 @@ impl<T> Channel<T> {
     /// ```
     pub fn end_drain(&self) -> Pending<()> {
         let (completer, pending) = pending::channel();
-        self.core().queue.push(Event::EndDrain(completer));
+        self.core().queue.push(Message::EndDrain(completer));
         pending
     }
 }

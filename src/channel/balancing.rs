@@ -12,7 +12,7 @@ use crate::ids::{BundleId, Position};
 use crate::log::Members;
 use crate::pending::Completer;
 use crate::planner::{Findings, Plan, Profiles};
-use crate::protocol::{Answer, Protocol};
+use crate::protocol::{Answer, Ask, Protocol};
 use crate::state::Entry;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use crate::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
@@ -197,7 +197,7 @@ impl BalancerHandle {
             let reply_to = ReplyTo::Internal(Box::new(drop));
             match step {
                 MergeStep::Move(transfer) => core.submit(transfer.request(), None, reply_to),
-                MergeStep::Merge(merge) => core.submit_merge(merge, None, reply_to),
+                MergeStep::Merge(merge) => core.submit(Ask::Merge(merge), None, reply_to),
             }
         }
         if let Some((epoch, move_count)) = planned {

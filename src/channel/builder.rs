@@ -20,7 +20,7 @@ use super::trace;
 use crate::balance::{LeaderBalancer, Schedule, Splitter};
 use crate::compactor::Policy;
 use crate::ids::BrokerId;
-use crate::protocol::{Config, Placement, Protocol};
+use crate::protocol::{Config, Placement, Protocol, Startup};
 use crate::state::RULES_VERSION;
 use crate::sync::mpsc;
 use std::fmt;
@@ -53,8 +53,7 @@ pub struct Builder<T = ()> {
     policy: Policy,
     balancer: Option<LeaderBalancer>,
     splitter: Option<Splitter>,
-    rules: u32,
-    replaces_predecessor: bool,
+    startup: Startup,
 }
 
 impl<T> fmt::Debug for Builder<T> {
@@ -107,8 +106,7 @@ impl Builder {
             policy: Policy::default(),
             balancer: None,
             splitter: None,
-            rules: 1,
-            replaces_predecessor: false,
+            startup: Startup::default(),
         }
     }
 }
@@ -184,8 +182,7 @@ impl<T> Builder<T> {
             policy: self.policy,
             balancer: self.balancer,
             splitter: self.splitter,
-            rules: self.rules,
-            replaces_predecessor: self.replaces_predecessor,
+            startup: self.startup,
         }
     }
 
@@ -257,7 +254,7 @@ impl<T> Builder<T> {
     /// from then on. Say 1 for as long as you may want to go back; until then nothing is prepared
     /// or merged. Default: [`RULES_VERSION`].
     pub const fn rules(mut self, version: u32) -> Self {
-        self.rules = version;
+        self.startup.rules = version;
         self
     }
 
@@ -266,7 +263,7 @@ impl<T> Builder<T> {
     /// wrong, two processes may serve a bundle until the earlier one notices, and only the fence
     /// protects its data. Default: it waits.
     pub const fn predecessor_is_gone(mut self) -> Self {
-        self.replaces_predecessor = true;
+        self.startup.replaces_predecessor = true;
         self
     }
 
@@ -289,11 +286,7 @@ impl<T> Builder<T> {
         let outages = Outages::new(&config);
         let broker = self.broker.clone();
         let (placement, kind) = load_reports::placement(self.placement, self.balancer.as_ref());
-        let (mut protocol, first) = Protocol::start(self.broker, config, placement, clock.now());
-        protocol.announce_rules(self.rules);
-        if self.replaces_predecessor {
-            protocol.replace_predecessor();
-        }
+        let protocol = Protocol::new(self.broker, config, self.startup, placement, clock.now());
         let core = Arc::new(Core::new(protocol, outages, clock));
         let schedule = self.balancer.as_ref().map(LeaderBalancer::schedule);
         let report_ttl = schedule.unwrap_or(&Schedule::default()).report_ttl;
@@ -302,13 +295,7 @@ impl<T> Builder<T> {
         let balancer = self.balancer.map(handle);
         let (effects, registry_calls) = Effects::new(Arc::clone(&log));
         let compaction = Compaction::new(Arc::clone(&log), self.policy);
-        let driver = Driver::new(
-            Arc::clone(&core),
-            effects,
-            compaction,
-            balancer.clone(),
-            first,
-        );
+        let driver = Driver::new(Arc::clone(&core), effects, compaction, balancer.clone());
         let driver = Arc::new(driver);
         let start_threads = || {
             let balancing = match balancer.clone() {

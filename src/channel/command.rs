@@ -8,7 +8,7 @@ use crate::balance::find_cuts;
 use crate::ids::{BrokerId, BundleId, Cuts, Position};
 use crate::pending::{self, Pending};
 use crate::planner::split::{SplitStrategy, TopicLoad};
-use crate::protocol::{Action, Merge, Refused, Request};
+use crate::protocol::{Action, Ask, Merge, Refused, Request};
 use std::time::Duration;
 
 /// A command about one subject, with the version that it expects and its time limit.
@@ -186,7 +186,7 @@ impl BundleCommand<'_> {
             neighbour,
         };
         self.core
-            .submit_merge(merge, self.within, ReplyTo::Command(completer));
+            .submit(Ask::Merge(merge), self.within, ReplyTo::Command(completer));
         pending
     }
 

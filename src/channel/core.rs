@@ -5,13 +5,13 @@ use super::layouts::Layouts;
 use super::listeners::Listeners;
 use super::outages::Outages;
 use super::progress::Progress;
-use super::queue::{Event, Queue};
+use super::queue::{Message, Queue};
 use super::replies::{Replies, ReplyTo};
 use super::results::{LookUpResult, look_up_result};
 use crate::clock::Clock;
 use crate::ids::{BrokerId, BundleId, Namespace, Position};
 use crate::pending::{self, Completer, Pending};
-use crate::protocol::{Answer, CloseReport, Holdings, Input, Merge, Mine, Protocol, Request};
+use crate::protocol::{Answer, Ask, CloseReport, Event, Holdings, Mine, Protocol};
 use crate::sync::RwLock;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
@@ -64,24 +64,21 @@ impl Core {
 
     /// Asks something of the protocol. The answer goes to `reply_to`, after `within` at the latest;
     /// without it, after the configured limit.
-    pub(super) fn submit(&self, request: Request, within: Option<Duration>, reply_to: ReplyTo) {
+    pub(super) fn submit(
+        &self,
+        request: impl Into<Ask>,
+        within: Option<Duration>,
+        reply_to: ReplyTo,
+    ) {
         let Some(ticket) = self.replies.add_request(reply_to) else {
             return;
         };
         let deadline = within.map(|within| self.clock.now().after(within));
-        self.queue.push(Event::Input(Input::Ask {
+        self.queue.push(Message::Step(Event::Ask {
             ticket,
-            request,
+            request: request.into(),
             deadline,
         }));
-    }
-
-    /// The same for a merge.
-    pub(super) fn submit_merge(&self, merge: Merge, within: Option<Duration>, reply_to: ReplyTo) {
-        if let Some(ticket) = self.replies.add_request(reply_to) {
-            let deadline = within.map(|within| self.clock.now().after(within));
-            self.queue.push(Event::Merge(ticket, merge, deadline));
-        }
     }
 
     /// Whether the protocol is still stepped.

@@ -1,25 +1,25 @@
-//! Steps the protocol and starts its effects, on one thread at a time.
+//! Steps the protocol and starts its commands, on one thread at a time.
 
 use super::balancing::BalancerHandle;
 use super::compaction::{Compaction, LogState};
 use super::core::Core;
 use super::effects::Effects;
 use super::handler::HookCall;
-use super::queue::Event;
+use super::queue::Message;
 use super::trace::{self, StateTrace};
 use crate::clock::{Tick, UnixTime};
 use crate::ids::{Epoch, Position};
 use crate::log::{Append, Payload, TailItem};
 use crate::pending::Completer;
-use crate::protocol::{CloseReport, Effect, Input, Protocol};
+use crate::protocol::{CloseReport, Command, Event};
 use crate::state::Entry;
 use crate::sync::Mutex;
+use std::mem;
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::{mem, vec};
 
-/// Steps the protocol and starts its effects, on whichever thread has the right to drive.
+/// Steps the protocol and starts its commands, on whichever thread has the right to drive.
 #[derive(Debug)]
 pub(super) struct Driver {
     pub(super) core: Arc<Core>,
@@ -41,8 +41,8 @@ struct Stepper {
     acting_epoch: Option<Epoch>,
     /// Callers that wait until this broker may get bundles again.
     drain_ends: Vec<Completer<()>>,
-    /// The emptied list of the last effects.
-    spare: Vec<Effect>,
+    /// A reused buffer for the commands of a step.
+    commands: Vec<Command>,
     end: End,
 }
 
@@ -50,27 +50,24 @@ struct Stepper {
 type End = Option<CloseReport>;
 
 impl Driver {
-    /// Starts the `first` effects of the protocol.
     pub(super) fn new(
         core: Arc<Core>,
         effects: Effects,
         compaction: Compaction,
         balancer: Option<Arc<BalancerHandle>>,
-        first: Vec<Effect>,
     ) -> Self {
-        let mut stepper = Stepper {
+        let stepper = Stepper {
             effects,
             compaction,
             balancer,
             trace: StateTrace::new(core.broker.clone()),
             acting_epoch: None,
             drain_ends: Vec::new(),
-            spare: Vec::new(),
+            commands: Vec::new(),
             end: None,
         };
-        let _ = stepper.start(&core, first);
-        // After the first step the next timer is known.
-        core.queue.push(Event::Input(Input::Wake));
+        // The first step registers the broker.
+        core.queue.push(Message::Step(Event::Wake));
         Self {
             core,
             stepper: Mutex::new(Some(stepper)),
@@ -78,7 +75,7 @@ impl Driver {
     }
 
     /// Handles a batch of the queue. A panic poisons the broker.
-    pub(super) fn drive(&self, batch: Vec<Event>) {
+    pub(super) fn drive(&self, batch: Vec<Message>) {
         let mut stepper = self.stepper.lock();
         let Some(stepper) = stepper.as_mut() else {
             return;
@@ -117,104 +114,52 @@ impl Driver {
 
 impl Stepper {
     /// Handles the events, unless the broker ends. Says when the next timer is due.
-    fn run_batch(&mut self, core: &Arc<Core>, batch: Vec<Event>) -> ControlFlow<End, Option<Tick>> {
-        let mut batch = batch.into_iter();
-        while let Some(event) = self.end_hooks(core, &mut batch)? {
-            match event {
-                Event::Input(input) => self.step(core, input)?,
-                Event::ReadFailed(error) => {
+    fn run_batch(
+        &mut self,
+        core: &Arc<Core>,
+        batch: Vec<Message>,
+    ) -> ControlFlow<End, Option<Tick>> {
+        for message in batch {
+            let event = match message {
+                Message::Step(event) => event,
+                Message::ReadFailed(error) => {
                     trace::read_failed(&error);
                     core.progress.fail(error);
-                    self.step(core, Input::ReadFailed)?;
+                    Event::ReadFailed
                 }
-                Event::EndDrain(completer) => {
-                    let now = core.clock.now();
+                Message::EndDrain(completer) => {
                     self.drain_ends.push(completer);
-                    self.step_by(core, now, |protocol| protocol.end_drain(now))?;
-                    self.step(core, Input::Wake)?;
+                    Event::EndDrain
                 }
-                Event::Merge(ticket, merge, deadline) => {
-                    let now = core.clock.now();
-                    self.step_by(core, now, |protocol| {
-                        protocol.merge(now, ticket, merge, deadline)
-                    })?;
-                }
-                Event::Progress(id) => core.protocol.write().hook_progressed(core.clock.now(), id),
-                Event::Stop => return ControlFlow::Break(None),
+                Message::Stop => return ControlFlow::Break(None),
+            };
+            // The registry answers every few seconds, and before the first entry.
+            if let Event::Registry(_) = event {
+                self.step(core, Event::TimeOfDay(UnixTime::now()))?;
             }
+            self.step(core, event)?;
         }
-        // What the steps have gathered shares entries.
-        let effects = core.protocol.write().send();
-        self.start(core, effects)?;
+        self.step(core, Event::Flush)?;
         ControlFlow::Continue(self.check_compaction(core))
     }
 
-    /// Handles the ends of hooks that come next, and takes out the event after them. They come by
-    /// the thousand and seldom have effects, so they share the lock and a look at the clock.
-    fn end_hooks(
-        &mut self,
-        core: &Arc<Core>,
-        batch: &mut vec::IntoIter<Event>,
-    ) -> ControlFlow<End, Option<Event>> {
-        let mut count = 0;
-        while let Some(Event::Input(end @ Input::HookDone { .. })) = batch.as_slice().get(count) {
-            trace::of_input(end, &core.failed_hooks);
-            count += 1;
-        }
-        let mut ends = batch.by_ref().take(count);
-        while ends.len() > 0 {
-            let now = core.clock.now();
-            let inputs = ends.by_ref().filter_map(Event::into_input);
-            self.step_by(core, now, |protocol| protocol.step_gathering(now, inputs))?;
-        }
-        ControlFlow::Continue(batch.next())
-    }
-
-    /// Steps the protocol with one input.
-    fn step(&mut self, core: &Arc<Core>, input: Input) -> ControlFlow<End> {
-        trace::of_input(&input, &core.failed_hooks);
-        if let Input::Tail(TailItem::Payload {
-            payload: Payload::Entry(entry),
-            ..
-        }) = &input
-        {
-            self.compaction.note(entry);
-        }
-        let is_from_registry = matches!(input, Input::Registry(_));
-        let entry = self
-            .balancer
-            .as_ref()
-            .and_then(|balancer| Some((Arc::clone(balancer), entry_of(&input)?)));
+    /// Takes a step, starts its commands, and notifies those who wait for what has changed.
+    fn step(&mut self, core: &Arc<Core>, event: Event) -> ControlFlow<End> {
+        trace::of_event(&event, &core.failed_hooks);
+        let entry = entry_of(&event).inspect(|(_, entry)| self.compaction.note(entry));
+        let entry = entry.filter(|_| self.balancer.is_some());
+        let entry = entry.map(|(position, entry)| (position, Arc::clone(entry)));
+        let is_from_registry = matches!(event, Event::Registry(_));
         let now = core.clock.now();
-        // The registry answers every few seconds, and before the first entry.
-        let time = is_from_registry.then(UnixTime::now);
-        self.step_by(core, now, |protocol| {
-            if let Some(time) = time {
-                protocol.tell_time(now, time);
-            }
-            let effects = protocol.step_gathering(now, [input]);
-            if is_from_registry {
-                core.outages.watch(now, protocol);
-            }
-            if let Some((balancer, (position, entry))) = entry {
-                balancer.note_entry(now, protocol, position, &entry);
-            }
-            effects
-        })
-    }
-
-    /// Takes a step, starts its effects, and notifies those who wait for what has changed.
-    fn step_by(
-        &mut self,
-        core: &Arc<Core>,
-        now: Tick,
-        step: impl FnOnce(&mut Protocol) -> Vec<Effect>,
-    ) -> ControlFlow<End> {
         let mut protocol = core.protocol.write();
-        protocol.reuse(mem::take(&mut self.spare));
         let before = protocol.table().next();
-        let effects = step(&mut protocol);
-        let preparations = protocol.take_preparations();
+        self.commands.extend(protocol.machine.step(now, event));
+        if is_from_registry {
+            core.outages.watch(now, &protocol);
+        }
+        if let Some((balancer, (position, entry))) = self.balancer.as_ref().zip(entry) {
+            balancer.note_entry(now, &protocol, position, &entry);
+        }
         let is_ready = protocol.is_ready(now);
         let acting_epoch = protocol.acting_epoch();
         let next = protocol.table().next();
@@ -222,11 +167,7 @@ impl Stepper {
         if next != before {
             core.replies.answer_applied(next);
         }
-        for preparation in preparations {
-            trace::of_preparation(&preparation);
-            self.effects.hooks.push(HookCall::Preparation(preparation));
-        }
-        self.start(core, effects)?;
+        self.start_commands(core)?;
         if trace::EMITS {
             self.trace.update(&core.protocol.read(), is_ready);
         }
@@ -247,26 +188,24 @@ impl Stepper {
         ControlFlow::Continue(())
     }
 
-    /// Starts the effects in order, until the broker closes.
-    fn start(&mut self, core: &Arc<Core>, mut effects: Vec<Effect>) -> ControlFlow<End> {
-        for effect in effects.drain(..) {
-            trace::of_effect(&effect);
-            match effect {
-                Effect::Append { entry, guard } => {
-                    self.effects.append(core, Append { entry, guard })
+    /// Starts the commands of a step in order, until the broker closes.
+    fn start_commands(&mut self, core: &Arc<Core>) -> ControlFlow<End> {
+        for command in self.commands.drain(..) {
+            trace::of_command(&command);
+            match command {
+                Command::Append { entry, guard } => {
+                    self.effects.append(core, Append { entry, guard });
                 }
-                Effect::RunHook { id, hook } => self.effects.hooks.push(HookCall::Hook(id, hook)),
-                Effect::Answer { ticket, answer } => core.replies.answer(ticket, answer),
-                Effect::Applied(applied) => {
+                Command::Registry(call) => self.effects.call_registry(call),
+                Command::RunHook { id, hook } => self.effects.hooks.push(HookCall::Hook(id, hook)),
+                Command::Prepare(call) => self.effects.hooks.push(HookCall::Preparation(call)),
+                Command::Answer { ticket, answer } => core.replies.answer(ticket, answer),
+                Command::Applied(applied) => {
                     core.listeners.notify(applied.outcome.iter().flatten());
                 }
-                Effect::Jumped { changes, .. } => core.listeners.notify(&changes),
-                Effect::Closed(report) => return ControlFlow::Break(Some(report)),
-                registry_call => self.effects.call_registry(registry_call),
+                Command::Jumped { changes, .. } => core.listeners.notify(&changes),
+                Command::Closed(report) => return ControlFlow::Break(Some(report)),
             }
-        }
-        if effects.capacity() > 0 {
-            self.spare = effects;
         }
         ControlFlow::Continue(())
     }
@@ -287,13 +226,13 @@ impl Stepper {
     }
 }
 
-/// The entry of an input, if it has one.
-fn entry_of(input: &Input) -> Option<(Position, Arc<Entry>)> {
-    match input {
-        Input::Tail(TailItem::Payload {
+/// The log entry in an event, if it has one.
+fn entry_of(event: &Event) -> Option<(Position, &Arc<Entry>)> {
+    match event {
+        Event::Tail(TailItem::Payload {
             position,
             payload: Payload::Entry(entry),
-        }) => Some((*position, Arc::clone(entry))),
+        }) => Some((*position, entry)),
         _ => None,
     }
 }

@@ -2,9 +2,9 @@
 
 use super::core::Core;
 use super::handler::HookCall;
-use super::queue::Event;
+use super::queue::Message;
 use crate::log::{Append, AppendError, EventLog, Indeterminate};
-use crate::protocol::{Effect, Input};
+use crate::protocol::{Event, RegistryCall};
 use crate::sync::mpsc::{self, Receiver, Sender};
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use std::sync::Arc;
 pub(super) struct Effects {
     log: Arc<dyn EventLog>,
     /// The registry's thread ends when this is dropped.
-    pub(super) registry_calls: Option<Sender<Effect>>,
+    pub(super) registry_calls: Option<Sender<RegistryCall>>,
     /// Gathered until the end of the batch.
     pub(super) hooks: Vec<HookCall>,
 }
 
 impl Effects {
     /// Also gives what the registry's thread receives.
-    pub(super) fn new(log: Arc<dyn EventLog>) -> (Self, Receiver<Effect>) {
+    pub(super) fn new(log: Arc<dyn EventLog>) -> (Self, Receiver<RegistryCall>) {
         let (sender, calls) = mpsc::channel();
         (
             Self {
@@ -38,11 +38,11 @@ impl Effects {
         self.log.append(append).on_answer(move |answer| {
             let result = answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer)));
             core.queue
-                .push(Event::Input(Input::Appended { id, result }));
+                .push(Message::Step(Event::Appended { id, result }));
         });
     }
 
-    pub(super) fn call_registry(&self, call: Effect) {
+    pub(super) fn call_registry(&self, call: RegistryCall) {
         if let Some(calls) = &self.registry_calls {
             // The thread keeps its receiver until the sender is dropped.
             let _ = calls.send(call);

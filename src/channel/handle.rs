@@ -5,7 +5,7 @@ use super::cluster::LogUse;
 use super::core::Core;
 use super::listeners::Interest;
 use super::load_reports::LoadReports;
-use super::queue::Event;
+use super::queue::Message;
 use super::replies::ReplyTo;
 use super::results::{LookUpError, LookUpResult};
 use super::router::Router;
@@ -14,7 +14,7 @@ use super::subscription::{Subscription, SubscriptionConfig};
 use crate::ids::{BundleId, Namespace, Position, Topic};
 use crate::log::Members;
 use crate::pending::{self, Completer, Pending};
-use crate::protocol::{CloseReport, Input, Mine, Refused, Request};
+use crate::protocol::{CloseReport, Event, Mine, Refused, Request};
 use crate::state::Row;
 use crate::sync::Mutex;
 use crate::sync::thread::{self, JoinHandle};
@@ -89,7 +89,7 @@ pub(super) struct Parts {
 impl<T> Drop for Inner<T> {
     fn drop(&mut self) {
         let queue = &self.parts.core.queue;
-        queue.push(Event::Stop);
+        queue.push(Message::Stop);
         // Other logs may need the very thread that drops this, if it runs tasks.
         if self.parts.log_use == LogUse::Shared {
             return;
@@ -396,7 +396,7 @@ impl<T> Channel<T> {
         let core = self.core();
         core.replies.add_close(completer);
         let deadline = core.clock.now().after(within);
-        core.queue.push(Event::Input(Input::Close { deadline }));
+        core.queue.push(Message::Step(Event::Close { deadline }));
         pending
     }
 

@@ -1,7 +1,7 @@
 //! The hooks of an embedder, which run when ownership changes.
 
 use crate::ids::{BrokerId, BundleId, Fence};
-use crate::protocol::{Hook, HookId, HookResult, Origin, Preparation};
+use crate::protocol::{Hook, HookEnd, HookId, Origin, Preparation};
 use crate::sync::Mutex;
 use crate::sync::thread::{self, ThreadId};
 use std::any::Any;
@@ -140,17 +140,6 @@ pub(super) fn panicked(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     format!("it panicked: {}", text.unwrap_or("without a text"))
-}
-
-/// How a hook ended; the error says why it failed.
-pub(crate) type HookEnd = Result<(), String>;
-
-/// The same as the protocol takes it.
-pub(crate) const fn hook_result(end: &HookEnd) -> HookResult {
-    match end {
-        Ok(()) => HookResult::Done,
-        Err(_) => HookResult::Failed,
-    }
 }
 
 /// Reports that a hook has ended. If it is dropped without a report, the hook has failed.

@@ -2,10 +2,10 @@
 
 use super::core::Core;
 use super::failed_hooks::Failure;
-use super::handler::{Completion, HookCall, HookEnd, HookReport, OwnershipHandler, hook_result};
-use super::queue::Event;
+use super::handler::{Completion, HookCall, HookReport, OwnershipHandler};
+use super::queue::Message;
 use crate::ids::BundleId;
-use crate::protocol::{HookId, Input};
+use crate::protocol::{Event, HookEnd, HookId};
 use crate::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 
@@ -38,13 +38,15 @@ impl HookReport for HookRun {
     fn progress(&self) {
         let period = self.core.clock.now().nanos() / PROGRESS_NANOS;
         if self.alive_in.swap(period, Ordering::Relaxed) != period {
-            self.core.queue.push(Event::Progress(self.id));
+            self.core
+                .queue
+                .push(Message::Step(Event::HookProgress(self.id)));
         }
     }
 
     fn end(&self, end: HookEnd) {
-        let (id, result) = (self.id, hook_result(&end));
-        if let Err(reason) = end {
+        let id = self.id;
+        if let Err(reason) = end.clone() {
             self.core.failed_hooks.note(Failure {
                 id,
                 kind: self.kind,
@@ -55,6 +57,6 @@ impl HookReport for HookRun {
         }
         self.core
             .queue
-            .push(Event::Input(Input::HookDone { id, result }));
+            .push(Message::Step(Event::HookDone { id, end }));
     }
 }

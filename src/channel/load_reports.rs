@@ -1,11 +1,11 @@
 //! Where a broker's load reports go.
 
 use super::core::Core;
-use super::queue::Event;
+use super::queue::Message;
 use super::threads::spawn;
 use crate::balance::{LeaderBalancer, LoadStore, Reported};
 use crate::planner::{AtRandom, ClusterLoad, LoadReport, Placement, Shared};
-use crate::protocol::Input;
+use crate::protocol::Event;
 use crate::sync::Mutex;
 use crate::sync::mpsc::{self, Receiver, Sender};
 use std::sync::Arc;
@@ -134,6 +134,6 @@ fn show(core: &Core, reports: Vec<Reported>, ttl: Duration) {
             recent.brokers.insert(broker, load);
         }
     }
-    let load = Input::Load(Box::new(recent));
-    core.queue.push(Event::Input(load));
+    let load = Event::Load(Box::new(recent));
+    core.queue.push(Message::Step(load));
 }

@@ -2,13 +2,13 @@
 
 use super::balancing::{BalancerHandle, Balancing};
 use super::handle::Channel;
-use super::queue::Event;
+use super::queue::Message;
 use super::splitting::{OwnSplits, Splitting};
 use crate::balance::Switch;
 use crate::pending::{self, Pending};
 use crate::planner::split::Topics;
 use crate::planner::{BrokerLoad, Constraints, LoadReport, Plan};
-use crate::protocol::Input;
+use crate::protocol::Event;
 
 impl<T> Channel<T> {
     /// Reports the load of this broker, in place of its last report; best once a minute. It never
@@ -87,8 +87,8 @@ impl<T> Channel<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn constrain(&self, constraints: Constraints) {
-        let input = Input::Constrain(Box::new(constraints));
-        self.core().queue.push(Event::Input(input));
+        let input = Event::Constrain(Box::new(constraints));
+        self.core().queue.push(Message::Step(input));
     }
 
     /// Turns splitting by this broker of its own bundles on or off, or pauses it. False if this

@@ -137,7 +137,7 @@ pub use follower::Follower;
 pub use handle::Channel;
 pub use handler::{Completion, Ignore, OwnershipHandler};
 #[cfg(feature = "sim")]
-pub(crate) use handler::{HookCall, HookEnd, HookReport, hook_result};
+pub(crate) use handler::{HookCall, HookReport};
 pub use metrics::{METRICS, Metric, MetricKind, Sample};
 pub use outages::NotServed;
 pub use results::{CommandError, CommandResult, Completed, LookUpError, LookUpResult, Owner};

@@ -8,7 +8,7 @@ use super::handler::HookCall;
 use crate::clock::Tick;
 use crate::log::{Payload, TailItem};
 use crate::pending::{Completer, poll_while};
-use crate::protocol::{HookId, Input, Merge, Ticket};
+use crate::protocol::Event;
 use crate::state::CHANGES_MAX;
 use crate::sync::thread::{self, ThreadId};
 use crate::sync::{self, Condvar, Mutex, MutexGuard};
@@ -30,15 +30,11 @@ const HOOKS_WAIT: Duration = Duration::from_millis(2);
 /// How long the standby thread sleeps if the protocol has no timer.
 const IDLE_WAIT: Duration = Duration::from_secs(3600);
 
-/// What happens to a broker.
+/// What the driving thread handles.
 #[derive(Debug)]
-pub(super) enum Event {
-    /// The protocol takes a step.
-    Input(Input),
-    /// A client asks for a merge, and waits until the deadline.
-    Merge(Ticket, Merge, Option<Tick>),
-    /// A hook shows a sign of life.
-    Progress(HookId),
+pub(super) enum Message {
+    /// An event for the protocol.
+    Step(Event),
     /// The log can't be read any further.
     ReadFailed(Error),
     /// A drain of this broker ends. Tells the caller once the broker may get bundles again.
@@ -47,18 +43,11 @@ pub(super) enum Event {
     Stop,
 }
 
-impl Event {
-    pub(super) fn into_input(self) -> Option<Input> {
-        match self {
-            Self::Input(input) => Some(input),
-            _ => None,
-        }
-    }
-
+impl Message {
     /// How many bundles it is about, at least 1.
     fn change_count(&self) -> usize {
         match self {
-            Self::Input(Input::Tail(TailItem::Payload {
+            Self::Step(Event::Tail(TailItem::Payload {
                 payload: Payload::Entry(entry),
                 ..
             })) => entry.changes().len().max(1),
@@ -71,7 +60,7 @@ impl Event {
 #[derive(Debug)]
 pub(super) enum Job {
     /// Step the protocol, and then call [`Queue::end_batch`]. No other thread drives until then.
-    Drive(Vec<Event>),
+    Drive(Vec<Message>),
     /// Call these hooks.
     Hooks(Vec<HookCall>),
 }
@@ -90,7 +79,7 @@ pub(super) struct Queue {
 
 #[derive(Debug, Default)]
 struct State {
-    events: VecDeque<Event>,
+    events: VecDeque<Message>,
     /// How many of the events are of the log.
     log_event_count: usize,
     hooks: VecDeque<HookCall>,
@@ -127,7 +116,7 @@ impl State {
 
 impl Queue {
     /// Adds an event.
-    pub(super) fn push(&self, event: Event) {
+    pub(super) fn push(&self, event: Message) {
         let mut state = self.state.lock();
         if !state.is_closed {
             state.events.push_back(event);
@@ -136,7 +125,7 @@ impl Queue {
     }
 
     /// Adds events of the log. The caller calls [`wake`](Self::wake) once it holds no lock.
-    pub(super) fn push_from_log(&self, events: &mut Vec<Event>) {
+    pub(super) fn push_from_log(&self, events: &mut Vec<Message>) {
         let mut state = self.state.lock();
         if !state.is_closed {
             state.log_event_count += events.len();
@@ -207,14 +196,14 @@ impl Queue {
 
     /// One look of the standby thread. Gives a batch to drive with, as [`Job::Drive`] does; or
     /// turns a due timer into an event; or sleeps until it is to look again.
-    pub(super) fn stand_by(&self, now: Tick) -> Option<Vec<Event>> {
+    pub(super) fn stand_by(&self, now: Tick) -> Option<Vec<Message>> {
         let mut state = self.state.lock();
         if state.is_closed {
             return None;
         }
         if state.next_timer.take_if(|timer| *timer <= now).is_some() {
             drop(state);
-            self.push(Event::Input(Input::Wake));
+            self.push(Message::Step(Event::Wake));
         } else if mem::take(&mut state.is_new_round) {
             // Events do not end this wait: nearly every hook brings one.
             self.wakes_standby.wait_for(&mut state, HOOKS_WAIT);
@@ -251,7 +240,7 @@ impl Queue {
 
     /// Takes the right to drive, and events for about as many changes as can share an entry. So
     /// hooks keep pace with the log.
-    fn begin_batch(&self, mut state: MutexGuard<'_, State>) -> Vec<Event> {
+    fn begin_batch(&self, mut state: MutexGuard<'_, State>) -> Vec<Message> {
         state.driving = Some(thread::current().id());
         let (mut count, mut changes) = (0, 0);
         while changes < CHANGES_MAX
@@ -262,7 +251,7 @@ impl Queue {
         }
         let batch: Vec<_> = state.events.drain(..count).collect();
         let is_of_log =
-            |event: &&Event| matches!(event, Event::Input(Input::Tail(_) | Input::Jumped(_)));
+            |event: &&Message| matches!(event, Message::Step(Event::Tail(_) | Event::Jumped(_)));
         state.log_event_count -= batch.iter().filter(is_of_log).count();
         drop(state);
         self.has_room.notify_one();
@@ -307,7 +296,7 @@ mod tests {
     #[test]
     fn events_and_hooks_take_turns() {
         let queue = Queue::default();
-        (0..=CHANGES_MAX).for_each(|_| queue.push(Event::Stop));
+        (0..=CHANGES_MAX).for_each(|_| queue.push(Message::Stop));
         queue.push_hooks(&mut hooks(SHORT_ROUND + 1));
         let turns = [
             ("hooks", SHORT_ROUND),
@@ -323,11 +312,11 @@ mod tests {
         let queue = Queue::default();
         queue.push_hooks(&mut hooks(1));
         assert_eq!(next(&queue), Some(("hooks", 1)));
-        queue.push(Event::Stop);
+        queue.push(Message::Stop);
         assert!(queue.stand_by(Tick::ZERO).is_none(), "the hook may return");
         assert!(matches!(
             queue.stand_by(Tick::ZERO).as_deref(),
-            Some([Event::Stop])
+            Some([Message::Stop])
         ));
 
         let due = Tick::from_nanos(5);
@@ -335,7 +324,7 @@ mod tests {
         assert!(queue.stand_by(due).is_none());
         assert!(matches!(
             queue.stand_by(due).as_deref(),
-            Some([Event::Input(Input::Wake)])
+            Some([Message::Step(Event::Wake)])
         ));
     }
 
@@ -345,7 +334,7 @@ mod tests {
             let mut state = State {
                 standby_until: Some(Tick::from_nanos(5)),
                 next_timer: Some(Tick::from_nanos(timer)),
-                events: [Event::Stop].into(),
+                events: [Message::Stop].into(),
                 ..State::default()
             };
             state.must_wake_standby()
@@ -356,10 +345,10 @@ mod tests {
     #[test]
     fn a_closed_queue_gives_its_hooks_and_no_event() {
         let queue = Queue::default();
-        queue.push(Event::Stop);
+        queue.push(Message::Stop);
         queue.push_hooks(&mut hooks(2));
         queue.close();
-        queue.push(Event::Stop);
+        queue.push(Message::Stop);
         assert_eq!([next(&queue), next(&queue)], [Some(("hooks", 2)), None]);
     }
 }

@@ -7,9 +7,9 @@
 
 use super::core::Core;
 use super::progress::{STOP_CHECK, is_passing};
-use super::queue::Event;
+use super::queue::Message;
 use crate::log::{EventLog, TailItem};
-use crate::protocol::Input;
+use crate::protocol::Event;
 use crate::sync::mpsc::{Receiver, Sender};
 use crate::sync::{self, Mutex, thread};
 use crate::table::{Error, Feed, FeedItem};
@@ -31,7 +31,7 @@ struct SharedReader {
 struct Reader {
     core: Arc<Core>,
     feed: Feed,
-    batch: Vec<Event>,
+    batch: Vec<Message>,
     is_at_end: bool,
     has_caught_up: bool,
 }
@@ -66,7 +66,7 @@ pub(super) fn run(
             // The feed goes on where it stopped.
             Some(Poll::Ready(Err(error))) if is_passing(&error) => thread::park_timeout(STOP_CHECK),
             Some(Poll::Ready(Err(error))) => {
-                core.queue.push(Event::ReadFailed(error));
+                core.queue.push(Message::ReadFailed(error));
                 break;
             }
         }
@@ -134,13 +134,13 @@ impl Reader {
     fn add(&mut self, item: FeedItem) {
         self.is_at_end = matches!(item, FeedItem::Tail(TailItem::CaughtUp { .. }));
         let (next, input) = match item {
-            FeedItem::Tail(item) => (item.next(), Input::Tail(item)),
-            FeedItem::Jump(table) => (table.next(), Input::Jumped(table)),
+            FeedItem::Tail(item) => (item.next(), Event::Tail(item)),
+            FeedItem::Jump(table) => (table.next(), Event::Jumped(table)),
         };
         self.core.progress.note_next(next);
         // Only the first end of the log is news to the protocol.
         if !self.is_at_end || !mem::replace(&mut self.has_caught_up, true) {
-            self.batch.push(Event::Input(input));
+            self.batch.push(Message::Step(input));
         }
     }
 

@@ -5,7 +5,7 @@ use super::handler::OwnershipHandler;
 use super::queue::Job;
 use super::{hook_run, registry_calls, tail};
 use crate::log::EventLog;
-use crate::protocol::Effect;
+use crate::protocol::RegistryCall;
 use crate::registry::Registry;
 use crate::sync::mpsc::{self, Receiver};
 use crate::sync::thread::{self, JoinHandle};
@@ -20,7 +20,7 @@ const REGISTRY_END_WAIT: Duration = Duration::from_secs(2);
 pub(super) struct Threads {
     pub(super) log: Arc<dyn EventLog>,
     pub(super) registry: Arc<dyn Registry>,
-    pub(super) registry_calls: Receiver<Effect>,
+    pub(super) registry_calls: Receiver<RegistryCall>,
     pub(super) handler: Arc<dyn OwnershipHandler>,
     /// The balancer's thread, which runs already.
     pub(super) balancer: Option<JoinHandle<()>>,

@@ -7,7 +7,7 @@
 use super::failed_hooks::FailedHooks;
 use crate::compactor;
 use crate::ids::{BrokerId, BundleId, Epoch, SessionToken};
-use crate::protocol::{Answer, Effect, HookResult, Input, Preparation, Protocol, RegistryAnswer};
+use crate::protocol::{Answer, Command, Event, Preparation, Protocol, RegistryAnswer};
 use crate::registry;
 use crate::state::Row;
 use crate::table::{Error, RowChange};
@@ -123,16 +123,16 @@ impl StateTrace {
 }
 
 /// Emits what happens to the broker, where its effects don't show it.
-pub(super) fn of_input(input: &Input, failed_hooks: &FailedHooks) {
-    match input {
-        Input::Appended {
+pub(super) fn of_event(event: &Event, failed_hooks: &FailedHooks) {
+    match event {
+        Event::Appended {
             id,
             result: Err(error),
         } => emit!(WARN, "deedbook.append.failed", entry = id, error = error),
-        Input::Registry(answer) => of_registry(answer),
-        Input::HookDone { id, result } => match result {
-            HookResult::Done => emit!(DEBUG, "deedbook.hook.done", hook = id.0),
-            HookResult::Failed => {
+        Event::Registry(answer) => of_registry(answer),
+        Event::HookDone { id, end } => match end {
+            Ok(()) => emit!(DEBUG, "deedbook.hook.done", hook = id.0),
+            Err(_) => {
                 if let Some(failure) = failed_hooks.of(*id) {
                     emit!(
                         WARN,
@@ -146,19 +146,6 @@ pub(super) fn of_input(input: &Input, failed_hooks: &FailedHooks) {
             }
         },
         _ => {}
-    }
-}
-
-/// Emits that a preparation begins.
-pub(super) fn of_preparation(preparation: &Preparation) {
-    if let Preparation::Begin { id, bundle, .. } = preparation {
-        emit!(
-            DEBUG,
-            "deedbook.hook.began",
-            hook = id.0,
-            kind = "prepare",
-            bundle = bundle
-        );
     }
 }
 
@@ -187,9 +174,9 @@ fn of_registry(answer: &RegistryAnswer) {
 }
 
 /// Emits what the broker does.
-pub(super) fn of_effect(effect: &Effect) {
-    match effect {
-        Effect::Applied(applied) => match &applied.outcome {
+pub(super) fn of_command(command: &Command) {
+    match command {
+        Command::Applied(applied) => match &applied.outcome {
             Ok(changes) => {
                 for RowChange {
                     bundle,
@@ -214,26 +201,33 @@ pub(super) fn of_effect(effect: &Effect) {
                 reason = rejection,
             ),
         },
-        Effect::Jumped { horizon, changes } => emit!(
+        Command::Jumped { horizon, changes } => emit!(
             INFO,
             "deedbook.table.jumped",
             horizon = horizon,
             changes = changes.len(),
         ),
-        Effect::RunHook { id, hook } => emit!(
+        Command::RunHook { id, hook } => emit!(
             DEBUG,
             "deedbook.hook.began",
             hook = id.0,
             kind = hook.kind(),
             bundle = hook.bundle(),
         ),
-        Effect::Answer { ticket, answer } => emit!(
+        Command::Prepare(Preparation::Begin { id, bundle, .. }) => emit!(
+            DEBUG,
+            "deedbook.hook.began",
+            hook = id.0,
+            kind = "prepare",
+            bundle = bundle,
+        ),
+        Command::Answer { ticket, answer } => emit!(
             TRACE,
             "deedbook.question.answered",
             ticket = ticket.0,
             outcome = answer.outcome(),
         ),
-        Effect::Closed(report) => {
+        Command::Closed(report) => {
             emit!(INFO, "deedbook.broker.closed", left = report.left.len());
         }
         _ => {}

@@ -3,7 +3,7 @@
 //! A lane sends its next entry when an earlier one was read. So the log's own pace bounds what is
 //! under way, and the slower the log is, the more changes share an entry.
 
-use super::io::Effect;
+use super::event::Command;
 use super::lane::{Content, Item, Lane, Purpose};
 use super::output::Output;
 use super::timers::Timer;
@@ -203,7 +203,7 @@ impl Appends {
                     body,
                 });
                 let id = entry.id();
-                output.push(Effect::Append {
+                output.push(Command::Append {
                     entry: Arc::clone(&entry),
                     guard,
                 });
@@ -250,7 +250,7 @@ impl Appends {
     /// Sends an entry again, if it is still under way.
     pub(super) fn resend(&self, id: EntryId, output: &mut Output) {
         if let Some(UnderWay { entry, guard, .. }) = self.under_way.get(&id) {
-            output.push(Effect::Append {
+            output.push(Command::Append {
                 entry: Arc::clone(entry),
                 guard: *guard,
             });

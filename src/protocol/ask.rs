@@ -3,16 +3,22 @@
 use super::io::{Action, Merge, Request};
 use crate::ids::{BrokerId, BundleId};
 
-/// A request, or one of those that [`Request`] cannot take without breaking programs that match it.
+/// A request. The public [`Request`] is exhaustive, so newer kinds stand beside it.
 #[derive(Debug)]
-pub(super) enum Ask {
+pub(crate) enum Ask {
     Request(Request),
     Merge(Merge),
 }
 
+impl From<Request> for Ask {
+    fn from(request: Request) -> Self {
+        Self::Request(request)
+    }
+}
+
 impl Ask {
     /// Whether it is a look-up; all others are commands.
-    pub(super) const fn is_look_up(&self) -> bool {
+    pub(crate) const fn is_look_up(&self) -> bool {
         matches!(
             self,
             Self::Request(Request::Owner { .. } | Request::Locate { .. })

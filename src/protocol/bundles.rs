@@ -1,7 +1,7 @@
 //! The bundles that this process serves, and the hooks that run for them.
 
-use super::hook::{Hook, HookId, HookResult, OverdueHook};
-use super::io::Effect;
+use super::event::Command;
+use super::hook::{Hook, HookEnd, HookId, OverdueHook};
 use super::output::Output;
 use super::timers::Timer;
 use super::touched::Touched;
@@ -240,7 +240,7 @@ impl Bundles {
         self.stages
             .of_mut(hook.bundle())
             .insert(hook.bundle().clone(), stage);
-        output.push(Effect::RunHook { id, hook });
+        output.push(Command::RunHook { id, hook });
     }
 
     pub(super) fn is_running(&self, id: HookId) -> bool {
@@ -298,7 +298,7 @@ impl Bundles {
         view: &BrokerView,
         output: &mut Output,
         id: HookId,
-        result: &HookResult,
+        end: &HookEnd,
     ) {
         let Some(run) = self.running.remove(&id) else {
             return;
@@ -306,7 +306,7 @@ impl Bundles {
         let bundle = run.bundle;
         self.overdue.remove(&bundle);
         self.touch_waiting(&bundle);
-        let done = *result == HookResult::Done;
+        let done = end.is_ok();
         let took = view.now.since(run.since);
         output.counters.count_hook(run.kind, took, done);
         let stage = self.stages.of_mut(&bundle).find(&bundle);

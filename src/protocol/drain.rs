@@ -5,8 +5,8 @@
 //! only the drained broker has to act.
 
 use super::answer::{Answer, Refused};
+use super::event::RegistryCall;
 use super::goal::Subject;
-use super::io::Effect;
 use super::operations::{OperationId, Operations};
 use super::output::Output;
 use super::view::BrokerView;
@@ -57,7 +57,7 @@ pub(super) fn mark_members(operations: &Operations, view: &BrokerView, output: &
         info.is_some_and(|info| !info.draining)
     });
     for session in unmarked {
-        output.push(Effect::Drain(session));
+        output.call(RegistryCall::Drain(session));
     }
 }
 

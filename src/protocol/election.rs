@@ -1,7 +1,7 @@
 //! Becoming the leader, and ceasing to be it.
 
 use super::appends::Appends;
-use super::io::Effect;
+use super::event::RegistryCall;
 use super::lane::Purpose;
 use super::leadership::Leadership;
 use super::output::Output;
@@ -44,7 +44,7 @@ impl Election<'_> {
             return;
         }
         match leader {
-            None => self.output.push(Effect::Campaign(token)),
+            None => self.output.call(RegistryCall::Campaign(token)),
             // It was elected, and the answer or its first entry was lost.
             Some(leader) if leader.session == token => self.begin(leader.epoch),
             Some(_) => {}

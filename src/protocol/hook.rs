@@ -111,6 +111,18 @@ pub enum HookResult {
     Failed,
 }
 
+/// How a hook ended, with the text of its error.
+pub(crate) type HookEnd = Result<(), String>;
+
+impl HookResult {
+    pub(crate) fn into_end(self) -> HookEnd {
+        match self {
+            Self::Done => Ok(()),
+            Self::Failed => Err("no reason given".to_owned()),
+        }
+    }
+}
+
 /// A hook that has shown no sign of life within the [limit](super::Config::hook_limit).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -1,81 +1,27 @@
-//! What goes into the protocol and what comes out of it.
+//! Requests to a broker, answers of the registry, and what a broker reports about itself.
 
-use super::answer::Answer;
-use super::hook::{Hook, HookId, HookResult};
 use crate::clock::Tick;
 use crate::ids::{
-    BrokerId, BundleId, Cuts, EntryId, Epoch, Fence, Holder, Namespace, Position, SessionToken,
+    BrokerId, BundleId, Cuts, Epoch, Fence, Holder, Namespace, Position, SessionToken,
 };
-use crate::log::{AppendResult, Guard, Members, TailItem};
-use crate::planner::{ClusterLoad, Constraints};
+use crate::log::Members;
 use crate::registry;
-use crate::state::Entry;
-use crate::table::{Applied, RowChange, Table};
-use std::sync::Arc;
 
 /// Names a request, and comes back with its answer. The caller counts tickets, and uses none twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Ticket(pub u64);
 
-/// What happens to a broker.
-#[derive(Debug)]
-pub enum Input {
-    /// The log's tail gave an item.
-    Tail(TailItem),
-    /// The tail fell behind what the log retains. This is the table of the snapshot from which it
-    /// goes on.
-    Jumped(Box<Table>),
-    /// The log cannot be read any further.
-    ReadFailed,
-    /// An append was answered.
-    Appended {
-        /// The entry.
-        id: EntryId,
-        /// How it ended.
-        result: AppendResult,
-    },
-    /// The registry answered.
-    Registry(RegistryAnswer),
-    /// A client asks.
-    Ask {
-        /// Comes back with the answer.
-        ticket: Ticket,
-        /// What is asked.
-        request: Request,
-        /// Until when the client waits; none means the configured limit.
-        deadline: Option<Tick>,
-    },
-    /// A hook ended.
-    HookDone {
-        /// The run of the hook.
-        id: HookId,
-        /// How it ended.
-        result: HookResult,
-    },
-    /// The load that all brokers report, for placement.
-    Load(Box<ClusterLoad>),
-    /// These constraints replace those before.
-    Constrain(Box<Constraints>),
-    /// The broker hands over what it owns and closes, by the deadline.
-    Close {
-        /// When it must have closed, whatever is left.
-        deadline: Tick,
-    },
-    /// Time passed.
-    Wake,
-}
-
 /// An answer of the registry. `sent_at` is when it was asked.
 #[derive(Debug)]
 pub enum RegistryAnswer {
-    /// To [`Effect::Register`].
+    /// To [`Effect::Register`](super::Effect::Register).
     Registered {
         /// When it was asked.
         sent_at: Tick,
         /// The new session.
         result: Result<SessionToken, registry::Error>,
     },
-    /// To [`Effect::Renew`].
+    /// To [`Effect::Renew`](super::Effect::Renew).
     Renewed {
         /// When it was asked.
         sent_at: Tick,
@@ -84,14 +30,14 @@ pub enum RegistryAnswer {
         /// Whether it lives.
         result: Result<(), registry::Error>,
     },
-    /// To [`Effect::ListMembers`].
+    /// To [`Effect::ListMembers`](super::Effect::ListMembers).
     Members {
         /// The request.
         request: u64,
         /// The list.
         result: Result<Members, registry::Error>,
     },
-    /// To [`Effect::Campaign`].
+    /// To [`Effect::Campaign`](super::Effect::Campaign).
     Campaigned {
         /// The session.
         session: SessionToken,
@@ -172,60 +118,6 @@ pub enum Action {
         /// Where its children meet.
         cuts: Cuts,
     },
-}
-
-/// What the driver of the protocol does next.
-#[derive(Debug)]
-pub enum Effect {
-    /// Append this entry; answer with [`Input::Appended`].
-    Append {
-        /// The entry.
-        entry: Arc<Entry>,
-        /// What the log checks first.
-        guard: Guard,
-    },
-    /// Begin a session; answer with [`RegistryAnswer::Registered`].
-    Register,
-    /// Keep the session alive; answer with [`RegistryAnswer::Renewed`].
-    Renew(SessionToken),
-    /// List the members; answer with [`RegistryAnswer::Members`].
-    ListMembers {
-        /// Comes back with the answer.
-        request: u64,
-    },
-    /// Run for leader; answer with [`RegistryAnswer::Campaigned`].
-    Campaign(SessionToken),
-    /// Mark this session as leaving, for all members.
-    Drain(SessionToken),
-    /// Resign as leader.
-    Resign(Epoch),
-    /// End the session.
-    Leave(SessionToken),
-    /// Run a hook; answer with [`Input::HookDone`] when it has ended.
-    RunHook {
-        /// Names the run.
-        id: HookId,
-        /// The hook.
-        hook: Hook,
-    },
-    /// Give an answer.
-    Answer {
-        /// The request.
-        ticket: Ticket,
-        /// The answer.
-        answer: Answer,
-    },
-    /// An entry was read, and changed the table or did not: for listeners, in log order.
-    Applied(Applied),
-    /// The table jumped to a snapshot.
-    Jumped {
-        /// The next position to read.
-        horizon: Position,
-        /// What changed on the way: each net change once.
-        changes: Vec<RowChange>,
-    },
-    /// The broker has closed.
-    Closed(CloseReport),
 }
 
 /// A request to make one bundle of two neighbours that one broker owns.

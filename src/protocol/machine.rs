@@ -1,6 +1,6 @@
 //! The protocol as one state machine: the only place that reaches all of its parts.
 //!
-//! It takes each input to the part that it is about, and says what else follows from it. A part
+//! It takes each event to the part that it is about, and says what else follows from it. A part
 //! borrows what it uses, and no more: the constructors at the end of this file say what that is.
 
 use super::answer::Answer;
@@ -14,10 +14,10 @@ use super::config::Config;
 use super::destinations::Destinations;
 use super::drain;
 use super::election::Election;
+use super::event::{Command, Event};
 use super::given_away::GivenAway;
 use super::holdings::Holdings;
-use super::hook::HookId;
-use super::io::{Effect, Input, Ticket};
+use super::io::Ticket;
 use super::leadership::Leadership;
 use super::look_ups::{LookUps, WaitingLookUps};
 use super::membership::Membership;
@@ -26,6 +26,7 @@ use super::output::Output;
 use super::ownership::Ownership;
 use super::preparations::Preparations;
 use super::requests::Requests;
+use super::startup::Startup;
 use super::timers::Timer;
 use super::view::BrokerView;
 use super::wanted::Wanted;
@@ -37,33 +38,19 @@ use crate::state::{Row, State};
 use crate::table::{RowChange, RowHint};
 use std::sync::Arc;
 use std::time::Duration;
+use std::vec::Drain;
 
 mod closing;
 mod draining;
 mod log;
 mod readers;
 mod registry;
-mod version_2;
 
-/// One broker's part in the protocol of ownership.
-///
-/// # Examples
-///
-/// A broker begins by registering. It acts once its session lives and it has read the log to its
-/// end.
-///
-/// ```
-/// use deedbook::clock::Tick;
-/// use deedbook::protocol::{AtRandom, Config, Effect, Protocol};
-///
-/// let broker = "broker-1:8080".parse().unwrap();
-/// let (protocol, effects) =
-///     Protocol::start(broker, Config::default(), Box::new(AtRandom::default()), Tick::ZERO);
-/// assert!(matches!(effects[..], [Effect::Register]));
-/// assert!(protocol.session().is_none());
-/// ```
+pub use readers::Protocol;
+
+/// All decisions of one broker. Drivers call [`step`](Self::step), and nothing else changes it.
 #[derive(Debug)]
-pub struct Protocol {
+pub(crate) struct Machine {
     /// What it knows. All parts read this.
     view: BrokerView,
     destinations: Destinations,
@@ -83,18 +70,18 @@ pub struct Protocol {
     output: Output,
 }
 
-impl Protocol {
-    /// A broker that has read nothing yet, and its first effects.
-    #[must_use]
-    pub fn start(
+impl Machine {
+    /// A broker that has read nothing yet. Its first step returns the command to register.
+    fn new(
         me: BrokerId,
         config: Config,
+        startup: Startup,
         placement: Box<dyn Placement>,
         now: Tick,
-    ) -> (Self, Vec<Effect>) {
-        let mut protocol = Self {
+    ) -> Self {
+        let mut machine = Self {
             destinations: Destinations::new(placement, config.constraints.clone()),
-            view: BrokerView::new(me, config, now),
+            view: BrokerView::new(me, config, startup, now),
             appends: Appends::default(),
             bundles: Bundles::default(),
             preparations: Preparations::default(),
@@ -107,72 +94,54 @@ impl Protocol {
             given_away: GivenAway::default(),
             output: Output::default(),
         };
-        protocol.membership().register();
-        let effects = protocol.output.take_effects();
-        (protocol, effects)
+        machine.membership().register();
+        machine
     }
 
-    /// Says what time of day it is at `now`. Entries carry it, for people only
-    /// ([`Entry::written_at`](crate::state::Entry::written_at)). Without it they carry none.
-    pub const fn tell_time(&mut self, now: Tick, time: UnixTime) {
+    /// Handles one event at `now`, and returns the commands to carry out, in order.
+    pub(crate) fn step(&mut self, now: Tick, event: Event) -> Drain<'_, Command> {
+        match event {
+            Event::TimeOfDay(time) => self.set_time_of_day(now, time),
+            Event::HookProgress(id) => self.bundles.on_progress(now, id),
+            Event::Flush => self.flush(),
+            event => self.advance(now, event),
+        }
+        self.output.drain()
+    }
+
+    pub(crate) const fn now(&self) -> Tick {
+        self.view.now
+    }
+
+    pub(crate) const fn startup(&self) -> &Startup {
+        &self.view.startup
+    }
+
+    /// For changes before the first step.
+    pub(crate) const fn startup_mut(&mut self) -> &mut Startup {
+        &mut self.view.startup
+    }
+
+    pub(crate) const fn set_time_of_day(&mut self, now: Tick, time: UnixTime) {
         self.view.told_time = Some((now, time));
     }
 
-    /// Says that every earlier process of this broker's name is gone: the broker takes their
-    /// bundles over without waiting. Call it before the first step.
-    pub const fn replace_predecessor(&mut self) {
-        self.view.session.replaces_predecessor = true;
-    }
-
-    /// Says that a hook is alive at `now`: its [limit](Config::hook_limit) begins again.
-    pub fn hook_progressed(&mut self, now: Tick, id: HookId) {
-        self.bundles.on_progress(now, id);
-    }
-
-    /// Takes one input at `now`, and gives the effects to run, in order.
-    pub fn step(&mut self, now: Tick, input: Input) -> Vec<Effect> {
-        self.advance(now, input);
-        self.send()
-    }
-
-    /// Takes a [`step`](Self::step) with each input, until one has effects or preparations. What
-    /// they append waits for [`send`](Self::send), to share entries with the steps that follow.
-    pub(crate) fn step_gathering(
-        &mut self,
-        now: Tick,
-        inputs: impl IntoIterator<Item = Input>,
-    ) -> Vec<Effect> {
-        for input in inputs {
-            self.advance(now, input);
-            if !self.output.is_empty() {
-                break;
-            }
-        }
-        self.output.take_effects()
-    }
-
-    /// Takes an emptied list of effects back, to use its memory again.
-    pub(crate) fn reuse(&mut self, empty: Vec<Effect>) {
-        self.output.reuse(empty);
-    }
-
-    /// Gives the effects, with as many entries as may be under way.
-    pub(crate) fn send(&mut self) -> Vec<Effect> {
+    /// Appends as many entries as may be in flight.
+    fn flush(&mut self) {
         self.output
             .timers
             .drop_ended(|id| self.bundles.is_running(id));
         if !self.view.leaving.is_closed() {
             self.appends.send(&self.view, &mut self.output);
         }
-        self.output.take_effects()
     }
 
-    fn advance(&mut self, now: Tick, input: Input) {
+    fn advance(&mut self, now: Tick, event: Event) {
         self.view.now = self.view.now.max(now);
         if self.view.leaving.is_closed() {
-            self.on_input_when_closed(input);
+            self.on_event_when_closed(event);
         } else {
-            self.on_input(input);
+            self.on_event(event);
             while !self.view.leaving.is_closed()
                 && let Some(timer) = self.output.timers.pop_due(self.view.now)
             {
@@ -246,19 +215,19 @@ impl Protocol {
         }
     }
 
-    fn on_input(&mut self, input: Input) {
-        match input {
-            Input::Tail(TailItem::Payload { position, payload }) => match payload {
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Tail(TailItem::Payload { position, payload }) => match payload {
                 Payload::Entry(entry) => self.on_entry(position, &entry),
                 Payload::Member(member) => self.on_member(position, &member),
             },
-            Input::Tail(TailItem::CaughtUp { .. }) => self.on_caught_up(),
-            Input::Jumped(table) => self.on_jump(*table),
-            Input::ReadFailed => {
+            Event::Tail(TailItem::CaughtUp { .. }) => self.on_caught_up(),
+            Event::Jumped(table) => self.on_jump(*table),
+            Event::ReadFailed => {
                 self.view.read_failed = true;
                 self.stop_reading();
             }
-            Input::Appended { id, result } => {
+            Event::Appended { id, result } => {
                 let resolution = self
                     .appends
                     .on_answer(&self.view, &mut self.output, id, result);
@@ -266,23 +235,24 @@ impl Protocol {
                     self.on_resolved(id, resolution);
                 }
             }
-            Input::Registry(answer) => self.on_registry(answer),
-            Input::Ask {
+            Event::Registry(answer) => self.on_registry(answer),
+            Event::Ask {
                 ticket,
                 request,
                 deadline,
-            } => self.on_request(ticket, Ask::Request(request), deadline),
-            Input::HookDone { id, result } => {
+            } => self.on_request(ticket, request, deadline),
+            Event::HookDone { id, end } => {
                 let (view, output) = (&self.view, &mut self.output);
-                match self.preparations.on_hook_done(view, output, id, &result) {
+                match self.preparations.on_hook_done(view, output, id, &end) {
                     Some(cause) => self.bundles.touch(&cause),
-                    None => self.bundles.on_hook_done(view, output, id, &result),
+                    None => self.bundles.on_hook_done(view, output, id, &end),
                 }
             }
-            Input::Load(load) => self.destinations.observe(&load),
-            Input::Constrain(constraints) => self.destinations.constrain(*constraints),
-            Input::Close { deadline } => self.on_close(deadline),
-            Input::Wake => {}
+            Event::Load(load) => self.destinations.observe(&load),
+            Event::Constrain(constraints) => self.destinations.constrain(*constraints),
+            Event::Close { deadline } => self.on_close(deadline),
+            Event::EndDrain => self.undo_drain(),
+            Event::Wake | Event::HookProgress(_) | Event::TimeOfDay(_) | Event::Flush => {}
         }
     }
 
@@ -345,6 +315,7 @@ impl Protocol {
             reads: self.view.reads(),
             read_to: self.view.table.next(),
             me: &self.view.me,
+            registration: self.view.startup.registration(),
             config: &self.view.config,
             now: self.view.now,
             session: &mut self.view.session,

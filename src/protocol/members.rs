@@ -1,6 +1,6 @@
 //! The members as the registry lists them, and the lists that are under way.
 
-use super::io::Effect;
+use super::event::RegistryCall;
 use super::output::Output;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Position};
@@ -77,7 +77,7 @@ impl MemberList {
         self.requests += 1;
         let request = self.requests;
         self.read_to.insert(request, read_to);
-        output.push(Effect::ListMembers { request });
+        output.call(RegistryCall::Members(request));
         request
     }
 

@@ -1,7 +1,7 @@
 //! This broker as a member: it registers, renews its session and lists the other members.
 
 use super::config::Config;
-use super::io::Effect;
+use super::event::RegistryCall;
 use super::members::MemberList;
 use super::output::Output;
 use super::session::{Alive, Session};
@@ -9,12 +9,14 @@ use super::timers::Timer;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Holder, Position, SessionToken};
 use crate::log::Members;
+use crate::registry::Registration;
 use std::time::Duration;
 
 /// Keeps the session and the member list: changes these two, and nothing else.
 pub(super) struct Membership<'a> {
     pub(super) me: &'a BrokerId,
     pub(super) config: &'a Config,
+    pub(super) registration: Registration,
     pub(super) now: Tick,
     /// Whether the log is read.
     pub(super) reads: bool,
@@ -35,7 +37,7 @@ impl Membership<'_> {
         if self.session.name_is_taken(self.me, self.members.list()) {
             return self.ask_for_name(self.config.renew_interval());
         }
-        self.output.push(Effect::Register);
+        self.output.call(RegistryCall::Register(self.registration));
         // If no answer comes, ask again once a session begun by this request would be over.
         self.register_after(self.config.session_ttl);
     }
@@ -88,7 +90,7 @@ impl Membership<'_> {
         let alive = self.session.alive();
         let due = alive.filter(|alive| alive.renew_at <= self.now);
         if let Some(token) = due.map(|alive| alive.holder.session) {
-            self.output.push(Effect::Renew(token));
+            self.output.call(RegistryCall::Renew(token));
             // Renew in turn, whatever becomes of this request: it may get no answer.
             self.renew_after(self.now);
         }

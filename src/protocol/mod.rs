@@ -1,5 +1,6 @@
-//! One broker's part in the protocol of ownership: [inputs](Input) go in, [effects](Effect) come
-//! out.
+//! One broker's part in the ownership protocol: a state machine with a single
+//! `step(now, event) -> commands`. [`Protocol`] reads its state, and adapts it for external
+//! drivers.
 //!
 //! It has no I/O, clock, thread or randomness of its own: the channel drives it in real time, the
 //! simulator in virtual time. It uses the table, and the types of the log, the registry and the
@@ -10,27 +11,27 @@
 //! What a broker does about a bundle follows from two things: the bundle's row, and how far the
 //! broker's own hooks are. It never follows from how the broker came to know the row, so reading
 //! the log late ends like reading it live (invariant I7). Each change only *touches* its bundle. At
-//! the end of the step `Protocol::reconcile` compares what the rows want with what is done, and
+//! the end of the step `Machine::reconcile` compares what the rows want with what is done, and
 //! closes the gap: it runs hooks, appends the next entry, and answers the requests whose goal is
 //! reached. So no code says "now answer": the answer follows from the row.
 //!
 //! # The way of one transfer
 //!
 //! A client asks broker A, the owner, to move a bundle to broker B. Each line names a broker, and
-//! the input of its step. `Ownership::reconcile` is in `ownership.rs`, and so on.
+//! the event of its step. `Ownership::reconcile` is in `ownership.rs`, and so on.
 //!
-//! 1. A, [`Input::Ask`]: `Requests::begin` → `Commands::begin` → `plan` checks the command against
+//! 1. A, `Event::Ask`: `Requests::begin` → `Commands::begin` → `plan` checks the command against
 //!    the row. `Operations::add` notes the goal "owned by B", and `Appends::send` sends the first
 //!    entry, *Releasing to B*.
-//! 2. A, [`Input::Tail`]: `Protocol::on_entry` applies the entry to the table and touches the
+//! 2. A, `Event::Tail`: `Machine::on_entry` applies the entry to the table and touches the
 //!    bundle; `Ownership::reconcile` runs [`Hook::Release`].
-//! 3. A, [`Input::HookDone`]: `Bundles::on_hook_done` touches the bundle; `Ownership::reconcile`
+//! 3. A, `Event::HookDone`: `Bundles::on_hook_done` touches the bundle; `Ownership::reconcile`
 //!    appends the second entry, *Assigning to B*, whose position is B's fence.
-//! 4. B, [`Input::Tail`]: B reads that it is promised the bundle; `Ownership::reconcile` runs
+//! 4. B, `Event::Tail`: B reads that it is promised the bundle; `Ownership::reconcile` runs
 //!    [`Hook::Acquire`].
-//! 5. B, [`Input::HookDone`]: `Ownership::reconcile` appends the third entry, *Owned by B*.
-//! 6. A, [`Input::Tail`]: `Operations::check_bundle` finds the goal reached, and gives the
-//!    [answer](Effect::Answer). B reads the same, and [`Holdings::is_mine`] says yes.
+//! 5. B, `Event::HookDone`: `Ownership::reconcile` appends the third entry, *Owned by B*.
+//! 6. A, `Event::Tail`: `Operations::check_bundle` finds the goal reached, and gives the
+//!    answer. B reads the same, and [`Holdings::is_mine`] says yes.
 //!
 //! Under version 2 of the rules the first entry is an [offer](crate::state::Offer), and A goes on
 //! serving. B reads it and [prepares](Preparation) (`ownership/offers.rs`). When that is done, B
@@ -38,7 +39,7 @@
 //!
 //! # Parts
 //!
-//! [`Protocol`] (`machine.rs`) takes each input to its part, and alone reaches all of them. A part
+//! `Machine` (`machine.rs`) takes each event to its part, and alone reaches all of them. A part
 //! is a struct of borrows: `&mut` for what it changes, and `&BrokerView` for what all parts read.
 //!
 //! | part | its job | changes, beside the output |
@@ -48,7 +49,7 @@
 //! | `Requests` over `LookUps` over `Commands` | what is asked, until it is answered | `Operations`, `WaitingLookUps`, `AwaitingMembers`, `Appends` |
 //! | `Election`, `CleanUp` | leading: orphans, old parents of splits, deleted namespaces | `Leadership`, `Appends` |
 //!
-//! `Output` collects effects, timers and counters.
+//! `Output` collects commands, timers and counters.
 
 mod answer;
 mod appends;
@@ -63,6 +64,7 @@ mod counters;
 mod destinations;
 mod drain;
 mod election;
+mod event;
 mod given_away;
 mod goal;
 mod holdings;
@@ -82,6 +84,7 @@ mod preparations;
 mod requests;
 mod session;
 pub mod signals;
+mod startup;
 mod timers;
 mod touched;
 mod view;
@@ -94,7 +97,12 @@ pub use config::Config;
 pub use counters::{Counters, HookTimes};
 pub use holdings::Holdings;
 pub use hook::{Hook, HookId, HookResult, Origin, OverdueHook, Preparation};
-pub use io::{
-    Action, CloseReport, Effect, Input, Merge, Mine, NotMine, RegistryAnswer, Request, Ticket, Wait,
-};
+pub use io::{Action, CloseReport, Merge, Mine, NotMine, RegistryAnswer, Request, Ticket, Wait};
 pub use machine::Protocol;
+
+pub use crate::compat::protocol::{Effect, Input};
+
+pub(crate) use ask::Ask;
+pub(crate) use event::{Command, Event, RegistryCall};
+pub(crate) use hook::HookEnd;
+pub(crate) use startup::Startup;

@@ -1,31 +1,30 @@
-//! What a step leaves behind: effects, timers and counts.
+//! What a step leaves behind: commands, timers and counters.
 
 use super::answer::Answer;
 use super::counters::Counters;
-use super::hook::{HookId, Preparation};
-use super::io::{Effect, Ticket};
+use super::event::{Command, RegistryCall};
+use super::hook::HookId;
+use super::io::Ticket;
 use super::timers::{Timer, Timers};
 use crate::clock::Tick;
+use std::vec::Drain;
 
 /// Where all parts write what is to be done, now or later.
 #[derive(Debug, Default)]
 pub(super) struct Output {
-    effects: Vec<Effect>,
-    pub(super) preparations: Vec<Preparation>,
+    commands: Vec<Command>,
     hook_count: u64,
     pub(super) timers: Timers,
     pub(super) counters: Counters,
 }
 
 impl Output {
-    /// Asks for an effect, after those before it.
-    pub(super) fn push(&mut self, effect: Effect) {
-        self.effects.push(effect);
+    pub(super) fn push(&mut self, command: Command) {
+        self.commands.push(command);
     }
 
-    /// Whether nothing is to be done at once.
-    pub(super) const fn is_empty(&self) -> bool {
-        self.effects.is_empty() && self.preparations.is_empty()
+    pub(super) fn call(&mut self, call: RegistryCall) {
+        self.push(Command::Registry(call));
     }
 
     /// Names the next run of a hook.
@@ -41,23 +40,16 @@ impl Output {
 
     pub(super) fn answer_command(&mut self, ticket: Ticket, answer: Answer) {
         self.counters.count_command(&answer);
-        self.push(Effect::Answer { ticket, answer });
+        self.push(Command::Answer { ticket, answer });
     }
 
     pub(super) fn answer_look_up(&mut self, ticket: Ticket, answer: Answer) {
         self.counters.count_look_up(&answer);
-        self.push(Effect::Answer { ticket, answer });
+        self.push(Command::Answer { ticket, answer });
     }
 
-    /// Takes an emptied list back, to use its memory again.
-    pub(super) fn reuse(&mut self, empty: Vec<Effect>) {
-        if self.effects.capacity() == 0 {
-            self.effects = empty;
-        }
-    }
-
-    /// Takes out the effects, in order.
-    pub(super) fn take_effects(&mut self) -> Vec<Effect> {
-        std::mem::take(&mut self.effects)
+    /// Takes the commands, in order.
+    pub(super) fn drain(&mut self) -> Drain<'_, Command> {
+        self.commands.drain(..)
     }
 }

@@ -292,7 +292,7 @@ impl Ownership<'_> {
             return;
         };
         let is_free_to_take = view.session.was_mine(older.session)
-            || view.session.is_of_predecessor(older.session)
+            || view.startup.replaces_predecessor && view.session.is_of_predecessor(older.session)
             || older.session < view.gone_below
             || view
                 .members

@@ -5,7 +5,8 @@
 //! exactly one of two ways: the bundle is acquired, or the preparation is cancelled.
 
 use super::arrivals::Arrivals;
-use super::hook::{HookId, HookResult, Origin, Preparation};
+use super::event::Command;
+use super::hook::{HookEnd, HookId, Origin, Preparation};
 use super::output::Output;
 use super::view::BrokerView;
 use crate::clock::Tick;
@@ -105,9 +106,7 @@ impl Preparations {
         };
         self.targets.insert(bundle.clone(), target);
         self.running.insert(id, bundle.clone());
-        output
-            .preparations
-            .push(Preparation::Begin { id, bundle, origin });
+        output.push(Command::Prepare(Preparation::Begin { id, bundle, origin }));
     }
 
     /// A hook has ended. Gives its cause, if it was one of these.
@@ -116,14 +115,14 @@ impl Preparations {
         view: &BrokerView,
         output: &mut Output,
         id: HookId,
-        result: &HookResult,
+        end: &HookEnd,
     ) -> Option<BundleId> {
         let bundle = self.running.remove(&id)?;
         let target = self.targets.get_mut(&bundle)?;
         target.run = None;
         let name = target.cause.clone();
         let cause = self.causes.get_mut(&name)?;
-        let done = *result == HookResult::Done;
+        let done = end.is_ok();
         output
             .counters
             .count_hook("prepare", view.now.since(cause.since), done);
@@ -178,10 +177,9 @@ impl Preparations {
     pub(super) fn cancel_all(&mut self, output: &mut Output) {
         let mut bundles: Vec<_> = std::mem::take(self).targets.into_keys().collect();
         bundles.sort_unstable();
-        let cancels = bundles
-            .into_iter()
-            .map(|bundle| Preparation::Cancel { bundle });
-        output.preparations.extend(cancels);
+        for bundle in bundles {
+            output.push(Command::Prepare(Preparation::Cancel { bundle }));
+        }
     }
 
     fn cancel(&mut self, output: &mut Output, bundle: &BundleId) {
@@ -189,7 +187,7 @@ impl Preparations {
             if let Some(id) = target.run {
                 self.running.remove(&id);
             }
-            output.preparations.push(Preparation::Cancel { bundle });
+            output.push(Command::Prepare(Preparation::Cancel { bundle }));
         }
     }
 }

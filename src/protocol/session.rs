@@ -18,8 +18,6 @@ pub(super) struct Session {
     pub(super) asks_for_name: Option<u64>,
     /// Whether a new session is to replace the living one.
     pub(super) is_outdated: bool,
-    /// Whether a supervisor says that the earlier processes of this name are gone.
-    pub(super) replaces_predecessor: bool,
     /// Whether the log has told of any session. Some registries write nothing there.
     pub(super) is_in_log: bool,
     /// The newest session of this broker that the log tells of.
@@ -169,10 +167,10 @@ impl Session {
         self.past.contains(&token)
     }
 
-    /// Whether it is a session of an earlier process, which a supervisor says is gone.
+    /// Whether it is a session of an earlier process.
     pub(super) fn is_of_predecessor(&self, token: SessionToken) -> bool {
         let first = self.past.first().copied().or(self.token());
-        self.replaces_predecessor && Some(token) < first
+        Some(token) < first
     }
 
     /// Whether another process has begun a session under this broker's name since this one lost its

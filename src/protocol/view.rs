@@ -4,6 +4,7 @@ use super::config::Config;
 use super::leaving::Leaving;
 use super::members::MemberList;
 use super::session::Session;
+use super::startup::Startup;
 use crate::clock::{Tick, UnixTime};
 use crate::ids::{BrokerId, BundleId, Holder, Namespace, SessionToken};
 use crate::log::SessionEnd;
@@ -30,10 +31,7 @@ pub(super) struct BrokerView {
     /// The processes of earlier sessions than this one are certainly gone: the log was opened for
     /// writing since, which the system allows to one process at a time.
     pub(super) gone_below: SessionToken,
-    /// The newest rules that this broker tells the members it knows.
-    pub(super) rules: u32,
-    /// The newest rules that it reads. Only a simulated older broker reads fewer than the library.
-    pub(super) rules_read: u32,
+    pub(super) startup: Startup,
     pub(super) session: Session,
     pub(super) members: MemberList,
     pub(super) leaving: Leaving,
@@ -41,7 +39,7 @@ pub(super) struct BrokerView {
 
 impl BrokerView {
     /// The view of a broker that has read nothing.
-    pub(super) fn new(me: BrokerId, config: Config, now: Tick) -> Self {
+    pub(super) fn new(me: BrokerId, config: Config, startup: Startup, now: Tick) -> Self {
         Self {
             me,
             config,
@@ -52,8 +50,10 @@ impl BrokerView {
             stopped: None,
             read_failed: false,
             gone_below: SessionToken::default(),
-            rules: 1,
-            rules_read: RULES_VERSION,
+            startup: Startup {
+                rules: startup.rules.clamp(1, RULES_VERSION),
+                ..startup
+            },
             session: Session::default(),
             members: MemberList::default(),
             leaving: Leaving::default(),
@@ -100,19 +100,22 @@ impl BrokerView {
 
     /// Whether this broker runs the hook `prepare`.
     pub(super) fn prepares(&self) -> bool {
-        self.has_offers() && self.rules >= OFFERS_SINCE
+        self.has_offers() && self.startup.rules >= OFFERS_SINCE
     }
 
     /// The version to which the leader is to raise the rules: one that all members know. None while
     /// a dead session holds bundles, as its broker may be an older one that starts again.
     pub(super) fn rules_to_raise(&self) -> Option<u32> {
         let present = self.table.facts().rules_version;
-        let list = self.members.list().filter(|_| present < self.rules)?;
+        let list = self
+            .members
+            .list()
+            .filter(|_| present < self.startup.rules)?;
         let known = list
             .sessions()
             .keys()
             .map(|session| list.rules_of(*session));
-        let version = known.fold(self.rules, u32::min);
+        let version = known.fold(self.startup.rules, u32::min);
         let may_raise = version > present
             && list.sessions().values().any(|info| !info.draining)
             && self

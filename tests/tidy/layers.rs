@@ -33,6 +33,8 @@ pub(crate) fn imports_go_down(source: &Source<'_>) -> Vec<Finding> {
         };
         let advice = match layer(used) {
             _ if used == *own || MOVED_UP.contains(&(*own, named.as_str())) => continue,
+            // Old paths re-export from `compat`; nothing else may use it.
+            _ if used == "compat" && is_re_export(source, line) => continue,
             Some(used_layer) if used_layer < own_layer => continue,
             Some(_) => format!(
                 "`{own}` imports `{used}`, which is not below it: let the caller pass in what is \
@@ -46,6 +48,11 @@ pub(crate) fn imports_go_down(source: &Source<'_>) -> Vec<Finding> {
         findings.push(Finding::new(source.path, line, advice));
     }
     findings
+}
+
+fn is_re_export(source: &Source<'_>, line: usize) -> bool {
+    let text = source.text.lines().nth(line - 1);
+    text.is_some_and(|text| text.starts_with("pub use crate::compat::"))
 }
 
 /// The number of a module's layer. Unit tests keep to it too.

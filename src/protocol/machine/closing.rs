@@ -1,13 +1,13 @@
 //! Closing in order: the broker hands its bundles over, resigns and ends its session.
 
-use super::Protocol;
+use super::Machine;
 use crate::clock::Tick;
-use crate::protocol::ask::Ask;
-use crate::protocol::io::{CloseReport, Effect, Input, RegistryAnswer};
+use crate::protocol::event::{Command, Event, RegistryCall};
+use crate::protocol::io::{CloseReport, RegistryAnswer};
 use crate::protocol::timers::Timer;
 use crate::state::State;
 
-impl Protocol {
+impl Machine {
     pub(super) fn on_close(&mut self, deadline: Tick) {
         let view = &mut self.view;
         if view.leaving.is_closing() {
@@ -21,7 +21,7 @@ impl Protocol {
         self.output
             .set(view.now.after(time - time / 4), Timer::CloseHurry);
         if let Some(session) = view.session.token() {
-            self.output.push(Effect::Drain(session));
+            self.output.call(RegistryCall::Drain(session));
             self.membership().list_members();
         }
     }
@@ -66,26 +66,26 @@ impl Protocol {
         let held = self.view.held().into_iter();
         let left = held.map(|(bundle, _)| bundle.clone()).collect();
         if let Some(leadership) = self.leadership.take() {
-            self.output.push(Effect::Resign(leadership.epoch));
+            self.output.call(RegistryCall::Resign(leadership.epoch));
         }
         if let Some(session) = self.view.session.token() {
-            self.output.push(Effect::Leave(session));
+            self.output.call(RegistryCall::Leave(session));
         }
         self.preparations.cancel_all(&mut self.output);
         self.requests().on_closed();
-        self.output.push(Effect::Closed(CloseReport { left }));
+        self.output.push(Command::Closed(CloseReport { left }));
     }
 
     /// What still arrives after the end is ended too.
-    pub(super) fn on_input_when_closed(&mut self, input: Input) {
-        match input {
-            Input::Ask {
+    pub(super) fn on_event_when_closed(&mut self, event: Event) {
+        match event {
+            Event::Ask {
                 ticket, request, ..
-            } => self.on_request(ticket, Ask::Request(request), None),
+            } => self.on_request(ticket, request, None),
             // This session would otherwise outlive its broker.
-            Input::Registry(RegistryAnswer::Registered {
+            Event::Registry(RegistryAnswer::Registered {
                 result: Ok(token), ..
-            }) => self.output.push(Effect::Leave(token)),
+            }) => self.output.call(RegistryCall::Leave(token)),
             _ => {}
         }
     }

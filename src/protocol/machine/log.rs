@@ -1,10 +1,10 @@
 //! What the log says: entries, members, jumps, and the end of what this broker appended.
 
-use super::Protocol;
+use super::Machine;
 use crate::ids::{EntryId, Namespace, Position, SessionToken};
 use crate::log::{AppendRefused, Member};
 use crate::protocol::appends::Resolution;
-use crate::protocol::io::Effect;
+use crate::protocol::event::Command;
 use crate::protocol::lane::Purpose;
 use crate::protocol::signals::end_of_drain;
 use crate::protocol::timers::Timer;
@@ -15,7 +15,7 @@ use std::time::Duration;
 /// While more of its changes are under way, a leader with nothing left over begins no round.
 const FEW_OVERRIDES: usize = 100;
 
-impl Protocol {
+impl Machine {
     pub(super) fn on_entry(&mut self, position: Position, entry: &Entry) {
         if self.view.stopped.is_some() {
             return;
@@ -38,13 +38,16 @@ impl Protocol {
             }
         };
         self.on_fact(applied.fact.as_ref());
-        self.output.push(Effect::Applied(applied));
+        self.output.push(Command::Applied(applied));
         self.on_resolved(entry.id(), resolution);
     }
 
     /// The rules may have been raised.
     fn on_rules(&mut self) {
-        let (version, known) = (self.view.table.facts().rules_version, self.view.rules_read);
+        let (version, known) = (
+            self.view.table.facts().rules_version,
+            self.view.startup.rules_read,
+        );
         if version > known {
             return self.stop(Error::NewerRules { version, known });
         }
@@ -127,7 +130,7 @@ impl Protocol {
         for change in &changes {
             self.touch(change, RowHint::default());
         }
-        self.output.push(Effect::Jumped {
+        self.output.push(Command::Jumped {
             horizon: self.view.table.next(),
             changes,
         });

@@ -1,84 +1,143 @@
 //! What can be read of a broker between its steps.
 
-use super::Protocol;
+use super::Machine;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch, Holder, Namespace, Position};
 use crate::log::Members;
-use crate::planner::Constraints;
+use crate::planner::{Constraints, Placement};
 use crate::protocol::answer::Answer;
 use crate::protocol::commands::version_of;
+use crate::protocol::config::Config;
 use crate::protocol::counters::Counters;
 use crate::protocol::holdings::Holdings;
-use crate::protocol::hook::OverdueHook;
+use crate::protocol::hook::{OverdueHook, Preparation};
 use crate::protocol::io::{Mine, Wait};
 use crate::protocol::look_ups::served_at;
+use crate::protocol::startup::Startup;
 use crate::state::{Row, State};
 use crate::table::{Error, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// One broker's part in the protocol of ownership.
+///
+/// # Examples
+///
+/// A broker begins by registering. It acts once its session lives and it has read the log to its
+/// end.
+///
+/// ```
+/// use deedbook::clock::Tick;
+/// use deedbook::protocol::{AtRandom, Config, Effect, Protocol};
+///
+/// let broker = "broker-1:8080".parse().unwrap();
+/// let (protocol, effects) =
+///     Protocol::start(broker, Config::default(), Box::new(AtRandom::default()), Tick::ZERO);
+/// assert!(matches!(effects[..], [Command::Register]));
+/// assert!(protocol.session().is_none());
+/// ```
+#[derive(Debug)]
+pub struct Protocol {
+    pub(crate) machine: Machine,
+    /// Preparations that an external driver has not taken yet.
+    pub(crate) preparations: Vec<Preparation>,
+}
+
 impl Protocol {
-    /// When the next [`Input::Wake`](super::Input::Wake) is due, if nothing else happens before.
+    pub(crate) fn new(
+        me: BrokerId,
+        config: Config,
+        startup: Startup,
+        placement: Box<dyn Placement>,
+        now: Tick,
+    ) -> Self {
+        Self {
+            machine: Machine::new(me, config, startup, placement, now),
+            preparations: Vec::new(),
+        }
+    }
+
+    /// Chooses a broker for the bundle, other than its current owner or destination.
+    #[must_use]
+    pub fn place_elsewhere(&mut self, bundle: &BundleId) -> Option<BrokerId> {
+        let Machine {
+            view, destinations, ..
+        } = &mut self.machine;
+        let row = view.table.get(bundle)?;
+        let holder = row.record.holder().map(|holder| &holder.broker);
+        destinations.place(view, bundle, row.record.destination().or(holder))
+    }
+
+    /// When the next [`Input::Wake`](crate::protocol::Input::Wake) is due, if nothing else happens before.
     #[must_use]
     pub fn next_wake(&self) -> Option<Tick> {
-        let timers = &self.output.timers;
-        timers.next().filter(|_| !self.view.leaving.is_closed())
+        let timers = &self.machine.output.timers;
+        timers
+            .next()
+            .filter(|_| !self.machine.view.leaving.is_closed())
     }
 
     /// The table, as far as the log has been read.
     #[must_use]
     pub const fn table(&self) -> &Table {
-        &self.view.table
+        &self.machine.view.table
     }
 
     /// The broker's name.
     #[must_use]
     pub const fn broker(&self) -> &BrokerId {
-        &self.view.me
+        &self.machine.view.me
     }
 
     /// The living session, as far as the broker knows.
     #[must_use]
     pub fn session(&self) -> Option<Holder> {
-        self.view.holder().cloned()
+        self.machine.view.holder().cloned()
     }
 
     /// When the living session began, as this process knows it.
     #[must_use]
     pub fn session_since(&self) -> Option<Tick> {
-        self.view.session.since()
+        self.machine.view.session.since()
     }
 
     /// The members as last listed.
     #[must_use]
     pub fn members(&self) -> Option<&Members> {
-        self.view.members.list()
+        self.machine.view.members.list()
     }
 
     /// The epoch, if this broker leads.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
-        self.leadership.as_ref().map(|leadership| leadership.epoch)
+        self.machine
+            .leadership
+            .as_ref()
+            .map(|leadership| leadership.epoch)
     }
 
     /// The epoch, if this broker leads and acts: its first entry is in the log, and it has a member
     /// list that was asked for after that.
     #[must_use]
     pub fn acting_epoch(&self) -> Option<Epoch> {
-        let leadership = self.leadership.as_ref();
+        let leadership = self.machine.leadership.as_ref();
         let acts = leadership.is_some_and(|leadership| leadership.acts);
         self.epoch()
-            .filter(|_| acts && !self.view.leaving.is_closing())
+            .filter(|_| acts && !self.machine.view.leaving.is_closing())
     }
 
     /// The dead members that this broker, as leader, waits for before it takes what they hold.
     #[must_use]
     pub fn waits(&self) -> Vec<Wait> {
-        let dead = self.leadership.iter().flat_map(|leader| &leader.dead_since);
+        let dead = self
+            .machine
+            .leadership
+            .iter()
+            .flat_map(|leader| &leader.dead_since);
         let wait = |(holder, since): (&Holder, &Tick)| Wait {
             holder: holder.clone(),
-            bundles: self.view.table.held_by(holder).count(),
+            bundles: self.machine.view.table.held_by(holder).count(),
             since: *since,
             until: since.after(self.takeover_wait(holder)),
         };
@@ -88,68 +147,68 @@ impl Protocol {
     /// How long the leader waits, after it saw a session dead, until it takes what that owns.
     #[must_use]
     pub fn takeover_wait(&self, dead: &Holder) -> Duration {
-        self.view.takeover_delay(dead) + self.view.config.reclaim_grace
+        self.machine.view.takeover_delay(dead) + self.machine.view.config.reclaim_grace
     }
 
     /// When this broker last saw that a broker has begun to leave, still gives its bundles away, or
     /// is gone.
     #[must_use]
     pub const fn last_departure(&self) -> Option<Tick> {
-        self.view.members.last_departure
+        self.machine.view.members.last_departure
     }
 
     /// The hooks that have shown no sign of life for too long, and still run at `now`.
     #[must_use]
     pub fn overdue_hooks(&self, now: Tick) -> Vec<OverdueHook> {
-        self.bundles.overdue(now).collect()
+        self.machine.bundles.overdue(now).collect()
     }
 
     /// For how many bundles the hook `prepare` runs.
     #[must_use]
     pub fn preparing(&self) -> usize {
-        self.preparations.running_count()
+        self.machine.preparations.running_count()
     }
 
     /// Whether a broker may get bundles: it is a member, and does not leave.
     #[must_use]
     pub fn is_destination(&self, broker: &BrokerId) -> bool {
-        self.view.is_destination(broker)
+        self.machine.view.is_destination(broker)
     }
 
     /// Which broker may have which bundle.
     #[must_use]
     pub const fn constraints(&self) -> &Constraints {
-        self.destinations.constraints()
+        self.machine.destinations.constraints()
     }
 
     /// Whether commands are accepted: the session certainly lives at `now`, the log has been read
     /// to its end, and the broker has not closed.
     #[must_use]
     pub fn is_ready(&self, now: Tick) -> bool {
-        self.view.is_certain(now)
+        self.machine.view.is_certain(now)
     }
 
     /// Why the log can be applied no further, if so.
     #[must_use]
     pub const fn stopped(&self) -> Option<&Error> {
-        self.view.stopped.as_ref()
+        self.machine.view.stopped.as_ref()
     }
 
     /// Whether the bundle is this broker's at `now`: never "yes" in doubt (invariant I3).
     #[must_use]
     pub fn is_mine(&self, now: Tick, bundle: &BundleId) -> Mine {
-        self.holdings.is_mine(bundle, || now)
+        self.machine.holdings.is_mine(bundle, || now)
     }
 
     /// The same for other threads, which do not wait for a step of this broker.
     #[must_use]
     pub fn holdings(&self) -> Arc<Holdings> {
-        Arc::clone(&self.holdings)
+        Arc::clone(&self.machine.holdings)
     }
 
     /// The bundles that the living session holds, in order.
     pub fn held(&self) -> impl Iterator<Item = (&BundleId, &Row)> {
-        self.view.held().into_iter()
+        self.machine.view.held().into_iter()
     }
 
     /// The broker that serves a bundle, if a look-up would name one at once. `clock` gives the
@@ -157,35 +216,27 @@ impl Protocol {
     /// [`is_mine`](Self::is_mine). Changes nothing, so many threads may ask at the same time.
     #[must_use]
     pub fn served_at(&self, bundle: &BundleId, clock: impl FnOnce() -> Tick) -> Option<Answer> {
-        served_at(&self.view, &self.holdings, bundle, clock)
-    }
-
-    /// The same at the time of the last step.
-    #[deprecated(note = "use `served_at`, which knows by the clock when the session is in doubt")]
-    #[doc(hidden)]
-    #[must_use]
-    pub fn served_now(&self, bundle: &BundleId) -> Option<Answer> {
-        self.served_at(bundle, || self.view.now)
+        served_at(&self.machine.view, &self.machine.holdings, bundle, clock)
     }
 
     /// The version of a namespace: that of its bundle that changed last, [`Position::ZERO`] if it
     /// is absent.
     #[must_use]
     pub fn version_of(&self, namespace: &Namespace) -> Position {
-        version_of(&self.view, namespace)
+        version_of(&self.machine.view, namespace)
     }
 
     /// What this broker has counted since it started.
     #[must_use]
     pub const fn counters(&self) -> &Counters {
-        &self.output.counters
+        &self.machine.output.counters
     }
 
     /// How many bundles of the whole cluster are in each state that none should stay in.
     #[must_use]
     pub fn in_flight(&self) -> BTreeMap<State, usize> {
         let mut counts = BTreeMap::new();
-        for (_, row) in self.view.table.in_flight() {
+        for (_, row) in self.machine.view.table.in_flight() {
             *counts.entry(row.record.state()).or_default() += 1;
         }
         counts

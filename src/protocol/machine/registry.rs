@@ -1,17 +1,18 @@
 //! What the registry says: this broker's session, the members, and who leads.
 
-use super::Protocol;
+use super::Machine;
 use crate::clock::Tick;
 use crate::ids::{Holder, SessionToken};
 use crate::log::Members;
 use crate::protocol::appends::Resolution;
 use crate::protocol::drain;
+use crate::protocol::event::RegistryCall;
 use crate::protocol::given_away::GivenAway;
-use crate::protocol::io::{Effect, RegistryAnswer};
+use crate::protocol::io::RegistryAnswer;
 use crate::registry::Error;
 use std::time::Duration;
 
-impl Protocol {
+impl Machine {
     pub(super) fn on_registry(&mut self, answer: RegistryAnswer) {
         match answer {
             RegistryAnswer::Registered { sent_at, result } => self.on_registered(sent_at, result),
@@ -50,7 +51,7 @@ impl Protocol {
         }
         if !self.view.reads() {
             // It would be a member that takes no bundle.
-            return self.output.push(Effect::Leave(token));
+            return self.output.call(RegistryCall::Leave(token));
         }
         // A late answer to a repeated request: the newer session has ended the older one.
         self.forget_session();
@@ -146,7 +147,7 @@ impl Protocol {
     /// Ends the session of its own accord.
     pub(super) fn end_session(&mut self) {
         if let Some(token) = self.view.session.token() {
-            self.output.push(Effect::Leave(token));
+            self.output.call(RegistryCall::Leave(token));
             self.on_session_lost();
         }
     }

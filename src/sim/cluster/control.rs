@@ -8,7 +8,7 @@ use super::state::SimulatedCluster;
 use crate::ids::BrokerId;
 use crate::log::{Append, AppendResult, Guard};
 use crate::planner::Constraints;
-use crate::protocol::Input;
+use crate::protocol;
 use crate::state::Entry;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,14 +54,14 @@ impl SimulatedCluster {
         if let Some(id) = self.running(broker) {
             let deadline = self.node(id).clock.local(self.now()).after(limit);
             self.node_mut(id).is_closing = true;
-            self.deliver(id, Input::Close { deadline });
+            self.deliver(id, protocol::Event::Close { deadline });
         }
     }
 
     /// Gives a broker the constraints that hold from now on.
     pub fn constrain(&mut self, broker: &BrokerId, constraints: Constraints) {
         if let Some(id) = self.running(broker) {
-            self.deliver(id, Input::Constrain(Box::new(constraints)));
+            self.deliver(id, protocol::Event::Constrain(Box::new(constraints)));
         }
     }
 

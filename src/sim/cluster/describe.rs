@@ -1,8 +1,10 @@
-//! Inputs and effects as short text, for the trace.
+//! Events and commands as short text, for the trace.
 
 use crate::ids::BundleId;
 use crate::log::{Payload, TailItem};
-use crate::protocol::{Effect, Hook, Input, RegistryAnswer, Request};
+use crate::protocol::{
+    Ask, Command, Event, Hook, Preparation, RegistryAnswer, RegistryCall, Request,
+};
 use crate::state::{Body, Change, Entry};
 use std::fmt;
 
@@ -40,32 +42,46 @@ impl fmt::Display for EntryText<'_> {
     }
 }
 
-/// An input of a protocol as text.
-pub(super) struct InputText<'a>(pub(super) &'a Input);
+/// An event of a protocol as text.
+pub(super) struct EventText<'a>(pub(super) &'a Event);
 
-impl fmt::Display for InputText<'_> {
+impl fmt::Display for EventText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Input::Tail(TailItem::Payload { position, payload }) => match payload {
+            Event::Tail(TailItem::Payload { position, payload }) => match payload {
                 Payload::Entry(entry) => write!(f, "< read {position} {}", entry.id()),
                 Payload::Member(member) => write!(f, "< read {position} {member:?}"),
             },
-            Input::Tail(TailItem::CaughtUp { next }) => write!(f, "< caught up at {next}"),
-            Input::Jumped(table) => write!(f, "< jumped to {}", table.next()),
-            Input::ReadFailed => write!(f, "< cannot read on"),
-            Input::Appended { id, result } => match result {
+            Event::Tail(TailItem::CaughtUp { next }) => write!(f, "< caught up at {next}"),
+            Event::Jumped(table) => write!(f, "< jumped to {}", table.next()),
+            Event::ReadFailed => write!(f, "< cannot read on"),
+            Event::Appended { id, result } => match result {
                 Ok(appended) => write!(f, "< appended {id} at {}", appended.position),
                 Err(error) => write!(f, "< append of {id}: {error}"),
             },
-            Input::Registry(answer) => registry(f, answer),
-            Input::Ask {
-                ticket, request, ..
+            Event::Registry(answer) => registry(f, answer),
+            Event::Ask {
+                ticket,
+                request: Ask::Merge(merge),
+                ..
+            } => write!(
+                f,
+                "< ask {} merge {} {}",
+                ticket.0, merge.bundle, merge.neighbour
+            ),
+            Event::Ask {
+                ticket,
+                request: Ask::Request(request),
+                ..
             } => write!(f, "< ask {} {}", ticket.0, RequestText(request)),
-            Input::HookDone { id, result } => write!(f, "< hook {} {result:?}", id.0),
-            Input::Load(load) => write!(f, "< load of {} brokers", load.brokers.len()),
-            Input::Constrain(_) => write!(f, "< constraints"),
-            Input::Close { .. } => write!(f, "< close"),
-            Input::Wake => write!(f, "< wake"),
+            Event::HookProgress(id) => write!(f, "< hook {} heartbeat", id.0),
+            Event::HookDone { id, end: Ok(()) } => write!(f, "< hook {} Done", id.0),
+            Event::HookDone { id, end: Err(_) } => write!(f, "< hook {} Failed", id.0),
+            Event::Load(load) => write!(f, "< load of {} brokers", load.brokers.len()),
+            Event::Constrain(_) => write!(f, "< constraints"),
+            Event::Close { .. } => write!(f, "< close"),
+            Event::EndDrain => write!(f, "< end drain"),
+            Event::TimeOfDay(_) | Event::Wake | Event::Flush => write!(f, "< wake"),
         }
     }
 }
@@ -118,30 +134,36 @@ impl fmt::Display for RequestText<'_> {
     }
 }
 
-/// An effect of a protocol as text.
-pub(super) struct EffectText<'a>(pub(super) &'a Effect);
+/// A command of a protocol as text.
+pub(super) struct CommandText<'a>(pub(super) &'a Command);
 
-impl fmt::Display for EffectText<'_> {
+impl fmt::Display for CommandText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Effect::Append { entry, .. } => write!(f, "> append {}", EntryText(entry)),
-            Effect::Register => write!(f, "> register"),
-            Effect::Renew(session) => write!(f, "> renew {session}"),
-            Effect::ListMembers { request } => write!(f, "> members {request}"),
-            Effect::Campaign(session) => write!(f, "> campaign {session}"),
-            Effect::Drain(session) => write!(f, "> drain {session}"),
-            Effect::Resign(epoch) => write!(f, "> resign {epoch}"),
-            Effect::Leave(session) => write!(f, "> leave {session}"),
-            Effect::RunHook { id, hook } => write!(f, "> hook {} {}", id.0, HookText(hook)),
-            Effect::Answer { ticket, answer } => write!(f, "> answer {} {answer:?}", ticket.0),
-            Effect::Applied(applied) => match &applied.outcome {
+            Command::Append { entry, .. } => write!(f, "> append {}", EntryText(entry)),
+            Command::Registry(call) => match call {
+                RegistryCall::Register(_) => write!(f, "> register"),
+                RegistryCall::Renew(session) => write!(f, "> renew {session}"),
+                RegistryCall::Members(request) => write!(f, "> members {request}"),
+                RegistryCall::Campaign(session) => write!(f, "> campaign {session}"),
+                RegistryCall::Drain(session) => write!(f, "> drain {session}"),
+                RegistryCall::Resign(epoch) => write!(f, "> resign {epoch}"),
+                RegistryCall::Leave(session) => write!(f, "> leave {session}"),
+            },
+            Command::Prepare(Preparation::Begin { id, bundle, .. }) => {
+                write!(f, "> hook {} prepare {bundle}", id.0)
+            }
+            Command::Prepare(Preparation::Cancel { bundle }) => write!(f, "> cancel {bundle}"),
+            Command::RunHook { id, hook } => write!(f, "> hook {} {}", id.0, HookText(hook)),
+            Command::Answer { ticket, answer } => write!(f, "> answer {} {answer:?}", ticket.0),
+            Command::Applied(applied) => match &applied.outcome {
                 Ok(_) => write!(f, "> applied {}", applied.position),
                 Err(rejection) => write!(f, "> rejected {}: {rejection}", applied.position),
             },
-            Effect::Jumped { horizon, changes } => {
+            Command::Jumped { horizon, changes } => {
                 write!(f, "> jumped to {horizon}, {} changes", changes.len())
             }
-            Effect::Closed(report) => write!(f, "> closed, left {}", report.left.len()),
+            Command::Closed(report) => write!(f, "> closed, left {}", report.left.len()),
         }
     }
 }

@@ -5,9 +5,9 @@ use super::network::Fate;
 use super::node_id::NodeId;
 use crate::clock::Tick;
 use crate::compactor::Attempt;
-use crate::ids::{BrokerId, Epoch, SessionToken};
+use crate::ids::BrokerId;
 use crate::log::Append;
-use crate::protocol::Input;
+use crate::protocol::{self, RegistryCall};
 use std::time::Duration;
 
 /// How often the invariants are checked that time alone can break.
@@ -21,11 +21,11 @@ pub(super) enum Event {
     /// A process is woken, at the true time that it asked for.
     Wake(NodeId, Tick),
     /// A process gets an input.
-    Deliver(NodeId, Input),
+    Deliver(NodeId, protocol::Event),
     /// An append arrives at the log.
     Append(NodeId, Append, Fate),
     /// A request arrives at the registry. It was sent at this local time.
-    Registry(NodeId, RegistryRequest, Tick, Fate),
+    Registry(NodeId, RegistryCall, Tick, Fate),
     /// A client makes a request.
     NewRequest,
     /// A client's request arrives at a broker.
@@ -69,16 +69,4 @@ pub(super) enum HostFailure {
     Killed,
     /// The power fails.
     PowerCut,
-}
-
-/// A request to the registry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RegistryRequest {
-    Register,
-    Renew(SessionToken),
-    Members(u64),
-    Campaign(SessionToken),
-    Drain(SessionToken),
-    Resign(Epoch),
-    Leave(SessionToken),
 }

@@ -1,9 +1,9 @@
 //! Hooks of embedders, and how simulated hooks behave.
 
 use super::node_id::NodeId;
-use crate::channel::{Completion, HookCall, HookEnd, HookReport, OwnershipHandler, hook_result};
+use crate::channel::{Completion, HookCall, HookReport, OwnershipHandler};
 use crate::ids::BrokerId;
-use crate::protocol::{HookId, HookResult};
+use crate::protocol::{HookEnd, HookId, HookResult};
 use crate::sim::dice::Span;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -132,6 +132,7 @@ impl HookReport for Report {
 
     fn end(&self, end: HookEnd) {
         let (id, run) = self.run;
-        let _ = self.sender.send((id, run, hook_result(&end)));
+        let result = end.map_or(HookResult::Failed, |()| HookResult::Done);
+        let _ = self.sender.send((id, run, result));
     }
 }

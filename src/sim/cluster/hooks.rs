@@ -4,7 +4,7 @@ use super::event::Event;
 use super::node_id::NodeId;
 use super::state::SimulatedCluster;
 use crate::channel::HookCall;
-use crate::protocol::{Hook, HookId, HookResult, Input, Preparation};
+use crate::protocol::{self, Hook, HookId, HookResult, Preparation};
 use std::time::Duration;
 
 impl SimulatedCluster {
@@ -17,9 +17,9 @@ impl SimulatedCluster {
             && opened.remove(&(id, bundle.clone()))
             && may_go_on
         {
-            let done = Input::HookDone {
+            let done = protocol::Event::HookDone {
                 id: hook,
-                result: HookResult::Done,
+                end: Ok(()),
             };
             self.queue
                 .schedule(Duration::ZERO, Event::Deliver(id, done));
@@ -37,33 +37,29 @@ impl SimulatedCluster {
         }
     }
 
-    /// Runs the preparations of a process's last step.
-    pub(super) fn run_preparations(&mut self, id: NodeId) {
-        for preparation in self.node_mut(id).protocol.take_preparations() {
-            let broker = self.node(id).broker.clone();
-            let result = self.hooks.prepares(id, &broker, &preparation);
-            self.note(result);
-            let is_handled = self
-                .handlers
-                .call(id, &HookCall::Preparation(preparation.clone()));
-            match preparation {
-                Preparation::Begin {
-                    id: hook, bundle, ..
-                } => {
-                    self.trace_node(id, format_args!("> hook {} prepare {bundle}", hook.0));
-                    if let Some(opened) = &mut self.balancing.opened {
-                        opened.insert((id, bundle));
-                    }
-                    if !is_handled {
-                        let result = self.draw_result(id);
-                        self.end_hook(id, hook, result);
-                    }
+    /// Begins or cancels a preparation.
+    pub(super) fn run_preparation(&mut self, id: NodeId, preparation: Preparation) {
+        let broker = self.node(id).broker.clone();
+        let result = self.hooks.prepares(id, &broker, &preparation);
+        self.note(result);
+        let is_handled = self
+            .handlers
+            .call(id, &HookCall::Preparation(preparation.clone()));
+        match preparation {
+            Preparation::Begin {
+                id: hook, bundle, ..
+            } => {
+                if let Some(opened) = &mut self.balancing.opened {
+                    opened.insert((id, bundle));
                 }
-                Preparation::Cancel { bundle } => {
-                    self.trace_node(id, format_args!("> cancel {bundle}"));
-                    if let Some(opened) = &mut self.balancing.opened {
-                        opened.remove(&(id, bundle));
-                    }
+                if !is_handled {
+                    let result = self.draw_result(id);
+                    self.end_hook(id, hook, result);
+                }
+            }
+            Preparation::Cancel { bundle } => {
+                if let Some(opened) = &mut self.balancing.opened {
+                    opened.remove(&(id, bundle));
                 }
             }
         }
@@ -86,7 +82,10 @@ impl SimulatedCluster {
         }
         let plan = self.hook_plans.get(&self.node(id).broker);
         let takes = plan.map_or(self.delays.hook, |plan| plan.takes);
-        let done = Input::HookDone { id: hook, result };
+        let done = protocol::Event::HookDone {
+            id: hook,
+            end: result.into_end(),
+        };
         let takes = self.dice.between(takes);
         if takes > self.config.in_flight_limit {
             // A broker cannot take a bundle back while its own release of that bundle still runs.
@@ -99,7 +98,10 @@ impl SimulatedCluster {
     pub(super) fn take_hook_results(&mut self) {
         while let Some((id, run)) = self.handlers.next_sign() {
             let now = self.node(id).clock.local(self.now());
-            self.node_mut(id).protocol.hook_progressed(now, run);
+            self.node_mut(id)
+                .protocol
+                .machine
+                .step(now, protocol::Event::HookProgress(run));
         }
         while let Some((id, run, result)) = self.handlers.next_result() {
             if result == HookResult::Failed {

@@ -1,14 +1,14 @@
 //! Messages to the log and the registry. They take time, and some get lost.
 
 use super::describe::EntryText;
-use super::event::{Event, RegistryRequest};
+use super::event::Event;
 use super::network::{Fate, Guards};
 use super::node::Life;
 use super::node_id::NodeId;
 use super::state::SimulatedCluster;
 use crate::clock::Tick;
 use crate::log::{Append, AppendError, AppendRefused, AppendResult, Guard, Indeterminate, Payload};
-use crate::protocol::{Input, RegistryAnswer};
+use crate::protocol::{self, RegistryAnswer, RegistryCall};
 use crate::registry;
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ impl SimulatedCluster {
         let link = self.node(id).link.clone();
         let fate = link.append(now, &mut self.dice);
         if fate == Fate::Lost {
-            let answer = Input::Appended {
+            let answer = protocol::Event::Appended {
                 id: append.entry.id(),
                 result: Err(AppendError::Unknown(Indeterminate::NoAnswer)),
             };
@@ -63,7 +63,7 @@ impl SimulatedCluster {
                 Err(AppendError::Unknown(Indeterminate::NoAnswer)),
             )
         };
-        let answer = Input::Appended { id: entry, result };
+        let answer = protocol::Event::Appended { id: entry, result };
         self.queue.schedule(delay, Event::Deliver(id, answer));
     }
 
@@ -120,7 +120,7 @@ impl SimulatedCluster {
         }
     }
 
-    pub(super) fn send_request(&mut self, id: NodeId, request: RegistryRequest) {
+    pub(super) fn send_request(&mut self, id: NodeId, request: RegistryCall) {
         let now = self.queue.now();
         self.restraint.asked(id);
         let node = self.node(id);
@@ -136,9 +136,9 @@ impl SimulatedCluster {
     }
 
     /// Ends a request without answer. Sometimes the broker gets an error, sometimes nothing.
-    fn time_out(&mut self, id: NodeId, request: RegistryRequest, sent_at: Tick) {
+    fn time_out(&mut self, id: NodeId, request: RegistryCall, sent_at: Tick) {
         if let Some(answer) = no_answer(request, sent_at).filter(|_| self.dice.per_mille(700)) {
-            let arrive = Event::Deliver(id, Input::Registry(answer));
+            let arrive = Event::Deliver(id, protocol::Event::Registry(answer));
             self.queue.schedule(self.delays.time_out, arrive);
         }
     }
@@ -146,7 +146,7 @@ impl SimulatedCluster {
     pub(super) fn request_arrives(
         &mut self,
         id: NodeId,
-        request: RegistryRequest,
+        request: RegistryCall,
         sent_at: Tick,
         fate: Fate,
     ) {
@@ -160,7 +160,7 @@ impl SimulatedCluster {
         }
         if let Some(answer) = answer {
             let delay = self.dice.between(self.delays.registry);
-            let arrive = Event::Deliver(id, Input::Registry(answer));
+            let arrive = Event::Deliver(id, protocol::Event::Registry(answer));
             self.queue.schedule(delay, arrive);
         }
     }
@@ -168,60 +168,59 @@ impl SimulatedCluster {
     fn answer_request(
         &mut self,
         id: NodeId,
-        request: RegistryRequest,
+        request: RegistryCall,
         sent_at: Tick,
     ) -> Option<RegistryAnswer> {
         let registry = &*self.registry;
         // The broker wants no answer to these.
         let unanswered = |_: Result<(), registry::Error>| None;
         match request {
-            RegistryRequest::Register => Some(RegistryAnswer::Registered {
+            RegistryCall::Register(registration) => Some(RegistryAnswer::Registered {
                 sent_at,
-                result: registry
-                    .register_with(&self.node(id).broker, self.node(id).protocol.registration()),
+                result: registry.register_with(&self.node(id).broker, registration),
             }),
-            RegistryRequest::Renew(session) => Some(RegistryAnswer::Renewed {
+            RegistryCall::Renew(session) => Some(RegistryAnswer::Renewed {
                 sent_at,
                 session,
                 result: registry.renew(session),
             }),
-            RegistryRequest::Members(request) => Some(RegistryAnswer::Members {
+            RegistryCall::Members(request) => Some(RegistryAnswer::Members {
                 request,
                 result: registry.members(),
             }),
-            RegistryRequest::Campaign(session) => Some(RegistryAnswer::Campaigned {
+            RegistryCall::Campaign(session) => Some(RegistryAnswer::Campaigned {
                 session,
                 result: registry.campaign(session),
             }),
-            RegistryRequest::Drain(session) => unanswered(registry.drain(session)),
-            RegistryRequest::Resign(epoch) => unanswered(registry.resign(epoch)),
-            RegistryRequest::Leave(session) => unanswered(registry.close_session(session)),
+            RegistryCall::Drain(session) => unanswered(registry.drain(session)),
+            RegistryCall::Resign(epoch) => unanswered(registry.resign(epoch)),
+            RegistryCall::Leave(session) => unanswered(registry.close_session(session)),
         }
     }
 }
 
 /// The answer to a request that timed out; none if the broker waits for no answer.
-fn no_answer(request: RegistryRequest, sent_at: Tick) -> Option<RegistryAnswer> {
+fn no_answer(request: RegistryCall, sent_at: Tick) -> Option<RegistryAnswer> {
     use crate::registry::Error;
     let error = Error::Unavailable(AppendError::Unknown(Indeterminate::NoAnswer));
     match request {
-        RegistryRequest::Register => Some(RegistryAnswer::Registered {
+        RegistryCall::Register(_) => Some(RegistryAnswer::Registered {
             sent_at,
             result: Err(error),
         }),
-        RegistryRequest::Renew(session) => Some(RegistryAnswer::Renewed {
+        RegistryCall::Renew(session) => Some(RegistryAnswer::Renewed {
             sent_at,
             session,
             result: Err(error),
         }),
-        RegistryRequest::Members(request) => Some(RegistryAnswer::Members {
+        RegistryCall::Members(request) => Some(RegistryAnswer::Members {
             request,
             result: Err(error),
         }),
-        RegistryRequest::Campaign(session) => Some(RegistryAnswer::Campaigned {
+        RegistryCall::Campaign(session) => Some(RegistryAnswer::Campaigned {
             session,
             result: Err(error),
         }),
-        RegistryRequest::Drain(_) | RegistryRequest::Resign(_) | RegistryRequest::Leave(_) => None,
+        RegistryCall::Drain(_) | RegistryCall::Resign(_) | RegistryCall::Leave(_) => None,
     }
 }

@@ -10,7 +10,7 @@ use super::state::SimulatedCluster;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Position};
 use crate::planner::Placement;
-use crate::protocol::{AtRandom, Input, Protocol};
+use crate::protocol::{self, AtRandom, Protocol, Startup};
 use crate::table::Feed;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -59,17 +59,18 @@ impl SimulatedCluster {
             Some(shared) => Box::new(shared),
             None => Box::new(AtRandom::new(self.seed)),
         };
-        let (mut protocol, effects) = Protocol::start(broker.clone(), config, placement, now);
         let is_older = self.upgrade.older.contains(broker);
+        let mut startup = Startup::default();
         if is_older {
-            protocol.read_announced_rules_only();
+            startup.rules_read = startup.rules;
         } else {
-            protocol.announce_rules(self.upgrade.rules);
+            startup.rules = self.upgrade.rules;
         }
         let mut earlier = self.nodes.iter().filter(|node| node.broker == *broker);
-        if self.is_supervised && earlier.all(|node| node.life == Life::Ended) {
-            protocol.replace_predecessor();
-        }
+        startup.replaces_predecessor =
+            self.is_supervised && earlier.all(|node| node.life == Life::Ended);
+        let mut protocol = Protocol::new(broker.clone(), config, startup, placement, now);
+        let effects = protocol.machine.step(now, protocol::Event::Flush).collect();
         let log = self.log.clone();
         self.nodes.push(Node {
             broker: broker.clone(),
@@ -138,7 +139,7 @@ impl SimulatedCluster {
         for event in std::mem::take(&mut self.node_mut(id).mailbox) {
             self.process(event);
         }
-        self.deliver(id, Input::Wake);
+        self.deliver(id, protocol::Event::Wake);
         self.read_soon(id);
     }
 
@@ -168,6 +169,6 @@ impl SimulatedCluster {
         if node.life == Life::Running && node.protocol.next_wake().is_none_or(|due| due > now) {
             return self.wake_when_due(id);
         }
-        self.deliver(id, Input::Wake);
+        self.deliver(id, protocol::Event::Wake);
     }
 }

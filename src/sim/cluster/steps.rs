@@ -1,8 +1,8 @@
 //! Steps of a protocol: a process gets an input, the checkers test the result, and the effects run.
 
 use super::checkers::{Command, check_closed, check_one_owner};
-use super::describe::{EffectText, InputText};
-use super::event::{Event, RegistryRequest};
+use super::describe::{CommandText, EventText};
+use super::event::Event;
 use super::node::Life;
 use super::node_id::NodeId;
 use super::outcome::Outcome;
@@ -10,7 +10,7 @@ use super::state::SimulatedCluster;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
 use crate::log::Append;
-use crate::protocol::{Effect, Input, Merge, Protocol, Request, Ticket};
+use crate::protocol::{self, Ask, HookResult, Merge, Request, Ticket};
 use std::time::Duration;
 
 /// What a step may change about the bundles that a process serves.
@@ -40,9 +40,9 @@ impl SimulatedCluster {
         };
         let deadline = self.expect_answer(id, ticket, limit.unwrap_or(configured));
         let deadline = limit.map(|_| deadline);
-        let ask = Input::Ask {
+        let ask = protocol::Event::Ask {
             ticket,
-            request,
+            request: request.into(),
             deadline,
         };
         self.deliver(id, ask);
@@ -54,15 +54,15 @@ impl SimulatedCluster {
             return self.finish_request(ticket, Outcome::Lost);
         };
         self.expect_answer(id, ticket, self.config.command_limit);
-        let (bundle, neighbour) = (&merge.bundle, &merge.neighbour);
-        self.trace_node(
+        let (request, deadline) = (Ask::Merge(merge), None);
+        self.step(
             id,
-            format_args!("< ask {} merge {bundle} {neighbour}", ticket.0),
+            protocol::Event::Ask {
+                ticket,
+                request,
+                deadline,
+            },
         );
-        let command = Some(Command::merge(ticket, &merge));
-        self.step_by(id, command, Vec::new(), |protocol, now| {
-            protocol.merge(now, ticket, merge, None)
-        });
     }
 
     /// Notes by when a request must end. Gives that time by the clock of its process.
@@ -76,7 +76,7 @@ impl SimulatedCluster {
     }
 
     /// Gives an input to a process. It waits while the process stands still.
-    pub(super) fn deliver(&mut self, id: NodeId, input: Input) {
+    pub(super) fn deliver(&mut self, id: NodeId, input: protocol::Event) {
         match self.node(id).life {
             Life::Running => self.step(id, input),
             Life::Paused => {
@@ -87,17 +87,17 @@ impl SimulatedCluster {
         }
     }
 
-    pub(super) fn step(&mut self, id: NodeId, input: Input) {
-        self.trace_node(id, format_args!("{}", InputText(&input)));
+    pub(super) fn step(&mut self, id: NodeId, input: protocol::Event) {
+        self.trace_node(id, format_args!("{}", EventText(&input)));
         let mut touched = Vec::new();
-        let is_item = matches!(input, Input::Tail(_) | Input::Jumped(_));
-        if let Input::HookDone { id: hook, result } = &input {
-            touched.extend(self.hooks.ended(id, *hook, result));
+        let is_item = matches!(input, protocol::Event::Tail(_) | protocol::Event::Jumped(_));
+        if let protocol::Event::HookDone { id: hook, end } = &input {
+            let result = end
+                .as_ref()
+                .map_or(HookResult::Failed, |()| HookResult::Done);
+            touched.extend(self.hooks.ended(id, *hook, &result));
         }
-        let command = Command::of(&input);
-        self.step_by(id, command, touched, |protocol, now| {
-            protocol.step(now, input)
-        });
+        self.step_by(id, touched, input);
         if is_item {
             let node = self.node(id);
             let result = self.history.fold.check(&node.broker, node.protocol.table());
@@ -106,13 +106,8 @@ impl SimulatedCluster {
     }
 
     /// Takes a step, which may change whether the process serves the `touched` bundles.
-    fn step_by(
-        &mut self,
-        id: NodeId,
-        command: Option<Command>,
-        mut touched: Vec<BundleId>,
-        step: impl FnOnce(&mut Protocol, Tick) -> Vec<Effect>,
-    ) {
+    fn step_by(&mut self, id: NodeId, mut touched: Vec<BundleId>, event: protocol::Event) {
+        let command = Command::of(&event);
         let truth = self.queue.now();
         let node = self.node_mut(id);
         let now = node.clock.local(truth);
@@ -120,12 +115,14 @@ impl SimulatedCluster {
             session: node.protocol.session().map(|holder| holder.session),
             ready: node.protocol.is_ready(now),
         };
-        let effects = step(&mut node.protocol, now);
+        let machine = &mut node.protocol.machine;
+        let mut effects: Vec<_> = machine.step(now, event).collect();
+        effects.extend(machine.step(now, protocol::Event::Flush));
         if let Some(command) = command {
             self.outcomes.asked(command, &effects);
         }
         for effect in &effects {
-            if let Effect::Applied(applied) = effect {
+            if let protocol::Command::Applied(applied) = effect {
                 let changes = applied.outcome.iter().flatten();
                 touched.extend(changes.map(|change| change.bundle.clone()));
                 let result = self
@@ -137,8 +134,7 @@ impl SimulatedCluster {
         }
         let jumped = effects
             .iter()
-            .any(|effect| matches!(effect, Effect::Jumped { .. }));
-        self.run_preparations(id);
+            .any(|effect| matches!(effect, protocol::Command::Jumped { .. }));
         self.run_effects(id, effects);
         self.update_served(id, &before, jumped, touched);
         self.wake_when_due(id);
@@ -194,29 +190,24 @@ impl SimulatedCluster {
     }
 
     /// Runs the effects of a step.
-    pub(super) fn run_effects(&mut self, id: NodeId, effects: Vec<Effect>) {
+    pub(super) fn run_effects(&mut self, id: NodeId, mut effects: Vec<protocol::Command>) {
+        // Preparations go first. Recorded seeds depend on this order.
+        effects.sort_by_key(|effect| !matches!(effect, protocol::Command::Prepare(_)));
         for effect in effects {
-            if !matches!(effect, Effect::Applied(_)) {
-                self.trace_node(id, format_args!("{}", EffectText(&effect)));
+            if !matches!(effect, protocol::Command::Applied(_)) {
+                self.trace_node(id, format_args!("{}", CommandText(&effect)));
             }
             match effect {
-                Effect::Append { entry, guard } => self.send_append(id, Append { entry, guard }),
-                Effect::Register => self.send_request(id, RegistryRequest::Register),
-                Effect::Renew(session) => self.send_request(id, RegistryRequest::Renew(session)),
-                Effect::ListMembers { request } => {
-                    self.send_request(id, RegistryRequest::Members(request));
+                protocol::Command::Append { entry, guard } => {
+                    self.send_append(id, Append { entry, guard })
                 }
-                Effect::Campaign(session) => {
-                    self.send_request(id, RegistryRequest::Campaign(session));
-                }
-                Effect::Drain(session) => self.send_request(id, RegistryRequest::Drain(session)),
-                Effect::Resign(epoch) => self.send_request(id, RegistryRequest::Resign(epoch)),
-                Effect::Leave(session) => self.send_request(id, RegistryRequest::Leave(session)),
-                Effect::RunHook {
+                protocol::Command::Registry(call) => self.send_request(id, call),
+                protocol::Command::Prepare(preparation) => self.run_preparation(id, preparation),
+                protocol::Command::RunHook {
                     id: hook,
                     hook: what,
                 } => self.run_hook(id, hook, &what),
-                Effect::Answer { ticket, answer } => {
+                protocol::Command::Answer { ticket, answer } => {
                     let broker = self.node(id).broker.clone();
                     let result = self.answers.answered(&broker, ticket);
                     self.note(result);
@@ -225,13 +216,13 @@ impl SimulatedCluster {
                     self.overload.answered(id, ticket, &answer);
                     self.finish_request(ticket, Outcome::Answered(answer));
                 }
-                Effect::Closed(report) => {
+                protocol::Command::Closed(report) => {
                     let result = check_closed(self.node(id), self.queue.now());
                     self.note(result);
                     self.node_mut(id).closed = Some(report);
                     self.end_node(id, "has closed");
                 }
-                Effect::Applied(_) | Effect::Jumped { .. } => {}
+                protocol::Command::Applied(_) | protocol::Command::Jumped { .. } => {}
             }
         }
     }

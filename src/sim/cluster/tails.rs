@@ -5,7 +5,7 @@ use super::node::Life;
 use super::node_id::NodeId;
 use super::state::SimulatedCluster;
 use crate::log::TailItem;
-use crate::protocol::Input;
+use crate::protocol;
 use crate::table::FeedItem;
 
 /// The most items that a process reads at once.
@@ -45,7 +45,7 @@ impl SimulatedCluster {
             }
             match self.node_mut(id).feed.poll() {
                 Ok(Some(FeedItem::Tail(item))) => self.take_item(id, item),
-                Ok(Some(FeedItem::Jump(table))) => self.step(id, Input::Jumped(table)),
+                Ok(Some(FeedItem::Jump(table))) => self.step(id, protocol::Event::Jumped(table)),
                 Ok(None) => return,
                 Err(_) if !self.disk_is_sound() => return self.read_soon(id),
                 Err(error) => return self.note(Err(error.into())),
@@ -59,14 +59,14 @@ impl SimulatedCluster {
     fn take_item(&mut self, id: NodeId, item: TailItem) {
         let now = self.queue.now();
         if self.node(id).link.tail_repeats <= now {
-            return self.step(id, Input::Tail(item));
+            return self.step(id, protocol::Event::Tail(item));
         }
         let recent = &mut self.node_mut(id).recent;
         recent.push_back(item.clone());
         if recent.len() > REPEATED_MAX {
             recent.pop_front();
         }
-        self.step(id, Input::Tail(item));
+        self.step(id, protocol::Event::Tail(item));
         let again = match self.dice.below(8) {
             0 => self.node(id).recent.len(),
             1..4 => 1,
@@ -76,7 +76,7 @@ impl SimulatedCluster {
         let again: Vec<_> = recent.iter().rev().take(again).rev().cloned().collect();
         for item in again {
             if self.node(id).life == Life::Running {
-                self.step(id, Input::Tail(item));
+                self.step(id, protocol::Event::Tail(item));
             }
         }
     }

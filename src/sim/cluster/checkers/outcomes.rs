@@ -4,7 +4,7 @@
 
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, EntryId, Namespace};
-use crate::protocol::{Answer, Effect, Input, Merge, Request, Ticket};
+use crate::protocol::{self, Answer, Ask, Event, Request, Ticket};
 use crate::state::{Body, Entry};
 use crate::table::Applied;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,12 +50,19 @@ enum About {
 
 impl Command {
     /// The command in an input; none if no single entry stands for it.
-    pub(in crate::sim) fn of(input: &Input) -> Option<Self> {
-        let Input::Ask {
+    pub(in crate::sim) fn of(input: &Event) -> Option<Self> {
+        let Event::Ask {
             ticket, request, ..
         } = input
         else {
             return None;
+        };
+        let request = match request {
+            Ask::Request(request) => request,
+            Ask::Merge(merge) => {
+                let (ticket, about) = (*ticket, About::Bundle(merge.bundle.clone()));
+                return Some(Self { ticket, about });
+            }
         };
         let about = match request {
             Request::Bundle { bundle, .. } => About::Bundle(bundle.clone()),
@@ -65,11 +72,6 @@ impl Command {
         };
         let ticket = *ticket;
         Some(Self { ticket, about })
-    }
-
-    pub(in crate::sim) fn merge(ticket: Ticket, merge: &Merge) -> Self {
-        let about = About::Bundle(merge.bundle.clone());
-        Self { ticket, about }
     }
 
     fn is_done_by(&self, entry: &Entry) -> bool {
@@ -86,9 +88,11 @@ impl Command {
 
 impl Outcomes {
     /// Notes the entry that a broker wrote at once for a command, if it wrote one.
-    pub(in crate::sim) fn asked(&mut self, command: Command, effects: &[Effect]) {
+    pub(in crate::sim) fn asked(&mut self, command: Command, effects: &[protocol::Command]) {
         let written = effects.iter().find_map(|effect| match effect {
-            Effect::Append { entry, .. } if command.is_done_by(entry) => Some(entry.id()),
+            protocol::Command::Append { entry, .. } if command.is_done_by(entry) => {
+                Some(entry.id())
+            }
             _ => None,
         });
         let Some(id) = written else { return };

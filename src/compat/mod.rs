@@ -1,0 +1,5 @@
+//! Names and shapes of earlier releases, implemented on top of the current ones.
+//!
+//! Other modules only re-export from here, under the old paths. Nothing else depends on it.
+
+pub(crate) mod protocol;
