@@ -3,6 +3,7 @@
 use super::checkers::{Fences, FirstValid, Leaders, OneFold, Violation, check_whole};
 use crate::ids::Position;
 use crate::log::{MemberLog, Members, Payload, Tail, TailItem};
+use crate::state::{Row, State};
 use crate::table::{Applied, Table};
 
 /// The table of the whole log, and the checkers that follow it.
@@ -15,6 +16,8 @@ pub(super) struct History {
     pub(super) first_valid: FirstValid,
     pub(super) fences: Fences,
     leaders: Leaders,
+    /// How many bundles have an owner, or are on their way to one.
+    pub(super) assigned: usize,
 }
 
 /// One payload of the log.
@@ -36,6 +39,7 @@ impl History {
             first_valid: FirstValid::default(),
             fences: Fences::default(),
             leaders: Leaders::default(),
+            assigned: 0,
         })
     }
 
@@ -71,6 +75,10 @@ impl History {
             self.leaders.note(&payload, applied)?;
             self.fences.note(applied)?;
             check_whole(&self.table, applied)?;
+            for change in applied.outcome.iter().flatten() {
+                self.assigned += usize::from(is_assigned(change.after.as_ref()));
+                self.assigned -= usize::from(is_assigned(change.before.as_ref()));
+            }
         }
         Ok(HistoryItem {
             position,
@@ -78,4 +86,11 @@ impl History {
             applied,
         })
     }
+}
+
+fn is_assigned(row: Option<&Row>) -> bool {
+    !matches!(
+        Row::state_of(row),
+        State::Init | State::Free | State::Deleted
+    )
 }

@@ -62,6 +62,11 @@ impl SimulatedCluster {
         self.node(id).is_mine(self.now(), bundle)
     }
 
+    /// How many bundles have an owner, or are on their way to one.
+    pub(in crate::sim) const fn assigned_count(&self) -> usize {
+        self.history.assigned
+    }
+
     /// How many bundles the running brokers say "mine" to.
     pub(in crate::sim) fn served_count(&self) -> usize {
         let running = self.nodes.iter().filter(|node| node.life == Life::Running);

@@ -34,6 +34,7 @@ mod handlers;
 mod history;
 mod hooks;
 mod inspect;
+mod key_map;
 mod load_reports;
 mod local_clock;
 mod messages;

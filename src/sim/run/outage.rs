@@ -1,9 +1,7 @@
 //! For how long bundles are unavailable, as their clients would notice.
 
 use crate::clock::Tick;
-use crate::ids::Position;
 use crate::sim::SimulatedCluster;
-use crate::state::State;
 use std::time::Duration;
 
 /// Adds up for how long bundles are unavailable.
@@ -12,11 +10,7 @@ pub(super) struct Outage {
     /// How long the clients of a bundle take to reconnect.
     reconnect: Duration,
     updated_at: Tick,
-    /// The end of the log when the bundles were last counted.
-    end: Position,
-    /// How many bundles have an owner, or are on their way to one.
-    owned: usize,
-    /// How many of those no broker serves.
+    /// How many bundles have an owner, or are on their way to one, and are not served.
     missing: usize,
     /// How many of the missing ones were missing at the beginning, and do not count.
     missing_before: usize,
@@ -29,8 +23,6 @@ impl Outage {
         let mut outage = Self {
             reconnect,
             updated_at: cluster.now(),
-            end: Position::ZERO,
-            owned: 0,
             missing: 0,
             missing_before: 0,
             time: Duration::ZERO,
@@ -45,14 +37,9 @@ impl Outage {
         let passed = cluster.now().since(self.updated_at);
         self.time += passed * count(self.missing - self.missing_before);
         self.updated_at = cluster.now();
-        if self.end != cluster.end() {
-            self.end = cluster.end();
-            let rows = cluster.table().rows();
-            let states = rows.map(|(_, row)| row.record.state());
-            let owned = states.filter(|state| !matches!(state, State::Free | State::Deleted));
-            self.owned = owned.count();
-        }
-        let missing = self.owned.saturating_sub(cluster.served_count());
+        let missing = cluster
+            .assigned_count()
+            .saturating_sub(cluster.served_count());
         let back = self.missing.saturating_sub(missing);
         let back_from_before = back.min(self.missing_before);
         self.missing_before -= back_from_before;

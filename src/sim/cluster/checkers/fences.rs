@@ -2,6 +2,7 @@
 
 use super::Violation;
 use crate::ids::{BundleId, Fence, Holder, KeyRange, Namespace};
+use crate::sim::cluster::key_map::{overlapping, overwrite};
 use crate::state::State;
 use crate::table::Applied;
 use std::collections::BTreeMap;
@@ -9,9 +10,9 @@ use std::collections::BTreeMap;
 /// The last owner of each part of a key space, and the last fence.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Fences {
-    owners: BTreeMap<Namespace, Vec<(KeyRange, Fence, Holder)>>,
-    /// With those of promised bundles: their brokers acquire before they own.
-    newest: BTreeMap<Namespace, Vec<(KeyRange, Fence)>>,
+    owners: BTreeMap<BundleId, (Fence, Holder)>,
+    /// Includes assigned bundles, which their brokers acquire before they own them.
+    newest: BTreeMap<BundleId, Fence>,
 }
 
 impl Fences {
@@ -21,11 +22,7 @@ impl Fences {
         for change in applied.outcome.iter().flatten() {
             let Some(row) = &change.after else { continue };
             if row.fence != Fence::default() {
-                let newest = self.newest.entry(change.bundle.namespace().clone());
-                let newest = newest.or_default();
-                let range = change.bundle.range();
-                newest.retain(|(other, _)| !is_inside(*other, range));
-                newest.push((range, row.fence));
+                overwrite(&mut self.newest, &change.bundle, row.fence);
             }
             let serves = matches!(row.record.state(), State::Owned | State::Splitting);
             if let Some(holder) = row.record.holder().filter(|_| serves) {
@@ -36,14 +33,12 @@ impl Fences {
     }
 
     fn own(&mut self, bundle: &BundleId, holder: &Holder, fence: Fence) -> Result<(), Violation> {
-        let owners = self.owners.entry(bundle.namespace().clone()).or_default();
-        let range = bundle.range();
-        if owners.contains(&(range, fence, holder.clone())) {
-            // The owner has not changed.
+        let owner = (fence, holder.clone());
+        if self.owners.get(bundle) == Some(&owner) {
             return Ok(());
         }
-        let mut before = owners.iter().filter(|(other, _, _)| other.overlaps(range));
-        if let Some((_, earlier, before)) = before.find(|(_, earlier, _)| *earlier >= fence) {
+        let not_lower = overlapping(&self.owners, bundle).find(|(_, owner)| owner.0 >= fence);
+        if let Some((_, (earlier, before))) = not_lower {
             return Err(Violation::FenceNotAbove {
                 holder: holder.clone(),
                 bundle: bundle.clone(),
@@ -52,18 +47,15 @@ impl Fences {
                 earlier: *earlier,
             });
         }
-        owners.retain(|(other, _, _)| !is_inside(*other, range));
-        owners.push((range, fence, holder.clone()));
+        overwrite(&mut self.owners, bundle, owner);
         Ok(())
     }
 
-    /// Whether the key was owned or promised with a higher fence.
+    /// Whether the key was owned or assigned with a higher fence.
     pub(in crate::sim) fn is_former(&self, namespace: &Namespace, key: u32, fence: Fence) -> bool {
-        let mut newest = self.newest.get(namespace).into_iter().flatten();
-        newest.any(|(range, newer)| range.contains(key) && *newer > fence)
+        KeyRange::new(key, key.saturating_add(1)).is_ok_and(|range| {
+            let key = BundleId::new(namespace.clone(), range);
+            overlapping(&self.newest, &key).any(|(_, newer)| *newer > fence)
+        })
     }
-}
-
-fn is_inside(range: KeyRange, outer: KeyRange) -> bool {
-    range.lower() >= outer.lower() && range.upper() <= outer.upper()
 }

@@ -3,6 +3,7 @@
 use super::Violation;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence};
+use crate::sim::cluster::key_map::overlapping;
 use crate::sim::cluster::node::{Life, Node};
 
 /// Compares the bundles to which one process says "mine" with those of all others, at one true
@@ -21,8 +22,8 @@ pub(in crate::sim) fn check_one_owner(
         .filter(|node| node.life == Life::Running && !std::ptr::eq(*node, own));
     for node in others {
         for (bundle, fence) in added {
-            let mut overlapping = node.serves.keys().filter(|other| other.overlaps(bundle));
-            let served = overlapping.find_map(|other| Some((other, node.is_mine(now, other)?)));
+            let served = overlapping(&node.serves, bundle)
+                .find_map(|(other, _)| Some((other, node.is_mine(now, other)?)));
             if let Some((other, other_fence)) = served {
                 return Err(Violation::TwoOwners {
                     first: own.broker.clone(),
