@@ -15,15 +15,20 @@ pub(super) struct AwaitingMembers(BTreeMap<Ticket, Waiting>);
 #[derive(Debug)]
 struct Waiting {
     request: Ask,
-    /// The first member list that was asked for after the command came.
-    listed_from: u64,
+    /// The first member list that was asked for after the command came, if it needs one.
+    listed_from: Option<u64>,
 }
 
 /// Whether a command has to wait.
 pub(super) fn must_wait(view: &BrokerView, request: &Ask) -> bool {
+    needs_list(view, request) || awaits_rules(view, request)
+}
+
+/// Whether a command names a broker that is not in the member list.
+fn needs_list(view: &BrokerView, request: &Ask) -> bool {
     let list = view.members.list();
     let is_unknown = |name| list.is_none_or(|list| list.session_of(name).is_none());
-    request.broker().is_some_and(is_unknown) || awaits_rules(view, request)
+    request.broker().is_some_and(is_unknown)
 }
 
 fn awaits_rules(view: &BrokerView, request: &Ask) -> bool {
@@ -35,13 +40,15 @@ impl AwaitingMembers {
         self.0.len()
     }
 
-    /// Lets a command wait for the list `next_list`, which is to be asked for.
-    pub(super) fn wait(&mut self, ticket: Ticket, request: Ask, next_list: u64) {
+    /// Lets a command wait. Returns whether it needs a new member list, which the caller asks for.
+    pub(super) fn wait(&mut self, view: &BrokerView, ticket: Ticket, request: Ask) -> bool {
+        let listed_from = needs_list(view, &request).then(|| view.members.next_request());
         let waiting = Waiting {
             request,
-            listed_from: next_list,
+            listed_from,
         };
         self.0.insert(ticket, waiting);
+        listed_from.is_some()
     }
 
     /// Takes out the commands that have nothing more to wait for.
@@ -49,7 +56,7 @@ impl AwaitingMembers {
         let listed = view.members.answered();
         let all = std::mem::take(&mut self.0).into_iter();
         let (due, left): (BTreeMap<_, _>, _) = all.partition(|(_, waiting)| {
-            waiting.listed_from <= listed && !awaits_rules(view, &waiting.request)
+            waiting.listed_from <= Some(listed) && !awaits_rules(view, &waiting.request)
         });
         self.0 = left;
         let due = due.into_iter();

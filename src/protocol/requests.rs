@@ -40,7 +40,8 @@ impl Requests<'_> {
         } else {
             view.config.command_limit
         };
-        let awaits_members = !request.is_look_up() && view.is_ready() && must_wait(view, &request);
+        let mut needs_list = false;
+        let waits = !request.is_look_up() && view.is_ready() && must_wait(view, &request);
         let begun = match request {
             Ask::Request(Request::Owner { bundle }) => {
                 self.look_ups.begin(ticket, Question::Owner(bundle));
@@ -51,9 +52,8 @@ impl Requests<'_> {
                     .begin(ticket, Question::Locate(namespace, key));
                 Ok(())
             }
-            request if awaits_members => {
-                let next_list = view.members.next_request();
-                self.awaiting_members.wait(ticket, request, next_list);
+            request if waits => {
+                needs_list = self.awaiting_members.wait(view, ticket, request);
                 Ok(())
             }
             request => self.look_ups.commands.begin(ticket, request),
@@ -68,7 +68,7 @@ impl Requests<'_> {
                 self.output().answer_command(ticket, answer);
             }
         }
-        awaits_members
+        needs_list
     }
 
     /// Answers a request that does not begin.

@@ -1,6 +1,7 @@
 //! The rules are raised in a running cluster.
 
 use crate::scene::*;
+use deedbook::ids::Epoch;
 use deedbook::sim::{Cluster, Span, Workload};
 use deedbook::table::Error;
 
@@ -62,4 +63,30 @@ fn an_older_broker_that_comes_after_the_raise_stops() {
         })
     );
     assert_eq!(cluster.members().session_of(&older), None);
+}
+
+/// The entry that raises the rules does not arrive, and commands wait for it. The cluster fails if
+/// a broker floods the registry.
+#[test]
+fn commands_that_wait_for_the_raise_request_no_member_lists() {
+    let a = broker("a");
+    let mut cluster = Cluster::builder(1)
+        .rules(2)
+        .broker(a.clone())
+        .build()
+        .unwrap();
+    let leads = |cluster: &Cluster| cluster.table().facts().epoch > Epoch::default();
+    assert!(cluster.advance_until(seconds(5), leads).unwrap());
+    cluster.cut_log(&a, seconds(30));
+    cluster.advance(seconds(1)).unwrap();
+    let mut tickets = Vec::new();
+    for _ in 0..200 {
+        tickets.push(ask(&mut cluster, "a", &bundle(0, 1), transfer("a")));
+        cluster.advance(seconds(1) / 10).unwrap();
+    }
+    assert_eq!((rules(&cluster), cluster.waiting_count()), (1, 200));
+    for ticket in tickets {
+        assert_eq!(outcome(&mut cluster, ticket), "refused", "no such bundle");
+    }
+    assert_eq!(rules(&cluster), 2);
 }
