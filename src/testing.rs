@@ -78,8 +78,8 @@
 pub mod conformance;
 
 pub use crate::sim::{
-    Builder, Delays, Failure, FaultKind, Faults, HookPlan, Outcome, SimulatedCluster, Span,
-    Violation,
+    Builder, Delays, Failure, FaultKind, Faults, HookFault, HookKind, HookPlan, Outcome,
+    SimulatedCluster, Span, Violation,
 };
 
 #[doc(hidden)]

@@ -18,8 +18,8 @@ pub mod run;
 pub mod scenario;
 
 pub use cluster::{
-    Builder, Chaos, ChaosReport, Delays, Failure, FaultKind, Faults, Guards, HookPlan, LINES_KEPT,
-    Outcome, SimulatedCluster, SplitBy, Trace, Violation, Workload,
+    Builder, Chaos, ChaosReport, Delays, Failure, FaultKind, Faults, Guards, HookFault, HookKind,
+    HookPlan, LINES_KEPT, Outcome, SimulatedCluster, SplitBy, Trace, Violation, Workload,
 };
 pub use dice::Span;
 pub use load::{LoadModel, RandomLoad};

@@ -1,9 +1,12 @@
 //! Builds a simulated cluster.
 
+use super::broken_hooks::BrokenHooks;
 use super::checkers::{
-    Answers, Hooks, Horizon, Orphans, Outcomes, Overload, Reads, Restraint, Violation,
+    Answers, Availability, Handovers, Hooks, Horizon, Increments, Orphans, Outcomes, Overload,
+    Reads, Restraint, Retries, Violation,
 };
 use super::client_request::Clients;
+use super::counter_storage::CounterStorage;
 use super::disk::FaultyDisk;
 use super::event::{Event, SWEEP_INTERVAL};
 use super::failure::Failure;
@@ -251,12 +254,7 @@ impl Builder {
         log: Arc<dyn MemberLog>,
         disk: Option<FaultyDisk>,
     ) -> Result<SimulatedCluster, Box<Failure>> {
-        let older = self.brokers.iter().filter(|_| self.upgrade.is_some());
-        let upgrade = Upgrade {
-            rules: self.rules,
-            every: self.upgrade,
-            older: older.cloned().collect(),
-        };
+        let upgrade = self.planned_upgrade();
         let history = History::new(&*log);
         let history = history.map_err(|violation| self.failure(violation))?;
         let ttl = self.config.session_ttl;
@@ -282,10 +280,15 @@ impl Builder {
             answers: Answers::default(),
             outcomes: Outcomes::default(),
             hooks: Hooks::default(),
+            handovers: Handovers::default(),
+            increments: Increments::default(),
+            availability: Availability::default(),
+            retries: Retries::default(),
             orphans: Orphans::default(),
             horizon: Horizon::default(),
             restraint: Restraint::default(),
             store: Store::default(),
+            counter_storage: CounterStorage::default(),
             clients: Clients::default(),
             reads: Reads::default(),
             balancing: self.balancing,
@@ -298,6 +301,7 @@ impl Builder {
             clocks_off: Tick::ZERO,
             fault_counts: BTreeMap::new(),
             hook_plans: BTreeMap::new(),
+            broken_hooks: BrokenHooks::default(),
             workload: self.workload,
             faults: self.faults,
             compactions: self.compactions,
@@ -310,6 +314,15 @@ impl Builder {
         cluster.schedule_first_events();
         cluster.outcome_of_run()?;
         Ok(cluster)
+    }
+
+    fn planned_upgrade(&self) -> Upgrade {
+        let older = self.brokers.iter().filter(|_| self.upgrade.is_some());
+        Upgrade {
+            rules: self.rules,
+            every: self.upgrade,
+            older: older.cloned().collect(),
+        }
     }
 
     /// The failure of a cluster that could not start.

@@ -65,6 +65,11 @@ pub struct ChaosReport {
     pub refused: u64,
     /// How many reads of clients were compared with the writes.
     pub reads: u64,
+    /// How many increments of counters were acknowledged.
+    pub increments: u64,
+    /// How many of them a write-back cache lost for an allowed reason: a crash, a lost session, or
+    /// a failed or overdue `release`.
+    pub increments_lost: u64,
     /// A hash of the trace: equal for equal runs.
     pub hash: u64,
 }
@@ -159,6 +164,8 @@ impl Chaos {
             written,
             refused,
             reads: cluster.reads.checked,
+            increments: cluster.increments.acknowledged,
+            increments_lost: cluster.increments.lost,
             hash: cluster.trace().hash(),
         })
     }
@@ -271,13 +278,13 @@ const fn span(min: Duration, max: Duration) -> Span {
 
 /// Draws half of the kinds, or all, or a single one.
 fn draw_faults(dice: &mut Dice) -> Vec<FaultKind> {
+    let all: Vec<FaultKind> = FaultKind::ALL.to_vec();
     let share = match dice.below(8) {
-        0 => return dice.pick(&FaultKind::ALL).copied().into_iter().collect(),
+        0 => return dice.pick(&all).copied().into_iter().collect(),
         1 | 2 => 1_000,
         _ => 500,
     };
-    let all = FaultKind::ALL.into_iter();
-    all.filter(|_| dice.per_mille(share)).collect()
+    all.into_iter().filter(|_| dice.per_mille(share)).collect()
 }
 
 /// Draws short sessions, so that a few thousand events hold many of them, and all other times in

@@ -16,14 +16,22 @@ pub(super) struct Clients {
     pub(super) known: BTreeMap<(Namespace, u32), NodeId>,
 }
 
-/// A client's request to read or write a key.
+/// A client's request for a key.
 #[derive(Clone, Debug)]
 pub(super) struct ClientRequest {
     /// Its number. A write writes this number.
     pub(super) number: u64,
     pub(super) namespace: Namespace,
     pub(super) key: u32,
-    pub(super) writes: bool,
+    pub(super) operation: Operation,
+}
+
+/// What a client does with a key. Each key has a register and a [counter](super::counters).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    Read,
+    Write,
+    Increment,
 }
 
 /// The reply to a client.

@@ -4,7 +4,7 @@
 //! bundle, and adds its own writes. So a former owner that still answers would return old values.
 //! Writes go to [storage](super::store), which refuses former owners.
 
-use super::client_request::{Access, ClientRequest, Memory, Reply, Stored, Write};
+use super::client_request::{Access, ClientRequest, Memory, Operation, Reply, Stored, Write};
 use super::event::Event;
 use super::node::Life;
 use super::node_id::NodeId;
@@ -14,6 +14,7 @@ use super::store::key;
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::protocol::{Answer, Hook, Request, Ticket};
 use crate::sim::dice::Span;
+use std::time::Duration;
 
 impl SimulatedCluster {
     /// Makes a client's request, and schedules the next one.
@@ -31,7 +32,11 @@ impl SimulatedCluster {
             number: self.clients.count,
             key: key(u32::try_from(self.dice.below(u64::from(u32::MAX))).unwrap_or(0)),
             namespace,
-            writes: self.dice.per_mille(400),
+            operation: match self.dice.below(10) {
+                0..4 => Operation::Read,
+                4..7 => Operation::Write,
+                _ => Operation::Increment,
+            },
         };
         let place = (request.namespace.clone(), request.key);
         match self.clients.known.get(&place) {
@@ -70,10 +75,10 @@ impl SimulatedCluster {
 
     fn send_to(&mut self, node: NodeId, request: ClientRequest) {
         let (namespace, key) = (&request.namespace, request.key);
-        if request.writes {
-            self.reads.writes(namespace, key, request.number);
-        } else {
-            self.reads.reads(namespace, key, request.number);
+        match request.operation {
+            Operation::Read => self.reads.reads(namespace, key, request.number),
+            Operation::Write => self.reads.writes(namespace, key, request.number),
+            Operation::Increment => {}
         }
         let delay = self.dice.between(self.delays.log);
         self.queue.schedule(delay, Event::Serve(node, request));
@@ -84,8 +89,11 @@ impl SimulatedCluster {
         let now = self.now();
         let node = self.node_mut(id);
         match node.life {
-            Life::Ended => return self.reply(request, Reply::Refused),
             Life::Paused => return node.mailbox.push(Event::Serve(id, request)),
+            _ if request.operation == Operation::Increment => {
+                return self.increment(id, (request.namespace, request.key));
+            }
+            Life::Ended => return self.reply(request, Reply::Refused),
             Life::Running => {}
         }
         let table = node.protocol.table();
@@ -98,21 +106,28 @@ impl SimulatedCluster {
         });
         match served {
             None => self.reply(request, Reply::Refused),
-            Some((bundle, fence, _)) if request.writes => self.write(id, bundle, fence, request),
+            Some((bundle, fence, _)) if request.operation == Operation::Write => {
+                self.write(id, bundle, fence, request)
+            }
             Some((_, _, stored)) => self.reply(request, Reply::Value(stored.value)),
         }
     }
 
-    /// Sends an owner's write to storage. Some writes take so long that their broker may no longer
-    /// be the owner when they arrive.
-    fn write(&mut self, node: NodeId, bundle: BundleId, fence: Fence, request: ClientRequest) {
-        let delay = if self.dice.per_mille(50) {
+    /// How long a write takes to reach storage. Some take so long that their broker is no longer
+    /// the owner when they arrive.
+    pub(super) fn draw_write_delay(&mut self) -> Duration {
+        if self.dice.per_mille(50) {
             let max = self.config.session_ttl * 6;
             let min = self.config.session_ttl / 10;
             self.dice.between(Span { min, max })
         } else {
             self.dice.between(self.delays.log)
-        };
+        }
+    }
+
+    /// Sends an owner's write to storage.
+    fn write(&mut self, node: NodeId, bundle: BundleId, fence: Fence, request: ClientRequest) {
+        let delay = self.draw_write_delay();
         let broker = self.node(node).broker.clone();
         let access = Access {
             broker,
@@ -170,7 +185,7 @@ impl SimulatedCluster {
     fn reply(&mut self, request: ClientRequest, reply: Reply) {
         // A clock that jumped may have made two owners for a while. Their fences keep them apart in
         // storage, but not in their memories.
-        let in_doubt = !request.writes && self.clocks_are_off();
+        let in_doubt = request.operation == Operation::Read && self.clocks_are_off();
         if in_doubt || self.dice.per_mille(20) {
             let (namespace, key) = (&request.namespace, request.key);
             return self.reads.gives_up(namespace, key, request.number);
@@ -185,7 +200,7 @@ impl SimulatedCluster {
             number,
             namespace,
             key,
-            writes,
+            operation,
         } = request;
         let result = match reply {
             Reply::Value(value) => self.reads.read(&namespace, key, number, value),
@@ -194,7 +209,7 @@ impl SimulatedCluster {
                 let place = (namespace, key);
                 self.clients.known.remove(&place);
                 let (namespace, key) = place;
-                if writes {
+                if operation == Operation::Write {
                     self.reads.refused(&namespace, key, number)
                 } else {
                     self.reads.gives_up(&namespace, key, number);

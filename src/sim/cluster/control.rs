@@ -159,6 +159,12 @@ impl SimulatedCluster {
     /// Ends all faults, now and from here on. Crashed brokers start again when they were to, and
     /// paused ones go on.
     pub fn end_faults(&mut self) {
+        self.end_cluster_faults();
+        self.repair_hooks();
+    }
+
+    /// Ends all faults but the [hook faults](Self::break_hooks).
+    pub(super) fn end_cluster_faults(&mut self) {
         self.faults = None;
         for index in 0..self.nodes.len() {
             let id = NodeId(index);

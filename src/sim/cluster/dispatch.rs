@@ -23,6 +23,8 @@ impl SimulatedCluster {
             Event::Write(write) => self.store_write(write),
             Event::Written(write, stored) => self.on_written(write, stored),
             Event::Reply(request, reply) => self.on_reply(request, reply),
+            Event::Put(put) => self.on_put(put),
+            Event::HeldHook(id, hook) => self.on_held_hook(id, hook),
             Event::HostFails(failure) => self.fail_host(failure),
             Event::MakeRoom => self.make_room(),
             Event::Resume(id) => self.resume(id),
@@ -82,6 +84,13 @@ impl SimulatedCluster {
             || self.any_is_outdated()
         {
             self.orphans.disturb(now);
+        }
+        self.sweep_service();
+        if self.workload.is_some() {
+            self.work_in_background();
+        }
+        if !self.broken_hooks.is_empty() {
+            self.orphans.suspend(now);
         }
         if self.nodes.iter().any(|node| node.life == Life::Running) {
             let (table, members) = (&self.history.table, &self.history.members);

@@ -1,13 +1,14 @@
 //! The events of a simulated cluster.
 
 use super::client_request::{ClientRequest, Reply, Stored, Write};
+use super::counter_cache::Put;
 use super::network::Fate;
 use super::node_id::NodeId;
 use crate::clock::Tick;
 use crate::compactor::Attempt;
 use crate::ids::BrokerId;
 use crate::log::Append;
-use crate::protocol::{self, RegistryCall};
+use crate::protocol::{self, HookId, RegistryCall};
 use std::time::Duration;
 
 /// How often the invariants are checked that time alone can break.
@@ -36,6 +37,10 @@ pub(super) enum Event {
     Written(Write, Option<Stored>),
     /// A client gets the reply to its request.
     Reply(ClientRequest, Reply),
+    /// The new value of a write-through counter arrives at storage.
+    Put(Put),
+    /// A hook that a fault holds up continues, wakes up or reports progress.
+    HeldHook(NodeId, HookId),
     /// The host of the log fails, with all brokers.
     HostFails(HostFailure),
     /// There is room on the disk again.

@@ -4,7 +4,9 @@ use super::checkers::Orphans;
 use super::event::{Event, HostFailure};
 use super::faults::FaultKind;
 use super::handlers::HookPlan;
+use super::hook_fault::{HookFault, HookKind};
 use super::state::SimulatedCluster;
+use super::workload::draw_bundle;
 use crate::ids::BrokerId;
 use crate::sim::dice::Span;
 use std::collections::BTreeMap;
@@ -83,7 +85,40 @@ impl SimulatedCluster {
             FaultKind::PowerCut => self.cut_power(),
             FaultKind::FailedSync => self.fail_sync(),
             FaultKind::FullDisk => self.fill_disk(time),
+            FaultKind::StorageOutage => self.cut_storage(time),
+            FaultKind::FailingHooks => self.place_fault(HookFault::fails(), broker, time),
+            FaultKind::PanickingHooks => self.place_fault(HookFault::panics(), broker, time),
+            FaultKind::HangingHooks => self.place_fault(HookFault::hangs(), broker, time * 4),
+            FaultKind::RetryingHooks => self.place_fault(HookFault::retries(), broker, time * 4),
+            FaultKind::SlowHooks => {
+                let (min, max) = (self.config.hook_limit / 6, self.config.hook_limit * 4);
+                let takes = self.dice.between(Span { min, max });
+                self.place_fault(HookFault::takes(takes), broker, time);
+            }
         }
+    }
+
+    /// Draws which hooks, brokers and keys a fault affects, and whether it is permanent.
+    fn place_fault(&mut self, mut fault: HookFault, broker: &BrokerId, time: Duration) {
+        fault = match self.dice.below(8) {
+            0..3 => fault.in_hook(HookKind::Acquire),
+            3 => fault.in_hook(HookKind::Prepare),
+            4 => fault.in_hook(HookKind::Split),
+            5 => fault.in_hook(HookKind::Release),
+            _ => fault,
+        };
+        fault = match (
+            self.dice.below(4),
+            draw_bundle(&mut self.dice, &self.history.table),
+        ) {
+            (0, Some((bundle, _))) => fault.for_keys_of(bundle),
+            (1, Some((bundle, _))) => fault.for_keys_of(bundle).on_broker(broker.clone()),
+            _ => fault.on_broker(broker.clone()),
+        };
+        if self.dice.per_mille(750) {
+            fault = fault.lasting(time);
+        }
+        self.break_hooks(fault);
     }
 
     /// Two processes of one name end each other's sessions, until the older one is killed.

@@ -16,6 +16,8 @@
 //! | a clock jumps by more than clocks may drift apart | promises that rest on clocks are suspended until every lease from before is over; those that rest on the log and on fences always hold |
 //! | hooks are slow, fail, or take longer than allowed | those that wait for a hook wait in the log's order; a hook beyond its limit costs its bundle, and a preparation that fails changes nothing |
 //! | hooks never end, until the process is killed | as above: the bundles that wait for a hook go to others |
+//! | the application's hooks fail, panic, hang, retry or take long, on a broker or for some keys, for a while or for good | the bundle goes to another broker, with backoff; `release` ends before the next `acquire` unless it is overdue |
+//! | the application's storage is unreachable | as above, on all brokers at once; they keep trying until it is back |
 //! | load reports are late, repeat old values, are missing, or claim the bundles of others with impossible loads | a plan only proposes: its moves are requests like any others, with the version that it saw |
 //!
 //! The faults of the log's disk are described in `disk`.
@@ -65,8 +67,8 @@ pub enum FaultKind {
     LostReports,
     /// A broker reports the bundles of others, and impossible loads.
     WrongReports,
-    /// The process with the log and all brokers ends. This fault and those below strike only if the
-    /// log lies [on a disk](super::Builder::on_disk).
+    /// The process with the log and all brokers ends. This fault and the next three strike only if
+    /// the log lies [on a disk](super::Builder::on_disk).
     KilledHost,
     /// The power fails, and any part of what was not synced is lost.
     PowerCut,
@@ -74,10 +76,23 @@ pub enum FaultKind {
     FailedSync,
     /// The disk is full for a while.
     FullDisk,
+    /// The application's storage is [unreachable](super::SimulatedCluster::cut_storage).
+    StorageOutage,
+    /// Some hooks [fail](super::HookFault::fails). This fault and those below affect a broker, some
+    /// keys or both, and one in four is permanent.
+    FailingHooks,
+    /// Some hooks [panic](super::HookFault::panics).
+    PanickingHooks,
+    /// Some hooks [hang](super::HookFault::hangs).
+    HangingHooks,
+    /// Some hooks [retry](super::HookFault::retries) without progress.
+    RetryingHooks,
+    /// Some hooks [take](super::HookFault::takes) up to four times their timeout.
+    SlowHooks,
 }
 
 impl FaultKind {
-    /// All kinds.
+    /// The kinds that are not faults of the application. [`all`](Self::all) has those too.
     pub const ALL: [Self; 23] = [
         Self::Crash,
         Self::Death,
@@ -103,6 +118,18 @@ impl FaultKind {
         Self::FailedSync,
         Self::FullDisk,
     ];
+
+    /// All kinds.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain([
+            Self::StorageOutage,
+            Self::FailingHooks,
+            Self::PanickingHooks,
+            Self::HangingHooks,
+            Self::RetryingHooks,
+            Self::SlowHooks,
+        ])
+    }
 
     /// Whether it strikes the disk of the log, or the machine with that disk.
     #[must_use]
@@ -140,6 +167,12 @@ impl FaultKind {
             Self::PowerCut => "power-cut",
             Self::FailedSync => "failed-sync",
             Self::FullDisk => "full-disk",
+            Self::StorageOutage => "storage-outage",
+            Self::FailingHooks => "failing-hooks",
+            Self::PanickingHooks => "panicking-hooks",
+            Self::HangingHooks => "hanging-hooks",
+            Self::RetryingHooks => "retrying-hooks",
+            Self::SlowHooks => "slow-hooks",
         }
     }
 }

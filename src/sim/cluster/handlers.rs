@@ -3,7 +3,7 @@
 use super::node_id::NodeId;
 use crate::channel::{Completion, HookCall, HookReport, OwnershipHandler};
 use crate::ids::BrokerId;
-use crate::protocol::{HookEnd, HookId, HookResult};
+use crate::protocol::{HookEnd, HookId};
 use crate::sim::dice::Span;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -34,7 +34,7 @@ pub(super) type MakeHandler = Box<dyn FnMut() -> Arc<dyn OwnershipHandler> + Sen
 type Run = (NodeId, HookId);
 
 /// How a hook of a process ended.
-type Ended = (NodeId, HookId, HookResult);
+type Ended = (NodeId, HookId, HookEnd);
 
 /// The embedder's hooks of each running process, and the calls that have not completed.
 pub(super) struct Handlers {
@@ -90,6 +90,13 @@ impl Handlers {
         true
     }
 
+    /// As [`Self::call`], for a hook whose result a fault has decided.
+    pub(super) fn call_and_ignore(&mut self, id: NodeId, call: &HookCall) {
+        if let (true, HookCall::Hook(run, _)) = (self.call(id, call), call) {
+            self.open.remove(&(id, *run));
+        }
+    }
+
     /// The next hook that has shown a sign of life.
     pub(super) fn next_sign(&self) -> Option<Run> {
         self.signs.1.try_recv().ok()
@@ -132,7 +139,6 @@ impl HookReport for Report {
 
     fn end(&self, end: HookEnd) {
         let (id, run) = self.run;
-        let result = end.map_or(HookResult::Failed, |()| HookResult::Done);
-        let _ = self.sender.send((id, run, result));
+        let _ = self.sender.send((id, run, end));
     }
 }

@@ -1,114 +1,209 @@
-//! Hooks that run, and how they end.
+//! The hooks of a process, from their call to their end.
 
+use super::checkers::Truth;
 use super::event::Event;
+use super::hook_fault::HookKind;
 use super::node_id::NodeId;
+use super::running_hook::RunningHook;
 use super::state::SimulatedCluster;
 use crate::channel::HookCall;
-use crate::protocol::{self, Hook, HookId, HookResult, Preparation};
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, SessionToken};
+use crate::protocol::{self, Hook, HookEnd, HookId, Preparation};
 use std::time::Duration;
 
-impl SimulatedCluster {
-    pub(super) fn run_hook(&mut self, id: NodeId, hook: HookId, what: &Hook) {
-        let broker = self.node(id).broker.clone();
-        let result = self.hooks.began(id, &broker, hook, what);
-        self.note(result);
-        let may_go_on = self.load_or_drop(id, what);
-        if let (Some(opened), Hook::Acquire { bundle, .. }) = (&mut self.balancing.opened, what)
-            && opened.remove(&(id, bundle.clone()))
-            && may_go_on
-        {
-            let done = protocol::Event::HookDone {
-                id: hook,
-                end: Ok(()),
-            };
-            self.queue
-                .schedule(Duration::ZERO, Event::Deliver(id, done));
-        } else if !self.handlers.call(id, &HookCall::Hook(hook, what.clone())) {
-            let result = self.draw_result(id);
-            self.end_hook(
-                id,
-                hook,
-                if may_go_on {
-                    result
-                } else {
-                    HookResult::Failed
-                },
-            );
-        }
+impl Truth for SimulatedCluster {
+    fn broker(&self, node: NodeId) -> &BrokerId {
+        &self.node(node).broker
     }
 
-    /// Begins or cancels a preparation.
+    fn clock(&self, node: NodeId) -> Tick {
+        self.node(node).clock.local(self.now())
+    }
+
+    fn is_alive(&self, session: SessionToken) -> bool {
+        self.members().is_alive(session)
+    }
+}
+
+impl SimulatedCluster {
+    /// A process calls `acquire`, `split` or `release`.
+    pub(super) fn run_hook(&mut self, id: NodeId, hook: HookId, what: &Hook) {
+        let broker = self.node(id).broker.clone();
+        let result = self.hooks.began(id, &broker, what);
+        self.note(result);
+        if let Hook::Acquire { bundle, fence } = what {
+            let session = self.node(id).protocol.session();
+            let session = session.map(|holder| holder.session).unwrap_or_default();
+            let result = self.handovers.check_acquire(id, bundle, *fence, self);
+            self.note(result);
+            self.handovers.acquires(id, bundle, *fence, session);
+        }
+        let running = RunningHook::new(hook, what);
+        self.node_mut(id).hooks.insert(hook, running);
+        self.renew_deadline(id, hook);
+        self.call_unless_broken(id, hook);
+    }
+
+    /// A process calls `prepare` or `cancel`.
     pub(super) fn run_preparation(&mut self, id: NodeId, preparation: Preparation) {
         let broker = self.node(id).broker.clone();
         let result = self.hooks.prepares(id, &broker, &preparation);
         self.note(result);
-        let is_handled = self
-            .handlers
-            .call(id, &HookCall::Preparation(preparation.clone()));
-        match preparation {
+        match preparation.clone() {
             Preparation::Begin {
                 id: hook, bundle, ..
             } => {
-                if let Some(opened) = &mut self.balancing.opened {
-                    opened.insert((id, bundle));
-                }
-                if !is_handled {
-                    let result = self.draw_result(id);
-                    self.end_hook(id, hook, result);
-                }
+                let running = RunningHook::prepare(bundle, preparation);
+                self.node_mut(id).hooks.insert(hook, running);
+                self.call_unless_broken(id, hook);
             }
             Preparation::Cancel { bundle } => {
-                if let Some(opened) = &mut self.balancing.opened {
-                    opened.remove(&(id, bundle));
-                }
+                let hooks = &mut self.node_mut(id).hooks;
+                hooks.retain(|_, hook| hook.kind != HookKind::Prepare || hook.bundle != bundle);
+                self.cancel_prepared(id, bundle);
             }
         }
     }
 
-    fn draw_result(&mut self, id: NodeId) -> HookResult {
-        let failing = self.hook_plans.get(&self.node(id).broker);
-        let failing = failing.map_or(0, |plan| plan.failing_per_mille);
-        if self.dice.per_mille(failing) {
-            HookResult::Failed
-        } else {
-            HookResult::Done
+    /// Drops what was prepared, if a fault has not kept `prepare` from being called.
+    fn cancel_prepared(&mut self, id: NodeId, bundle: BundleId) {
+        if let Some(opened) = &mut self.balancing.opened {
+            opened.remove(&(id, bundle.clone()));
         }
+        if self.node_mut(id).cache.cancel(&bundle) {
+            let cancel = HookCall::Preparation(Preparation::Cancel { bundle });
+            self.handlers.call(id, &cancel);
+        }
+    }
+
+    /// Does the work of a hook, in the simulated application and in the embedder's handler.
+    pub(super) fn call_hook(&mut self, id: NodeId, hook: HookId) {
+        let Some(running) = self.node(id).hooks.get(&hook).cloned() else {
+            return;
+        };
+        let is_accepted = match &running.call {
+            HookCall::Hook(_, what) => {
+                self.load_or_drop(id, what) && self.begin_counter_work(id, hook)
+            }
+            HookCall::Preparation(_) => self.begin_counter_work(id, hook),
+        };
+        let is_open = self.balancing.opened.as_mut().is_some_and(|opened| {
+            let place = (id, running.bundle.clone());
+            if running.kind == HookKind::Prepare {
+                opened.insert(place.clone());
+            }
+            running.kind == HookKind::Acquire && opened.remove(&place)
+        });
+        if is_open && is_accepted {
+            self.end_hook_after(id, hook, Ok(()), Duration::ZERO);
+        } else if !self.handlers.call(id, &running.call) {
+            let plan = self.hook_plans.get(&self.node(id).broker);
+            let failing = plan.map_or(0, |plan| plan.failing_per_mille);
+            let end = match (self.dice.per_mille(failing), is_accepted) {
+                (true, _) => Err("an injected fault".to_owned()),
+                (false, false) => Err("storage rejected the fencing token".to_owned()),
+                (false, true) => Ok(()),
+            };
+            self.end_hook(id, hook, end);
+        }
+    }
+
+    /// Fails a hook by a fault. The embedder's handler still gets to drop what it holds.
+    pub(super) fn fail_hook(&mut self, id: NodeId, hook: HookId, error: &str) {
+        let Some(running) = self.node(id).hooks.get(&hook).cloned() else {
+            return;
+        };
+        match &running.call {
+            HookCall::Hook(_, what @ Hook::Release { .. }) => {
+                self.load_or_drop(id, what);
+                self.handlers.call_and_ignore(id, &running.call);
+            }
+            HookCall::Hook(_, Hook::Acquire { .. }) => self.cancel_prepared(id, running.bundle),
+            // The handler was not called, so it must get no `cancel`.
+            HookCall::Preparation(_) => _ = self.node_mut(id).cache.cancel(&running.bundle),
+            HookCall::Hook(_, Hook::Split { .. }) => {}
+        }
+        self.end_hook(id, hook, Err(error.to_owned()));
     }
 
     /// Ends a hook, after the time that hooks of this broker take.
-    pub(super) fn end_hook(&mut self, id: NodeId, hook: HookId, result: HookResult) {
+    fn end_hook(&mut self, id: NodeId, hook: HookId, end: HookEnd) {
         if self.node(id).link.hooks_stuck {
             return;
         }
         let plan = self.hook_plans.get(&self.node(id).broker);
         let takes = plan.map_or(self.delays.hook, |plan| plan.takes);
-        let done = protocol::Event::HookDone {
-            id: hook,
-            end: result.into_end(),
-        };
         let takes = self.dice.between(takes);
         if takes > self.config.in_flight_limit {
             // A broker cannot take a bundle back while its own release of that bundle still runs.
             self.orphans.disturb(self.queue.now().after(takes));
         }
-        self.queue.schedule(takes, Event::Deliver(id, done));
+        self.end_hook_after(id, hook, end, takes);
     }
 
-    /// Takes the results of an embedder's hooks that have completed.
-    pub(super) fn take_hook_results(&mut self) {
-        while let Some((id, run)) = self.handlers.next_sign() {
-            let now = self.node(id).clock.local(self.now());
-            self.node_mut(id)
-                .protocol
-                .machine
-                .step(now, protocol::Event::HookProgress(run));
+    fn end_hook_after(&mut self, id: NodeId, hook: HookId, end: HookEnd, time: Duration) {
+        let done = protocol::Event::HookDone { id: hook, end };
+        self.queue.schedule(time, Event::Deliver(id, done));
+    }
+
+    /// A hook ends, and its protocol is about to learn of it. Returns the bundle whose service that
+    /// may change.
+    pub(super) fn on_hook_done(
+        &mut self,
+        id: NodeId,
+        hook: HookId,
+        is_done: bool,
+    ) -> Option<BundleId> {
+        let running = self.node_mut(id).hooks.remove(&hook)?;
+        self.end_counter_work(id, &running, is_done);
+        let (bundle, now) = (running.bundle, self.clock(id));
+        self.hooks.ended(id, &bundle, is_done);
+        match (running.kind, is_done) {
+            (HookKind::Prepare, _) => {}
+            (HookKind::Release, _) | (HookKind::Acquire, false) => {
+                self.handovers.dropped(id, &bundle)
+            }
+            _ => self.handovers.set_deadline(id, &bundle, now, None),
         }
-        while let Some((id, run, result)) = self.handlers.next_result() {
-            if result == HookResult::Failed {
-                // A broker that cannot take a bundle that it was promised delays others.
+        if !is_done {
+            self.note_failed_hook(&bundle);
+        }
+        Some(bundle)
+    }
+
+    /// A hook reports progress.
+    pub(super) fn report_progress(&mut self, id: NodeId, hook: HookId) {
+        self.renew_deadline(id, hook);
+        self.deliver(id, protocol::Event::HookProgress(hook));
+    }
+
+    /// The task of a hook is woken, and has made no progress.
+    pub(super) fn wake_hook(&mut self, id: NodeId, hook: HookId) {
+        self.deliver(id, protocol::Event::HookProgress(hook));
+    }
+
+    fn renew_deadline(&mut self, id: NodeId, hook: HookId) {
+        let running = self.node(id).hooks.get(&hook);
+        let running = running.filter(|running| running.kind != HookKind::Prepare);
+        if let Some(bundle) = running.map(|running| running.bundle.clone()) {
+            let now = self.clock(id);
+            let deadline = Some(now.after(self.config.hook_limit));
+            self.handovers.set_deadline(id, &bundle, now, deadline);
+        }
+    }
+
+    /// Takes what the hooks of embedders have reported.
+    pub(super) fn take_hook_results(&mut self) {
+        while let Some((id, hook)) = self.handlers.next_sign() {
+            self.report_progress(id, hook);
+        }
+        while let Some((id, hook, end)) = self.handlers.next_result() {
+            if end.is_err() {
+                // The simulator cannot know which brokers are healthy if their own hooks fail.
                 self.orphans.disturb(self.now());
             }
-            self.end_hook(id, run, result);
+            self.end_hook(id, hook, end);
         }
     }
 }

@@ -22,6 +22,7 @@ fn unavailable() -> AppendError {
 
 impl SimulatedCluster {
     pub(super) fn send_append(&mut self, id: NodeId, append: Append) {
+        self.note_append(id, &append.entry);
         let now = self.queue.now();
         let link = self.node(id).link.clone();
         let fate = link.append(now, &mut self.dice);
@@ -96,6 +97,7 @@ impl SimulatedCluster {
             if let (Payload::Entry(entry), Some(applied)) = (&item.payload, &item.applied) {
                 let judged = self.outcomes.judged(entry, applied);
                 self.note(judged);
+                self.note_entry(entry, applied);
             }
             match (&item.payload, item.applied.map(|applied| applied.outcome)) {
                 (Payload::Member(member), _) => {

@@ -9,11 +9,13 @@
 //! | `state`, `node`, `event` | the data: the cluster, its processes, what happens next |
 //! | `processes`, `steps`, `tails`, `hooks`, `messages` | brokers at work |
 //! | `operator`, `clients`, `balancing`, `compaction`, `upgrade` | what keeps them busy |
-//! | `faults`, `fault_injection`, `disk`, `disk_faults` | what goes wrong |
+//! | `counters`, `counter_cache`, `counter_storage` | their application |
+//! | `faults`, `fault_injection`, `hook_fault`, `broken_hooks`, `hook_injection`, `disk`, `disk_faults` | what goes wrong |
 //! | `control`, `requests`, `commands`, `inspect`, `quiesce` | what a test calls |
-//! | `checkers` | what must hold |
+//! | `checkers`, `service` | what must hold |
 
 mod balancing;
+mod broken_hooks;
 mod builder;
 mod chaos;
 mod checkers;
@@ -22,6 +24,9 @@ mod clients;
 mod commands;
 mod compaction;
 mod control;
+mod counter_cache;
+mod counter_storage;
+mod counters;
 mod describe;
 mod disk;
 mod disk_faults;
@@ -32,6 +37,8 @@ mod fault_injection;
 mod faults;
 mod handlers;
 mod history;
+mod hook_fault;
+mod hook_injection;
 mod hooks;
 mod inspect;
 mod key_map;
@@ -46,6 +53,8 @@ mod outcome;
 mod processes;
 mod quiesce;
 mod requests;
+mod running_hook;
+mod service;
 mod serving;
 mod state;
 mod steps;
@@ -62,6 +71,7 @@ pub use checkers::Violation;
 pub use failure::Failure;
 pub use faults::{FaultKind, Faults};
 pub use handlers::HookPlan;
+pub use hook_fault::{HookFault, HookKind};
 pub use network::{Delays, Guards};
 pub use outcome::Outcome;
 pub use state::SimulatedCluster;

@@ -1,13 +1,15 @@
 //! One process of a broker: a real protocol with its own clock and its own place in the log.
 
 use super::client_request::Memory;
+use super::counter_cache::Cache;
 use super::event::Event;
 use super::local_clock::LocalClock;
 use super::network::Link;
+use super::running_hook::RunningHook;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::log::{EventLog, TailItem};
-use crate::protocol::{CloseReport, Mine, Protocol};
+use crate::protocol::{CloseReport, HookId, Mine, Protocol};
 use crate::table::Feed;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -52,6 +54,9 @@ pub(super) struct Node {
     pub(super) mailbox: Vec<Event>,
     /// The data of the bundles that it has acquired.
     pub(super) memory: BTreeMap<BundleId, Memory>,
+    pub(super) cache: Cache,
+    /// The hooks that it has called and that have not ended.
+    pub(super) hooks: BTreeMap<HookId, RunningHook>,
     /// The bundles to which it would have answered "mine" after its last step.
     pub(super) serves: BTreeMap<BundleId, Fence>,
 }

@@ -1,5 +1,6 @@
 //! Processes of brokers: they start, end, stand still and are woken.
 
+use super::counter_cache::Cache;
 use super::event::Event;
 use super::local_clock::LocalClock;
 use super::network::Link;
@@ -89,6 +90,8 @@ impl SimulatedCluster {
             closed: None,
             mailbox: Vec::new(),
             memory: BTreeMap::new(),
+            cache: Cache::default(),
+            hooks: BTreeMap::new(),
             serves: BTreeMap::new(),
         });
         self.brokers.insert(broker.clone(), id);
@@ -105,13 +108,16 @@ impl SimulatedCluster {
         if self.node(id).life == Life::Ended {
             return;
         }
+        self.drop_counters(id);
         let node = self.node_mut(id);
         node.life = Life::Ended;
+        node.hooks.clear();
         node.serves.clear();
         node.mailbox.clear();
         node.memory.clear();
         self.trace_node(id, format_args!("{how}"));
         self.hooks.gone(id);
+        self.handovers.gone(id);
         self.handlers.gone(id);
         for ticket in self.answers.ended(id) {
             self.finish_request(ticket, Outcome::Lost);

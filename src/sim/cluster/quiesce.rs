@@ -13,7 +13,7 @@ use std::time::Duration;
 impl SimulatedCluster {
     /// Ends the faults and the workload, waits until the cluster is quiet, and checks that it is:
     /// each bundle is free or owned by a live broker, no bundle is in flight, no request waits,
-    /// there is a leader, and hooks agree with the table.
+    /// there is a leader, hooks agree with the table, and no counter has lost an increment.
     ///
     /// # Errors
     ///
@@ -58,6 +58,9 @@ impl SimulatedCluster {
     /// whose bundles must find new owners. Then checks that all brokers serve look-ups. Gives the
     /// time until the cluster was quiet. `look` sees the cluster at each event.
     pub(super) fn heal(&mut self, look: &mut dyn FnMut(&Self)) -> Result<Duration, Box<Failure>> {
+        if !self.broken_hooks.is_empty() {
+            self.live_with_broken_hooks(look)?;
+        }
         self.end_workload();
         self.end_faults();
         self.end_upgrade();
@@ -106,7 +109,8 @@ impl SimulatedCluster {
                 Ok(()) => {
                     let since = *since.get_or_insert(now);
                     if now.since(since) >= round {
-                        return Ok(since.since(began));
+                        self.check_counters();
+                        return self.outcome_of_run().map(|()| since.since(began));
                     }
                 }
                 Err(violation) if now.since(began) >= limit => {

@@ -96,7 +96,7 @@ impl SimulatedCluster {
         bundles.take(BUNDLES_MAX).collect()
     }
 
-    fn pass_time(
+    pub(super) fn pass_time(
         &mut self,
         time: Duration,
         look: &mut dyn FnMut(&Self),

@@ -1,9 +1,12 @@
 //! The state of a simulated cluster. The files beside this one change it.
 
+use super::broken_hooks::BrokenHooks;
 use super::checkers::{
-    Answers, Hooks, Horizon, Orphans, Outcomes, Overload, Reads, Restraint, Violation,
+    Answers, Availability, Handovers, Hooks, Horizon, Increments, Orphans, Outcomes, Overload,
+    Reads, Restraint, Retries, Violation,
 };
 use super::client_request::Clients;
+use super::counter_storage::CounterStorage;
 use super::disk::FaultyDisk;
 use super::event::Event;
 use super::faults::{FaultKind, Faults};
@@ -91,11 +94,16 @@ pub struct SimulatedCluster {
     pub(super) answers: Answers,
     pub(super) outcomes: Outcomes,
     pub(super) hooks: Hooks,
+    pub(super) handovers: Handovers,
+    pub(super) increments: Increments,
+    pub(super) availability: Availability,
+    pub(super) retries: Retries,
     pub(super) orphans: Orphans,
     pub(super) horizon: Horizon,
     pub(super) restraint: Restraint,
     pub(super) overload: Overload,
     pub(super) store: Store,
+    pub(super) counter_storage: CounterStorage,
     pub(super) clients: Clients,
     pub(super) reads: Reads,
     pub(super) balancing: Balancing,
@@ -111,6 +119,7 @@ pub struct SimulatedCluster {
     pub(super) clocks_off: Tick,
     pub(super) fault_counts: BTreeMap<FaultKind, u64>,
     pub(super) hook_plans: BTreeMap<BrokerId, HookPlan>,
+    pub(super) broken_hooks: BrokenHooks,
     pub(super) workload: Option<Workload>,
     pub(super) faults: Option<Faults>,
     /// How often the leader compacts.

@@ -9,8 +9,8 @@ use super::outcome::Outcome;
 use super::state::SimulatedCluster;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
-use crate::log::Append;
-use crate::protocol::{self, Ask, HookResult, Merge, Request, Ticket};
+use crate::log::{Append, TailItem};
+use crate::protocol::{self, Ask, Merge, Request, Ticket};
 use std::time::Duration;
 
 /// What a step may change about the bundles that a process serves.
@@ -34,6 +34,7 @@ impl SimulatedCluster {
         if let Some(node) = self.nodes.get(id.0).filter(|node| node.was_ready) {
             self.overload.asked(ticket, &request, &node.protocol);
         }
+        self.note_request(id, &request);
         let configured = match &request {
             Request::Owner { .. } | Request::Locate { .. } => self.config.lookup_limit,
             _ => self.config.command_limit,
@@ -54,6 +55,8 @@ impl SimulatedCluster {
             return self.finish_request(ticket, Outcome::Lost);
         };
         self.expect_answer(id, ticket, self.config.command_limit);
+        self.retries.reset(&merge.bundle);
+        self.retries.reset(&merge.neighbour);
         let (request, deadline) = (Ask::Merge(merge), None);
         self.step(
             id,
@@ -90,12 +93,12 @@ impl SimulatedCluster {
     pub(super) fn step(&mut self, id: NodeId, input: protocol::Event) {
         self.trace_node(id, format_args!("{}", EventText(&input)));
         let mut touched = Vec::new();
-        let is_item = matches!(input, protocol::Event::Tail(_) | protocol::Event::Jumped(_));
+        let is_item = matches!(
+            input,
+            protocol::Event::Tail(TailItem::Payload { .. }) | protocol::Event::Jumped(_)
+        );
         if let protocol::Event::HookDone { id: hook, end } = &input {
-            let result = end
-                .as_ref()
-                .map_or(HookResult::Failed, |()| HookResult::Done);
-            touched.extend(self.hooks.ended(id, *hook, &result));
+            touched.extend(self.on_hook_done(id, *hook, end.is_ok()));
         }
         self.step_by(id, touched, input);
         if is_item {
@@ -148,7 +151,7 @@ impl SimulatedCluster {
         let session = node.protocol.session().map(|holder| holder.session);
         let ready = node.protocol.is_ready(now);
         node.was_ready |= ready;
-        let added = if jumped || session != before.session || ready != before.ready {
+        let added: Vec<_> = if jumped || session != before.session || ready != before.ready {
             node.refresh(truth);
             node.serves.clone().into_iter().collect()
         } else {
@@ -164,6 +167,10 @@ impl SimulatedCluster {
             }
             added
         };
+        for (bundle, _) in &added {
+            self.handovers.serves(id, bundle);
+            self.availability.served(bundle);
+        }
         self.check_owners(id, added);
     }
 
@@ -219,6 +226,10 @@ impl SimulatedCluster {
                 protocol::Command::Closed(report) => {
                     let result = check_closed(self.node(id), self.queue.now());
                     self.note(result);
+                    let result = self.handovers.check_closed(id, self);
+                    if self.broken_hooks.is_used {
+                        self.note(result);
+                    }
                     self.node_mut(id).closed = Some(report);
                     self.end_node(id, "has closed");
                 }

@@ -1,9 +1,9 @@
 //! The storage that all brokers share. It keeps the highest fence of each key, and refuses lower
 //! ones.
 
-use super::checkers::{Fences, Violation};
+use super::checkers::{Fences, Key, Violation};
 use super::client_request::{Access, Stored};
-use crate::ids::{Fence, Namespace};
+use crate::ids::{BundleId, Fence, Namespace};
 use std::collections::BTreeMap;
 
 /// How many keys clients use, spread evenly over the key space.
@@ -12,6 +12,19 @@ const KEY_COUNT: u32 = 16;
 /// One of the keys that clients use.
 pub(super) const fn key(index: u32) -> u32 {
     (index % KEY_COUNT) * (u32::MAX / KEY_COUNT)
+}
+
+/// The keys of a bundle that clients use.
+pub(super) fn keys_of(bundle: &BundleId) -> impl Iterator<Item = Key> + Clone {
+    let keys = (0..KEY_COUNT)
+        .map(key)
+        .filter(|key| bundle.range().contains(*key));
+    keys.map(|key| (bundle.namespace().clone(), key))
+}
+
+/// Whether the counter of a key is write-through. One in four is.
+pub(super) const fn is_write_through(key: u32) -> bool {
+    key / (u32::MAX / KEY_COUNT) % 4 == 3
 }
 
 #[derive(Debug, Default)]
@@ -36,9 +49,8 @@ impl Store {
         access: &Access,
         fences: &Fences,
     ) -> Result<Option<BTreeMap<u32, Stored>>, Violation> {
-        let range = access.bundle.range();
         let mut loaded = BTreeMap::new();
-        for key in (0..KEY_COUNT).map(key).filter(|key| range.contains(*key)) {
+        for (_, key) in keys_of(&access.bundle) {
             match self.open(access, key, fences)? {
                 Some(cell) => _ = loaded.insert(key, cell.stored),
                 None => return Ok(None),

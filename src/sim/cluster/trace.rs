@@ -39,7 +39,8 @@ impl Trace {
     /// The lines from number `count` on, counted from zero, as far as they are kept.
     pub(super) fn lines_from(&self, count: u64) -> impl Iterator<Item = &str> {
         let new = usize::try_from(self.count.saturating_sub(count)).unwrap_or(usize::MAX);
-        self.lines().skip(self.lines.len().saturating_sub(new))
+        let first = self.lines.len().saturating_sub(new);
+        self.lines.range(first..).map(String::as_str)
     }
 
     /// How many lines there were.

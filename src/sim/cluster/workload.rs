@@ -81,7 +81,7 @@ impl Workload {
                 Some(Request::Locate { namespace, key })
             }
             400..450 => {
-                let (bundle, _) = bundle(dice, table)?;
+                let (bundle, _) = draw_bundle(dice, table)?;
                 Some(Request::Owner { bundle })
             }
             _ => self.change(dice, table, brokers),
@@ -93,7 +93,7 @@ impl Workload {
     }
 
     fn change(&self, dice: &mut Dice, table: &Table, brokers: &[BrokerId]) -> Option<Request> {
-        let (bundle, row) = bundle(dice, table)?;
+        let (bundle, row) = draw_bundle(dice, table)?;
         let destination = dice.pick(brokers)?.clone();
         let action = match dice.below(20) {
             0..4 => Action::Assign {
@@ -139,7 +139,7 @@ impl Workload {
 
 /// Draws a bundle and the one that follows it.
 pub(super) fn draw_merge(dice: &mut Dice, table: &Table) -> Option<Merge> {
-    let (bundle, _) = bundle(dice, table)?;
+    let (bundle, _) = draw_bundle(dice, table)?;
     let (neighbour, _) = table.at_key(bundle.namespace(), bundle.range().upper())?;
     Some(Merge {
         bundle,
@@ -149,7 +149,7 @@ pub(super) fn draw_merge(dice: &mut Dice, table: &Table) -> Option<Merge> {
 }
 
 /// Draws one of the table's bundles.
-fn bundle(dice: &mut Dice, table: &Table) -> Option<(BundleId, Row)> {
+pub(super) fn draw_bundle(dice: &mut Dice, table: &Table) -> Option<(BundleId, Row)> {
     let count = u64::try_from(table.row_count()).unwrap_or(0);
     let index = usize::try_from(dice.below(count)).unwrap_or(0);
     let (bundle, row) = table.rows().nth(index)?;

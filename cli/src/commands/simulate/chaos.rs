@@ -39,9 +39,9 @@ fn parse_kinds(text: &str) -> Result<Kinds, String> {
         return Ok(Kinds(Vec::new()));
     }
     let find = |name: &str| {
-        let kind = FaultKind::ALL.into_iter().find(|kind| kind.name() == name);
+        let kind = FaultKind::all().find(|kind| kind.name() == name);
         kind.ok_or_else(|| {
-            let known: Vec<&str> = FaultKind::ALL.iter().map(|kind| kind.name()).collect();
+            let known: Vec<&str> = FaultKind::all().map(FaultKind::name).collect();
             format!(
                 "there is no fault {name:?}; the faults are {}",
                 known.join(", ")
@@ -75,6 +75,10 @@ struct Output {
     refused: u64,
     /// How many client reads were checked.
     reads: u64,
+    /// How many increments of counters were acknowledged.
+    increments: u64,
+    /// How many of them were lost with a crash, a lost session, or a failed or overdue release.
+    increments_lost: u64,
     /// The longest recovery after the faults, in virtual milliseconds.
     rest_ms_max: u64,
     /// A hash of all events: equal for equal runs.
@@ -178,6 +182,8 @@ impl Output {
         self.written += report.written;
         self.refused += report.refused;
         self.reads += report.reads;
+        self.increments += report.increments;
+        self.increments_lost += report.increments_lost;
         let rest_ms = u64::try_from(report.rest.as_millis()).unwrap_or(u64::MAX);
         self.rest_ms_max = self.rest_ms_max.max(rest_ms);
         for (kind, times) in &report.faults {
@@ -235,6 +241,11 @@ impl fmt::Display for Output {
             f,
             "  clients  {} writes, {} of former owners refused, {} reads checked",
             self.written, self.refused, self.reads
+        )?;
+        writeln!(
+            f,
+            "  counters {} increments, {} lost with a dead owner or a failed release",
+            self.increments, self.increments_lost
         )?;
         writeln!(
             f,

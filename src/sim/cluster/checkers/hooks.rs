@@ -5,20 +5,20 @@
 
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, Fence};
-use crate::protocol::{Hook, HookId, HookResult, Preparation, Protocol};
+use crate::protocol::{Hook, Preparation, Protocol};
 use crate::sim::cluster::node_id::NodeId;
 use std::collections::BTreeMap;
 
 /// The hooks of all processes.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Hooks {
-    running: BTreeMap<(NodeId, HookId), Hook>,
+    running: BTreeMap<(NodeId, BundleId), Hook>,
     /// The bundles that are acquired and not released, with their fences.
     acquired: BTreeMap<(NodeId, BundleId), Fence>,
     /// The living process that acquired a bundle with a fence, or tried to.
     fences: BTreeMap<(BundleId, Fence), NodeId>,
-    /// The bundles that are prepared, each with its hook while that runs.
-    prepared: BTreeMap<(NodeId, BundleId), Option<HookId>>,
+    /// The bundles that are prepared, and whether their hook still runs.
+    prepared: BTreeMap<(NodeId, BundleId), bool>,
 }
 
 impl Hooks {
@@ -27,15 +27,12 @@ impl Hooks {
         &mut self,
         node: NodeId,
         broker: &BrokerId,
-        id: HookId,
         hook: &Hook,
     ) -> Result<(), Violation> {
         let key = (node, hook.bundle().clone());
         let acquired = self.acquired.get(&key).copied();
-        let of_node = (node, HookId(0))..=(node, HookId(u64::MAX));
-        let mut running = self.running.range(of_node);
-        let is_preparing = self.prepared.remove(&key).flatten().is_some();
-        let wrong = if is_preparing || running.any(|(_, other)| other.bundle() == hook.bundle()) {
+        let is_preparing = self.prepared.remove(&key) == Some(true);
+        let wrong = if is_preparing || self.running.contains_key(&key) {
             Some("another hook of the bundle still runs")
         } else {
             match (hook, acquired) {
@@ -61,7 +58,7 @@ impl Hooks {
                 wrong,
             });
         }
-        self.running.insert((node, id), hook.clone());
+        self.running.insert(key, hook.clone());
         Ok(())
     }
 
@@ -73,10 +70,10 @@ impl Hooks {
         preparation: &Preparation,
     ) -> Result<(), Violation> {
         let (bundle, wrong) = match preparation {
-            Preparation::Begin { id, bundle, .. } => {
+            Preparation::Begin { bundle, .. } => {
                 let key = (node, bundle.clone());
-                let is_open = self.acquired.contains_key(&key)
-                    || self.prepared.insert(key, Some(*id)).is_some();
+                let is_open =
+                    self.acquired.contains_key(&key) || self.prepared.insert(key, true).is_some();
                 (bundle, is_open.then_some("began while it was open"))
             }
             Preparation::Cancel { bundle } => {
@@ -96,28 +93,16 @@ impl Hooks {
         })
     }
 
-    /// A hook ends; gives its bundle. A release that fails counts as done.
-    pub(in crate::sim) fn ended(
-        &mut self,
-        node: NodeId,
-        id: HookId,
-        result: &HookResult,
-    ) -> Option<BundleId> {
-        self.prepared.retain(|(other, _), run| {
-            let ends = *other == node && run.take_if(|run| *run == id).is_some();
-            !ends || *result == HookResult::Done
-        });
-        let hook = self.running.remove(&(node, id))?;
-        let bundle = hook.bundle().clone();
+    /// The hook of a bundle ends. A release that fails counts as done.
+    pub(in crate::sim) fn ended(&mut self, node: NodeId, bundle: &BundleId, is_done: bool) {
         let key = (node, bundle.clone());
-        match hook {
-            Hook::Acquire { fence, .. } if *result == HookResult::Done => {
-                self.acquired.insert(key, fence);
-            }
-            Hook::Release { .. } => _ = self.acquired.remove(&key),
-            Hook::Acquire { .. } | Hook::Split { .. } => {}
+        match self.running.remove(&key) {
+            Some(Hook::Acquire { fence, .. }) if is_done => _ = self.acquired.insert(key, fence),
+            Some(Hook::Release { .. }) => _ = self.acquired.remove(&key),
+            Some(Hook::Acquire { .. } | Hook::Split { .. }) => {}
+            None if is_done => _ = self.prepared.insert(key, false),
+            None => _ = self.prepared.remove(&key),
         }
-        Some(bundle)
     }
 
     /// A process has ended: its hooks and its bundles are gone.

@@ -2,10 +2,13 @@
 //! [`Violation`].
 
 mod answers;
+mod availability;
 mod fences;
 mod first_valid;
+mod handovers;
 mod hooks;
 mod horizon;
+mod increments;
 mod leaders;
 mod one_fold;
 mod one_owner;
@@ -14,14 +17,18 @@ mod outcomes;
 mod overload;
 mod reads;
 mod restraint;
+mod retries;
 mod violation;
 mod whole;
 
 pub(super) use answers::Answers;
+pub(super) use availability::{Availability, frees};
 pub(super) use fences::Fences;
 pub(super) use first_valid::FirstValid;
+pub(super) use handovers::{Handovers, Truth};
 pub(super) use hooks::Hooks;
 pub(super) use horizon::Horizon;
+pub(super) use increments::{Increments, Key};
 pub(super) use leaders::Leaders;
 pub(super) use one_fold::OneFold;
 pub(super) use one_owner::{check_closed, check_one_owner};
@@ -30,5 +37,6 @@ pub(super) use outcomes::{Command, Outcomes};
 pub(super) use overload::Overload;
 pub(super) use reads::Reads;
 pub(super) use restraint::Restraint;
+pub(super) use retries::{Conditions, Retries, Work};
 pub use violation::Violation;
 pub(super) use whole::check_whole;

@@ -16,12 +16,24 @@ pub(in crate::sim) struct Orphans {
     since: BTreeMap<BundleId, Tick>,
     /// The last time at which a member came or went, the leader changed, or there was a fault.
     disturbed: Tick,
+    /// The last time at which hooks were broken. The checker of availability applies meanwhile.
+    suspended: Tick,
 }
 
 impl Orphans {
     /// Notes a disturbance up to this time. The leader may then have to begin its work again.
     pub(in crate::sim) fn disturb(&mut self, until: Tick) {
         self.disturbed = self.disturbed.max(until);
+    }
+
+    /// Notes that hooks are broken, so that a bundle may find no broker that can acquire it.
+    pub(in crate::sim) const fn suspend(&mut self, now: Tick) {
+        self.suspended = now;
+    }
+
+    /// The end of the last disturbance.
+    pub(in crate::sim) const fn calm_since(&self) -> Tick {
+        self.disturbed
     }
 
     /// Whether there was no disturbance since then.
@@ -47,7 +59,7 @@ impl Orphans {
         for (bundle, row) in lost {
             let first = self.since.get(bundle).copied().unwrap_or(now);
             since.insert(bundle.clone(), first);
-            let waited = now.since(first.max(self.disturbed));
+            let waited = now.since(first.max(self.disturbed).max(self.suspended));
             if waited > allowed {
                 return Err(Violation::OrphanLeft {
                     bundle: bundle.clone(),

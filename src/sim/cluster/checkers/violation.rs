@@ -185,6 +185,62 @@ pub enum Violation {
         /// Why the moment is wrong.
         wrong: &'static str,
     },
+    /// A broker acquired keys before their previous holder had released them.
+    #[error("order of hooks: {broker} acquires {bundle} before {holder} has released {held}")]
+    AcquiredBeforeRelease {
+        /// The broker that acquires.
+        broker: BrokerId,
+        /// The bundle that it acquires.
+        bundle: BundleId,
+        /// The previous holder, which may be the same broker.
+        holder: BrokerId,
+        /// The bundle in which it holds some of the keys.
+        held: BundleId,
+    },
+    /// A broker closed without calling `release`.
+    #[error("order of hooks: {broker} has closed without calling release for {bundle}")]
+    ClosedWithoutRelease {
+        /// The broker.
+        broker: BrokerId,
+        /// The bundle.
+        bundle: BundleId,
+    },
+    /// A counter of the simulated application has lost or repeated an increment.
+    #[error("data: increment {increment} of {namespace} {key:#010x} was {wrong}")]
+    WrongCount {
+        /// The namespace.
+        namespace: Namespace,
+        /// The key.
+        key: u32,
+        /// The number of the increment, as in the trace.
+        increment: u64,
+        /// What happened to it.
+        wrong: &'static str,
+    },
+    /// A bundle was not served for too long, although a healthy broker could serve it.
+    #[error(
+        "availability: {bundle} is unserved for {waited:?} beside a healthy broker; the bound is {allowed:?}"
+    )]
+    Unavailable {
+        /// The bundle.
+        bundle: BundleId,
+        /// How long it has not been served.
+        waited: Duration,
+        /// The bound.
+        allowed: Duration,
+    },
+    /// Brokers retry a bundle too often.
+    #[error("backoff: {count} {what} for {bundle} within {within:?}, without a command")]
+    TooManyRetries {
+        /// The bundle.
+        bundle: BundleId,
+        /// What was counted.
+        what: &'static str,
+        /// How many there were.
+        count: u32,
+        /// In what time.
+        within: Duration,
+    },
     /// A broker did not take up an assignment that ended because of its session.
     #[error("{bundle} is still free, although a client asked {broker} for it")]
     LeftFree {

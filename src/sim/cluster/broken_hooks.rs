@@ -1,0 +1,98 @@
+//! The [hook faults](HookFault) that are in effect.
+
+use super::hook_fault::{Behavior, HookFault, HookKind};
+use super::running_hook::Held;
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId};
+
+/// The end of a permanent fault.
+pub(super) const NEVER: Tick = Tick::from_nanos(u64::MAX);
+
+/// The hook faults of a cluster.
+#[derive(Debug, Default)]
+pub(super) struct BrokenHooks {
+    faults: Vec<Injected>,
+    /// When a fault last began, or ceased to have an effect.
+    changed_at: Tick,
+    /// Whether hooks were ever broken.
+    pub(super) is_used: bool,
+    /// Until when storage is unreachable.
+    pub(super) storage_cut: Tick,
+}
+
+#[derive(Debug)]
+struct Injected {
+    fault: HookFault,
+    until: Tick,
+}
+
+impl Injected {
+    /// When the last hook continues that this fault holds up.
+    fn effect_ends(&self) -> Tick {
+        match self.fault.behavior {
+            Behavior::Takes(time) => self.until.after(time),
+            _ => self.until,
+        }
+    }
+}
+
+impl BrokenHooks {
+    pub(super) fn add(&mut self, now: Tick, fault: HookFault) {
+        let until = fault.duration.map_or(NEVER, |time| now.after(time));
+        self.faults.push(Injected { fault, until });
+        self.changed_at = now;
+        self.is_used = true;
+    }
+
+    /// Ends all faults.
+    pub(super) fn clear(&mut self, now: Tick) {
+        self.faults.clear();
+        (self.changed_at, self.storage_cut) = (now, now);
+    }
+
+    /// Drops the faults that have no effect any more.
+    pub(super) fn expire(&mut self, now: Tick) {
+        let before = self.faults.len();
+        self.faults.retain(|fault| now < fault.effect_ends());
+        if self.faults.len() < before {
+            self.changed_at = now;
+        }
+    }
+
+    pub(super) const fn changed_at(&self) -> Tick {
+        self.changed_at
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.faults.is_empty()
+    }
+
+    /// The faults that may affect a broker's hooks for a bundle.
+    pub(super) fn of<'a>(
+        &'a self,
+        broker: &'a BrokerId,
+        bundle: &'a BundleId,
+    ) -> impl Iterator<Item = &'a HookFault> {
+        let faults = self.faults.iter().map(|injected| &injected.fault);
+        faults.filter(|fault| fault.affects(broker, bundle))
+    }
+
+    /// The newest fault that applies to a hook that is called now.
+    pub(super) fn find(
+        &self,
+        now: Tick,
+        broker: &BrokerId,
+        bundle: &BundleId,
+        kind: HookKind,
+    ) -> Option<Held> {
+        let found = self.faults.iter().rfind(|Injected { fault, until }| {
+            now < *until && fault.affects_kind(kind) && fault.affects(broker, bundle)
+        })?;
+        let behavior = found.fault.behavior;
+        let until = match behavior {
+            Behavior::Takes(time) => now.after(time),
+            _ => found.until,
+        };
+        Some(Held { behavior, until })
+    }
+}

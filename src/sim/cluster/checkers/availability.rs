@@ -1,0 +1,144 @@
+//! While a healthy broker may serve a key, the key is served within a bound, whether or not a
+//! client asks for it.
+//!
+//! This applies from a bundle's first assignment until it is freed on purpose: by an `unload`, or
+//! by a leaving broker that has nobody to hand it to.
+
+use super::Violation;
+use crate::clock::Tick;
+use crate::ids::{BundleId, Position};
+use crate::state::{Record, Row};
+use crate::table::Applied;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The bundles that must be served.
+#[derive(Debug, Default)]
+pub(in crate::sim) struct Availability {
+    /// Each with the time since which it was seen unserved beside a healthy broker.
+    wanted: BTreeMap<BundleId, Option<Tick>>,
+    /// The versions of rows that may be freed on purpose.
+    may_free: BTreeSet<(BundleId, Position)>,
+    /// When to check next.
+    pub(in crate::sim) due: Tick,
+}
+
+impl Availability {
+    /// Allows the change that follows this version of a row to free the bundle for good.
+    pub(in crate::sim) fn may_free(&mut self, bundle: &BundleId, version: Position) {
+        self.may_free.insert((bundle.clone(), version));
+    }
+
+    /// Follows an entry of the history.
+    pub(in crate::sim) fn note(&mut self, applied: &Applied) {
+        for change in applied.outcome.iter().flatten() {
+            let version = Row::version_of(change.before.as_ref());
+            let record = change.after.as_ref().map(|row| &row.record);
+            self.changed(&change.bundle, version, record);
+        }
+    }
+
+    fn changed(&mut self, bundle: &BundleId, version: Position, next: Option<&Record>) {
+        let may_free = self.may_free.remove(&(bundle.clone(), version));
+        match next {
+            Some(record) if frees(record) && !may_free => {}
+            Some(record) if !frees(record) && *record != Record::Deleted => {
+                self.wanted.entry(bundle.clone()).or_default();
+            }
+            _ => _ = self.wanted.remove(bundle),
+        }
+    }
+
+    /// A process serves the bundle.
+    pub(in crate::sim) fn served(&mut self, bundle: &BundleId) {
+        if let Some(since) = self.wanted.get_mut(bundle) {
+            *since = None;
+        }
+    }
+
+    /// Checks all bundles, and returns how many wait for an owner. Time before `calm_since` does
+    /// not count. `bound` is `None` for a bundle that is served or has no healthy broker.
+    pub(in crate::sim) fn check(
+        &mut self,
+        now: Tick,
+        calm_since: Tick,
+        bound: impl Fn(&BundleId) -> Option<Duration>,
+    ) -> Result<usize, Violation> {
+        let mut waiting = 0;
+        for (bundle, since) in &mut self.wanted {
+            let Some(allowed) = bound(bundle) else {
+                *since = None;
+                continue;
+            };
+            let waited = now.since(calm_since.max(*since.get_or_insert(now)));
+            if waited > allowed {
+                return Err(Violation::Unavailable {
+                    bundle: bundle.clone(),
+                    waited,
+                    allowed,
+                });
+            }
+            waiting += 1;
+        }
+        Ok(waiting)
+    }
+}
+
+/// Whether a record leaves its bundle without a next owner.
+pub(in crate::sim) const fn frees(record: &Record) -> bool {
+    matches!(
+        record,
+        Record::Free
+            | Record::Releasing {
+                destination: None,
+                ..
+            }
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BOUND: Duration = Duration::from_nanos(10);
+
+    fn bundle() -> BundleId {
+        "t/n/0x00000000_0xffffffff".parse().unwrap()
+    }
+
+    /// The bundle was assigned at position 2.
+    fn assigned() -> Availability {
+        let mut availability = Availability::default();
+        let destination = "a".parse().unwrap();
+        let next = Record::Assigning { destination };
+        availability.changed(&bundle(), Position::new(1), Some(&next));
+        availability
+    }
+
+    fn waiting(availability: &mut Availability, now: u64, calm_since: u64) -> Option<usize> {
+        let (now, calm_since) = (Tick::from_nanos(now), Tick::from_nanos(calm_since));
+        availability.check(now, calm_since, |_| Some(BOUND)).ok()
+    }
+
+    #[test]
+    fn a_bundle_that_is_dropped_is_missed_and_one_that_is_unloaded_is_not() {
+        let [mut dropped, mut unloaded] = [assigned(), assigned()];
+        unloaded.may_free(&bundle(), Position::new(2));
+        for availability in [&mut dropped, &mut unloaded] {
+            availability.changed(&bundle(), Position::new(2), Some(&Record::Free));
+        }
+        let at = |availability: &mut _| [0, 10, 11].map(|now| waiting(availability, now, 0));
+        assert_eq!(at(&mut dropped), [Some(1), Some(1), None]);
+        assert_eq!(at(&mut unloaded), [Some(0); 3]);
+    }
+
+    #[test]
+    fn the_time_restarts_after_service_and_after_a_disturbance() {
+        let mut availability = assigned();
+        assert_eq!(waiting(&mut availability, 0, 0), Some(1));
+        availability.served(&bundle());
+        assert_eq!(waiting(&mut availability, 20, 0), Some(1));
+        assert_eq!(waiting(&mut availability, 40, 30), Some(1));
+        assert_eq!(waiting(&mut availability, 41, 30), None);
+    }
+}

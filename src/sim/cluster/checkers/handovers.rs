@@ -1,0 +1,289 @@
+//! For any key, `release` of the old holder ends before `acquire` of the next one begins, whatever
+//! the two bundles are called. A process that closes has called `release` for all that it held.
+//!
+//! The exceptions are a dead holder and an overdue hook. Between two processes, a bundle that the
+//! first one never served does not count, and neither does an outdated `acquire` of a broker that
+//! lags behind the log: the fencing token stops both.
+
+use super::Violation;
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
+use crate::sim::cluster::key_map::overlapping;
+use crate::sim::cluster::node_id::NodeId;
+use std::collections::BTreeMap;
+
+/// What the simulator knows, independently of what brokers believe.
+pub(in crate::sim) trait Truth {
+    fn broker(&self, node: NodeId) -> &BrokerId;
+    /// The time on the clock of a process.
+    fn clock(&self, node: NodeId) -> Tick;
+    fn is_alive(&self, session: SessionToken) -> bool;
+}
+
+/// The bundles of each live process, from the call of `acquire` to the end of `release`.
+#[derive(Debug, Default)]
+pub(in crate::sim) struct Handovers(BTreeMap<NodeId, BTreeMap<BundleId, Holding>>);
+
+#[derive(Debug)]
+struct Holding {
+    fence: Fence,
+    session: SessionToken,
+    has_served: bool,
+    /// When its running hook is overdue, on the clock of its process.
+    deadline: Option<Tick>,
+    /// Whether a hook was overdue since the bundle was last served.
+    was_overdue: bool,
+}
+
+impl Holding {
+    fn is_overdue(&self, now: Tick) -> bool {
+        self.was_overdue || self.deadline.is_some_and(|deadline| deadline <= now)
+    }
+}
+
+impl Handovers {
+    /// Checks that a process may call `acquire` now.
+    pub(in crate::sim) fn check_acquire(
+        &self,
+        node: NodeId,
+        bundle: &BundleId,
+        fence: Fence,
+        truth: &impl Truth,
+    ) -> Result<(), Violation> {
+        for (&holder, holdings) in &self.0 {
+            let blocking = overlapping(holdings, bundle).find(|(_, holding)| {
+                let counts = holder == node
+                    || holding.has_served
+                        && holding.fence <= fence
+                        && truth.is_alive(holding.session);
+                counts && !holding.is_overdue(truth.clock(holder))
+            });
+            if let Some((held, _)) = blocking {
+                return Err(Violation::AcquiredBeforeRelease {
+                    broker: truth.broker(node).clone(),
+                    bundle: bundle.clone(),
+                    holder: truth.broker(holder).clone(),
+                    held: held.clone(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// A process calls `acquire`.
+    pub(in crate::sim) fn acquires(
+        &mut self,
+        node: NodeId,
+        bundle: &BundleId,
+        fence: Fence,
+        session: SessionToken,
+    ) {
+        let holding = Holding {
+            fence,
+            session,
+            has_served: false,
+            deadline: None,
+            was_overdue: false,
+        };
+        let holdings = self.0.entry(node).or_default();
+        holdings.insert(bundle.clone(), holding);
+    }
+
+    /// A hook is called or reports progress, or with `None` ends. Times are those of its process.
+    pub(in crate::sim) fn set_deadline(
+        &mut self,
+        node: NodeId,
+        bundle: &BundleId,
+        now: Tick,
+        deadline: Option<Tick>,
+    ) {
+        if let Some(holding) = self.holding_mut(node, bundle) {
+            holding.was_overdue = holding.is_overdue(now);
+            holding.deadline = deadline;
+        }
+    }
+
+    /// A process serves a bundle.
+    pub(in crate::sim) fn serves(&mut self, node: NodeId, bundle: &BundleId) {
+        if let Some(holding) = self.holding_mut(node, bundle) {
+            holding.has_served = true;
+            holding.was_overdue &= holding.deadline.is_some();
+        }
+    }
+
+    /// A `release` has ended, or an `acquire` has failed.
+    pub(in crate::sim) fn dropped(&mut self, node: NodeId, bundle: &BundleId) {
+        if let Some(holdings) = self.0.get_mut(&node) {
+            holdings.remove(bundle);
+        }
+    }
+
+    /// A process has ended.
+    pub(in crate::sim) fn gone(&mut self, node: NodeId) {
+        self.0.remove(&node);
+    }
+
+    /// Checks a process that closes: it holds only bundles whose hook outlasts the close timeout.
+    pub(in crate::sim) fn check_closed(
+        &self,
+        node: NodeId,
+        truth: &impl Truth,
+    ) -> Result<(), Violation> {
+        let mut holdings = self.0.get(&node).into_iter().flatten();
+        match holdings.find(|(_, holding)| holding.deadline.is_none()) {
+            Some((bundle, _)) => Err(Violation::ClosedWithoutRelease {
+                broker: truth.broker(node).clone(),
+                bundle: bundle.clone(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// The processes that hold keys of a bundle, and the bundles that they hold them in.
+    pub(in crate::sim) fn holders_of(&self, bundle: &BundleId) -> Vec<(NodeId, BundleId)> {
+        let all = self.0.iter().flat_map(|(node, holdings)| {
+            overlapping(holdings, bundle).map(|(held, _)| (*node, held.clone()))
+        });
+        all.collect()
+    }
+
+    /// Whether the next holder need not wait for this one.
+    pub(in crate::sim) fn is_excused(
+        &self,
+        node: NodeId,
+        bundle: &BundleId,
+        truth: &impl Truth,
+    ) -> bool {
+        self.holding(node, bundle).is_some_and(|holding| {
+            !truth.is_alive(holding.session) || holding.is_overdue(truth.clock(node))
+        })
+    }
+
+    pub(in crate::sim) fn runs_hook(&self, node: NodeId, bundle: &BundleId) -> bool {
+        let holding = self.holding(node, bundle);
+        holding.is_some_and(|holding| holding.deadline.is_some())
+    }
+
+    fn holding(&self, node: NodeId, bundle: &BundleId) -> Option<&Holding> {
+        self.0.get(&node)?.get(bundle)
+    }
+
+    fn holding_mut(&mut self, node: NodeId, bundle: &BundleId) -> Option<&mut Holding> {
+        self.0.get_mut(&node)?.get_mut(bundle)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::KeyRange;
+
+    const OLD: NodeId = NodeId(0);
+    const NEW: NodeId = NodeId(1);
+
+    struct World {
+        broker: BrokerId,
+        now: Tick,
+        is_alive: bool,
+    }
+
+    impl Truth for World {
+        fn broker(&self, _: NodeId) -> &BrokerId {
+            &self.broker
+        }
+
+        fn clock(&self, _: NodeId) -> Tick {
+            self.now
+        }
+
+        fn is_alive(&self, _: SessionToken) -> bool {
+            self.is_alive
+        }
+    }
+
+    fn world(now: u64, is_alive: bool) -> World {
+        World {
+            broker: "a".parse().unwrap(),
+            now: Tick::from_nanos(now),
+            is_alive,
+        }
+    }
+
+    fn bundle(lower: u32, upper: u32) -> BundleId {
+        BundleId::new("t/n".parse().unwrap(), KeyRange::new(lower, upper).unwrap())
+    }
+
+    /// `OLD` serves the keys 10 to 20.
+    fn served() -> Handovers {
+        let mut handovers = Handovers::default();
+        assert!(acquires(
+            &mut handovers,
+            OLD,
+            bundle(10, 20),
+            &world(0, true)
+        ));
+        handovers.serves(OLD, &bundle(10, 20));
+        handovers
+    }
+
+    fn acquires(handovers: &mut Handovers, node: NodeId, bundle: BundleId, world: &World) -> bool {
+        let fence = Fence::new(5 + node.0 as u64);
+        let may = handovers.check_acquire(node, &bundle, fence, world).is_ok();
+        if may {
+            handovers.acquires(node, &bundle, fence, SessionToken::new(1));
+        }
+        may
+    }
+
+    #[test]
+    fn a_child_or_a_merged_bundle_waits_for_the_release_on_any_process() {
+        let world = world(0, true);
+        for node in [OLD, NEW] {
+            assert!(acquires(&mut served(), node, bundle(20, 30), &world));
+            for next in [bundle(15, 20), bundle(0, 20)] {
+                let mut handovers = served();
+                assert!(!acquires(&mut handovers, node, next.clone(), &world));
+                handovers.dropped(OLD, &bundle(10, 20));
+                assert!(acquires(&mut handovers, node, next, &world));
+            }
+        }
+    }
+
+    #[test]
+    fn a_dead_session_excuses_other_processes_and_an_overdue_hook_excuses_all() {
+        assert!(acquires(
+            &mut served(),
+            NEW,
+            bundle(0, 20),
+            &world(0, false)
+        ));
+        assert!(!acquires(
+            &mut served(),
+            OLD,
+            bundle(0, 20),
+            &world(0, false)
+        ));
+        let mut handovers = served();
+        handovers.set_deadline(OLD, &bundle(10, 20), Tick::ZERO, Some(Tick::from_nanos(60)));
+        assert!(!acquires(
+            &mut handovers,
+            NEW,
+            bundle(0, 20),
+            &world(59, true)
+        ));
+        assert!(acquires(
+            &mut handovers,
+            NEW,
+            bundle(0, 20),
+            &world(60, true)
+        ));
+    }
+
+    #[test]
+    fn a_process_that_closes_must_have_called_release() {
+        let mut handovers = served();
+        assert!(handovers.check_closed(OLD, &world(0, true)).is_err());
+        handovers.set_deadline(OLD, &bundle(10, 20), Tick::ZERO, Some(Tick::from_nanos(60)));
+        assert_eq!(handovers.check_closed(OLD, &world(0, true)), Ok(()));
+    }
+}

@@ -1,0 +1,121 @@
+//! Failing hooks cause a bounded amount of work. Without commands and other faults, a bundle gets a
+//! burst of attempts, and then one in ten retry intervals: six a minute by default. Lookups add
+//! none. An attempt is one failed hook and a few changes in the log.
+
+use super::Violation;
+use crate::clock::Tick;
+use crate::ids::BundleId;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The attempts of a burst, beside two for each broker.
+const BURST: u32 = 10;
+
+/// The retry intervals between two attempts in the long run.
+const INTERVALS: u32 = 10;
+
+/// The changes of an attempt, beside one for each broker that may lose a race for it.
+const CHANGES: u32 = 4;
+
+/// What is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::sim) enum Work {
+    FailedHook,
+    Change,
+}
+
+/// What the limits depend on.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sim) struct Conditions {
+    pub(in crate::sim) now: Tick,
+    /// The last fault or change of members, which may restart a backoff.
+    pub(in crate::sim) calm_since: Tick,
+    pub(in crate::sim) brokers: u32,
+    pub(in crate::sim) retry_interval: Duration,
+}
+
+/// A leaky bucket for each bundle and kind of work.
+#[derive(Debug, Default)]
+pub(in crate::sim) struct Retries(BTreeMap<(BundleId, Work), Bucket>);
+
+#[derive(Debug, Default)]
+struct Bucket {
+    since: Tick,
+    count: u32,
+    empty_at: Tick,
+}
+
+impl Retries {
+    /// A command asks for work on a bundle.
+    pub(in crate::sim) fn reset(&mut self, bundle: &BundleId) {
+        for work in [Work::FailedHook, Work::Change] {
+            self.0.remove(&(bundle.clone(), work));
+        }
+    }
+
+    pub(in crate::sim) fn count(
+        &mut self,
+        bundle: &BundleId,
+        work: Work,
+        conditions: Conditions,
+    ) -> Result<(), Violation> {
+        let Conditions { now, brokers, .. } = conditions;
+        let attempt = conditions.retry_interval * INTERVALS;
+        let (what, cost) = match work {
+            Work::FailedHook => ("failed hooks", attempt),
+            Work::Change => ("changes in the log", attempt / (CHANGES + brokers)),
+        };
+        let bucket = self.0.entry((bundle.clone(), work)).or_default();
+        if bucket.empty_at <= now || bucket.since <= conditions.calm_since {
+            (bucket.since, bucket.count, bucket.empty_at) = (now, 0, now);
+        }
+        bucket.count += 1;
+        bucket.empty_at = bucket.empty_at.after(cost);
+        if bucket.empty_at.since(now) <= attempt * (BURST + 2 * brokers) {
+            return Ok(());
+        }
+        Err(Violation::TooManyRetries {
+            bundle: bundle.clone(),
+            what,
+            count: bucket.count,
+            within: now.since(bucket.since),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether work at these seconds is within the limit, with three brokers and default times.
+    fn allows(work: Work, seconds: impl IntoIterator<Item = u64>) -> bool {
+        let bundle = "t/n/0x00000000_0xffffffff".parse().unwrap();
+        let mut retries = Retries::default();
+        seconds.into_iter().all(|second| {
+            let conditions = Conditions {
+                now: Tick::ZERO.after(Duration::from_secs(1 + second)),
+                calm_since: Tick::ZERO,
+                brokers: 3,
+                retry_interval: Duration::from_secs(1),
+            };
+            retries.count(&bundle, work, conditions).is_ok()
+        })
+    }
+
+    #[test]
+    fn exponential_backoff_passes_and_a_fixed_interval_does_not() {
+        let backoff = [0, 1, 3, 7, 15].into_iter().chain((31..3_600).step_by(30));
+        assert!(allows(Work::FailedHook, backoff.clone()));
+        assert!(allows(Work::Change, backoff.flat_map(|at| [at; 4])));
+        assert!(!allows(Work::FailedHook, 0..60));
+        assert!(!allows(Work::Change, (0..60).flat_map(|at| [at; 4])));
+    }
+
+    #[test]
+    fn a_quiet_hour_earns_no_larger_burst() {
+        assert!(!allows(
+            Work::FailedHook,
+            [0].into_iter().chain([3_600; 17])
+        ));
+    }
+}
