@@ -38,7 +38,8 @@ async fn count(broker: Channel<AtomicU64>, names: Namespace, uri: Uri) -> Respon
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let (address, etcd) = (env::var("BROKER")?, env::var("ETCD")?);
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
-    let cluster = EtcdCluster::connect_on(Handle::current(), [etcd], Options::default());
+    let options = Options::default().wait_for_servers(Duration::from_secs(120));
+    let cluster = EtcdCluster::connect_on(Handle::current(), [etcd], options);
     let broker = Channel::join(cluster.result().await?, address.parse()?)
         .async_handler(Counters, Handle::current())
         .balance(ByCount::default())

@@ -10,7 +10,7 @@ use crate::registry::EtcdRegistry;
 use crate::tls::TlsFault;
 use deedbook::balance::LoadStore;
 use deedbook::channel::Cluster;
-use deedbook::clock::BootClock;
+use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::LogId;
 use deedbook::log::EventLog;
 use deedbook::pending::{Abandoned, Pending};
@@ -19,7 +19,12 @@ use etcd_client::{Compare, CompareOp, Txn, TxnOp, TxnOpResponse, TxnResponse};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::runtime::Handle;
+use tokio::time::sleep;
+
+/// The pause between two attempts to connect.
+const CONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// A connection to a cluster on many machines. Cheap to clone. The connection ends with its last
 /// clone and the last channel that uses it.
@@ -95,7 +100,7 @@ pub enum Error {
 
 impl EtcdCluster {
     /// Connects to the cluster below the prefix in the options, and creates it if it does not
-    /// exist. Waits for an answer, but only for a limited time. Use
+    /// exist. Fails while etcd is down, unless [`Options::wait_for_servers`] is set. Use
     /// [`connect_on`](Self::connect_on) in asynchronous code.
     ///
     /// # Errors
@@ -144,8 +149,7 @@ impl EtcdCluster {
                     kind: fault.kind(),
                 },
             };
-            opening.check_ports().await.map_err(unreachable)?;
-            let found = find_or_create(&opening, &keys).await.map_err(unreachable)?;
+            let found = reach(&opening, &keys).await.map_err(unreachable)?;
             let Some((Creation { version, base, .. }, id)) = found else {
                 return Err(Error::NoLog { address: address() });
             };
@@ -195,6 +199,22 @@ fn named<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> Result<Vec<
         return Err(Error::NoEndpoint);
     }
     Ok(endpoints)
+}
+
+/// Finds or creates the log. Retries while etcd is down, for as long as the options allow.
+async fn reach(link: &Link, keys: &Keys) -> Result<Option<(Creation, LogId)>, Fault> {
+    let began = BootClock.now();
+    loop {
+        let found = match link.check_ports().await {
+            Ok(()) => find_or_create(link, keys).await,
+            Err(fault) => Err(fault),
+        };
+        let may_wait = BootClock.now().since(began) < link.options().connect_wait;
+        match found {
+            Err(fault) if fault.may_be_outage() && may_wait => sleep(CONNECT_PAUSE).await,
+            found => return found,
+        }
+    }
 }
 
 /// Reads the creation record and the id of the log below the prefix. Creates the log if that is

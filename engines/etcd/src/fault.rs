@@ -109,6 +109,19 @@ impl Fault {
         }
     }
 
+    /// Whether servers that are down cause this. A load balancer without a healthy server closes
+    /// connections, which looks like a disagreement about encryption.
+    pub(crate) const fn may_be_outage(self) -> bool {
+        use TlsFault::{ClientPlain, ClientRefused, ServerPlain};
+        matches!(
+            self,
+            Self::NoAnswer
+                | Self::PortClosed
+                | Self::Broken(_)
+                | Self::Tls(ClientPlain | ClientRefused | ServerPlain)
+        )
+    }
+
     /// Whether a user cannot log in because etcd asks for none.
     pub(crate) fn is_without_users(error: &Error) -> bool {
         matches!(error, Error::GRpcStatus(status)

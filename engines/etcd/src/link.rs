@@ -231,7 +231,7 @@ impl Link {
             fault = again.err().unwrap_or(fault);
         }
         if matches!(fault, Fault::NoAnswer | Fault::Broken(_) | Fault::Tls(_)) {
-            self.turn_from(index);
+            self.abandon(index, &login);
         }
         Err(fault)
     }
@@ -269,13 +269,21 @@ impl Link {
         Err(Fault::PortClosed)
     }
 
+    /// Gives up a connection that does not answer, and makes the next server the current one.
+    pub(crate) fn abandon(&self, index: usize, login: &Login) {
+        if let Some(server) = self.servers.get(index) {
+            server.abandon(login);
+        }
+        self.turn_from(index);
+    }
+
     /// Makes the next server the current one.
     pub(crate) fn turn(&self) {
         self.turn_from(self.current.load(Ordering::Relaxed));
     }
 
     /// Makes the next server the current one, unless another request has done so already.
-    pub(crate) fn turn_from(&self, index: usize) {
+    fn turn_from(&self, index: usize) {
         let next = (index + 1) % self.servers.len().max(1);
         // If this fails, another request has already changed it.
         let _ = self

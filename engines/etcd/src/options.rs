@@ -29,6 +29,7 @@ pub struct Options {
     pub(crate) load_ttl: Duration,
     pub(crate) timeout: Duration,
     pub(crate) attempt_timeout: Duration,
+    pub(crate) connect_wait: Duration,
     pub(crate) may_create: bool,
     pub(crate) begins_after: Position,
     pub(crate) compacts_etcd: bool,
@@ -44,6 +45,7 @@ impl Default for Options {
             load_ttl: Duration::from_secs(180),
             timeout: Duration::from_secs(5),
             attempt_timeout: Duration::from_secs(1),
+            connect_wait: Duration::ZERO,
             may_create: true,
             begins_after: Position::ZERO,
             compacts_etcd: false,
@@ -104,6 +106,15 @@ impl Options {
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;
+        self
+    }
+
+    /// How long connecting keeps retrying while no server answers, for a broker that may start
+    /// while etcd restarts. Errors that waiting cannot fix, such as a wrong password, are returned
+    /// at once. Default: no retry.
+    #[must_use]
+    pub fn wait_for_servers(mut self, timeout: Duration) -> Self {
+        self.connect_wait = timeout;
         self
     }
 

@@ -5,6 +5,7 @@ use crate::options::Options;
 use crate::tls::{Tls, TlsFault};
 use etcd_client::{Client, Error};
 use std::io::ErrorKind;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
@@ -17,6 +18,8 @@ pub(crate) struct Server {
     endpoint: String,
     /// Created when it is first needed, because that may take a request. Held while logging in.
     login: Mutex<Option<Login>>,
+    /// How many connections were given up.
+    abandoned: AtomicU64,
 }
 
 /// A client that has logged in, if there is a user and etcd asks for one.
@@ -25,12 +28,19 @@ pub(crate) struct Login {
     pub(crate) client: Client,
     /// How often it has logged in again.
     renewals: u64,
+    /// How many connections were given up before this one.
+    generation: u64,
 }
 
 impl Server {
     pub(crate) fn new(endpoint: String) -> Self {
         let login = Mutex::default();
-        Self { endpoint, login }
+        let abandoned = AtomicU64::new(0);
+        Self {
+            endpoint,
+            login,
+            abandoned,
+        }
     }
 
     /// Host and port.
@@ -48,7 +58,8 @@ impl Server {
     /// Logs in, unless that was done before.
     pub(crate) async fn login(&self, options: &Options) -> Result<Login, Fault> {
         let mut known = self.login.lock().await;
-        if let Some(login) = known.as_ref() {
+        let generation = self.abandoned.load(Ordering::Relaxed);
+        if let Some(login) = known.as_ref().filter(|of| of.generation == generation) {
             return Ok(login.clone());
         }
         let connecting = options.connect_options(&self.endpoint)?;
@@ -60,9 +71,22 @@ impl Server {
         })?;
         self.log_in(&mut client, options).await?;
         let renewals = 0;
-        let login = Login { client, renewals };
+        let login = Login {
+            client,
+            renewals,
+            generation,
+        };
         *known = Some(login.clone());
         Ok(login)
+    }
+
+    /// Gives up a connection that does not answer, so that the next request opens a new one.
+    ///
+    /// The address may be a load balancer's. It sends new connections to a healthy server, but
+    /// leaves this one with a server that may be partitioned for good.
+    pub(crate) fn abandon(&self, login: &Login) {
+        self.abandoned
+            .fetch_max(login.generation + 1, Ordering::Relaxed);
     }
 
     /// Gets a new token, unless another request has done so since `login`.
@@ -72,7 +96,7 @@ impl Server {
         }
         let mut known = self.login.lock().await;
         if let Some(known) = known.as_mut()
-            && known.renewals == login.renewals
+            && (known.generation, known.renewals) == (login.generation, login.renewals)
         {
             self.log_in(&mut known.client, options).await?;
             known.renewals += 1;

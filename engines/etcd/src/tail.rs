@@ -245,7 +245,7 @@ impl Follower {
         {
             return Ok(());
         }
-        link.turn_from(server);
+        link.abandon(server, &login);
         Ok(())
     }
 
