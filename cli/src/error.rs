@@ -80,7 +80,7 @@ pub enum Error {
     },
     /// A file is no load report.
     #[error(
-        "{} is no load report: {reason}; correct the file, or move it out of the folder",
+        "{} is not a load report: {reason}; fix the file, or move it out of the directory",
         path.display()
     )]
     NoReport {
@@ -92,7 +92,7 @@ pub enum Error {
     /// Of the two topics with the load of a cluster one is missing.
     #[error(
         "the load of the {what} is missing; save its topic too and name both files: pulsar-client \
-         consume {topic} --subscription-name deedbook --num-messages 0 (docs/inputs.md)"
+         consume {topic} --subscription-name deedbook --num-messages 0 (docs/pulsar.md)"
     )]
     TopicMissing {
         /// Whose load is missing.
@@ -100,6 +100,9 @@ pub enum Error {
         /// The topic with it.
         topic: &'static str,
     },
+    /// The load inputs are readable one by one, but unusable together.
+    #[error("{0}; see docs/pulsar.md")]
+    NoLoadInput(String),
     /// The reports cannot be combined into a cluster.
     #[error(transparent)]
     Cluster(#[from] reports::Error),
@@ -137,7 +140,7 @@ pub enum Error {
         reason: String,
     },
     /// A file of constraints is invalid.
-    #[error("{} is no file of constraints: {reason}; see docs/planner.md", path.display())]
+    #[error("{} is not a valid constraints file: {reason}; see docs/planner.md", path.display())]
     NoConstraints {
         /// The file.
         path: PathBuf,
@@ -145,7 +148,7 @@ pub enum Error {
         reason: String,
     },
     /// A `broker.conf` is invalid.
-    #[error("{} cannot be used as a broker.conf: {reason}; see docs/inputs.md", path.display())]
+    #[error("{} cannot be used as a broker.conf: {reason}; see docs/pulsar.md", path.display())]
     NoBrokerConf {
         /// The file.
         path: PathBuf,
@@ -172,7 +175,7 @@ pub enum Error {
         fitting: Vec<BrokerId>,
     },
     /// A file of profiles is invalid.
-    #[error("{} is no file of profiles: {reason}; see docs/payback.md", path.display())]
+    #[error("{} is not a valid profiles file: {reason}; see docs/payback.md", path.display())]
     NoProfiles {
         /// The file.
         path: PathBuf,
@@ -180,7 +183,7 @@ pub enum Error {
         reason: String,
     },
     /// A scenario file is invalid.
-    #[error("{} is no scenario: {reason}; see docs/scenarios.md", path.display())]
+    #[error("{} is not a valid scenario: {reason}; see docs/scenarios.md", path.display())]
     NoScenario {
         /// The file.
         path: PathBuf,
@@ -449,11 +452,14 @@ pub enum Error {
         path: PathBuf,
     },
     /// The rules accept none of the events.
-    #[error("the rules {rules} accept none of these events; docs/import.md says which --rules fit")]
+    #[error("the rules {rules} accept none of these events; docs/pulsar.md says which --rules fit")]
     NothingAccepted {
         /// The rules.
         rules: deedbook::pulsar::ownership::RuleSet,
     },
+    /// The events lack the compacted part of their topic.
+    #[error("no log was written: {0}")]
+    MissingHistory(String),
     /// The imported events cannot become a log.
     #[error("these events cannot become a log: {0}; run without --out to see all problems")]
     Founding(#[from] deedbook::pulsar::ownership::ImportError),

@@ -1,4 +1,8 @@
-//! Errors in JSON files, in the words of the people who wrote them.
+//! Reading JSON: limits on its shape, and error messages for users.
+
+mod budget;
+
+pub(crate) use budget::{Bounded, Budget, DEPTH_MAX, too_deep};
 
 use serde_json::error::Category;
 
@@ -67,6 +71,15 @@ pub(crate) fn in_words(text: &str) -> String {
         return text.replacen("missing field", "there is no", 1);
     };
     let expected = match expected {
+        "u8" | "u16" | "u32" | "u64" | "usize" | "i64" if found.starts_with("floating point") => {
+            "a whole number without a decimal point or exponent"
+        }
+        "u8" | "u16" | "u32" | "u64" | "usize" if found.starts_with("integer `-") => {
+            "a number that is not negative"
+        }
+        "u8" | "u16" | "u32" | "u64" | "usize" | "i64" if found.starts_with("integer") => {
+            "a smaller number"
+        }
         "u8" | "u16" | "u32" | "u64" | "usize" | "i64" | "f32" | "f64" => "a number",
         other => other,
     };

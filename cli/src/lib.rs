@@ -20,6 +20,8 @@ mod measures;
 mod messages;
 mod moment;
 mod printer;
+#[doc(hidden)]
+pub mod readers;
 mod scenario;
 mod text;
 mod trials;
@@ -40,7 +42,7 @@ use printer::{Format, Printer};
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
-use text::harmless;
+use text::{harmless, one_line};
 
 /// The exit status of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +84,10 @@ pub fn run<A: Into<OsString> + Clone>(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Status {
-    let arguments = match Arguments::try_parse_from(args) {
+    let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
+    let arguments = match Arguments::try_parse_from(&args) {
         Ok(arguments) => arguments,
-        Err(error) => return answer(&error, out, err),
+        Err(error) => return answer(&error, &args, out, err),
     };
     let format = if arguments.json {
         Format::Json
@@ -98,7 +101,7 @@ pub fn run<A: Into<OsString> + Clone>(
         Err(Error::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => Status::Good,
         Err(error) => {
             // If standard error is closed, the exit status still tells.
-            let _ = writeln!(err, "error: {}", harmless(&error.to_string()));
+            let _ = writeln!(err, "error: {}", one_line(&error.to_string()));
             match error {
                 Error::Interrupted => Status::Interrupted,
                 _ => Status::Unusable,
@@ -108,8 +111,21 @@ pub fn run<A: Into<OsString> + Clone>(
 }
 
 /// Prints what the argument parser returned: help and version are data, the rest is an error.
-fn answer(error: &clap::Error, out: &mut dyn Write, err: &mut dyn Write) -> Status {
-    let text = error.render();
+fn answer(
+    error: &clap::Error,
+    args: &[OsString],
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Status {
+    let mut text = error.render().to_string();
+    // The parser quotes arguments, or the parts of `--flag=a,b`, as they are.
+    for arg in args.iter().map(|arg| arg.to_string_lossy()) {
+        let parts = arg.split(['=', ',']);
+        for part in parts.filter(|part| part.contains('\n') && !part.trim().is_empty()) {
+            text = text.replace(part, &one_line(part));
+        }
+    }
+    let text = harmless(&text);
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             let _ = write!(out, "{text}");

@@ -15,6 +15,9 @@ use std::borrow::Cow;
 /// How many bytes a line of a hexadecimal dump has at most.
 const DUMPED_BYTES: usize = 16;
 
+/// The most bytes that are kept of a dump. A longer one is cut, and so is not valid JSON.
+const DUMP_BYTES_MAX: usize = 4 << 20;
+
 /// A message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Message {
@@ -74,6 +77,7 @@ impl Printout {
             return Printed::Other;
         };
         match dumped(text) {
+            Some(_) if open.bytes.len() > DUMP_BYTES_MAX => {}
             Some(bytes) => open.bytes.extend(bytes),
             None => open.read_head(text),
         }

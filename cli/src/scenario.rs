@@ -286,7 +286,7 @@ fn has_reports(path: &Path) -> bool {
     let is_named_toml = path
         .extension()
         .is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
-    let is_toml = || read_text(path).is_ok_and(|text| text.parse::<toml::Table>().is_ok());
+    let is_toml = || read_text(path).is_ok_and(|text| parse_toml::<toml::Table>(&text).is_ok());
     path.is_dir() || path.is_file() && !is_named_toml && !is_toml()
 }
 

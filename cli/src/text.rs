@@ -33,7 +33,7 @@ fn terminal_width() -> Option<usize> {
 pub(crate) fn paragraph(f: &mut Formatter<'_>, label: &str, text: &str) -> fmt::Result {
     let indent = label.chars().count();
     let width = terminal_width().map(|width| width.min(WIDTH_MAX).saturating_sub(indent));
-    for (index, line) in wrap(text, width).into_iter().enumerate() {
+    for (index, line) in wrap(&one_line(text), width).into_iter().enumerate() {
         let label = if index == 0 { label } else { "" };
         writeln!(f, "{label:indent$}{line}")?;
     }
@@ -81,9 +81,22 @@ fn wrap(text: &str, width: Option<usize>) -> Vec<String> {
     lines
 }
 
-/// The same text without characters that command a terminal: users' names and notes may have any.
+/// Escapes the characters that control a terminal, except line feeds and tabs.
 pub(crate) fn harmless(text: &str) -> Cow<'_, str> {
-    let is_command = |c: char| c.is_control() && c != '\n' && c != '\t';
+    escaped(text, |c| c != '\n' && controls(c))
+}
+
+/// Also escapes line feeds, so that a file name or other user text cannot forge a line of output.
+pub(crate) fn one_line(text: &str) -> Cow<'_, str> {
+    escaped(text, controls)
+}
+
+/// Control characters, Unicode's line separators, and its overrides of the writing direction.
+fn controls(c: char) -> bool {
+    (c.is_control() && c != '\t') || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+fn escaped(text: &str, is_command: fn(char) -> bool) -> Cow<'_, str> {
     if !text.contains(is_command) {
         return Cow::Borrowed(text);
     }
@@ -100,7 +113,7 @@ pub(crate) fn harmless(text: &str) -> Cow<'_, str> {
 
 /// Warns of something. If standard error is closed, nothing else changes.
 pub(crate) fn warn(err: &mut dyn Write, warning: &str) {
-    let _ = writeln!(err, "warning: {}", harmless(warning));
+    let _ = writeln!(err, "warning: {}", one_line(warning));
 }
 
 /// A time since the beginning, in hours and minutes, and seconds if there are any.

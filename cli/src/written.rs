@@ -18,8 +18,21 @@ impl fmt::Display for Mistake {
     }
 }
 
+/// The largest TOML file, in bytes.
+const BYTES_MAX: usize = 4 << 20;
+
+/// The most characters that may start a table or an array. Each of these takes about 1 KiB.
+const OPENINGS_MAX: usize = 300_000;
+
 /// Reads a value.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
+    if text.len() > BYTES_MAX || text.matches(['.', '{', '[']).count() > OPENINGS_MAX {
+        let mebibytes = BYTES_MAX >> 20;
+        let reason = format!(
+            "a TOML file may have at most {mebibytes} MiB, and {OPENINGS_MAX} dots and brackets"
+        );
+        return Err(Mistake { line: 1, reason });
+    }
     toml::from_str(text).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start));
         Mistake {

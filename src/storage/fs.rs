@@ -1,18 +1,23 @@
 //! Files on a real file system. No other module of the library accesses it.
 
 use super::{Access, Error, File, Lock, Storage};
+use crate::clock::{BootClock, Clock};
 use crate::sync::Mutex;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 #[cfg(target_os = "linux")]
 mod direct;
 
 /// The file that a writer locks. It stays in the directory, empty.
 const LOCK: &str = "LOCK";
+
+/// How long a writer waits for readers that probe the lock.
+const PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A directory of the file system.
 ///
@@ -65,6 +70,26 @@ impl FsStorage {
         let storage = Self { dir: dir.into() };
         storage.with_path(fs::read_dir(&storage.dir))?;
         Ok(storage)
+    }
+
+    /// Whether a process holds the writer's lock. Changes nothing, and needs only read permission.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`] if the lock file exists and cannot be opened.
+    #[doc(hidden)]
+    pub fn is_locked(&self) -> Result<bool, Error> {
+        let path = self.dir.join(LOCK);
+        let probed = match fs::File::open(&path) {
+            Ok(file) => file.try_lock_shared(),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            Err(error) => return Err(Error::of(&path, &error)),
+        };
+        match probed {
+            Ok(()) => Ok(false),
+            Err(fs::TryLockError::WouldBlock) => Ok(true),
+            Err(fs::TryLockError::Error(error)) => Err(Error::of(&path, &error)),
+        }
     }
 
     fn with_path<T>(&self, result: io::Result<T>) -> Result<T, Error> {
@@ -154,7 +179,17 @@ impl Storage for FsStorage {
             .truncate(false)
             .open(&path)
             .map_err(|error| Error::of(&path, &error))?;
-        match file.try_lock() {
+        let began = BootClock.now();
+        let mut locked = file.try_lock();
+        // A reader that asks `is_locked` holds a shared lock for a moment. That is not a writer.
+        while matches!(locked, Err(fs::TryLockError::WouldBlock))
+            && BootClock.now().since(began) < PROBE_WAIT_MAX
+            && matches!(self.is_locked(), Ok(false))
+        {
+            std::thread::yield_now();
+            locked = file.try_lock();
+        }
+        match locked {
             Ok(()) => Ok(Box::new(FsLock { _file: file })),
             Err(fs::TryLockError::WouldBlock) => Err(Error::Locked {
                 path: self.dir.clone(),

@@ -21,8 +21,8 @@ const TARGETS: [(&str, Target); 8] = [
     ("table_apply", entries::table_apply::check),
 ];
 
-/// The target of what the command reads; `cli/tests/command/corpus.rs` replays it.
-const OF_THE_COMMAND: &str = "scenario";
+/// The targets of the command's readers; `cli/tests/command/corpus.rs` replays them.
+const OF_THE_COMMAND: [&str; 4] = ["broker_conf", "event_files", "load_files", "scenario"];
 
 /// More than this is no corpus to commit, in bytes.
 const CORPUS_BYTES_MAX: usize = 512 << 10;
@@ -107,7 +107,7 @@ fn table_apply() {
 /// The names of all targets, in order.
 fn all() -> Vec<&'static str> {
     let mut names: Vec<_> = TARGETS.iter().map(|(name, _)| *name).collect();
-    names.push(OF_THE_COMMAND);
+    names.extend(OF_THE_COMMAND);
     names.sort_unstable();
     names
 }

@@ -90,7 +90,7 @@ fn an_owned_record_names_a_broker() {
 /// The page on importing shows each table as it is.
 #[test]
 fn the_page_on_importing_shows_the_tables() {
-    let page = read(Path::new(env!("CARGO_MANIFEST_DIR")), "docs/import.md");
+    let page = read(Path::new(env!("CARGO_MANIFEST_DIR")), "docs/pulsar.md");
     for rules in [
         PULSAR_SYSTEM_TOPIC,
         PULSAR_METADATA_STORE,

@@ -2,6 +2,8 @@
 
 mod keys;
 mod parse;
+mod properties;
+mod yaml;
 
 use crate::Error;
 use crate::change::change;
@@ -26,8 +28,8 @@ const BY_DEFAULT_MAX: usize = 5;
 /// The file with the settings of the brokers.
 #[derive(Debug, Args)]
 pub(crate) struct BrokerConfFlag {
-    /// Take the strategy and its settings from this broker.conf of Apache Pulsar; docs/inputs.md
-    /// says how to save it
+    /// Read the strategy and its settings from a Pulsar broker's configuration: broker.conf, the
+    /// runtime config, a compose file or Helm values (see docs/pulsar.md)
     #[arg(long, value_name = "FILE")]
     broker_conf: Option<PathBuf>,
 }
@@ -57,11 +59,16 @@ impl BrokerConfFlag {
 
 impl BrokerConf {
     fn read(path: &Path) -> Result<Self, Error> {
+        Self::parse(path, &read_text(path)?)
+    }
+
+    /// Parses the content of a file.
+    pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, Error> {
         let refuse = |reason| Error::NoBrokerConf {
             path: path.to_owned(),
             reason,
         };
-        let keys = parse(&read_text(path)?).map_err(refuse)?;
+        let keys = parse(text).map_err(refuse)?;
         if !keys.keys().any(|key| is_about_load(key)) {
             return Err(refuse(
                 "it has no key that begins with loadBalancer".to_owned(),
@@ -92,11 +99,15 @@ impl BrokerConf {
         Some(class.rsplit('.').next().unwrap_or(class))
     }
 
+    fn is_extensible(&self) -> bool {
+        self.class("loadManagerClassName") == Some("ExtensibleLoadManagerImpl")
+    }
+
     /// The strategy that the brokers shed by. Without a key it is that of Apache Pulsar 5.
     pub(crate) fn strategy(&self) -> Result<Strategy, Error> {
         let named = self.class("loadBalancerLoadSheddingStrategy");
-        if self.class("loadManagerClassName") == Some("ExtensibleLoadManagerImpl") {
-            // It falls back on this one if the key names a strategy of the other manager.
+        if self.is_extensible() {
+            // It falls back to this one if the key names a strategy of the modular manager.
             return Ok(Strategy::Transfer);
         }
         Ok(match named {
@@ -138,7 +149,9 @@ impl BrokerConf {
         keys.iter().try_fold(settings, |settings, key| {
             let old = key.old_name.and_then(|name| Some((name, self.get(name)?)));
             let new = self.get(key.name).map(|value| (key.name, value));
-            let Some((name, value)) = new.or(old) else {
+            // Brokers prefer the new key only if it differs from its default (PIP-357).
+            let changed = new.filter(|(name, value)| !is_default(name, value));
+            let Some((name, value)) = changed.or(old).or(new) else {
                 return Ok(settings);
             };
             let setting = format!("{prefix}{}", key.setting);
@@ -171,8 +184,14 @@ impl BrokerConf {
 
     /// The placement of the brokers.
     pub(crate) fn placement(&self) -> Option<PlacementKind> {
-        Some(match self.class("loadBalancerLoadPlacementStrategy")? {
-            "AvgShedder" => PlacementKind::Avg,
+        let named = self.class("loadBalancerLoadPlacementStrategy")?;
+        if self.is_extensible() {
+            // The key belongs to the modular manager.
+            return Some(default_placement(Strategy::Transfer));
+        }
+        Some(match named {
+            // Beside another shedder, Pulsar 5 falls back to that shedder's usual placement.
+            "AvgShedder" => default_placement(self.strategy().ok()?),
             "LeastLongTermMessageRate" => PlacementKind::LeastLongTermMessageRate,
             "LeastResourceUsageWithWeight" => PlacementKind::LeastResourceUsage,
             "RoundRobinBrokerSelector" => PlacementKind::RoundRobin,
@@ -210,9 +229,29 @@ impl BrokerConf {
         }
     }
 
+    /// `AvgShedder` works only if it both sheds and places.
+    fn mismatch(&self) -> Option<String> {
+        let placement = self.class("loadBalancerLoadPlacementStrategy")?;
+        let shedder = self.class("loadBalancerLoadSheddingStrategy");
+        let shedder = shedder.unwrap_or("AvgShedder");
+        let consequence = match (shedder == "AvgShedder", placement == "AvgShedder") {
+            _ if self.is_extensible() => return None,
+            (false, true) => {
+                "brokers up to 4.x reject this pair, and 5.0 places by LeastLongTermMessageRate"
+            }
+            (true, false) => "brokers then ignore the destinations that AvgShedder chooses",
+            _ => return None,
+        };
+        Some(format!(
+            "{}: loadBalancerLoadPlacementStrategy is {placement}, but the shedder is {shedder}: \
+             {consequence}",
+            self.path.display()
+        ))
+    }
+
     fn warnings(&self) -> Vec<String> {
         let file = self.path.display();
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(self.mismatch());
         for name in ["loadBalancerEnabled", "loadBalancerSheddingEnabled"] {
             if self
                 .get(name)
@@ -226,8 +265,8 @@ impl BrokerConf {
         let about_load = self.keys.iter().filter(|(name, _)| is_about_load(name));
         for (name, value) in about_load {
             if !all().any(|known| known == name) {
-                let close =
-                    closest(name).map_or_else(String::new, |close| format!("; there is {close}"));
+                let close = closest(name)
+                    .map_or_else(String::new, |close| format!("; did you mean {close}?"));
                 warnings.push(format!("{file}: Apache Pulsar has no key {name}{close}"));
             } else if !used.contains(name.as_str()) {
                 let list = if is_default(name, value) {
@@ -248,9 +287,32 @@ impl BrokerConf {
             names += &format!("{and}{} keys with their defaults", by_default.len());
         }
         if !names.is_empty() {
-            warnings.push(format!("{file}: this changes nothing here: {names}"));
+            warnings.push(format!(
+                "{file}: these settings have no effect on this command: {names}"
+            ));
         }
         warnings
+    }
+}
+
+/// The class of a strategy in Apache Pulsar; none if it has no such strategy.
+pub(crate) const fn pulsar_class(strategy: Strategy) -> Option<&'static str> {
+    Some(match strategy {
+        Strategy::Avg => "AvgShedder",
+        Strategy::Threshold => "ThresholdShedder",
+        Strategy::Overload => "OverloadShedder",
+        Strategy::Uniform => "UniformLoadShedder",
+        Strategy::Transfer => "TransferShedder",
+        _ => return None,
+    })
+}
+
+/// The placement that Apache Pulsar uses beside a strategy unless another is configured.
+pub(crate) const fn default_placement(strategy: Strategy) -> PlacementKind {
+    match strategy {
+        Strategy::Avg => PlacementKind::Avg,
+        Strategy::Transfer => PlacementKind::LeastResourceUsageReported,
+        _ => PlacementKind::LeastLongTermMessageRate,
     }
 }
 
@@ -259,12 +321,18 @@ pub(crate) fn as_keys(
     strategy: Strategy,
     settings: &BTreeMap<&'static str, f64>,
 ) -> Option<BTreeMap<&'static str, String>> {
-    if strategy == Strategy::Global {
-        return None;
+    pulsar_class(strategy)?;
+    let mut keys = BTreeMap::new();
+    for key in of_strategy(strategy) {
+        let Some(value) = settings.get(key.setting).map(|value| key.to_conf(*value)) else {
+            continue;
+        };
+        // The new key at its default would lose against a deprecated key in the file.
+        let deprecated = key.old_name.filter(|_| is_default(key.name, &value));
+        keys.extend(deprecated.map(|name| (name, value.clone())));
+        keys.insert(key.name, value);
     }
-    let keys = of_strategy(strategy).iter();
-    let keys = keys.filter_map(|key| Some((key.name, key.to_conf(*settings.get(key.setting)?))));
-    Some(keys.collect())
+    Some(keys)
 }
 
 /// The key that was probably meant.
@@ -332,6 +400,21 @@ mod tests {
         assert_eq!(uniform["messages_percent"], json!(0.0));
         assert_eq!(uniform["unload_ratio_max"], json!(0.5));
         assert_eq!(conf.splits().unwrap().sessions_max, u64::MAX);
+    }
+
+    #[test]
+    fn the_deprecated_weight_counts_unless_the_new_one_is_changed() {
+        for (new, old, expected) in [("1.0", "0", 0.0), ("0.5", "0", 0.5), ("0.5", "1.0", 0.5)] {
+            let conf = conf(&format!(
+                "loadBalancerBandwidthOutResourceWeight={new}\n\
+                 loadBalancerBandwithOutResourceWeight={old}"
+            ));
+            let settings = serde_json::to_value(conf.settings(Strategy::Avg, Mode::Safe).unwrap());
+            assert_eq!(settings.unwrap()["weights"]["bandwidth_out"], expected);
+        }
+        let back_to_default = BTreeMap::from([("weights.bandwidth_out", 1.0)]);
+        let keys = as_keys(Strategy::Avg, &back_to_default).unwrap();
+        assert_eq!(keys["loadBalancerBandwithOutResourceWeight"], "1");
     }
 
     #[test]

@@ -1,49 +1,70 @@
-//! Reads the keys of a `broker.conf`: properties of Java, or the JSON that `pulsar-admin` prints.
+//! Reads broker settings in the forms that operators have: a `broker.conf`, the output of
+//! `pulsar-admin`, the JSON of the REST API, and YAML.
 
-use crate::json::explain;
-use serde_json::{Map, Value};
+use super::properties::properties;
+use super::yaml;
+use crate::json::{Budget, explain};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// How a container's environment names the keys.
+/// The prefix with which a container's environment adds a key to `broker.conf`.
 const ENVIRONMENT: &str = "PULSAR_PREFIX_";
 
-/// Reads all keys with their values. The last value of a key counts.
+/// The largest settings file, in bytes. A complete `broker.conf` has about 100 KiB.
+const BYTES_MAX: usize = 4 << 20;
+
+/// Reads all keys with their values.
 pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
-    if text.trim_start().starts_with('{') {
-        let keys: Map<String, Value> =
-            serde_json::from_str(text).map_err(|error| explain(&error, text))?;
-        let keys = keys.into_iter().map(|(key, value)| match value {
-            Value::String(value) => (key, value),
-            value => (key, value.to_string()),
-        });
-        return Ok(keys.collect());
+    if text.len() > BYTES_MAX {
+        return Err(format!("it is larger than {} MiB", BYTES_MAX >> 20));
     }
-    let mut keys = BTreeMap::new();
-    let mut lines = text.lines();
-    while let Some(line) = lines.next() {
-        let line = line.trim_start();
-        if line.starts_with(['#', '!']) {
-            continue;
-        }
-        let mut whole = line.to_owned();
-        while whole.ends_with('\\')
-            && let Some(next) = lines.next()
-        {
-            whole.pop();
-            whole.push_str(next.trim_start());
-        }
-        if let Some((key, value)) = whole.split_once(['=', ':']) {
-            let key = key.trim().trim_matches(QUOTES);
-            let key = key.strip_prefix(ENVIRONMENT).unwrap_or(key);
-            let value = value.trim().trim_matches(QUOTES);
-            keys.insert(key.to_owned(), value.to_owned());
-        }
+    let pairs = if text.trim_start().starts_with('{') {
+        Budget::default().check(text)?;
+        let json: Value = serde_json::from_str(text).map_err(|error| explain(&error, text))?;
+        // Compact JSON is YAML, and may be nested the same way, as in `kubectl get -o json`.
+        yaml::pairs(&json.to_string())?
+    } else if is_yaml(text) {
+        yaml::pairs(text)?
+    } else {
+        properties(text)
+    };
+    let (mut plain, mut prefixed) = (BTreeMap::new(), BTreeMap::new());
+    for (key, value) in pairs {
+        let value = without_java_wrapping(&value).to_owned();
+        match key.strip_prefix(ENVIRONMENT) {
+            Some(key) => prefixed.insert(key.to_owned(), value),
+            None => plain.insert(key, value),
+        };
     }
-    Ok(keys)
+    // The container's start script applies the prefixed variables last.
+    plain.append(&mut prefixed);
+    Ok(plain)
 }
 
-/// A ConfigMap of Kubernetes has its values in quotes.
-const QUOTES: [char; 2] = ['"', '\''];
+/// Whether the first line with content starts a YAML document, list or mapping.
+fn is_yaml(text: &str) -> bool {
+    let mut lines = text.lines().map(str::trim);
+    let first = lines.find(|line| !line.is_empty() && !line.starts_with(['#', '!']));
+    let word = first.and_then(|line| line.split_whitespace().next());
+    let starts = |word: &str| word == "---" || word == "-" || word.ends_with(':');
+    // Properties may use a colon too, and then mix it with `=`, which YAML cannot.
+    let assigns = |line: &str| {
+        let word = line.split_whitespace().next().unwrap_or_default();
+        line.starts_with(char::is_alphabetic) && word.contains('=')
+    };
+    word.is_some_and(starts) && !text.lines().any(assigns)
+}
+
+/// A value without what Java's `toString` adds to collections and optionals.
+fn without_java_wrapping(value: &str) -> &str {
+    let value = value.trim();
+    if matches!(value, "null" | "Optional.empty") {
+        return "";
+    }
+    let listed = value.strip_prefix("Optional").unwrap_or(value);
+    let inner = listed.strip_prefix('[').and_then(|of| of.strip_suffix(']'));
+    inner.unwrap_or(value)
+}
 
 #[cfg(test)]
 mod tests {
@@ -51,22 +72,46 @@ mod tests {
 
     #[test]
     fn the_same_keys_in_every_form() {
-        let expected = BTreeMap::from([
-            ("clusterName".to_owned(), "eu".to_owned()),
-            ("maxUnloadPercentage".to_owned(), "0.3".to_owned()),
-        ]);
         for text in [
             "# The cluster\nclusterName=eu\r\n\n  maxUnloadPercentage = 0.3 \n",
-            "clusterName: eu\nmaxUnloadPercentage: \"0.3\"\n",
+            "clusterName: eu\nmaxUnloadPercentage: \"0.3\" # less than half\n",
+            "clusterName: eu\nmaxUnloadPercentage=0.3\n",
             "clusterName=us\nclusterName=e\\\n   u\nmaxUnloadPercentage=0.3",
-            "PULSAR_PREFIX_clusterName=eu\nPULSAR_PREFIX_maxUnloadPercentage=0.3",
+            "PULSAR_PREFIX_clusterName=eu\nclusterName=us\nexport maxUnloadPercentage='0.3'",
+            "clusterName    eu\nmaxUnloadPercentage    Optional[0.3]\n",
             "{\"clusterName\": \"eu\", \"maxUnloadPercentage\": 0.3}",
+            "{\n\t\"data\": {\"clusterName\": \"eu\", \"maxUnloadPercentage\": \"0.3\"}}",
+            "- clusterName=eu\n- \"maxUnloadPercentage=0.3\"\n",
+            "x: &a 0.3\nclusterName: eu\nmaxUnloadPercentage: *a\n",
+            "data:\n  broker.conf: |\n    clusterName=eu\n    maxUnloadPercentage=0.3\n",
+            "env:\n- {value: eu, name: clusterName}\n- name: maxUnloadPercentage\n  value: '0.3'",
         ] {
-            assert_eq!(parse(text).as_ref(), Ok(&expected), "{text}");
+            let keys = parse(text).unwrap();
+            let found = ["clusterName", "maxUnloadPercentage"].map(|key| keys.get(key).cloned());
+            assert_eq!(found, [Some("eu".into()), Some("0.3".into())], "{text}");
         }
-        assert_eq!(
-            parse("{\"a\""),
-            Err("it is incomplete: it ends in line 1".to_owned())
-        );
+    }
+
+    #[test]
+    fn collections_and_optionals_lose_their_java_form() {
+        let keys = parse("a    [x/y, x/z]\nb    []\nc    Optional.empty\nd    null\n").unwrap();
+        assert_eq!(Vec::from_iter(keys.values()), ["x/y, x/z", "", "", ""]);
+        assert_eq!(parse("a: [x/y, x/z]").unwrap()["a"], "x/y,x/z");
+    }
+
+    #[test]
+    fn broken_and_ambiguous_files_are_refused() {
+        for (text, says) in [
+            ("{\"a\"", "it is incomplete: it ends in line 1"),
+            ("a:\n  b: \"c\n", "line 2: invalid YAML"),
+            (
+                "a:\n  minUnloadMessage: 1\nb:\n  minUnloadMessage: 2\n",
+                "minUnloadMessage is both 1 and 2",
+            ),
+            (&"- ".repeat(100), "it is nested more than 64 levels deep"),
+        ] {
+            let reason = parse(text).unwrap_err();
+            assert!(reason.starts_with(says), "{text}: {reason}");
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! `deedbook export pulsar`: a log as ownership events of Apache Pulsar.
 
 use crate::printer::Printer;
-use crate::text::count;
+use crate::text::{count, one_line};
 use crate::{Error, Status, interrupt};
 use clap::{Args, Subcommand};
 use deedbook::log::file::FileLog;
@@ -177,7 +177,7 @@ impl fmt::Display for Output {
         writeln!(
             f,
             "{}: {} ({}, {} by force) from position {} to before {}; {} rejected and omitted",
-            self.file,
+            one_line(&self.file),
             count(self.events, "event"),
             count(self.removals, "removal"),
             self.forced,

@@ -1,8 +1,11 @@
 //! The load reports in one file, in whichever form they were saved.
 
-use crate::json::explain;
+use super::size::Size;
+use crate::json::{Budget, explain};
 use crate::messages::{Message, is_log, messages};
-use deedbook::pulsar::reports::{Error as ReportError, LoadTopics, ReadError, Reading, read};
+use deedbook::pulsar::reports::{
+    BROKERS_MAX, Error as ReportError, LoadTopics, ReadError, Reading, read,
+};
 use flate2::read::MultiGzDecoder;
 use serde_json::{Map, Value, json};
 use std::borrow::Cow;
@@ -35,9 +38,8 @@ pub fn parse_report(json: &[u8]) -> Result<Reading, ReadError<serde_json::Error>
 /// # Errors
 ///
 /// The reason why the file has no reports, or why one of them is unusable.
-pub(super) fn parse_reports(bytes: &[u8], topics: &mut LoadTopics) -> Result<Vec<Reading>, String> {
-    let text = decode(bytes)?;
-    if let Some(messages) = messages(&text) {
+pub(super) fn parse_reports(text: &str, topics: &mut LoadTopics) -> Result<Vec<Reading>, String> {
+    if let Some(messages) = messages(text) {
         return add_messages(messages, topics).map(|()| Vec::new());
     }
     // Most files have a single report, which needs no copy.
@@ -45,11 +47,11 @@ pub(super) fn parse_reports(bytes: &[u8], topics: &mut LoadTopics) -> Result<Vec
         Ok(reading) => return Ok(vec![reading]),
         Err(error) => error,
     };
-    let Some(values) = values(&text) else {
-        return Err(reason(&error, &text));
+    let Some(values) = values(text)? else {
+        return Err(reason(&error, text));
     };
     if values.is_empty() {
-        return Err(reason(&error, &text));
+        return Err(reason(&error, text));
     }
     let mut reports = Vec::new();
     for value in values {
@@ -72,17 +74,25 @@ pub(super) fn parse_reports(bytes: &[u8], topics: &mut LoadTopics) -> Result<Vec
             return Ok(Vec::new());
         }
     }
+    if reports.len() > BROKERS_MAX {
+        return Err(ReportError::TooManyBrokers { max: BROKERS_MAX }.to_string());
+    }
     let is_one = text.trim_start().starts_with('{') && reports.len() == 1;
     let numbered = (1..).zip(&reports);
     let readings = numbered.map(|(number, report)| {
         read(report).map_err(|later| match &error {
             // Only this error knows the line.
-            ReadError::Format(first) if is_one && first.is_data() => explain(first, &text),
+            ReadError::Format(first) if is_one && first.is_data() => explain(first, text),
             _ if reports.len() == 1 => reason(&later, ""),
             _ => format!("report {number}: {}", reason(&later, "")),
         })
     });
-    let readings: Vec<_> = readings.collect::<Result<_, _>>()?;
+    let mut size = Size::default();
+    let readings = readings.map(|reading| {
+        let reading = reading?;
+        size.add(&reading).map(|()| reading)
+    });
+    let readings: Vec<_> = readings.collect::<Result<_, String>>()?;
     if readings.is_empty() {
         return Err("it has no load report".to_owned());
     }
@@ -93,7 +103,7 @@ fn reason(error: &ReadError<serde_json::Error>, text: &str) -> String {
     match error {
         ReadError::Format(error) => explain(error, text),
         ReadError::Report(ReportError::NoBundles) => {
-            format!("{error}; docs/inputs.md says how to save both topics")
+            format!("{error}; docs/pulsar.md says how to save both topics")
         }
         other => other.to_string(),
     }
@@ -146,11 +156,12 @@ fn as_message(value: &Value) -> Option<Message> {
 
 /// The text of a file, unpacked if necessary.
 pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
+    let mebibytes = REPORT_BYTES_MAX >> 20;
     if bytes.starts_with(b"PK\x03\x04") {
         return Err("it is a zip archive; unpack it first".to_owned());
     }
     if !bytes.starts_with(b"\x1f\x8b") {
-        return Ok(without_code_fence(in_lines(text_of(bytes))));
+        return Ok(without_code_fence(in_lines(checked_text(bytes)?)));
     }
     let mut unpacked = Vec::new();
     let mut packed = MultiGzDecoder::new(bytes).take(REPORT_BYTES_MAX + 1);
@@ -158,10 +169,21 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
         .read_to_end(&mut unpacked)
         .map_err(|error| format!("it cannot be unpacked: {error}"))?;
     if unpacked.len() as u64 > REPORT_BYTES_MAX {
-        let mebibytes = REPORT_BYTES_MAX >> 20;
         return Err(format!("it is larger than {mebibytes} MiB when unpacked"));
     }
-    Ok(Cow::Owned(in_lines(text_of(&unpacked)).into_owned()))
+    Ok(Cow::Owned(in_lines(checked_text(&unpacked)?).into_owned()))
+}
+
+/// The text of these bytes. Each invalid byte takes three when it is replaced.
+fn checked_text(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
+    let text = text_of(bytes);
+    if text.len() as u64 > REPORT_BYTES_MAX {
+        return Err(format!(
+            "it is larger than {} MiB as UTF-8",
+            REPORT_BYTES_MAX >> 20
+        ));
+    }
+    Ok(text)
 }
 
 /// The text with line ends as usual. Some spreadsheets and old editors write `\r` alone.
@@ -201,21 +223,30 @@ fn text_of(bytes: &[u8]) -> Cow<'_, str> {
 
 /// The JSON values of a text; none if it is no JSON. JSON5 allows what people and Python write:
 /// `NaN`, comments, and commas at the end of a list.
-fn values(text: &str) -> Option<Vec<Value>> {
-    let strict = serde_json::Deserializer::from_str(text).into_iter();
-    if let Ok(values) = strict.collect() {
-        return Some(values);
+///
+/// # Errors
+///
+/// The text exceeds a limit of [`Budget`].
+fn values(text: &str) -> Result<Option<Vec<Value>>, String> {
+    if let Some(values) = strict_values(text)? {
+        return Ok(Some(values));
     }
-    if let Ok(value) = json5::from_str(text) {
-        return Some(vec![value]);
+    if let Some(value) = Budget::default().json5(text)? {
+        return Ok(Some(vec![value]));
     }
+    let mut budget = Budget::default();
     let lines = text.lines().filter(|line| !line.trim().is_empty());
-    if let Some(values) = lines.map(|line| json5::from_str(line).ok()).collect() {
-        return Some(values);
+    let lines: Result<Option<_>, _> = lines.map(|line| budget.json5(line)).collect();
+    match lines? {
+        Some(values) => Ok(Some(values)),
+        None => strict_values(&without_log(text)),
     }
-    let text = without_log(text);
-    let values = serde_json::Deserializer::from_str(&text).into_iter();
-    values.collect::<Result<Vec<_>, _>>().ok()
+}
+
+fn strict_values(text: &str) -> Result<Option<Vec<Value>>, String> {
+    Budget::default().check(text)?;
+    let values = serde_json::Deserializer::from_str(text).into_iter();
+    Ok(values.collect::<Result<_, _>>().ok())
 }
 
 /// The text from its first JSON object on, without the log of the tool that printed it.
@@ -223,7 +254,7 @@ fn values(text: &str) -> Option<Vec<Value>> {
 fn without_log(text: &str) -> String {
     let lines = text.lines().skip_while(|line| !line.starts_with('{'));
     let lines = lines.filter(|line| !is_log(line));
-    lines.collect::<Vec<_>>().join("\n")
+    lines.flat_map(|line| [line, "\n"]).collect()
 }
 
 /// The reports or messages in an object that has one for each broker. Any other object is a report

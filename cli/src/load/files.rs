@@ -32,7 +32,7 @@ impl Kind {
         let name = name.to_string_lossy().to_lowercase();
         let name = name.strip_suffix(".gz").unwrap_or(&name);
         match name.rsplit_once('.').map(|(_, ending)| ending) {
-            Some("json" | "jsonl" | "ndjson") => Self::Report,
+            Some("json" | "jsonl" | "ndjson" | "prom") => Self::Report,
             Some("bak" | "old" | "orig" | "part" | "swp" | "tmp") => Self::Backup,
             _ if name.ends_with('~') => Self::Backup,
             _ => Self::Unknown,

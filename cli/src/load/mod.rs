@@ -2,6 +2,8 @@
 
 mod content;
 mod files;
+mod scrape;
+mod size;
 
 pub use content::{REPORT_BYTES_MAX, parse_report};
 pub(crate) use files::moments;
@@ -17,6 +19,8 @@ use deedbook::pulsar::reports::{
     BROKERS_MAX, Issue, LoadTopics, Note, PublishedLoad, Reading, merge,
 };
 use files::{Kind, Listing, read_bytes};
+use scrape::{Scrapes, is_scrape};
+use size::Size;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -72,8 +76,12 @@ impl Reports {
 
 /// Reads a text that people write, as they and their editors save it.
 pub(crate) fn read_text(path: &Path) -> Result<String, Error> {
-    let bytes = read_bytes(path)?;
-    let text = decode(&bytes).map_err(|reason| Error::Unreadable {
+    as_text(path, &read_bytes(path)?)
+}
+
+/// The same for the content of a file.
+pub(crate) fn as_text(path: &Path, bytes: &[u8]) -> Result<String, Error> {
+    let text = decode(bytes).map_err(|reason| Error::Unreadable {
         path: path.to_owned(),
         source: io::Error::other(reason),
     })?;
@@ -99,11 +107,20 @@ pub(crate) fn read_reports(paths: &[PathBuf], others: &[&Path]) -> Result<Report
     collector.finish()
 }
 
+/// Reads the load in the content of one file.
+pub(crate) fn reports_in(path: &Path, bytes: &[u8]) -> Result<Reports, Error> {
+    let mut collector = Collector::default();
+    collector.add(path, bytes)?;
+    collector.finish()
+}
+
 #[derive(Debug, Default)]
 struct Collector {
     readings: Vec<Reading>,
     /// The messages of the topics in which some brokers publish their load.
     topics: LoadTopics,
+    scrapes: Scrapes,
+    size: Size,
     warnings: Vec<String>,
     /// The files that report a broker.
     files: BTreeMap<BrokerId, Vec<String>>,
@@ -136,6 +153,7 @@ impl Collector {
                 }
                 Kind::Unknown => match self.add_file(&file) {
                     Ok(()) => is_read = true,
+                    Err(error @ Error::NoLoadInput(_)) => return Err(error),
                     Err(Error::NoReport { reason, .. }) => self.skip(&file, &reason),
                     Err(Error::Unreadable { source, .. }) => self.skip(&file, &source.to_string()),
                     Err(error) => self.skip(&file, &error.to_string()),
@@ -156,12 +174,20 @@ impl Collector {
     }
 
     fn add_file(&mut self, path: &Path) -> Result<(), Error> {
-        let readings = parse_reports(&read_bytes(path)?, &mut self.topics);
+        self.add(path, &read_bytes(path)?)
+    }
+
+    fn add(&mut self, path: &Path, bytes: &[u8]) -> Result<(), Error> {
+        let readings = decode(bytes).and_then(|text| match is_scrape(&text) {
+            true => self.scrapes.read(&text, path),
+            false => parse_reports(&text, &mut self.topics),
+        });
         let readings = readings.map_err(|reason| Error::NoReport {
             path: path.to_owned(),
             reason,
         })?;
         for reading in readings {
+            self.size.add(&reading).map_err(Error::NoLoadInput)?;
             let files = self.files.entry(reading.report.broker.clone()).or_default();
             files.push(path.display().to_string());
             self.readings.push(reading);
@@ -214,6 +240,9 @@ impl Collector {
 
     fn finish(mut self) -> Result<Reports, Error> {
         let smoothed = self.add_topics()?;
+        let of_scrapes = std::mem::take(&mut self.scrapes).finish();
+        let refuse = |reason| Error::NoLoadInput(format!("cannot use the scrapes: {reason}"));
+        self.warnings.extend(of_scrapes.map_err(refuse)?);
         let repeated = self.files.iter().filter(|(_, files)| files.len() > 1);
         let repeated = repeated.map(|(broker, files)| {
             let mut names: Vec<&str> = files.iter().map(String::as_str).collect();

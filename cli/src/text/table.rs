@@ -1,7 +1,8 @@
 //! Tables for people, with one row a line for other programs.
 
-use super::{WIDTH_MAX, terminal_width, wrap};
+use super::{WIDTH_MAX, one_line, terminal_width, wrap};
 use comfy_table::{CellAlignment, ColumnConstraint, LineStyle, Table, Width, presets};
+use std::borrow::Cow;
 
 /// What stands beside the text of a column: its padding and the gap to the next one.
 const GAP: usize = 3;
@@ -35,7 +36,13 @@ struct Need {
 /// between words. One that is too narrow for the names and numbers gets fewer numbers, or a
 /// paragraph for each row. Names are never broken.
 pub(crate) fn table(columns: &[Column<'_>], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    arrange(columns, &Vec::from_iter(rows), terminal_width())
+    let mut rows = Vec::from_iter(rows);
+    for cell in rows.iter_mut().flatten() {
+        if let Cow::Owned(escaped) = one_line(cell) {
+            *cell = escaped;
+        }
+    }
+    arrange(columns, &rows, terminal_width())
 }
 
 fn arrange(columns: &[Column<'_>], rows: &[Vec<String>], terminal: Option<usize>) -> String {

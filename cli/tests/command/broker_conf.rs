@@ -62,9 +62,10 @@ fn unknown_and_unused_keys_are_told() {
         .code(0)
         .stderr_eq(format!(
             "warning: {path} has loadBalancerSheddingEnabled=false: the brokers shed nothing\n\
-             warning: {path}: Apache Pulsar has no key loadBalancerAvgShederLowThreshold; there is \
-             loadBalancerAvgShedderLowThreshold\n\
-             warning: {path}: this changes nothing here: loadBalancerAvgShedderHighThreshold\n"
+             warning: {path}: Apache Pulsar has no key loadBalancerAvgShederLowThreshold; \
+             did you mean loadBalancerAvgShedderLowThreshold?\n\
+             warning: {path}: these settings have no effect on this command: \
+             loadBalancerAvgShedderHighThreshold\n"
         ));
 }
 
@@ -87,7 +88,7 @@ fn an_unusable_file_is_an_error_that_names_the_key() {
     ] {
         let (_folder, path) = conf(text);
         let expected =
-            format!("error: {path} cannot be used as a broker.conf: {says}; see docs/inputs.md\n");
+            format!("error: {path} cannot be used as a broker.conf: {says}; see docs/pulsar.md\n");
         deedbook()
             .args(["plan", &sample("scale-out"), "--broker-conf", &path])
             .assert()
@@ -110,10 +111,13 @@ fn simulations_follow_the_file_and_tuning_answers_in_its_keys() {
         let output = run.assert().get_output().stdout.clone();
         serde_json::from_slice::<Value>(&output).unwrap()
     };
-    // After ten quiet rounds the scenario ends, before the strategy acts.
-    assert_eq!(run(&["simulate", &reports])["moves"], 0);
-    let flags = ["--tries", "12", "--seeds", "1", "--held-back", "1"];
+    // Ten quiet rounds do not end the run while the strategy is counting.
+    let simulated = run(&["simulate", &reports]);
+    assert!(simulated["moves"].as_u64() > Some(0));
+    assert!(simulated["rounds"].as_array().unwrap().len() > 40);
+    let flags = ["--tries", "12", "--seeds", "1", "--held-back", "2"];
     let tuned = run(&[&["tune", &reports][..], &flags].concat());
+    assert_eq!(tuned["mode"], "reference");
     let (best, keys) = (&tuned["best"], &tuned["broker_conf"]);
     // Only fewer hits help, of one kind or the other.
     let hits = ["low", "high"].map(|kind| best[format!("{kind}_hits")].as_f64());
@@ -129,4 +133,44 @@ fn simulations_follow_the_file_and_tuning_answers_in_its_keys() {
         keys.as_object().unwrap().len(),
         best.as_object().unwrap().len()
     );
+}
+
+#[test]
+fn an_excluded_namespace_stays_in_every_form_of_the_settings() {
+    let key = "loadBalancerSheddingExcludedNamespaces";
+    let reports = sample("scale-out");
+    assert!(!moved(&plan(&reports, &[])).is_empty());
+    for text in [
+        format!("{key}=a/b,acme/orders"),
+        format!("tlsCiphers    []\n{key}    [a/b, acme/orders]\n"),
+        format!("{{\"{key}\":\"[acme/orders, a/b]\"}}"),
+        format!("services:\n  broker:\n    environment:\n      - {key}=acme/orders # busy\n"),
+        format!("broker:\n  configData:\n    PULSAR_PREFIX_{key}: \"acme/orders\" # busy\n"),
+        format!("spec:\n  env:\n    - name: {key}\n      value: acme/orders\n"),
+    ] {
+        let (_folder, path) = conf(&text);
+        let plan = plan(&reports, &["--broker-conf", &path]);
+        assert_eq!(moved(&plan), [""; 0], "{text}");
+    }
+}
+
+#[test]
+fn avg_shedder_for_only_one_of_shedding_and_placement_is_a_warning() {
+    for (shedder, placement, says) in [
+        ("OverloadShedder", "AvgShedder", Some("reject this pair")),
+        (
+            "AvgShedder",
+            "LeastLongTermMessageRate",
+            Some("ignore the destinations"),
+        ),
+        ("AvgShedder", "AvgShedder", None),
+        ("ThresholdShedder", "LeastLongTermMessageRate", None),
+    ] {
+        let text = format!("{SHEDDING}.{shedder}\nloadBalancerLoadPlacementStrategy=a.{placement}");
+        let (_folder, path) = conf(&text);
+        let run = deedbook().args(["plan", &sample("scale-out"), "--broker-conf", &path]);
+        let said = String::from_utf8(run.output().unwrap().stderr).unwrap();
+        assert!(said.contains(says.unwrap_or("")), "{said}");
+        assert_eq!(said.is_empty(), says.is_none(), "{said}");
+    }
 }

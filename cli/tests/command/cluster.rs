@@ -418,3 +418,27 @@ fn top_shows_a_death_while_it_runs() {
     drop(worst);
     assert_eq!(child.wait().unwrap().code(), Some(0));
 }
+
+#[test]
+fn a_log_that_no_process_has_open_serves_nothing() {
+    let mut day = Day::new();
+    let broker = day.join("a:1");
+    let create = Body::CreateNamespace {
+        namespace: "t/n".parse().unwrap(),
+        cuts: Cuts::new(vec![0x8000_0000]).ok(),
+        applied: Position::ZERO,
+    };
+    let created = day.write(0, &broker, None, create);
+    day.give(1, (&broker, None), LOWER, created, &broker);
+    let dir = day.dir();
+    let said = |args: &[&str]| {
+        let output = deedbook().args(["cluster", &dir]).args(args).output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    assert!(said(&["who", LOWER]).starts_with("a:1 serves"));
+    // As after a crash, the log does not record the end of the session.
+    drop(day.log);
+    assert!(said(&[]).starts_with("Nothing is served: 0 brokers"));
+    assert!(said(&["who", LOWER]).starts_with("No broker serves"));
+    deedbook().args(["cluster", &dir]).assert().code(1);
+}

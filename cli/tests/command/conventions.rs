@@ -92,8 +92,8 @@ fn an_unusable_folder_is_an_error_of_one_line() {
         .code(2)
         .stdout_eq("")
         .stderr_eq(
-            "error: Cargo.toml is no load report: line 1: expected a load report, found a list; \
-             correct [..]\n",
+            "error: Cargo.toml is not a load report: line 1: expected a load report, found a list; \
+             fix [..]\n",
         );
 }
 

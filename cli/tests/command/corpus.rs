@@ -1,22 +1,48 @@
-//! Replays the corpus of the fuzzer for scenario files.
+//! Replays the fuzz corpus of the command's readers.
 
 use super::root;
 use std::fs;
 use std::path::PathBuf;
 
+#[path = "../../../tests/corpus/entries/broker_conf.rs"]
+mod broker_conf;
+#[path = "../../../tests/corpus/entries/event_files.rs"]
+mod event_files;
+#[path = "../../../tests/corpus/entries/load_files.rs"]
+mod load_files;
 #[path = "../../../tests/corpus/entries/scenario.rs"]
 mod scenario;
 
-#[test]
-fn scenario_files() {
-    let folder = root().join("fuzz/corpus/scenario");
-    let files = fs::read_dir(folder).unwrap();
+fn replay(target: &str, check: fn(&[u8])) {
+    let files = fs::read_dir(root().join("fuzz/corpus").join(target)).unwrap();
     let mut files: Vec<PathBuf> = files.map(|file| file.unwrap().path()).collect();
     files.sort();
     assert!(!files.is_empty(), "there is no corpus");
     for file in files {
-        let name = file.display();
-        println!("cargo fuzz run --sanitizer none scenario {name}");
-        scenario::check(&fs::read(&file).unwrap());
+        println!(
+            "cargo fuzz run --sanitizer none {target} {}",
+            file.display()
+        );
+        check(&fs::read(&file).unwrap());
     }
+}
+
+#[test]
+fn broker_settings() {
+    replay("broker_conf", broker_conf::check);
+}
+
+#[test]
+fn files_of_events() {
+    replay("event_files", event_files::check);
+}
+
+#[test]
+fn files_of_load() {
+    replay("load_files", load_files::check);
+}
+
+#[test]
+fn scenario_files() {
+    replay("scenario", scenario::check);
 }

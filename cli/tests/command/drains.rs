@@ -118,7 +118,11 @@ fn without_another_broker_all_bundles_stay() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0])]);
     let found = plan(path(&cluster), &DRAIN);
     assert_eq!(found["drained"]["kept"].as_array().unwrap().len(), 2);
-    assert_eq!(found["verdict"], "Nothing moves. All brokers are drained.");
+    assert_eq!(
+        found["verdict"],
+        "Nothing moves. All brokers are drained. The drain is incomplete: it leaves 2 bundles on \
+         broker-1:8080 (pinned, or without a destination)."
+    );
 }
 
 #[test]

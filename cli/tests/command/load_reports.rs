@@ -274,10 +274,10 @@ fn an_unusable_file_is_an_error_in_the_words_of_its_author() {
         ("a.json.gz", b"\x1f\x8brest", "it cannot be unpacked: "),
     ] {
         let error = error_of(name, content);
-        let start = format!("error: ./{name} is no load report: {expected}");
+        let start = format!("error: ./{name} is not a load report: {expected}");
         assert!(error.starts_with(&start), "{error}\n{start}");
         assert!(
-            error.ends_with("; correct the file, or move it out of the folder\n"),
+            error.ends_with("; fix the file, or move it out of the directory\n"),
             "{error}"
         );
         assert_eq!(error.lines().count(), 1, "{error}");

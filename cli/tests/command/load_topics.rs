@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 const KEY: &str = "broker-1:8080";
 
 /// What the two brokers of `scale-out` would publish in the two topics.
-fn messages() -> [Vec<(String, Value)>; 2] {
+pub(crate) fn messages() -> [Vec<(String, Value)>; 2] {
     let mut topics = [Vec::new(), Vec::new()];
     for (broker, text) in (1..).zip(reports()) {
         let report: Value = serde_json::from_str(&text).unwrap();
@@ -41,7 +41,7 @@ fn messages() -> [Vec<(String, Value)>; 2] {
 }
 
 /// A topic as `pulsar-client consume` prints it, with a part of its log.
-fn consumed(messages: &[(String, Value)], begin: &str) -> String {
+pub(crate) fn consumed(messages: &[(String, Value)], begin: &str) -> String {
     let log = "2026-01-02T03:04:05,678+0000 [pulsar-client-io-1-3] INFO  o.a.p.Client - {a}\n";
     let messages = messages.iter().map(|(key, content)| {
         format!("----- got message -----\n{begin}key:[{key}], properties:[], content:{content}\n")
@@ -171,10 +171,10 @@ fn one_topic_alone_is_an_error_that_names_the_other() {
     let of_brokers = "error: the load of the brokers is missing; save its topic too and name both \
                       files: pulsar-client consume \
                       non-persistent://pulsar/system/loadbalancer-broker-load-data [..]\n";
-    let empty = "error: load.txt is no load report: it has no message; [..]\n";
-    let owners = "error: load.txt is no load report: message 1: it comes from neither of the \
+    let empty = "error: load.txt is not a load report: it has no message; [..]\n";
+    let owners = "error: load.txt is not a load report: message 1: it comes from neither of the \
                   topics with load; `deedbook import pulsar` reads that with the owners[..]\n";
-    let dumped = "error: load.txt is no load report: its messages have no keys, which name the \
+    let dumped = "error: load.txt is not a load report: its messages have no keys, which name the \
                   brokers; `pulsar-client consume` prints them[..]\n";
     let owner = (KEY.to_owned(), json!({"state": "Owned", "dstBroker": KEY}));
     let dump = "Message ID: 1:2\n|00000000| 7b 7d |{}|\n+---\n";

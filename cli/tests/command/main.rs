@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod admin_commands;
+mod advice;
 mod broker_conf;
 mod chaos;
 mod cluster;
@@ -14,6 +15,7 @@ mod generate;
 mod import_forms;
 mod imports;
 mod keys;
+mod limits;
 mod load_reports;
 mod load_topics;
 mod log;
@@ -24,9 +26,12 @@ mod plan_form;
 mod plan_rules;
 mod plan_samples;
 mod plan_strategies;
+#[cfg(unix)]
+mod pulsar_recipes;
 mod queue;
 mod rows;
 mod scenarios;
+mod scrapes;
 mod simulate;
 mod splits;
 #[cfg(unix)]

@@ -71,11 +71,11 @@ fn the_numbers_of_the_document_are_those_of_the_code() {
     let document = fs::read_to_string(root().join("docs/cli.md")).unwrap();
     let config = deedbook::planner::avg::Config::default();
     for expected in [
-        format!("`--low-threshold`, {}", config.low_threshold_points),
-        format!("`--high-threshold`, {}", config.high_threshold_points),
+        format!("`--low-threshold` ({})", config.low_threshold_points),
+        format!("`--high-threshold` ({})", config.high_threshold_points),
         format!("`--low-hits` ({})", config.low_hits),
         format!("`--high-hits` ({})", config.high_hits),
-        format!("`--max-unload-ratio`, {}", config.unload_ratio_max),
+        format!("`--max-unload-ratio` ({})", config.unload_ratio_max),
         format!("{} MiB", deedbook_cli::REPORT_BYTES_MAX >> 20),
     ] {
         assert!(document.contains(&expected), "docs/cli.md lacks {expected}");

@@ -251,7 +251,7 @@ fn settings_and_constraints_are_read_and_checked() {
     for (flags, expected) in [
         (
             ["--constraints", file],
-            "error: [..] is no file of constraints: unknown field[..]\n",
+            "error: [..] is not a valid constraints file: unknown field[..]\n",
         ),
         (
             ["--set", "fast=1"],

@@ -13,6 +13,10 @@ use std::time::Duration;
 /// The most brokers that a cluster may have.
 pub const BROKERS_MAX: usize = 10_000;
 
+/// The most bundles whose load is kept while the load of a cluster is read.
+#[doc(hidden)]
+pub const CLUSTER_BUNDLES_MAX: usize = 1_000_000;
+
 /// The reports of a cluster's brokers: one for each broker, and each bundle in one of them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterReports {

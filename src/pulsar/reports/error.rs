@@ -38,6 +38,18 @@ pub enum Error {
         /// The limit.
         max: usize,
     },
+    /// The reports together have too many values that were ignored or repaired.
+    #[error("the reports have more than {max} missing or invalid values")]
+    TooManyNotes {
+        /// The limit.
+        max: usize,
+    },
+    /// The brokers together report too many bundles.
+    #[error("the brokers report more than {max} bundles together")]
+    TooManyBundlesInCluster {
+        /// The limit.
+        max: usize,
+    },
 }
 
 /// Why a report cannot be read.

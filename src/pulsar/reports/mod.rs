@@ -22,7 +22,7 @@ mod to_planner;
 mod topics;
 
 pub use crate::planner::Traffic;
-pub use cluster::{BROKERS_MAX, ClusterReports, merge};
+pub use cluster::{BROKERS_MAX, CLUSTER_BUNDLES_MAX, ClusterReports, merge};
 pub use error::{Error, ReadError};
 pub use load_report::{BundleStats, LoadReport, Resources, Usage};
 pub use note::{Field, Issue, Note};

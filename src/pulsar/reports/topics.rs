@@ -1,5 +1,6 @@
 //! The load that brokers with the extensible load manager publish, message by message.
 
+use super::cluster::{BROKERS_MAX, CLUSTER_BUNDLES_MAX};
 use super::error::{Error, ReadError};
 use super::note::{Issue, Note};
 use super::raw::{Capped, RawReport, RawStats};
@@ -10,9 +11,11 @@ use crate::pulsar::spelling::read_bundle;
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 
-/// How many of its busiest bundles a broker publishes by default. If there are fewer, it has no
-/// others that may move.
+/// How many of its busiest bundles a broker publishes by default.
 const BUSIEST: usize = 10;
+
+/// How many bundles a broker may count and never publish: those of its heartbeat and SLA monitor.
+const OWN_MAX: u64 = 3;
 
 /// The load of a cluster whose brokers use Apache Pulsar's extensible load manager.
 ///
@@ -44,6 +47,8 @@ const BUSIEST: usize = 10;
 #[derive(Debug, Default)]
 pub struct LoadTopics {
     brokers: BTreeMap<BrokerId, Published>,
+    /// How many bundles the newest messages name together.
+    bundle_count: usize,
 }
 
 /// The newest messages of a broker.
@@ -83,7 +88,8 @@ impl LoadTopics {
     ///
     /// # Errors
     ///
-    /// [`ReadError`] if the key names no broker, or if the content is not that of such a message.
+    /// [`ReadError`] if the key names no broker, if the content is not that of such a message, or
+    /// if the cluster has more than [`BROKERS_MAX`] brokers or a million bundles.
     pub fn read<'de, D: Deserializer<'de>>(
         &mut self,
         key: &str,
@@ -93,8 +99,18 @@ impl LoadTopics {
         if !raw.published.is_of_broker && !raw.published.is_of_bundles {
             return Err(Error::NoReport.into());
         }
-        let broker = self.brokers.entry(broker_named(key)?).or_default();
+        let broker = broker_named(key)?;
+        if self.brokers.len() == BROKERS_MAX && !self.brokers.contains_key(&broker) {
+            return Err(Error::TooManyBrokers { max: BROKERS_MAX }.into());
+        }
+        let broker = self.brokers.entry(broker).or_default();
+        self.bundle_count -= broker.bundle_count();
         broker.add(raw);
+        self.bundle_count += broker.bundle_count();
+        if self.bundle_count > CLUSTER_BUNDLES_MAX {
+            let max = CLUSTER_BUNDLES_MAX;
+            return Err(Error::TooManyBundlesInCluster { max }.into());
+        }
         Ok(())
     }
 
@@ -108,7 +124,10 @@ impl LoadTopics {
         if let Some(broker) = self.brokers.get_mut(&broker_named(key)?) {
             match broker.last {
                 Some(Topic::Brokers) => broker.load = None,
-                Some(Topic::Bundles) => broker.bundles = None,
+                Some(Topic::Bundles) => {
+                    self.bundle_count -= broker.bundle_count();
+                    broker.bundles = None;
+                }
                 None => {}
             }
         }
@@ -126,13 +145,21 @@ impl LoadTopics {
     /// # Errors
     ///
     /// [`Error::TooManyBundles`] if a broker has more than
-    /// [`REPORT_BUNDLES_MAX`](super::REPORT_BUNDLES_MAX).
+    /// [`REPORT_BUNDLES_MAX`](super::REPORT_BUNDLES_MAX); [`Error::TooManyNotes`] if more than a
+    /// million values are missing or invalid.
     pub fn finish(self) -> Result<PublishedLoad, Error> {
         let mut all = PublishedLoad::default();
+        let (mut notes, max) = (0, CLUSTER_BUNDLES_MAX);
         for (broker, published) in self.brokers {
             let Published { load, bundles, .. } = published;
             match (load, bundles) {
-                (Some(load), bundles) => all.add(broker, load, bundles)?,
+                (Some(load), bundles) => {
+                    all.add(broker, load, bundles)?;
+                    notes += all.readings.last().map_or(0, |of| of.notes.len());
+                    if notes > max {
+                        return Err(Error::TooManyNotes { max });
+                    }
+                }
                 (None, Some(_)) => all.without_load.push(broker),
                 (None, None) => all.withdrawn.push(broker),
             }
@@ -142,12 +169,18 @@ impl LoadTopics {
 }
 
 impl Published {
+    fn bundle_count(&self) -> usize {
+        self.bundles.as_ref().map_or(0, |of| of.kept.len())
+    }
+
     fn add(&mut self, mut raw: RawReport) {
         if raw.published.is_of_bundles {
             self.bundles = raw.stats.take();
             self.last = Some(Topic::Bundles);
         }
         if raw.published.is_of_broker {
+            // Bundles come from the other topic.
+            (raw.owned, raw.stats) = (None, None);
             self.load = Some(raw);
             self.last = Some(Topic::Brokers);
         }
@@ -165,9 +198,10 @@ impl PublishedLoad {
         let names: Vec<&String> = names.map(|(name, _)| name).collect();
         let count = raw.published.bundle_count.value().unwrap_or(0.0) as u64;
         let published = names.len();
+        let own = if published < BUSIEST { OWN_MAX } else { 0 };
         let issue = match bundles {
             None if count > 0 => Some(Issue::BundlesUnknown { count }),
-            Some(_) if published >= BUSIEST && count > published as u64 => {
+            Some(_) if count > published as u64 + own => {
                 Some(Issue::BusiestOnly { published, count })
             }
             _ => None,

@@ -12,6 +12,7 @@
 
 mod brokers;
 mod cluster_run;
+mod counting;
 mod fast_brokers;
 mod fast_run;
 mod fast_table;

@@ -2,6 +2,7 @@
 //! are made, and time passes until the next round.
 
 use super::brokers::Brokers;
+use super::counting::Counting;
 use super::loads::Loads;
 use super::recorder::{ClusterScores, Recorder};
 use super::results::Round;
@@ -27,6 +28,7 @@ pub(super) struct RoundLoop<B> {
     round: u32,
     /// How many rounds in a row nothing has happened.
     quiet: u32,
+    counting: Counting,
 }
 
 impl<B: Brokers> RoundLoop<B> {
@@ -51,6 +53,7 @@ impl<B: Brokers> RoundLoop<B> {
             splitter,
             round: 0,
             quiet: 0,
+            counting: Counting::default(),
         };
         rounds.assign_all()?;
         rounds.brokers.begin();
@@ -105,11 +108,12 @@ impl<B: Brokers> RoundLoop<B> {
                 .record_moves(now, &after, &plan, &moves, table, model);
         }
         let (split_plan, splits) = self.make_splits()?;
-        self.quiet = if moves.is_empty() && splits.is_empty() && events.is_empty() {
-            self.quiet + 1
+        if moves.is_empty() && splits.is_empty() && events.is_empty() {
+            self.quiet += 1;
+            self.counting.observe(&plan, &split_plan);
         } else {
-            0
-        };
+            (self.quiet, self.counting) = (0, Counting::default());
+        }
         // A round that took longer than the interval delays the next one.
         let next = at + self.scenario.rounds.interval;
         self.loads.pass(&mut self.brokers, next)?;
@@ -134,7 +138,8 @@ impl<B: Brokers> RoundLoop<B> {
     fn is_over(&self) -> bool {
         let rounds = &self.scenario.rounds;
         let changes = self.scenario.last_event() > self.round || !self.loads.model.is_constant();
-        self.round >= rounds.max || (self.quiet >= rounds.quiet && !changes)
+        let is_at_rest = self.quiet >= rounds.quiet && !self.counting.is_running();
+        self.round >= rounds.max || (is_at_rest && !changes)
     }
 
     /// The most rounds that there can be.

@@ -29,6 +29,11 @@ fn problem(rule: &'static str, text: String, advice: impl Into<String>) -> Probl
 
 /// What is wrong, the worst first.
 fn find_problems(overview: &Overview) -> Vec<Problem> {
+    if overview.is_abandoned {
+        let text = "No process has this log open, so nothing is served.".to_owned();
+        let advice = "Start the brokers. What follows is the last state that was recorded.";
+        return vec![problem("no_broker", text, advice)];
+    }
     let mut problems = Vec::new();
     let mut alive = overview.brokers.iter().filter(|of| of.role != Role::Dead);
     if alive.next().is_none() {
@@ -72,8 +77,7 @@ fn dead_broker(overview: &Overview, broker: &Broker) -> Problem {
     let bundles = count(broker.bundles, "bundle");
     let is_back = (overview.brokers.iter()).any(|of| of.broker == *name && of.role != Role::Dead);
     if is_back {
-        let text =
-            format!("{name} has started again, and has not taken over {bundles} of its own.");
+        let text = format!("{name} has restarted, and has not taken back its {bundles} yet.");
         return problem(
             "restarted",
             text,
@@ -119,7 +123,7 @@ fn stuck_bundle(of: &InFlight, rules: u32) -> Problem {
             ),
         ),
         _ => (
-            format!("{broker} does not end its hook `release`"),
+            format!("{broker} has not finished its release hook"),
             format!(
                 "See what the hook waits for. After 60 s without a sign of life {broker} hands \
                  this bundle on, and keeps its others."
@@ -180,6 +184,7 @@ fn summarize(overview: &Overview) -> String {
         None => "no broker leads".to_owned(),
     };
     match overview.problems.len() {
+        _ if overview.is_abandoned => format!("Nothing is served: {cluster}; {leader}."),
         0 => format!("All is well: {cluster}; {leader}."),
         1 => format!("One thing is wrong: {cluster}; {leader}."),
         many => format!("{many} things are wrong: {cluster}; {leader}."),

@@ -48,6 +48,11 @@ impl Connection {
         Ok(members.transpose()?)
     }
 
+    /// Whether this is a log in files that no process has open for writing.
+    pub(super) fn is_abandoned(&self) -> Result<bool, Error> {
+        Ok(self.shared.is_none() && !FsStorage::existing(&self.address)?.is_locked()?)
+    }
+
     /// The load that the brokers report, if they share it.
     pub(super) fn loads(&self) -> Vec<Reported> {
         let shared = self.shared.as_ref();

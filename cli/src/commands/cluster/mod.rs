@@ -11,6 +11,7 @@ mod load;
 mod members;
 mod moves;
 mod observer;
+mod outage;
 mod overview;
 mod owned_since;
 mod page;

@@ -2,6 +2,7 @@
 
 use super::advice::judge;
 use super::connection::Connection;
+use super::outage::Outage;
 use super::overview::Overview;
 use super::story::Story;
 use crate::Error;
@@ -38,6 +39,11 @@ impl Observer {
         &self.story
     }
 
+    /// What to show in place of a state that cannot be read.
+    pub(super) fn outage(&self, error: &Error) -> Outage {
+        Outage::new(&self.connection.address, error)
+    }
+
     /// Looks at the present state.
     pub(super) fn look(&mut self) -> Result<Overview, Error> {
         let members = self.connection.members()?;
@@ -55,7 +61,7 @@ impl Observer {
         if let Some(members) = &members {
             story.members.know_leader(members);
         }
-        let seen = Overview::of(&self.connection, story, members, &self.loads);
+        let seen = Overview::of(&self.connection, story, members, &self.loads)?;
         Ok(judge(seen))
     }
 }

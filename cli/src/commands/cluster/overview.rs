@@ -5,6 +5,7 @@ use super::members::guest;
 use super::moves::{Move, Outcome};
 use super::story::Story;
 use super::why::Why;
+use crate::Error;
 use crate::moment::as_stamp;
 use deedbook::balance::Reported;
 use deedbook::clock::UnixTime;
@@ -51,6 +52,9 @@ pub(super) struct Overview {
     /// Since when the log tells of changes.
     #[serde(serialize_with = "as_stamp")]
     pub(super) history_from: Option<UnixTime>,
+    /// Whether this is a log in files that no process has open.
+    #[serde(skip)]
+    pub(super) is_abandoned: bool,
 }
 
 /// Something that is wrong.
@@ -162,12 +166,16 @@ impl Overview {
         story: &Story,
         listed: Option<Members>,
         loads: &[Reported],
-    ) -> Self {
+    ) -> Result<Self, Error> {
         let now = UnixTime::now();
         let table = story.table();
-        let members = listed
-            .clone()
-            .unwrap_or_else(|| story.members.by_log(table));
+        let is_abandoned = connection.is_abandoned()?;
+        let members = match &listed {
+            Some(members) => members.clone(),
+            // A process that is killed writes no end of its sessions.
+            None if is_abandoned => Members::default(),
+            None => story.members.by_log(table),
+        };
         let leader = members.leader_holder().map(|(_, leader)| leader.broker);
         let is_bundle = |(bundle, row): &(&BundleId, &Row)| {
             row.record.state() != State::Deleted && !is_signal(bundle.namespace())
@@ -178,7 +186,8 @@ impl Overview {
         let operators: BTreeSet<&str> = (members.sessions().values())
             .filter_map(|info| guest(&info.broker))
             .collect();
-        Self {
+        Ok(Self {
+            is_abandoned,
             verdict: String::new(),
             problems: Vec::new(),
             address: connection.address.display().to_string(),
@@ -198,7 +207,7 @@ impl Overview {
                 .collect(),
             position: table.next().previous().get(),
             history_from: story.times.first(),
-        }
+        })
     }
 }
 

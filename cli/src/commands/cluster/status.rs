@@ -5,7 +5,7 @@ use super::overview::{Broker, InFlight, Load, Moved, Overview, Role};
 use super::why::Why;
 use crate::moment::{clock, length};
 use crate::printer::Printer;
-use crate::text::{Column, bytes_per_second, count, rate, table};
+use crate::text::{Column, bytes_per_second, count, one_line, rate, table};
 use crate::{Error, Status as Exit};
 use deedbook::ids::BrokerId;
 use deedbook::state::RULES_VERSION;
@@ -33,13 +33,18 @@ impl Display for Overview {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.verdict)?;
         for problem in &self.problems {
-            writeln!(f, "\n! {}\n  {}", problem.text, problem.advice)?;
+            writeln!(
+                f,
+                "\n! {}\n  {}",
+                one_line(&problem.text),
+                one_line(&problem.advice)
+            )?;
         }
         if !self.brokers.is_empty() {
             writeln!(f, "\n{}", brokers(&self.brokers).trim_end())?;
         }
         if !self.balancing {
-            let address = &self.address;
+            let address = one_line(&self.address);
             writeln!(
                 f,
                 "\nBalancing is off; `deedbook cluster {address} balance on` lets it go on."

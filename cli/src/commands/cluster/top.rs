@@ -21,7 +21,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const ENTER: &str = "\x1b[?1049h\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
 
-/// Shows the state until Ctrl-C. Without a terminal it prints one state after another.
+/// Shows the state until Ctrl-C, through any outage of the log. Without a terminal it prints one
+/// state after another.
 pub(super) fn run(mut observer: Observer, printer: &mut Printer<'_>) -> Result<Status, Error> {
     let is_screen = io::stdout().is_terminal() && !printer.is_json();
     let interrupted = interrupt::flag();
@@ -39,12 +40,12 @@ pub(super) fn run(mut observer: Observer, printer: &mut Printer<'_>) -> Result<S
                 Ok(overview) => printer.print_line(&overview)?,
                 Err(error) if is_screen => {
                     // The servers may answer again.
-                    let text = format!("error: {error}\nTrying again.");
+                    let text = observer.outage(&error).to_string();
                     if failure.replace(text.clone()).as_ref() != Some(&text) {
                         printer.print_raw(&screen(&text))?;
                     }
                 }
-                Err(error) => return Err(error),
+                Err(error) => printer.print_line(&observer.outage(&error))?,
             }
             let mut waited = Duration::ZERO;
             while waited < INTERVAL && !interrupted.is_set() {

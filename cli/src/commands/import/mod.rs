@@ -1,5 +1,7 @@
 //! `deedbook import pulsar`: replays and audits an ownership log of Apache Pulsar, and imports it.
 
+mod history;
+mod limited;
 mod lines;
 mod output;
 mod replay;
@@ -21,7 +23,7 @@ use replay::Replay;
 use std::io::Write;
 use std::path::PathBuf;
 
-/// Read the ownership log of another system, and say who owns what and what its rules dropped
+/// Replay the ownership log of another system, and show the owners and the dropped events
 #[derive(Debug, Args)]
 pub(crate) struct Import {
     #[command(subcommand)]
@@ -36,11 +38,11 @@ enum ImportCommand {
 /// Replay ownership events of Apache Pulsar under a set of rules
 ///
 /// Each line of the file is an event: {"key": BUNDLE, "value": RECORD}, with the record as brokers
-/// publish it, or null for a removal. docs/import.md shows how to get such a file, and explains the
+/// publish it, or null for a removal. docs/pulsar.md shows how to get such a file, and explains the
 /// rule sets.
 ///
-/// Exit status 0 if every line was read and no key has two owners, 1 if not, 2 if the file cannot
-/// be read or the log cannot be written.
+/// Exit status 0 if every line was read, no history is missing and no key has two owners; 1 if not;
+/// 2 if the file cannot be read or the log cannot be written.
 #[derive(Debug, Args)]
 struct Pulsar {
     /// File with the events, in order; - is standard input
@@ -55,12 +57,19 @@ struct Pulsar {
     /// Skip the rules about the brokers in a record, as a setting of Apache Pulsar does
     #[arg(long)]
     ignore_brokers: bool,
-    /// Write the result as a new log into this folder, which must be empty or new
+    /// Write the result as a new log into this directory, which must be empty or new
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Show at most this many rows of each list; JSON has all of them
     #[arg(long, value_name = "N", default_value_t = 20)]
     list: usize,
+}
+
+/// Replays events under the default rules. Returns how many were read, accepted and dropped.
+pub(crate) fn count_events(bytes: &[u8]) -> std::io::Result<[u64; 3]> {
+    let mut replay = Replay::new(RuleSet::PulsarSystemTopic, &[], BrokerTerms::Checked);
+    source::read_bytes(bytes, &mut replay)?;
+    Ok([replay.events, replay.accepted, replay.dropped.count()])
 }
 
 impl Import {
@@ -102,6 +111,9 @@ impl Pulsar {
         }
         let is_usable = replay.accepted > 0 && !replay.interrupted;
         if let Some(folder) = self.out.as_ref().filter(|_| is_usable) {
+            if let Some(reason) = replay.missing_history() {
+                return Err(Error::MissingHistory(reason));
+            }
             let import = ownership::Import::new(replay.audit())?;
             written = Some(write_log::write_log(folder, &import)?);
         }

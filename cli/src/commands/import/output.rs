@@ -13,6 +13,8 @@ pub(super) struct Output<'a> {
     pub(super) file: String,
     pub(super) rules: String,
     pub(super) interrupted: bool,
+    /// Why the file cannot be the whole topic.
+    pub(super) missing_history: Option<String>,
     pub(super) lines: u64,
     pub(super) events: u64,
     pub(super) removals: u64,
@@ -120,6 +122,7 @@ impl<'a> Output<'a> {
             file,
             rules: audit.rules().to_string(),
             interrupted: replay.interrupted,
+            missing_history: replay.missing_history(),
             lines: replay.lines,
             events: replay.events,
             removals: replay.removals,
@@ -153,10 +156,12 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Whether every line was read and no key belongs to two bundles.
+    /// Whether every line was read, no history is missing, and no key belongs to two bundles.
     pub(super) fn is_sound(&self) -> bool {
         let overlaps = |namespace: &NamespaceOutput| !namespace.overlaps.is_empty();
-        self.unreadable.count() == 0 && !self.namespaces.iter().any(overlaps)
+        self.unreadable.count() == 0
+            && self.missing_history.is_none()
+            && !self.namespaces.iter().any(overlaps)
     }
 }
 

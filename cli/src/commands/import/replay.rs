@@ -1,12 +1,20 @@
 //! Replays events under one set of rules, and compares others.
 
-use deedbook::pulsar::ownership::{Audit, Dropped, Event, Note, RuleSet};
+use super::history::Starts;
+use deedbook::ids::Namespace;
+use deedbook::pulsar::ownership::{Audit, Dropped, Event, Note, Observed, RuleSet};
 use deedbook::pulsar::rules::BrokerTerms;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 /// The greatest length of a list of events; more are only counted.
 pub const LISTED_MAX: usize = 100_000;
+
+/// The most memory that the bundles of all replays may take, by estimate, in bytes.
+pub(super) const KEPT_BYTES_MAX: usize = 512 << 20;
+
+/// The most characters of a reason in a list. A reason may quote its input.
+const REASON_CHARS_MAX: usize = 300;
 
 /// The first entries of a list, and how many more there are.
 #[derive(Debug, Serialize)]
@@ -52,6 +60,10 @@ pub(super) struct Comparison {
 /// The state and the counts of a replay.
 pub(super) struct Replay {
     audit: Audit,
+    starts: Starts,
+    namespaces: HashSet<Namespace>,
+    /// The estimated memory of the records in all audits, in bytes.
+    record_bytes: usize,
     pub(super) comparisons: Vec<Comparison>,
     pub(super) lines: u64,
     pub(super) events: u64,
@@ -99,6 +111,9 @@ impl Replay {
         });
         Self {
             audit: audit(rules),
+            starts: Starts::default(),
+            namespaces: HashSet::new(),
+            record_bytes: 0,
             comparisons: comparisons.collect(),
             lines: 0,
             events: 0,
@@ -117,6 +132,18 @@ impl Replay {
         &self.audit
     }
 
+    /// Why the file cannot be the whole topic, if it cannot. A metadata store has no history.
+    pub(super) fn missing_history(&self) -> Option<String> {
+        let has_history = self.audit.rules() != RuleSet::PulsarMetadataStore;
+        self.starts.missing().filter(|_| has_history)
+    }
+
+    /// Whether the bundles take more than [`KEPT_BYTES_MAX`].
+    pub(super) fn is_full(&self) -> bool {
+        let of_namespaces = self.namespaces.len() * 2048 * (1 + self.comparisons.len());
+        self.record_bytes + of_namespaces + self.starts.count() * 32 > KEPT_BYTES_MAX
+    }
+
     /// Whether the whole file had neither events nor anything else.
     pub(super) fn is_empty(&self) -> bool {
         !self.interrupted && self.events == 0 && self.unreadable.count() == 0
@@ -125,7 +152,10 @@ impl Replay {
     /// Counts a line that is no event.
     pub(super) fn reject_line(&mut self, text: String) {
         let line = self.lines;
-        self.unreadable.push(|| Unreadable { line, text });
+        self.unreadable.push(|| Unreadable {
+            line,
+            text: shortened(&text),
+        });
     }
 
     /// Applies an event under each set of rules.
@@ -140,12 +170,23 @@ impl Replay {
         }
         let line = self.lines;
         let bundle = || event.bundle.to_string();
-        let here = self.audit.apply(line, event).err();
+        self.starts.read(line, event);
+        if !self.namespaces.contains(event.bundle.namespace()) {
+            self.namespaces.insert(event.bundle.namespace().clone());
+        }
+        let mut apply = |audit: &mut Audit| {
+            let kept = |audit: &Audit| audit.get(&event.bundle).map_or(0, |of| bytes(&of.observed));
+            self.record_bytes -= kept(audit);
+            let dropped = audit.apply(line, event).err();
+            self.record_bytes += kept(audit);
+            dropped
+        };
+        let here = apply(&mut self.audit);
         for other in &mut self.comparisons {
-            let there = other.audit.apply(line, event).err();
+            let there = apply(&mut other.audit);
             other.dropped += u64::from(there.is_some());
             if here.is_some() != there.is_some() {
-                let words = |why: Option<&Dropped>| why.map(ToString::to_string);
+                let words = |why: Option<&Dropped>| why.map(|why| shortened(&why.to_string()));
                 other.decisions.push(|| Decision {
                     line,
                     bundle: bundle(),
@@ -163,7 +204,22 @@ impl Replay {
             line,
             bundle: bundle(),
             reason: why.name(),
-            text: why.to_string(),
+            text: shortened(&why.to_string()),
         });
     }
+}
+
+/// Roughly the memory that an audit needs for a record.
+fn bytes(observed: &Observed) -> usize {
+    let record = &observed.record;
+    let brokers = [&record.source, &record.destination].into_iter();
+    let names = brokers.chain(observed.children.values()).flatten();
+    256 + observed.children.len() * 64 + names.map(|name| name.len()).sum::<usize>()
+}
+
+fn shortened(reason: &str) -> String {
+    let mut chars = reason.chars();
+    let mut short: String = chars.by_ref().take(REASON_CHARS_MAX).collect();
+    short.extend(chars.next().map(|_| "..."));
+    short
 }

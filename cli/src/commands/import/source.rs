@@ -1,16 +1,17 @@
 //! Reads the events of a file, in whichever form they were saved.
 
+use super::limited::{Metered, unpacked};
 use super::lines::{LINE_BYTES_MAX, Line, Lines};
-use super::replay::Replay;
+use super::replay::{KEPT_BYTES_MAX, Replay};
 use crate::Error;
 use crate::interrupt::Flag;
-use crate::json::reason;
+use crate::json::{Bounded, Budget, reason};
 use crate::messages::{Message, Printed, Printout};
 use deedbook::pulsar::ownership::{Event, Note, ReadError, read};
-use flate2::bufread::MultiGzDecoder;
 use indicatif::{ProgressBar, ProgressStyle};
-use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
-use serde_json::{Value, json};
+use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
+use serde_json::Value;
+use std::cell::Cell;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -61,11 +62,31 @@ pub(super) fn read_file(path: &Path, replay: &mut Replay, stop: &Flag) -> Result
     outcome
 }
 
+/// Replays the events in these bytes.
+pub(super) fn read_bytes(bytes: &[u8], replay: &mut Replay) -> io::Result<()> {
+    let mut source = Source {
+        replay,
+        stop: &Flag::default(),
+        bar: ProgressBar::hidden(),
+    };
+    source.read(bytes)
+}
+
 impl Source<'_> {
-    fn read(&mut self, mut text: impl BufRead) -> io::Result<()> {
+    fn read(&mut self, text: impl BufRead) -> io::Result<()> {
+        self.read_any(text)?;
+        if self.replay.is_full() {
+            let mebibytes = KEPT_BYTES_MAX >> 20;
+            let reason = format!("its bundles need more than {mebibytes} MiB of memory");
+            return Err(io::Error::other(reason));
+        }
+        Ok(())
+    }
+
+    fn read_any(&mut self, mut text: impl BufRead) -> io::Result<()> {
         let start = text.fill_buf()?;
         if start.starts_with(b"\x1f\x8b") {
-            return self.read_text(BufReader::new(MultiGzDecoder::new(text)));
+            return self.read_text(unpacked(text, &Cell::new(0)));
         }
         if start.starts_with(b"\xff\xfe") || start.starts_with(b"\xfe\xff") {
             return Err(io::Error::other("it is UTF-16; save it as UTF-8"));
@@ -80,49 +101,63 @@ impl Source<'_> {
         }
         let start = text.fill_buf()?.trim_ascii_start();
         if start.starts_with(b"[") {
-            self.read_list(text);
-            return Ok(());
+            return self.read_list(text);
         }
         // `jq` writes each event over several lines.
         let mut after_brace = start.strip_prefix(b"{").into_iter().flatten();
         if after_brace.find(|byte| !matches!(byte, b' ' | b'\r')) == Some(&b'\n') {
-            self.read_values(text);
-            return Ok(());
+            return self.read_values(text);
         }
         self.read_lines(text)
     }
 
     /// Reads one JSON value after the other. Their numbers take the place of lines.
-    fn read_values(&mut self, text: impl BufRead) {
-        for event in serde_json::Deserializer::from_reader(text).into_iter() {
-            self.replay.lines += 1;
-            match event {
-                Ok(event) => self.take(read_value(event), b""),
-                Err(error) => self.replay.reject_line(reason(&error, "")),
-            }
-            if self.is_stopped() {
+    fn read_values(&mut self, text: impl BufRead) -> io::Result<()> {
+        let bytes = Cell::new(0);
+        for event in serde_json::Deserializer::from_reader(metered(text, &bytes)).into_iter() {
+            let goes_on = match event {
+                Ok(Bounded(event)) => self.take_value(event, &bytes),
+                Err(error) => return self.end_with(error),
+            };
+            if !goes_on {
                 break;
             }
         }
+        Ok(())
     }
 
     /// Reads a JSON list of events. Their numbers take the place of lines.
-    fn read_list(&mut self, text: impl BufRead) {
-        let each = |event: Value| {
-            self.replay.lines += 1;
-            self.take(read_value(event), b"");
-            !self.is_stopped()
-        };
-        let mut json = serde_json::Deserializer::from_reader(text);
-        if let Err(error) = json.deserialize_seq(Elements(each)) {
-            self.replay.lines += 1;
-            self.replay.reject_line(reason(&error, ""));
+    fn read_list(&mut self, text: impl BufRead) -> io::Result<()> {
+        let bytes = Cell::new(0);
+        let mut json = serde_json::Deserializer::from_reader(metered(text, &bytes));
+        match json.deserialize_seq(Elements(|event| self.take_value(event, &bytes))) {
+            Err(error) if !self.is_stopped() => self.end_with(error),
+            _ => Ok(()),
         }
+    }
+
+    /// Applies an event and starts counting the bytes of the next. Returns whether to go on.
+    fn take_value(&mut self, event: Value, bytes: &Cell<u64>) -> bool {
+        bytes.set(0);
+        self.replay.lines += 1;
+        self.take(read_value(event), b"");
+        !self.is_stopped()
+    }
+
+    /// Handles an error after which the parser cannot continue.
+    fn end_with(&mut self, error: serde_json::Error) -> io::Result<()> {
+        self.replay.lines += 1;
+        if error.is_io() {
+            let (number, cause) = (self.replay.lines, io::Error::from(error));
+            return Err(io::Error::other(format!("event {number}: {cause}")));
+        }
+        self.replay.reject_line(reason(&error, ""));
+        Ok(())
     }
 
     fn is_stopped(&mut self) -> bool {
         self.replay.interrupted = self.stop.is_set();
-        self.replay.interrupted
+        self.replay.interrupted || self.replay.is_full()
     }
 
     fn read_lines(&mut self, text: impl BufRead) -> io::Result<()> {
@@ -137,6 +172,9 @@ impl Source<'_> {
                     let text = format!("it is longer than {mebibytes} MiB");
                     self.replay.reject_line(text);
                 }
+            }
+            if self.replay.is_full() {
+                return Ok(());
             }
             let lines = self.replay.lines;
             if lines.is_multiple_of(LINES_PER_CHECK) {
@@ -176,12 +214,13 @@ impl Source<'_> {
         let event = match event {
             // Lines in other forms are rare, so they are read a second time.
             Err(ReadError::Format(error)) => match serde_json::from_slice(line) {
-                Ok(value) => read_value(value),
+                Ok(Bounded(value)) => read_value(value),
                 Err(_) if is_comment(line) => return,
                 // People leave a comma too many.
-                Err(_) => match json5::from_str(&String::from_utf8_lossy(line)) {
-                    Ok(value) => read_value(value),
-                    Err(_) => Err(ReadError::Format(error)),
+                Err(_) => match Budget::default().json5(&String::from_utf8_lossy(line)) {
+                    Ok(Some(value)) => read_value(value),
+                    Ok(None) => Err(ReadError::Format(error)),
+                    Err(limit) => return self.replay.reject_line(limit),
                 },
             },
             event => event,
@@ -194,10 +233,12 @@ impl Source<'_> {
             return self.replay.reject_line(NO_KEY.to_owned());
         };
         let value = match content.as_str() {
-            "" => Ok(Value::Null),
+            "" => Ok(Bounded(Value::Null)),
             content => serde_json::from_str(content).map_err(ReadError::Format),
         };
-        let event = value.and_then(|value| read_value(json!({"key": key, "value": value})));
+        let event = value.and_then(|Bounded(value)| {
+            read_value(Value::from_iter([("key", key.into()), ("value", value)]))
+        });
         self.take(event, content.as_bytes());
     }
 
@@ -213,6 +254,12 @@ impl Source<'_> {
     }
 }
 
+/// A reader that gives an event as many bytes as a line.
+fn metered<R>(reader: R, count: &Cell<u64>) -> Metered<'_, R> {
+    let max = LINE_BYTES_MAX as u64;
+    Metered { reader, count, max }
+}
+
 /// The fences of a Markdown code block count as comments too.
 fn is_comment(line: &[u8]) -> bool {
     let line = line.trim_ascii_start();
@@ -223,7 +270,7 @@ fn is_comment(line: &[u8]) -> bool {
 fn read_value(mut event: Value) -> ReadEvent {
     if let Some(value) = event.get_mut("value")
         && let Some(content) = value.as_str()
-        && let Ok(content) = serde_json::from_str(content)
+        && let Ok(Bounded(content)) = serde_json::from_str(content)
     {
         *value = content;
     }
@@ -242,10 +289,9 @@ impl<'de, F: FnMut(Value) -> bool> Visitor<'de> for Elements<F> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<(), A::Error> {
-        while let Some(element) = list.next_element()? {
+        while let Some(Bounded(element)) = list.next_element()? {
             if !(self.0)(element) {
-                // The rest must be read, or the parser reports an error.
-                while list.next_element::<IgnoredAny>()?.is_some() {}
+                return Err(A::Error::custom("stopped"));
             }
         }
         Ok(())

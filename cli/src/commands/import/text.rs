@@ -1,7 +1,7 @@
 //! The output of an import as text for people.
 
 use super::output::{Compared, Output};
-use crate::text::{Column, count, table};
+use crate::text::{Column, count, one_line, paragraph, table};
 use std::fmt;
 
 impl fmt::Display for Output<'_> {
@@ -15,6 +15,10 @@ impl fmt::Display for Output<'_> {
             accepted,
             ..
         } = self;
+        if let Some(reason) = &self.missing_history {
+            paragraph(f, "", &format!("Incomplete: {reason}."))?;
+        }
+        let file = one_line(file);
         writeln!(
             f,
             "{file}, rules {rules}: {}, {} ({}), {accepted} accepted, {} dropped, {} unreadable",
@@ -196,7 +200,7 @@ impl Output<'_> {
         writeln!(
             f,
             "\nWritten to {}: {} in {}, {}; digest {}",
-            written.log,
+            one_line(&written.log),
             count(written.bundles, "bundle"),
             count(written.namespaces, "namespace"),
             count(written.entries, "entry").replace("entrys", "entries"),

@@ -3,7 +3,7 @@
 use super::{Folder, positions};
 use crate::folder::NewFolder;
 use crate::printer::Printer;
-use crate::text::{self, count};
+use crate::text::{self, count, one_line};
 use crate::watch::Watch;
 use crate::{Error, Status};
 use clap::Args;
@@ -94,7 +94,7 @@ impl fmt::Display for Output {
         writeln!(
             f,
             "{}: log {}, {}, horizon {}; {} in {}",
-            self.target,
+            one_line(&self.target),
             self.log,
             positions(self.first, self.end),
             self.horizon,

@@ -2,7 +2,7 @@
 
 use super::{Source, torn};
 use crate::printer::Printer;
-use crate::text::count;
+use crate::text::{count, one_line};
 use crate::watch::Watch;
 use crate::{Error, Status};
 use clap::Args;
@@ -56,7 +56,11 @@ impl Compact {
             let _ = writeln!(err, "cut a torn write at the end: {}", torn(cut));
         }
         for path in log.set_aside() {
-            let _ = writeln!(err, "moved a damaged snapshot to {}", path.display());
+            let _ = writeln!(
+                err,
+                "moved a damaged snapshot to {}",
+                one_line(&path.to_string_lossy())
+            );
         }
         let report = lead_and_compact(log)?;
         printer.print(&Output {

@@ -5,7 +5,7 @@ use super::write_table;
 use crate::engine::{self, is_address};
 use crate::folder::NewFolder;
 use crate::printer::Printer;
-use crate::text::count;
+use crate::text::{count, one_line};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::compactor;
@@ -126,7 +126,7 @@ impl fmt::Display for Output {
         writeln!(
             f,
             "{}: log {}, {} in {}, continues at position {}",
-            self.destination,
+            one_line(&self.destination),
             self.log,
             count(self.rows, "bundle"),
             count(self.namespaces, "namespace"),

@@ -16,6 +16,7 @@ mod verify;
 use crate::engine::{self, is_address};
 use crate::interrupt;
 use crate::printer::Printer;
+use crate::text::one_line;
 use crate::{Error, Status};
 use clap::{Args, Subcommand};
 use deedbook::ids::Position;
@@ -166,7 +167,10 @@ fn torn(cut: &Cut) -> String {
         bytes,
         ..
     } = cut;
-    format!("{} from byte {offset} on, {bytes} bytes", path.display())
+    format!(
+        "{} from byte {offset} on, {bytes} bytes",
+        one_line(&path.to_string_lossy())
+    )
 }
 
 /// The positions from the first one to before `end`, in words.

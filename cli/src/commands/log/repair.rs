@@ -4,7 +4,7 @@ use super::verify::verify;
 use super::{Folder, write_table};
 use crate::folder::{NewFolder, beside, rename, resolve, sync_parent};
 use crate::printer::Printer;
-use crate::text::count;
+use crate::text::{count, one_line};
 use crate::watch::Watch;
 use crate::{Error, Status};
 use clap::Args;
@@ -188,7 +188,7 @@ impl fmt::Display for Output {
         }
         self.flaws
             .iter()
-            .try_for_each(|flaw| writeln!(f, "flaw: {flaw}"))?;
+            .try_for_each(|flaw| writeln!(f, "flaw: {}", one_line(flaw)))?;
         if let Some(saved) = &self.saved {
             let base = match saved.snapshot {
                 0 => "from the beginning".to_owned(),
@@ -212,7 +212,9 @@ impl fmt::Display for Output {
             )?;
         }
         match &self.original {
-            Some(original) => writeln!(f, "done; the damaged log is kept as {original}"),
+            Some(original) => {
+                writeln!(f, "done; the damaged log is kept as {}", one_line(original))
+            }
             None => writeln!(
                 f,
                 "nothing was changed; run with --apply to repair the log and keep the original"

@@ -3,7 +3,7 @@
 use super::replay::replay_all;
 use super::{Folder, file_name, torn};
 use crate::printer::Printer;
-use crate::text::{Column, count, table};
+use crate::text::{Column, count, one_line, table};
 use crate::watch::Watch;
 use crate::{Error, Status};
 use clap::Args;
@@ -234,7 +234,7 @@ impl Output {
             )?;
         }
         if let Some(flaw) = &self.flaw {
-            writeln!(f, "flaw: {flaw}")?;
+            writeln!(f, "flaw: {}", one_line(flaw))?;
         }
         if let Some(digest) = &self.digest {
             writeln!(f, "ownership: {digest}")?;

@@ -139,7 +139,7 @@ impl Display for Explained {
             explanation.fmt(f)?;
         }
         if self.splits.is_empty() {
-            return f.write_str("\nNothing is too big: no splits\n");
+            return f.write_str("\nNo bundle exceeds the split thresholds\n");
         }
         self.splits.fmt(f)
     }

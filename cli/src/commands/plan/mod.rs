@@ -3,6 +3,7 @@
 mod alike;
 mod commands;
 mod compared;
+mod coverage;
 mod details;
 mod drained;
 mod expected;
@@ -30,6 +31,7 @@ use crate::{Error, Status};
 use clap::Args;
 use commands::commands;
 use compared::Compared;
+use coverage::Coverage;
 use deedbook::planner::{
     ClusterLoad, Constraints, DryRunResult, Findings, Profiles, Settings, Strategy, split,
 };
@@ -56,8 +58,8 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
 pub(crate) struct Plan {
-    /// Load reports: files, or folders with a file for each broker; - is standard input. Or the
-    /// address of a running cluster, such as etcd://10.0.0.1:2379/brokers/
+    /// Load reports or Prometheus scrapes: files, or directories with a file for each broker; - is
+    /// standard input. Or the address of a running cluster, such as etcd://10.0.0.1:2379/brokers/
     #[arg(value_name = "PATH", required_unless_present = "generate")]
     paths: Vec<PathBuf>,
 
@@ -152,6 +154,14 @@ impl Plan {
         }
         let constraints = self.constraint_flags.resolve(constraints, &load, err)?;
         let (results, findings) = profiles::dry_runs(&load, &profiles, &constraints, strategies)?;
+        if self.commands || self.explain.is_some() || self.is_comparison() {
+            // These outputs have no verdict that could say it.
+            for result in results.iter().take(1) {
+                let drained = Drained::new(&load, &profiles, &constraints, result);
+                let gaps = Coverage::new(&load, &constraints, &notes).gaps(&drained);
+                gaps.iter().for_each(|gap| warn(err, gap));
+            }
+        }
         if self.commands {
             let splits = Splits::new(&load, splits)?;
             self.print_commands(
@@ -248,8 +258,13 @@ impl Plan {
             let splits = Splits::new(load, splits.clone())?;
             let unit = verdict::unit(&one.settings);
             let drained = Drained::new(load, profiles, constraints, &one);
+            let gaps = Coverage::new(load, constraints, &notes).gaps(&drained);
             let output = Output::new(load, one, drained, splits, notes.clone(), self.details);
-            printer.print(&output.with_findings(findings.clone()).with_verdict(unit))?;
+            printer.print(
+                &output
+                    .with_findings(findings.clone())
+                    .with_verdict(unit, gaps),
+            )?;
         }
         Ok(())
     }
@@ -273,6 +288,16 @@ impl Plan {
             }
         });
         let commands: Vec<_> = commands.collect();
+        if let Some(broker) = load.brokers.keys().find(|of| !of.as_str().contains(':'))
+            && !commands.is_empty()
+            && !self.paths.iter().any(|path| is_address(path))
+        {
+            let advice = "--destinationBroker needs host:port; name each scrape HOST:PORT.prom";
+            warn(
+                err,
+                &format!("the input has no port for {broker}, and {advice}"),
+            );
+        }
         if commands.is_empty() {
             // A closed standard error does not change the commands.
             let _ = writeln!(err, "nothing to do: no bundle moves, and none is split");

@@ -1,7 +1,7 @@
 //! Plans with the metrics, labels and move costs of brokers.
 
 use crate::Error;
-use crate::json::explain;
+use crate::json::{Budget, explain};
 use crate::load::read_text;
 use deedbook::ids::Namespace;
 use deedbook::planner::payback::Forecast;
@@ -17,6 +17,7 @@ pub(super) fn read(path: &Path, load: &ClusterLoad) -> Result<Profiles, Error> {
         reason,
     };
     let text = read_text(path)?;
+    Budget::default().check(&text).map_err(refuse)?;
     let profiles: Profiles =
         serde_json::from_str(&text).map_err(|error| refuse(explain(&error, &text)))?;
     match profiles

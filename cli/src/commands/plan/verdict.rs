@@ -19,8 +19,8 @@ pub(super) fn unit(settings: &Settings) -> &'static str {
 }
 
 impl Output {
-    /// Adds the verdict, with scores in this unit.
-    pub(super) fn with_verdict(mut self, unit: &str) -> Self {
+    /// Adds the verdict, with scores in this unit, and sentences on what the plan leaves out.
+    pub(super) fn with_verdict(mut self, unit: &str, gaps: Vec<String>) -> Self {
         let splits = match self.splits.planned.len() {
             0 => None,
             1 => Some("1 bundle is too big and should be split".to_owned()),
@@ -44,6 +44,7 @@ impl Output {
                 Vec::from_iter(sentences.chain(splits)).join(" ")
             }
         };
+        self.verdict.extend(gaps.iter().flat_map(|gap| [" ", gap]));
         self
     }
 

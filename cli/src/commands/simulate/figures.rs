@@ -1,7 +1,7 @@
 //! The measures of a run, over all rounds and for each round.
 
 use crate::measures::{OVERLOADED, label, shown};
-use crate::text::{Plot, paragraph};
+use crate::text::{Plot, one_line, paragraph};
 use deedbook::sim::measures::{History, MEASURES, Measure};
 use serde::Serialize;
 use std::fmt::{self, Formatter};
@@ -64,8 +64,9 @@ pub(super) fn write_plot(f: &mut Formatter<'_>, heading: &str, plot: &Plot) -> f
 
 /// The scenario, and what it shows if it says so.
 pub(super) fn headline(scenario: &str, about: &str) -> String {
+    let (scenario, about) = (one_line(scenario), one_line(about));
     if about.is_empty() {
-        return scenario.to_owned();
+        return scenario.into_owned();
     }
     format!("{scenario}: {about}")
 }

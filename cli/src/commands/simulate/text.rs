@@ -3,7 +3,7 @@
 use super::figures::{Figure, headline, write_plot};
 use super::output::{BrokerOutput, EndOutput, Output, RoundOutput, TEMPORARY, extremes};
 use crate::measures::{MOVED_OFTEN, is_of_summary, moved_often};
-use crate::text::{Column, Plot, count, notes, paragraph, points, rate, table, time};
+use crate::text::{Column, Plot, count, notes, one_line, paragraph, points, rate, table, time};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -22,7 +22,7 @@ impl fmt::Display for Output {
         self.show_measures(f)?;
         match &self.end {
             Some(end) if self.details.wanted => self.show_end(f, end),
-            Some(end) if end.log != TEMPORARY => writeln!(f, "\nlog: {}", end.log),
+            Some(end) if end.log != TEMPORARY => writeln!(f, "\nlog: {}", one_line(&end.log)),
             _ => Ok(()),
         }?;
         if self.details.wanted {

@@ -5,30 +5,31 @@ mod search;
 mod space;
 mod text;
 
-use crate::broker_conf::BrokerConfFlag;
+use crate::broker_conf::{BrokerConfFlag, pulsar_class};
 use crate::judge::MOVE_PRICE;
 use crate::printer::Printer;
 use crate::scenario::{self, Loaded};
 use crate::text::{Details, count};
 use crate::{Error, Status};
 use clap::Args;
-use deedbook::planner::Strategy;
+use deedbook::planner::{Mode, Strategy};
 use output::Output;
 use search::Search;
 use std::io::Write;
 use std::path::PathBuf;
 
-/// Search for better settings of a strategy, by playing scenarios
+/// Search for better settings of a strategy by simulating scenarios
 ///
-/// The best settings have the lowest standard deviation of the brokers' scores, plus a price for
-/// the traffic that moves. The settings of the scenario are tried first, then random ones, then
-/// those near the best. At the end the best settings are checked on other seeds, which were not
-/// used to choose them.
+/// The best settings have the lowest standard deviation of the brokers' scores, plus a cost for
+/// the traffic that moves. The search tries the current settings, then random ones, then ones near
+/// the best, and validates the result on held-back seeds. Keys for broker.conf are printed only if
+/// they also help when the strategy decides as Apache Pulsar does. With --broker-conf the whole
+/// search runs that way.
 ///
-/// Exit status 0 if better settings were found and confirmed by that check, 1 if not.
+/// Exit status 0 if the validation confirms a gain of at least half a point, 1 if not.
 #[derive(Debug, Args)]
 pub(crate) struct Tune {
-    /// Scenarios: TOML files (see docs/scenarios.md), or folders of load reports
+    /// Scenarios: TOML files (see docs/scenarios.md), or load reports or scrapes
     #[arg(required = true)]
     scenarios: Vec<PathBuf>,
     #[command(flatten)]
@@ -44,11 +45,11 @@ pub(crate) struct Tune {
     #[arg(long, value_name = "N", default_value_t = 3,
           value_parser = clap::value_parser!(u32).range(1..=1000))]
     seeds: u32,
-    /// Number of other seeds on which to check the best
+    /// Number of held-back seeds on which to validate the best; confirming a gain needs two
     #[arg(long, value_name = "N", default_value_t = 10,
           value_parser = clap::value_parser!(u32).range(1..=1000))]
     held_back: u32,
-    /// Price of moving all traffic once, in points of deviation
+    /// Cost of moving all traffic once, in points of deviation
     #[arg(long, value_name = "POINTS", default_value_t = MOVE_PRICE)]
     move_price: f64,
     #[command(flatten)]
@@ -56,11 +57,8 @@ pub(crate) struct Tune {
 }
 
 impl Tune {
-    pub(crate) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
+    /// Reads the scenarios, and applies the brokers' settings to each.
+    fn load(&self) -> Result<Vec<Loaded>, Error> {
         let loaded = self.scenarios.iter();
         let loaded = loaded.map(|path| scenario::read(path, self.broker_conf.path()));
         let mut loaded: Vec<Loaded> = loaded.collect::<Result<_, _>>()?;
@@ -69,6 +67,15 @@ impl Tune {
                 one.take_over(conf.clone())?;
             }
         }
+        Ok(loaded)
+    }
+
+    pub(crate) fn run(
+        &self,
+        printer: &mut Printer<'_>,
+        err: &mut dyn Write,
+    ) -> Result<Status, Error> {
+        let loaded = self.load()?;
         let Some(first) = loaded.first() else {
             return Ok(Status::Unusable);
         };
@@ -80,7 +87,11 @@ impl Tune {
         if let Some(conf) = first.conf() {
             conf.warn(err);
         }
+        let is_of_pulsar = pulsar_class(base.strategy()).is_some();
         let mut search = Search::new(&loaded, base, self.move_price);
+        if is_of_pulsar && first.conf().is_some() {
+            search = search.as_pulsar()?;
+        }
         search.show_progress(self.tries, self.seeds, self.held_back);
         let seeds: Vec<u64> = (first.scenario.seed..).take(self.seeds as usize).collect();
         let (mut candidates, interrupted) = search.run(self.tries, &seeds)?;
@@ -95,9 +106,8 @@ impl Tune {
         let after = first.scenario.seed + u64::from(self.seeds);
         let others: Vec<u64> = (after..).take(self.held_back as usize).collect();
         let checked = search.check(&best.choice, &others)?;
-        search.hide_progress();
         let scenarios = self.scenarios.iter().map(|path| path.display().to_string());
-        let output = Output::new(
+        let mut output = Output::new(
             scenarios.collect(),
             self.seeds,
             &search,
@@ -105,6 +115,14 @@ impl Tune {
             &checked,
             self.details,
         );
+        if is_of_pulsar && output.holds() {
+            let as_pulsar = match search.base.mode() {
+                Mode::Reference => checked,
+                _ => search.as_pulsar()?.check(&best.choice, &others)?,
+            };
+            output.advise_pulsar(&search, &as_pulsar, first.conf());
+        }
+        search.hide_progress();
         printer.print(&output)?;
         if interrupted {
             let tried = count(candidates.len(), "setting");

@@ -1,10 +1,11 @@
 //! The output of `tune`.
 
 use super::search::{Candidate, Search};
-use crate::broker_conf::as_keys;
+use crate::broker_conf::{BrokerConf, as_keys, pulsar_class};
 use crate::judge::{Gain, Outcome};
 use crate::measures::{Range, SUMMARY};
 use crate::text::Details;
+use deedbook::planner::Mode;
 use deedbook::sim::measures::Measure;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -23,6 +24,8 @@ pub(super) struct HeldBack {
     pub(super) measures: Vec<Checked>,
     #[serde(skip)]
     pub(super) is_sure: bool,
+    #[serde(skip)]
+    is_clear: bool,
 }
 
 /// A measure with the current and with the best settings.
@@ -43,13 +46,17 @@ pub(super) struct Output {
     pub(super) verdict: String,
     pub(super) scenarios: Vec<String>,
     pub(super) strategy: &'static str,
+    pub(super) mode: Mode,
     pub(super) objective: String,
     pub(super) tried: usize,
     pub(super) seeds: u32,
     /// The settings to change, by key; empty if nothing does better than the current ones.
     pub(super) best: BTreeMap<&'static str, f64>,
-    /// The same as keys of Apache Pulsar's `broker.conf`; none if it has no such strategy.
+    /// The same as keys of Apache Pulsar's `broker.conf`. Empty unless they are confirmed in mode
+    /// reference; none if it has no such strategy.
     pub(super) broker_conf: Option<BTreeMap<&'static str, String>>,
+    /// What those keys assume, or why there are none.
+    pub(super) pulsar_verdict: Option<String>,
     /// The settings that no others beat in both deviation and traffic, the most even ones first.
     pub(super) curve: Vec<Point>,
     pub(super) held_back: HeldBack,
@@ -100,7 +107,9 @@ impl HeldBack {
             gain: gain.mean,
             gain_error: gain.error,
             measures: measures.collect(),
-            is_sure: gain.is_sure(),
+            // One run has no standard error.
+            is_sure: gain.runs > 1 && gain.is_sure(),
+            is_clear: gain.runs > 1 && gain.is_clear(),
         }
     }
 }
@@ -143,13 +152,15 @@ impl Output {
             verdict: String::new(),
             scenarios,
             strategy: search.base.strategy().name(),
+            mode: search.base.mode(),
             objective: format!(
                 "standard deviation of the scores + {} points for all traffic moved once",
                 search.move_price
             ),
             tried: candidates.len(),
             seeds,
-            broker_conf: as_keys(search.base.strategy(), &best),
+            broker_conf: as_keys(search.base.strategy(), &BTreeMap::new()),
+            pulsar_verdict: None,
             best,
             curve,
             held_back: HeldBack::new(checked, search.move_price),
@@ -159,9 +170,37 @@ impl Output {
         output
     }
 
-    /// Whether better settings were found, and were better on the other seeds as well.
+    /// Adds the keys for `broker.conf` if these runs in mode reference confirm the gain.
+    pub(super) fn advise_pulsar(
+        &mut self,
+        search: &Search<'_>,
+        checked: &[Vec<Outcome>; 2],
+        conf: Option<&BrokerConf>,
+    ) {
+        let strategy = search.base.strategy();
+        let class = pulsar_class(strategy).unwrap_or_default();
+        let HeldBack { gain, is_clear, .. } = HeldBack::new(checked, search.move_price);
+        self.pulsar_verdict = Some(if is_clear {
+            self.broker_conf = as_keys(strategy, &self.best);
+            let others = match conf {
+                Some(conf) => format!("as in {}", conf.path().display()),
+                None => "as in the scenario, or at the defaults of Pulsar 5.0".to_owned(),
+            };
+            format!(
+                "Apache Pulsar's {class} gains {gain:.1} points with these keys in broker.conf, if \
+                 the brokers use that shedder and the other settings are {others}:"
+            )
+        } else {
+            format!(
+                "Do not copy these settings to Apache Pulsar: its {class} decides differently, and \
+                 the held-back seeds confirm no gain there. Pass --broker-conf to tune for Pulsar."
+            )
+        });
+    }
+
+    /// Whether better settings were found, and gain enough on the held-back seeds.
     pub(super) fn holds(&self) -> bool {
-        !self.best.is_empty() && self.held_back.is_sure
+        !self.best.is_empty() && self.held_back.is_clear
     }
 
     fn in_words(&self) -> String {
@@ -174,18 +213,27 @@ impl Output {
         }
         if !self.held_back.is_sure {
             return format!(
-                "Keep the current settings: {settings} did better at first, but on other seeds \
-                 that may be chance."
+                "Keep the current settings: {settings} did better in the search, but the held-back \
+                 seeds do not confirm it."
             );
         }
-        let deviation = |is_wanted: fn(&Point) -> bool| {
+        if !self.held_back.is_clear {
+            return format!(
+                "Keep the current settings: {settings} gains only {:.2} points, too little to \
+                 matter.",
+                self.held_back.gain
+            );
+        }
+        let figures = |is_wanted: fn(&Point) -> bool| {
             let point = self.curve.iter().find(|point| is_wanted(point));
-            point.map_or(0.0, |point| point.deviation)
+            point.map_or((0.0, 0.0), |point| (point.deviation, point.moved))
         };
-        let (now, best) = (deviation(|of| of.is_now), deviation(|of| of.is_best));
+        let (now, moved_now) = figures(|of| of.is_now);
+        let (best, moved) = figures(|of| of.is_best);
         format!(
             "Set {settings}: the standard deviation of the scores is then {best:.1} points instead \
-             of {now:.1}, and other seeds confirm it."
+             of {now:.1}, and {moved:.0} % of the traffic moves instead of {moved_now:.0} %. \
+             Held-back seeds confirm the gain."
         )
     }
 }

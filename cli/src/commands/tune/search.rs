@@ -2,11 +2,12 @@
 
 use super::space::{Choice, Parameter, any, near, parameters};
 use crate::Error;
+use crate::broker_conf::default_placement;
 use crate::change::{change, part};
 use crate::judge::Outcome;
 use crate::scenario::Loaded;
 use crate::trials::{End, Run, Variant, play_all, progress};
-use deedbook::planner::Settings;
+use deedbook::planner::{Mode, Settings};
 use deedbook::sim::FastRun;
 use indicatif::ProgressBar;
 use rand_chacha::ChaCha8Rng;
@@ -57,6 +58,15 @@ impl<'a> Search<'a> {
             move_price,
             bar: ProgressBar::hidden(),
         }
+    }
+
+    /// The same search with the strategy deciding as it does in Apache Pulsar.
+    pub(super) fn as_pulsar(&self) -> Result<Self, Error> {
+        let base = changed(&self.base, "mode", "reference")?;
+        Ok(Self {
+            bar: self.bar.clone(),
+            ..Self::new(self.loaded, base, self.move_price)
+        })
     }
 
     /// Shows progress. `tries` settings are tried on `seeds` seeds, and the best one is checked on
@@ -125,12 +135,7 @@ impl<'a> Search<'a> {
         changes
             .iter()
             .try_fold(self.base.clone(), |settings, (key, value)| {
-                change(&settings, key, &value.to_string()).map_err(|reason| Error::NoSetting {
-                    key: (*key).to_owned(),
-                    value: value.to_string(),
-                    strategy: settings.strategy(),
-                    reason,
-                })
+                changed(&settings, key, &value.to_string())
             })
     }
 
@@ -205,20 +210,19 @@ impl<'a> Search<'a> {
             .flat_map(|&seed| (0..choices.len()).map(move |variant| Run { seed, variant }));
         let runs: Vec<Run> = runs.collect();
         for loaded in self.loaded {
+            let of_pulsar = default_placement(self.base.strategy());
+            let of_pulsar = (self.base.mode() == Mode::Reference).then_some(of_pulsar);
+            let placement = loaded.placement().or(of_pulsar);
             let variants = settings
                 .iter()
-                .map(|of| Variant::new(of.clone(), loaded.placement()));
+                .map(|of| Variant::new(of.clone(), placement));
+            // Averages compare only over equal lengths, so no run ends early.
+            let mut scenario = loaded.scenario.clone();
+            scenario.rounds.quiet = scenario.rounds.max;
             let variants: Vec<Variant> = variants.collect();
             let outcome =
                 |run: FastRun, end| (end == End::Whole).then(|| Outcome::new(&run.finish()));
-            let outcomes = play_all(
-                &loaded.scenario,
-                &variants,
-                &runs,
-                &self.bar,
-                |run| run,
-                outcome,
-            )?;
+            let outcomes = play_all(&scenario, &variants, &runs, &self.bar, |run| run, outcome)?;
             for (run, outcome) in outcomes {
                 if let Some(outcomes) = outcomes_by_choice.get_mut(run.variant) {
                     outcomes.push(outcome);
@@ -238,4 +242,13 @@ impl<'a> Search<'a> {
     pub(super) fn hide_progress(&self) {
         self.bar.finish_and_clear();
     }
+}
+
+fn changed(settings: &Settings, key: &str, value: &str) -> Result<Settings, Error> {
+    change(settings, key, value).map_err(|reason| Error::NoSetting {
+        key: key.to_owned(),
+        value: value.to_owned(),
+        strategy: settings.strategy(),
+        reason,
+    })
 }

@@ -2,7 +2,8 @@
 
 use super::output::{HeldBack, Output, settings};
 use crate::measures::{MOVED_OFTEN, label, moved_often, shown};
-use crate::text::{Column, count, paragraph, table};
+use crate::text::{Column, count, one_line, paragraph, table};
+use deedbook::planner::Mode;
 use std::fmt;
 
 impl fmt::Display for Output {
@@ -12,24 +13,33 @@ impl fmt::Display for Output {
         let scenarios = self.scenarios.join(", ");
         writeln!(
             f,
-            "\n{} on {scenarios}: {tried}, {seeds} each",
-            self.strategy
+            "\n{} (mode {}) on {}: {tried}, {seeds} each",
+            self.strategy,
+            self.mode,
+            one_line(&scenarios)
         )?;
         self.show_check(f)?;
         let is_short = !self.details.wanted && self.held_back.runs > 0;
         if !is_short {
             self.show_curve(f)?;
         }
-        if !self.best.is_empty() {
-            let strategy = self.strategy;
+        if self.holds() || (self.held_back.runs == 0 && !self.best.is_empty()) {
+            let (strategy, mode) = (self.strategy, self.mode);
             let intro = "To use the best settings in a scenario:";
             writeln!(f, "\n{intro}\n\n[shedder]\nstrategy = \"{strategy}\"")?;
+            if mode == Mode::Reference {
+                writeln!(f, "mode = \"{mode}\"")?;
+            }
             for (key, value) in &self.best {
                 writeln!(f, "{key} = {value}")?;
             }
         }
+        if let Some(verdict) = &self.pulsar_verdict {
+            writeln!(f)?;
+            paragraph(f, "", verdict)?;
+        }
         if let Some(keys) = self.broker_conf.as_ref().filter(|keys| !keys.is_empty()) {
-            writeln!(f, "\nIn the broker.conf of Apache Pulsar:\n")?;
+            writeln!(f)?;
             for (key, value) in keys {
                 writeln!(f, "{key}={value}")?;
             }
@@ -48,10 +58,10 @@ impl Output {
     /// Both settings on seeds by which nothing was chosen.
     fn show_check(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.held_back.runs == 0 {
-            return writeln!(f, "\nStopped before the check on other seeds.");
+            return writeln!(f, "\nStopped before the validation on held-back seeds.");
         }
         let measures = &self.held_back.measures;
-        writeln!(f, "\nOn other seeds\n")?;
+        writeln!(f, "\nOn held-back seeds\n")?;
         let headings: Vec<String> = measures.iter().map(|of| label(&of.measure)).collect();
         let columns = headings.iter().map(|heading| Column::Right(heading));
         let columns: Vec<_> = std::iter::once(Column::Name("settings"))
@@ -111,18 +121,28 @@ impl Output {
 impl fmt::Display for HeldBack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (gain, error) = (self.gain, self.gain_error);
-        if self.runs > 1 && error < 1e-9 {
+        if self.runs == 1 {
+            return writeln!(
+                f,
+                "One run cannot tell a gain from noise; raise --held-back."
+            );
+        }
+        if error < 1e-9 {
             return writeln!(
                 f,
                 "Nothing here is random: the best settings gain {gain:.2} with every seed."
             );
         }
         let (runs, better) = (count(self.runs, "run"), self.better);
-        let verdict = if self.is_sure { "is not" } else { "may be" };
+        let verdict = if self.is_sure {
+            "is significant"
+        } else {
+            "may be noise"
+        };
         writeln!(
             f,
             "The best settings did better in {better} of {runs}, by {gain:.2} on average (standard \
-             error {error:.2}): that {verdict} chance."
+             error {error:.2}): that {verdict}."
         )
     }
 }

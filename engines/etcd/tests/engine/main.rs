@@ -8,7 +8,9 @@ mod command_offers;
 mod conformance;
 mod idle;
 mod loads;
+mod outages;
 mod put_back;
+mod recipes;
 mod registry;
 mod runtimes;
 #[path = "../servers/mod.rs"]

@@ -4,7 +4,7 @@ use super::ideal::{self, IdealRow};
 use super::merits::Merits;
 use crate::commands::simulate::figures::{headline, over_time, write_plot};
 use crate::measures::{MOVED_OFTEN, Range, is_of_summary, label, moved_often, shown};
-use crate::text::{Column, Details, Plot, notes, paragraph, table, time};
+use crate::text::{Column, Details, Plot, notes, one_line, paragraph, table, time};
 use crate::trials::Variant;
 use deedbook::sim::measures::{History, MEASURES, Measure};
 use serde::Serialize;
@@ -233,6 +233,6 @@ impl fmt::Display for Compared {
                 "\n--details adds all measures, with their ranges over the seeds."
             )?;
         }
-        writeln!(f, "\nrepeat: {}", self.command)
+        writeln!(f, "\nrepeat: {}", one_line(&self.command))
     }
 }

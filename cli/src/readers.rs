@@ -1,0 +1,45 @@
+//! The command's readers as functions over bytes, for the fuzz targets. Not a stable API.
+
+use crate::Error;
+use crate::broker_conf::BrokerConf;
+use crate::commands::import::count_events;
+use crate::load::{as_text, reports_in};
+use deedbook::planner::{ClusterLoad, Constraints, Mode, Settings};
+use std::path::Path;
+
+/// Reads a file of load reports, load topics or metrics, as `plan` does.
+///
+/// # Errors
+///
+/// As for `plan`.
+pub fn load(bytes: &[u8]) -> Result<ClusterLoad, Error> {
+    let reports = reports_in(Path::new("input"), bytes)?;
+    Ok(reports.cluster(None, &[])?.0)
+}
+
+/// Reads everything that `--broker-conf` takes from a file. Warnings go to `warnings`.
+///
+/// # Errors
+///
+/// As for `--broker-conf`.
+pub fn broker_conf(bytes: &[u8], warnings: &mut Vec<u8>) -> Result<Settings, Error> {
+    let path = Path::new("input");
+    let conf = BrokerConf::parse(path, &as_text(path, bytes)?)?;
+    conf.splits()?;
+    conf.constrain(Constraints::default())?;
+    conf.interval()?;
+    conf.cool_down()?;
+    let settings = conf.settings(conf.strategy()?, Mode::Reference)?;
+    conf.warn(warnings);
+    Ok(settings)
+}
+
+/// Replays a file of ownership events, as `import pulsar` does. Returns how many events were
+/// read, accepted and dropped.
+///
+/// # Errors
+///
+/// The file cannot be unpacked, or exceeds a limit.
+pub fn events(bytes: &[u8]) -> std::io::Result<[u64; 3]> {
+    count_events(bytes)
+}

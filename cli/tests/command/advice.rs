@@ -1,0 +1,150 @@
+//! What the command advises is safe to act on: it holds for Apache Pulsar, matters, and says what
+//! it leaves out.
+
+use crate::imports::{file_with, import};
+use crate::load_reports::folder;
+use crate::load_topics::{consumed, messages};
+use crate::{deedbook, moved, number, plan, root, sample};
+use serde_json::{Value, json};
+use std::fs;
+
+/// The JSON, the standard error and the exit status of a command.
+fn run(args: &[&str]) -> (Value, String, i32) {
+    let output = deedbook().args(args).arg("--json").output().unwrap();
+    let json = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let said = String::from_utf8(output.stderr).unwrap();
+    (json, said, output.status.code().unwrap())
+}
+
+fn tune(scenario: &str, flags: &[&str]) -> (Value, i32) {
+    let few = ["tune", scenario, "--tries", "16", "--seeds", "1"];
+    let (json, _, status) = run(&[&few[..], flags].concat());
+    (json, status)
+}
+
+#[test]
+fn keys_for_broker_conf_are_printed_only_if_they_help_pulsar() {
+    let slow = "loadBalancerAvgShedderHitCountLowThreshold=20\n";
+    let default = "loadBalancerEnabled=true\n";
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("broker.conf");
+    let with_conf = ["--broker-conf", path.to_str().unwrap(), "--held-back", "2"];
+    let mut printed = 0;
+    for (name, conf, flags) in [
+        ("scale-out", default, &with_conf[2..]),
+        ("six-brokers", default, &with_conf[2..]),
+        ("six-brokers", slow, &with_conf),
+    ] {
+        let scenario = format!("scenarios/{name}.toml");
+        let cost_for_pulsar = |conf: &str| {
+            fs::write(&path, conf).unwrap();
+            let (tuned, ..) = run(&[&["tune", &scenario, "--tries", "2"][..], &with_conf].concat());
+            let mut curve = tuned["curve"].as_array().unwrap().iter();
+            number(&curve.find(|of| of["is_now"] == true).unwrap()["cost"])
+        };
+        let before = cost_for_pulsar(conf);
+        let (tuned, _) = tune(&scenario, flags);
+        let keys = tuned["broker_conf"].as_object().unwrap().iter();
+        let keys = keys.map(|(key, value)| format!("{key}={}\n", value.as_str().unwrap()));
+        let keys: String = keys.collect();
+        let verdict = tuned["pulsar_verdict"].as_str().unwrap_or_default();
+        assert_eq!(!keys.is_empty(), verdict.contains("with these keys"));
+        if !keys.is_empty() {
+            assert!(cost_for_pulsar(&format!("{conf}{keys}")) < before, "{keys}");
+            printed += 1;
+        }
+    }
+    assert!(printed > 0);
+}
+
+#[test]
+fn tuning_does_not_depend_on_when_a_run_would_end() {
+    let reports = json!(root().join(sample("six-brokers")));
+    let curves = [3, 30].map(|quiet| {
+        let text = format!("reports = {reports}\n[rounds]\nmax = 30\nquiet = {quiet}\n");
+        let scenario = folder(&[("s.toml", text)]);
+        let path = scenario.path().join("s.toml");
+        tune(path.to_str().unwrap(), &["--held-back", "2"]).0["curve"].take()
+    });
+    assert!(curves[0].is_array());
+    assert_eq!(curves[0], curves[1]);
+}
+
+#[test]
+fn a_tiny_gain_or_a_single_run_is_no_reason_for_a_change() {
+    let hot = sample("hot-bundle");
+    for (scenario, runs) in [(&*hot, "2"), ("scenarios/six-brokers.toml", "1")] {
+        let (tuned, status) = tune(scenario, &["--held-back", runs]);
+        let verdict = tuned["verdict"].as_str().unwrap();
+        assert!(verdict.starts_with("Keep the current"), "{verdict}");
+        assert_eq!((status, &tuned["broker_conf"]), (1, &json!({})));
+    }
+}
+
+#[test]
+fn a_count_that_leads_to_no_move_does_not_keep_a_run_going() {
+    let (simulated, ..) = run(&["simulate", &sample("hot-bundle")]);
+    assert!(simulated["rounds"].as_array().unwrap().len() < 60);
+}
+
+#[test]
+fn a_drain_or_plan_says_how_many_bundles_it_leaves_out() {
+    let [mut brokers, mut bundles] = messages();
+    brokers[0].1["bundleCount"] = json!(25);
+    let published = bundles[0].1["topBundlesLoadData"].as_array_mut().unwrap();
+    published.truncate(4);
+    let pinned = published[0]["bundleName"].as_str().unwrap().to_owned();
+    let input = folder(&[("load.txt", consumed(&brokers, "") + &consumed(&bundles, ""))]);
+    let input = input.path().to_str().unwrap();
+    let drain = ["--drain", "broker-1:8080"];
+    for (flags, says) in [
+        (&[][..], "The plan covers 4 of 25 bundles"),
+        (&drain, "it leaves 21 bundles on broker-1:8080"),
+        (
+            &[drain[0], drain[1], "--pin", &pinned],
+            "22 bundles on broker-1:8080 (1 cannot move, 21 not named",
+        ),
+    ] {
+        let verdict = plan(input, flags)["verdict"].take();
+        assert!(verdict.as_str().unwrap().contains(says), "{verdict}");
+        for output in ["--commands", "--compare"] {
+            let (_, said, _) = run(&[&["plan", input, output], flags].concat());
+            assert!(said.contains(says), "{output}: {said}");
+        }
+    }
+    let complete = plan(&sample("scale-out"), &drain);
+    assert!(!complete["verdict"].as_str().unwrap().contains("leaves"));
+    assert!(moved(&complete).is_empty());
+}
+
+/// Events as (bundle number, state, version).
+fn events(events: &[(u32, &str, u32)]) -> Vec<u8> {
+    let lines = events.iter().map(|(bundle, state, version)| {
+        let key = format!("a/b/0x{bundle}0000000_0x{}0000000", bundle + 1);
+        let value = json!({
+            "state": state, "versionId": version, "sourceBroker": "a:1", "dstBroker": "b:1",
+        });
+        format!("{}\n", json!({"key": key, "value": value}))
+    });
+    lines.collect::<String>().into_bytes()
+}
+
+#[test]
+fn an_export_without_its_compacted_part_is_explained_and_writes_no_log() {
+    let compacted = [(1, "Owned", 8), (2, "Owned", 5), (3, "Releasing", 3)];
+    let tail = [(3, "Assigning", 4), (3, "Owned", 5), (4, "Assigning", 1)];
+    let (_folder, complete) = file_with(&events(&[&compacted[..], &tail].concat()));
+    assert_eq!(import(&complete, &[], 0)["missing_history"], Value::Null);
+
+    let starts_in_flight = [(1, "Releasing", 6), (1, "Assigning", 7), (1, "Owned", 8)];
+    let starts_late = [(1, "Assigning", 1), (1, "Owned", 2), (2, "Owned", 5)];
+    for (cut, line) in [(starts_in_flight, "line 1"), (starts_late, "line 3")] {
+        let (folder, path) = file_with(&events(&cut));
+        let reason = import(&path, &[], 1)["missing_history"].take();
+        let reason = reason.as_str().unwrap();
+        assert!(reason.contains("readCompacted") && reason.contains(line));
+        let log = folder.path().join("log");
+        let (_, said, status) = run(&["import", "pulsar", &path, "--out", log.to_str().unwrap()]);
+        assert!(status == 2 && said.contains(reason) && !log.exists());
+    }
+}

@@ -1,0 +1,77 @@
+//! Brokers while etcd servers are down or cut off.
+
+use crate::servers::{Etcd, pass};
+use deedbook::channel::Channel;
+use deedbook_etcd::{Error, EtcdCluster, Options};
+use std::io::{self, ErrorKind};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A load balancer: new connections go to the server `target`, and old ones stay where they are.
+fn service(etcd: &Etcd, target: &Arc<AtomicUsize>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let (servers, target) = (etcd.endpoints(), Arc::clone(target));
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let server = &servers[target.load(Ordering::Relaxed)];
+            let Ok(server) = TcpStream::connect(server.trim_start_matches("http://")) else {
+                continue;
+            };
+            let back = (server.try_clone().unwrap(), client.try_clone().unwrap());
+            for (mut from, mut to) in [(client, server), back] {
+                thread::spawn(move || io::copy(&mut from, &mut to));
+            }
+        }
+    });
+    endpoint
+}
+
+#[test]
+fn a_broker_behind_one_address_keeps_its_session_when_its_server_is_cut_off() {
+    // Shorter than the 8 s after which HTTP/2 pings would give the connection up.
+    let ttl = Duration::from_secs(7);
+    let etcd = Etcd::start(3, &[]);
+    let healthy = etcd.leader();
+    let cut_off = (healthy + 1) % 3;
+    let target = Arc::new(AtomicUsize::new(cut_off));
+    let options = Options::default().session_ttl(ttl);
+    let cluster = EtcdCluster::connect([service(&etcd, &target)], options).unwrap();
+    let name = "a:1".parse().unwrap();
+    let broker = Channel::join(cluster, "a:1".parse().unwrap())
+        .start()
+        .unwrap();
+    assert!(broker.wait_ready(PATIENCE));
+    let direct = EtcdCluster::connect([&etcd.endpoints()[healthy]], Options::default()).unwrap();
+    let session = || direct.registry().members().unwrap().session_of(&name);
+    let before = session();
+
+    target.store(healthy, Ordering::Relaxed);
+    etcd.signal(cut_off, "STOP");
+    pass(ttl + Duration::from_secs(1));
+    let created = broker.create_namespace(&"a/b".parse().unwrap(), None);
+    created.wait_result().unwrap();
+    assert!(before.is_some());
+    assert_eq!(session(), before);
+}
+
+#[test]
+fn connecting_can_wait_for_a_server_that_restarts() {
+    let etcd = Etcd::one();
+    etcd.kill(0);
+    let connect =
+        |wait| EtcdCluster::connect(etcd.endpoints(), Options::default().wait_for_servers(wait));
+    for too_short in [Duration::ZERO, Duration::from_millis(300)] {
+        let error = connect(too_short).unwrap_err();
+        let refused = ErrorKind::ConnectionRefused;
+        assert!(matches!(error, Error::Unreachable { kind, .. } if kind == refused));
+    }
+    // The server opens its port only some time after its process has started.
+    etcd.run(0);
+    connect(PATIENCE).unwrap();
+}

@@ -1,0 +1,234 @@
+//! The shell recipes of the operations pages, as they are written, against three servers.
+//!
+//! Only addresses and directories are replaced. Lines that start with `cargo` install the command
+//! or start example brokers; this program stands in for both.
+
+use crate::servers::{free_port, signal, until};
+use deedbook::ids::{Cuts, KeyRange};
+use deedbook::{Channel, Route};
+use deedbook_etcd::{EtcdCluster, Options};
+use serde_json::Value;
+use std::env;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader};
+use std::path::Path;
+use std::process::{self, Child, Command, Stdio};
+use std::time::Duration;
+use tempfile::TempDir;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Stands for `deedbook`: it runs [`as_the_command`], with its output on descriptor 3.
+const COMMAND: &str = r#"
+export DEEDBOOK_ARGUMENTS="$(printf '%s\n' "$@")"
+exec "$TESTS" --exact recipes::as_the_command --ignored --nocapture 3>&1 >/dev/null
+"#;
+
+#[test]
+#[ignore = "the recipes run this as the command"]
+fn as_the_command() {
+    if let Ok(arguments) = env::var("DEEDBOOK_ARGUMENTS") {
+        let mut out = File::options().append(true).open("/dev/fd/3").unwrap();
+        let arguments = ["deedbook"].into_iter().chain(arguments.lines());
+        process::exit(deedbook_cli::run(arguments, &mut out, &mut io::stderr()) as i32);
+    }
+}
+
+fn page(name: &str) -> String {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+    fs::read_to_string(docs.join(name)).unwrap()
+}
+
+fn recipes(name: &str) -> Vec<String> {
+    let page = page(name);
+    let blocks = page.split("```sh\n").skip(1);
+    let recipes = blocks.map(|rest| {
+        let lines = rest.lines().take_while(|line| *line != "```");
+        let lines = lines.filter(|line| !line.starts_with("cargo "));
+        lines.flat_map(|line| [line, "\n"]).collect()
+    });
+    recipes.collect()
+}
+
+/// A process that ends with the test.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Three machines, as ports on this one.
+struct Machines {
+    servers: Vec<Running>,
+    folder: TempDir,
+    /// The client and peer port of each.
+    ports: [[u16; 2]; 3],
+}
+
+impl Machines {
+    /// Starts the servers with the page's command line, and a small quota.
+    fn start(recipe: &str) -> Self {
+        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+        let mut machines = Self {
+            servers: Vec::new(),
+            folder: folder.unwrap(),
+            ports: [(); 3].map(|()| [free_port(), free_port()]),
+        };
+        let command = machines.folder.path().join("deedbook");
+        fs::write(&command, COMMAND).unwrap();
+        for number in 1..=3 {
+            let own = recipe
+                .replace("--name m1", &format!("--name m{number}"))
+                .replace(
+                    "urls http://10.0.0.1",
+                    &format!("urls http://10.0.0.{number}"),
+                )
+                .replace("/var/lib/etcd/deedbook", &format!("m{number}"));
+            let mut shell = machines.shell(&format!("exec {own}"));
+            shell.env("ETCD_QUOTA_BACKEND_BYTES", "4000000");
+            let server = shell.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+            machines.servers.push(Running(server.unwrap()));
+        }
+        machines
+    }
+
+    fn shell(&self, recipe: &str) -> Command {
+        // Shared memory may not allow programs to run, so the shell reads the script.
+        let own = self.folder.path().join("deedbook");
+        let mut recipe = recipe
+            .replace("deedbook cluster", &format!("sh {} cluster", own.display()))
+            .replace("deedbook log", &format!("sh {} log", own.display()))
+            .replace("//127.0.0.1:2379", "//10.0.0.1:2379")
+            .replace("//etcd:2379", "//10.0.0.1:2379");
+        for (number, ports) in (1..).zip(self.ports) {
+            for (usual, port) in [2379, 2380].into_iter().zip(ports) {
+                let documented = format!("10.0.0.{number}:{usual}");
+                recipe = recipe.replace(&documented, &format!("127.0.0.1:{port}"));
+            }
+        }
+        assert!(!recipe.contains("10.0.0."), "{recipe}");
+        let first = format!("127.0.0.1:{}", self.ports[0][0]);
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", &recipe]).current_dir(self.folder.path());
+        shell.env_clear().env("PATH", env::var_os("PATH").unwrap());
+        shell.env("TESTS", env::current_exe().unwrap());
+        shell.env("ETCDCTL_ENDPOINTS", &first);
+        for address in ["ADDRESS", "LOG"] {
+            shell.env(address, format!("etcd://{first}/brokers/"));
+        }
+        shell.env("BUNDLE", "acme/orders/0x00000000_0x80000000");
+        shell.env("BROKER", "broker-3:8080");
+        shell
+    }
+
+    fn succeeds(&self, recipe: &str) -> bool {
+        self.shell(recipe).output().unwrap().status.success()
+    }
+
+    fn run(&self, recipe: &str) -> String {
+        let output = self.shell(recipe).output().unwrap();
+        assert!(output.status.success(), "{recipe}{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Two brokers below a prefix, which own two bundles.
+    fn brokers(&self, prefix: &str) -> [Channel; 2] {
+        let endpoints = self
+            .ports
+            .map(|[port, _]| format!("http://127.0.0.1:{port}"));
+        let brokers = ["broker-1:8080", "broker-3:8080"].map(|name| {
+            let options = Options::default().prefix(prefix).wait_for_servers(PATIENCE);
+            let cluster = EtcdCluster::connect(&endpoints, options).unwrap();
+            let broker = Channel::join(cluster, name.parse().unwrap())
+                .start()
+                .unwrap();
+            assert!(broker.wait_ready(PATIENCE));
+            broker
+        });
+        let (namespace, two) = (
+            "acme/orders".parse().unwrap(),
+            Cuts::even(KeyRange::FULL, 2),
+        );
+        brokers[0]
+            .ensure_namespace(&namespace, two)
+            .wait_result()
+            .unwrap();
+        for key in [0, u32::MAX] {
+            let route = brokers[0].route_key_within(&namespace, key, PATIENCE);
+            assert!(!matches!(route.wait(), Route::NotYet { .. }));
+        }
+        brokers
+    }
+
+    /// Fills etcd to its quota, and frees the space with the page's recipe.
+    fn make_room(&self, recipe: &str) {
+        let fill = "head -c 400000 /dev/zero | tr '\\0' x | etcdctl put filler";
+        let is_full = || self.run("etcdctl alarm list").contains("NOSPACE");
+        until("etcd is full", PATIENCE, || {
+            !self.succeeds(fill) && is_full()
+        });
+        let (look, free) = recipe.split_at(recipe.find("etcdctl compact").unwrap());
+        let printed = self.run(look);
+        let revision = printed.split_whitespace().last().unwrap();
+        self.run(&free.replace("REVISION", revision));
+        self.run(fill);
+        assert!(!is_full());
+    }
+
+    /// Runs a recipe that ends with `top`, until that has shown the cluster.
+    fn watch(&self, recipe: &str) {
+        let (before, top) = recipe.trim_end().rsplit_once('\n').unwrap();
+        let mut shell = self.shell(&format!("{before}\nexec {top}"));
+        let mut top = Running(shell.stdout(Stdio::piped()).spawn().unwrap());
+        let mut lines = BufReader::new(top.0.stdout.take().unwrap()).lines();
+        assert!(lines.any(|line| line.unwrap().contains(": 2 brokers, 2 bundles")));
+    }
+
+    /// `top --json` reports the loss of the quorum, and goes on when it is back.
+    fn top_survives_an_outage(&self) {
+        let mut shell = self.shell("exec deedbook cluster $ADDRESS top --json");
+        let mut top = Running(shell.stdout(Stdio::piped()).spawn().unwrap());
+        let lines = BufReader::new(top.0.stdout.take().unwrap()).lines();
+        let mut is_down = lines.map(|line| {
+            let status: Value = serde_json::from_str(&line.unwrap()).unwrap();
+            status["problems"][0]["rule"] == "unreachable"
+        });
+        assert!(is_down.any(|is_down| !is_down));
+        for (name, expected) in [("STOP", true), ("CONT", false)] {
+            self.servers[1..]
+                .iter()
+                .for_each(|of| signal(of.0.id(), name));
+            assert!(is_down.any(|is_down| is_down == expected), "after {name}");
+        }
+    }
+}
+
+#[test]
+fn every_recipe_of_the_operations_pages_works_on_three_servers() {
+    let mut all = recipes("operations.md");
+    let machines = Machines::start(&all.remove(0));
+    let _brokers = ["brokers/", "try/", "deedbook/"].map(|prefix| machines.brokers(prefix));
+    machines.run("deedbook log generate data/ownership --bundles 8 --changes 20");
+    all.extend(
+        ["cluster.md", "troubleshooting.md", "restarts.md"]
+            .into_iter()
+            .flat_map(recipes),
+    );
+    let restarts = page("restarts.md");
+    let (_, pre_stop) = restarts.split_once("command: [sh, -c, '").unwrap();
+    all.push(pre_stop.split_once("']").unwrap().0.to_owned());
+    assert!(all.len() >= 12);
+    for recipe in all {
+        if recipe.contains("etcdctl compact") {
+            machines.make_room(&recipe);
+        } else if recipe.contains("$ADDRESS top") {
+            machines.watch(&recipe);
+        } else {
+            machines.run(&recipe);
+        }
+    }
+    machines.top_survives_an_outage();
+}

@@ -1,0 +1,7 @@
+//! Any bytes as the settings of a broker: properties, JSON or YAML.
+#![no_main]
+
+#[path = "../../tests/corpus/entries/broker_conf.rs"]
+mod broker_conf;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| broker_conf::check(data));

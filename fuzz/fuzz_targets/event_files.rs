@@ -1,0 +1,7 @@
+//! Any bytes as a file of ownership events, in any form, packed or not.
+#![no_main]
+
+#[path = "../../tests/corpus/entries/event_files.rs"]
+mod event_files;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| event_files::check(data));

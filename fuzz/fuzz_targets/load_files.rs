@@ -1,0 +1,7 @@
+//! Any bytes as a file of load reports, load topics or metrics, packed or not.
+#![no_main]
+
+#[path = "../../tests/corpus/entries/load_files.rs"]
+mod load_files;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| load_files::check(data));
