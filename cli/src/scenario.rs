@@ -10,7 +10,9 @@ use deedbook::ids::{BrokerId, Namespace};
 use deedbook::planner::{Constraints, Mode, PlacementKind, Settings, Strategy, split};
 use deedbook::pulsar::reports::Issue;
 use deedbook::sim::Reporting;
-use deedbook::sim::load::{Described, DescribedBroker, DescribedNamespace, SyntheticMetric};
+use deedbook::sim::load::{
+    Described, DescribedBroker, DescribedNamespace, SyntheticHooks, SyntheticMetric,
+};
 use deedbook::sim::scenario::{Event, Rounds, Scenario};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,6 +112,11 @@ struct File {
     metrics: BTreeMap<String, SyntheticMetric>,
     #[serde(default)]
     prepare: bool,
+    #[serde(default)]
+    hooks: Vec<SyntheticHooks>,
+    /// The rounds before which another leader takes over.
+    #[serde(default)]
+    leader_changes: Vec<u32>,
     #[serde(default, with = "humantime_serde")]
     hand_over: Option<Duration>,
     #[serde(default, with = "humantime_serde")]
@@ -354,6 +361,12 @@ impl File {
         scenario.reconnect = self.reconnect;
         if self.prepare {
             scenario.prepare_hand_overs();
+        }
+        for hooks in &self.hooks {
+            scenario.add_hooks(hooks.clone());
+        }
+        for round in &self.leader_changes {
+            scenario.change_leader(*round);
         }
         scenario.undone_within = self.undone_within.unwrap_or(scenario.undone_within);
         let (form, balance) = (self.balance, &mut scenario.balance);

@@ -1,50 +1,22 @@
 //! Carries out plans, a few moves at a time, and tracks how the moves ended.
 
+use super::config::Config;
+use super::in_flight::{self, Ends, Projection, Slots, holder};
 use super::owned;
 use super::recent_moves::Departure;
 use super::spending::Spending;
+use super::transfer::{MoveReport, Transfer};
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Position};
+use crate::ids::{BrokerId, BundleId};
 use crate::planner::split::SplitPlan;
 use crate::planner::{
-    Budget, ClusterLoad, Constrained, Constraints, Context, Placement, Plan, Profiles, Shedder,
+    Avoided, Budget, ClusterLoad, Constrained, Constraints, Context, Findings, Placement, Plan,
+    Profiles, Shedder, plan_round,
 };
-use crate::protocol::{Action, Answer, Request};
+use crate::protocol::Answer;
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
-
-/// Limits of balancing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Config {
-    /// The most moves that one round begins; the rest of its plan is dropped. Default: no limit.
-    pub moves_per_round_max: usize,
-    /// The most moves that this balancer begins within any hour. Default: no limit.
-    pub moves_per_hour_max: usize,
-    /// The most of these that leave or reach one broker. Default: no limit.
-    pub moves_per_broker_hour_max: usize,
-    /// The most moves under way at once. Default: 10.
-    pub moves_at_once_max: usize,
-    /// The most moves under way at once that leave or reach one broker. Default: no limit.
-    pub moves_per_broker_max: usize,
-    /// How long a moved bundle is not moved again: until its new load shows. Default: 30 min, the
-    /// grace period of Apache Pulsar.
-    pub cool_down: Duration,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            moves_per_round_max: usize::MAX,
-            moves_per_hour_max: usize::MAX,
-            moves_per_broker_hour_max: usize::MAX,
-            moves_at_once_max: 10,
-            moves_per_broker_max: usize::MAX,
-            cool_down: Duration::from_secs(30 * 60),
-        }
-    }
-}
 
 /// Turns the plans of one shedder into transfers, a few at a time.
 #[derive(Debug)]
@@ -57,7 +29,18 @@ pub struct Balancer {
     /// That of the strategy, or else that of the configuration.
     cool_down: Duration,
     queue: VecDeque<Transfer>,
+    /// Whether the next plan adds to the queue instead of replacing it.
+    keeps_queue: bool,
+    /// The brokers that the last round could move bundles to.
+    destinations: Vec<BrokerId>,
+    /// The requests that have no answer yet.
     under_way: BTreeMap<BundleId, Transfer>,
+    /// The moves in the table when it was last read.
+    in_table: BTreeMap<BundleId, Ends>,
+    projection: Projection,
+    /// As reported; the context has them projected.
+    profiles: Profiles,
+    findings: Option<Findings>,
     /// The last move of each bundle, until it has cooled down.
     moved: BTreeMap<BundleId, Departure>,
     context: Context,
@@ -68,50 +51,8 @@ pub struct Balancer {
     first_round: Option<Tick>,
     /// When the last round began.
     last_round: Option<Tick>,
-    /// When each move under way began.
+    /// When each move in flight began.
     began: BTreeMap<BundleId, Tick>,
-}
-
-/// A planned move, ready to be requested.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Transfer {
-    /// The bundle.
-    pub bundle: BundleId,
-    /// The version of its row when the move was planned.
-    pub expected: Position,
-    /// Its owner at that time.
-    pub from: BrokerId,
-    /// The destination. `None`: the bundle only leaves its owner, and is placed when a client looks
-    /// it up.
-    pub to: Option<BrokerId>,
-}
-
-/// How a planned move ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MoveReport {
-    /// The move.
-    pub transfer: Transfer,
-    /// The answer: [`Answer::Done`] if the bundle moved.
-    pub answer: Answer,
-}
-
-impl Transfer {
-    /// Returns the request for the protocol.
-    #[must_use]
-    pub fn request(&self) -> Request {
-        Request::Bundle {
-            bundle: self.bundle.clone(),
-            expected: Some(self.expected),
-            action: match self.to.clone() {
-                Some(destination) => Action::Transfer { destination },
-                None => Action::Unload,
-            },
-        }
-    }
-
-    fn concerns(&self, broker: &BrokerId) -> bool {
-        self.from == *broker || self.to.as_ref() == Some(broker)
-    }
 }
 
 impl Balancer {
@@ -125,7 +66,13 @@ impl Balancer {
             placement: None,
             config,
             queue: VecDeque::new(),
+            keeps_queue: false,
+            destinations: Vec::new(),
             under_way: BTreeMap::new(),
+            in_table: BTreeMap::new(),
+            projection: Projection::default(),
+            profiles: Profiles::new(),
+            findings: None,
             moved: BTreeMap::new(),
             context: Context::default(),
             spending: Spending::default(),
@@ -147,13 +94,45 @@ impl Balancer {
 
     /// Takes in the metrics, labels and move costs of all brokers, for the next rounds.
     pub fn observe_profiles(&mut self, profiles: Profiles) {
-        self.context.profiles = profiles;
+        self.profiles = profiles;
     }
 
     /// Returns the strategy.
     #[must_use]
     pub fn shedder(&self) -> &dyn Shedder {
         &*self.shedder
+    }
+
+    /// Returns what the strategy found out in the last round.
+    pub(crate) const fn findings(&self) -> Option<&Findings> {
+        self.findings.as_ref()
+    }
+
+    /// Returns the context of the last round.
+    pub(super) const fn context(&self) -> &Context {
+        &self.context
+    }
+
+    /// Takes in the moves in flight and the avoided brokers. Drops the planned moves to those,
+    /// except a probe.
+    pub(crate) fn track(&mut self, table: &Table, avoided: BTreeMap<BrokerId, Avoided>) {
+        self.in_table = in_flight::in_table(table, &avoided);
+        if !avoided.is_empty() {
+            let mut probed = BTreeSet::new();
+            self.queue.retain(|transfer| {
+                let found = transfer
+                    .to
+                    .as_ref()
+                    .and_then(|to| avoided.get_key_value(to));
+                found.is_none_or(|(to, of)| of.is_probe_due() && probed.insert(to))
+            });
+        }
+        self.context.avoided = avoided;
+    }
+
+    /// Whether planned moves wait for moves whose end no answer will announce.
+    pub(super) fn waits_for_table(&self) -> bool {
+        !self.queue.is_empty() && !self.in_table.is_empty()
     }
 
     /// Takes in the time, at which the moves that are [due](Self::due) next begin.
@@ -170,6 +149,7 @@ impl Balancer {
             brokers: load.brokers.keys().map(|of| (of.clone(), each)).collect(),
         };
         let context = &mut self.context;
+        context.profiles.clone_from(&self.profiles);
         context.budget = self.spending.left(now, hourly);
         context.budget.moves = context.budget.moves.min(self.config.moves_per_round_max);
         context.elapsed = self.last_round.map(|last| now.since(last));
@@ -179,8 +159,12 @@ impl Balancer {
             .retain(|bundle, _| table.get(bundle).is_some());
     }
 
-    /// Plans one round by the reported load, corrected by the current owners of the bundles. Drops
-    /// the rest of the previous round, because this plan knows more.
+    /// Plans one round by the reported load, in which each bundle in flight counts for its
+    /// destination.
+    ///
+    /// The new plan replaces the rest of the previous one. But while slow handovers hold that rest
+    /// up and the brokers are the same, it stays and counts like the moves in flight: the strategy
+    /// then decides as it would if handovers were instant.
     pub fn round(
         &mut self,
         now: Tick,
@@ -195,8 +179,8 @@ impl Balancer {
     }
 
     /// The first step of a round: corrects the reported load, which may be older than the table.
-    /// Removes bundles that a broker does not own any more or is giving up, and adds the time since
-    /// the last move away from each broker.
+    /// Counts moving bundles for their destinations, removes those that a broker does not hold any
+    /// more, and adds the time since the last move away from each broker.
     pub(super) fn correct(
         &mut self,
         now: Tick,
@@ -215,24 +199,79 @@ impl Balancer {
         for (broker, reported) in &mut load.brokers {
             let gave = last_gave.get(broker).map(|at| now.since(*at));
             reported.since_unload = gave.map(|ago| ago.saturating_sub(reported.age));
-            reported.bundles.retain(|bundle, _| {
-                let is_owned = owned(table, broker, bundle).is_some();
-                is_owned && !self.under_way.contains_key(bundle)
-            });
         }
         load.recently_moved.extend(self.moved.keys().cloned());
+        self.in_table = in_flight::in_table(table, &self.context.avoided);
+        if self.shedder.is_reference() {
+            self.keeps_queue = false;
+            for (broker, reported) in &mut load.brokers {
+                reported.bundles.retain(|bundle, _| {
+                    owned(table, broker, bundle).is_some() && !self.under_way.contains_key(bundle)
+                });
+            }
+        } else {
+            self.project(now, table, &mut load);
+        }
         load
+    }
+
+    /// Lists each bundle with the broker that will have it. Those that are changing must stay.
+    fn project(&mut self, now: Tick, table: &Table, load: &mut ClusterLoad) {
+        self.keeps_queue = !self.in_table.is_empty()
+            && !self.shedder.ignores_load()
+            && self.usable(load).eq(&self.destinations);
+        let queued = self.queue.iter().filter(|_| self.keeps_queue);
+        let asked = queued.chain(self.under_way.values());
+        let asked = asked.filter(|transfer| transfer.is_current(table));
+        let asked = asked.map(|transfer| (&transfer.bundle, &transfer.to));
+        let in_table = self.in_table.iter().map(|(bundle, of)| (bundle, &of.to));
+        let moving = asked.chain(in_table);
+        let moving = moving.filter_map(|(bundle, to)| Some((bundle, to.as_ref()?)));
+        let moving: BTreeMap<_, _> = moving.collect();
+        if self.first_round.is_none() {
+            self.projection.adopt(table, load);
+        }
+        let reports = (&mut *load, &mut self.context.profiles);
+        self.projection.apply(now, table, &moving, reports);
+        for (broker, reported) in &mut load.brokers {
+            reported.bundles.retain(|bundle, _| {
+                let is_moving = moving.contains_key(bundle);
+                let is_asked = is_moving || self.under_way.contains_key(bundle);
+                if !is_asked && owned(table, broker, bundle).is_some() {
+                    return true;
+                }
+                let counts = is_moving || holder(table, bundle) == Some(broker);
+                if counts {
+                    load.recently_moved.insert(bundle.clone());
+                }
+                counts
+            });
+        }
+    }
+
+    /// Returns the brokers that report their load and are not avoided.
+    fn usable<'a>(&'a self, load: &'a ClusterLoad) -> impl Iterator<Item = &'a BrokerId> {
+        let brokers = load.brokers.keys();
+        brokers.filter(|broker| !self.context.avoided.contains_key(*broker))
     }
 
     /// The second step: plans, which may take some time and needs no table.
     pub(super) fn plan(&mut self, corrected: &ClusterLoad, constraints: &Constraints) -> Plan {
-        let mut plan = self
-            .shedder
-            .plan_with(corrected, constraints, &self.context);
+        let (mut plan, findings) =
+            plan_round(&mut *self.shedder, corrected, constraints, &self.context);
+        self.findings = findings;
         self.first_round.get_or_insert(self.now);
         self.last_round = Some(self.now);
+        self.destinations = self.usable(corrected).cloned().collect();
+        self.queue.retain(|transfer| {
+            let is_drained = |to: &BrokerId| constraints.drained.contains(to);
+            constraints.keep(&transfer.bundle).is_none() && !transfer.to.iter().any(is_drained)
+        });
         if let Some(placement) = &mut self.placement {
-            placement.constrain(constraints.clone());
+            let mut constraints = constraints.clone();
+            let avoided = self.context.avoided.keys();
+            constraints.drained.extend(avoided.cloned());
+            placement.constrain(constraints);
             placement.observe_profiles(&self.context.profiles);
             placement.observe(corrected);
             plan.place(corrected, placement);
@@ -255,8 +294,14 @@ impl Balancer {
                 to: to.cloned(),
             })
         });
+        // The new moves go first: they answer the present load.
+        let kept = std::mem::take(&mut self.queue).into_iter();
+        let kept = kept.filter(|transfer| self.keeps_queue && transfer.is_current(table));
+        let mut seen = BTreeSet::new();
+        let all = still_there.chain(kept);
+        let all = all.filter(|transfer| seen.insert(transfer.bundle.clone()));
         let mut budget = self.context.budget.clone();
-        let paid = still_there.filter(|of| budget.spend(&of.from, of.to.as_ref()));
+        let paid = all.filter(|of| budget.spend(&of.from, of.to.as_ref()));
         self.queue = paid.take(self.config.moves_per_round_max).collect();
     }
 
@@ -270,7 +315,7 @@ impl Balancer {
     /// Plans like the next round, without changing anything. Leaves open destinations open.
     pub(super) fn dry_run(&self, corrected: &ClusterLoad, constraints: &Constraints) -> Plan {
         let mut shedder = self.shedder.boxed_clone();
-        shedder.plan_with(corrected, constraints, &self.context)
+        plan_round(&mut *shedder, corrected, constraints, &self.context).0
     }
 
     /// Replaces the strategy, from the next round on.
@@ -281,14 +326,15 @@ impl Balancer {
         self.first_round = None;
     }
 
-    /// Forgets the planned moves and the strategy's memory. Moves under way go on.
-    pub(super) fn reset(&mut self) {
+    /// Forgets the planned moves and the strategy's memory. Moves in flight go on.
+    pub(crate) fn reset(&mut self) {
         self.queue.clear();
+        self.projection = Projection::default();
         self.shedder = self.fresh.boxed_clone();
         self.first_round = None;
     }
 
-    /// Drops the planned moves. Moves under way go on.
+    /// Drops the planned moves. Moves in flight go on.
     pub(super) fn drop_planned(&mut self) {
         self.queue.clear();
     }
@@ -307,17 +353,22 @@ impl Balancer {
     /// Returns the moves to request now, in the order of the plan, within the limits for all
     /// brokers and for each one.
     pub fn due(&mut self) -> Vec<Transfer> {
-        let mut due = Vec::new();
-        let mut waiting = VecDeque::new();
-        while self.under_way.len() < self.config.moves_at_once_max
+        if self.queue.is_empty() {
+            return Vec::new();
+        }
+        let mut slots = self.taken_slots();
+        let (mut due, mut waiting) = (Vec::new(), VecDeque::new());
+        while slots.total() < self.config.moves_at_once_max
             && let Some(transfer) = self.queue.pop_front()
         {
-            let to = transfer.to.as_ref();
-            if self.has_room(&transfer.from) && to.is_none_or(|to| self.has_room(to)) {
-                self.under_way
-                    .insert(transfer.bundle.clone(), transfer.clone());
-                self.spending.note(self.now, &transfer.from, to);
-                self.began.insert(transfer.bundle.clone(), self.now);
+            let ends = transfer.ends();
+            if slots.busiest(&ends) < self.config.moves_per_broker_max {
+                slots.take(&ends);
+                let bundle = &transfer.bundle;
+                self.under_way.insert(bundle.clone(), transfer.clone());
+                self.began.insert(bundle.clone(), self.now);
+                self.spending
+                    .note(self.now, &transfer.from, transfer.to.as_ref());
                 due.push(transfer);
             } else {
                 waiting.push_back(transfer);
@@ -328,10 +379,17 @@ impl Balancer {
         due
     }
 
-    fn has_room(&self, broker: &BrokerId) -> bool {
-        let under_way = self.under_way.values();
-        let concerned = under_way.filter(|other| other.concerns(broker));
-        concerned.count() < self.config.moves_per_broker_max
+    /// Counts the moves in the table, and the requests that it does not show yet.
+    fn taken_slots(&self) -> Slots {
+        let mut slots = Slots::default();
+        self.in_table.values().for_each(|ends| slots.take(ends));
+        let is_avoided = |to: &BrokerId| self.context.avoided.contains_key(to);
+        for (bundle, transfer) in &self.under_way {
+            if !self.in_table.contains_key(bundle) && !transfer.to.iter().any(is_avoided) {
+                slots.take(&transfer.ends());
+            }
+        }
+        slots
     }
 
     /// Returns for how long a moved bundle is not moved again.
@@ -357,6 +415,9 @@ impl Balancer {
     ) -> Option<MoveReport> {
         let transfer = self.under_way.remove(bundle)?;
         self.advance(now);
+        if !matches!(answer, Answer::TimedOut { .. } | Answer::Unknown { .. }) {
+            self.in_table.remove(bundle);
+        }
         if let (Some(began), Answer::Done { .. }) = (self.began.remove(bundle), &answer) {
             self.context
                 .hand_overs
@@ -371,7 +432,7 @@ impl Balancer {
         Some(MoveReport { transfer, answer })
     }
 
-    /// Whether no move is planned or under way.
+    /// Whether no move is planned or in flight.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.under_way.is_empty()

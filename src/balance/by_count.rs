@@ -1,15 +1,17 @@
 //! Balancing by the number of bundles, for clusters whose brokers report no load.
 
-use super::balancer::{Balancer, Config};
+use super::balancer::Balancer;
+use super::config::Config;
 use super::leader::LeaderBalancer;
 use super::schedule::Schedule;
-use crate::planner::uniform::{self, UniformShedder};
-use std::time::Duration;
+use crate::planner::count::CountShedder;
 
 /// Gives all brokers the same number of bundles, as far as the constraints allow. It needs no load
 /// reports, and ignores them. Use it if bundles are about equally busy, or are not measured.
 ///
-/// The uniform strategy plans it, with one message per second for each bundle.
+/// It evens the counts out with the fewest possible moves, and spreads each namespace among equal
+/// choices. A round begins two seconds after a broker joins. Unless you give the broker a
+/// placement, bundles without a destination go to the emptiest broker.
 ///
 /// # Examples
 ///
@@ -39,21 +41,7 @@ impl Default for ByCount {
 
 impl From<ByCount> for LeaderBalancer {
     fn from(by_count: ByCount) -> Self {
-        let any_difference = f64::MIN_POSITIVE;
-        let shedder = UniformShedder::new(uniform::Config {
-            messages_percent: any_difference,
-            bytes_factor: 0.0,
-            unload_ratio_max: 0.5,
-            message_rate_min: 1.0,
-            ..uniform::Config::default()
-        });
-        let shedder = shedder.expect("these settings are usable");
-        let config = Config {
-            // The number of bundles is known as soon as one has moved.
-            cool_down: Duration::ZERO,
-            ..Config::default()
-        };
-        let balancer = Balancer::new(Box::new(shedder), config);
-        Self::new(balancer, by_count.schedule).counting()
+        let balancer = Balancer::new(Box::<CountShedder>::default(), Config::default());
+        Self::new(balancer, by_count.schedule)
     }
 }

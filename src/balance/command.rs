@@ -1,7 +1,7 @@
 //! What the leader's balancer asks of the protocol.
 
-use super::balancer::Transfer;
 use super::splitter::SplitOrder;
+use super::transfer::Transfer;
 use crate::ids::BundleId;
 use crate::protocol::Request;
 

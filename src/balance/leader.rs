@@ -1,54 +1,38 @@
 //! The leader's loop: starts rounds, plans them, and returns their commands.
 
-use super::balancer::{Balancer, Config, MoveReport, Transfer};
+use super::balancer::Balancer;
 use super::command::BalanceCommand;
+use super::config::Config;
 use super::counted_load::{count, has_numbers, list};
 use super::load_store::Reported;
-use super::merger::{MergeConfig, MergeStep, Merger};
+use super::merger::{MergeConfig, MergeStep, Merger, Reports};
 use super::recent_moves::RecentMoves;
+use super::round::{LoadView, Round};
 use super::schedule::Schedule;
 use super::splitter::{SplitReport, Splitter};
 use super::switch::Switch;
+use super::transfer::{MoveReport, Transfer};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch};
-use crate::planner::split::{SplitPlan, Topics};
-use crate::planner::{ClusterLoad, Constraints, Mode, Plan, Profiles, Shedder, Strategy};
+use crate::planner::split::Topics;
+use crate::planner::{
+    Avoided, ClusterLoad, Constraints, Context, Findings, Mode, Plan, Profiles, Shedder, Strategy,
+};
 use crate::protocol::signals::is_balancing_off;
 use crate::protocol::{Answer, Protocol};
 use crate::table::Table;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// For how many pauses in a row brokers that leave may stop balancing.
 const PAUSES_MAX: u32 = 30;
 
-/// The load that a round plans by.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct LoadView {
-    /// The reports that count, corrected by the current owners of the bundles.
-    pub load: ClusterLoad,
-    /// Brokers whose reports are too old to count.
-    pub stale: Vec<BrokerId>,
-    /// Brokers whose reports do not count because they are not members or are about to leave.
-    pub leaving: Vec<BrokerId>,
-}
+/// How long balancing by count waits after a change of members, so that brokers that start together
+/// are filled by one plan.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// A planned round.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Round {
-    /// When it began.
-    pub began: Tick,
-    /// The epoch of the leader.
-    pub epoch: Epoch,
-    /// Brokers whose reports were too old to count.
-    pub stale: Vec<BrokerId>,
-    /// Brokers whose reports did not count because they were not members or about to leave.
-    pub leaving: Vec<BrokerId>,
-    /// The plan, with the reason for every decision.
-    pub plan: Plan,
-    /// The splits to make, and the reasons why other bundles that are too big stay whole.
-    pub splits: SplitPlan,
-}
+/// How often the leader looks for changes that no answer announces.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a round reads of the cluster.
 pub trait RoundInput {
@@ -101,8 +85,8 @@ pub struct LeaderBalancer {
     /// Since when it pauses because brokers leave.
     paused_since: Option<Tick>,
     schedule: Schedule,
-    /// Whether each bundle counts the same, whatever the brokers report.
-    counts: bool,
+    /// The brokers that could take bundles when it last looked, and when that was.
+    tracked: Option<(Vec<BrokerId>, Tick)>,
     switch: Switch,
     /// The epoch in which this broker leads.
     epoch: Option<Epoch>,
@@ -136,7 +120,7 @@ impl LeaderBalancer {
             merger: None,
             paused_since: None,
             schedule,
-            counts: false,
+            tracked: None,
             switch: Switch::On,
             epoch: None,
             next: Tick::ZERO,
@@ -145,12 +129,6 @@ impl LeaderBalancer {
             moves: BTreeMap::new(),
             split_reports: VecDeque::new(),
         }
-    }
-
-    /// Ignores load reports: each bundle counts the same.
-    pub(super) fn counting(mut self) -> Self {
-        self.counts = true;
-        self
     }
 
     /// Also splits bundles that stay too big, on the same schedule. Default: splits nothing.
@@ -177,7 +155,7 @@ impl LeaderBalancer {
     ///
     /// Then [`due`](Self::due) returns the commands to ask for.
     pub fn run(&mut self, now: Tick, input: &impl RoundInput) -> Option<&Round> {
-        self.lead(now, input.read(Protocol::acting_epoch));
+        input.read(|protocol| self.track(now, protocol));
         if !self.is_due(now) {
             return None;
         }
@@ -191,17 +169,41 @@ impl LeaderBalancer {
             self.next = until;
             return None;
         }
-        let reports = input.reports();
+        let (reports, profiles) = (input.reports(), input.profiles());
         if let Some(merger) = &mut self.merger {
+            let mut load = ClusterLoad::default();
             let is_fresh = |report: &&Reported| now.since(report.at) <= self.schedule.report_ttl;
-            input.read(|protocol| merger.round(now, protocol, reports.iter().filter(is_fresh)));
+            let fresh = reports.iter().filter(is_fresh);
+            load.brokers
+                .extend(fresh.map(|of| (of.broker.clone(), of.load.clone())));
+            let reports = Reports::new(load, &profiles);
+            let avoided = &self.balancer.context().avoided;
+            input.read(|protocol| merger.round(now, protocol, reports, avoided));
         }
         input.note_moved(self);
         let (view, constraints) =
-            input.read(|protocol| self.view(now, protocol, reports, input.profiles()));
+            input.read(|protocol| self.view(now, protocol, reports, profiles));
         let plan = self.plan(&view, &constraints);
         input.read(|protocol| self.begin(now, protocol.table(), view, plan));
         self.last.as_ref()
+    }
+
+    /// Takes in who leads, which moves are in flight, and which brokers can take bundles.
+    pub(crate) fn track(&mut self, now: Tick, protocol: &Protocol) {
+        self.lead(now, protocol.acting_epoch());
+        if self.epoch.is_none() {
+            return;
+        }
+        let avoided = BTreeMap::new();
+        let mut usable = destinations(protocol);
+        usable.retain(|broker| !avoided.contains_key(broker));
+        let has_changed = self.tracked.as_ref().is_some_and(|of| of.0 != usable);
+        if has_changed && self.shedder().ignores_load() {
+            self.balancer.drop_planned();
+            self.next = now.after(SETTLE_TIME.min(self.schedule.interval));
+        }
+        self.tracked = Some((usable, now));
+        self.balancer.track(protocol.table(), avoided);
     }
 
     /// Until when no round begins, because brokers leave.
@@ -238,17 +240,45 @@ impl LeaderBalancer {
         reports: Vec<Reported>,
         profiles: Profiles,
     ) -> (LoadView, Constraints) {
-        let is_candidate = |broker: &_| protocol.is_destination(broker);
-        let reports = if self.counts {
-            count(now, protocol)
-        } else if self.shedder().counts_bundles() && !has_numbers(&reports, &profiles) {
-            list(now, protocol)
-        } else {
-            reports
-        };
-        self.balancer.observe_profiles(profiles);
-        let view = self.look(now, protocol.table(), reports, is_candidate);
+        let brokers = (&*destinations(protocol), BTreeMap::new());
+        let view = self.view_of(now, protocol.table(), brokers, (reports, profiles));
         (view, protocol.constraints().clone())
+    }
+
+    /// Returns what a round would see, given the members that may own bundles, the avoided ones,
+    /// and the reports. For tools that plan without being a broker.
+    #[doc(hidden)]
+    pub fn view_of(
+        &mut self,
+        now: Tick,
+        table: &Table,
+        (brokers, avoided): (&[BrokerId], BTreeMap<BrokerId, Avoided>),
+        (mut reports, mut profiles): (Vec<Reported>, Profiles),
+    ) -> LoadView {
+        let members: BTreeSet<_> = brokers.iter().collect();
+        let of_members = reports.iter().filter(|of| members.contains(&of.broker));
+        if self.shedder().ignores_load() {
+            (reports, profiles) = (count(now, table, brokers), Profiles::new());
+        } else if self.shedder().counts_bundles()
+            && !has_numbers(of_members.map(|of| &of.load), &profiles)
+        {
+            reports = list(now, table, brokers);
+        }
+        self.balancer.observe_profiles(profiles);
+        self.balancer.track(table, avoided);
+        self.look(now, table, reports, |broker| members.contains(broker))
+    }
+
+    /// Returns the context that goes with the last view.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn context(&self) -> &Context {
+        self.balancer.context()
+    }
+
+    /// Returns what the strategy found out in the last round.
+    pub(crate) const fn findings(&self) -> Option<&Findings> {
+        self.balancer.findings()
     }
 
     /// Takes in who leads: the epoch if this broker is the acting leader. A new leader plans at
@@ -264,6 +294,7 @@ impl LeaderBalancer {
                 merger.reset();
             }
             self.paused_since = None;
+            self.tracked = None;
             self.epoch = epoch;
             self.next = now;
         }
@@ -306,10 +337,14 @@ impl LeaderBalancer {
         self.switch
     }
 
-    /// Returns when the next round is due, if nothing changes.
+    /// Returns when to call [`run`](Self::run) next: when a round is due, or earlier if it watches
+    /// the members or waits for moves in flight.
     #[must_use]
     pub fn next_wake(&self) -> Option<Tick> {
-        self.is_active().then_some(self.next)
+        let watches = self.shedder().ignores_load() || self.balancer.waits_for_table();
+        let tracked = self.tracked.as_ref().filter(|_| watches);
+        let poll = tracked.map_or(self.next, |(_, at)| at.after(POLL_INTERVAL));
+        self.is_active().then_some(self.next.min(poll))
     }
 
     /// Whether a round is due.
@@ -375,7 +410,8 @@ impl LeaderBalancer {
     pub fn begin(&mut self, now: Tick, table: &Table, view: LoadView, plan: Plan) {
         let Some(epoch) = self.epoch else { return };
         let splitter = self.splitter.as_mut();
-        let splits = splitter.map(|one| one.round(table, view.load, Topics::new()));
+        let profiles = &self.balancer.context().profiles;
+        let splits = splitter.map(|one| one.round_with(table, view.load, profiles, Topics::new()));
         let splits = splits.unwrap_or_default();
         self.balancer.begin(table, &plan);
         self.balancer.drop_moves_of(&splits);
@@ -451,6 +487,14 @@ impl LeaderBalancer {
     pub fn planned(&self) -> usize {
         self.balancer.planned()
     }
+}
+
+/// Returns the members that may own bundles.
+fn destinations(protocol: &Protocol) -> Vec<BrokerId> {
+    let members = protocol.members().into_iter();
+    let brokers = members.flat_map(|members| members.sessions().values());
+    let brokers = brokers.filter(|member| protocol.is_destination(&member.broker));
+    brokers.map(|member| member.broker.clone()).collect()
 }
 
 /// Adds a report, and drops the oldest one if there are too many.

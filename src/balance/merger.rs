@@ -1,25 +1,34 @@
 //! Finds neighbours that have long been small, to be merged.
 
-use super::balancer::Transfer;
-use super::load_store::Reported;
+use super::counted_load::has_numbers;
 use super::owned;
+use super::transfer::Transfer;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position};
-use crate::planner::{BundleLoad, split};
+use crate::planner::payback::{self, Forecast};
+use crate::planner::{Avoided, BundleLoad, ClusterLoad, Profiles, split};
 use crate::protocol::{Merge, Protocol};
 use crate::state::{OFFERS_SINCE, Record, View};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A bundle is small if it has at most this share of each limit for splits. So a merged bundle has
 /// to grow fourfold before it is split.
 const SMALL_SHARE: f64 = 0.125;
 
+/// The same in points of any resource or metric.
+const SMALL_POINTS: f64 = 100.0 * split::METRIC_SHARE_MAX * SMALL_SHARE;
+
+/// A bundle moves to its neighbour only if that broker stays at or below this many points.
+const DESTINATION_POINTS_MAX: f64 = 80.0;
+
 /// When the leader merges two neighbours.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct MergeConfig {
     /// When bundles are split; give the settings of your splitter. A bundle is small if its owner
-    /// reports at most an eighth of each limit. Default: the default for splits.
+    /// reports at most an eighth of each limit, and if it takes at most 6.25 % of its owner's
+    /// capacity in every resource and metric. Default: the default for splits.
     pub split: split::Config,
     /// How long both must have been small, as one leader has seen. Default: 25 h, so that load
     /// which comes every day keeps its bundles.
@@ -75,6 +84,43 @@ pub(super) struct Merger {
     due: Vec<MergeStep>,
 }
 
+/// The reports of one round.
+pub(super) struct Reports {
+    load: ClusterLoad,
+    /// `None` if no broker reports a resource or a metric.
+    forecast: Option<Forecast>,
+}
+
+impl Reports {
+    pub(super) fn new(load: ClusterLoad, profiles: &Profiles) -> Self {
+        let forecast = has_numbers(load.brokers.values(), profiles)
+            .then(|| Forecast::new(payback::Config::default(), &load, profiles));
+        Self { load, forecast }
+    }
+
+    /// Whether a bundle is small in every resource and metric. Without a usable report it is not.
+    fn is_light(&self, bundle: &BundleId, owner: &BrokerId) -> bool {
+        self.forecast.as_ref().is_none_or(|forecast| {
+            let points = forecast.points(bundle, owner);
+            points.is_some_and(|points| points <= SMALL_POINTS)
+        })
+    }
+
+    /// Counts a move for its destination. Returns false, and counts nothing, if there is no room.
+    fn book(&mut self, bundle: &BundleId, from: &BrokerId, to: &BrokerId) -> bool {
+        let Some(forecast) = &mut self.forecast else {
+            return true;
+        };
+        forecast.shift(bundle, (from, to));
+        let points = forecast.score(to);
+        let has_room = points.is_some_and(|points| points <= DESTINATION_POINTS_MAX);
+        if !has_room {
+            forecast.shift(bundle, (to, from));
+        }
+        has_room
+    }
+}
+
 #[derive(Debug)]
 struct Small {
     since: Tick,
@@ -105,11 +151,12 @@ impl Merger {
     }
 
     /// Takes in the reports of a round, and plans its steps.
-    pub(super) fn round<'a>(
+    pub(super) fn round(
         &mut self,
         now: Tick,
         protocol: &Protocol,
-        reports: impl Iterator<Item = &'a Reported>,
+        mut reports: Reports,
+        avoided: &BTreeMap<BrokerId, Avoided>,
     ) {
         let (table, constraints) = (protocol.table(), protocol.constraints());
         self.due.clear();
@@ -119,19 +166,25 @@ impl Merger {
                 .get(bundle)
                 .is_some_and(|row| row.record != Record::Deleted)
         });
-        for report in reports.filter(|report| protocol.is_destination(&report.broker)) {
-            for (bundle, load) in &report.load.bundles {
-                let (Some(row), Some(load)) = (owned(table, &report.broker, bundle), load) else {
+        let brokers = reports.load.brokers.iter();
+        // A merge runs the same hooks as a move.
+        let is_usable = |broker| protocol.is_destination(broker) && !avoided.contains_key(broker);
+        for (broker, reported) in brokers.filter(|(broker, _)| is_usable(broker)) {
+            for (bundle, load) in &reported.bundles {
+                let (Some(row), Some(load)) = (owned(table, broker, bundle), load) else {
                     continue;
                 };
-                if self.config.is_small(load) && !constraints.pinned.contains(bundle) {
+                if self.config.is_small(load)
+                    && reports.is_light(bundle, broker)
+                    && !constraints.pinned.contains(bundle)
+                {
                     let new = Small {
                         since: now,
                         reported: None,
                         was_moved: false,
                     };
                     let small = self.small.entry(bundle.clone()).or_insert(new);
-                    small.reported = Some((report.broker.clone(), row.version));
+                    small.reported = Some((broker.clone(), row.version));
                 } else {
                     self.small.remove(bundle);
                 }
@@ -140,19 +193,25 @@ impl Merger {
         if table.facts().rules_version >= OFFERS_SINCE {
             for namespace in table.facts().namespaces.keys() {
                 if !constraints.excluded_namespaces.contains(namespace) {
-                    self.plan(now, protocol, namespace);
+                    self.plan(now, protocol, namespace, &mut reports);
                 }
             }
         }
     }
 
-    fn plan(&mut self, now: Tick, protocol: &Protocol, namespace: &Namespace) {
+    fn plan(
+        &mut self,
+        now: Tick,
+        protocol: &Protocol,
+        namespace: &Namespace,
+        reports: &mut Reports,
+    ) {
         let table = protocol.table();
         let rows = table
             .rows_of(namespace)
             .filter(|(_, row)| row.record != Record::Deleted);
         let bundles: Vec<_> = rows.map(|(bundle, _)| bundle).collect();
-        // Each offer may be for a merge that is under way.
+        // Each offer may be for a merge that is in flight.
         let staying = bundles
             .iter()
             .filter(|bundle| table.offer(bundle).is_none());
@@ -164,7 +223,7 @@ impl Merger {
             && self.due.len() < self.config.merges_per_round_max
             && let (Some(left), Some(right)) = (bundles.next(), bundles.peek())
         {
-            if let Some(step) = self.step(now, left, right) {
+            if let Some(step) = self.step(now, left, right, reports) {
                 self.due.push(step);
                 room -= 1;
                 bundles.next();
@@ -173,7 +232,13 @@ impl Merger {
     }
 
     /// The next step for two neighbours. Each is tried once; then they have to stay small again.
-    fn step(&mut self, now: Tick, left: &BundleId, right: &BundleId) -> Option<MergeStep> {
+    fn step(
+        &mut self,
+        now: Tick,
+        left: &BundleId,
+        right: &BundleId,
+        reports: &mut Reports,
+    ) -> Option<MergeStep> {
         let long_small = |bundle| {
             let small = self.small.get(bundle)?;
             let is_long = now.since(small.since) >= self.config.small_for;
@@ -191,8 +256,13 @@ impl Merger {
                 neighbour,
             }));
         }
-        if std::mem::replace(&mut self.small.get_mut(right)?.was_moved, true) {
+        let small = self.small.get_mut(right)?;
+        if small.was_moved {
             self.small.remove(right);
+            return None;
+        }
+        small.was_moved = reports.book(right, &from, &to);
+        if !small.was_moved {
             return None;
         }
         let to = Some(to);

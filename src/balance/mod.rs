@@ -10,6 +10,9 @@
 //! - [`ByCount`] balances clusters that report no load.
 //! - [`LoadStore`] is where brokers publish their load reports and the leader reads them.
 //!
+//! Every strategy plans on the cluster as it will be when the moves in flight have ended, and
+//! without the brokers that are [avoided](crate::planner::Avoided).
+//!
 //! The first three are step machines: the caller passes in the time, the load and the table, and
 //! they return what to ask of the protocol. A transfer carries the version of the row that the plan
 //! saw, so a bundle that has changed since then is left alone.
@@ -17,26 +20,33 @@
 mod balancer;
 mod by_count;
 mod command;
+mod config;
 mod counted_load;
+mod in_flight;
 mod leader;
 mod load_store;
 mod merger;
 mod recent_moves;
+mod round;
 mod schedule;
 mod spending;
 mod splitter;
 mod switch;
+mod transfer;
 
-pub use balancer::{Balancer, Config, MoveReport, Transfer};
+pub use balancer::Balancer;
 pub use by_count::ByCount;
 pub use command::BalanceCommand;
-pub use leader::{LeaderBalancer, LoadView, Round, RoundInput};
+pub use config::Config;
+pub use leader::{LeaderBalancer, RoundInput};
 pub use load_store::{LoadStore, MemoryLoadStore, Reported};
 pub use merger::{MergeConfig, MergeStep};
 pub use recent_moves::{Departure, RecentMoves};
+pub use round::{LoadView, Round};
 pub use schedule::Schedule;
 pub use splitter::{SplitOrder, SplitReport, Splitter, find_cuts};
 pub use switch::Switch;
+pub use transfer::{MoveReport, Transfer};
 
 #[deprecated(note = "renamed to `BalanceCommand`")]
 #[doc(hidden)]
@@ -44,12 +54,12 @@ pub use command::BalanceCommand as Order;
 #[deprecated(note = "renamed to `LeaderBalancer`")]
 #[doc(hidden)]
 pub use leader::LeaderBalancer as Rounds;
-#[deprecated(note = "renamed to `LoadView`")]
-#[doc(hidden)]
-pub use leader::LoadView as Picture;
 #[deprecated(note = "renamed to `RecentMoves`")]
 #[doc(hidden)]
 pub use recent_moves::RecentMoves as Recent;
+#[deprecated(note = "renamed to `LoadView`")]
+#[doc(hidden)]
+pub use round::LoadView as Picture;
 #[deprecated(note = "renamed to `Schedule`")]
 #[doc(hidden)]
 pub use schedule::Schedule as Pace;

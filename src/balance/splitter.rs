@@ -6,7 +6,7 @@ use crate::ids::{BundleId, Cuts, Namespace, Position};
 use crate::planner::split::{
     Config, Split, SplitContext, SplitPlan, SplitStrategy, TopicLoad, Topics,
 };
-use crate::planner::{ClusterLoad, Error};
+use crate::planner::{ClusterLoad, Error, Profiles};
 use crate::protocol::{Action, Answer, Refused, Request};
 use crate::state::{Record, Row, State, View};
 use crate::table::Table;
@@ -100,7 +100,18 @@ impl Splitter {
     }
 
     /// Plans one round. Drops the rest of the previous round, because this one knows more.
-    pub fn round(&mut self, table: &Table, mut load: ClusterLoad, topics: Topics) -> SplitPlan {
+    pub fn round(&mut self, table: &Table, load: ClusterLoad, topics: Topics) -> SplitPlan {
+        self.round_with(table, load, &Profiles::new(), topics)
+    }
+
+    /// Plans a round that also considers the metrics of the application.
+    pub(crate) fn round_with(
+        &mut self,
+        table: &Table,
+        mut load: ClusterLoad,
+        profiles: &Profiles,
+        topics: Topics,
+    ) -> SplitPlan {
         if self.switch != Switch::On {
             return SplitPlan::default();
         }
@@ -116,7 +127,7 @@ impl Splitter {
             splitting: splitting.chain(self.under_way.keys().cloned()).collect(),
             bundles: counts(&load, table),
         };
-        let plan = self.strategy.plan(&load, &context);
+        let plan = self.strategy.plan_with(&load, profiles, &context);
         let order = |split: &Split| {
             let expected = table.get(&split.bundle)?.version;
             let split = split.clone();
@@ -149,7 +160,7 @@ impl Splitter {
         self.under_way.values()
     }
 
-    /// Forgets the planned splits and the strategy's memory. Splits under way go on.
+    /// Forgets the planned splits and the strategy's memory. Splits in flight continue.
     pub(super) fn reset(&mut self) {
         self.planned.clear();
         self.strategy = self.fresh.clone();

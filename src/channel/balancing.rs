@@ -56,7 +56,7 @@ impl Balancing {
             switch: balancer.switched(),
             failed,
             last: balancer.last().cloned(),
-            findings: balancer.shedder().findings().cloned(),
+            findings: balancer.findings().cloned(),
             under_way: balancer.under_way().cloned().collect(),
             planned: balancer.planned(),
             reports: balancer.reports().cloned().collect(),
@@ -207,9 +207,8 @@ impl BalancerHandle {
     }
 
     fn is_due(&self, core: &Core, now: Tick) -> bool {
-        let epoch = core.protocol.read().acting_epoch();
         let mut balancer = self.balancer.lock();
-        balancer.lead(now, epoch);
+        balancer.track(now, &core.protocol.read());
         balancer.is_due(now)
     }
 

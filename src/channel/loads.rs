@@ -62,7 +62,7 @@ impl<T> Channel<T> {
     /// As [`report`](Self::report), with the load of single topics for splits.
     pub fn report_by_topic(&self, report: LoadReport, topics: Topics) {
         if let Some(splits) = self.parts().own_splits.as_ref() {
-            splits.run_round(self.core(), report.load.clone(), topics);
+            splits.run_round(self.core(), report.clone(), topics);
         }
         let parts = self.parts();
         parts.load_reports.publish(&parts.core, report);

@@ -9,7 +9,7 @@ use super::trace;
 use crate::balance::{SplitOrder, SplitReport, Splitter, Switch};
 use crate::ids::BundleId;
 use crate::planner::split::{SplitPlan, Topics};
-use crate::planner::{BrokerLoad, ClusterLoad};
+use crate::planner::{ClusterLoad, Context, LoadReport, Profiles};
 use crate::protocol::Answer;
 use crate::sync::Mutex;
 use std::collections::BTreeMap;
@@ -59,12 +59,9 @@ impl OwnSplits {
     }
 
     /// Plans a round by the load of this broker, and begins the splits.
-    pub(super) fn run_round(&self, core: &Core, load: BrokerLoad, topics: Topics) {
-        let load = ClusterLoad {
-            brokers: [(core.broker.clone(), load)].into(),
-            ..ClusterLoad::default()
-        };
-        for order in self.plan(core, load, topics) {
+    pub(super) fn run_round(&self, core: &Core, report: LoadReport, topics: Topics) {
+        let (load, context) = Context::split([(core.broker.clone(), report)]);
+        for order in self.plan(core, load, &context.profiles, topics) {
             let (progress, bundle) = (Arc::clone(&self.progress), order.split.bundle.clone());
             let reply = move |answer| {
                 trace::split(&bundle, &answer);
@@ -74,13 +71,19 @@ impl OwnSplits {
         }
     }
 
-    fn plan(&self, core: &Core, load: ClusterLoad, topics: Topics) -> Vec<SplitOrder> {
+    fn plan(
+        &self,
+        core: &Core,
+        load: ClusterLoad,
+        profiles: &Profiles,
+        topics: Topics,
+    ) -> Vec<SplitOrder> {
         let mut splitter = self.splitter.lock();
         let ended = mem::take(&mut self.progress.lock().ended);
         for (bundle, answer) in ended {
             let _ = splitter.on_answer(&bundle, answer);
         }
-        let last = splitter.round(core.protocol.read().table(), load, topics);
+        let last = splitter.round_with(core.protocol.read().table(), load, profiles, topics);
         let due = splitter.due();
         let mut progress = self.progress.lock();
         progress.state.last = last;

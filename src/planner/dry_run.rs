@@ -2,7 +2,7 @@
 
 use super::{
     BrokerVerdict, ClusterLoad, Constraints, Context, Effect, Error, Findings, PairVerdict, Plan,
-    Settings, Shedder, StopReason,
+    Settings, Shedder, StopReason, plan_round,
 };
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,6 +15,7 @@ pub struct DryRun {
     rounds: u32,
     rounds_max: u32,
     told: Plan,
+    findings: Option<Findings>,
     context: Context,
 }
 
@@ -82,6 +83,7 @@ impl DryRun {
             // One round more than the longest wait: after that the strategy waits for nothing.
             rounds_max: settings.rounds_waited().saturating_add(1),
             told: Plan::default(),
+            findings: None,
             context: Context::default(),
             settings,
         })
@@ -97,7 +99,7 @@ impl DryRun {
     /// Returns what the strategy found out in the last round.
     #[must_use]
     pub fn findings(&self) -> Option<&Findings> {
-        self.shedder.findings()
+        self.findings.as_ref()
     }
 
     /// Runs one more round. Returns whether another round may show something new.
@@ -106,7 +108,8 @@ impl DryRun {
     /// again: the reason that stopped a broker in its turn tells more.
     pub fn round(&mut self, load: &ClusterLoad, constraints: &Constraints) -> bool {
         self.rounds += 1;
-        let plan = self.shedder.plan_with(load, constraints, &self.context);
+        let (plan, findings) = plan_round(&mut *self.shedder, load, constraints, &self.context);
+        self.findings = findings;
         let earlier = std::mem::replace(&mut self.told, plan);
         for (broker, verdict) in earlier.brokers {
             if let Some(later) = self.told.brokers.get_mut(&broker)

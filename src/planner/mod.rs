@@ -5,6 +5,7 @@
 //! protocol, which places bundles that have no chosen broker, and the balancer, which carries plans
 //! out.
 
+// round.rs     the one call through which the balancer and dry runs plan
 // input/       load reports, constraints and the context of a round
 // strategies/  the shedders, and how to build one from its name and settings
 // engine/      what the strategies share: legality, projections and safety rules
@@ -18,12 +19,15 @@ mod error;
 mod input;
 mod output;
 mod placement;
+mod round;
 mod shedder;
 pub mod split;
 mod strategies;
 
 pub use dry_run::{DryRun, DryRunResult, compare};
+pub(crate) use engine::model::Footprint;
 pub use error::Error;
+pub use input::avoided::{Avoided, HookFault};
 pub use input::constraints::{Allowed, Constraints, Version};
 pub use input::context::{Budget, Context};
 pub use input::load::{BrokerLoad, BundleLoad, ClusterLoad, Resource, ResourceKind, Smoothed};
@@ -44,11 +48,12 @@ pub use placement::{
     LeastReportedUsage, LeastResourceUsage, Placement, PlacementKind, RoundRobin, Shared, Sticky,
     UsageConfig,
 };
+pub(crate) use round::plan_round;
 pub use shedder::{BoxedClone, Shedder};
 pub use strategies::mode::Mode;
 pub use strategies::settings::Settings;
 pub use strategies::strategy::Strategy;
-pub use strategies::{avg, global, greedy, overload, payback, threshold, transfer, uniform};
+pub use strategies::{avg, count, global, greedy, overload, payback, threshold, transfer, uniform};
 
 #[deprecated(note = "renamed to `DryRun`")]
 #[doc(hidden)]

@@ -40,6 +40,19 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
         false
     }
 
+    /// Whether it balances by count whatever the brokers report.
+    #[doc(hidden)]
+    fn ignores_load(&self) -> bool {
+        false
+    }
+
+    /// Whether it decides like Apache Pulsar, and so must see the reports without the moves in
+    /// flight.
+    #[doc(hidden)]
+    fn is_reference(&self) -> bool {
+        false
+    }
+
     /// Returns how long a moved bundle rests, in place of the balancer's time. Default: `None`.
     fn cool_down(&self) -> Option<Duration> {
         None

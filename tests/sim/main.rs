@@ -5,4 +5,5 @@ mod async_hooks;
 mod cluster_run;
 mod fast_run;
 mod simulation;
+mod slow_moves;
 mod testing_cluster;

@@ -87,6 +87,10 @@ macro_rules! two_modes {
                     }
                 }
             }
+
+            fn is_reference(&self) -> bool {
+                self.config.mode == $crate::planner::Mode::Reference
+            }
         }
     };
 }

@@ -1,7 +1,7 @@
 //! What a round knows beside the load and the constraints.
 
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::{ClusterLoad, LoadReport, Profiles};
+use crate::planner::{Avoided, ClusterLoad, LoadReport, Profiles};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use std::time::Duration;
 pub struct Context {
     /// The metrics, labels and move costs that brokers report.
     pub profiles: Profiles,
-    /// How long the last hand-over of a bundle took, with its hooks.
+    /// How long the last handover of a bundle took, with its hooks.
     pub hand_overs: BTreeMap<BundleId, Duration>,
     /// How many moves the plan may hold.
     pub budget: Budget,
@@ -20,6 +20,9 @@ pub struct Context {
     pub elapsed: Option<Duration>,
     /// The time since this leader's first round; `None` takes the first reports for lasting load.
     pub observed: Option<Duration>,
+    /// The brokers that cannot take bundles. The balancer and dry runs keep moves away from them,
+    /// so a strategy need not look at this.
+    pub avoided: BTreeMap<BrokerId, Avoided>,
 }
 
 /// How many more moves may begin. Default: any number.

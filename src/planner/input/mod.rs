@@ -1,5 +1,6 @@
 //! The input of a round: load reports, constraints and context.
 
+pub(super) mod avoided;
 pub(super) mod constraints;
 pub(super) mod context;
 pub(super) mod load;

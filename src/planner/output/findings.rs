@@ -15,6 +15,8 @@ pub struct Findings {
     pub headroom: Vec<Headroom>,
     /// The namespaces that break a rule of their places even after the plan.
     pub misplaced: Vec<Namespace>,
+    /// Those of them whose `spread` had to yield, because it would overload a broker.
+    pub yielded: Vec<Namespace>,
 }
 
 /// How full the other brokers would be after a failure.

@@ -244,4 +244,12 @@ impl Placement for Constrained {
     fn adopt(&mut self, plan: &Plan) {
         self.inner.adopt(plan);
     }
+
+    fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
+        self.inner.follow(bundle, broker);
+    }
+
+    fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
+        self.inner.deny(bundle, broker)
+    }
 }

@@ -5,6 +5,7 @@ mod below_average;
 mod build;
 mod by_plan;
 mod constrained;
+mod emptiest;
 mod expected_loads;
 mod kind;
 mod least_loaded;
@@ -18,6 +19,7 @@ mod unloads;
 pub use at_random::AtRandom;
 pub use by_plan::ByPlan;
 pub use constrained::Constrained;
+pub(super) use emptiest::Emptiest;
 pub use kind::PlacementKind;
 pub use least_loaded::LeastLoaded;
 pub use least_long_term::LeastLongTermMessageRate;
@@ -26,7 +28,7 @@ pub use round_robin::{InTurn, RoundRobin};
 pub use shared::Shared;
 pub use sticky::Sticky;
 
-use super::{ClusterLoad, Plan, Profiles};
+use super::{ClusterLoad, DenyReason, Plan, Profiles};
 use crate::ids::{BrokerId, BundleId};
 use std::fmt::Debug;
 
@@ -52,5 +54,18 @@ pub trait Placement: Debug + Send + Sync {
     /// Takes in a plan. Placements that follow plans need this call, others ignore it.
     fn adopt(&mut self, plan: &Plan) {
         let _ = plan;
+    }
+
+    /// Takes in which broker has a bundle or is about to get it, according to the table.
+    #[doc(hidden)]
+    fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
+        let _ = (bundle, broker);
+    }
+
+    /// Returns the rule by which this placement never chooses a broker for a bundle.
+    #[doc(hidden)]
+    fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
+        let _ = (bundle, broker);
+        None
     }
 }

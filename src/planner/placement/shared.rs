@@ -2,7 +2,7 @@
 
 use super::Placement;
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::{ClusterLoad, Plan, Profiles};
+use crate::planner::{ClusterLoad, DenyReason, Plan, Profiles};
 use crate::sync::Mutex;
 use std::fmt;
 use std::sync::Arc;
@@ -41,5 +41,13 @@ impl Placement for Shared {
 
     fn adopt(&mut self, plan: &Plan) {
         self.0.lock().adopt(plan);
+    }
+
+    fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
+        self.0.lock().follow(bundle, broker);
+    }
+
+    fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
+        self.0.lock().deny(bundle, broker)
     }
 }

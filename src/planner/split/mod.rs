@@ -18,10 +18,13 @@ pub use self::SplitContext as Surroundings;
 #[doc(hidden)]
 pub use reason::NoSplitReason as Whole;
 
-use super::{BundleLoad, ClusterLoad, Error};
+use super::{BundleLoad, ClusterLoad, Error, Profile, Profiles};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
 use crate::state::PARTS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A bundle is too big if it has more than this share of its broker's limit of a metric.
+pub(crate) const METRIC_SHARE_MAX: f64 = 0.5;
 
 /// The known topics of each bundle. Only some algorithms need them.
 pub type Topics = BTreeMap<BundleId, Vec<TopicLoad>>;
@@ -94,8 +97,19 @@ impl SplitStrategy {
 
     /// Plans one round, by the load of all brokers or of one.
     pub fn plan(&mut self, load: &ClusterLoad, context: &SplitContext) -> SplitPlan {
+        self.plan_with(load, &Profiles::new(), context)
+    }
+
+    /// Plans one round that also considers the metrics of the application.
+    #[doc(hidden)]
+    pub fn plan_with(
+        &mut self,
+        load: &ClusterLoad,
+        profiles: &Profiles,
+        context: &SplitContext,
+    ) -> SplitPlan {
         let mut plan = SplitPlan::default();
-        let mut candidates = self.candidates(load, context, &mut plan.whole);
+        let mut candidates = self.candidates(load, profiles, context, &mut plan.whole);
         candidates.sort_by(|a, b| {
             let by_excess = b.reason.excess().total_cmp(&a.reason.excess());
             let width = |one: &Candidate<'_>| one.bundle.range().width();
@@ -139,23 +153,27 @@ impl SplitStrategy {
     fn candidates<'a>(
         &mut self,
         load: &'a ClusterLoad,
+        profiles: &Profiles,
         context: &SplitContext,
         whole: &mut BTreeMap<BundleId, NoSplitReason>,
     ) -> Vec<Candidate<'a>> {
         let mut hits_before = std::mem::take(&mut self.hits);
         let mut candidates = Vec::new();
         for (broker, of) in &load.brokers {
+            let profile = profiles.get(broker);
             for (bundle, reported) in &of.bundles {
-                let Some(reported) = reported else { continue };
-                let Some(reason) = self.excess(reported) else {
-                    if !reported.short_term.is_sound() {
+                let excess = reported.and_then(|reported| self.excess(&reported));
+                let Some(reason) = excess.or_else(|| metric_excess(profile?, bundle)) else {
+                    if reported.is_some_and(|of| !of.short_term.is_sound()) {
                         whole.insert(bundle.clone(), NoSplitReason::UnsoundTraffic);
                     }
                     continue;
                 };
                 if context.splitting.iter().any(|other| other.overlaps(bundle)) {
                     whole.insert(bundle.clone(), NoSplitReason::Splitting);
-                } else if reported.topics < 2 || have_one_key(context.topics.get(bundle)) {
+                } else if reported.is_some_and(|of| of.topics < 2)
+                    || have_one_key(context.topics.get(bundle))
+                {
                     whole.insert(bundle.clone(), NoSplitReason::OneTopic);
                 } else {
                     let hits = hits_before.remove(bundle).unwrap_or(0).saturating_add(1);
@@ -231,6 +249,18 @@ impl SplitStrategy {
         let first: Vec<_> = cuts.as_slice().iter().take(most).copied().collect();
         Cuts::new(first).map_err(|_| NoSplitReason::NoCut)
     }
+}
+
+/// Returns the metric in which a bundle is too big by the largest factor. Only metrics with a limit
+/// count: without one, no amount is too much for a broker.
+fn metric_excess(profile: &Profile, bundle: &BundleId) -> Option<SplitReason> {
+    let excesses = profile.metrics.values().filter_map(|metric| {
+        let max = metric.limit? * METRIC_SHARE_MAX;
+        let amount = *metric.bundles.get(bundle)?;
+        (max > 0.0 && amount > max && amount.is_finite())
+            .then_some(SplitReason::Metric { amount, max })
+    });
+    excesses.max_by(|a, b| a.excess().total_cmp(&b.excess()))
 }
 
 /// Whether all topics are known to have one key, so that no cut separates them.

@@ -36,6 +36,14 @@ pub enum SplitReason {
         /// The most allowed.
         max: f64,
     },
+    /// More than half of its broker's limit of one of the application's metrics.
+    #[error("{amount:.1} of an application metric, over {max}, half of its broker's limit")]
+    Metric {
+        /// Its amount.
+        amount: f64,
+        /// The most allowed.
+        max: f64,
+    },
 }
 
 impl SplitReason {
@@ -46,7 +54,9 @@ impl SplitReason {
             Self::Topics { topics: has, max } | Self::Sessions { sessions: has, max } => {
                 has as f64 / max as f64
             }
-            Self::MessageRate { rate: has, max } | Self::Bandwidth { bytes: has, max } => has / max,
+            Self::MessageRate { rate: has, max }
+            | Self::Bandwidth { bytes: has, max }
+            | Self::Metric { amount: has, max } => has / max,
         }
     }
 }
@@ -60,6 +70,7 @@ impl SplitReason {
             Self::Sessions { .. } => "sessions",
             Self::MessageRate { .. } => "message_rate",
             Self::Bandwidth { .. } => "bandwidth",
+            Self::Metric { .. } => "metric",
         }
     }
 }

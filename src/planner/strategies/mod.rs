@@ -1,6 +1,7 @@
 //! The strategies, their names and their settings.
 
 pub mod avg;
+pub mod count;
 pub mod global;
 pub mod greedy;
 pub(super) mod mode;

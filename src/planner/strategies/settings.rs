@@ -1,6 +1,7 @@
 //! The settings of the strategies, and how to build a strategy from them.
 
 use crate::planner::avg::{self, AvgShedder};
+use crate::planner::count::{self, CountShedder};
 use crate::planner::global::{self, GlobalPlanner};
 use crate::planner::greedy::{self, GreedyShedder};
 use crate::planner::overload::{self, OverloadShedder};
@@ -41,6 +42,7 @@ impl Strategy {
             Self::Global => Settings::Global(global::Config::default()),
             Self::Payback => Settings::Payback(payback::Config::default()),
             Self::Greedy => Settings::Greedy(greedy::Config::default()),
+            Self::Count => Settings::Count(count::Config::default()),
         }
     }
 }
@@ -49,7 +51,8 @@ impl FromStr for Strategy {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self, Error> {
-        let found = Self::all().find(|strategy| strategy.name() == name);
+        let mut named = Self::all().chain([Self::Count]);
+        let found = named.find(|strategy| strategy.name() == name);
         found.ok_or_else(|| Error::UnknownStrategy {
             name: name.to_owned(),
         })
@@ -87,6 +90,8 @@ pub enum Settings {
     Payback(payback::Config),
     /// Of [`Strategy::Greedy`].
     Greedy(greedy::Config),
+    /// Of [`Strategy::Count`].
+    Count(count::Config),
 }
 
 impl Settings {
@@ -102,6 +107,7 @@ impl Settings {
             Self::Global(_) => Strategy::Global,
             Self::Payback(_) => Strategy::Payback,
             Self::Greedy(_) => Strategy::Greedy,
+            Self::Count(_) => Strategy::Count,
         }
     }
 
@@ -114,7 +120,7 @@ impl Settings {
             Self::Overload(config) => config.mode,
             Self::Uniform(config) => config.mode,
             Self::Transfer(config) => config.mode,
-            Self::Global(_) | Self::Payback(_) | Self::Greedy(_) => Mode::Safe,
+            Self::Global(_) | Self::Payback(_) | Self::Greedy(_) | Self::Count(_) => Mode::Safe,
         }
     }
 
@@ -143,6 +149,7 @@ impl Settings {
             Self::Global(config) => Box::new(GlobalPlanner::new(config)?),
             Self::Payback(config) => Box::new(PaybackPlanner::new(config)?),
             Self::Greedy(config) => Box::new(GreedyShedder::new(config)?),
+            Self::Count(_) => Box::<CountShedder>::default(),
         })
     }
 }
@@ -153,7 +160,7 @@ mod tests {
 
     #[test]
     fn each_strategy_is_found_by_its_name_and_built_from_its_settings() {
-        for strategy in Strategy::all() {
+        for strategy in Strategy::all().chain([Strategy::Count]) {
             assert_eq!(strategy.to_string().parse(), Ok(strategy));
             for mode in [Mode::Safe, Mode::Reference] {
                 let settings = strategy.settings(mode);

@@ -35,6 +35,9 @@ pub enum Strategy {
     /// The greedy balancer of Uber's shard manager:
     /// [`GreedyShedder`](crate::planner::greedy::GreedyShedder).
     Greedy,
+    /// Gives all brokers the same number of bundles, whatever their load. This names
+    /// [`ByCount`](crate::balance::ByCount) in plans and scenarios.
+    Count,
 }
 
 impl Strategy {
@@ -49,7 +52,7 @@ impl Strategy {
         Self::Global,
     ];
 
-    /// Returns all strategies, the default one first.
+    /// Returns all strategies that balance by load, the default one first.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::ALL.into_iter().chain([Self::Payback, Self::Greedy])
     }
@@ -66,6 +69,7 @@ impl Strategy {
             Self::Global => "global",
             Self::Payback => "payback",
             Self::Greedy => "greedy",
+            Self::Count => "count",
         }
     }
 }

@@ -108,13 +108,22 @@ impl Builder {
     /// they are called, or where the test completes them, and not on threads of their own: only
     /// then does a run repeat.
     pub fn handled_by<H: OwnershipHandler>(
+        self,
+        broker: BrokerId,
+        make: impl FnMut() -> H + Send + 'static,
+    ) -> Self {
+        self.hooks_of(broker.clone(), make).broker(broker)
+    }
+
+    /// Sets the hooks of a broker, which may start later.
+    pub(in crate::sim) fn hooks_of<H: OwnershipHandler>(
         mut self,
         broker: BrokerId,
         mut make: impl FnMut() -> H + Send + 'static,
     ) -> Self {
         let make = move || Arc::new(make()) as Arc<dyn OwnershipHandler>;
-        self.handlers.insert(broker.clone(), Box::new(make));
-        self.broker(broker)
+        self.handlers.insert(broker, Box::new(make));
+        self
     }
 
     /// As [`handled_by`](Self::handled_by), for async hooks. There is no runtime: a hook that waits

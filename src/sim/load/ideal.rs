@@ -3,7 +3,11 @@
 //! The best assignment is NP-hard to find. So this bounds the hottest broker from below and the
 //! coldest from above. Where bundles are many, or a few dominate, the bound is nearly reached.
 
-/// One number for each resource that is scored: processors, bandwidth in and out, then the
+use crate::ids::{BrokerId, BundleId, Namespace};
+use crate::planner::{AtRandom, Constrained, Constraints, DenyReason};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One number for each resource that is scored: CPU, bandwidth in and out, then the
 /// metrics. Missing ones are 0.
 pub(super) type PerResource = Vec<f64>;
 
@@ -21,39 +25,140 @@ struct Line {
     slope: f64,
 }
 
-/// Returns a lower bound for the hottest broker minus the coldest, in points.
-pub(super) fn least_spread(brokers: &[Capacity], bundles: &[PerResource]) -> f64 {
-    let mut hottest: f64 = 0.0;
-    // One dimension in which no broker is colder than in any resource.
-    let mut hulls = vec![
+impl Capacity {
+    /// Counts a bundle that cannot move as idle load.
+    pub(super) fn pin(&mut self, bundle: &PerResource) {
+        self.idle.resize(self.slope.len(), 0.0);
+        for ((idle, slope), amount) in self.idle.iter_mut().zip(&self.slope).zip(bundle) {
+            *idle += slope * amount;
+        }
+    }
+
+    fn line(&self, resource: usize) -> Line {
         Line {
-            idle: 0.0,
-            slope: f64::MIN_POSITIVE
-        };
-        brokers.len()
-    ];
+            idle: pick(&self.idle, resource),
+            slope: pick(&self.slope, resource),
+        }
+    }
+}
+
+/// The bundles that may use the same brokers, by those brokers. Both are indexes.
+#[derive(Debug, Default)]
+pub(super) struct Pools(BTreeMap<BTreeSet<usize>, Vec<usize>>);
+
+impl Pools {
+    /// Groups bundles, each given with its owner. A namespace may also stay where it is.
+    pub(super) fn new(
+        brokers: &[BrokerId],
+        bundles: &[(usize, &BundleId)],
+        constraints: &Constraints,
+    ) -> Self {
+        let mut pools = Self::default();
+        if constraints.allowed.is_empty() && constraints.drained.is_empty() {
+            return pools;
+        }
+        let rules = Constrained::new(Box::<AtRandom>::default(), constraints.clone());
+        let mut namespaces: BTreeMap<&Namespace, (BTreeSet<_>, Vec<_>)> = BTreeMap::new();
+        for (index, (owner, bundle)) in bundles.iter().enumerate() {
+            let (hosts, members) = namespaces.entry(bundle.namespace()).or_insert_with(|| {
+                let mut barred = rules.barred(bundle, brokers);
+                barred
+                    .retain(|_, rule| matches!(rule, DenyReason::NotAllowed | DenyReason::Drained));
+                let hosts = (0..).zip(brokers).filter(|of| !barred.contains_key(of.1));
+                (hosts.map(|(index, _)| index).collect(), Vec::new())
+            });
+            hosts.insert(*owner);
+            members.push(index);
+        }
+        for (hosts, members) in namespaces.into_values() {
+            pools.0.entry(hosts).or_default().extend(members);
+        }
+        pools
+    }
+
+    /// Returns the bundles of the pools whose brokers pass a test.
+    fn bundles(&self, test: impl Fn(&BTreeSet<usize>) -> bool) -> impl Iterator<Item = &usize> {
+        let pools = self.0.iter().filter(move |(hosts, _)| test(hosts));
+        pools.flat_map(|(_, bundles)| bundles)
+    }
+}
+
+/// Returns a lower bound for the hottest broker minus the coldest, in points.
+///
+/// The bounds for the whole cluster also hold for each pool and for the brokers outside of it: they
+/// carry at least the bundles that can go nowhere else, and at most those that may use one of them.
+pub(super) fn least_spread_within(
+    brokers: &[Capacity],
+    bundles: &[PerResource],
+    pools: &Pools,
+) -> f64 {
+    let outside = |hosts: &BTreeSet<_>| {
+        (0..brokers.len())
+            .filter(|of| !hosts.contains(of))
+            .collect()
+    };
+    let groups = pools
+        .0
+        .keys()
+        .flat_map(|hosts| [hosts.clone(), outside(hosts)]);
+    let groups: BTreeSet<BTreeSet<usize>> = groups.filter(|group| !group.is_empty()).collect();
+    let mut hot = hottest(brokers, bundles);
+    for group in &groups {
+        let confined = pools.bundles(|hosts| hosts.is_subset(group));
+        hot = hot.max(hottest(&select(brokers, group), &select(bundles, confined)));
+    }
+    let mut cold = coldest(brokers, bundles, hot);
+    for group in &groups {
+        let reachable = pools.bundles(|hosts| !hosts.is_disjoint(group));
+        cold = coldest(&select(brokers, group), &select(bundles, reachable), cold);
+    }
+    (hot - cold).max(0.0)
+}
+
+fn select<'a, T: Clone>(all: &[T], indexes: impl IntoIterator<Item = &'a usize>) -> Vec<T> {
+    let selected = indexes.into_iter().filter_map(|index| all.get(*index));
+    selected.cloned().collect()
+}
+
+fn pick(amounts: &PerResource, resource: usize) -> f64 {
+    amounts.get(resource).copied().unwrap_or(0.0)
+}
+
+/// Returns a score that some broker reaches in every assignment.
+fn hottest(brokers: &[Capacity], bundles: &[PerResource]) -> f64 {
+    let mut hottest: f64 = 0.0;
+    for resource in 0..brokers.first().map_or(0, |of| of.slope.len()) {
+        let lines: Vec<_> = brokers.iter().map(|of| of.line(resource)).collect();
+        hottest = lines.iter().map(|of| of.idle).fold(hottest, f64::max);
+        if lines.iter().all(|of| of.slope > 0.0) {
+            let sizes = bundles.iter().map(|of| pick(of, resource));
+            hottest = hottest.max(least_hottest(&lines, sizes.collect()));
+        }
+    }
+    hottest
+}
+
+/// Returns a score that some broker does not exceed in any assignment; at most `above`.
+fn coldest(brokers: &[Capacity], bundles: &[PerResource], above: f64) -> f64 {
+    // One dimension in which no broker is colder than in any resource.
+    let hull = Line {
+        idle: 0.0,
+        slope: f64::MIN_POSITIVE,
+    };
+    let mut hulls = vec![hull; brokers.len()];
     let mut masses = vec![0.0_f64; bundles.len()];
     for resource in 0..brokers.first().map_or(0, |of| of.slope.len()) {
-        let pick = |of: &PerResource| of.get(resource).copied().unwrap_or(0.0);
-        let line = |of: &Capacity| Line {
-            idle: pick(&of.idle),
-            slope: pick(&of.slope),
-        };
-        let lines: Vec<_> = brokers.iter().map(line).collect();
+        let lines: Vec<_> = brokers.iter().map(|of| of.line(resource)).collect();
         let unit = lines.iter().map(|of| of.slope).fold(0.0, f64::max);
         for (hull, line) in hulls.iter_mut().zip(&lines) {
             hull.idle = hull.idle.max(line.idle);
             hull.slope = hull.slope.max(line.slope / unit);
-            hottest = hottest.max(line.idle);
         }
         for (mass, bundle) in masses.iter_mut().zip(bundles) {
-            *mass = mass.max(pick(bundle) * unit);
-        }
-        if lines.iter().all(|of| of.slope > 0.0) {
-            hottest = hottest.max(least_hottest(&lines, bundles.iter().map(pick).collect()));
+            *mass = mass.max(pick(bundle, resource) * unit);
         }
     }
-    (hottest - most_coldest(&hulls, masses, hottest)).max(0.0)
+    most_coldest(&hulls, masses, above)
 }
 
 /// Some broker reaches the level of all. And of the `k * n + 1` biggest bundles, one of `n` brokers
@@ -106,6 +211,10 @@ fn most_coldest(lines: &[Line], mut sizes: Vec<f64>, above: f64) -> f64 {
 mod tests {
     use super::*;
     use crate::sim::load::chance::Chance;
+
+    fn least_spread(brokers: &[Capacity], bundles: &[PerResource]) -> f64 {
+        least_spread_within(brokers, bundles, &Pools::default())
+    }
 
     fn on_equal_brokers(brokers: usize, sizes: &[f64]) -> f64 {
         let broker = Capacity {

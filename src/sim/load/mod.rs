@@ -11,6 +11,7 @@
 mod application;
 mod chance;
 mod demand;
+mod hooks;
 mod ideal;
 mod machine;
 mod metric;
@@ -20,6 +21,7 @@ mod shape;
 mod synthetic;
 
 pub(super) use chance::Chance;
+pub use hooks::SyntheticHooks;
 pub use metric::SyntheticMetric;
 pub use model::LoadModel;
 pub use random::RandomLoad;

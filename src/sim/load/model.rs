@@ -2,12 +2,13 @@
 
 use super::chance::Chance;
 use super::demand::{Demand, Demands, ServedLoad};
-use super::ideal::least_spread;
+use super::hooks::SyntheticHooks;
+use super::ideal::{PerResource, Pools, least_spread_within};
 use super::machine::Machine;
 use super::metric::SyntheticMetric;
 use super::shape::Shape;
 use crate::ids::{BrokerId, BundleId, Namespace, key_of};
-use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Labels, Traffic};
+use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Constraints, Labels, Traffic};
 use crate::state::{Record, Row};
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,9 @@ pub struct LoadModel {
     pub(super) move_costs: BTreeMap<Namespace, Duration>,
     /// Whether the next owner of a bundle opens it while the present one serves.
     pub(in crate::sim) prepares: bool,
+    pub(in crate::sim) hooks: Vec<SyntheticHooks>,
+    /// The rounds before which another leader takes over.
+    pub(in crate::sim) leader_changes: BTreeSet<u32>,
 }
 
 /// Machines and bundles from one moment on.
@@ -90,6 +94,8 @@ impl LoadModel {
             topics: Vec::new(),
             metrics: BTreeMap::new(),
             prepares: false,
+            hooks: Vec::new(),
+            leader_changes: BTreeSet::new(),
             labels: BTreeMap::new(),
             move_costs: BTreeMap::new(),
         }
@@ -171,23 +177,15 @@ impl LoadModel {
         });
     }
 
-    /// A spread that no assignment of these bundles to these brokers beats, in points.
-    pub(in crate::sim) fn least_spread<'a>(
+    /// A spread, in points, that no assignment of the bundles of these brokers beats under the
+    /// constraints.
+    pub(in crate::sim) fn least_spread(
         &self,
-        brokers: &[&BrokerId],
-        bundles: impl Iterator<Item = &'a BundleId>,
+        served: &[(&BrokerId, Vec<&BundleId>)],
+        constraints: &Constraints,
         at: Duration,
     ) -> f64 {
-        let machines = brokers
-            .iter()
-            .filter_map(|of| self.moment(at)?.machines.get(*of));
-        let mut machines: Vec<_> = machines.map(|of| of.capacity(at, self.chance)).collect();
-        for machine in &mut machines {
-            machine
-                .slope
-                .extend(self.metrics.values().map(SyntheticMetric::slope));
-        }
-        let bundles = bundles.map(|bundle| {
+        let amounts = |bundle: &BundleId| -> PerResource {
             let ServedLoad { load, work } = self.served(bundle, at);
             let resources = [
                 work,
@@ -196,8 +194,28 @@ impl LoadModel {
             ];
             let metrics = self.metrics.values().map(|of| of.amount(bundle, &load));
             resources.into_iter().chain(metrics).collect()
-        });
-        least_spread(&machines, &bundles.collect::<Vec<_>>())
+        };
+        let (mut brokers, mut machines, mut movable) = (Vec::new(), Vec::new(), Vec::new());
+        for (broker, bundles) in served {
+            let Some(machine) = self.moment(at).and_then(|of| of.machines.get(*broker)) else {
+                continue;
+            };
+            let mut machine = machine.capacity(at, self.chance);
+            let slopes = self.metrics.values().map(SyntheticMetric::slope);
+            machine.slope.extend(slopes);
+            for bundle in bundles {
+                if constraints.keep(bundle).is_some() || constraints.drained.contains(*broker) {
+                    machine.pin(&amounts(bundle));
+                } else {
+                    movable.push((machines.len(), *bundle));
+                }
+            }
+            brokers.push((*broker).clone());
+            machines.push(machine);
+        }
+        let bundles: Vec<_> = movable.iter().map(|(_, bundle)| amounts(bundle)).collect();
+        let pools = Pools::new(&brokers, &movable, constraints);
+        least_spread_within(&machines, &bundles, &pools)
     }
 
     /// The load of one bundle at a moment. A part of a split bundle has the load of its share of

@@ -3,12 +3,12 @@
 use super::loads::Loads;
 use crate::balance::{SplitOrder, Transfer};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
-use crate::planner::{self, BrokerLoad, ClusterLoad};
+use crate::planner::{self, Avoided, BrokerLoad, ClusterLoad};
 use crate::protocol::Answer;
 use crate::sim::load::LoadModel;
 use crate::sim::scenario;
 use crate::table::Table;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The brokers that a scenario runs on. Methods that take [`Loads`] let time pass, in which brokers
@@ -34,6 +34,16 @@ pub(super) trait Brokers {
 
     /// The bundles that a live broker serves, in order.
     fn served_by(&self, broker: &BrokerId) -> impl Iterator<Item = &BundleId>;
+
+    /// The brokers that the leader avoids.
+    fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
+        BTreeMap::new()
+    }
+
+    /// Called before the events of each round.
+    fn begin_round(&mut self, round: u32) {
+        let _ = round;
+    }
 
     /// Whether a broker runs that takes commands.
     fn accept_commands(&self) -> bool;
@@ -68,7 +78,8 @@ pub(super) trait Brokers {
     /// Finds a broker for each of these free bundles.
     fn place(&mut self, bundles: BTreeSet<BundleId>, loads: &mut Loads) -> Result<(), Self::Error>;
 
-    /// Begins these moves, and waits until one or more of all moves have ended; gives those.
+    /// Begins these moves, and waits until one or more of all moves have ended; returns those.
+    /// Does not wait if the scenario describes hooks.
     fn transfer(
         &mut self,
         due: Vec<Transfer>,

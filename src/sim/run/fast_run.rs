@@ -1,19 +1,42 @@
 //! A run on a table alone: a thousand brokers live through a day in minutes.
 
 use super::fast_brokers::FastBrokers;
+use super::real_brokers::{self, RealBrokers};
 use super::round_loop::RoundLoop;
+use crate::ids::LogId;
+use crate::log::MemoryLog;
 use crate::planner::{Settings, Shedder};
 use crate::sim::measures::{History, Ideal};
 use crate::sim::scenario::{Error, Scenario};
+use std::sync::Arc;
 
 /// A light run of a scenario, to compare many strategies.
 ///
 /// The load, the balancer, the table and its rules are the real ones. The brokers have no protocol,
 /// network or log, as in a [`ClusterRun`](super::ClusterRun): a bundle that moves takes its time to
-/// be handed over, and nothing goes wrong on the way.
+/// be handed over, and nothing goes wrong on the way. A scenario that
+/// [describes hooks](Scenario::add_hooks) needs the protocol, and runs on the whole cluster.
 #[derive(Debug)]
 pub struct FastRun {
-    rounds: RoundLoop<FastBrokers>,
+    rounds: Rounds,
+}
+
+#[derive(Debug)]
+enum Rounds {
+    Fast(Box<RoundLoop<FastBrokers>>),
+    Real(Box<RoundLoop<RealBrokers>>),
+}
+
+impl From<real_brokers::Error> for Error {
+    fn from(error: real_brokers::Error) -> Self {
+        match error {
+            real_brokers::Error::Scenario(error) => error,
+            real_brokers::Error::Planner(error) => error.into(),
+            other => Self::Cluster {
+                reason: other.to_string(),
+            },
+        }
+    }
 }
 
 impl FastRun {
@@ -33,23 +56,36 @@ impl FastRun {
     /// [`Error`] if the scenario contradicts itself.
     pub fn with_shedder(scenario: Scenario, shedder: Box<dyn Shedder>) -> Result<Self, Error> {
         scenario.check()?;
-        let brokers = FastBrokers::new(&scenario, &*shedder)?;
-        let rounds = RoundLoop::start(scenario, shedder, brokers)?;
+        let rounds = if scenario.load.hooks.is_empty() {
+            let brokers = FastBrokers::new(&scenario, &*shedder)?;
+            Rounds::Fast(Box::new(RoundLoop::start(scenario, shedder, brokers)?))
+        } else {
+            let make_log = |clock| Arc::new(MemoryLog::new(LogId::new(1), clock)) as _;
+            let brokers = RealBrokers::start(&scenario, &*shedder, make_log)?;
+            Rounds::Real(Box::new(RoundLoop::start(scenario, shedder, brokers)?))
+        };
         Ok(Self { rounds })
     }
 
     /// Also measures the [`Ideal`] of each round. Call it before the first one.
     #[must_use]
     pub fn measuring_ideal(mut self) -> Self {
-        self.rounds.ideal.get_or_insert_default();
+        match &mut self.rounds {
+            Rounds::Fast(rounds) => rounds.ideal.get_or_insert_default(),
+            Rounds::Real(rounds) => rounds.ideal.get_or_insert_default(),
+        };
         self
     }
 
     /// The ideal of the rounds so far; empty unless it is [measured](Self::measuring_ideal).
     #[must_use]
     pub fn ideal(&self) -> Ideal {
+        let spreads = match &self.rounds {
+            Rounds::Fast(rounds) => &rounds.ideal,
+            Rounds::Real(rounds) => &rounds.ideal,
+        };
         Ideal {
-            spreads: self.rounds.ideal.clone().unwrap_or_default(),
+            spreads: spreads.clone().unwrap_or_default(),
         }
     }
 
@@ -59,18 +95,27 @@ impl FastRun {
     ///
     /// [`Error`] if an event holds a setting that is out of its range.
     pub fn next_round(&mut self) -> Result<bool, Error> {
-        Ok(self.rounds.next_round()?.is_some())
+        Ok(match &mut self.rounds {
+            Rounds::Fast(rounds) => rounds.next_round()?.is_some(),
+            Rounds::Real(rounds) => rounds.next_round()?.is_some(),
+        })
     }
 
     /// The most rounds that there can be.
     #[must_use]
     pub const fn rounds_max(&self) -> u32 {
-        self.rounds.rounds_max()
+        match &self.rounds {
+            Rounds::Fast(rounds) => rounds.rounds_max(),
+            Rounds::Real(rounds) => rounds.rounds_max(),
+        }
     }
 
     /// What has happened so far.
     #[must_use]
     pub fn finish(self) -> History {
-        self.rounds.recorder.into_history()
+        match self.rounds {
+            Rounds::Fast(rounds) => rounds.recorder.into_history(),
+            Rounds::Real(rounds) => rounds.recorder.into_history(),
+        }
     }
 }

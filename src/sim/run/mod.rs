@@ -23,6 +23,8 @@ mod recorder;
 mod reporter;
 mod results;
 mod round_loop;
+mod scripted_hooks;
+mod slow_moves;
 
 pub use cluster_run::ClusterRun;
 pub use fast_run::FastRun;

@@ -4,16 +4,17 @@ use super::brokers::Brokers;
 use super::loads::Loads;
 use super::outage::Outage;
 use super::results::{Compacted, Ending};
+use super::scripted_hooks::ScriptedHooks;
 use crate::balance::{SplitOrder, Transfer};
 use crate::clock::{Clock, Tick};
 use crate::compactor::{self, Attempt, End};
 use crate::ids::{BrokerId, BundleId, Cuts, Holder, Namespace, Position};
 use crate::log::MemberLog;
-use crate::planner::{self, ClusterLoad, Constrained, Shared, Shedder};
+use crate::planner::{self, Avoided, ClusterLoad, Constrained, Shared, Shedder};
 use crate::protocol::{Action, Answer, Protocol, Request, Ticket};
 use crate::sim::scenario::{self, Scenario};
 use crate::sim::{Delays, Failure, Outcome, SimulatedCluster, Span};
-use crate::state::{Record, Row};
+use crate::state::{OFFERS_SINCE, Record, Row};
 use crate::table::{self, Reader, ReaderEvent, Table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -64,6 +65,7 @@ pub(super) struct RealBrokers {
     /// How long the clients of a bundle take to reconnect.
     reconnect: Duration,
     outage: Outage,
+    hooks: ScriptedHooks,
     /// The placement of all brokers, if the strategy brings one.
     placement: Option<Shared>,
     /// The moves that were asked for and have not ended.
@@ -97,7 +99,13 @@ impl RealBrokers {
         }
         let placement = placement(scenario, shedder)?;
         builder = builder.placement(placement.clone());
-        if scenario.load.prepares {
+        let hooks = ScriptedHooks::new(scenario.load.hooks.clone());
+        for broker in scenario.load.brokers().filter(|_| !hooks.is_empty()) {
+            let handler = hooks.handler(broker);
+            builder = builder.hooks_of(broker.clone(), move || handler.clone());
+            builder = builder.rules(OFFERS_SINCE);
+        }
+        if scenario.load.prepares && !hooks.disturbs_acquire() {
             builder = builder.opening_in_prepare();
         }
         let cluster = builder.build()?;
@@ -106,6 +114,7 @@ impl RealBrokers {
             first_entry: Position::ZERO,
             reconnect: scenario.reconnect,
             outage: Outage::new(&cluster, scenario.reconnect),
+            hooks,
             placement,
             moving: BTreeMap::new(),
             whole: Reader::new(Arc::clone(cluster.log()) as _),
@@ -172,13 +181,19 @@ impl RealBrokers {
         limit: Duration,
         mut done: impl FnMut(&SimulatedCluster) -> bool,
     ) -> Result<bool, Error> {
-        let outage = &mut self.outage;
-        let done = self.cluster.advance_until(limit, |cluster| {
-            outage.update(cluster);
-            done(cluster)
-        })?;
+        let until = self.cluster.now().after(limit);
+        let (mut is_done, mut has_stopped) = (false, true);
+        // It also stops when a hook has ended, so that the cluster takes the result in at once.
+        while has_stopped && !is_done {
+            let left = until.since(self.cluster.now());
+            has_stopped = self.cluster.advance_until(left, |cluster| {
+                self.outage.update(cluster);
+                is_done = done(cluster);
+                self.hooks.advance(cluster.now()) || is_done
+            })?;
+        }
         self.outage.update(&self.cluster);
-        Ok(done)
+        Ok(is_done)
     }
 
     fn wait(&mut self, done: impl FnMut(&SimulatedCluster) -> bool) -> Result<(), Error> {
@@ -289,6 +304,14 @@ impl Brokers for RealBrokers {
         served.into_iter()
     }
 
+    fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
+        BTreeMap::new()
+    }
+
+    fn begin_round(&mut self, round: u32) {
+        self.hooks.round = round;
+    }
+
     fn accept_commands(&self) -> bool {
         self.cluster.running_brokers().next().is_some()
     }
@@ -370,13 +393,15 @@ impl Brokers for RealBrokers {
                 self.moving.insert(ticket, transfer.bundle);
             }
         }
-        self.compact_in_the_middle()?;
         let asked: Vec<Ticket> = self.moving.keys().copied().collect();
-        self.wait(|cluster| {
-            asked
-                .iter()
-                .any(|&ticket| cluster.outcome(ticket).is_some())
-        })?;
+        if self.hooks.is_empty() {
+            self.compact_in_the_middle()?;
+            self.wait(|cluster| {
+                asked
+                    .iter()
+                    .any(|&ticket| cluster.outcome(ticket).is_some())
+            })?;
+        }
         let ended = asked.into_iter().filter_map(|ticket| {
             let answer = answer(self.cluster.outcome(ticket)?);
             Some((self.moving.remove(&ticket)?, answer))
@@ -391,7 +416,9 @@ impl Brokers for RealBrokers {
                 asked.push((ticket, order.split.bundle));
             }
         }
-        self.settle()?;
+        if self.hooks.is_empty() || !asked.is_empty() {
+            self.settle()?;
+        }
         let ended = asked.into_iter().filter_map(|(ticket, bundle)| {
             let answer = answer(self.cluster.outcome(ticket)?);
             Some((bundle, answer))

@@ -22,6 +22,8 @@ pub(super) struct Recorder {
     /// How many entries the log had when the round began.
     entries: u64,
     departures: Departures,
+    /// Why each planned move is made, until it has been.
+    causes: BTreeMap<BundleId, String>,
     /// By these the compaction policy decides.
     compaction: Counters,
 }
@@ -52,6 +54,7 @@ impl Recorder {
                 within: scenario.undone_within,
                 left: BTreeMap::new(),
             },
+            causes: BTreeMap::new(),
             compaction: Counters::default(),
         }
     }
@@ -107,12 +110,22 @@ impl Recorder {
         self.round.cost.unavailable += time;
     }
 
+    /// Remembers the reasons of a plan: its moves may end in a later round.
+    pub(super) fn record_plan(&mut self, plan: &Plan) {
+        let moves = plan.moves.iter().map(|of| (&of.bundle, &of.from));
+        let unloads = plan.unloads.iter().map(|of| (&of.bundle, &of.from));
+        for (bundle, from) in moves.chain(unloads) {
+            let cause = plan.cause(from).map(|cause| cause.to_string());
+            self.causes
+                .insert(bundle.clone(), cause.unwrap_or_default());
+        }
+    }
+
     /// Records the moves of this round that were made, and whether each was right.
     pub(super) fn record_moves(
         &mut self,
         now: Duration,
         after: &ClusterScores,
-        plan: &Plan,
         reports: &[MoveReport],
         table: &Table,
         model: &LoadModel,
@@ -129,7 +142,7 @@ impl Recorder {
             let share = |of: f64, all: f64| if all > 0.0 { of / all } else { 0.0 };
             let messages = share(load.messages(), after.traffic.messages());
             let bytes = share(load.bytes(), after.traffic.bytes());
-            let cause = plan.cause(from).map(|cause| cause.to_string());
+            let cause = self.causes.remove(bundle);
             let before = self.points(&self.round.standings, from);
             self.history.moves.push(Moved {
                 round: self.round.round,

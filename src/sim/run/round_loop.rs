@@ -6,6 +6,7 @@ use super::counting::Counting;
 use super::loads::Loads;
 use super::recorder::{ClusterScores, Recorder};
 use super::results::Round;
+use super::slow_moves::SlowMoves;
 use crate::balance::{Balancer, MoveReport, SplitReport, Splitter};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Namespace};
@@ -13,6 +14,7 @@ use crate::planner::split::{SplitPlan, Topics};
 use crate::planner::{Shedder, Traffic};
 use crate::sim::scenario::{EventKind, Scenario};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// A scenario that runs on these brokers.
 #[derive(Debug)]
@@ -24,6 +26,7 @@ pub(super) struct RoundLoop<B> {
     pub(super) ideal: Option<Vec<f64>>,
     scenario: Scenario,
     balancer: Balancer,
+    slow_moves: SlowMoves,
     splitter: Option<Splitter>,
     round: u32,
     /// How many rounds in a row nothing has happened.
@@ -50,6 +53,7 @@ impl<B: Brokers> RoundLoop<B> {
             ideal: None,
             scenario,
             balancer,
+            slow_moves: SlowMoves::default(),
             splitter,
             round: 0,
             quiet: 0,
@@ -95,8 +99,11 @@ impl<B: Brokers> RoundLoop<B> {
             .observe_profiles(self.loads.model.profiles(&load));
         let (now, table) = (self.tick(), self.brokers.table());
         let constraints = &self.scenario.constraints;
+        self.balancer.track(table, self.brokers.avoided());
         let plan = self.balancer.round(now, table, &load, constraints);
-        let moves = self.make_moves()?;
+        self.recorder.record_plan(&plan);
+        let moves = self.make_moves(at + self.scenario.rounds.interval)?;
+        let is_moving = self.slow_moves.is_busy() || !self.balancer.is_idle();
         if !moves.is_empty() {
             let costs = moves
                 .iter()
@@ -105,10 +112,10 @@ impl<B: Brokers> RoundLoop<B> {
             let (now, after) = (self.brokers.now(), self.scores());
             let (table, model) = (self.brokers.table(), &self.loads.model);
             self.recorder
-                .record_moves(now, &after, &plan, &moves, table, model);
+                .record_moves(now, &after, &moves, table, model);
         }
         let (split_plan, splits) = self.make_splits()?;
-        if moves.is_empty() && splits.is_empty() && events.is_empty() {
+        if !is_moving && moves.is_empty() && splits.is_empty() && events.is_empty() {
             self.quiet += 1;
             self.counting.observe(&plan, &split_plan);
         } else {
@@ -155,9 +162,11 @@ impl<B: Brokers> RoundLoop<B> {
     fn record_ideal(&mut self) {
         let Some(ideal) = &mut self.ideal else { return };
         let (brokers, model) = (&self.brokers, &self.loads.model);
-        let alive: Vec<_> = model.brokers().filter(|of| brokers.is_alive(of)).collect();
-        let bundles = alive.iter().flat_map(|of| brokers.served_by(of));
-        ideal.push(model.least_spread(&alive, bundles, brokers.now()));
+        let alive = model.brokers().filter(|of| brokers.is_alive(of));
+        let served: Vec<_> = alive
+            .map(|of| (of, brokers.served_by(of).collect()))
+            .collect();
+        ideal.push(model.least_spread(&served, &self.scenario.constraints, brokers.now()));
     }
 
     /// The true scores of all brokers.
@@ -175,6 +184,11 @@ impl<B: Brokers> RoundLoop<B> {
 
     /// Applies the events that are due before this round, and lets the cluster get over them.
     fn apply_events(&mut self) -> Result<Vec<EventKind>, B::Error> {
+        self.brokers.begin_round(self.round);
+        if self.scenario.load.leader_changes.contains(&self.round) {
+            self.balancer.reset();
+            self.recorder.record_event("the leader changes".to_owned());
+        }
         let due = self.scenario.due(self.round);
         if !due.is_empty() {
             self.brokers.before_events(&mut self.loads);
@@ -240,8 +254,15 @@ impl<B: Brokers> RoundLoop<B> {
         self.brokers.close(broker, &mut self.loads)
     }
 
-    /// Makes the planned moves, as many at a time as the balancer allows.
-    fn make_moves(&mut self) -> Result<Vec<MoveReport>, B::Error> {
+    /// Makes the planned moves, as many at a time as the balancer allows. If the scenario describes
+    /// hooks, the next round does not wait for them.
+    fn make_moves(&mut self, next_round: Duration) -> Result<Vec<MoveReport>, B::Error> {
+        if !self.scenario.load.hooks.is_empty() {
+            let (brokers, loads) = (&mut self.brokers, &mut self.loads);
+            return self
+                .slow_moves
+                .make(&mut self.balancer, brokers, loads, next_round);
+        }
         let mut reports = Vec::new();
         while !self.balancer.is_idle() && self.brokers.accept_commands() {
             let due = self.balancer.due();
@@ -268,7 +289,8 @@ impl<B: Brokers> RoundLoop<B> {
             return Ok(Default::default());
         }
         let load = self.loads.known(&self.brokers);
-        let plan = splitter.round(self.brokers.table(), load, Topics::new());
+        let profiles = self.loads.model.profiles(&load);
+        let plan = splitter.round_with(self.brokers.table(), load, &profiles, Topics::new());
         let ended = self.brokers.split(splitter.due())?;
         let ended = ended.into_iter();
         let reports = ended.filter_map(|(bundle, answer)| splitter.on_answer(&bundle, answer));

@@ -19,7 +19,19 @@ pub enum Error {
         /// The most that it may have.
         max: usize,
     },
-    /// A metric has a number without sense.
+    /// The description of some hooks names a broker that the scenario does not have.
+    #[error("the hooks are described for {broker}, which is not a broker of the scenario")]
+    UnknownHookBroker {
+        /// The broker.
+        broker: BrokerId,
+    },
+    /// The simulated cluster that runs the described hooks has failed.
+    #[error("{reason}")]
+    Cluster {
+        /// The cluster's error.
+        reason: String,
+    },
+    /// A metric has an invalid number.
     #[error("the metric {name} needs a limit above 0, and finite amounts of at least 0")]
     UnsoundMetric {
         /// Its name.

@@ -43,7 +43,9 @@ impl Scenario {
     /// Checks that its times are not too long.
     pub(super) fn check_times(&self) -> Result<(), Error> {
         let reporting = &self.reporting;
+        let prepare = self.load.hooks.iter().map(|hooks| hooks.prepare_time);
         let times = [
+            ("the prepare time", prepare.max().unwrap_or_default()),
             ("the interval of rounds", self.rounds.interval),
             ("the hand-over of a bundle", self.hand_over),
             ("the return of clients", self.reconnect),

@@ -13,7 +13,7 @@ pub use reporting::Reporting;
 #[deprecated(note = "renamed to `EventKind`")]
 pub use EventKind as Happening;
 
-use super::load::{LoadModel, SyntheticCluster};
+use super::load::{LoadModel, SyntheticCluster, SyntheticHooks};
 use crate::balance;
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
 use crate::planner::{ClusterLoad, Constraints, Mode, PlacementKind, split};
@@ -23,7 +23,7 @@ use std::time::Duration;
 /// A cluster to try a strategy on, its load, and the events that happen to it.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// All chances are drawn from it.
+    /// The random seed.
     pub seed: u64,
     /// The load at any time.
     pub load: LoadModel,
@@ -148,6 +148,18 @@ impl Scenario {
         self.load.prepares = true;
     }
 
+    /// Makes the hooks of some brokers slow or faulty. Rounds then go on while moves are in flight.
+    /// Call it after replacing the [`load`](Self::load), which holds this setting.
+    pub fn add_hooks(&mut self, hooks: SyntheticHooks) {
+        self.load.hooks.push(hooks);
+    }
+
+    /// Lets another leader take over before a round: the strategy's memory and the planned moves
+    /// are lost. Call it after replacing the [`load`](Self::load), which holds this setting.
+    pub fn change_leader(&mut self, round: u32) {
+        self.load.leader_changes.insert(round);
+    }
+
     /// Checks that it can be run.
     ///
     /// # Errors
@@ -160,6 +172,12 @@ impl Scenario {
         self.check_times()?;
         if let Some((name, _)) = self.load.metrics.iter().find(|(_, of)| !of.is_sound()) {
             return Err(Error::UnsoundMetric { name: name.clone() });
+        }
+        for hooks in &self.load.hooks {
+            if let Some(broker) = hooks.on.iter().find(|broker| !self.load.has(broker)) {
+                let broker = broker.clone();
+                return Err(Error::UnknownHookBroker { broker });
+            }
         }
         let namespaces = self.namespaces()?;
         for Event { round, what } in &self.events {
@@ -210,7 +228,10 @@ impl Scenario {
             }
             _ => event.round,
         });
-        last.max().unwrap_or(0)
+        let hooks = self.load.hooks.iter();
+        let hooks = hooks.map(|hooks| hooks.until.unwrap_or(hooks.from));
+        let leader = self.load.leader_changes.last().copied();
+        last.chain(hooks).chain(leader).max().unwrap_or(0)
     }
 
     /// The namespaces of its bundles, each with the cuts that make these bundles. Keys that belong

@@ -98,10 +98,13 @@ impl Output {
             return Ok(());
         };
         let room = findings.headroom.iter().map(|of| format!("There is {of}."));
-        let misplaced = findings
-            .misplaced
-            .iter()
-            .map(|of| format!("{of} still breaks a rule of its places."));
+        let misplaced = findings.misplaced.iter().map(|of| {
+            if findings.yielded.contains(of) {
+                format!("{of} stays spread unevenly: an even spread would overload a broker.")
+            } else {
+                format!("{of} still breaks a rule of its places.")
+            }
+        });
         room.chain(misplaced).try_for_each(|sentence| {
             writeln!(f)?;
             paragraph(f, "", &sentence)

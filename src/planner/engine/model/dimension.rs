@@ -141,6 +141,11 @@ impl Dimension {
         }
     }
 
+    /// Whether it is a metric of the application.
+    pub(super) fn is_metric(&self) -> bool {
+        self.source == Source::Metric
+    }
+
     /// Whether the amounts of bundles are inferred, not reported.
     pub(super) const fn is_inferred(&self) -> bool {
         self.rates.is_some()

@@ -7,8 +7,8 @@ use crate::ids::{BrokerId, BundleId, IdMap};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A bundle takes along at most so many times its inferred amount.
-const CAUTION_MAX: f64 = 2.0;
+/// A bundle takes along at most this many times its inferred amount.
+pub(super) const CAUTION_MAX: f64 = 2.0;
 
 /// The lasting load of all bundles and brokers. The history of a bundle moves with it.
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,8 @@
-//! Why a broker gives nothing away.
+//! Why a broker sheds nothing.
 
 use super::{Hits, Measure, Wanted};
 use crate::ids::BrokerId;
+use crate::planner::HookFault;
 use crate::planner::transfer::Skip;
 use std::time::Duration;
 
@@ -261,6 +262,18 @@ pub enum StopReason {
     /// As many moves have left or reached it as its budget allows.
     #[error("its budget of moves is spent")]
     BrokerBudgetSpent,
+    /// It receives no bundles until a probe succeeds.
+    #[error("is avoided as a destination: {fault}")]
+    Avoided {
+        /// The reason.
+        fault: HookFault,
+    },
+    /// It has at most one bundle more than the emptiest broker.
+    #[error("has {bundles} bundles, at most one more than the emptiest broker")]
+    EvenCount {
+        /// The number of its bundles after all moves.
+        bundles: usize,
+    },
 }
 
 impl StopReason {
@@ -309,6 +322,8 @@ impl StopReason {
             Self::RollingRestart => "rolling_restart",
             Self::NoHistory { .. } => "no_history",
             Self::BrokerBudgetSpent => "broker_budget_spent",
+            Self::Avoided { .. } => "avoided",
+            Self::EvenCount { .. } => "even_count",
         }
     }
 }

@@ -95,6 +95,20 @@ pub enum Trigger {
         /// The most points that leave it enough room.
         ceiling: f64,
     },
+    /// It has more bundles than its share.
+    #[error("has {bundles} bundles, where an even share is {share:.1}")]
+    MoreBundles {
+        /// The number of its bundles.
+        bundles: usize,
+        /// The average number of bundles.
+        share: f64,
+    },
+    /// One of its bundles tests whether an avoided broker works again.
+    #[error("sends one bundle to probe {to}, which is avoided")]
+    Probe {
+        /// The avoided broker.
+        to: BrokerId,
+    },
 }
 
 impl Trigger {
@@ -122,6 +136,8 @@ impl Trigger {
             Self::Misplaced { .. } => "misplaced",
             Self::KeepsRoom { .. } => "keeps_room",
             Self::BurstsTogether { .. } => "bursts_together",
+            Self::MoreBundles { .. } => "more_bundles",
+            Self::Probe { .. } => "probe",
         }
     }
 }

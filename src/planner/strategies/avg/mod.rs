@@ -238,6 +238,10 @@ impl Shedder for AvgShedder {
         self.await_reports(&plan);
         plan
     }
+
+    fn is_reference(&self) -> bool {
+        self.config.mode == Mode::Reference
+    }
 }
 
 /// Returns the brokers that take part, least loaded first; names decide ties.

@@ -16,7 +16,8 @@ use std::time::Duration;
 pub struct Config {
     /// It acts while the reports of two brokers differ by more points. Default: 15.
     pub trigger_points: f64,
-    /// It brings brokers within so many points of the level, and within a tenth of it. Default: 5.
+    /// It brings brokers within this many points of the level, and within a tenth of it.
+    /// Default: 5.
     pub tolerance_points: f64,
     /// The share of its history in the lasting load, below 1. Default: 0.8.
     pub history_ratio: f64,
@@ -26,7 +27,7 @@ pub struct Config {
     /// watches as long before it acts on up to 40 points of difference. Default: 240 s.
     #[serde(with = "seconds")]
     pub burst_time: Duration,
-    /// A broker that lost all its bundles gets none for so many rounds: in a rolling restart it
+    /// A broker that lost all its bundles gets none for this many rounds: in a rolling restart it
     /// takes those of the next broker. Default: 2.
     pub restart_rounds: u32,
     /// A move must earn its price within this time. Default: 300 s.
@@ -42,11 +43,12 @@ pub struct Config {
     pub metric_weights: BTreeMap<String, f64>,
     /// Where the bundles of a namespace belong. Default: anywhere.
     pub places: BTreeMap<Namespace, Places>,
-    /// A preferred broker may be so many points hotter than another one. Default: 20.
+    /// A preferred broker may be this many points hotter than another one. Default: 20.
     pub preference_points: f64,
     /// The failures to keep room for: `broker`, or labels such as `zone`. Default: `broker`.
     pub survive: Vec<String>,
-    /// The points that brokers may reach after such a failure, or by a preference. Default: 100.
+    /// The points that brokers may reach after such a failure, by a preference, or by a spread
+    /// that is not strict. Default: 100.
     pub limit_points: f64,
     /// Whether the plan explains for each bundle of a hot broker why it stays. Default: yes.
     pub explain_bundles: bool,

@@ -1,6 +1,7 @@
 //! Puts the reasons of a round into its plan.
 
 use super::headroom::Pool;
+use super::layout::Layout;
 use super::round::{CHECKS_MAX, Round};
 use crate::ids::{BundleId, Namespace};
 use crate::planner::engine::model::Step;
@@ -25,6 +26,12 @@ impl Round<'_> {
     pub(super) fn misplaced(&self) -> Vec<Namespace> {
         let broken = self.layouts.iter().filter(|(_, layout)| layout.is_broken());
         broken.map(|(namespace, _)| (*namespace).clone()).collect()
+    }
+
+    /// Returns the namespaces that stay spread unevenly because a broker would be overloaded.
+    pub(super) fn yielded(&self) -> Vec<Namespace> {
+        let is_skewed = |of: &&Namespace| self.layouts.get(*of).is_some_and(Layout::is_skewed);
+        self.yielded.iter().filter(is_skewed).cloned().collect()
     }
 
     /// Returns the plan. `calm` is why load moved nothing, if so.

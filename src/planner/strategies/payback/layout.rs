@@ -59,8 +59,13 @@ impl<'a> Layout<'a> {
 
     /// Whether a bundle lies where it may not, or the bundles are spread too unevenly.
     pub(super) fn is_broken(&self) -> bool {
+        self.outside > 0 || self.is_skewed()
+    }
+
+    /// Whether the bundles are spread too unevenly.
+    pub(super) fn is_skewed(&self) -> bool {
         let (least, most) = self.extremes();
-        self.outside > 0 || most - least > self.places.skew_max
+        most - least > self.places.skew_max
     }
 
     /// Whether a broker may have the namespace.

@@ -103,6 +103,7 @@ impl Shedder for PaybackPlanner {
             scores,
             headroom: round.headroom(),
             misplaced: round.misplaced(),
+            yielded: round.yielded(),
         };
         let plan = round.finish(calm.as_ref());
         self.observer.await_reports(plan)

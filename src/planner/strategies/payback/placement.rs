@@ -4,7 +4,7 @@ use super::config::Config;
 use super::places::{Places, selects};
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace};
 use crate::planner::engine::model::{Dimension, Report};
-use crate::planner::{ClusterLoad, Placement, Plan, Profile, Profiles};
+use crate::planner::{ClusterLoad, DenyReason, Placement, Plan, Profile, Profiles};
 use std::collections::BTreeMap;
 
 /// For how many rounds of reports a bundle is remembered that no broker reports.
@@ -31,8 +31,8 @@ struct Broker {
     /// Usage and points per unit in each dimension; empty without a usable report.
     gauges: Vec<(f64, f64)>,
     bundles: usize,
-    /// The number of bundles of each namespace that has places.
-    counts: BTreeMap<Namespace, usize>,
+    /// The number of bundles of each namespace.
+    counts: IdMap<Namespace, usize>,
 }
 
 #[derive(Debug, Default)]
@@ -120,69 +120,90 @@ impl ByPlaces {
         counts
     }
 
-    /// Returns the candidates that may have one more bundle of a namespace.
-    fn allowed(&self, namespace: &Namespace, places: &Places, all: &[BrokerId]) -> Vec<BrokerId> {
-        let mut counts = self.counts(namespace, places, all);
+    /// Returns the candidates that may have a bundle. A spread that is not strict yields if it
+    /// leaves only brokers without room, while others have room.
+    fn allowed(&self, bundle: &BundleId, places: &Places, all: &[BrokerId]) -> Vec<BrokerId> {
+        let mut counts = self.counts(bundle.namespace(), places, all);
         counts.remove(&None);
         let least = counts.values().min().copied().unwrap_or(0);
-        counts.retain(|_, count| *count - least < places.skew_max);
-        let is_open = |of: &&BrokerId| counts.contains_key(&places.domain(self.profile(of)));
-        all.iter().filter(is_open).cloned().collect()
+        let count = |broker: &BrokerId| counts.get(&places.domain(self.profile(broker))).copied();
+        let has_room = |broker: &BrokerId| {
+            let points = self.points_with(broker, self.expected(bundle));
+            points.is_none_or(|points| points <= self.config.limit_points)
+        };
+        let admitted = all
+            .iter()
+            .filter_map(|broker| Some((broker, count(broker)?)));
+        let with_room = admitted.clone().filter(|(broker, _)| has_room(broker));
+        let least_with_room = with_room.map(|(_, count)| count).min();
+        let least_with_room = least_with_room.filter(|_| !places.strict_spread);
+        let most = least
+            .saturating_add(places.skew_max.saturating_sub(1))
+            .max(least_with_room.unwrap_or(0));
+        let needs_room = least_with_room.is_some() && places.spread.is_some();
+        let open = admitted.filter(|(of, count)| *count <= most && (!needs_room || has_room(of)));
+        open.map(|(broker, _)| broker.clone()).collect()
     }
 
     /// Returns the broker for a bundle, without counting it there.
     pub(super) fn choose(&mut self, bundle: &BundleId, all: &[BrokerId]) -> Option<BrokerId> {
         let places = self.config.places.get(bundle.namespace());
-        let allowed = places.map(|places| self.allowed(bundle.namespace(), places, all));
+        let allowed = places.map(|places| self.allowed(bundle, places, all));
         let candidates = allowed.as_deref().unwrap_or(all);
         match &mut self.inner {
             Some(inner) => inner.place(bundle, candidates),
-            None => self.coldest(candidates, self.expected(bundle), places),
+            None => self.coldest(candidates, bundle, places),
         }
     }
 
     /// Adds a bundle to a broker with 1, or takes it away with -1.
     pub(super) fn book(&mut self, bundle: &BundleId, broker: &BrokerId, amounts: &[f64], sign: i8) {
         let broker = self.brokers.entry(broker.clone()).or_default();
-        broker.count(bundle.namespace(), &self.config, sign.into());
+        broker.count(bundle.namespace(), sign.into());
         for ((usage, _), amount) in broker.gauges.iter_mut().zip(amounts) {
             *usage += f64::from(sign) * amount;
         }
     }
 
-    /// Returns the points of a broker with these amounts more, and the number of its bundles.
-    fn rank(&self, broker: &BrokerId, amounts: &[f64], places: Option<&Places>) -> (f64, usize) {
-        let Some(known) = self.brokers.get(broker) else {
-            return (f64::INFINITY, 0);
-        };
-        let gauges = known.gauges.iter().zip(amounts);
+    /// Returns the points of a broker with these amounts more; `None` without a usable report.
+    fn points_with(&self, broker: &BrokerId, amounts: &[f64]) -> Option<f64> {
+        let gauges = self.brokers.get(broker)?.gauges.iter().zip(amounts);
         let points = gauges.map(|((usage, slope), more)| (usage + more) * slope);
-        let mut points = points.reduce(f64::max).unwrap_or(f64::INFINITY);
+        points.reduce(f64::max)
+    }
+
+    /// Returns the points of a broker with a bundle, and the number of its bundles.
+    fn rank(&self, broker: &BrokerId, amounts: &[f64], places: Option<&Places>) -> (f64, usize) {
+        let mut points = self.points_with(broker, amounts).unwrap_or(f64::INFINITY);
         let is_preferred = places.is_some_and(|of| selects(&of.prefer, self.profile(broker)));
         if is_preferred && points <= self.config.limit_points {
             points -= self.config.preference_points;
         }
-        (points, known.bundles)
+        (points, self.brokers.get(broker).map_or(0, |of| of.bundles))
     }
 
-    /// Returns the coldest candidate. One without a report is chosen while it has the fewest
-    /// bundles: it may just have started.
+    /// Returns the coldest candidate; among equals, the one with the fewest bundles of the
+    /// namespace. One without a report is chosen while it has the fewest bundles: it may just have
+    /// started.
     fn coldest(
         &self,
         all: &[BrokerId],
-        amounts: &[f64],
+        bundle: &BundleId,
         places: Option<&Places>,
     ) -> Option<BrokerId> {
+        let amounts = self.expected(bundle);
         let ranked: Vec<_> = all
             .iter()
             .map(|of| (self.rank(of, amounts, places), of))
             .collect();
+        let of_namespace = |broker| self.brokers.get(broker)?.counts.get(bundle.namespace());
         let emptiest = ranked.iter().min_by_key(|((_, bundles), _)| *bundles);
         let unknown = emptiest.filter(|((points, _), _)| points.is_infinite());
         let coldest = || {
-            ranked
-                .iter()
-                .min_by(|(a, _), (b, _)| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)))
+            ranked.iter().min_by(|(a, one), (b, other)| {
+                let by_load = a.0.total_cmp(&b.0).then(a.1.cmp(&b.1));
+                by_load.then_with(|| of_namespace(*one).cmp(&of_namespace(*other)))
+            })
         };
         unknown
             .or_else(coldest)
@@ -197,7 +218,7 @@ impl ByPlaces {
             broker.gauges = dimensions.iter().map(gauge).collect();
         }
         for (bundle, load) in &report.load.bundles {
-            broker.count(bundle.namespace(), &self.config, 1);
+            broker.count(bundle.namespace(), 1);
             let known = self.bundles.entry(bundle.clone()).or_default();
             let amounts = dimensions
                 .iter()
@@ -210,12 +231,10 @@ impl ByPlaces {
 }
 
 impl Broker {
-    fn count(&mut self, namespace: &Namespace, config: &Config, change: isize) {
+    fn count(&mut self, namespace: &Namespace, change: isize) {
         self.bundles = self.bundles.saturating_add_signed(change);
-        if config.places.contains_key(namespace) {
-            let count = self.counts.entry(namespace.clone()).or_default();
-            *count = count.saturating_add_signed(change);
-        }
+        let count = self.counts.entry(namespace.clone()).or_default();
+        *count = count.saturating_add_signed(change);
     }
 }
 
@@ -264,5 +283,10 @@ impl Placement for ByPlaces {
         if let Some(inner) = &mut self.inner {
             inner.adopt(plan);
         }
+    }
+
+    fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
+        let places = self.config.places.get(bundle.namespace())?;
+        (!selects(&places.require, self.profile(broker))).then_some(DenyReason::LacksLabel)
     }
 }

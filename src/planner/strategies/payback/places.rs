@@ -33,6 +33,9 @@ pub struct Places {
     pub spread: Option<String>,
     /// By how many bundles two of these values may differ. Default: 1.
     pub skew_max: usize,
+    /// Whether `spread` holds even if it overloads a broker. Default: no; it yields at
+    /// [`limit_points`](super::Config::limit_points) while other brokers have room.
+    pub strict_spread: bool,
 }
 
 impl Default for Places {
@@ -42,6 +45,7 @@ impl Default for Places {
             prefer: Selector::new(),
             spread: None,
             skew_max: 1,
+            strict_spread: false,
         }
     }
 }

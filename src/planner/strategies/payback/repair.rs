@@ -10,7 +10,7 @@ use crate::planner::engine::model::{Item, Node, Step};
 /// Chooses brokers by the layout of a namespace.
 type Filter<'a> = fn(&Layout<'a>, &Node<'a>) -> bool;
 
-/// Of the coldest preferred brokers, a bundle tries so many.
+/// How many of the coldest preferred brokers a bundle tries.
 const PREFERRED_TRIED: usize = 4;
 
 impl<'a> Round<'a> {
@@ -35,7 +35,9 @@ impl<'a> Round<'a> {
                 continue;
             }
             let mut destinations = self.nodes(namespace, Layout::is_sparse, usize::MAX);
-            if !self.is(namespace, Layout::admits, from) {
+            let is_misplaced = !self.is(namespace, Layout::admits, from);
+            self.keep_with_room(&mut destinations, item, from);
+            if is_misplaced {
                 destinations.extend(self.nodes(namespace, Layout::admits, usize::MAX));
             }
             let mut steps = destinations.into_iter().map(|to| Step { item, from, to });
@@ -45,6 +47,21 @@ impl<'a> Round<'a> {
             }
         }
         self.model.steps.len() > before
+    }
+
+    /// Removes the destinations that a bundle would take too close to their limit, unless its
+    /// spread is strict. The margin keeps a bundle from moving back and forth at the limit.
+    fn keep_with_room(&mut self, destinations: &mut Vec<usize>, item: Item<'a>, from: usize) {
+        let namespace = item.bundle.namespace();
+        if self.is(namespace, |layout, _| layout.places.strict_spread, from) {
+            return;
+        }
+        let ceiling = self.spread_limit() - self.config.tolerance_points;
+        let before = destinations.len();
+        destinations.retain(|&to| self.model.after(&Step { item, from, to }).1 <= ceiling);
+        if destinations.len() < before {
+            self.yielded.insert(namespace.clone());
+        }
     }
 
     /// Moves bundles to preferred brokers, as far as that earns its price.

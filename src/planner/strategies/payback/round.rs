@@ -8,8 +8,8 @@ use super::price::Prices;
 use super::surge::{Peaks, Surge};
 use crate::ids::Namespace;
 use crate::planner::engine::model::{Item, Model, Step};
-use crate::planner::{Context, KeepReason, Trigger};
-use std::collections::BTreeMap;
+use crate::planner::{Context, DenyReason, KeepReason, Trigger};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// The most moves that each part of a round looks at.
@@ -33,6 +33,12 @@ pub(super) struct Round<'a> {
     pub(super) triggers: Vec<Trigger>,
     /// The bundles with load of the nodes that were asked to give, lightest first.
     pub(super) opened: BTreeMap<usize, Rc<Vec<Item<'a>>>>,
+    /// The reported number of bundles of each namespace, for the nodes that were asked about.
+    namespaces: BTreeMap<usize, BTreeMap<&'a Namespace, isize>>,
+    /// What the moves so far add to those numbers.
+    moved: BTreeMap<(usize, &'a Namespace), isize>,
+    /// The namespaces whose spread had to yield to the limit of a broker.
+    pub(super) yielded: BTreeSet<Namespace>,
 }
 
 impl<'a> Round<'a> {
@@ -54,6 +60,9 @@ impl<'a> Round<'a> {
             permits_asked: 0,
             triggers: Vec::new(),
             opened: BTreeMap::new(),
+            namespaces: BTreeMap::new(),
+            moved: BTreeMap::new(),
+            yielded: BTreeSet::new(),
             model,
         }
     }
@@ -120,6 +129,39 @@ impl<'a> Round<'a> {
         self.permit(step)
     }
 
+    /// Returns the score above which a spread yields. In a cluster that is over the limit as a
+    /// whole, that is where a broker stands out from the rest.
+    pub(super) fn spread_limit(&self) -> f64 {
+        if self.aim.level < self.config.limit_points {
+            self.config.limit_points
+        } else {
+            self.aim.level + self.config.trigger_points
+        }
+    }
+
+    /// Returns how many more bundles of a move's namespace its source has than its destination.
+    pub(super) fn lead(&mut self, step: &Step<'a>) -> isize {
+        let mut count = |node: usize| {
+            let counts = self.namespaces.entry(node).or_insert_with(|| {
+                let mut counts = BTreeMap::new();
+                for bundle in self.model.node(node).report.load.bundles.keys() {
+                    *counts.entry(bundle.namespace()).or_default() += 1;
+                }
+                counts
+            });
+            let namespace = step.item.bundle.namespace();
+            let moved = self.moved.get(&(node, namespace));
+            counts.get(namespace).unwrap_or(&0) + moved.unwrap_or(&0)
+        };
+        count(step.from) - count(step.to)
+    }
+
+    fn count_move(&mut self, step: &Step<'a>, sign: isize) {
+        let namespace = step.item.bundle.namespace();
+        *self.moved.entry((step.from, namespace)).or_default() -= sign;
+        *self.moved.entry((step.to, namespace)).or_default() += sign;
+    }
+
     /// Checks that a move is allowed, whatever it earns.
     pub(super) fn permit(&mut self, step: &Step<'a>) -> Result<(), KeepReason> {
         self.checks_left = self.checks_left.saturating_sub(1);
@@ -127,7 +169,12 @@ impl<'a> Round<'a> {
         self.model.permit(step)?;
         let (from, to) = (self.model.node(step.from), self.model.node(step.to));
         let layout = self.layouts.get(step.item.bundle.namespace());
-        if let Some(barred) = layout.and_then(|layout| layout.bar(from, to)) {
+        let barred = layout.and_then(|layout| {
+            let yields = !layout.places.strict_spread && from.score() > self.spread_limit();
+            let barred = layout.bar(from, to);
+            barred.filter(|rule| *rule != DenyReason::Skew || !yields)
+        });
+        if let Some(barred) = barred {
             return Err(KeepReason::NoLegalDestination { barred });
         }
         let fills = |(pool, ceiling): &(Pool, f64)| {
@@ -142,9 +189,15 @@ impl<'a> Round<'a> {
     }
 
     pub(super) fn make(&mut self, step: Step<'a>, trigger: Trigger) {
-        if let Some(layout) = self.layouts.get_mut(step.item.bundle.namespace()) {
-            layout.note(self.model.node(step.from), self.model.node(step.to));
+        let namespace = step.item.bundle.namespace();
+        if let Some(layout) = self.layouts.get_mut(namespace) {
+            let (from, to) = (self.model.node(step.from), self.model.node(step.to));
+            if layout.bar(from, to).is_some() {
+                self.yielded.insert(namespace.clone());
+            }
+            layout.note(from, to);
         }
+        self.count_move(&step, 1);
         if let Some(peaks) = &mut self.peaks {
             peaks.note(&step.item, step.from, step.to);
         }
@@ -158,6 +211,7 @@ impl<'a> Round<'a> {
         while self.model.steps.len() > keep
             && let Some(step) = self.model.undo()
         {
+            self.count_move(&step, -1);
             if let Some(peaks) = &mut self.peaks {
                 peaks.note(&step.item, step.to, step.from);
             }

@@ -2,7 +2,7 @@
 
 use super::round::{CHECKS_MAX, Round};
 use crate::planner::Trigger;
-use crate::planner::engine::model::Step;
+use crate::planner::engine::model::{Item, Step};
 use std::collections::BTreeSet;
 
 /// The most looks for one move, so that a broker whose bundles must stay leaves some to others.
@@ -22,6 +22,9 @@ const SMALL_POINTS: f64 = 5.0;
 
 /// So many more bundles are looked at for a cheaper one.
 const CHEAPER_TRIED: usize = 16;
+
+/// Bundles whose points differ by no more than this share are equal choices.
+const EQUAL_RATIO: f64 = 1e-4;
 
 impl<'a> Round<'a> {
     /// Lets the hottest broker that can give do so, until none can.
@@ -108,7 +111,30 @@ impl<'a> Round<'a> {
                 best = step;
             }
         }
-        Some(best)
+        Some(self.spreading(best, &items))
+    }
+
+    /// Among the bundles that are as heavy as the chosen one, prefers the namespace in which the
+    /// source is furthest ahead of the destination.
+    fn spreading(&mut self, chosen: Step<'a>, items: &[Item<'a>]) -> Step<'a> {
+        let points = chosen.item.points;
+        let first = items.partition_point(|of| of.points < points * (1.0 - EQUAL_RATIO));
+        let equal = items.iter().skip(first);
+        let equal = equal.take_while(|of| of.points <= points * (1.0 + EQUAL_RATIO));
+        let mut best = chosen;
+        for step in equal.map(|&item| Step { item, ..chosen }) {
+            if step.item.bundle.namespace() != best.item.bundle.namespace()
+                && !self.model.is_moving(&step.item)
+                && self.lead(&step) > self.lead(&best)
+                && self.price(&step) <= self.price(&chosen)
+                && self.bonus(&step) >= self.bonus(&chosen)
+                && !self.gathers(&step)
+                && self.check(&step).is_ok()
+            {
+                best = step;
+            }
+        }
+        best
     }
 
     /// Returns how many of its points a broker should give to another: until one of them nearly

@@ -1,0 +1,143 @@
+//! The moves in flight, and the load as it will be when they have ended.
+//!
+//! They are read from the table, so they outlive a command's timeout and a change of leader, and
+//! include drains and transfers by hand.
+
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId};
+use crate::planner::{Avoided, ClusterLoad, Footprint, Profiles};
+use crate::state::Offer;
+use crate::table::Table;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The two ends of a move. An assignment has no source, and an unload no destination.
+#[derive(Clone, Debug)]
+pub(super) struct Ends {
+    pub(super) from: Option<BrokerId>,
+    pub(super) to: Option<BrokerId>,
+}
+
+/// The number of moves in flight: in all, and from or to each broker.
+#[derive(Debug, Default)]
+pub(super) struct Slots {
+    total: usize,
+    brokers: BTreeMap<BrokerId, usize>,
+}
+
+impl Slots {
+    pub(super) const fn total(&self) -> usize {
+        self.total
+    }
+
+    /// Returns the number of moves at the busier end of a move.
+    pub(super) fn busiest(&self, ends: &Ends) -> usize {
+        let brokers = ends.from.iter().chain(&ends.to);
+        let counts = brokers.filter_map(|broker| self.brokers.get(broker));
+        counts.copied().max().unwrap_or(0)
+    }
+
+    pub(super) fn take(&mut self, ends: &Ends) {
+        self.total += 1;
+        for broker in ends.from.iter().chain(&ends.to) {
+            *self.brokers.entry(broker.clone()).or_default() += 1;
+        }
+    }
+}
+
+/// Returns the bundles that are offered, being released to a broker, or assigned. Moves to avoided
+/// brokers are not expected to end, and are left out.
+pub(super) fn in_table(
+    table: &Table,
+    avoided: &BTreeMap<BrokerId, Avoided>,
+) -> BTreeMap<BundleId, Ends> {
+    let offers = table.offers();
+    let offers = offers.filter_map(|(bundle, offer)| Some((bundle, Offer::destination(offer)?)));
+    let rows = table.in_flight();
+    let rows = rows.filter_map(|(bundle, row)| Some((bundle, row.record.destination()?)));
+    let moves = offers.chain(rows);
+    let moves = moves.filter(|(_, to)| !avoided.contains_key(*to));
+    moves
+        .map(|(bundle, to)| {
+            let (from, to) = (holder(table, bundle).cloned(), Some(to.clone()));
+            (bundle.clone(), Ends { from, to })
+        })
+        .collect()
+}
+
+/// Returns the broker that holds a bundle.
+pub(super) fn holder<'a>(table: &'a Table, bundle: &BundleId) -> Option<&'a BrokerId> {
+    Some(&table.get(bundle)?.record.holder()?.broker)
+}
+
+/// Moves load in the reports from the sources of moves to their destinations.
+#[derive(Debug, Default)]
+pub(super) struct Projection {
+    /// The bundles that a round has seen in flight, until the reports have caught up.
+    tracked: BTreeMap<BundleId, Tracked>,
+}
+
+#[derive(Debug, Default)]
+struct Tracked {
+    /// As last reported: for a while, neither end of a move may report the bundle.
+    footprint: Footprint,
+    /// The first round that saw the move ended. Only later reports are sure to show that.
+    ended: Option<Tick>,
+}
+
+impl Projection {
+    /// Tracks the bundles that a broker reports and another one holds. A new leader has not seen
+    /// their moves.
+    pub(super) fn adopt(&mut self, table: &Table, load: &ClusterLoad) {
+        for (broker, of) in &load.brokers {
+            for bundle in of.bundles.keys() {
+                if holder(table, bundle).is_some_and(|holder| holder != broker) {
+                    self.tracked.entry(bundle.clone()).or_default();
+                }
+            }
+        }
+    }
+
+    /// Counts each bundle of `moving` for its destination, and each one whose move has ended for
+    /// its holder.
+    pub(super) fn apply(
+        &mut self,
+        now: Tick,
+        table: &Table,
+        moving: &BTreeMap<&BundleId, &BrokerId>,
+        (load, profiles): (&mut ClusterLoad, &mut Profiles),
+    ) {
+        for bundle in moving.keys() {
+            self.tracked.entry((*bundle).clone()).or_default().ended = None;
+        }
+        if self.tracked.is_empty() {
+            return;
+        }
+        let target = |bundle: &_| moving.get(bundle).copied().or(holder(table, bundle));
+        let is_misplaced = |broker: &BrokerId, bundle: &BundleId| {
+            self.tracked.contains_key(bundle) && target(bundle) != Some(broker)
+        };
+        let mut misplaced = BTreeSet::new();
+        for (broker, bundle, footprint) in Footprint::measure(load, profiles, is_misplaced) {
+            if let Some(reported) = load.brokers.get_mut(&broker) {
+                footprint.remove(&bundle, reported, profiles.get_mut(&broker));
+            }
+            self.tracked.entry(bundle.clone()).or_default().footprint = footprint;
+            misplaced.insert(bundle);
+        }
+        self.tracked.retain(|bundle, tracked| {
+            let is_moving = moving.contains_key(bundle);
+            let is_open = is_moving || misplaced.contains(bundle);
+            let found = target(bundle).and_then(|to| Some((to, load.brokers.get_mut(to)?)));
+            let Some((to, reported)) = found else {
+                return is_open;
+            };
+            let may_lag = is_moving || reported.age >= now.since(*tracked.ended.get_or_insert(now));
+            let is_missing = (may_lag || is_open) && !reported.bundles.contains_key(bundle);
+            if is_missing {
+                let profile = profiles.entry(to.clone()).or_default();
+                tracked.footprint.add(bundle, reported, profile);
+            }
+            is_open || is_missing
+        });
+    }
+}

@@ -1,0 +1,169 @@
+//! The one planning call, with the rules that hold for every strategy.
+
+use super::engine::legality::{Legality, ProposedMove};
+use super::payback::{self, Forecast};
+use super::{
+    BrokerVerdict, ClusterLoad, Constraints, Context, Findings, Move, Plan, Score, Shedder,
+    StopReason, Trigger,
+};
+use crate::ids::BrokerId;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+/// Successive probes rotate through this many of the lightest bundles, in case one of them fails
+/// on every broker.
+const PROBE_CHOICES: usize = 4;
+
+/// Plans one round, and returns the plan with the strategy's findings.
+///
+/// An [avoided](Context::avoided) broker that is colder than the healthy ones is hidden from the
+/// strategy, which would otherwise choose it in every round. A hotter one takes part, so that it
+/// can shed. Neither receives anything but a probe.
+pub(crate) fn plan_round(
+    shedder: &mut dyn Shedder,
+    load: &ClusterLoad,
+    constraints: &Constraints,
+    context: &Context,
+) -> (Plan, Option<Findings>) {
+    let mut avoided = context.avoided.keys();
+    let plan = if avoided.any(|broker| load.brokers.contains_key(broker)) {
+        plan_around_avoided(shedder, load, constraints, context)
+    } else {
+        shedder.plan_with(load, constraints, context)
+    };
+    (plan, shedder.findings().cloned())
+}
+
+fn plan_around_avoided(
+    shedder: &mut dyn Shedder,
+    load: &ClusterLoad,
+    constraints: &Constraints,
+    context: &Context,
+) -> Plan {
+    let mut forecast = Forecast::new(payback::Config::default(), load, &context.profiles);
+    let hidden = cold_avoided(load, context, &forecast);
+    let mut visible = Cow::Borrowed(load);
+    for broker in &hidden {
+        visible.to_mut().brokers.remove(*broker);
+    }
+    let mut plan = shedder.plan_with(&visible, constraints, context);
+    drop_moves_to_avoided(&mut plan, context);
+    for (broker, avoided) in &context.avoided {
+        let Some(of) = load.brokers.get(broker) else {
+            continue;
+        };
+        let verdict = plan.brokers.entry(broker.clone());
+        let verdict = verdict.or_insert_with(|| BrokerVerdict {
+            score: forecast.score(broker).map(|points| Score {
+                points,
+                resource: None,
+                unknown: Vec::new(),
+            }),
+            bundles: of.bundles.len(),
+            ..BrokerVerdict::default()
+        });
+        let is_hidden = hidden.contains(broker);
+        if is_hidden || verdict.stopped.is_some() {
+            let fault = avoided.fault;
+            verdict.stopped = Some(StopReason::Avoided { fault });
+        }
+        if is_hidden && avoided.is_probe_due() {
+            let input = (load, constraints, context);
+            add_probe(&mut plan, shedder, input, &mut forecast, broker);
+        }
+    }
+    plan
+}
+
+/// Returns the avoided brokers that are not hotter than the average healthy one.
+fn cold_avoided<'a>(
+    load: &'a ClusterLoad,
+    context: &Context,
+    forecast: &Forecast,
+) -> BTreeSet<&'a BrokerId> {
+    let (mut avoided, healthy): (BTreeSet<_>, _) = load
+        .brokers
+        .keys()
+        .partition(|broker| context.avoided.contains_key(*broker));
+    let scores = healthy.iter().filter_map(|broker| forecast.score(broker));
+    let average = super::input::score::average(scores);
+    avoided.retain(|broker| forecast.score(broker).is_none_or(|of| of <= average));
+    avoided
+}
+
+/// Removes the moves to avoided brokers, except one probe where that is due.
+fn drop_moves_to_avoided(plan: &mut Plan, context: &Context) {
+    let (mut probed, mut stopped) = (BTreeSet::new(), BTreeSet::new());
+    plan.moves.retain(|planned| {
+        let avoided = context.avoided.get(&planned.to);
+        let stays = avoided.is_none_or(|of| of.is_probe_due() && probed.insert(planned.to.clone()));
+        if !stays {
+            stopped.insert(planned.from.clone());
+        }
+        stays
+    });
+    for planned in &plan.moves {
+        stopped.remove(&planned.from);
+    }
+    for broker in stopped {
+        plan.brokers.entry(broker).or_default().stopped = Some(StopReason::NoLegalDestination);
+    }
+}
+
+/// Moves a light bundle to an avoided broker, from the hottest broker that has one to spare.
+fn add_probe(
+    plan: &mut Plan,
+    shedder: &dyn Shedder,
+    (load, constraints, context): (&ClusterLoad, &Constraints, &Context),
+    forecast: &mut Forecast,
+    to: &BrokerId,
+) -> Option<()> {
+    let mut placement = shedder.placement(None);
+    if let Some(placement) = &mut placement {
+        placement.observe_profiles(&context.profiles);
+    }
+    let mut legality = Legality::new(constraints, load);
+    let moves = plan.moves.iter().map(|planned| &planned.bundle);
+    let unloads = plan.unloads.iter().map(|planned| &planned.bundle);
+    let moving: BTreeSet<_> = moves.chain(unloads).collect();
+    let score = |broker| forecast.score(broker).unwrap_or(0.0);
+    let mut sources: Vec<_> = load.brokers.iter().collect();
+    sources.retain(|(from, _)| score(from) > score(to) && !constraints.drained.contains(*from));
+    sources.sort_by(|a, b| score(b.0).total_cmp(&score(a.0)));
+    let turn = context.avoided.get(to)?.failures as usize;
+    let (from, bundle, of) = sources.into_iter().find_map(|(from, reported)| {
+        let mut movable: Vec<_> = reported.bundles.iter().collect();
+        movable.retain(|&(bundle, of)| {
+            let topics = of.map_or(0, |of| of.topics);
+            let proposed = ProposedMove {
+                bundle,
+                topics,
+                from,
+                to,
+            };
+            let denied = placement.as_ref().and_then(|own| own.deny(bundle, to));
+            !moving.contains(bundle)
+                && legality.keep(bundle).is_none()
+                && denied.or_else(|| legality.bar(proposed)).is_none()
+        });
+        movable.sort_by_cached_key(|(bundle, _)| forecast.points(bundle, from).map(f64::to_bits));
+        let (bundle, of) = movable.get(turn % movable.len().clamp(1, PROBE_CHOICES))?;
+        Some((from, *bundle, *of))
+    })?;
+    forecast.shift(bundle, (from, to));
+    let probe = Move {
+        bundle: bundle.clone(),
+        from: from.clone(),
+        to: to.clone(),
+        load: of.map(|of| of.short_term).unwrap_or_default(),
+        from_score_after: forecast.score(from).unwrap_or(0.0),
+        to_score_after: forecast.score(to).unwrap_or(0.0),
+    };
+    // First, so that no budget drops it in every round.
+    plan.moves.insert(0, probe);
+    let verdict = plan.brokers.entry(from.clone()).or_default();
+    if verdict.stopped.take().is_some() {
+        verdict.triggered = Some(Trigger::Probe { to: to.clone() });
+    }
+    Some(())
+}

@@ -1,0 +1,200 @@
+//! Balancing by the number of bundles: the planner behind [`ByCount`](crate::balance::ByCount).
+
+use crate::ids::{BrokerId, BundleId, Namespace};
+use crate::planner::engine::draft::Draft;
+use crate::planner::engine::legality::{Legality, ProposedMove};
+use crate::planner::placement::Emptiest;
+use crate::planner::{
+    BrokerLoad, BundleLoad, ClusterLoad, Constraints, Move, Placement, Plan, Score, Shedder,
+    StopReason, Trigger,
+};
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Balancing by count has no settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Config {}
+
+/// Moves one bundle after the other from the fullest broker to the emptiest, while they differ by
+/// two or more. Without constraints no broker both sheds and receives, so no plan is shorter.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CountShedder {
+    /// Varies the choice among equal bundles, so that one that cannot move is not chosen forever.
+    rounds: usize,
+}
+
+/// The brokers of a round, after the moves so far.
+struct Tally<'a> {
+    load: &'a ClusterLoad,
+    legality: Legality<'a>,
+    /// The brokers that take part, by their number of bundles.
+    order: BTreeSet<(usize, &'a BrokerId)>,
+    counts: BTreeMap<(&'a BrokerId, &'a Namespace), usize>,
+    movable: BTreeMap<&'a BrokerId, BTreeMap<&'a Namespace, Vec<&'a BundleId>>>,
+}
+
+impl Shedder for CountShedder {
+    fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
+        let total: usize = load.brokers.values().map(|of| of.bundles.len()).sum();
+        let points = |bundles: usize| 100.0 * bundles as f64 / total.max(1) as f64;
+        let score = |of: &BrokerLoad| Score {
+            points: points(of.bundles.len()),
+            resource: None,
+            unknown: Vec::new(),
+        };
+        let mut plan = Draft::new(load, constraints, |of| Some(score(of))).plan;
+        let mut tally = Tally::new(load, constraints, self.rounds);
+        self.rounds = self.rounds.wrapping_add(1);
+        let mut stuck = BTreeSet::new();
+        while let Some(&(most, from)) = tally.order.iter().rfind(|of| !stuck.contains(of.1)) {
+            let Some((fewest, proposed)) = tally.shed(most, from) else {
+                stuck.insert(from);
+                continue;
+            };
+            let reported = tally.reported(from, proposed.bundle);
+            plan.moves.push(Move {
+                bundle: proposed.bundle.clone(),
+                from: from.clone(),
+                to: proposed.to.clone(),
+                load: reported.short_term,
+                from_score_after: points(most - 1),
+                to_score_after: points(fewest + 1),
+            });
+        }
+        tally.explain(&mut plan);
+        plan
+    }
+
+    fn counts_bundles(&self) -> bool {
+        true
+    }
+
+    fn ignores_load(&self) -> bool {
+        true
+    }
+
+    /// The number of bundles is known as soon as one has moved.
+    fn cool_down(&self) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+
+    fn placement(&self, given: Option<Box<dyn Placement>>) -> Option<Box<dyn Placement>> {
+        given.or_else(|| Some(Box::<Emptiest>::default()))
+    }
+}
+
+impl<'a> Tally<'a> {
+    fn new(load: &'a ClusterLoad, constraints: &'a Constraints, turn: usize) -> Self {
+        let mut tally = Self {
+            load,
+            legality: Legality::new(constraints, load),
+            order: BTreeSet::new(),
+            counts: BTreeMap::new(),
+            movable: BTreeMap::new(),
+        };
+        for (broker, of) in &load.brokers {
+            if constraints.drained.contains(broker) {
+                continue;
+            }
+            tally.order.insert((of.bundles.len(), broker));
+            let movable = tally.movable.entry(broker).or_default();
+            for bundle in of.bundles.keys() {
+                let namespace = bundle.namespace();
+                *tally.counts.entry((broker, namespace)).or_default() += 1;
+                if tally.legality.keep(bundle).is_none() {
+                    movable.entry(namespace).or_default().push(bundle);
+                }
+            }
+            for bundles in movable.values_mut() {
+                let first = turn % bundles.len();
+                bundles.rotate_left(first);
+            }
+        }
+        tally
+    }
+
+    fn reported(&self, broker: &BrokerId, bundle: &BundleId) -> BundleLoad {
+        let of = self.load.brokers.get(broker);
+        of.and_then(|of| *of.bundles.get(bundle)?)
+            .unwrap_or_default()
+    }
+
+    /// Moves one bundle to the emptiest broker that may have one. Returns the move, with the
+    /// number of bundles that its destination had.
+    fn shed(&mut self, most: usize, from: &'a BrokerId) -> Option<(usize, ProposedMove<'a>)> {
+        let mut next = self.order.first().copied();
+        while let Some((fewest, to)) = next.filter(|(fewest, _)| fewest + 2 <= most) {
+            if let Some(proposed) = self.choose(from, to) {
+                self.make(proposed, most, fewest);
+                return Some((fewest, proposed));
+            }
+            next = self.order.range((fewest, to)..).nth(1).copied();
+        }
+        None
+    }
+
+    /// Chooses a bundle of the namespace in which the source is furthest ahead of the destination.
+    fn choose(&mut self, from: &'a BrokerId, to: &'a BrokerId) -> Option<ProposedMove<'a>> {
+        let count = |broker, namespace| self.counts.get(&(broker, namespace)).copied();
+        let choices = self.movable.get(from)?.iter();
+        let choices = choices.filter_map(|(namespace, bundles)| {
+            let lead = count(from, *namespace)? as i64 - count(to, *namespace).unwrap_or(0) as i64;
+            let bundle = *bundles.last()?;
+            let topics = self.reported(from, bundle).topics;
+            Some((
+                lead,
+                ProposedMove {
+                    bundle,
+                    topics,
+                    from,
+                    to,
+                },
+            ))
+        });
+        let mut choices: Vec<_> = choices.collect();
+        choices.sort_by_key(|(lead, _)| Reverse(*lead));
+        let mut choices = choices.into_iter().map(|(_, proposed)| proposed);
+        choices.find(|proposed| self.legality.bar(*proposed).is_none())
+    }
+
+    fn make(&mut self, proposed: ProposedMove<'a>, most: usize, fewest: usize) {
+        let ProposedMove { from, to, .. } = proposed;
+        let namespace = proposed.bundle.namespace();
+        self.legality.note(proposed);
+        if let Some(bundles) = self.movable.entry(from).or_default().get_mut(namespace) {
+            bundles.pop();
+        }
+        *self.counts.entry((from, namespace)).or_default() -= 1;
+        *self.counts.entry((to, namespace)).or_default() += 1;
+        self.order.remove(&(most, from));
+        self.order.remove(&(fewest, to));
+        self.order.extend([(most - 1, from), (fewest + 1, to)]);
+    }
+
+    /// Records for each broker why it sheds, or why not.
+    fn explain(&self, plan: &mut Plan) {
+        let sources: BTreeSet<_> = plan.moves.iter().map(|planned| &planned.from).collect();
+        let counts = self.order.iter().map(|(bundles, _)| *bundles);
+        let share = counts.clone().sum::<usize>() as f64 / self.order.len() as f64;
+        let fewest = counts.min().unwrap_or(0);
+        for &(bundles, broker) in &self.order {
+            let Some(verdict) = plan.brokers.get_mut(broker) else {
+                continue;
+            };
+            if sources.contains(broker) {
+                let bundles = verdict.bundles;
+                verdict.triggered = Some(Trigger::MoreBundles { bundles, share });
+            } else if bundles <= fewest + 1 {
+                verdict.stopped = Some(StopReason::EvenCount { bundles });
+            } else if self.movable.get(broker).is_none_or(BTreeMap::is_empty) {
+                verdict.stopped = Some(StopReason::NoBundleMayMove);
+            } else {
+                verdict.stopped = Some(StopReason::NoLegalDestination);
+            }
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! What a scenario says about the hooks of its brokers.
+
+use crate::ids::BrokerId;
+use crate::planner::HookFault;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How the hooks of some brokers behave for some rounds. Where several descriptions apply, the
+/// longest `prepare_time` and the first `fault` count.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SyntheticHooks {
+    /// The brokers. Default: all.
+    pub on: BTreeSet<BrokerId>,
+    /// How long `prepare` takes, while the owner still serves the bundle. Default: 0.
+    #[serde(with = "humantime_serde")]
+    pub prepare_time: Duration,
+    /// Which hook fails or hangs. Default: none.
+    pub fault: Option<HookFault>,
+    /// The first round in which this applies. Default: the first.
+    pub from: u32,
+    /// The first round in which it no longer applies. Default: none.
+    pub until: Option<u32>,
+}
+
+impl SyntheticHooks {
+    /// Whether it applies to a broker in a round. Round 0 is the setup, in which all hooks work.
+    pub(in crate::sim) fn applies(&self, broker: &BrokerId, round: u32) -> bool {
+        (self.on.is_empty() || self.on.contains(broker))
+            && round >= self.from.max(1)
+            && self.until.is_none_or(|until| round < until)
+    }
+}

@@ -1,0 +1,112 @@
+//! Hooks that are as slow or as faulty as a scenario says.
+
+use crate::channel::{Completion, OwnershipHandler};
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Fence};
+use crate::planner::HookFault;
+use crate::protocol::Origin;
+use crate::sim::load::SyntheticHooks;
+use crate::sync::Mutex;
+use std::sync::Arc;
+
+/// The hooks of all brokers. A call waits here until [`advance`](Self::advance) ends it.
+#[derive(Debug)]
+pub(super) struct ScriptedHooks {
+    script: Vec<SyntheticHooks>,
+    pub(super) round: u32,
+    /// Guards the calls that `advance` has not seen yet.
+    new: Arc<Mutex<Vec<Call>>>,
+    /// The calls that have not ended, with their start.
+    running: Vec<(Tick, Call)>,
+}
+
+#[derive(Debug)]
+struct Call {
+    broker: BrokerId,
+    is_prepare: bool,
+    done: Completion,
+}
+
+/// The hooks of one broker.
+#[derive(Clone)]
+pub(super) struct Handler {
+    broker: BrokerId,
+    calls: Arc<Mutex<Vec<Call>>>,
+}
+
+impl ScriptedHooks {
+    pub(super) fn new(script: Vec<SyntheticHooks>) -> Self {
+        Self {
+            script,
+            round: 0,
+            new: Arc::default(),
+            running: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.script.is_empty()
+    }
+
+    /// Whether some `acquire` fails or hangs.
+    pub(super) fn disturbs_acquire(&self) -> bool {
+        let mut faults = self.script.iter().filter_map(|hooks| hooks.fault);
+        faults.any(|fault| matches!(fault, HookFault::AcquireFails | HookFault::AcquireHangs))
+    }
+
+    pub(super) fn handler(&self, broker: &BrokerId) -> Handler {
+        Handler {
+            broker: broker.clone(),
+            calls: Arc::clone(&self.new),
+        }
+    }
+
+    /// Ends the calls whose time has come. One that hangs goes on when its fault is over.
+    /// Returns whether any ended.
+    pub(super) fn advance(&mut self, now: Tick) -> bool {
+        let new = std::mem::take(&mut *self.new.lock());
+        self.running.extend(new.into_iter().map(|call| (now, call)));
+        let before = self.running.len();
+        for (began, call) in std::mem::take(&mut self.running) {
+            let script = self.script.iter();
+            let mut script = script.filter(|hooks| hooks.applies(&call.broker, self.round));
+            let takes = script.clone().map(|hooks| hooks.prepare_time).max();
+            let is_early = now.since(began) < takes.unwrap_or_default();
+            match (call.is_prepare, script.find_map(|hooks| hooks.fault)) {
+                (true, _) if is_early => self.running.push((began, call)),
+                (true, Some(HookFault::PrepareHangs)) | (false, Some(HookFault::AcquireHangs)) => {
+                    self.running.push((began, call));
+                }
+                (true, Some(HookFault::PrepareFails)) | (false, Some(HookFault::AcquireFails)) => {
+                    call.done.fail("the scenario says so");
+                }
+                _ => call.done.done(),
+            }
+        }
+        self.running.len() < before
+    }
+}
+
+impl Handler {
+    fn call(&self, is_prepare: bool, done: Completion) {
+        self.calls.lock().push(Call {
+            broker: self.broker.clone(),
+            is_prepare,
+            done,
+        });
+    }
+}
+
+impl OwnershipHandler for Handler {
+    fn prepare(&self, _: &BundleId, _: &Origin, done: Completion) {
+        self.call(true, done);
+    }
+
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        self.call(false, done);
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+}
