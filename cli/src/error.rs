@@ -351,7 +351,7 @@ pub enum Error {
     },
     /// No broker reports its load.
     #[error(
-        "no broker of {} reports its load; brokers do it with `report_load`, once a minute",
+        "no broker of {} reports its load; call `report` once a minute, or use --strategy count",
         address.display()
     )]
     NoLoad {

@@ -302,7 +302,13 @@ impl Balancer {
         let all = all.filter(|transfer| seen.insert(transfer.bundle.clone()));
         let mut budget = self.context.budget.clone();
         let paid = all.filter(|of| budget.spend(&of.from, of.to.as_ref()));
-        self.queue = paid.take(self.config.moves_per_round_max).collect();
+        // Each destination gets its first move early, so one that hangs cannot take all slots.
+        let mut started = BTreeSet::new();
+        let (mut first, mut rest): (VecDeque<_>, _) = paid
+            .take(self.config.moves_per_round_max)
+            .partition(|transfer| started.insert(transfer.to.clone()));
+        first.append(&mut rest);
+        self.queue = first;
     }
 
     /// Drops the planned moves of bundles that will be split.
@@ -350,8 +356,8 @@ impl Balancer {
         self.queue.len()
     }
 
-    /// Returns the moves to request now, in the order of the plan, within the limits for all
-    /// brokers and for each one.
+    /// Returns the moves to request now, within the limits for all brokers and for each one: the
+    /// first move to each destination, then the others in the order of the plan.
     pub fn due(&mut self) -> Vec<Transfer> {
         if self.queue.is_empty() {
             return Vec::new();

@@ -1,9 +1,10 @@
 //! The leader's loop: starts rounds, plans them, and returns their commands.
 
+mod view;
+
 use super::balancer::Balancer;
 use super::command::BalanceCommand;
 use super::config::Config;
-use super::counted_load::{count, has_numbers, list};
 use super::load_store::Reported;
 use super::merger::{MergeConfig, MergeStep, Merger, Reports};
 use super::recent_moves::RecentMoves;
@@ -15,14 +16,13 @@ use super::transfer::{MoveReport, Transfer};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch};
 use crate::planner::split::Topics;
-use crate::planner::{
-    Avoided, ClusterLoad, Constraints, Context, Findings, Mode, Plan, Profiles, Shedder, Strategy,
-};
+use crate::planner::{ClusterLoad, Constraints, Findings, Mode, Plan, Profiles, Shedder, Strategy};
 use crate::protocol::signals::is_balancing_off;
 use crate::protocol::{Answer, Protocol};
 use crate::table::Table;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
+use view::destinations;
 
 /// For how many pauses in a row brokers that leave may stop balancing.
 const PAUSES_MAX: u32 = 30;
@@ -194,7 +194,7 @@ impl LeaderBalancer {
         if self.epoch.is_none() {
             return;
         }
-        let avoided = BTreeMap::new();
+        let avoided = protocol.avoided(now);
         let mut usable = destinations(protocol);
         usable.retain(|broker| !avoided.contains_key(broker));
         let has_changed = self.tracked.as_ref().is_some_and(|of| of.0 != usable);
@@ -231,49 +231,6 @@ impl LeaderBalancer {
     #[must_use]
     pub fn shedder(&self) -> &dyn Shedder {
         self.balancer.shedder()
-    }
-
-    fn view(
-        &mut self,
-        now: Tick,
-        protocol: &Protocol,
-        reports: Vec<Reported>,
-        profiles: Profiles,
-    ) -> (LoadView, Constraints) {
-        let brokers = (&*destinations(protocol), BTreeMap::new());
-        let view = self.view_of(now, protocol.table(), brokers, (reports, profiles));
-        (view, protocol.constraints().clone())
-    }
-
-    /// Returns what a round would see, given the members that may own bundles, the avoided ones,
-    /// and the reports. For tools that plan without being a broker.
-    #[doc(hidden)]
-    pub fn view_of(
-        &mut self,
-        now: Tick,
-        table: &Table,
-        (brokers, avoided): (&[BrokerId], BTreeMap<BrokerId, Avoided>),
-        (mut reports, mut profiles): (Vec<Reported>, Profiles),
-    ) -> LoadView {
-        let members: BTreeSet<_> = brokers.iter().collect();
-        let of_members = reports.iter().filter(|of| members.contains(&of.broker));
-        if self.shedder().ignores_load() {
-            (reports, profiles) = (count(now, table, brokers), Profiles::new());
-        } else if self.shedder().counts_bundles()
-            && !has_numbers(of_members.map(|of| &of.load), &profiles)
-        {
-            reports = list(now, table, brokers);
-        }
-        self.balancer.observe_profiles(profiles);
-        self.balancer.track(table, avoided);
-        self.look(now, table, reports, |broker| members.contains(broker))
-    }
-
-    /// Returns the context that goes with the last view.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn context(&self) -> &Context {
-        self.balancer.context()
     }
 
     /// Returns what the strategy found out in the last round.
@@ -355,41 +312,6 @@ impl LeaderBalancer {
 
     fn is_active(&self) -> bool {
         self.switch == Switch::On && self.epoch.is_some()
-    }
-
-    /// The first step of [`run`](Self::run): selects fresh reports of brokers that may own bundles.
-    /// Other brokers take no part, so that no bundle moves to a missing broker.
-    pub fn look(
-        &mut self,
-        now: Tick,
-        table: &Table,
-        reports: Vec<Reported>,
-        is_candidate: impl Fn(&BrokerId) -> bool,
-    ) -> LoadView {
-        let mut view = LoadView::default();
-        for report in reports {
-            let Reported {
-                broker,
-                mut load,
-                at,
-            } = report;
-            load.age = now.since(at);
-            if load.age > self.schedule.report_ttl {
-                view.stale.push(broker);
-            } else if !is_candidate(&broker) {
-                view.leaving.push(broker);
-            } else {
-                view.load.brokers.insert(broker, load);
-            }
-        }
-        view.load = self.balancer.correct(now, table, view.load);
-        let splits = self.splitter.iter().flat_map(Splitter::under_way);
-        for bundle in splits.map(|order| &order.split.bundle) {
-            for of in view.load.brokers.values_mut() {
-                of.bundles.remove(bundle);
-            }
-        }
-        view
     }
 
     /// The second step: plans a round under the constraints of this broker. Takes some time for
@@ -487,14 +409,6 @@ impl LeaderBalancer {
     pub fn planned(&self) -> usize {
         self.balancer.planned()
     }
-}
-
-/// Returns the members that may own bundles.
-fn destinations(protocol: &Protocol) -> Vec<BrokerId> {
-    let members = protocol.members().into_iter();
-    let brokers = members.flat_map(|members| members.sessions().values());
-    let brokers = brokers.filter(|member| protocol.is_destination(&member.broker));
-    brokers.map(|member| member.broker.clone()).collect()
 }
 
 /// Adds a report, and drops the oldest one if there are too many.

@@ -6,6 +6,7 @@ use super::handle::Channel;
 use super::splitting::Splitting;
 use crate::ids::{BrokerId, Epoch, Position, SessionToken};
 use crate::log::Members;
+use crate::planner::Avoided;
 use crate::protocol::{Counters, OverdueHook, Wait};
 use crate::state::State;
 use crate::table;
@@ -43,6 +44,8 @@ pub struct Status {
     /// The state of balancing by this broker; none if it has no balancer. While a round is planned,
     /// this is the state before it.
     pub balancing: Option<Balancing>,
+    /// The brokers that get no bundles because their hooks fail or hang, with the reasons.
+    pub avoided: BTreeMap<BrokerId, Avoided>,
     /// The state of splitting by this broker of its own bundles; none if it has no splitter.
     pub splitting: Option<Splitting>,
     /// The hooks that failed, with the reasons, the oldest first; the last 100 are kept.
@@ -83,6 +86,7 @@ impl<T> Channel<T> {
             unapplied: core.progress.next().get().saturating_sub(next.get()),
             lag: core.progress.at_end().map(|at| now.since(at)),
             balancing,
+            avoided: protocol.avoided(now),
             splitting: self.splitting(),
             held: protocol.held().count(),
             in_flight: protocol.in_flight(),

@@ -28,6 +28,7 @@ pub use dry_run::{DryRun, DryRunResult, compare};
 pub(crate) use engine::model::Footprint;
 pub use error::Error;
 pub use input::avoided::{Avoided, HookFault};
+pub(crate) use input::constraints::heartbeat_of;
 pub use input::constraints::{Allowed, Constraints, Version};
 pub use input::context::{Budget, Context};
 pub use input::load::{BrokerLoad, BundleLoad, ClusterLoad, Resource, ResourceKind, Smoothed};

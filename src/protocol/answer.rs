@@ -130,6 +130,17 @@ pub enum Refused {
     /// No living broker may take the bundle.
     #[error("no living broker may take it")]
     NoDestination,
+    /// The broker cannot be drained: no other broker may take one of its bundles.
+    #[error("no other broker may take {bundle}: {}", match .rule {
+        Some(rule) => format!("the first candidate {rule}"),
+        None => "no other broker is available".to_owned(),
+    })]
+    NowhereToGo {
+        /// The first such bundle.
+        bundle: BundleId,
+        /// The constraint that bars the first other broker; `None` if there is no other broker.
+        rule: Option<Barred>,
+    },
     /// There is no such bundle.
     #[error("there is no {bundle}; its keys belong to {covering:?}")]
     Absent {

@@ -77,9 +77,14 @@ impl<'a> Commands<'a> {
                 self.check_namespace(&namespace, expected)?;
                 self.delete(namespace)?
             }
-            Request::Drain { broker, expected } => {
-                drain::begin(self.operations, self.view, self.output, broker, expected)?
-            }
+            Request::Drain { broker, expected } => drain::begin(
+                self.operations,
+                self.destinations,
+                self.view,
+                self.output,
+                broker,
+                expected,
+            )?,
             Request::Bundle {
                 bundle,
                 expected,

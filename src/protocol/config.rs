@@ -33,6 +33,10 @@ pub struct Config {
     /// How long a transfer, a split or a merge may be prepared. Then the owner calls it off.
     /// Default: 3600 s.
     pub prepare_limit: Duration,
+    /// How many transfers are prepared at once in the whole cluster, whether the balancer, a drain
+    /// or a command began them. Further offers wait in log order, while their owners serve.
+    /// Default: no limit.
+    pub cluster_prepares_max: usize,
     /// How long a look-up waits if it does not say. Default: 30 s.
     pub lookup_limit: Duration,
     /// How long a command waits if it does not say. Default: 60 s.
@@ -72,6 +76,7 @@ impl Default for Config {
             tombstone_delay: Duration::from_secs(3600),
             hook_limit: Duration::from_secs(60),
             prepare_limit: Duration::from_secs(3600),
+            cluster_prepares_max: usize::MAX,
             lookup_limit: Duration::from_secs(30),
             command_limit: Duration::from_secs(60),
             retry_interval: Duration::from_secs(1),

@@ -1,29 +1,87 @@
 //! Which broker gets a bundle.
 
 use super::answer::Refused;
+use super::config::Config;
+use super::handovers::Handovers;
 use super::view::BrokerView;
+use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{ClusterLoad, Constrained, Constraints, Placement};
+use crate::state::{Offer, Row};
+use crate::table::RowChange;
+use std::collections::VecDeque;
 
 /// Chooses brokers for bundles, and checks those that a command names.
 #[derive(Debug)]
-pub(super) struct Destinations(Constrained);
+pub(super) struct Destinations {
+    placement: Constrained,
+    pub(super) handovers: Handovers,
+    /// The recent choices, oldest first. Placement counts them, but they may never reach the log.
+    chosen: VecDeque<(Tick, BundleId)>,
+}
 
 impl Destinations {
-    pub(super) fn new(placement: Box<dyn Placement>, constraints: Constraints) -> Self {
-        Self(Constrained::new(placement, constraints))
+    pub(super) fn new(placement: Box<dyn Placement>, config: &Config) -> Self {
+        Self {
+            placement: Constrained::new(placement, config.constraints.clone()),
+            handovers: Handovers::new(config.clone()),
+            chosen: VecDeque::new(),
+        }
     }
 
     pub(super) const fn constraints(&self) -> &Constraints {
-        self.0.constraints()
+        self.placement.constraints()
     }
 
     pub(super) fn constrain(&mut self, constraints: Constraints) {
-        self.0.constrain(constraints);
+        self.placement.constrain(constraints);
     }
 
     pub(super) fn observe(&mut self, load: &ClusterLoad) {
-        self.0.observe(load);
+        self.placement.observe(load);
+    }
+
+    /// Takes in a change of the table, with its author if that is known.
+    pub(super) fn on_change(
+        &mut self,
+        view: &BrokerView,
+        author: Option<&BrokerId>,
+        change: &RowChange,
+    ) {
+        self.follow(view, &change.bundle, change.after.as_ref());
+        // A replay says nothing about how long its handovers took.
+        let author = author.filter(|_| view.caught_up);
+        self.handovers
+            .on_change(view.now, author, change, &view.table);
+    }
+
+    /// Takes in a new member list.
+    pub(super) fn on_members(&mut self, view: &BrokerView) {
+        if let Some(members) = view.members.list() {
+            self.handovers.on_members(view.now, members, &view.table);
+        }
+        self.expire_choices(view);
+    }
+
+    /// Tells placement which broker has a bundle, or is about to get it.
+    fn follow(&mut self, view: &BrokerView, bundle: &BundleId, row: Option<&Row>) {
+        let offered = view.table.offer(bundle).and_then(Offer::destination);
+        let offered = offered.filter(|broker| view.is_destination(broker));
+        let broker = row.and_then(|row| {
+            let holder = row.record.holder().map(|holder| &holder.broker);
+            offered.or(row.record.destination()).or(holder)
+        });
+        self.placement.follow(bundle, broker);
+    }
+
+    /// Replaces old choices by what the table says.
+    fn expire_choices(&mut self, view: &BrokerView) {
+        while let Some((at, _)) = self.chosen.front()
+            && view.now.since(*at) >= view.config.in_flight_limit
+            && let Some((_, bundle)) = self.chosen.pop_front()
+        {
+            self.follow(view, &bundle, view.table.get(&bundle));
+        }
     }
 
     /// A broker for the bundle, other than `without`; none if no broker may have it.
@@ -33,7 +91,7 @@ impl Destinations {
         bundle: &BundleId,
         without: Option<&BrokerId>,
     ) -> Option<BrokerId> {
-        self.place_among(bundle, &view.destinations(without))
+        self.place_among(view, bundle, &view.destinations(without))
     }
 
     /// Another broker than this one for the bundle; `rather_not` only if no third may have it.
@@ -46,14 +104,58 @@ impl Destinations {
         let third = rather_not.and_then(|other| {
             let mut candidates = view.destinations(Some(other)).into_owned();
             candidates.retain(|broker| *broker != view.me);
-            self.place_among(bundle, &candidates)
+            self.place_among(view, bundle, &candidates)
         });
         third.or_else(|| self.place(view, bundle, Some(&view.me)))
     }
 
-    fn place_among(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
-        let placed = self.0.place(bundle, candidates);
-        placed.filter(|broker| candidates.contains(broker))
+    /// Chooses an avoided broker only as a probe that is due, or if no other may have the bundle.
+    fn place_among(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        candidates: &[BrokerId],
+    ) -> Option<BrokerId> {
+        let is_usable = |broker: &&BrokerId| {
+            let avoided = self.handovers.verdict(view.now, broker);
+            avoided.is_none_or(|avoided| avoided.is_probe_due())
+        };
+        let mut placed = None;
+        if !candidates.iter().all(|broker| is_usable(&broker)) {
+            let usable: Vec<_> = candidates.iter().filter(is_usable).cloned().collect();
+            placed = self.placement.place(bundle, &usable);
+        }
+        let placed = placed.or_else(|| self.placement.place(bundle, candidates));
+        let placed = placed.filter(|broker| candidates.contains(broker))?;
+        self.handovers.on_probe(view.now, &placed);
+        self.chosen.push_back((view.now, bundle.clone()));
+        Some(placed)
+    }
+
+    /// Checks that some broker other than `owner` may have the bundle.
+    pub(super) fn check_elsewhere(
+        &self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        owner: &BrokerId,
+    ) -> Result<(), Refused> {
+        let candidates = view.destinations(Some(owner));
+        let barred = self.placement.barred(bundle, &candidates);
+        let mut rules = Vec::new();
+        for broker in candidates.iter() {
+            match self
+                .placement
+                .deny(bundle, broker)
+                .or(barred.get(broker).copied())
+            {
+                Some(rule) => rules.push(rule),
+                None => return Ok(()),
+            }
+        }
+        Err(Refused::NowhereToGo {
+            bundle: bundle.clone(),
+            rule: rules.first().copied(),
+        })
     }
 
     /// Gives back the broker if it may have the bundle.
@@ -66,7 +168,16 @@ impl Destinations {
         if !view.is_destination(&broker) {
             return Err(Refused::NotADestination { broker });
         }
-        match self.0.bar(bundle, &broker, &view.destinations(None)) {
+        // An avoided primary makes room for a secondary, as it does in placement and plans.
+        let rule = self
+            .placement
+            .bar(bundle, &broker, &view.destinations(None))
+            .and_then(|_| {
+                let mut usable = view.destinations(None).into_owned();
+                usable.retain(|of| *of == broker || self.handovers.verdict(view.now, of).is_none());
+                self.placement.bar(bundle, &broker, &usable)
+            });
+        match rule {
             Some(rule) => Err(Refused::Barred { broker, rule }),
             None => Ok(broker),
         }

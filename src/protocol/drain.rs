@@ -5,16 +5,19 @@
 //! only the drained broker has to act.
 
 use super::answer::{Answer, Refused};
+use super::destinations::Destinations;
 use super::event::RegistryCall;
 use super::goal::Subject;
 use super::operations::{OperationId, Operations};
 use super::output::Output;
 use super::view::BrokerView;
 use crate::ids::{BrokerId, BundleId, SessionToken};
+use crate::planner::heartbeat_of;
 
-/// Begins to drain a broker, unless that is under way.
+/// Begins to drain a broker, unless that is in progress. Refuses if a bundle has nowhere to go.
 pub(super) fn begin(
     operations: &mut Operations,
+    destinations: &Destinations,
     view: &BrokerView,
     output: &mut Output,
     broker: BrokerId,
@@ -32,6 +35,9 @@ pub(super) fn begin(
         });
     }
     let left = left_at(view, &broker);
+    for bundle in left.iter().filter(|bundle| needs_owner(view, bundle)) {
+        destinations.check_elsewhere(view, bundle, &broker)?;
+    }
     let subject = Subject::Drained(broker, session);
     if let Some(id) = operations.find(&subject) {
         return Ok(id);
@@ -42,6 +48,11 @@ pub(super) fn begin(
     }
     mark_members(operations, view, output);
     Ok(id)
+}
+
+/// Whether a drain must find another owner for a bundle. Heartbeats end with their broker.
+pub(super) fn needs_owner(view: &BrokerView, bundle: &BundleId) -> bool {
+    view.is_live(bundle.namespace()) && heartbeat_of(bundle.namespace()).is_none()
 }
 
 /// Asks the registry to mark the sessions that are drained and not marked yet. Only the member list

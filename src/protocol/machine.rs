@@ -80,7 +80,7 @@ impl Machine {
         now: Tick,
     ) -> Self {
         let mut machine = Self {
-            destinations: Destinations::new(placement, config.constraints.clone()),
+            destinations: Destinations::new(placement, &config),
             view: BrokerView::new(me, config, startup, now),
             appends: Appends::default(),
             bundles: Bundles::default(),
@@ -161,6 +161,13 @@ impl Machine {
     /// requests whose answer is known.
     fn reconcile(&mut self) {
         self.touch_last_bundles();
+        self.destinations
+            .handovers
+            .admit(self.view.now, |bundle, to| {
+                if *to == self.view.me {
+                    self.bundles.touch(bundle);
+                }
+            });
         loop {
             if let Some((bundle, hint)) = self.bundles.next_touched() {
                 self.ownership().reconcile(&bundle, hint);

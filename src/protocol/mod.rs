@@ -67,6 +67,7 @@ mod election;
 mod event;
 mod given_away;
 mod goal;
+mod handovers;
 mod holdings;
 mod hook;
 mod io;
@@ -95,6 +96,8 @@ pub use answer::{Answer, Refused};
 pub use appends::ENTRIES_UNDER_WAY_MAX;
 pub use config::Config;
 pub use counters::{Counters, HookTimes};
+#[doc(hidden)]
+pub use handovers::Handovers;
 pub use holdings::Holdings;
 pub use hook::{Hook, HookId, HookResult, Origin, OverdueHook, Preparation};
 pub use io::{Action, CloseReport, Merge, Mine, NotMine, RegistryAnswer, Request, Ticket, Wait};

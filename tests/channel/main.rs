@@ -4,6 +4,7 @@
 mod async_handler;
 mod balancing;
 mod broker_example;
+mod by_count;
 mod end_to_end;
 mod executors;
 mod hello_example;

@@ -4,6 +4,7 @@
 
 mod avg_shedder;
 mod budgets;
+mod by_count;
 mod complaints;
 mod constraints;
 mod documented_examples;

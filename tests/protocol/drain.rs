@@ -1,5 +1,6 @@
 //! A broker is drained on request.
 
+use crate::held_hooks::Hooks;
 use crate::scene::*;
 use crate::support::by_hand::ByHand;
 use deedbook::ids::{BundleId, SessionToken};
@@ -232,16 +233,55 @@ fn another_process_of_the_name_ends_the_wait() {
 }
 
 #[test]
-fn without_anybody_else_what_it_had_is_free() {
+fn the_only_broker_cannot_be_drained_but_closes() {
     let mut cluster = owned_by(&["a"], &["a", "a"]);
-    let answer = answer(&mut cluster, "a", drain("a"));
-    assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
-    for index in 0..2 {
-        assert_eq!(state(&cluster, &bundle(index, 2)), State::Free);
-    }
-    let ticket = locate(&mut cluster, "a", &bundle(0, 2));
-    let answer = wait(&mut cluster, ticket);
-    assert_eq!(answer, Answer::Refused(Refused::NoDestination));
+    let (bundle, rule) = (bundle(0, 2), None);
+    let refused = Refused::NowhereToGo {
+        bundle: bundle.clone(),
+        rule,
+    };
+    assert_eq!(
+        answer(&mut cluster, "a", drain("a")),
+        Answer::Refused(refused)
+    );
+    cluster.advance(seconds(60)).unwrap();
+    assert!(cluster.is_mine(&broker("a"), &bundle).is_some());
+    cluster.close(&broker("a"), seconds(30));
+    cluster.advance(seconds(1)).unwrap();
+    assert_eq!(state(&cluster, &bundle), State::Free);
+}
+
+#[test]
+fn a_drain_with_nowhere_to_go_names_the_constraint() {
+    let mut config = config();
+    let only_a = config.constraints.allowed.entry(namespace()).or_default();
+    only_a.primary.insert(broker("a"));
+    let builder = Cluster::builder(1).rules(2).config(config);
+    let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a"]);
+    let Answer::Refused(refused) = answer(&mut cluster, "b", drain("a")) else {
+        panic!("the drain began");
+    };
+    let expected = "no other broker may take t/n/0x00000000_0xffffffff: the first candidate is not \
+                    allowed for the namespace";
+    assert_eq!(refused.to_string(), expected);
+}
+
+#[test]
+fn a_drained_broker_keeps_serving_while_its_only_destination_is_gone() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"]);
+    let (a, bundle) = (broker("a"), bundle(0, 1));
+    hooks.hold("prepare");
+    cluster.ask(&a, drain("a"));
+    cluster.advance(seconds(1)).unwrap();
+    ["b", "c"]
+        .map(broker)
+        .iter()
+        .for_each(|of| cluster.crash(of));
+    cluster.advance(seconds(100)).unwrap();
+    assert!(cluster.is_mine(&a, &bundle).is_some());
+    cluster.add_broker(&broker("d"));
+    cluster.advance(seconds(10)).unwrap();
+    assert_eq!(owner(&cluster, &bundle).as_deref(), Some("d"));
 }
 
 /// Only the member list says which broker is drained: an answer of the registry may get lost.

@@ -11,6 +11,7 @@
 )]
 
 mod assign;
+mod avoidance;
 mod balance;
 mod bulk;
 mod closing;

@@ -28,6 +28,8 @@ impl Machine {
         let resolution = match &applied.outcome {
             Ok(changes) => {
                 for (index, change) in changes.iter().enumerate() {
+                    self.destinations
+                        .on_change(&self.view, Some(&entry.author.broker), change);
                     self.touch(change, self.view.table.hint(index));
                 }
                 Resolution::Accepted { position }
@@ -128,6 +130,7 @@ impl Machine {
             self.membership().list_members_at_once();
         }
         for change in &changes {
+            self.destinations.on_change(&self.view, None, change);
             self.touch(change, RowHint::default());
         }
         self.output.push(Command::Jumped {

@@ -4,7 +4,7 @@ use super::Machine;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch, Holder, Namespace, Position};
 use crate::log::Members;
-use crate::planner::{Constraints, Placement};
+use crate::planner::{Avoided, Constraints, Placement};
 use crate::protocol::answer::Answer;
 use crate::protocol::commands::version_of;
 use crate::protocol::config::Config;
@@ -173,6 +173,12 @@ impl Protocol {
     #[must_use]
     pub fn is_destination(&self, broker: &BrokerId) -> bool {
         self.machine.view.is_destination(broker)
+    }
+
+    /// The brokers that get no bundles at `now`, because their hooks fail or hang.
+    #[must_use]
+    pub fn avoided(&self, now: Tick) -> BTreeMap<BrokerId, Avoided> {
+        self.machine.destinations.handovers.avoided(now)
     }
 
     /// Which broker may have which bundle.

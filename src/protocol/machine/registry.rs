@@ -78,6 +78,7 @@ impl Machine {
         if news.has_departure || self.view.table.holders().any(leaves) {
             self.view.members.last_departure = Some(self.view.now);
         }
+        self.destinations.on_members(&self.view);
         self.membership().list_members_at_expiry();
         self.touch_offers();
         let Some(list) = self.view.members.list() else {

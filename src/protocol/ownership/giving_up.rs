@@ -2,6 +2,7 @@
 
 use super::{Ownership, Want, releasing};
 use crate::ids::{BrokerId, BundleId};
+use crate::protocol::drain;
 use crate::protocol::timers::Timer;
 use crate::state::{Offer, Record, Row};
 
@@ -9,8 +10,9 @@ use crate::state::{Offer, Record, Row};
 const BACK_OFF_MAX: u32 = 30;
 
 impl Ownership<'_> {
-    /// Hands an owned bundle over to another broker, or frees it if no other may have it. What is
-    /// served is offered first. Bundles of system namespaces go last.
+    /// Hands an owned bundle over to another broker. What is served is offered first. Bundles of
+    /// system namespaces go last. If no other broker may have it, a closing broker frees it, and a
+    /// drained one keeps serving it.
     pub(super) fn hand_over(&mut self, bundle: &BundleId, row: &Row) {
         let view = self.view;
         let is_early = |holder| view.config.is_system(bundle) && view.holds_ordinary(holder);
@@ -20,17 +22,46 @@ impl Ownership<'_> {
         if !view.is_live(bundle.namespace()) {
             return self.append_step(bundle, row, releasing(row, None));
         }
+        let is_served = self.bundles.serves(bundle, row.fence);
+        let may_stay = is_served && !view.leaving.is_closing() && drain::needs_owner(view, bundle);
         let offered = view.table.offer(bundle).and_then(Offer::destination);
-        if !view.has_offers() || view.leaving.hurries() || !self.bundles.serves(bundle, row.fence) {
-            let offered = offered.filter(|broker| view.is_destination(broker));
-            let destination = offered.cloned().or_else(|| self.place_elsewhere(bundle));
-            self.append_step(bundle, row, releasing(row, destination));
-        } else if offered.is_none() && self.may_try(bundle) {
-            let next = match self.try_elsewhere(bundle) {
-                Some(destination) => Record::Assigning { destination },
-                None => releasing(row, None),
-            };
-            self.append_step(bundle, row, next);
+        if !view.has_offers() || view.leaving.hurries() || !is_served {
+            let handovers = &self.destinations.handovers;
+            let offered = offered.filter(|broker| {
+                view.is_destination(broker) && handovers.verdict(view.now, broker).is_none()
+            });
+            match offered.cloned().or_else(|| self.place_elsewhere(bundle)) {
+                None if may_stay => self.reconcile_later(bundle),
+                destination => self.append_step(bundle, row, releasing(row, destination)),
+            }
+        } else if let Some(offered) = offered {
+            self.redirect_if_stalled(bundle, row, offered);
+        } else if self.may_try(bundle) {
+            match self.try_elsewhere(bundle) {
+                Some(destination) => {
+                    self.append_step(bundle, row, Record::Assigning { destination })
+                }
+                None if may_stay => {
+                    // Nothing was tried, so a later close need not wait for a backoff.
+                    self.bundles.tried.remove(bundle);
+                    self.reconcile_later(bundle);
+                }
+                None => self.append_step(bundle, row, releasing(row, None)),
+            }
+        }
+    }
+
+    /// Offers a bundle to another broker if its offer makes no progress. Each member list brings
+    /// the broker back to its offers.
+    fn redirect_if_stalled(&mut self, bundle: &BundleId, row: &Row, offered: &BrokerId) {
+        let view = self.view;
+        if self.destinations.handovers.redirects(view.now, bundle)
+            && let Some(destination) =
+                self.destinations
+                    .place_elsewhere(view, bundle, Some(offered))
+            && destination != *offered
+        {
+            self.append_step(bundle, row, Record::Assigning { destination });
         }
     }
 

@@ -41,6 +41,9 @@ impl Ownership<'_> {
         if !self.may_take(bundle) {
             return self.call_off(bundle, row);
         }
+        if self.destinations.handovers.is_queued(bundle) {
+            return;
+        }
         let source = from.clone();
         if self.prepare(bundle, row, [bundle.clone()], &Origin::Transfer { source })
             && self.preparations.arrivals.ask_turn(bundle, from)

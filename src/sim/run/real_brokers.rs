@@ -305,7 +305,11 @@ impl Brokers for RealBrokers {
     }
 
     fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
-        BTreeMap::new()
+        let avoided = self.operator().and_then(|leader| {
+            let now = self.cluster.clock_of(&leader)?;
+            Some(self.cluster.protocol(&leader)?.avoided(now))
+        });
+        avoided.unwrap_or_default()
     }
 
     fn begin_round(&mut self, round: u32) {

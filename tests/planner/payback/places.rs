@@ -102,3 +102,53 @@ fn placement_keeps_to_the_same_places_and_loads() {
         [0, 0, 8]
     );
 }
+
+/// Zone `b` has one broker left. Half of the 240 sessions would be too many for it.
+#[test]
+fn a_spread_yields_at_the_limit_of_a_broker_unless_it_is_strict() {
+    let after_rounds = |strict, on: &str| {
+        let service = Service::new(&[("a1", &[]), ("a2", &[]), ("a3", &[]), ("b1", &[])]);
+        let mut service = service.with(on, "t/p", &[5.0; 48]);
+        let mut places = Places::default().spread("zone");
+        places.strict_spread = strict;
+        let mut planner = placing(places);
+        let plans = [(); 12].map(|()| service.round(&mut planner));
+        assert!(plans[6..].iter().all(|plan| plan.moves.is_empty()));
+        (
+            service.sums()[3],
+            planner.findings().unwrap().yielded.clone(),
+        )
+    };
+    assert_eq!(after_rounds(false, "a1"), (95.0, vec![namespace("t/p")]));
+    assert_eq!(after_rounds(false, "b1"), (100.0, vec![namespace("t/p")]));
+    assert_eq!(after_rounds(true, "a1"), (120.0, Vec::new()));
+}
+
+/// Bundles are 10 points each, and the broker of zone `b` stands at 80.
+#[test]
+fn placement_fills_no_broker_past_its_limit_for_a_spread() {
+    let service = Service::new(&[("a1", &[]), ("a2", &[]), ("b1", &[10.0; 8])]);
+    let (load, context) = service.reports(|_, report| report);
+    let mut placement = placing(Places::default().spread("zone"))
+        .placement(None)
+        .unwrap();
+    placement.observe_profiles(&context.profiles);
+    placement.observe(&load);
+    let brokers = ["a1", "a2", "b1"].map(broker);
+    let placed = (0..12).map(|at| placement.place(&bundle_of("t/p", at, at + 1), &brokers));
+    assert_eq!(placed.filter(|of| *of == Some(broker("b1"))).count(), 2);
+}
+
+#[test]
+fn among_equal_bundles_each_namespace_is_spread() {
+    let namespaces = ["t/a", "t/b", "t/c"];
+    let service = Service::new(&[("b1", &[])]);
+    let fill = |service: Service, name| service.with("a1", name, &[2.0; 12]);
+    let mut service = namespaces.into_iter().fold(service, fill);
+    service.round(&mut planner(|_| ()));
+    let moved = namespaces.map(|name| service.counts(name)[1]);
+    assert!(
+        moved.iter().all(|count| (5..=6).contains(count)),
+        "{moved:?}"
+    );
+}

@@ -54,9 +54,11 @@ fn all_places_together_come_to_rest_and_hold() {
         assert_eq!(service.counts("t/kept")[2..], [0; 4]);
         let counts = service.counts("t/spread");
         let zones = || counts.chunks(2).map(|of| of[0] + of[1]);
-        assert!(
-            zones().max().unwrap() - zones().min().unwrap() <= 1,
-            "{counts:?}"
-        );
+        let (most, sums) = (zones().max().unwrap(), service.sums());
+        // A zone may lag only if none of its brokers has room for one more bundle.
+        for (_, sums) in zones().zip(sums.chunks(2)).filter(|(of, _)| of + 1 < most) {
+            assert!(sums.iter().all(|sum| *sum > 80.0), "{counts:?} {sums:?}");
+            assert_eq!(planner.findings().unwrap().yielded, [namespace("t/spread")]);
+        }
     });
 }

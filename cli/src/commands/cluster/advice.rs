@@ -67,6 +67,12 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
             .filter(stuck)
             .map(|of| stuck_bundle(of, overview.rules)),
     );
+    problems.extend(overview.avoided.iter().map(|(broker, of)| {
+        let text = format!("{broker} is avoided and gets no bundles: {}.", of.fault);
+        let advice = "Repair what the hook needs. The broker is probed with one bundle at growing \
+                      intervals and used again once that succeeds, or at once after a restart.";
+        problem("avoided", text, advice)
+    }));
     problems.extend(no_report(overview));
     problems.extend(hot(overview));
     problems

@@ -1,8 +1,8 @@
-//! `deedbook cluster ADDRESS balance`: balances a cluster by the load that its brokers report.
+//! `deedbook cluster ADDRESS balance`: balances a cluster by reported load, or by count.
 
 use super::change::{Given, Outcome, transfer, unload};
 use super::guest::Guest;
-use super::load::choose;
+use super::load::read;
 use crate::commands::plan::live::Deciding;
 use crate::printer::Printer;
 use crate::text::count;
@@ -74,13 +74,9 @@ impl Balance {
             BalanceCommand::Now(deciding) => (deciding, true),
             BalanceCommand::DryRun(deciding) => (deciding, false),
         };
-        let reports = guest.cluster.loads().collect();
-        let members = guest.channel.members();
-        let load = guest
-            .channel
-            .read(|table| choose(address, reports, table, &members))?;
-        let profiles = guest.cluster.loads().profiles();
-        let plan = deciding.plan(&load, profiles, err)?.map(|found| found.plan);
+        let (strategies, choice) = deciding.strategies(err)?;
+        let seen = read(address, strategies, choice)?;
+        let plan = deciding.plan(seen, err)?.map(|found| found.plan);
         let moves = wanted(plan.unwrap_or_default());
         let changes = if is_real {
             carry_out(&guest, &moves)

@@ -1,49 +1,87 @@
-//! The load that the brokers of a cluster report, for plans.
+//! The load of a running cluster, as its leader sees it.
 
 use super::connection::Connection;
 use super::members::guest;
 use super::story::Story;
 use crate::Error;
 use crate::engine::is_address;
-use deedbook::balance::{LeaderBalancer, Reported};
+use deedbook::balance::{Balancer, Config, LeaderBalancer, Schedule};
 use deedbook::clock::{BootClock, Clock};
-use deedbook::log::Members;
-use deedbook::planner::{ClusterLoad, Profiles, Strategy};
-use deedbook::table::Table;
+use deedbook::planner::{ClusterLoad, Context, Mode, Settings, Strategy};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The reported load, if the only path is the address of a cluster.
-pub(crate) fn reported_load(paths: &[PathBuf]) -> Result<Option<(ClusterLoad, Profiles)>, Error> {
-    let [address] = paths else { return Ok(None) };
-    if !is_address(address) {
-        return Ok(None);
-    }
-    let connection = Connection::open(address)?;
-    let mut story = Story::new(Arc::clone(&connection.log));
-    story.catch_up()?;
-    let members = connection.members()?.unwrap_or_default();
-    let load = choose(address, connection.loads(), story.table(), &members)?;
-    Ok(Some((load, connection.profiles())))
+/// The input of a plan.
+pub(crate) struct Seen {
+    pub(crate) load: ClusterLoad,
+    pub(crate) context: Context,
+    /// The strategies to plan with.
+    pub(crate) strategies: Vec<Settings>,
 }
 
-/// The reports that count, as the leader sees them: those of living brokers that may get bundles,
-/// with the bundles that they own now.
-pub(super) fn choose(
+/// Whether the user has named the strategies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Choice {
+    Named,
+    /// A cluster whose brokers report no load is balanced by count instead.
+    Default,
+}
+
+/// Reads the cluster, if the only path is the address of one.
+pub(crate) fn reported_load(
+    paths: &[PathBuf],
+    strategies: &[Settings],
+    choice: Choice,
+) -> Result<Option<Seen>, Error> {
+    match paths {
+        [address] if is_address(address) => read(address, strategies.to_vec(), choice).map(Some),
+        _ => Ok(None),
+    }
+}
+
+/// Reads the reports of the live brokers that may get bundles, with each bundle in flight at its
+/// destination.
+pub(super) fn read(
     address: &Path,
-    reports: Vec<Reported>,
-    table: &Table,
-    members: &Members,
-) -> Result<ClusterLoad, Error> {
-    let takes_part = |broker: &_| {
-        let mut sessions = members.sessions().values();
-        guest(broker).is_none() && sessions.any(|of| of.broker == *broker && !of.draining)
-    };
-    let mut leader = LeaderBalancer::from(Strategy::Avg);
-    let view = leader.look(BootClock.now(), table, reports, takes_part);
+    mut strategies: Vec<Settings>,
+    choice: Choice,
+) -> Result<Seen, Error> {
+    let connection = Connection::open(address)?;
+    let members = connection.members()?.unwrap_or_default();
+    let mut story = Story::new(Arc::clone(&connection.history));
+    story.know_members(&members);
+    story.catch_up()?;
+    let sessions = members.sessions().values();
+    let staying = sessions.filter(|of| !of.draining && guest(&of.broker).is_none());
+    let brokers: Vec<_> = staying.map(|of| of.broker.clone()).collect();
+    let reports = connection.loads();
+    if choice == Choice::Default && !reports.iter().any(|of| brokers.contains(&of.broker)) {
+        strategies = vec![Strategy::Count.settings(Mode::Safe)];
+    }
+    // Strategies that are compared share one view, which must have the reports if one needs them.
+    let by_load = strategies
+        .iter()
+        .find(|of| of.strategy() != Strategy::Count);
+    let viewer = by_load
+        .cloned()
+        .unwrap_or(Strategy::Count.settings(Mode::Safe));
+    let balancer = Balancer::new(viewer.build()?, Config::default());
+    let mut leader = LeaderBalancer::new(balancer, Schedule::default());
+    let (brokers, reports) = (
+        (&*brokers, story.avoided()),
+        (reports, connection.profiles()),
+    );
+    let view = leader.view_of(BootClock.now(), story.table(), brokers, reports);
     if view.load.brokers.is_empty() {
         let address = address.to_owned();
         return Err(Error::NoLoad { address });
     }
-    Ok(view.load)
+    let mut context = Context::default();
+    context.profiles.clone_from(&leader.context().profiles);
+    context.avoided.clone_from(&leader.context().avoided);
+    Ok(Seen {
+        load: view.load,
+        context,
+        strategies,
+    })
 }

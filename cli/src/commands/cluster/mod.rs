@@ -26,7 +26,7 @@ mod why;
 use crate::printer::Printer;
 use crate::{Error, Status, interrupt};
 use clap::{Args, Subcommand};
-pub(crate) use load::reported_load;
+pub(crate) use load::{Choice, Seen, reported_load};
 
 use connection::Connection;
 use guest::Guest;

@@ -26,6 +26,9 @@ impl Observer {
     /// Reads the log to its end.
     pub(super) fn start(connection: Connection) -> Result<Self, Error> {
         let mut story = Story::new(Arc::clone(&connection.history));
+        if let Some(members) = connection.members()? {
+            story.know_members(&members);
+        }
         story.catch_up()?;
         Ok(Self {
             loads: connection.loads(),
@@ -47,6 +50,9 @@ impl Observer {
     /// Looks at the present state.
     pub(super) fn look(&mut self) -> Result<Overview, Error> {
         let members = self.connection.members()?;
+        if let Some(members) = &members {
+            self.story.know_members(members);
+        }
         if self.story.refresh().is_err() {
             // It may have fallen behind what the log retains.
             let mut story = Story::new(Arc::clone(&self.connection.log));

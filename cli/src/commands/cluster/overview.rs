@@ -11,6 +11,7 @@ use deedbook::balance::Reported;
 use deedbook::clock::UnixTime;
 use deedbook::ids::{BrokerId, BundleId, Holder, Position, SessionToken};
 use deedbook::log::Members;
+use deedbook::planner::Avoided;
 use deedbook::planner::{BrokerLoad, ResourceKind};
 use deedbook::protocol::signals::{is_balancing_off, is_signal};
 use deedbook::state::{Offer, Record, Row, State};
@@ -55,6 +56,9 @@ pub(super) struct Overview {
     /// Whether this is a log in files that no process has open.
     #[serde(skip)]
     pub(super) is_abandoned: bool,
+    /// The brokers that get no bundles because their hooks fail or hang.
+    #[serde(skip)]
+    pub(super) avoided: BTreeMap<BrokerId, Avoided>,
 }
 
 /// Something that is wrong.
@@ -206,6 +210,7 @@ impl Overview {
                 .map(|one| Moved::of(one, story))
                 .collect(),
             position: table.next().previous().get(),
+            avoided: story.avoided(),
             history_from: story.times.first(),
         })
     }

@@ -8,11 +8,14 @@ use super::why::Why;
 use crate::Error;
 use crate::commands::offers::Step;
 use crate::engine::PATIENCE;
-use deedbook::clock::UnixTime;
-use deedbook::ids::Position;
-use deedbook::log::EventLog;
+use deedbook::clock::{Tick, UnixTime};
+use deedbook::ids::{BrokerId, Position};
+use deedbook::log::{EventLog, Members};
+use deedbook::planner::Avoided;
+use deedbook::protocol::{Config, Handovers};
 use deedbook::state::Entry;
 use deedbook::table::{Applied, Reader, ReaderEvent, Table, Times};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +27,8 @@ pub(super) struct Story {
     pub(super) members: LogMembers,
     pub(super) moves: Moves,
     pub(super) owned_since: OwnedSince,
+    /// Judges brokers as the brokers themselves do, but by the default timeouts.
+    handovers: Handovers,
     /// Whether the end was reached once: what comes after is being written now.
     is_live: bool,
 }
@@ -37,12 +42,24 @@ impl Story {
             members: LogMembers::default(),
             moves: Moves::default(),
             owned_since: OwnedSince::default(),
+            handovers: Handovers::new(Config::default()),
             is_live: false,
         }
     }
 
     pub(super) fn table(&self) -> &Table {
         self.reader.table()
+    }
+
+    /// Takes in the members, whose handovers are judged from here on.
+    pub(super) fn know_members(&mut self, members: &Members) {
+        let now = tick(UnixTime::now());
+        self.handovers.on_members(now, members, self.reader.table());
+    }
+
+    /// The brokers that are avoided, as far as the retained log tells.
+    pub(super) fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
+        self.handovers.avoided(tick(UnixTime::now()))
     }
 
     /// Reads to the end of the log, and drops the events.
@@ -99,8 +116,12 @@ impl Story {
                 let event = Event::of_member(self.when(position), &member, broker);
                 event.into_iter().collect()
             }
-            ReaderEvent::Jumped { .. } => {
+            ReaderEvent::Jumped { changes, .. } => {
                 self.moves.clear();
+                let (now, table) = (tick(UnixTime::now()), self.reader.table());
+                for change in &changes {
+                    self.handovers.on_change(now, None, change, table);
+                }
                 Vec::new()
             }
             ReaderEvent::CaughtUp { .. } => {
@@ -120,7 +141,11 @@ impl Story {
             .and_then(|fact| Event::of_fact(at, fact, changes.len()))
             .into_iter()
             .collect();
+        let now = tick(at.1.unwrap_or_else(UnixTime::now));
+        let author = Some(&entry.author.broker);
         for change in changes {
+            self.handovers
+                .on_change(now, author, change, self.reader.table());
             let step = Step::of(change, self.reader.table());
             let step = step.as_ref();
             self.owned_since.read(change);
@@ -134,4 +159,8 @@ impl Story {
     fn when(&self, position: Position) -> (Position, Option<UnixTime>) {
         (position, self.times.at(position))
     }
+}
+
+fn tick(time: UnixTime) -> Tick {
+    Tick::ZERO.after(Duration::from_secs(time.seconds()))
 }

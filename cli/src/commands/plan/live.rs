@@ -6,8 +6,9 @@ use super::flags::{ConstraintFlags, StrategyFlags};
 use super::profiles::dry_runs;
 use super::splits::Splits;
 use crate::Error;
+use crate::commands::cluster::{Choice, Seen};
 use clap::Args;
-use deedbook::planner::{ClusterLoad, DryRunResult, Plan, Profiles, Strategy};
+use deedbook::planner::{DryRunResult, Plan, Settings, Strategy};
 use std::io::Write;
 use std::path::Path;
 
@@ -15,9 +16,10 @@ use std::path::Path;
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
 pub(crate) struct Deciding {
-    /// Strategy: avg, threshold, overload, uniform, transfer, global, payback or greedy
-    #[arg(long, value_name = "NAME", default_value = "avg")]
-    strategy: Strategy,
+    /// Strategy: avg, threshold, overload, uniform, transfer, global, payback, greedy or count
+    /// [default: avg, or count if no broker reports its load]
+    #[arg(long, value_name = "NAME")]
+    strategy: Option<Strategy>,
 
     #[command(flatten)]
     strategy_flags: StrategyFlags,
@@ -27,22 +29,35 @@ pub(crate) struct Deciding {
 }
 
 impl Deciding {
+    /// The strategy with its settings, and whether the user has named it.
+    pub(crate) fn strategies(&self, err: &mut dyn Write) -> Result<(Vec<Settings>, Choice), Error> {
+        let strategy = self.strategy.unwrap_or_default();
+        let settings = self.strategy_flags.settings(&[strategy], None)?;
+        self.strategy_flags.warn(&settings, err);
+        Ok((
+            settings,
+            self.strategy.map_or(Choice::Default, |_| Choice::Named),
+        ))
+    }
+
     /// What the strategy would do if the load stayed as it is, and where the bundles of drained
     /// brokers would go.
     pub(crate) fn plan(
         &self,
-        load: &ClusterLoad,
-        profiles: Profiles,
+        seen: Seen,
         err: &mut dyn Write,
     ) -> Result<Option<DryRunResult>, Error> {
+        let Seen {
+            load,
+            context,
+            strategies,
+        } = seen;
         let constraints = self.constraint_flags.constraints()?;
-        let settings = self.strategy_flags.settings(&[self.strategy], None)?;
-        self.strategy_flags.warn(&settings, err);
-        let constraints = self.constraint_flags.resolve(constraints, load, err)?;
-        let result = dry_runs(load, &profiles, &constraints, settings)?.0.pop();
+        let constraints = self.constraint_flags.resolve(constraints, &load, err)?;
+        let result = dry_runs(&load, &context, &constraints, strategies)?.0.pop();
         Ok(result.map(|result| {
-            let drained = Drained::new(load, &profiles, &constraints, &result);
-            drained.added_to(result, load)
+            let drained = Drained::new(&load, &context.profiles, &constraints, &result);
+            drained.added_to(result, &load)
         }))
     }
 }

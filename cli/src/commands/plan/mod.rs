@@ -21,7 +21,7 @@ mod stays;
 mod text;
 mod verdict;
 
-use super::cluster::reported_load;
+use super::cluster::{Choice, Seen, reported_load};
 use crate::broker_conf::{BrokerConf, BrokerConfFlag};
 use crate::engine::is_address;
 use crate::load::read_reports;
@@ -33,7 +33,7 @@ use commands::commands;
 use compared::Compared;
 use coverage::Coverage;
 use deedbook::planner::{
-    ClusterLoad, Constraints, DryRunResult, Findings, Profiles, Settings, Strategy, split,
+    ClusterLoad, Constraints, Context, DryRunResult, Findings, Profiles, Settings, Strategy, split,
 };
 use deedbook::pulsar::reports::Note;
 use drained::Drained;
@@ -148,12 +148,14 @@ impl Plan {
             printer.print(&measured)?;
             return Ok(Status::Good);
         }
-        let (load, mut profiles, notes) = self.load(&strategies, err)?;
+        let (seen, notes) = self.load(strategies, err)?;
+        let (load, mut context, strategies) = (seen.load, seen.context, seen.strategies);
         if let Some(path) = &self.profiles {
-            profiles.extend(profiles::read(path, &load)?);
+            context.profiles.extend(profiles::read(path, &load)?);
         }
         let constraints = self.constraint_flags.resolve(constraints, &load, err)?;
-        let (results, findings) = profiles::dry_runs(&load, &profiles, &constraints, strategies)?;
+        let (results, findings) = profiles::dry_runs(&load, &context, &constraints, strategies)?;
+        let profiles = context.profiles;
         if self.commands || self.explain.is_some() || self.is_comparison() {
             // These outputs have no verdict that could say it.
             for result in results.iter().take(1) {
@@ -188,11 +190,17 @@ impl Plan {
     /// The load of a running cluster, or of reports.
     fn load(
         &self,
-        strategies: &[Settings],
+        strategies: Vec<Settings>,
         err: &mut dyn Write,
-    ) -> Result<(ClusterLoad, Profiles, Vec<Note>), Error> {
-        if let Some((load, profiles)) = reported_load(&self.paths)? {
-            return Ok((load, profiles, Vec::new()));
+    ) -> Result<(Seen, Vec<Note>), Error> {
+        let is_named = !self.strategy.is_empty() || self.broker_conf.path().is_some();
+        let choice = if is_named {
+            Choice::Named
+        } else {
+            Choice::Default
+        };
+        if let Some(seen) = reported_load(&self.paths, &strategies, choice)? {
+            return Ok((seen, Vec::new()));
         }
         let others = [
             self.broker_conf.path(),
@@ -204,8 +212,16 @@ impl Plan {
         for warning in &reports.warnings {
             warn(err, warning);
         }
-        let (load, notes) = reports.cluster(self.max_age, strategies)?;
-        Ok((load, Profiles::new(), notes))
+        let (load, notes) = reports.cluster(self.max_age, &strategies)?;
+        let context = Context::default();
+        Ok((
+            Seen {
+                load,
+                context,
+                strategies,
+            },
+            notes,
+        ))
     }
 
     /// Refuses flags that ask for two things at once.

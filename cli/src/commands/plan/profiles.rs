@@ -32,12 +32,10 @@ pub(super) fn read(path: &Path, load: &ClusterLoad) -> Result<Profiles, Error> {
 /// What each strategy would do, and the findings of the first that has any.
 pub(super) fn dry_runs(
     load: &ClusterLoad,
-    profiles: &Profiles,
+    context: &Context,
     constraints: &Constraints,
     strategies: Vec<Settings>,
 ) -> Result<(Vec<DryRunResult>, Option<Findings>), Error> {
-    let mut context = Context::default();
-    context.profiles.clone_from(profiles);
     let (mut results, mut findings) = (Vec::new(), None);
     for settings in strategies {
         let mut run = DryRun::new(settings)?.with_context(context.clone());

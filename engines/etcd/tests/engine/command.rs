@@ -291,7 +291,7 @@ fn a_cluster_is_balanced_by_the_load_that_its_brokers_report() {
     b.report_load(load(&b, 10.0));
     let address = address(&etcd, "live");
     let has_reported = || {
-        let (plan, _) = run(&["plan", &address]);
+        let (plan, _) = run(&["plan", &address, "--strategy", "avg"]);
         plan["brokers"][0]["bundles"] == 8 && plan["brokers"][1]["bundles"] == 0
     };
     crate::servers::until("the loads are there", Duration::from_secs(30), has_reported);

@@ -3,6 +3,7 @@
 
 mod access;
 mod axum_example;
+mod by_count;
 mod command;
 mod command_offers;
 mod conformance;

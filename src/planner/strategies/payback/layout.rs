@@ -115,7 +115,8 @@ impl<'a> Layout<'a> {
         (counts().min().unwrap_or(0), counts().max().unwrap_or(0))
     }
 
-    fn count(&self, node: &Node<'a>) -> Option<usize> {
+    /// Returns the number of bundles in the domain of a broker, if it may have the namespace.
+    pub(super) fn count(&self, node: &Node<'a>) -> Option<usize> {
         self.counts
             .get(self.places.domain(node.report.profile)?)
             .copied()

@@ -287,6 +287,7 @@ impl Placement for ByPlaces {
 
     fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
         let places = self.config.places.get(bundle.namespace())?;
-        (!selects(&places.require, self.profile(broker))).then_some(DenyReason::LacksLabel)
+        let profile = self.profile(broker)?;
+        (!selects(&places.require, Some(profile))).then_some(DenyReason::LacksLabel)
     }
 }

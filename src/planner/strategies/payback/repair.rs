@@ -37,6 +37,10 @@ impl<'a> Round<'a> {
             let mut destinations = self.nodes(namespace, Layout::is_sparse, usize::MAX);
             let is_misplaced = !self.is(namespace, Layout::admits, from);
             self.keep_with_room(&mut destinations, item, from);
+            if destinations.is_empty() {
+                destinations = self.sparser(namespace, from);
+                self.keep_with_room(&mut destinations, item, from);
+            }
             if is_misplaced {
                 destinations.extend(self.nodes(namespace, Layout::admits, usize::MAX));
             }
@@ -47,6 +51,16 @@ impl<'a> Round<'a> {
             }
         }
         self.model.steps.len() > before
+    }
+
+    /// Returns the nodes of the domains that have at least two bundles fewer than that of `from`,
+    /// the sparsest domain first.
+    fn sparser(&mut self, namespace: &Namespace, from: usize) -> Vec<usize> {
+        let mut nodes = self.nodes(namespace, Layout::admits, usize::MAX);
+        let count = |node| self.layouts.get(namespace)?.count(self.model.node(node));
+        nodes.retain(|to| count(*to).map(|there| there + 1) < count(from));
+        nodes.sort_by_key(|to| count(*to));
+        nodes
     }
 
     /// Removes the destinations that a bundle would take too close to their limit, unless its

@@ -129,10 +129,10 @@ impl<'a> Round<'a> {
         self.permit(step)
     }
 
-    /// Returns the score above which a spread yields. In a cluster that is over the limit as a
+    /// Returns the score above which a spread yields. In a cluster that is full as a
     /// whole, that is where a broker stands out from the rest.
     pub(super) fn spread_limit(&self) -> f64 {
-        if self.aim.level < self.config.limit_points {
+        if self.aim.level < self.config.limit_points - self.config.tolerance_points {
             self.config.limit_points
         } else {
             self.aim.level + self.config.trigger_points

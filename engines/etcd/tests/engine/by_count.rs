@@ -1,0 +1,124 @@
+//! Balancing by count on a real server: by the leader, and by the command.
+
+use crate::servers::{Etcd, until};
+use deedbook::balance::ByCount;
+use deedbook::clock::{BootClock, Clock};
+use deedbook::{
+    BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, Origin, OwnershipHandler,
+};
+use deedbook_etcd::Options;
+use serde_json::Value;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Counts the acquisitions of all brokers. A sick broker refuses to prepare.
+#[derive(Clone, Default)]
+struct Hooks {
+    acquired: Arc<AtomicUsize>,
+    is_sick: bool,
+}
+
+impl OwnershipHandler for Hooks {
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        self.acquired.fetch_add(1, Ordering::SeqCst);
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+
+    fn prepare(&self, _: &BundleId, _: &Origin, done: Completion) {
+        if self.is_sick {
+            done.fail("no space")
+        } else {
+            done.done()
+        }
+    }
+}
+
+fn start(etcd: &Etcd, name: &str, hooks: &Hooks, balancer: Option<ByCount>) -> Channel {
+    let cluster = etcd.connect(Options::default().prefix("count/"));
+    let mut builder = Channel::join(cluster, name.parse().unwrap()).handler(hooks.clone());
+    if let Some(balancer) = balancer {
+        builder = builder.balance(balancer);
+    }
+    let broker = builder.start().unwrap();
+    assert!(broker.wait_ready(PATIENCE));
+    broker
+}
+
+/// Creates a namespace, and lets placement choose the owners of its bundles.
+fn fill(broker: &Channel, parts: u32) {
+    let whole = BundleId::new("t/n".parse().unwrap(), KeyRange::FULL);
+    let cuts = Cuts::even(KeyRange::FULL, parts).unwrap();
+    let created = broker.create_namespace(whole.namespace(), Some(cuts.clone()));
+    created.wait_result().unwrap();
+    let locate = |of: BundleId| broker.locate_key(of.namespace(), of.range().lower(), PATIENCE);
+    for pending in whole.children(&cuts).map(locate).collect::<Vec<_>>() {
+        pending.wait_result().unwrap();
+    }
+}
+
+#[test]
+fn three_brokers_that_become_five_are_even_after_48_moves() {
+    let (etcd, hooks) = (Etcd::one(), Hooks::default());
+    let join = |name| start(&etcd, name, &hooks, Some(ByCount::default()));
+    let old = ["a:1", "b:1", "c:1"].map(join);
+    fill(&old[2], 120);
+    let began = BootClock.now();
+    let new = std::thread::scope(|scope| {
+        let starting = ["d:1", "e:1"].map(|name| scope.spawn(move || join(name)));
+        starting.map(|thread| thread.join().unwrap())
+    });
+    until("each has 24", PATIENCE, || {
+        old.iter().chain(&new).all(|of| of.owned().len() == 24)
+    });
+    println!("even after {:?}", BootClock.now().since(began));
+    assert_eq!(hooks.acquired.load(Ordering::SeqCst), 120 + 48);
+}
+
+#[test]
+fn the_command_balances_by_count_and_says_who_is_avoided() {
+    let (etcd, hooks) = (Etcd::one(), Hooks::default());
+    let server = etcd.endpoints().remove(0).replace("http://", "etcd://");
+    let address = format!("{server}/count/");
+    let run = |args: &[&str]| -> Value {
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let command = ["deedbook", "--json", "cluster", &address];
+        deedbook_cli::run(command.iter().chain(args), &mut out, &mut err);
+        assert!(!out.is_empty(), "{}", String::from_utf8_lossy(&err));
+        serde_json::from_slice(&out).unwrap()
+    };
+    let a = start(&etcd, "a:1", &hooks, None);
+    fill(&a, 12);
+    until("offers are in use", PATIENCE, || {
+        a.status().rules_version == 2
+    });
+    let sick = Hooks {
+        is_sick: true,
+        ..Hooks::default()
+    };
+    let (b, _c) = (
+        start(&etcd, "b:1", &hooks, None),
+        start(&etcd, "c:1", &sick, None),
+    );
+
+    let plan = run(&["plan"]);
+    assert_eq!(
+        (&plan["strategy"], plan["moves"].as_array().unwrap().len()),
+        (&"count".into(), 8)
+    );
+    run(&["balance", "now"]);
+    until("a avoids c", PATIENCE, || !a.status().avoided.is_empty());
+    assert_eq!(run(&["status"])["problems"][0]["rule"], "avoided");
+    let plan = run(&["plan"]);
+    let mut brokers = plan["brokers"].as_array().unwrap().iter();
+    let c = brokers.find(|of| of["broker"] == "c:1").unwrap();
+    assert_eq!(c["stopped"]["rule"], "avoided");
+    run(&["balance", "now"]);
+    until("the others are even", PATIENCE, || b.owned().len() == 6);
+}

@@ -1,0 +1,99 @@
+//! Selects the reports that a round plans by.
+
+use super::LeaderBalancer;
+use crate::balance::counted_load::{count, has_numbers, list};
+use crate::balance::{LoadView, Reported, Splitter};
+use crate::clock::Tick;
+use crate::ids::BrokerId;
+use crate::planner::{Avoided, Constraints, Context, Profiles};
+use crate::protocol::Protocol;
+use crate::table::Table;
+use std::collections::{BTreeMap, BTreeSet};
+
+impl LeaderBalancer {
+    pub(super) fn view(
+        &mut self,
+        now: Tick,
+        protocol: &Protocol,
+        reports: Vec<Reported>,
+        profiles: Profiles,
+    ) -> (LoadView, Constraints) {
+        let brokers = (&*destinations(protocol), protocol.avoided(now));
+        let view = self.view_of(now, protocol.table(), brokers, (reports, profiles));
+        (view, protocol.constraints().clone())
+    }
+
+    /// Returns what a round would see, given the members that may own bundles, the avoided ones,
+    /// and the reports. For tools that plan without being a broker.
+    #[doc(hidden)]
+    pub fn view_of(
+        &mut self,
+        now: Tick,
+        table: &Table,
+        (brokers, avoided): (&[BrokerId], BTreeMap<BrokerId, Avoided>),
+        (mut reports, mut profiles): (Vec<Reported>, Profiles),
+    ) -> LoadView {
+        let members: BTreeSet<_> = brokers.iter().collect();
+        let of_members = reports.iter().filter(|of| members.contains(&of.broker));
+        if self.shedder().ignores_load() {
+            (reports, profiles) = (count(now, table, brokers), Profiles::new());
+        } else if self.shedder().counts_bundles()
+            && !has_numbers(of_members.map(|of| &of.load), &profiles)
+        {
+            reports = list(now, table, brokers);
+        }
+        self.balancer.observe_profiles(profiles);
+        self.balancer.track(table, avoided);
+        self.look(now, table, reports, |broker| members.contains(broker))
+    }
+
+    /// Returns the context that goes with the last view.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn context(&self) -> &Context {
+        self.balancer.context()
+    }
+
+    /// The first step of [`run`](Self::run): selects fresh reports of brokers that may own bundles.
+    /// Other brokers take no part, so that no bundle moves to a missing broker.
+    pub fn look(
+        &mut self,
+        now: Tick,
+        table: &Table,
+        reports: Vec<Reported>,
+        is_candidate: impl Fn(&BrokerId) -> bool,
+    ) -> LoadView {
+        let mut view = LoadView::default();
+        for report in reports {
+            let Reported {
+                broker,
+                mut load,
+                at,
+            } = report;
+            load.age = now.since(at);
+            if load.age > self.schedule.report_ttl {
+                view.stale.push(broker);
+            } else if !is_candidate(&broker) {
+                view.leaving.push(broker);
+            } else {
+                view.load.brokers.insert(broker, load);
+            }
+        }
+        view.load = self.balancer.correct(now, table, view.load);
+        let splits = self.splitter.iter().flat_map(Splitter::under_way);
+        for bundle in splits.map(|order| &order.split.bundle) {
+            for of in view.load.brokers.values_mut() {
+                of.bundles.remove(bundle);
+            }
+        }
+        view
+    }
+}
+
+/// Returns the members that may own bundles.
+pub(super) fn destinations(protocol: &Protocol) -> Vec<BrokerId> {
+    let members = protocol.members().into_iter();
+    let brokers = members.flat_map(|members| members.sessions().values());
+    let brokers = brokers.filter(|member| protocol.is_destination(&member.broker));
+    brokers.map(|member| member.broker.clone()).collect()
+}

@@ -1,0 +1,365 @@
+//! The handovers of the whole cluster, as the log shows them: which are in flight, and which
+//! brokers fail to complete them.
+//!
+//! Every broker follows this by itself, so it needs no report and survives a change of leader.
+//!
+//! | the log shows | it means |
+//! | --- | --- |
+//! | the destination withdraws an offer | `prepare` failed |
+//! | a destination answers none of its offers for long | `prepare` hangs |
+//! | the destination passes an assignment on | `acquire` failed |
+//! | the leader takes an assignment away, or it is confirmed late and given up | `acquire` hangs |
+
+mod standing;
+
+use super::config::Config;
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, IdMap, Position, SessionToken};
+use crate::log::Members;
+use crate::planner::{Avoided, HookFault};
+use crate::state::{Offer, Phase, Record, Row, View};
+use crate::table::{RowChange, Table};
+use standing::Standing;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A destination has stalled when it takes this many times as long as the slowest recent prepare.
+const STALL_FACTOR: u32 = 4;
+
+/// Each redirect multiplies the time that a bundle's next offer gets by this.
+const REDIRECT_FACTOR: u32 = 8;
+
+/// The handovers in flight, and the record of each broker that may receive bundles.
+#[derive(Debug)]
+pub struct Handovers {
+    config: Config,
+    brokers: IdMap<BrokerId, Standing>,
+    watched: IdMap<BundleId, Watch>,
+    /// The offers that wait for [`Config::cluster_prepares_max`], oldest first.
+    queue: BTreeSet<(Position, BundleId)>,
+    /// The broker at which each bundle failed last; `None` once it has failed at several, which
+    /// blames the bundle instead of them.
+    failed_at: IdMap<BundleId, Option<BrokerId>>,
+    /// The slowest recent prepare that succeeded.
+    slowest_prepare: Option<Duration>,
+    /// When an offer may next be redirected only to learn how long prepares take.
+    trial_at: Tick,
+}
+
+/// One handover.
+#[derive(Clone, Debug)]
+struct Watch {
+    to: BrokerId,
+    stage: Stage,
+    since: Tick,
+    /// The position of the first offer: a redirected one keeps its place in the queue.
+    order: Position,
+    redirects: u32,
+    was_prepared: bool,
+    is_probe: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Queued,
+    Offered,
+    Releasing,
+    Assigned,
+    /// Confirmed while `acquire` still ran.
+    Unproven,
+}
+
+impl Handovers {
+    /// Starts without members and without handovers.
+    #[must_use]
+    pub fn new(config: Config) -> Self {
+        Self {
+            config,
+            brokers: IdMap::default(),
+            watched: IdMap::default(),
+            queue: BTreeSet::new(),
+            failed_at: IdMap::default(),
+            slowest_prepare: None,
+            trial_at: Tick::ZERO,
+        }
+    }
+
+    /// Returns the brokers that are avoided at `now`.
+    #[must_use]
+    pub fn avoided(&self, now: Tick) -> BTreeMap<BrokerId, Avoided> {
+        let brokers = self.brokers.keys();
+        let avoided = brokers.filter_map(|of| Some((of, self.verdict(now, of)?)));
+        avoided.map(|(broker, of)| (broker.clone(), of)).collect()
+    }
+
+    /// Returns why a broker is avoided, if it is.
+    pub(super) fn verdict(&self, now: Tick, broker: &BrokerId) -> Option<Avoided> {
+        let others_are_quick = || self.brokers.values().any(|of| of.acquires_quickly);
+        let standing = self.brokers.get(broker)?;
+        standing.avoided(now, self.patience(), others_are_quick)
+    }
+
+    /// Returns for how long a destination may answer no offer. Until some prepare has succeeded, a
+    /// slow one cannot be told from a hung one, and it gets most of the prepare timeout.
+    fn patience(&self) -> Duration {
+        let most = self.config.prepare_limit / 4 * 3;
+        let slowest = self.slowest_prepare.unwrap_or(most);
+        let patience = slowest.saturating_mul(STALL_FACTOR);
+        patience.max(self.config.hook_limit).min(most)
+    }
+
+    /// Notes that placement has chosen an avoided broker.
+    pub(super) fn on_probe(&mut self, now: Tick, broker: &BrokerId) {
+        if let Some(standing) = self.brokers.get_mut(broker) {
+            standing.on_probe(now);
+        }
+    }
+
+    /// Whether an offer has to wait for other prepares in the cluster.
+    pub(super) fn is_queued(&self, bundle: &BundleId) -> bool {
+        let watch = self.watched.get(bundle);
+        watch.is_some_and(|watch| watch.stage == Stage::Queued)
+    }
+
+    /// Decides whether a leaving owner gives up on the offer of a bundle. While it is unknown how
+    /// long prepares take, it redirects a single offer to find out.
+    pub(super) fn redirects(&mut self, now: Tick, bundle: &BundleId) -> bool {
+        let limit = self.config.hook_limit;
+        let is_overdue = |watch: &&Watch| {
+            let factor = REDIRECT_FACTOR.saturating_pow(watch.redirects);
+            watch.stage == Stage::Offered && now.since(watch.since) >= limit.saturating_mul(factor)
+        };
+        let Some(watch) = self.watched.get(bundle).filter(is_overdue) else {
+            return false;
+        };
+        let is_trial = self.slowest_prepare.is_none() && now >= self.trial_at;
+        if is_trial {
+            self.trial_at = now.after(limit.saturating_mul(REDIRECT_FACTOR));
+        }
+        is_trial || self.verdict(now, &watch.to).is_some()
+    }
+
+    /// Takes in the members. A broker starts each session with a clean record.
+    pub fn on_members(&mut self, now: Tick, members: &Members, table: &Table) {
+        let staying = members.sessions().iter().filter(|(_, of)| !of.draining);
+        let staying: IdMap<_, _> = staying
+            .map(|(session, of)| (&of.broker, *session))
+            .collect();
+        let before = self.brokers.len();
+        self.brokers
+            .retain(|broker, of| staying.get(broker) == Some(&of.session));
+        if self.brokers.len() == before && staying.len() == before {
+            return;
+        }
+        self.watched
+            .retain(|_, of| self.brokers.contains_key(&of.to));
+        self.queue.retain(|(_, of)| self.watched.contains_key(of));
+        for (broker, session) in staying {
+            let standing = self.brokers.entry(broker.clone());
+            standing.or_insert_with(|| Standing::new(session));
+        }
+        let offered = table.offers().map(|(bundle, _)| bundle);
+        for bundle in offered.chain(table.in_flight().map(|(bundle, _)| bundle)) {
+            if let Some(row) = table
+                .get(bundle)
+                .filter(|_| !self.watched.contains_key(bundle))
+            {
+                self.begin(now, bundle, row, table, None);
+            }
+        }
+    }
+
+    /// Takes in a change that the table has applied. Without an author, as after a jump to a
+    /// snapshot, it is not known how a handover ended.
+    pub fn on_change(
+        &mut self,
+        now: Tick,
+        author: Option<&BrokerId>,
+        change: &RowChange,
+        table: &Table,
+    ) {
+        let bundle = &change.bundle;
+        let row = change.after.as_ref();
+        let mut watch = self.watched.remove(bundle);
+        if let Some(watch) = &mut watch {
+            if let (Some(author), Some(row)) = (author, row) {
+                self.judge(now, author, (bundle, row), table, watch);
+            }
+            self.end(bundle, watch);
+        }
+        if let Some(row) = row {
+            self.begin(now, bundle, row, table, watch);
+        }
+        if row.is_none_or(|row| row.record == Record::Deleted) {
+            self.failed_at.remove(bundle);
+        }
+    }
+
+    /// Lets queued offers proceed as far as the limit allows; `admitted` gets each with its
+    /// destination. Offers to avoided brokers hold up no others.
+    pub(super) fn admit(&mut self, now: Tick, mut admitted: impl FnMut(&BundleId, &BrokerId)) {
+        if self.queue.is_empty() {
+            return;
+        }
+        let brokers = self.brokers.iter();
+        let counted = brokers.filter(|(broker, _)| self.verdict(now, broker).is_none());
+        let mut running: usize = counted.map(|(_, of)| of.offers).sum();
+        while running < self.config.cluster_prepares_max.max(1)
+            && let Some((_, bundle)) = self.queue.pop_first()
+            && let Some(watch) = self.watched.get_mut(&bundle)
+            && let Some(standing) = self.brokers.get_mut(&watch.to)
+        {
+            (watch.stage, watch.since) = (Stage::Offered, now);
+            standing.on_offer(now);
+            running += 1;
+            admitted(&bundle, &watch.to);
+        }
+    }
+
+    /// Watches the handover that a row shows, if any. `last` is the bundle's previous one.
+    fn begin(
+        &mut self,
+        now: Tick,
+        bundle: &BundleId,
+        row: &Row,
+        table: &Table,
+        last: Option<Watch>,
+    ) {
+        let next = heading(bundle, row, table).filter(|(to, _)| self.brokers.contains_key(*to));
+        let Some((to, mut stage)) = next else {
+            let is_kept = |of: &Watch| match &row.record {
+                Record::Owned { owner } => owner.broker == of.to,
+                _ => false,
+            };
+            if let Some(last) = last.filter(|of| of.stage == Stage::Unproven && is_kept(of)) {
+                self.watched.insert(bundle.clone(), last);
+            }
+            return;
+        };
+        let redirected = last.as_ref().filter(|of| of.stage == Stage::Offered);
+        let order = redirected.map_or(row.version, |of| of.order);
+        let redirects = redirected.map_or(0, |of| of.redirects.saturating_add(1));
+        let same = last.filter(|of| of.to == *to);
+        let is_probe = same.as_ref().map(|of| of.is_probe);
+        let is_probe = is_probe.unwrap_or_else(|| self.verdict(now, to).is_some());
+        let Some(standing) = self.brokers.get_mut(to) else {
+            return;
+        };
+        if stage != Stage::Offered {
+            // A new process passes on what was assigned to its predecessor.
+            if SessionToken::at(row.version) < standing.session {
+                return;
+            }
+            standing.arriving += 1;
+        } else if self.config.cluster_prepares_max == usize::MAX {
+            standing.on_offer(now);
+        } else {
+            stage = Stage::Queued;
+            self.queue.insert((order, bundle.clone()));
+        }
+        let watch = Watch {
+            to: to.clone(),
+            stage,
+            since: now,
+            order,
+            redirects,
+            was_prepared: same.is_some_and(|of| of.was_prepared),
+            is_probe,
+        };
+        self.watched.insert(bundle.clone(), watch);
+    }
+
+    fn end(&mut self, bundle: &BundleId, watch: &Watch) {
+        let Some(standing) = self.brokers.get_mut(&watch.to) else {
+            return;
+        };
+        match watch.stage {
+            Stage::Queued => _ = self.queue.remove(&(watch.order, bundle.clone())),
+            Stage::Offered => standing.offers -= 1,
+            Stage::Releasing | Stage::Assigned => standing.arriving -= 1,
+            Stage::Unproven => {}
+        }
+    }
+
+    /// Credits or blames the destination for the step that has ended a stage.
+    fn judge(
+        &mut self,
+        now: Tick,
+        author: &BrokerId,
+        (bundle, row): (&BundleId, &Row),
+        table: &Table,
+        watch: &mut Watch,
+    ) {
+        let (patience, took) = (self.patience(), now.since(watch.since));
+        let Some(standing) = self.brokers.get_mut(&watch.to) else {
+            return;
+        };
+        let by_destination = *author == watch.to;
+        let next = heading(bundle, row, table);
+        let goes_on = next.is_some_and(|(to, _)| *to == watch.to);
+        let is_held = row.record.holder().is_some_and(|of| of.broker == watch.to);
+        let fault = match watch.stage {
+            Stage::Offered if goes_on => {
+                if by_destination && matches!(row.record, Record::Releasing { .. }) {
+                    (standing.answered_at, watch.was_prepared) = (now, true);
+                    let fading = self.slowest_prepare.unwrap_or_default() / 16 * 15;
+                    self.slowest_prepare = Some(took.max(fading));
+                }
+                return;
+            }
+            Stage::Offered if standing.is_stalled(now, patience) => HookFault::PrepareHangs,
+            Stage::Offered if by_destination && next.is_none() => {
+                standing.answered_at = now;
+                HookFault::PrepareFails
+            }
+            // A destination confirms at half the limit, whether or not `acquire` has ended.
+            Stage::Assigned if is_held && took >= self.config.in_flight_limit / 5 * 2 => {
+                standing.arriving -= 1;
+                standing.on_late_confirmation(now, now.after(unproven_for(&self.config)));
+                (watch.stage, watch.since) = (Stage::Unproven, now);
+                return;
+            }
+            Stage::Assigned if is_held => {
+                self.failed_at.remove(bundle);
+                return standing.on_success(watch.was_prepared);
+            }
+            Stage::Assigned if goes_on => return,
+            Stage::Assigned if by_destination => HookFault::AcquireFails,
+            Stage::Assigned => HookFault::AcquireHangs,
+            Stage::Unproven
+                if by_destination
+                    && matches!(row.record, Record::Releasing { .. })
+                    && took < unproven_for(&self.config) =>
+            {
+                HookFault::AcquireHangs
+            }
+            _ => return,
+        };
+        if table.namespace(bundle.namespace()) != Some(Phase::Live) {
+            return;
+        }
+        let last = self.failed_at.entry(bundle.clone());
+        let last = last.or_insert_with(|| Some(watch.to.clone()));
+        last.take_if(|last| *last != watch.to);
+        if last.is_some() || watch.is_probe || fault == HookFault::PrepareHangs {
+            standing.on_failure(now, &self.config, fault, watch.is_probe);
+        }
+    }
+}
+
+/// Returns where a bundle is going, and how far it is.
+fn heading<'a>(bundle: &BundleId, row: &'a Row, table: &'a Table) -> Option<(&'a BrokerId, Stage)> {
+    match &row.record {
+        Record::Assigning { destination } => Some((destination, Stage::Assigned)),
+        Record::Releasing { destination, .. } => Some((destination.as_ref()?, Stage::Releasing)),
+        _ => Some((
+            table.offer(bundle).and_then(Offer::destination)?,
+            Stage::Offered,
+        )),
+    }
+}
+
+/// For how long after a late confirmation a hung `acquire` may still show.
+fn unproven_for(config: &Config) -> Duration {
+    config.hook_limit.saturating_add(config.in_flight_limit)
+}

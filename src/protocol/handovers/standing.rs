@@ -1,0 +1,169 @@
+//! How well one broker has taken bundles lately, and when to probe it if it has not.
+
+use crate::clock::Tick;
+use crate::ids::SessionToken;
+use crate::planner::{Avoided, HookFault};
+use crate::protocol::config::Config;
+use std::time::Duration;
+
+/// A broker is avoided after this many failed handovers in a row.
+const FAILURES_MAX: u32 = 3;
+
+/// The first wait for a probe, in retry intervals. It doubles with each failed probe.
+const PROBE_INTERVALS_MIN: u32 = 10;
+
+/// The longest wait for a probe, in retry intervals.
+const PROBE_INTERVALS_MAX: u32 = 3600;
+
+/// The recent record of one session of a broker.
+#[derive(Debug, Default)]
+pub(super) struct Standing {
+    pub(super) session: SessionToken,
+    streak: Option<Streak>,
+    /// The number of offers that it may be preparing.
+    pub(super) offers: usize,
+    /// When it last answered an offer, or got the first of those that are open.
+    pub(super) answered_at: Tick,
+    /// The number of bundles that are being released or assigned to it.
+    pub(super) arriving: usize,
+    /// The assignments that it has confirmed late, while `acquire` still ran: their number, and
+    /// until when it may give one of them up.
+    unproven: Option<(u32, Tick)>,
+    /// Whether its last `acquire` ended before it had to confirm.
+    pub(super) acquires_quickly: bool,
+}
+
+/// Failures without a success between them.
+#[derive(Clone, Copy, Debug)]
+struct Streak {
+    fault: HookFault,
+    failures: u32,
+    /// The wait for the next probe; zero until the broker is avoided.
+    wait: Duration,
+    probe_at: Tick,
+}
+
+impl Standing {
+    pub(super) fn new(session: SessionToken) -> Self {
+        Self {
+            session,
+            ..Self::default()
+        }
+    }
+
+    /// Whether it has open offers, and has answered none for this long.
+    pub(super) fn is_stalled(&self, now: Tick, patience: Duration) -> bool {
+        self.offers > 0 && now.since(self.answered_at) >= patience
+    }
+
+    /// Returns why it is avoided, if it is. `others_are_quick` says whether a slow `acquire` is
+    /// unusual in this cluster.
+    pub(super) fn avoided(
+        &self,
+        now: Tick,
+        patience: Duration,
+        others_are_quick: impl FnOnce() -> bool,
+    ) -> Option<Avoided> {
+        let streak = self.streak.filter(|_| !self.is_proven(now));
+        let failures = streak.map_or(0, |streak| streak.failures);
+        let unproven = self.unproven.filter(|_| !self.is_proven(now));
+        let (fault, probe_in) = if self.is_stalled(now, patience) {
+            (HookFault::PrepareHangs, None)
+        } else if let Some(streak) = streak.filter(|_| failures >= FAILURES_MAX) {
+            let is_idle = self.offers == 0 && self.arriving == 0 && unproven.is_none();
+            (streak.fault, is_idle.then(|| streak.probe_at.since(now)))
+        } else if unproven.is_some_and(|(count, _)| count >= FAILURES_MAX) && others_are_quick() {
+            (HookFault::AcquireHangs, None)
+        } else {
+            return None;
+        };
+        Some(Avoided {
+            fault,
+            failures,
+            probe_in,
+        })
+    }
+
+    /// Whether it has kept the bundles that it confirmed late, which counts as a success.
+    fn is_proven(&self, now: Tick) -> bool {
+        self.unproven.is_some_and(|(_, until)| now >= until)
+    }
+
+    pub(super) const fn on_offer(&mut self, now: Tick) {
+        if self.offers == 0 {
+            self.answered_at = now;
+        }
+        self.offers += 1;
+    }
+
+    /// Delays the next probe: placement has chosen one, which the log does not show yet.
+    pub(super) fn on_probe(&mut self, now: Tick) {
+        if let Some(streak) = &mut self.streak {
+            streak.probe_at = now.after(streak.wait);
+        }
+    }
+
+    pub(super) fn on_late_confirmation(&mut self, now: Tick, until: Tick) {
+        if self.is_proven(now) {
+            (self.streak, self.unproven) = (None, None);
+        }
+        let count = self.unproven.map_or(0, |(count, _)| count);
+        self.unproven = Some((count.saturating_add(1), until));
+        self.acquires_quickly = false;
+    }
+
+    /// A handover has succeeded. One without an offer says nothing about `prepare`: the broker is
+    /// used again, but avoided at its next failure.
+    pub(super) fn on_success(&mut self, was_prepared: bool) {
+        (self.unproven, self.acquires_quickly) = (None, true);
+        self.streak = self.streak.and_then(|streak| {
+            let of_prepare = matches!(
+                streak.fault,
+                HookFault::PrepareFails | HookFault::PrepareHangs
+            );
+            let failures = streak.failures.min(FAILURES_MAX - 1);
+            (of_prepare && !was_prepared).then_some(Streak { failures, ..streak })
+        });
+    }
+
+    /// A handover has failed. The wait for a probe grows once for each episode, however many
+    /// handovers were in flight.
+    pub(super) fn on_failure(
+        &mut self,
+        now: Tick,
+        config: &Config,
+        fault: HookFault,
+        is_probe: bool,
+    ) {
+        if self.is_proven(now) {
+            self.streak = None;
+        }
+        let (before, mut wait) = self
+            .streak
+            .map_or((0, Duration::ZERO), |of| (of.failures, of.wait));
+        let mut failures = before.saturating_add(1);
+        let was_late = self
+            .unproven
+            .take()
+            .is_some_and(|of| of.0 >= FAILURES_MAX && now < of.1);
+        if fault == HookFault::PrepareHangs || fault == HookFault::AcquireHangs && was_late {
+            // It has been avoided while these handovers hung.
+            failures = failures.max(FAILURES_MAX);
+        }
+        if failures >= FAILURES_MAX && (before < FAILURES_MAX || is_probe) {
+            let intervals = |count| config.retry_interval.saturating_mul(count);
+            wait = wait.saturating_mul(2);
+            wait = wait.clamp(
+                intervals(PROBE_INTERVALS_MIN),
+                intervals(PROBE_INTERVALS_MAX),
+            );
+        }
+        self.acquires_quickly &= fault != HookFault::AcquireHangs;
+        self.streak = Some(Streak {
+            fault,
+            failures,
+            wait,
+            probe_at: now.after(wait),
+        });
+    }
+}

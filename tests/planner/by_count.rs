@@ -1,0 +1,106 @@
+//! Balancing by count is exact, and spreads each namespace.
+
+use crate::support::made_up_load::{below, for_each_seed};
+use crate::support::{broker, bundle_of, namespace};
+use deedbook::planner::{ClusterLoad, Constraints, Mode, Plan, Shedder, Strategy};
+
+fn shedder() -> Box<dyn Shedder> {
+    Strategy::Count.settings(Mode::Safe).build().unwrap()
+}
+
+/// For each broker, the number of its bundles in the namespaces `t/0`, `t/1` and so on.
+fn cluster(counts: &[Vec<u32>]) -> ClusterLoad {
+    let (mut load, mut keys) = (ClusterLoad::default(), 0..);
+    for (index, counts) in counts.iter().enumerate() {
+        let of = load
+            .brokers
+            .entry(broker(&format!("b{index:02}")))
+            .or_default();
+        for (name, count) in counts.iter().enumerate() {
+            for key in keys.by_ref().take(*count as usize) {
+                of.bundles
+                    .insert(bundle_of(&format!("t/{name}"), key, key + 1), None);
+            }
+        }
+    }
+    load
+}
+
+fn carry_out(load: &mut ClusterLoad, plan: &Plan) {
+    for planned in &plan.moves {
+        let source = load.brokers.get_mut(&planned.from).unwrap();
+        source.bundles.remove(&planned.bundle).unwrap();
+        let destination = load.brokers.get_mut(&planned.to).unwrap();
+        destination.bundles.insert(planned.bundle.clone(), None);
+    }
+}
+
+fn counts(load: &ClusterLoad) -> Vec<usize> {
+    load.brokers.values().map(|of| of.bundles.len()).collect()
+}
+
+/// The fewest moves are made if the fullest brokers keep the bundles that do not divide evenly.
+#[test]
+fn one_plan_evens_the_counts_with_the_fewest_moves() {
+    for_each_seed("one_plan_evens_the_counts_with_the_fewest_moves", |dice| {
+        let brokers = 1 + below(dice, 12);
+        let draw = |_| (0..3).map(|_| below(dice, 15) as u32).collect();
+        let mut load = cluster(&(0..brokers).map(draw).collect::<Vec<_>>());
+        let mut before = counts(&load);
+        before.sort_unstable_by(|a, b| b.cmp(a));
+        let total: usize = before.iter().sum();
+        let keeps = |rank| total / brokers + usize::from(rank < total % brokers);
+        let excess = before
+            .iter()
+            .enumerate()
+            .map(|(rank, of)| of.saturating_sub(keeps(rank)));
+        let plan = shedder().plan(&load, &Constraints::default());
+        assert_eq!(plan.moves.len(), excess.sum::<usize>());
+        carry_out(&mut load, &plan);
+        let after = counts(&load);
+        assert!(after.iter().max().unwrap() - after.iter().min().unwrap() <= 1);
+    });
+}
+
+#[test]
+fn a_new_broker_gets_its_share_of_each_namespace() {
+    let load = cluster(&[vec![8, 8, 16], vec![8, 8, 16], vec![8, 8, 16], vec![]]);
+    let plan = shedder().plan(&load, &Constraints::default());
+    let moved = |name| {
+        plan.moves
+            .iter()
+            .filter(|of| *of.bundle.namespace() == namespace(name))
+            .count()
+    };
+    assert_eq!(["t/0", "t/1", "t/2"].map(moved), [6, 6, 12]);
+}
+
+#[test]
+fn a_broker_whose_bundles_must_stay_holds_up_no_others() {
+    let mut load = cluster(&[vec![20, 0], vec![0, 10], vec![]]);
+    let mut constraints = Constraints::default();
+    constraints.excluded_namespaces.insert(namespace("t/0"));
+    let plan = shedder().plan(&load, &constraints);
+    carry_out(&mut load, &plan);
+    assert_eq!(counts(&load), [20, 5, 5]);
+    let stopped = plan
+        .brokers
+        .values()
+        .map(|of| of.stopped.as_ref().map(|of| of.rule()));
+    assert!(stopped.eq([Some("no_bundle_may_move"), None, Some("even_count")]));
+}
+
+#[test]
+fn placement_fills_the_emptiest_broker_and_spreads_each_namespace() {
+    let load = cluster(&[vec![4, 0], vec![0, 4], vec![2, 0]]);
+    let brokers: Vec<_> = load.brokers.keys().cloned().collect();
+    let mut placement = shedder().placement(None).unwrap();
+    placement.observe(&load);
+    let place = |key| {
+        placement
+            .place(&bundle_of("t/0", key, key + 1), &brokers)
+            .unwrap()
+    };
+    let placed: Vec<_> = (100..103).map(place).collect();
+    assert_eq!(placed, ["b02", "b02", "b01"].map(broker));
+}

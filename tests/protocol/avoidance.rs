@@ -1,0 +1,193 @@
+//! Brokers whose hooks fail or hang are avoided and probed, and prepares can be limited.
+
+use crate::held_hooks::Hooks;
+use crate::scene::*;
+use deedbook::planner::HookFault;
+use deedbook::protocol::{Action, Answer, Request};
+use deedbook::sim::Cluster;
+use std::time::Duration;
+
+/// Why `observer` avoids `c`, and in how many whole seconds, rounded up, it would probe it.
+fn verdict(cluster: &Cluster, observer: &str) -> Option<(HookFault, Option<u64>)> {
+    let observer = broker(observer);
+    let now = cluster.clock_of(&observer).unwrap();
+    let avoided = cluster.protocol(&observer).unwrap().avoided(now);
+    let seconds = |wait: Duration| wait.as_secs_f64().ceil() as u64;
+    avoided
+        .get(&broker("c"))
+        .map(|of| (of.fault, of.probe_in.map(seconds)))
+}
+
+/// Transfers some of `parts` bundles to `c`, whose held hook fails.
+fn fail(
+    cluster: &mut Cluster,
+    hooks: &Hooks,
+    indexes: impl IntoIterator<Item = usize>,
+    parts: u32,
+) {
+    for index in indexes {
+        ask(cluster, "a", &bundle(index, parts), transfer("c"));
+    }
+    cluster.advance(Duration::from_millis(100)).unwrap();
+    drop(hooks.held());
+    cluster.advance(Duration::from_millis(100)).unwrap();
+}
+
+fn held(cluster: &Cluster) -> [usize; 3] {
+    let held = |name| {
+        cluster
+            .protocol(&broker(name))
+            .map_or(0, |of| of.held().count())
+    };
+    ["a", "b", "c"].map(held)
+}
+
+fn drain_a(cluster: &mut Cluster) {
+    let (broker, expected) = (broker("a"), None);
+    cluster.ask(&broker.clone(), Request::Drain { broker, expected });
+}
+
+#[test]
+fn three_failures_in_a_row_make_all_avoid_a_broker_until_a_probe_succeeds() {
+    let kinds = [
+        ("c prepare", HookFault::PrepareFails),
+        ("c acquire", HookFault::AcquireFails),
+    ];
+    for (hook, fault) in kinds {
+        let (mut cluster, hooks) = Hooks::cluster(&["a"; 8]);
+        hooks.hold(hook);
+        fail(&mut cluster, &hooks, 0..2, 8);
+        assert_eq!(verdict(&cluster, "a"), None);
+        fail(&mut cluster, &hooks, 2..4, 8);
+        assert_eq!(verdict(&cluster, "a"), Some((fault, Some(10))));
+        assert_eq!(verdict(&cluster, "b"), Some((fault, Some(10))));
+        for (index, wait) in [(4, 20), (5, 40)] {
+            fail(&mut cluster, &hooks, [index], 8);
+            assert_eq!(verdict(&cluster, "b"), Some((fault, Some(wait))));
+        }
+        hooks.hold("nothing");
+        change(&mut cluster, "b", &bundle(7, 8), transfer("c"));
+        assert_eq!(verdict(&cluster, "b"), None);
+    }
+}
+
+#[test]
+fn a_restart_clears_the_record() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"; 3]);
+    hooks.hold("c prepare");
+    fail(&mut cluster, &hooks, 0..3, 3);
+    assert!(verdict(&cluster, "a").is_some());
+    cluster.restart(&broker("c"));
+    cluster.advance(seconds(15)).unwrap();
+    assert_eq!(verdict(&cluster, "a"), None);
+}
+
+#[test]
+fn a_drain_passes_an_avoided_broker_by() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"; 20]);
+    hooks.hold("c prepare");
+    fail(&mut cluster, &hooks, 0..3, 20);
+    hooks.calls();
+    drain_a(&mut cluster);
+    cluster.advance(seconds(2)).unwrap();
+    assert_eq!(held(&cluster), [0, 20, 0]);
+    assert!(!hooks.calls().contains(&"c prepare".to_owned()));
+}
+
+/// The takeover comes after the first wait of 10 s, so one of its bundles may be the probe.
+#[test]
+fn a_takeover_sends_at_most_a_probe_to_an_avoided_broker() {
+    let (mut cluster, hooks) = Hooks::cluster(&["b"; 20]);
+    hooks.hold("c acquire");
+    fail(&mut cluster, &hooks, 0..3, 20);
+    hooks.calls();
+    cluster.crash(&broker("b"));
+    cluster.advance(seconds(14)).unwrap();
+    let tries = hooks.calls().iter().filter(|of| *of == "c acquire").count();
+    assert!(tries <= 1 && held(&cluster)[0] >= 16, "{tries}");
+}
+
+#[test]
+fn an_avoided_broker_is_better_than_none() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"; 4]);
+    cluster.close(&broker("b"), seconds(10));
+    hooks.hold("c prepare");
+    fail(&mut cluster, &hooks, 0..3, 4);
+    change(&mut cluster, "a", &bundle(3, 4), Action::Unload);
+    hooks.hold("nothing");
+    drain_a(&mut cluster);
+    cluster.advance(seconds(2)).unwrap();
+    assert_eq!(held(&cluster), [0, 0, 3]);
+}
+
+/// With one bundle, no other offer shows how long a prepare should take.
+#[test]
+fn a_drain_redirects_offers_that_make_no_progress() {
+    for parts in [1, 20] {
+        let (mut cluster, hooks) = Hooks::cluster(&vec!["a"; parts]);
+        hooks.hold("c prepare");
+        ask(&mut cluster, "a", &bundle(0, parts as u32), transfer("c"));
+        cluster.advance(seconds(1)).unwrap();
+        drain_a(&mut cluster);
+        cluster.advance(seconds(55)).unwrap();
+        assert!(held(&cluster)[0] > 0);
+        cluster.advance(seconds(15)).unwrap();
+        assert_eq!(held(&cluster), [0, parts, 0]);
+    }
+}
+
+/// Where all prepares take five minutes, the drain risks one of them to find that out.
+#[test]
+fn a_drain_leaves_slow_prepares_alone() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"; 6]);
+    hooks.hold("prepare");
+    drain_a(&mut cluster);
+    cluster.advance(seconds(300)).unwrap();
+    assert_eq!(hooks.origins().len(), 7);
+    assert_eq!(verdict(&cluster, "a"), None);
+    hooks.finish();
+    cluster.advance(seconds(1)).unwrap();
+    assert_eq!(held(&cluster)[0], 0);
+}
+
+#[test]
+fn a_broker_whose_acquire_hangs_is_avoided_before_its_hooks_time_out() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"; 3]);
+    hooks.hold("c acquire");
+    for index in 0..3 {
+        ask(&mut cluster, "a", &bundle(index, 3), transfer("c"));
+    }
+    cluster.advance(seconds(20)).unwrap();
+    assert_eq!(
+        verdict(&cluster, "b"),
+        Some((HookFault::AcquireHangs, None))
+    );
+    cluster.advance(seconds(200)).unwrap();
+    assert_eq!(
+        verdict(&cluster, "b"),
+        Some((HookFault::AcquireHangs, Some(0)))
+    );
+}
+
+#[test]
+fn drains_and_transfers_share_the_limit_of_the_cluster() {
+    let mut config = config();
+    config.cluster_prepares_max = 3;
+    let builder = Cluster::builder(1).rules(2).config(config);
+    let (mut cluster, hooks) = Hooks::cluster_with(builder, &["a", "a", "b"].repeat(4));
+    hooks.hold("prepare");
+    let mut transfer = |index| ask(&mut cluster, "b", &bundle(index, 12), transfer("c"));
+    let tickets = [2, 5, 8, 11].map(&mut transfer);
+    drain_a(&mut cluster);
+    for _ in 0..4 {
+        cluster.advance(seconds(1)).unwrap();
+        let running = hooks.held();
+        assert_eq!(running.len(), 3);
+        running.into_iter().for_each(|hook| hook.done());
+    }
+    for ticket in tickets {
+        assert!(matches!(wait(&mut cluster, ticket), Answer::Done { .. }));
+    }
+    cluster.advance(seconds(1)).unwrap();
+    assert_eq!(held(&cluster)[0], 0);
+}
