@@ -99,7 +99,9 @@ pub use channel::{
 #[doc(inline)]
 pub use channel::{Subscription, Update};
 #[doc(inline)]
-pub use ids::{BrokerId, BundleId, Cuts, Fence, KeyRange, Namespace, Position, Topic};
+pub use ids::{
+    BrokerId, BundleId, Cuts, Fence, KeyRange, Namespace, Partitions, Position, RangeFences, Topic,
+};
 #[doc(inline)]
 pub use pending::Pending;
 #[doc(inline)]

@@ -1,39 +1,102 @@
-//! Logs on etcd: `etcd://host:port,host:port/prefix/`, if the command has the feature `etcd`.
+//! Logs on a server, by the scheme of their address.
 //!
-//! User and certificates come from the variables of `etcdctl`, so that no password appears among
-//! the arguments: `ETCDCTL_USER` (`name` or `name:password`), `ETCDCTL_PASSWORD`, `ETCDCTL_CACERT`,
-//! `ETCDCTL_CERT` and `ETCDCTL_KEY`.
+//! - `postgres://user@host/database?schema=name`; the password is in the URL or in `PGPASSWORD`.
+//! - `etcd://host:port,host:port/prefix/`, if the command has the feature `etcd`. User and
+//!   certificates come from the variables of `etcdctl`: `ETCDCTL_USER` (`name` or `name:password`),
+//!   `ETCDCTL_PASSWORD`, `ETCDCTL_CACERT`, `ETCDCTL_CERT` and `ETCDCTL_KEY`.
+
+mod postgres;
+
+pub(crate) use postgres::schema_sql;
 
 use crate::Error;
 use deedbook::channel::Cluster;
 use deedbook::ids::Position;
 use deedbook::log::{EventLog, MemberLog};
+use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long to wait for a log on etcd.
+/// How long to wait for a log on a server.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Whether a path is an address of etcd.
+enum Engine {
+    Etcd,
+    Postgres,
+}
+
+impl Engine {
+    fn of(address: &Path) -> Result<Self, Error> {
+        match address.to_str().and_then(scheme).unwrap_or_default() {
+            "etcd" | "etcds" => Ok(Self::Etcd),
+            "postgres" | "postgresql" => Ok(Self::Postgres),
+            other => Err(Error::UnknownScheme {
+                scheme: other.to_owned(),
+            }),
+        }
+    }
+}
+
+fn scheme(text: &str) -> Option<&str> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "+-.:".contains(c);
+    let (scheme, _) = text.split_once("://")?;
+    let is_scheme = scheme.starts_with(char::is_alphabetic) && scheme.chars().all(is_allowed);
+    is_scheme.then_some(scheme)
+}
+
+/// Whether a path is an address, of a known engine or not, and so never a directory.
 pub(crate) fn is_address(path: &Path) -> bool {
-    let is_meant = |text: &str| text.starts_with("etcd://") || text.starts_with("etcds://");
-    path.to_str().is_some_and(is_meant)
+    path.to_str().and_then(scheme).is_some()
 }
 
-/// The log at an address; none if the path is a folder.
+/// Fails if a path that must be a directory is an address.
+pub(crate) fn require_directory(path: &Path) -> Result<(), Error> {
+    if !is_address(path) {
+        return Ok(());
+    }
+    Engine::of(path)?;
+    let address = path.to_owned();
+    Err(Error::OnlyFiles { address })
+}
+
+/// Takes the password out of an argument that is a PostgreSQL URL, so that no output can show it.
+pub(crate) fn without_password(argument: OsString) -> Result<OsString, Error> {
+    let Some(text) = argument.to_str() else {
+        return Ok(argument);
+    };
+    let flag = text.find('=').filter(|_| text.starts_with("--"));
+    let (flag, value) = text.split_at(flag.map_or(0, |at| at + 1));
+    match Engine::of(Path::new(value)) {
+        Ok(Engine::Postgres) => Ok(format!("{flag}{}", postgres::redact(value)?).into()),
+        _ => Ok(argument),
+    }
+}
+
+/// The log at an address; none if the path is a directory.
 pub(crate) fn open(place: &Path) -> Result<Option<Arc<dyn EventLog>>, Error> {
-    is_address(place).then(|| etcd::open(place)).transpose()
+    let open = || match Engine::of(place)? {
+        Engine::Etcd => etcd::open(place),
+        Engine::Postgres => postgres::open(place),
+    };
+    is_address(place).then(open).transpose()
 }
 
-/// The cluster at an address; none if the path is a folder.
+/// The cluster at an address; none if the path is a directory.
 pub(crate) fn join(place: &Path) -> Result<Option<Cluster>, Error> {
-    is_address(place).then(|| etcd::join(place)).transpose()
+    let join = || match Engine::of(place)? {
+        Engine::Etcd => etcd::join(place),
+        Engine::Postgres => postgres::join(place),
+    };
+    is_address(place).then(join).transpose()
 }
 
 /// Creates a log at an address, for this process alone, with positions above `after`.
 pub(crate) fn create(address: &Path, after: Position) -> Result<Arc<dyn MemberLog>, Error> {
-    etcd::create(address, after)
+    match Engine::of(address)? {
+        Engine::Etcd => etcd::create(address, after),
+        Engine::Postgres => postgres::create(address, after),
+    }
 }
 
 #[cfg(not(feature = "etcd"))]

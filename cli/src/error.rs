@@ -308,8 +308,17 @@ pub enum Error {
         /// The address.
         address: PathBuf,
     },
+    /// No engine handles addresses of this kind.
+    #[error("unknown scheme {scheme}://; name a directory, postgres://, etcd:// or etcds://")]
+    UnknownScheme {
+        /// The scheme.
+        scheme: String,
+    },
+    /// PostgreSQL cannot be reached, or has no log there.
+    #[error(transparent)]
+    Postgres(#[from] deedbook_postgres::Error),
     /// The address for a new log has one already.
-    #[error("there is already a log at {}; name another prefix", address.display())]
+    #[error("there is already a log at {}; name another prefix or schema", address.display())]
     AddressInUse {
         /// The address.
         address: PathBuf,
@@ -317,7 +326,7 @@ pub enum Error {
     /// A command that changes a cluster was given a folder.
     #[error(
         "{} is a folder, which is for looking only: its brokers are in one process, which has it for itself; \
-         name a cluster on etcd",
+         name a cluster on PostgreSQL or etcd",
         address.display()
     )]
     OnlyLook {

@@ -17,6 +17,7 @@ pub(crate) struct NewFolder {
 impl NewFolder {
     /// Begins the folder `target`, which may exist if it is empty.
     pub(crate) fn create(target: &Path) -> Result<Self, Error> {
+        crate::engine::require_directory(target)?;
         let is_free = match fs::read_dir(target) {
             Ok(mut entries) => entries.next().is_none(),
             Err(error) => error.kind() == ErrorKind::NotFound,

@@ -84,7 +84,11 @@ pub fn run<A: Into<OsString> + Clone>(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Status {
-    let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
+    let args = args.into_iter().map(Into::into);
+    let args: Vec<_> = match args.map(engine::without_password).collect() {
+        Ok(args) => args,
+        Err(error) => return report(&error, err),
+    };
     let arguments = match Arguments::try_parse_from(&args) {
         Ok(arguments) => arguments,
         Err(error) => return answer(&error, &args, out, err),
@@ -99,14 +103,16 @@ pub fn run<A: Into<OsString> + Clone>(
         Ok(status) => status,
         // The reader closed the output early, as `head` does.
         Err(Error::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => Status::Good,
-        Err(error) => {
-            // If standard error is closed, the exit status still tells.
-            let _ = writeln!(err, "error: {}", one_line(&error.to_string()));
-            match error {
-                Error::Interrupted => Status::Interrupted,
-                _ => Status::Unusable,
-            }
-        }
+        Err(error) => report(&error, err),
+    }
+}
+
+fn report(error: &Error, err: &mut dyn Write) -> Status {
+    // If standard error is closed, the exit status still tells.
+    let _ = writeln!(err, "error: {}", one_line(&error.to_string()));
+    match error {
+        Error::Interrupted => Status::Interrupted,
+        _ => Status::Unusable,
     }
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 
 /// Checks that a new log can be written into a folder, which is empty or missing.
 pub(crate) fn check_folder(folder: &Path) -> Result<(), Error> {
+    crate::engine::require_directory(folder)?;
     let used = fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some());
     if used {
         return Err(Error::FolderInUse {

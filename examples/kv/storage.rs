@@ -1,8 +1,10 @@
-//! What all nodes share, as a disk array or an object store would be: it knows no brokers, only
-//! fences. A new owner opens its keys with the fence it was given; from then on a write with
-//! a lower one is refused.
+//! The storage that all nodes share. It knows no brokers, only fences: a new owner claims its keys
+//! before it reads them, and from then on only its writes are accepted.
+//!
+//! One lock covers the fences and the values, so the check and the write are atomic. A database
+//! needs more for that than a `SELECT` before the `UPDATE`: see docs/fencing.md.
 
-use deedbook::ids::{Fence, KeyRange};
+use deedbook::{Fence, KeyRange, RangeFences};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -13,16 +15,16 @@ pub(crate) enum Fences {
     Ignored,
 }
 
-/// The write came with a lower fence than its key was opened with.
+/// Another fence has claimed the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fenced;
 
 /// A storage as nodes know it, wherever it is.
 pub(crate) trait Shared: Send + Sync {
-    /// Opens the keys of a range, and gives what they hold.
+    /// Claims the keys of a range, and returns their values.
     fn open(&self, range: KeyRange, fence: Fence) -> BTreeMap<u32, u64>;
 
-    /// Writes a key, unless it was opened with a higher fence.
+    /// Writes a key, unless another fence has claimed it.
     fn write(&self, key: u32, value: u64, fence: Fence) -> Result<(), Fenced>;
 }
 
@@ -36,7 +38,7 @@ pub(crate) struct Storage {
 #[derive(Debug, Default)]
 struct Inner {
     values: BTreeMap<u32, u64>,
-    opened: Vec<(KeyRange, Fence)>,
+    claims: RangeFences,
     stale_writes: u64,
     lost_counts: u64,
 }
@@ -58,24 +60,15 @@ impl Storage {
 impl Shared for Storage {
     fn open(&self, range: KeyRange, fence: Fence) -> BTreeMap<u32, u64> {
         let mut inner = self.inner.lock();
-        let covered = |of: KeyRange| {
-            range.contains(of.lower()) && range.width() >= of.width() && range.upper() >= of.upper()
-        };
-        inner
-            .opened
-            .retain(|(of, with)| !covered(*of) || *with > fence);
-        inner.opened.push((range, fence));
-        let values = inner.values.range(range.lower()..);
-        let inside = values.take_while(|(key, _)| range.contains(**key));
+        // A stale owner may still read, but none of its writes will pass the check.
+        let _ = inner.claims.claim(range, fence);
+        let inside = inner.values.range(range.lower()..=range.last());
         inside.map(|(key, value)| (*key, *value)).collect()
     }
 
     fn write(&self, key: u32, value: u64, fence: Fence) -> Result<(), Fenced> {
         let mut inner = self.inner.lock();
-        let opened = inner.opened.iter().filter(|(range, _)| range.contains(key));
-        let is_stale = opened
-            .max_by_key(|(_, with)| *with)
-            .is_some_and(|(_, with)| *with > fence);
+        let is_stale = inner.claims.check(key, fence).is_err();
         if is_stale && self.fences == Fences::Checked {
             return Err(Fenced);
         }

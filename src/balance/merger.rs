@@ -192,7 +192,7 @@ impl Merger {
         }
         if table.facts().rules_version >= OFFERS_SINCE {
             for namespace in table.facts().namespaces.keys() {
-                if !constraints.excluded_namespaces.contains(namespace) {
+                if !constraints.excluded_namespaces.contains(namespace) && !namespace.is_fixed() {
                     self.plan(now, protocol, namespace, &mut reports);
                 }
             }

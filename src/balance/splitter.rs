@@ -118,6 +118,7 @@ impl Splitter {
         for (broker, reported) in &mut load.brokers {
             let bundles = &mut reported.bundles;
             bundles.retain(|bundle, _| owned(table, broker, bundle).is_some());
+            bundles.retain(|bundle, _| !bundle.namespace().is_fixed());
         }
         let splitting = table.in_flight();
         let splitting = splitting.filter(|(_, row)| matches!(row.record, Record::Splitting { .. }));

@@ -109,6 +109,7 @@ mod load_reports;
 mod loads;
 mod metrics;
 mod outages;
+mod partitions;
 mod progress;
 mod queue;
 mod registry_calls;

@@ -41,10 +41,20 @@ impl KeyRange {
         self.lower
     }
 
-    /// The first key behind the range, or `0xffffffff`, which is inside.
+    /// The first key after the range, or `0xffffffff`, which is inside. See [`last`](Self::last).
     #[must_use]
     pub const fn upper(self) -> u32 {
         self.upper
+    }
+
+    /// The last key of the range. Use it for inclusive queries, such as SQL's `BETWEEN`.
+    #[must_use]
+    pub const fn last(self) -> u32 {
+        if self.upper == u32::MAX {
+            u32::MAX
+        } else {
+            self.upper - 1
+        }
     }
 
     /// Whether the key belongs to the range.

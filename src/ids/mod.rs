@@ -13,6 +13,8 @@ mod key_range;
 mod map;
 mod name;
 mod number;
+mod partitions;
+mod range_fences;
 mod shards;
 mod topic;
 
@@ -25,5 +27,8 @@ pub use key_range::KeyRange;
 pub(crate) use map::{IdMap, SharedIdMap, first_repeated, id_hash, place_of, scattered_hash};
 pub use name::{BrokerId, NAME_BYTES_MAX, Namespace};
 pub use number::{EntryId, Epoch, Fence, LogId, Position, SessionToken};
+pub(crate) use partitions::PARTITIONS_MAX;
+pub use partitions::Partitions;
+pub use range_fences::{FenceRejected, RangeFences};
 pub(crate) use shards::Shards;
 pub use topic::{Topic, key_of};

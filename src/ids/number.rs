@@ -78,8 +78,16 @@ number! {
 number! {
     /// The fencing token of an owner: the position of the entry that chose it.
     ///
-    /// Pass it to the storage with every write. The storage remembers the highest fence for each
-    /// key and refuses lower ones.
+    /// The fences of a key's successive owners increase, also across splits and merges. Storage is
+    /// safe from stale owners if it follows the whole rule:
+    ///
+    /// 1. An owner *claims* the key range of its bundle with the fence, before it reads anything.
+    ///    The claim fails if a higher fence has claimed any of these keys.
+    /// 2. Each write is checked against the newest claim of its key, *atomically* with the write.
+    /// 3. The children of a split and a merged bundle have new fences, and claim like any owner.
+    ///
+    /// Remembering the highest fence that wrote each key, or one fence for each bundle, is not
+    /// enough. [`RangeFences`](super::RangeFences) implements the rule; see `docs/fencing.md`.
     Fence, "fence"
 }
 

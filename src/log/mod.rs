@@ -11,6 +11,8 @@ mod member;
 mod memory;
 mod read_ahead;
 mod replayed;
+#[doc(hidden)]
+pub mod sealed;
 mod stored;
 mod wakers;
 

@@ -185,6 +185,20 @@ pub enum Refused {
         /// The second.
         right: BundleId,
     },
+    /// Fixed [partitions](crate::Partitions) cannot be split or merged.
+    #[error("{namespace} holds fixed partitions, which cannot be split or merged")]
+    FixedPartitions {
+        /// Their namespace.
+        namespace: Namespace,
+    },
+    /// The namespace exists with another number of [partitions](crate::Partitions).
+    #[error("{namespace} already exists with {found} partitions")]
+    PartitionCount {
+        /// Their namespace.
+        namespace: Namespace,
+        /// How many it has.
+        found: usize,
+    },
     /// The log follows older rules than the command needs.
     #[error("this needs version {needed} of the rules, which not all brokers know yet")]
     OlderRules {

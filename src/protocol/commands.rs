@@ -158,6 +158,7 @@ impl<'a> Commands<'a> {
 
     /// Offers two neighbours to their owner.
     fn merge(&mut self, merge: &Merge) -> Result<OperationId, Refused> {
+        check_resizable(&merge.bundle)?;
         if !self.view.has_offers() {
             return Err(Refused::OlderRules {
                 needed: OFFERS_SINCE,
@@ -284,6 +285,7 @@ impl<'a> Commands<'a> {
                 },
             ) => Ok(Plan::Follow(Goal::Unloaded)),
             (Action::Split { cuts }, Record::Owned { owner }) => {
+                check_resizable(bundle)?;
                 if !cuts.divide(bundle.range()) {
                     return Err(Refused::NotAPartition {
                         bundle: bundle.clone(),
@@ -365,4 +367,12 @@ impl<'a> Commands<'a> {
         let action = Action::Assign { destination: None };
         self.change_bundle(bundle, None, action).map(|_| ())
     }
+}
+
+fn check_resizable(bundle: &BundleId) -> Result<(), Refused> {
+    let namespace = bundle.namespace().clone();
+    if namespace.is_fixed() {
+        return Err(Refused::FixedPartitions { namespace });
+    }
+    Ok(())
 }

@@ -4,8 +4,10 @@ use super::error::Error;
 use super::fold::{Hints, Table};
 use crate::clock::Tick;
 use crate::ids::Position;
-use crate::log::{EventLog, Member, Payload, ReadAhead, ReadError, Replayed, Tail, TailItem};
-use crate::snapshot::Snapshot;
+use crate::log::{
+    EventLog, Member, Payload, ReadAhead, ReadError, Replayed, SnapshotSink, Tail, TailItem,
+};
+use crate::snapshot::{self, BLOCK_BYTES, Snapshot, Writer};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -37,6 +39,22 @@ impl Table {
             Some(error) => Err(error.into()),
             None => table?.with_offers(rows.into_offers()),
         }
+    }
+
+    /// Writes and commits the table as a snapshot in one go. `horizon` must be that of the sink,
+    /// and may lie beyond the table.
+    #[doc(hidden)]
+    pub fn save(
+        &self,
+        sink: Box<dyn SnapshotSink>,
+        horizon: Position,
+    ) -> Result<(), snapshot::Error> {
+        let mut writer = Writer::begin(sink, horizon, self.facts(), BLOCK_BYTES)?;
+        for (bundle, row) in self.rows() {
+            writer.write_row(bundle, row)?;
+        }
+        writer.write_offers(self.offers())?;
+        Ok(writer.seal()?.commit()?)
     }
 }
 

@@ -16,9 +16,7 @@
 //! | `load/<broker>/<index>` | a part of a report | on a lease |
 
 use deedbook::ids::{BrokerId, EntryId, Epoch, LogId, Position, SessionToken};
-use deedbook::log::{Payload, ReadError, codec};
 use etcd_client::{Compare, CompareOp, KeyValue};
-use std::path::Path;
 
 /// The version of the layout above.
 pub(crate) const LAYOUT_VERSION: u32 = 1;
@@ -173,26 +171,4 @@ pub(crate) fn whole(number: u64) -> i64 {
 /// log with that of the etcd cluster.
 pub(crate) fn identify(id: u128, cluster: u64) -> LogId {
     LogId::new(id ^ u128::from(cluster))
-}
-
-/// Encodes a payload, with its checksum in front. The servers do not check what they keep on disk.
-pub(crate) fn seal(payload: &Payload) -> Result<Vec<u8>, codec::Error> {
-    let payload = codec::encode(payload)?;
-    let mut sealed = crc32fast::hash(&payload).to_le_bytes().to_vec();
-    sealed.extend(payload);
-    Ok(sealed)
-}
-
-pub(crate) fn unseal(at: &Path, position: Position, sealed: &[u8]) -> Result<Payload, ReadError> {
-    let sound = sealed.split_first_chunk().and_then(|(sum, payload)| {
-        (crc32fast::hash(payload) == u32::from_le_bytes(*sum)).then_some(payload)
-    });
-    let Some(payload) = sound else {
-        return Err(ReadError::Damaged {
-            path: at.to_owned(),
-            offset: position.get(),
-            found: "a record whose checksum does not match",
-        });
-    };
-    codec::decode(payload).map_err(|source| ReadError::Codec { position, source })
 }

@@ -2,7 +2,7 @@
 //! position.
 
 use crate::fault::Fault;
-use crate::keys::{Keys, position_in, seal};
+use crate::keys::{Keys, position_in};
 use crate::link::{Link, kv};
 use crate::options::SESSION_TTL_MIN;
 use crate::place::Place;
@@ -11,6 +11,7 @@ use crate::snapshot::{Pointer, Publication, Sink, Source};
 use crate::tail::EtcdTail;
 use deedbook::clock::BootClock;
 use deedbook::ids::{Epoch, LogId, Position};
+use deedbook::log::sealed::seal;
 use deedbook::log::{
     Append, AppendError, AppendRefused, AppendResult, Appended, ENTRY_BYTES_MAX, EventLog, Guard,
     Limits, Payload, ReadError, SnapshotError, SnapshotSink, SnapshotSource, Tail, TrimError,

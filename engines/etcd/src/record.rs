@@ -1,9 +1,10 @@
 //! Writes a record of the log exactly once, if its conditions hold.
 
 use crate::fault::Fault;
-use crate::keys::{Keys, seal};
+use crate::keys::Keys;
 use crate::link::Link;
 use deedbook::ids::Position;
+use deedbook::log::sealed::seal;
 use deedbook::log::{Member, Payload};
 use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp, TxnOpResponse};
 

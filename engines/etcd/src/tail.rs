@@ -5,10 +5,10 @@
 //! records behind the last one that it has.
 
 use crate::fault::Fault;
-use crate::keys::unseal;
 use crate::place::{End, Place};
 use deedbook::clock::{Clock, Tick};
 use deedbook::ids::Position;
+use deedbook::log::sealed::unseal;
 use deedbook::log::{ReadError, Tail, TailItem};
 use etcd_client::{KeyValue, WatchFilterType, WatchOptions, WatchResponse, WatchStream};
 use std::sync::Arc;

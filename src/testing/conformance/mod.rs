@@ -6,6 +6,8 @@
 //! makes a test of each. The functions need nothing beyond the traits and what the engine says in
 //! its [`Limits`](crate::log::Limits).
 //!
+//! To test that the storage of your own data fences stale owners, use [`check_storage`].
+//!
 //! # Examples
 //!
 //! ```
@@ -34,6 +36,8 @@ mod entries;
 mod log;
 mod promise;
 mod registry;
+mod shared;
+mod storage;
 mod subject;
 
 pub use entries::{AtLimit, at_limits, broker, entry, entry_of};
@@ -50,6 +54,10 @@ pub use registry::{
     members_that_drain_or_leave_are_listed_so, there_is_one_leader_at_a_time,
     tokens_grow_and_a_new_session_ends_the_earlier_one,
 };
+pub use shared::{
+    an_outage_longer_than_a_session_loses_nothing, writers_on_separate_connections_share_one_order,
+};
+pub use storage::{FencedStorage, check_storage};
 pub use subject::Subject;
 
 #[doc(hidden)]
@@ -146,6 +154,16 @@ macro_rules! conformance_tests {
         #[test]
         fn members_stand_in_the_log() {
             promises::members_stand_in_the_log(&$subject());
+        }
+
+        #[test]
+        fn writers_on_separate_connections_share_one_order() {
+            promises::writers_on_separate_connections_share_one_order(&$subject());
+        }
+
+        #[test]
+        fn an_outage_longer_than_a_session_loses_nothing() {
+            promises::an_outage_longer_than_a_session_loses_nothing(&$subject());
         }
     };
 }

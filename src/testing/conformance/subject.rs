@@ -9,6 +9,7 @@ use crate::log::{
 use crate::registry::Registry;
 use crate::state::Entry;
 use std::fmt;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,9 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 pub struct Subject {
     pub(super) log: Arc<dyn EventLog>,
     pub(super) registry: Arc<dyn Registry>,
-    pub(super) pass: Box<dyn Fn(Duration)>,
+    pub(super) pass: Rc<dyn Fn(Duration)>,
+    pub(super) connect: Box<dyn Fn() -> Arc<dyn EventLog>>,
+    pub(super) outage: Rc<dyn Fn(Duration)>,
 }
 
 impl fmt::Debug for Subject {
@@ -38,27 +41,32 @@ impl Subject {
         registry: Arc<dyn Registry>,
         pass: impl Fn(Duration) + 'static,
     ) -> Self {
-        let pass = Box::new(pass);
+        let (pass, shared) = (Rc::new(pass), Arc::clone(&log));
         Self {
             log,
             registry,
+            outage: pass.clone(),
             pass,
+            connect: Box::new(move || Arc::clone(&shared)),
         }
     }
 
-    /// Appends an entry, and tries again until the outcome is known.
+    /// How to open another connection to the same log. Default: all writers share the first one.
+    #[must_use]
+    pub fn with_connections(mut self, connect: impl Fn() -> Arc<dyn EventLog> + 'static) -> Self {
+        self.connect = Box::new(connect);
+        self
+    }
+
+    /// How to stop the server for this long, and start it again. Default: only the time passes.
+    #[must_use]
+    pub fn with_outages(mut self, outage: impl Fn(Duration) + 'static) -> Self {
+        self.outage = Rc::new(outage);
+        self
+    }
+
     pub(super) fn append(&self, entry: &Arc<Entry>, guard: Guard) -> Result<Appended, AppendError> {
-        loop {
-            let entry = Arc::clone(entry);
-            let answer = self.log.append(Append { entry, guard }).wait_for(PATIENCE);
-            let Some(answer) = answer else {
-                broken("an append is answered")
-            };
-            match answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer))) {
-                Err(AppendError::Unknown(_)) => {}
-                known => return known,
-            }
-        }
+        append_to(&*self.log, entry, guard)
     }
 
     pub(super) fn must_append(&self, session: u64, counter: u64) -> Position {
@@ -101,5 +109,23 @@ impl Subject {
             Payload::Member(_) => None,
         });
         entries.collect()
+    }
+}
+
+/// Appends an entry, and retries until the outcome is known.
+pub(super) fn append_to(
+    log: &dyn EventLog,
+    entry: &Arc<Entry>,
+    guard: Guard,
+) -> Result<Appended, AppendError> {
+    loop {
+        let entry = Arc::clone(entry);
+        let Some(answer) = log.append(Append { entry, guard }).wait_for(PATIENCE) else {
+            broken("an append is answered")
+        };
+        match answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer))) {
+            Err(AppendError::Unknown(_)) => {}
+            known => return known,
+        }
     }
 }

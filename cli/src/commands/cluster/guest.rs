@@ -80,8 +80,8 @@ fn explain(error: registry::Error) -> Error {
     }
     Error::NoCluster {
         reason: error.to_string(),
-        advice: "a command needs a user who may also write below the prefix, in ETCDCTL_USER and \
-                 ETCDCTL_PASSWORD",
+        advice: "a command needs a user who may also write: to the schema on PostgreSQL, or below \
+                 the prefix on etcd, in ETCDCTL_USER and ETCDCTL_PASSWORD",
     }
 }
 

@@ -41,8 +41,8 @@ use std::path::{Path, PathBuf};
 /// from there.
 #[derive(Debug, Args)]
 pub(crate) struct Cluster {
-    /// Address of the cluster, such as etcd://10.0.0.1:2379/brokers/, or for looking only the
-    /// folder of a log in files
+    /// Address of the cluster, such as postgres://app@db/shop or etcd://10.0.0.1:2379/brokers/;
+    /// or, read-only, the directory of a log in files
     address: PathBuf,
     #[command(subcommand)]
     command: Option<ClusterCommand>,

@@ -1,7 +1,6 @@
-//! `deedbook log copy`: copies ownership into a new log, from files or etcd to files or etcd.
+//! `deedbook log copy`: copies ownership into a new log, between files, PostgreSQL and etcd.
 
 use super::replay::{Replay, replay_all};
-use super::write_table;
 use crate::engine::{self, is_address};
 use crate::folder::NewFolder;
 use crate::printer::Printer;
@@ -19,16 +18,16 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Create a new log with the current ownership of another one, in files or on etcd; exit status 1
-/// if ownership differs in the end
+/// Create a new log with the current ownership of another one, in files, PostgreSQL or etcd;
+/// exit status 1 if ownership differs in the end
 ///
 /// No broker may write to either log meanwhile. History is not copied: the new log begins with a
 /// snapshot and continues above all positions of the old one.
 #[derive(Debug, Args)]
 pub(super) struct Copy {
-    /// Folder with the log, or its address on etcd
+    /// Directory with the log, or its postgres:// or etcd:// address
     source: PathBuf,
-    /// Folder for the new log, empty or new, or an address on etcd without a log
+    /// Empty or new directory for the new log, or an address without a log
     destination: PathBuf,
     /// Continue above this position as well: after a backup, the last position used since
     #[arg(long, value_name = "POSITION")]
@@ -95,11 +94,11 @@ fn create_files(destination: &Path, next: Position, table: &Table) -> Result<(),
     let new = NewFolder::create(destination)?;
     let log = LogId::random();
     let sink = repair::create_log(new.storage()?, log, next, table.facts().epoch)?;
-    write_table(sink, next, table)?;
+    table.save(sink, next)?;
     new.give_name()
 }
 
-/// Creates a log on etcd. The command is its leader until the first snapshot is published.
+/// Creates a log on a server. The command is its leader until the first snapshot is published.
 fn create_shared(destination: &Path, next: Position, table: &Table) -> Result<(), Error> {
     let log = engine::create(destination, next.previous())?;
     let write = |member| {
@@ -110,7 +109,7 @@ fn create_shared(destination: &Path, next: Position, table: &Table) -> Result<()
     let broker = "deedbook-log-copy:0".parse().map_err(Error::Name)?;
     let session = SessionToken::at(write(Member::Joined { broker })?);
     let epoch = Epoch::at(write(Member::Elected { session })?);
-    write_table(log.put_snapshot(next, epoch)?, next, table)?;
+    table.save(log.put_snapshot(next, epoch)?, next)?;
     // Readers of earlier positions then get the snapshot.
     let trimmed = log.trim(next);
     trimmed.map_err(|source| compactor::Error::Trim {

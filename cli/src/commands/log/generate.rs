@@ -105,6 +105,7 @@ impl Generate {
     }
 
     fn check_folder(&self) -> Result<(), Error> {
+        crate::engine::require_directory(&self.dir)?;
         let is_used = fs::read_dir(&self.dir).is_ok_and(|mut inside| inside.next().is_some());
         if is_used {
             let path = self.dir.clone();

@@ -10,21 +10,20 @@ mod generate;
 mod history;
 mod repair;
 mod replay;
+mod schema;
 mod stat;
 mod verify;
 
-use crate::engine::{self, is_address};
+use crate::engine;
 use crate::interrupt;
 use crate::printer::Printer;
 use crate::text::one_line;
 use crate::{Error, Status};
 use clap::{Args, Subcommand};
 use deedbook::ids::Position;
+use deedbook::log::EventLog;
 use deedbook::log::file::{Cut, FileLog, FileLogBuilder, ReadOnlyFileLog, inspect};
-use deedbook::log::{EventLog, SnapshotSink};
-use deedbook::snapshot::{BLOCK_BYTES, Writer};
 use deedbook::storage::FsStorage;
-use deedbook::table::Table;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,12 +49,13 @@ enum LogCommand {
     Restore(backup::Restore),
     Repair(repair::Repair),
     Generate(generate::Generate),
+    Schema(schema::Schema),
 }
 
 /// The log.
 #[derive(Debug, Args)]
 struct Folder {
-    /// Folder with the log, or its address on etcd
+    /// Directory with the log, or its postgres:// or etcd:// address
     dir: PathBuf,
 }
 
@@ -86,6 +86,7 @@ impl Log {
             LogCommand::Verify(command) => command.run(printer),
             LogCommand::Compact(command) => command.run(printer, err),
             LogCommand::Generate(command) => command.run(printer, err),
+            LogCommand::Schema(command) => command.run(printer),
             LogCommand::Copy(command) => command.run(printer),
             LogCommand::Backup(command) => command.run(printer),
             LogCommand::Restore(command) => command.run(printer),
@@ -100,14 +101,11 @@ impl Folder {
     }
 
     fn storage(&self) -> Result<Arc<FsStorage>, Error> {
-        if is_address(&self.dir) {
-            let address = self.dir.clone();
-            return Err(Error::OnlyFiles { address });
-        }
+        engine::require_directory(&self.dir)?;
         Ok(Arc::new(FsStorage::existing(&self.dir)?))
     }
 
-    /// The log, if it is on etcd.
+    /// The log, if it is on a server.
     fn open_shared(&self) -> Result<Option<Arc<dyn EventLog>>, Error> {
         engine::open(&self.dir)
     }
@@ -126,7 +124,7 @@ impl Source {
         self.folder.open_shared()
     }
 
-    /// The log, in files or on etcd, and its end if that is known in advance.
+    /// The log, in files or on a server, and its end if that is known in advance.
     fn open(&self) -> Result<(Arc<dyn EventLog>, Option<Position>), Error> {
         if let Some(log) = self.open_shared()? {
             return Ok((log, None));
@@ -147,16 +145,6 @@ impl Source {
     fn open_read_only(&self) -> Result<ReadOnlyFileLog, Error> {
         Ok(self.builder().open_read_only()?)
     }
-}
-
-/// Writes a table as the first snapshot of a log that continues at `next`.
-fn write_table(sink: Box<dyn SnapshotSink>, next: Position, table: &Table) -> Result<(), Error> {
-    let mut writer = Writer::begin(sink, next, table.facts(), BLOCK_BYTES)?;
-    for (bundle, row) in table.rows() {
-        writer.write_row(bundle, row)?;
-    }
-    writer.write_offers(table.offers())?;
-    Ok(writer.seal()?.commit()?)
 }
 
 /// A torn write at the end of a log, in words.

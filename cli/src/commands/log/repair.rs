@@ -1,7 +1,7 @@
 //! `deedbook log repair`: saves what can be read of a damaged log.
 
+use super::Folder;
 use super::verify::verify;
-use super::{Folder, write_table};
 use crate::folder::{NewFolder, beside, rename, resolve, sync_parent};
 use crate::printer::Printer;
 use crate::text::{count, one_line};
@@ -111,7 +111,7 @@ impl Repair {
         let log = salvaged.salvage.log();
         let sink =
             repair::create_log(repaired.storage()?, log, next, salvaged.table.facts().epoch)?;
-        write_table(sink, next, &salvaged.table)?;
+        salvaged.table.save(sink, next)?;
         repaired.give_name()?;
         let mut originals = (1..).map(|number: u32| beside(dir, &format!("damaged-{number}")));
         let is_free = |path: &PathBuf| !path.exists();

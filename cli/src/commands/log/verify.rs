@@ -181,7 +181,7 @@ impl fmt::Display for Output {
             Column::Left(""),
         ];
         if self.segments.is_empty() && self.snapshots.is_empty() {
-            return self.write_verdict(f, "the log on etcd");
+            return self.write_verdict(f, "the log on the server");
         }
         f.write_str(&table(
             &columns,

@@ -242,6 +242,7 @@ impl Simulate {
             return ClusterRun::start(scenario, shedder.build()?, move |_| log)
                 .map_err(Error::from);
         }
+        engine::require_directory(folder)?;
         let used = fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some());
         if used {
             return Err(Error::FolderInUse {

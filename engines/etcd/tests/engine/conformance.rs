@@ -3,14 +3,18 @@
 use crate::servers::{Etcd, pass};
 use deedbook::testing::conformance::Subject;
 use deedbook_etcd::Options;
+use std::rc::Rc;
 use std::time::Duration;
 
 deedbook::conformance_tests!(|| {
-    let etcd = Etcd::one();
+    let etcd = Rc::new(Etcd::one());
     let cluster = etcd.connect(Options::default().session_ttl(Duration::from_secs(4)));
-    Subject::new(cluster.log(), cluster.registry(), move |time| {
-        // Keeps the servers alive as long as their clients.
-        let _ = &etcd;
-        pass(time);
-    })
+    let same = Rc::clone(&etcd);
+    Subject::new(cluster.log(), cluster.registry(), pass)
+        .with_connections(move || same.connect(Options::default()).log())
+        .with_outages(move |time| {
+            etcd.kill(0);
+            pass(time);
+            etcd.run(0);
+        })
 });

@@ -1,0 +1,51 @@
+//! Logs on PostgreSQL.
+
+use crate::Error;
+use deedbook::channel::Cluster;
+use deedbook::ids::Position;
+use deedbook::log::{EventLog, MemberLog};
+use deedbook_postgres::{Address, Options, PostgresCluster};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Guards the URLs that were given with a password, by the form without it that commands see.
+static URLS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+
+/// The URL without its password, which is kept for connecting.
+pub(super) fn redact(url: &str) -> Result<String, Error> {
+    let redacted = url.parse::<Address>()?.to_string();
+    if redacted != url {
+        URLS.lock().insert(redacted.clone().into(), url.to_owned());
+    }
+    Ok(redacted)
+}
+
+/// The SQL that creates the schema of an address. Connects to nothing.
+pub(crate) fn schema_sql(address: &str) -> Result<String, Error> {
+    Ok(address.parse::<Address>()?.schema_sql())
+}
+
+fn connect(address: &Path, options: Options) -> Result<PostgresCluster, Error> {
+    let url = URLS.lock().get(address).cloned();
+    let url = url.unwrap_or_else(|| address.to_string_lossy().into_owned());
+    Ok(PostgresCluster::connect(&url, options).wait_result()?)
+}
+
+pub(super) fn open(address: &Path) -> Result<Arc<dyn EventLog>, Error> {
+    Ok(connect(address, Options::default().existing())?.log())
+}
+
+pub(super) fn join(address: &Path) -> Result<Cluster, Error> {
+    let cluster = connect(address, Options::default().existing())?;
+    cluster.wait_for_overdue_sessions()?;
+    Ok(cluster.into())
+}
+
+pub(super) fn create(address: &Path, after: Position) -> Result<Arc<dyn MemberLog>, Error> {
+    let log = connect(address, Options::default())?.embedded_log(after)?;
+    log.ok_or_else(|| Error::AddressInUse {
+        address: address.to_owned(),
+    })
+}

@@ -1,0 +1,188 @@
+//! The same measurements on PostgreSQL and on etcd: one server each, with fsync, and three brokers.
+//!
+//! ```sh
+//! cargo test --release -p deedbook-etcd --test beside_postgres -- --ignored --nocapture
+//! ```
+#![cfg(test)]
+
+#[path = "../../postgres/tests/postgres/server.rs"]
+mod postgres;
+mod servers;
+
+use deedbook::clock::{BootClock, Clock, Tick};
+use deedbook::ids::Holder;
+use deedbook::state::{Row, State};
+use deedbook::testing::conformance::broker;
+use deedbook::{
+    BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange, Namespace, Origin,
+    OwnershipHandler,
+};
+use postgres::{Postgres, pass};
+use servers::Etcd;
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Connects to the cluster with this name, with this session TTL.
+type Engine<'a> = &'a dyn Fn(&str, Duration) -> Cluster;
+
+/// Hooks that end at once, except that `prepare` takes 200 ms.
+struct Warming;
+
+impl OwnershipHandler for Warming {
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+
+    fn prepare(&self, _: &BundleId, _: &Origin, done: Completion) {
+        thread::spawn(move || {
+            pass(Duration::from_millis(200));
+            done.done();
+        });
+    }
+}
+
+fn start(engine: Engine<'_>, name: &str, ttl_seconds: u64) -> Vec<Channel> {
+    let start = |number| {
+        let cluster = engine(name, Duration::from_secs(ttl_seconds));
+        let channel = Channel::join(cluster, broker(number)).handler(Warming);
+        let channel = channel.start().unwrap();
+        assert!(channel.wait_ready(TIMEOUT));
+        channel
+    };
+    (0..3).map(start).collect()
+}
+
+/// Creates bundles in ten namespaces, and returns how long their assignment takes.
+fn assign(asked: &Channel, count: u32) -> Duration {
+    let names = (0..10).map(|number| Namespace::new(format!("tenant/space-{number}")).unwrap());
+    for name in names.clone() {
+        let created = asked.create_namespace(&name, Cuts::even(KeyRange::FULL, count / 10));
+        created.wait_result().unwrap();
+    }
+    let began = BootClock.now();
+    let placed: Vec<_> = names.map(|name| asked.place_namespace(&name)).collect();
+    for (_, result) in placed.into_iter().flat_map(|all| all.wait().unwrap()) {
+        result.unwrap();
+    }
+    BootClock.now().since(began)
+}
+
+/// The times at which a broker reads that a bundle has entered a state.
+fn times_of(watcher: &Channel, state: State) -> Receiver<Tick> {
+    let (sender, times) = mpsc::channel();
+    watcher.listen(move |_, row| {
+        if Row::state_of(row) == state {
+            let _ = sender.send(BootClock.now());
+        }
+    });
+    times
+}
+
+/// Stops the first broker as a crash would. Returns the time until all its bundles are owned
+/// again, from the crash and from the first reassignment.
+fn crash(mut brokers: Vec<Channel>) -> (Duration, Duration) {
+    let dead = Holder::new(broker(0), brokers[0].status().session.unwrap());
+    let held = brokers[2].read(|table| table.held_by(&dead).count());
+    let [assigned, owned] = [State::Assigning, State::Owned].map(|to| times_of(&brokers[2], to));
+    let crashed = BootClock.now();
+    drop(brokers.remove(0));
+    let times = (0..held).map(|_| owned.recv_timeout(TIMEOUT).unwrap());
+    let last = times.last().unwrap();
+    (last.since(crashed), last.since(assigned.recv().unwrap()))
+}
+
+/// From the old owner's last moment of serving to the new owner's first.
+fn handover_pauses(brokers: &[Channel]) -> Vec<Duration> {
+    let bundle = BundleId::new("tenant/moving".parse().unwrap(), KeyRange::FULL);
+    brokers[2]
+        .create_namespace(bundle.namespace(), None)
+        .wait_result()
+        .unwrap();
+    brokers[2]
+        .on(&bundle)
+        .assign(broker(0))
+        .wait_result()
+        .unwrap();
+    let pause = |round: usize| {
+        pass(Duration::from_millis(300 + 7 * round as u64));
+        let (from, to) = (round % 2, (round + 1) % 2);
+        let released = times_of(&brokers[from], State::Releasing);
+        let owned = times_of(&brokers[to], State::Owned);
+        brokers[2]
+            .transfer(&bundle, &broker(to as u64))
+            .wait_result()
+            .unwrap();
+        let released = released.recv().unwrap();
+        // The offer also changes the row while the old owner has it.
+        owned
+            .iter()
+            .find(|at| *at > released)
+            .unwrap()
+            .since(released)
+    };
+    (0..31).map(pause).collect()
+}
+
+fn spread(mut times: Vec<Duration>) -> String {
+    times.sort();
+    let [median, longest] = [times.len() / 2, times.len() - 1].map(|at| times[at].as_millis());
+    format!("{median} ms (longest {longest})")
+}
+
+fn row(what: &str, engines: [Engine<'_>; 2], measure: impl Fn(Engine<'_>) -> String) {
+    let [postgres, etcd] = engines.map(measure);
+    println!("| {what} | {postgres} | {etcd} |");
+}
+
+#[test]
+#[ignore = "figures; takes two minutes"]
+fn postgres_beside_etcd() {
+    let (server, etcd) = (Postgres::start(), Etcd::one());
+    server.set("fsync", "on");
+    let on_postgres = |name: &str, ttl| {
+        let url = format!("{}?schema={name}", server.url());
+        postgres::connect(&url, postgres::options().session_ttl(ttl)).into()
+    };
+    let on_etcd = |name: &str, ttl| {
+        let options = deedbook_etcd::Options::default().prefix(format!("{name}/"));
+        etcd.connect(options.session_ttl(ttl)).into()
+    };
+    let engines: [Engine<'_>; 2] = [&on_postgres, &on_etcd];
+    println!("| median | PostgreSQL | etcd |\n| --- | --- | --- |");
+    row(
+        "unserved after a crash; sessions of 1 s, on etcd 2 s",
+        engines,
+        |engine| {
+            let unserved = (0..9).map(|round| {
+                let brokers = start(engine, &format!("crash_{round}"), 1);
+                assign(&brokers[2], 100);
+                // Spreads the crashes over the time between two heartbeats.
+                pass(Duration::from_millis(500 + 75 * round));
+                crash(brokers).0
+            });
+            spread(unserved.collect())
+        },
+    );
+    row("pause of a prepared handover", engines, |engine| {
+        spread(handover_pauses(&start(engine, "handover", 10)))
+    });
+    row(
+        "100,000 bundles assigned; a dead broker's third reassigned",
+        engines,
+        |engine| {
+            let runs = (0..3).map(|round| {
+                let brokers = start(engine, &format!("bulk_{round}"), 10);
+                (assign(&brokers[2], 100_000), crash(brokers).1)
+            });
+            let (assigned, reassigned) = runs.unzip();
+            format!("{}; {}", spread(assigned), spread(reassigned))
+        },
+    );
+}

@@ -1,0 +1,107 @@
+
+-- Fencing ---------------------------------------------------------------------------------------
+--
+-- `claim` and `guard` are for applications, in any language. Both raise SQLSTATE DB001 if the
+-- caller is not the owner. Key ranges include both bounds.
+
+-- The highest fence that has claimed each key, as disjoint ranges.
+create table deedbook.fences (
+    namespace text,
+    first_key bigint,
+    last_key  bigint not null,
+    fence     bigint not null,
+    primary key (namespace, first_key),
+    check (0 <= first_key and first_key <= last_key and last_key <= 4294967295)
+);
+
+-- The advisory lock of one ownership: shared by its writers, exclusive for its successor. Unlike a
+-- row lock it queues fairly, so busy writers cannot starve the successor.
+create function deedbook.gate(namespace text, first_key bigint, fence bigint) returns bigint
+language sql immutable as $$
+    select hashtextextended('deedbook.fences/' || namespace || '/' || first_key::text, fence);
+$$;
+
+-- Takes a gate exclusively. Transactions that still hold it at the deadline are terminated.
+create function deedbook.close_gate(gate bigint, deadline timestamptz) returns void
+language plpgsql set lock_timeout = 0 as $$
+declare
+    wait_ms integer;
+begin
+    loop
+        wait_ms := greatest(50, extract(epoch from deadline - clock_timestamp()) * 1000);
+        begin
+            perform set_config('lock_timeout', wait_ms::text, true);
+            perform pg_advisory_xact_lock(gate);
+            return;
+        exception when lock_not_available then
+            perform pg_terminate_backend(pid) from pg_locks
+                where locktype = 'advisory' and granted and objsubid = 1
+                and database = deedbook.database_oid()
+                and (classid::bigint << 32 | objid::bigint) = gate;
+        end;
+    end loop;
+end $$;
+
+-- Makes `fence` the owner of a key range. Commit it before reading the range. It waits for the
+-- guarded transactions of earlier owners, and terminates those that take longer than `patience`.
+create function deedbook.claim(namespace text, first_key bigint, last_key bigint, fence bigint,
+    patience interval default '1 second') returns void language plpgsql as $$
+declare
+    deadline timestamptz := clock_timestamp() + patience;
+    earlier deedbook.fences;
+begin
+    if current_setting('transaction_isolation') <> 'read committed' then
+        raise 'claim requires READ COMMITTED' using errcode = 'invalid_transaction_state';
+    end if;
+    if current_setting('synchronous_commit') = 'off' then
+        perform set_config('synchronous_commit', 'on', true);
+    end if;
+    perform pg_advisory_xact_lock(deedbook.gate(namespace, -1, 0));
+    -- The ranges are disjoint, so at most one begins below this one and reaches into it. Higher
+    -- fences come first: a stale claim fails before it disturbs anyone.
+    for earlier in select * from deedbook.fences f
+        where f.namespace = claim.namespace and f.last_key >= claim.first_key
+        and f.first_key <= claim.last_key
+        and f.first_key >= coalesce((select max(g.first_key) from deedbook.fences g
+            where g.namespace = claim.namespace and g.first_key <= claim.first_key), 0)
+        order by f.fence desc
+    loop
+        if earlier.fence > fence then
+            raise 'fence % is stale: fence % has claimed these keys', fence, earlier.fence
+                using errcode = 'DB001';
+        end if;
+        perform deedbook.close_gate(
+            deedbook.gate(namespace, earlier.first_key, earlier.fence), deadline);
+        delete from deedbook.fences f
+            where f.namespace = claim.namespace and f.first_key = earlier.first_key;
+        if earlier.first_key < first_key then
+            insert into deedbook.fences
+                values (namespace, earlier.first_key, first_key - 1, earlier.fence);
+        end if;
+        if earlier.last_key > last_key then
+            insert into deedbook.fences
+                values (namespace, last_key + 1, earlier.last_key, earlier.fence);
+        end if;
+    end loop;
+    insert into deedbook.fences values (namespace, first_key, last_key, fence);
+end $$;
+
+-- Fails unless this claim still stands, and keeps it standing until the transaction ends. Call it
+-- first in every transaction that writes keys of the range.
+create function deedbook.guard(namespace text, first_key bigint, last_key bigint, fence bigint)
+returns void language plpgsql as $$
+begin
+    perform pg_advisory_xact_lock_shared(deedbook.gate(namespace, first_key, fence));
+    if current_setting('transaction_isolation') = 'read committed' then
+        -- A new statement, so it sees a claim that committed while this one waited.
+        perform from deedbook.fences f where (f.namespace, f.first_key, f.last_key, f.fence)
+            = (guard.namespace, guard.first_key, guard.last_key, guard.fence);
+    else
+        -- The snapshot may be older than a claim. Locking the row then fails with SQLSTATE 40001.
+        perform from deedbook.fences f where (f.namespace, f.first_key, f.last_key, f.fence)
+            = (guard.namespace, guard.first_key, guard.last_key, guard.fence) for share;
+    end if;
+    if not found then
+        raise 'fence % is stale or has not claimed these keys', fence using errcode = 'DB001';
+    end if;
+end $$;

@@ -1,0 +1,94 @@
+//! Connects to a cluster: the log, registry and load store that its brokers share.
+
+use crate::address::Address;
+use crate::error::Error;
+use crate::link::{Database, Link, Thread};
+use crate::loads::PostgresLoads;
+use crate::log::PostgresLog;
+use crate::options::Options;
+use crate::pool::Pool;
+use crate::registry::PostgresRegistry;
+use crate::schema;
+use deedbook::balance::LoadStore;
+use deedbook::channel::Cluster;
+use deedbook::clock::BootClock;
+use deedbook::log::EventLog;
+use deedbook::pending::{self, Pending};
+use deedbook::registry::Registry;
+use std::sync::Arc;
+
+/// More than the engine has calls in flight, so that a heartbeat never waits for a connection.
+const CONNECTIONS_MAX: usize = 32;
+
+/// A cluster in one schema of a PostgreSQL database. Cheap to clone. It has a thread of its own,
+/// which ends with the last clone and the last channel that uses it.
+///
+/// # Examples
+///
+/// ```no_run
+/// use deedbook::Channel;
+/// use deedbook_postgres::{Options, PostgresCluster};
+///
+/// let url = "postgres://app@db.internal/shop";
+/// let cluster = PostgresCluster::connect(url, Options::default()).wait_result()?;
+/// let broker = Channel::join(cluster, "broker-1:8080".parse()?).start()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct PostgresCluster {
+    pub(crate) log: Arc<PostgresLog>,
+    pub(crate) registry: Arc<PostgresRegistry>,
+    loads: Arc<PostgresLoads>,
+}
+
+impl PostgresCluster {
+    /// Connects to the cluster at an [`Address`], and creates its schema on first use. Call
+    /// `.result().await` in async code, and `.wait_result()` elsewhere.
+    pub fn connect(url: &str, options: Options) -> Pending<Result<Self, Error>> {
+        Self::start(url, options).unwrap_or_else(|error| pending::ready(Err(error)))
+    }
+
+    fn start(url: &str, options: Options) -> Result<Pending<Result<Self, Error>>, Error> {
+        let pool = Pool::new(url.parse::<Address>()?, CONNECTIONS_MAX, options.timeout)?;
+        let thread = Arc::new(Thread::start()?);
+        let (completer, pending) = pending::channel();
+        thread.handle.clone().spawn(async move {
+            let opened = schema::open(&pool, &options).await;
+            completer.complete(opened.map(|id| {
+                let database = Arc::new(Database::new(pool, id));
+                let link = Link { database, thread };
+                let log = Arc::new(PostgresLog::new(link.clone()));
+                Self {
+                    registry: Arc::new(PostgresRegistry::new(log.clone(), options.session_ttl)),
+                    loads: Arc::new(PostgresLoads::new(link)),
+                    log,
+                }
+            }));
+        });
+        Ok(pending)
+    }
+
+    /// The log. Its calls block the thread, except `append`.
+    #[must_use]
+    pub fn log(&self) -> Arc<dyn EventLog> {
+        self.log.clone()
+    }
+
+    /// The registry. Its calls block the thread.
+    #[must_use]
+    pub fn registry(&self) -> Arc<dyn Registry> {
+        self.registry.clone()
+    }
+
+    /// The store of the load reports. `collect` blocks the thread.
+    #[must_use]
+    pub fn loads(&self) -> Arc<dyn LoadStore> {
+        self.loads.clone()
+    }
+}
+
+impl From<PostgresCluster> for Cluster {
+    fn from(cluster: PostgresCluster) -> Self {
+        Self::on(cluster.log, cluster.registry, Arc::new(BootClock)).loads_in(cluster.loads)
+    }
+}

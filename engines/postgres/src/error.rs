@@ -1,0 +1,185 @@
+//! Errors of this crate, and what they become in the traits of the library.
+
+use deedbook::ids::{BundleId, Fence};
+use deedbook::log::{AppendError, AppendRefused, Indeterminate, ReadError, SnapshotError};
+use deedbook::pending::Abandoned;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+
+/// The SQLSTATE codes that the functions of the schema raise.
+pub(crate) mod code {
+    pub(crate) const FENCED: &str = "DB001";
+    pub(crate) const OTHER_LOG: &str = "DB002";
+    pub(crate) const INTERRUPTED: &str = "DB003";
+    pub(crate) const RECOVERING: &str = "DB004";
+}
+
+/// Why a call to PostgreSQL failed. No message contains the password.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The URL, or a file that it names, cannot be used.
+    #[error("invalid PostgreSQL address: {reason}")]
+    #[non_exhaustive]
+    Address {
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// No connection could be made, or the server rejected the call. Nothing was committed.
+    #[error("{address}: {message}")]
+    #[non_exhaustive]
+    Refused {
+        /// The address, without its password.
+        address: String,
+        /// The closest kind of I/O error.
+        kind: ErrorKind,
+        /// The SQLSTATE, if the server sent one.
+        code: Option<String>,
+        /// The message of the server or the operating system.
+        message: String,
+    },
+    /// The connection broke or timed out during a call, which may or may not have committed.
+    #[error("{address}: {message}; the outcome of the call is unknown")]
+    #[non_exhaustive]
+    Unknown {
+        /// The address, without its password.
+        address: String,
+        /// What happened.
+        message: String,
+    },
+    /// A later owner has claimed keys of the bundle, or this owner never claimed it.
+    #[error("fence {fence} of {bundle} is stale or was never claimed")]
+    #[non_exhaustive]
+    Fenced {
+        /// The bundle.
+        bundle: BundleId,
+        /// The rejected fence.
+        fence: Fence,
+    },
+    /// The schema does not exist, and the options do not allow creating it.
+    #[error("{address} holds no log; check the database and the `schema` parameter")]
+    #[non_exhaustive]
+    NoLog {
+        /// The address, without its password.
+        address: String,
+    },
+    /// A newer release created the schema.
+    #[error(
+        "{address} has schema version {version}, which this release cannot read; upgrade first"
+    )]
+    #[non_exhaustive]
+    NewerFormat {
+        /// The address, without its password.
+        address: String,
+        /// The version found.
+        version: u64,
+    },
+    /// The engine's thread could not be started, or has stopped.
+    #[error("the thread of the PostgreSQL engine is not running")]
+    Stopped(#[from] Abandoned),
+}
+
+impl Error {
+    pub(crate) fn address(reason: impl Into<String>) -> Self {
+        let reason = reason.into();
+        Self::Address { reason }
+    }
+
+    pub(crate) fn refused(address: &impl ToString, kind: ErrorKind, message: &str) -> Self {
+        Self::Refused {
+            address: address.to_string(),
+            kind,
+            code: None,
+            message: message.to_owned(),
+        }
+    }
+
+    /// A failure before anything was sent.
+    pub(crate) fn of_connect(address: &impl ToString, error: &tokio_postgres::Error) -> Self {
+        let cause = std::error::Error::source(error);
+        let code = error.code().map(|code| code.code().to_owned());
+        let io = cause.and_then(|cause| cause.downcast_ref::<io::Error>());
+        let kind = match code.as_deref() {
+            Some("53100") => ErrorKind::StorageFull,
+            Some("25006") => ErrorKind::ReadOnlyFilesystem,
+            Some("28000" | "28P01" | "42501") => ErrorKind::PermissionDenied,
+            Some("3D000" | "3F000" | "42P01" | "42883") => ErrorKind::NotFound,
+            Some("53300" | "55P03" | "57P03" | code::RECOVERING) => ErrorKind::ResourceBusy,
+            _ => io.map_or(ErrorKind::Other, io::Error::kind),
+        };
+        let message = match (error.as_db_error(), cause) {
+            (Some(error), _) => error.message().to_owned(),
+            (None, Some(cause)) => format!("{error}: {cause}"),
+            (None, None) => error.to_string(),
+        };
+        Self::Refused {
+            address: address.to_string(),
+            kind,
+            code,
+            message,
+        }
+    }
+
+    /// A failure of a call. Errors of the connection (class 08), of a shutdown (57) and of the
+    /// server itself (58, XX) can follow a commit, and so can all fatal ones.
+    pub(crate) fn of_call(address: &impl ToString, error: &tokio_postgres::Error) -> Self {
+        let was_rolled_back = error.as_db_error().is_some_and(|error| {
+            error.parsed_severity() == Some(tokio_postgres::error::Severity::Error)
+                && !matches!(
+                    error.code().code().get(..2),
+                    Some("08" | "57" | "58" | "XX")
+                )
+        });
+        match Self::of_connect(address, error) {
+            Self::Refused {
+                address, message, ..
+            } if !was_rolled_back => Self::Unknown { address, message },
+            refused => refused,
+        }
+    }
+
+    pub(crate) fn has_code(&self, wanted: &str) -> bool {
+        matches!(self, Self::Refused { code: Some(code), .. } if code == wanted)
+    }
+
+    /// The place and the kind, which is all that errors of the library can hold.
+    pub(crate) fn parts(&self) -> (PathBuf, ErrorKind) {
+        match self {
+            Self::Refused { address, kind, .. } => (address.into(), *kind),
+            Self::Unknown { address, .. } => (address.into(), ErrorKind::TimedOut),
+            _ => ("PostgreSQL".into(), ErrorKind::Other),
+        }
+    }
+}
+
+impl From<Error> for AppendError {
+    fn from(error: Error) -> Self {
+        match (&error, error.parts()) {
+            (Error::Unknown { .. } | Error::Stopped(_), _) => Indeterminate::NoAnswer.into(),
+            (_, (path, ErrorKind::StorageFull)) => AppendRefused::Full { path }.into(),
+            (_, (path, kind)) => AppendRefused::Unavailable { path, kind }.into(),
+        }
+    }
+}
+
+impl From<Error> for deedbook::registry::Error {
+    fn from(error: Error) -> Self {
+        Self::Unavailable(error.into())
+    }
+}
+
+impl From<Error> for ReadError {
+    fn from(error: Error) -> Self {
+        let (path, kind) = error.parts();
+        Self::Unavailable { path, kind }
+    }
+}
+
+impl From<Error> for SnapshotError {
+    fn from(error: Error) -> Self {
+        match error.parts() {
+            (path, ErrorKind::StorageFull) => Self::Full { path },
+            (path, kind) => Self::Unavailable { path, kind },
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! deedbook on PostgreSQL: ownership and fenced data in the database that you already run.
+//!
+//! - [`PostgresCluster`] holds the log, sessions, leadership and load reports of a cluster in one
+//!   schema. Pass it to [`Channel::join`](deedbook::Channel::join).
+//! - [`FencedStore`] runs your own transactions so that a stale owner cannot commit. It works with
+//!   any engine.
+//!
+//! Both need PostgreSQL 13 or newer, no extension and no superuser, and work through PgBouncer in
+//! transaction mode. `examples/counter.rs` is a complete service, and `docs/postgres.md` covers
+//! operations.
+#![forbid(unsafe_code)]
+#![deny(missing_docs)]
+
+mod address;
+mod cluster;
+mod error;
+mod expiry;
+mod link;
+mod loads;
+mod log;
+mod options;
+mod pool;
+mod registry;
+mod schema;
+mod snapshot;
+mod sql;
+mod store;
+mod tail;
+mod tls;
+mod tools;
+
+pub use address::Address;
+pub use cluster::PostgresCluster;
+pub use error::Error;
+pub use options::Options;
+pub use pool::Connection;
+pub use store::{FencedStore, Transaction};
+pub use tokio_postgres;

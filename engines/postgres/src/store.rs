@@ -1,0 +1,179 @@
+//! Transactions that only the owner of a bundle can commit.
+
+use crate::address::Address;
+use crate::error::{Error, code};
+use crate::options::Options;
+use crate::pool::{Connection, Pool};
+use crate::{schema, sql};
+use deedbook::{BundleId, Fence, Served};
+use std::ops::Deref;
+use std::sync::Arc;
+use tokio::runtime::Handle;
+use tokio_postgres::Client;
+
+/// A connection pool for your own tables, on which a stale owner cannot commit. Cheap to clone.
+///
+/// [`claim`](Self::claim) each bundle in the `acquire` hook, before reading it, and write through
+/// [`begin`](Self::begin). The cluster itself may run on any engine. To use another pool or
+/// language, call the SQL functions `claim` and `guard` directly (`docs/fencing.md`).
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::{AsyncHandler, BundleId, Fence, HookError, Served};
+/// use deedbook_postgres::FencedStore;
+///
+/// struct Orders(FencedStore);
+///
+/// impl AsyncHandler for Orders {
+///     type Value = ();
+///
+///     async fn acquire(&self, bundle: &BundleId, fence: Fence) -> Result<(), HookError> {
+///         Ok(self.0.claim(bundle, fence).await?)
+///     }
+/// }
+///
+/// async fn ship(store: &FencedStore, bundle: &Served) -> Result<(), HookError> {
+///     let transaction = store.begin(bundle).await?;
+///     transaction.batch_execute("update orders set shipped = true where id = 7").await?;
+///     Ok(transaction.commit().await?)
+/// }
+/// ```
+#[derive(Clone, Debug)]
+pub struct FencedStore {
+    pool: Arc<Pool>,
+}
+
+/// A guarded transaction. It dereferences to a [`tokio_postgres::Client`], and rolls back if it is
+/// dropped before [`commit`](Self::commit).
+///
+/// Behind PgBouncer in transaction mode, use `query_typed` and `execute_typed`, which prepare no
+/// named statement.
+#[derive(Debug)]
+#[must_use = "it rolls back unless it is committed"]
+pub struct Transaction {
+    /// None once it has ended.
+    connection: Option<Connection>,
+    runtime: Handle,
+}
+
+impl FencedStore {
+    /// Connects to the database at an [`Address`], and creates the schema on first use. The
+    /// connections run on the tokio runtime of the caller.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`] if the address is invalid or the server cannot be used.
+    pub async fn connect(url: &str, options: Options) -> Result<Self, Error> {
+        let address: Address = url.parse()?;
+        let pool = Pool::new(address, options.connections, options.timeout)?;
+        schema::open(&pool, &options).await?;
+        Ok(Self { pool })
+    }
+
+    /// Makes `fence` the owner of the bundle's keys. When it returns, no earlier owner can commit
+    /// any more, so what you read from then on stays current.
+    ///
+    /// It waits up to 1 second for open transactions of earlier owners, and then terminates them.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Fenced`] if a later owner has claimed any of the keys; others if the call fails.
+    pub async fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
+        let claimed = self.pool.run(&self.call("claim", bundle, fence)).await;
+        claimed.map(drop).map_err(fenced(bundle, fence))
+    }
+
+    /// Begins a transaction, at the database's default isolation level, that a later owner's claim
+    /// cannot overtake. Write only keys of this bundle in it. The guard costs no extra round trip.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Fenced`] if a later owner has claimed keys of the bundle, or this owner did not
+    /// claim it; others if the call fails.
+    pub async fn begin<T>(&self, served: &Served<T>) -> Result<Transaction, Error> {
+        let (bundle, fence) = (served.bundle(), served.fence());
+        let mut transaction = Transaction {
+            connection: Some(self.pool.get().await?),
+            runtime: Handle::current(),
+        };
+        let begin = format!("begin; {}", self.call("guard", bundle, fence));
+        let begun = transaction.send(&begin).await;
+        begun.map_err(fenced(bundle, fence))?;
+        Ok(transaction)
+    }
+
+    /// A connection without a guard, for migrations and for reading.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] if no connection can be made.
+    pub async fn connection(&self) -> Result<Connection, Error> {
+        self.pool.get().await
+    }
+
+    fn call(&self, function: &str, bundle: &BundleId, fence: Fence) -> String {
+        format!(
+            "select {}.{function}({}, {}, {}, {fence})",
+            self.pool.address.schema,
+            sql::text(bundle.namespace().as_str()),
+            bundle.range().lower(),
+            bundle.range().last(),
+        )
+    }
+}
+
+fn fenced(bundle: &BundleId, fence: Fence) -> impl FnOnce(Error) -> Error {
+    move |error| {
+        if !error.has_code(code::FENCED) {
+            return error;
+        }
+        let bundle = bundle.clone();
+        Error::Fenced { bundle, fence }
+    }
+}
+
+impl Transaction {
+    /// Commits. Acknowledge a write only after this has succeeded.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] if it was rolled back, also because an earlier statement failed.
+    /// [`Error::Unknown`] if it may have committed: drop what you have cached of its keys.
+    pub async fn commit(mut self) -> Result<(), Error> {
+        // COMMIT alone reports success when it rolls back a failed transaction.
+        self.send("select; commit").await?;
+        self.connection = None;
+        Ok(())
+    }
+
+    async fn send(&mut self, message: &str) -> Result<(), Error> {
+        match &mut self.connection {
+            Some(connection) => connection.send(message).await.map(drop),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Deref for Transaction {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        let connection = self.connection.as_ref();
+        connection.expect("a transaction ends only when it is consumed")
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        // A connection in an unknown state is closed, which also rolls back.
+        let Some(mut connection) = self.connection.take().filter(|open| open.is_reusable) else {
+            return;
+        };
+        connection.is_reusable = false;
+        self.runtime.spawn(async move {
+            connection.is_reusable = connection.send("rollback").await.is_ok();
+            drop(connection);
+        });
+    }
+}

@@ -1,0 +1,222 @@
+//! Follows the log by polling: often while it changes, and seldom while it is idle.
+
+use crate::error::{Error, code};
+use crate::link::{Database, Link};
+use crate::schema::log_id;
+use crate::sql::{self, Row};
+use deedbook::clock::{BootClock, Clock, Tick};
+use deedbook::ids::{BrokerId, Epoch, Position, SessionToken};
+use deedbook::log::{Member, Payload, ReadError, Tail, TailItem, sealed};
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// The time between two polls of an idle log.
+const IDLE_INTERVAL: Duration = Duration::from_millis(140);
+
+/// A reader of the log.
+#[derive(Debug)]
+pub(crate) struct PostgresTail {
+    link: Link,
+    /// The position after the last record that was fetched.
+    next: Position,
+    items: VecDeque<TailItem>,
+    /// The poll that is scheduled or in flight. Dropping it cancels it.
+    poll: Option<(JoinSet<()>, mpsc::Receiver<Page>)>,
+    /// Whether the last page ended before the end of the log.
+    has_more: bool,
+    /// Whether `CaughtUp` was queued after the last record.
+    has_reported: bool,
+    /// The last write of this process that a poll has covered.
+    written: Position,
+    wrote_at: Option<Tick>,
+    changed_at: Tick,
+    live_at: Tick,
+    /// The error after which it cannot continue.
+    failure: Option<ReadError>,
+}
+
+/// The answer to one poll.
+#[derive(Debug)]
+struct Page {
+    asked_at: Tick,
+    written: Position,
+    rows: Result<Vec<Row>, Error>,
+}
+
+impl PostgresTail {
+    /// Fetches the first page.
+    pub(crate) fn open(link: Link, from: Position) -> Result<Self, ReadError> {
+        let now = BootClock.now();
+        let mut tail = Self {
+            link,
+            next: from,
+            items: VecDeque::new(),
+            poll: None,
+            has_more: true,
+            has_reported: false,
+            written: Position::ZERO,
+            wrote_at: None,
+            changed_at: now,
+            live_at: now,
+            failure: None,
+        };
+        tail.fetch(Duration::ZERO)?;
+        match tail.failure.clone() {
+            Some(error) if tail.items.is_empty() => Err(error),
+            _ => Ok(tail),
+        }
+    }
+
+    /// The time until the next poll. A process that has just written expects the next step of a
+    /// handover, so it polls fastest. Both rates decay with time.
+    fn interval(&self) -> Duration {
+        if self.has_more {
+            return Duration::ZERO;
+        }
+        let now = BootClock.now();
+        let after_change = (now.since(self.changed_at) / 4).max(Duration::from_millis(20));
+        let after_write = self.wrote_at.map_or(IDLE_INTERVAL, |at| now.since(at) / 16);
+        let interval = after_change.min(after_write);
+        interval.clamp(Duration::from_millis(2), IDLE_INTERVAL)
+    }
+
+    /// Waits for a page, no longer than `limit` unless records are known to be there.
+    fn fetch(&mut self, limit: Duration) -> Result<(), ReadError> {
+        let (database, interval) = (&self.link.database, self.interval());
+        let is_behind = self.has_more || *database.written.borrow() > self.written;
+        let (_, answer) = self.poll.get_or_insert_with(|| {
+            let ((sender, answer), mut task) = (mpsc::channel(), JoinSet::new());
+            let page = poll(Arc::clone(database), self.next, self.written, interval);
+            let send = async move { drop(sender.send(page.await)) };
+            task.spawn_on(send, &self.link.thread.handle);
+            (task, answer)
+        });
+        let page = match answer.recv_timeout(if is_behind { Duration::MAX } else { limit }) {
+            Ok(page) => page,
+            Err(mpsc::RecvTimeoutError::Timeout) => return Ok(()),
+            Err(mpsc::RecvTimeoutError::Disconnected) => return Err(ReadError::Closed),
+        };
+        self.poll = None;
+        if page.written > self.written {
+            (self.written, self.wrote_at) = (page.written, Some(page.asked_at));
+        }
+        match page.rows {
+            Ok(rows) => {
+                self.live_at = page.asked_at;
+                self.failure = self.take(&rows).err();
+            }
+            Err(error) => self.failure = Some(self.other_log(&error).ok_or(error)?),
+        }
+        Ok(())
+    }
+
+    fn other_log(&self, error: &Error) -> Option<ReadError> {
+        match error {
+            Error::Refused { message, .. } if error.has_code(code::OTHER_LOG) => {
+                let (expected, found) = (self.link.database.log, log_id(message)?);
+                Some(ReadError::WrongLog { expected, found })
+            }
+            _ => None,
+        }
+    }
+
+    fn take(&mut self, rows: &[Row]) -> Result<(), ReadError> {
+        self.has_more = false;
+        if rows.is_empty() && self.has_reported {
+            return Ok(());
+        }
+        let path = PathBuf::from(self.link.database.pool.address.to_string());
+        for row in rows {
+            let position = Position::new(row.number(0).unwrap_or(0));
+            let payload = match row.text(1) {
+                Some("trimmed") => return Err(ReadError::Trimmed { horizon: position }),
+                Some("more") => {
+                    self.has_more = true;
+                    return Ok(());
+                }
+                Some("entry") => {
+                    sealed::unseal(&path, position, &row.bytes(3).unwrap_or_default())?
+                }
+                _ => Payload::Member(member_of(row).ok_or_else(|| ReadError::Damaged {
+                    path: path.clone(),
+                    offset: position.get(),
+                    found: "an invalid membership record",
+                })?),
+            };
+            self.link.database.note_read(position);
+            self.items
+                .push_back(TailItem::Payload { position, payload });
+            self.next = position.next();
+        }
+        self.items.push_back(TailItem::CaughtUp { next: self.next });
+        (self.has_reported, self.changed_at) = (true, self.live_at);
+        Ok(())
+    }
+}
+
+/// Reads a page after `interval`, or as soon as this process has written beyond `known`.
+async fn poll(
+    database: Arc<Database>,
+    from: Position,
+    known: Position,
+    interval: Duration,
+) -> Page {
+    let mut writes = database.written.subscribe();
+    let _ = timeout(interval, writes.wait_for(|written| *written > known)).await;
+    let (asked_at, written) = (BootClock.now(), *writes.borrow());
+    let function = format!("read({})", sql::number(from.get()));
+    Page {
+        asked_at,
+        written,
+        rows: database.call(&function).await,
+    }
+}
+
+/// The kinds are stored; keep them stable.
+fn member_of(row: &Row) -> Option<Member> {
+    let session = row.number(2).map(SessionToken::new);
+    Some(match row.text(1)? {
+        "joined" => Member::Joined {
+            broker: BrokerId::new(String::from_utf8(row.bytes(3)?).ok()?).ok()?,
+        },
+        "draining" => Member::Draining { session: session? },
+        "left" => Member::Left { session: session? },
+        "elected" => Member::Elected { session: session? },
+        "resigned" => Member::Resigned {
+            epoch: Epoch::new(row.number(2)?),
+        },
+        _ => return None,
+    })
+}
+
+impl Tail for PostgresTail {
+    fn poll(&mut self) -> Result<Option<TailItem>, ReadError> {
+        self.next(Duration::ZERO)
+    }
+
+    fn next(&mut self, limit: Duration) -> Result<Option<TailItem>, ReadError> {
+        let deadline = BootClock.now().after(limit);
+        loop {
+            if let Some(item) = self.items.pop_front() {
+                return Ok(Some(item));
+            }
+            if let Some(error) = &self.failure {
+                return Err(error.clone());
+            }
+            let left = deadline.since(BootClock.now());
+            self.fetch(left)?;
+            let is_behind = *self.link.database.written.borrow() > self.written;
+            if left.is_zero() && !is_behind && self.items.is_empty() && self.failure.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+
+    fn live_at(&self) -> Tick {
+        self.live_at
+    }
+}

@@ -1,0 +1,220 @@
+//! Faults that lose no commit: errors are clear, and brokers recover without a restart.
+
+use crate::brokers::Brokers;
+use crate::server::{PATIENCE, Postgres, eventually, options, pass, until};
+use deedbook::clock::{BootClock, Clock};
+use deedbook::ids::{Holder, Position};
+use deedbook::log::{
+    Append, AppendError, AppendRefused, AppendResult, Guard, ReadError, SessionEnd,
+};
+use deedbook::testing::conformance::{broker, entry};
+use deedbook_postgres::PostgresCluster;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::thread;
+use std::time::Duration;
+
+const LONG: Duration = Duration::from_secs(600);
+
+pub(crate) fn append(cluster: &PostgresCluster, counter: u64) -> AppendResult {
+    let (entry, guard) = (entry(9, counter), Guard::None);
+    cluster
+        .log()
+        .append(Append { entry, guard })
+        .wait()
+        .unwrap()
+}
+
+#[test]
+fn a_clean_restart_and_dropped_connections_change_no_owner() {
+    let server = Postgres::start();
+    let brokers = Brokers::start(&server.url(), LONG);
+    let sessions = || brokers.channels.iter().map(|at| at.status().session);
+    let before: Vec<_> = sessions().collect();
+    server.stop();
+    server.run();
+    brokers.rotate();
+    server.admin("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'");
+    brokers.rotate();
+    assert!(sessions().eq(before));
+    brokers.finish();
+}
+
+#[test]
+fn a_crash_loses_nothing_that_was_acknowledged() {
+    let server = Postgres::start();
+    // The engine must override this.
+    server.set("synchronous_commit", "off");
+    server.set("wal_writer_delay", "10s");
+    let cluster = server.connect(options());
+    server.admin("checkpoint");
+    let position = append(&cluster, 1).unwrap().position;
+    server.crash();
+    server.run();
+    let stored = server.admin("select max(position) from deedbook.records");
+    assert_eq!(stored, position.to_string());
+}
+
+#[test]
+fn a_read_only_or_full_server_is_named_and_outlasted() {
+    let server = Postgres::start();
+    let brokers = Brokers::start(&server.url(), Duration::from_secs(3));
+    let cluster = server.connect(options());
+    let mut counters = 1..;
+    let mut refusal = || {
+        eventually("an append fails", || {
+            append(&cluster, counters.next()?).err()
+        })
+    };
+
+    server.set("default_transaction_read_only", "on");
+    let refused = refusal();
+    assert!(refused.to_string().contains("read-only"), "{refused}");
+    until("all leases are over", || {
+        !brokers.channels.iter().any(|at| at.is_ready())
+    });
+    server.set("default_transaction_read_only", "off");
+    brokers.rotate();
+
+    server.admin(
+        "create function no_space() returns trigger language plpgsql as
+             $$ begin raise 'no space left on device' using errcode = 'disk_full'; end $$;
+         create trigger no_space before insert on deedbook.records execute function no_space()",
+    );
+    let refused = refusal();
+    let is_full = matches!(refused, AppendError::Refused(AppendRefused::Full { .. }));
+    assert!(is_full, "{refused}");
+    server.admin("drop function no_space cascade");
+    brokers.rotate();
+    brokers.finish();
+}
+
+/// Forwards connections to a server, but only `budget` bytes from the clients. Returns its port.
+fn throttle(server: u16, budget: Arc<AtomicUsize>) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let mut server = TcpStream::connect(("127.0.0.1", server)).unwrap();
+            let (mut from, mut to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
+            thread::spawn(move || std::io::copy(&mut from, &mut to));
+            let budget = Arc::clone(&budget);
+            thread::spawn(move || {
+                let mut buffer = [0; 4096];
+                while let Ok(count @ 1..) = client.read(&mut buffer) {
+                    let passed = count.min(budget.load(SeqCst));
+                    server.write_all(&buffer[..passed]).unwrap();
+                    budget.fetch_sub(passed, SeqCst);
+                    until("the client resumes", || {
+                        passed == count || budget.load(SeqCst) > 0
+                    });
+                    server.write_all(&buffer[passed..count]).unwrap();
+                }
+            });
+        }
+    });
+    port
+}
+
+#[test]
+fn a_client_that_is_paused_in_the_middle_of_a_call_blocks_nobody() {
+    let server = Postgres::start();
+    let budget = Arc::new(AtomicUsize::new(usize::MAX));
+    let url = crate::server::url(&[throttle(server.port, Arc::clone(&budget))]);
+    let (paused, other) = (
+        crate::server::connect(&url, options()),
+        server.connect(options()),
+    );
+    append(&paused, 1).unwrap();
+    let before = budget.load(SeqCst);
+    append(&paused, 2).unwrap();
+    let call = before - budget.load(SeqCst);
+    // All but the last bytes of the call arrive.
+    for (counter, held_back) in [(3, 1), (4, 5), (5, call / 2)] {
+        budget.store(call - held_back, SeqCst);
+        let (entry, guard) = (entry(9, counter), Guard::None);
+        let pending = paused.log().append(Append { entry, guard });
+        until("the client is paused", || budget.load(SeqCst) == 0);
+        let first = append(&other, 100 + counter).unwrap().position;
+        budget.store(usize::MAX, SeqCst);
+        assert!(pending.wait().unwrap().unwrap().position > first);
+    }
+}
+
+#[test]
+fn a_call_without_an_answer_is_unknown_and_its_retry_is_recognised() {
+    let server = Postgres::start();
+    let cluster = server.connect(options());
+    // The commit waits for a standby that does not exist, after it is durable here.
+    server.set("synchronous_standby_names", "absent");
+    let waiting = "from pg_stat_activity where wait_event = 'SyncRep'";
+    let (counter, pending) = (1..)
+        .find_map(|counter| {
+            let (entry, guard) = (entry(9, counter), Guard::None);
+            let pending = cluster.log().append(Append { entry, guard });
+            until("the commit ends or waits", || {
+                pending.get().is_some() || server.admin(&format!("select 1 {waiting}")) == "1"
+            });
+            pending.get().is_none().then_some((counter, pending))
+        })
+        .unwrap();
+    server.admin(&format!("select pg_terminate_backend(pid) {waiting}"));
+    assert!(matches!(pending.wait(), Ok(Err(AppendError::Unknown(_)))));
+    server.set("synchronous_standby_names", "");
+    assert!(append(&cluster, counter).unwrap().already);
+}
+
+#[test]
+fn readers_stop_at_damage_and_at_another_log() {
+    let server = Postgres::start();
+    let cluster = server.connect(options());
+    let position = append(&cluster, 1).unwrap().position;
+    server.admin("update deedbook.records set body = set_bit(body, 50, 1 - get_bit(body, 50))");
+    let damaged = cluster.log().tail(Position::ZERO).unwrap_err();
+    assert!(matches!(damaged, ReadError::Damaged { .. }), "{damaged}");
+
+    let mut tail = cluster.log().tail(position.next()).unwrap();
+    server.admin("drop schema deedbook cascade");
+    let other = server.connect(options()).log().id();
+    let found = eventually("the reader stops", || match tail.next(PATIENCE) {
+        Err(ReadError::WrongLog { found, .. }) => Some(found),
+        _ => None,
+    });
+    assert_eq!(found, other);
+    assert!(cluster.registry().register(&broker(1)).is_err());
+}
+
+#[test]
+fn the_lease_of_a_replaced_session_runs_out() {
+    let server = Postgres::start();
+    let ttl = Duration::from_secs(5);
+    let (registry, began) = (
+        server.connect(options().session_ttl(ttl)).registry(),
+        BootClock.now(),
+    );
+    let old = Holder::new(broker(1), registry.register(&broker(1)).unwrap());
+    let new = registry.register(&broker(1)).unwrap();
+    until("it has expired", || {
+        registry.renew(new).unwrap();
+        assert!(registry.renew(old.session).is_err());
+        registry.members().unwrap().end_of(&old) == SessionEnd::Expired
+    });
+    assert!(BootClock.now().since(began) > ttl);
+}
+
+/// A slow machine only lowers the rate.
+#[test]
+fn an_idle_broker_sends_at_most_ten_queries_a_second() {
+    let server = Postgres::start();
+    let _brokers = Brokers::start(&server.url(), Duration::from_secs(10));
+    server.set("log_statement", "all");
+    pass(Duration::from_secs(3));
+    let (began, before) = (BootClock.now(), server.log().matches("statement:").count());
+    pass(Duration::from_secs(5));
+    let queries = server.log().matches("statement:").count() - before;
+    let rate = queries as f64 / 3.0 / BootClock.now().since(began).as_secs_f64();
+    println!("| idle cluster | {rate:.1} queries a second per broker |");
+    assert!(queries > 0 && rate <= 10.0, "{rate}");
+}

@@ -1,0 +1,244 @@
+//! The SQL functions `claim` and `guard`, the wrapper around them, and designs that do not work.
+
+use crate::server::{PATIENCE, Postgres, options};
+use deedbook::testing::conformance::{FencedStorage, check_storage};
+use deedbook::{BundleId, Channel, Cluster, Fence, Namespace, Route, Served};
+use deedbook_postgres::tokio_postgres::SimpleQueryMessage;
+use deedbook_postgres::{Connection, Error, FencedStore};
+use std::error::Error as StdError;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use tokio::runtime::Runtime;
+
+const DATA: &str = "create table data (
+    namespace text, key bigint, value bigint, fence bigint, primary key (namespace, key));
+    create table bundles (namespace text, lower bigint, upper bigint, fence bigint,
+    primary key (namespace, lower, upper))";
+
+const WRITE: &str = "insert into data values (:namespace, :key, :value, :fence)
+    on conflict (namespace, key) do update set value = :value, fence = :fence";
+
+/// A storage that is defined by two pieces of SQL, with variables as in `psql`.
+struct Design {
+    store: FencedStore,
+    runtime: Runtime,
+    claim: String,
+    /// Begins a transaction, and fails if the fence is stale.
+    check: String,
+}
+
+impl Design {
+    fn new(server: &Postgres, url: &str, claim: &str, check: &str) -> Self {
+        server.script(&format!(
+            "set client_min_messages = error; drop table if exists data, bundles; {DATA}"
+        ));
+        let runtime = Runtime::new().unwrap();
+        let store = runtime
+            .block_on(FencedStore::connect(url, options()))
+            .unwrap();
+        server.admin("truncate deedbook.fences");
+        let (claim, check) = (claim.to_owned(), check.to_owned());
+        Self {
+            store,
+            runtime,
+            claim,
+            check,
+        }
+    }
+
+    /// The SQL of docs/fencing.md.
+    fn documented(server: &Postgres, url: &str) -> Self {
+        let page = include_str!("../../../../docs/fencing.md");
+        let mut blocks = page.split("```sql\n").skip(1);
+        let mut next = || blocks.next().unwrap().split("```").next().unwrap();
+        let (claim, write) = (next(), next());
+        Self::new(server, url, claim, write.split("UPDATE").next().unwrap())
+    }
+
+    fn connection(&self) -> Connection {
+        self.runtime.block_on(self.store.connection()).unwrap()
+    }
+
+    fn run(&self, on: &Connection, sql: &str) -> Result<(), Box<dyn StdError>> {
+        let result = self.runtime.block_on(on.batch_execute(sql));
+        if result.is_err() {
+            let _ = self.runtime.block_on(on.batch_execute("rollback"));
+        }
+        Ok(result?)
+    }
+}
+
+fn fill(sql: &str, bundle: &BundleId, fence: Fence) -> String {
+    sql.replace(":namespace", &format!("'{}'", bundle.namespace()))
+        .replace(":first_key", &bundle.range().lower().to_string())
+        .replace(":last_key", &bundle.range().last().to_string())
+        .replace(":fence", &fence.to_string())
+}
+
+impl FencedStorage for Design {
+    fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Box<dyn StdError>> {
+        self.run(&self.connection(), &fill(&self.claim, bundle, fence))
+    }
+
+    fn read(&self, namespace: &Namespace, key: u32) -> Option<u64> {
+        let sql = format!("select value from data where namespace = '{namespace}' and key = {key}");
+        let rows = self.runtime.block_on(self.connection().simple_query(&sql));
+        rows.unwrap().iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => row.get(0)?.parse().ok(),
+            _ => None,
+        })
+    }
+
+    fn write(
+        &self,
+        bundle: &BundleId,
+        fence: Fence,
+        key: u32,
+        value: u64,
+        before_commit: &dyn Fn(),
+    ) -> Result<(), Box<dyn StdError>> {
+        let sql = fill(&format!("{}\n{WRITE}", self.check), bundle, fence);
+        let sql = sql.replace(":key", &key.to_string());
+        let connection = self.connection();
+        self.run(&connection, &sql.replace(":value", &value.to_string()))?;
+        before_commit();
+        self.run(&connection, "commit")
+    }
+}
+
+#[test]
+fn the_documented_sql_passes_the_suite_at_every_isolation_level_and_through_the_pooler() {
+    let server = Postgres::start();
+    let (_pooler, pooled) = server.pooler();
+    for level in ["read committed", "repeatable read", "serializable"] {
+        server.set("default_transaction_isolation", level);
+        check_storage(&Design::documented(&server, &server.url()));
+        check_storage(&Design::documented(&server, &pooled));
+    }
+}
+
+#[test]
+fn the_suite_fails_the_three_designs_that_look_right() {
+    let server = Postgres::start();
+    let fail_if = |rows| format!("select 1 / (1 - sign(count(*)))::int from {rows};");
+    let newer = "bundles where namespace = :namespace and fence > :fence";
+    let same = fail_if(format!(
+        "{newer} and lower = :first_key and upper = :last_key"
+    ));
+    let overlapping = fail_if(format!(
+        "{newer} and lower <= :last_key and upper >= :first_key"
+    ));
+    let record = "insert into bundles values (:namespace, :first_key, :last_key, :fence)
+        on conflict (namespace, lower, upper) do update set fence = :fence";
+    let per_key = "data where namespace = :namespace and key = :key and fence > :fence";
+    for (claim, check, fails_at) in [
+        (String::new(), fail_if(per_key.to_owned()), "a transfer"),
+        (format!("{same} {record}"), same.clone(), "a split"),
+        (
+            format!("{overlapping} {record}"),
+            overlapping.clone(),
+            "a slow commit",
+        ),
+    ] {
+        let design = Design::new(&server, &server.url(), &claim, &format!("begin; {check}"));
+        let failure = catch_unwind(AssertUnwindSafe(|| check_storage(&design))).unwrap_err();
+        let failure = failure.downcast::<String>().unwrap();
+        assert!(failure.contains(fails_at), "{failure}");
+    }
+}
+
+#[test]
+fn a_snapshot_from_before_the_claim_does_not_pass_the_guard() {
+    let server = Postgres::start();
+    let design = Design::documented(&server, &server.url());
+    let bundle = "a/b/0x00000000_0xffffffff".parse().unwrap();
+    design.claim(&bundle, Fence::new(1)).unwrap();
+    let old = design.connection();
+    design
+        .run(&old, "begin isolation level repeatable read; select 1")
+        .unwrap();
+    design.claim(&bundle, Fence::new(2)).unwrap();
+    let guarded = design.run(&old, "select deedbook.guard('a/b', 0, 4294967295, 1)");
+    assert!(format!("{guarded:?}").contains("40001"), "{guarded:?}");
+}
+
+/// A broker in memory, and the one bundle that it serves.
+pub(crate) fn serve(namespace: &str) -> (Channel, Served) {
+    let broker = Channel::join(Cluster::memory(), "a:1".parse().unwrap());
+    let (broker, namespace) = (broker.start().unwrap(), namespace.parse().unwrap());
+    assert!(broker.wait_ready(PATIENCE));
+    broker
+        .ensure_namespace(&namespace, None)
+        .wait_result()
+        .unwrap();
+    match broker.route_key_within(&namespace, 0, PATIENCE).wait() {
+        Route::Here(served) => (broker, served),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn only_a_committed_transaction_of_the_owner_counts() {
+    let server = Postgres::start();
+    server.script("create table data (value int primary key)");
+    let (_broker, served) = serve("o'neil/$$--\\");
+    let (bundle, fence) = (served.bundle(), served.fence());
+    Runtime::new().unwrap().block_on(async {
+        let store = FencedStore::connect(&server.url(), options().connections(1)).await;
+        let store = store.unwrap();
+        let insert = async |value: i32| {
+            let transaction = store.begin(&served).await.unwrap();
+            transaction
+                .execute("insert into data values ($1)", &[&value])
+                .await
+                .unwrap();
+            transaction
+        };
+        store.claim(bundle, fence).await.unwrap();
+        drop(insert(1).await);
+        let failed = insert(2).await;
+        failed.batch_execute("select 1 / 0").await.unwrap_err();
+        assert!(matches!(failed.commit().await, Err(Error::Refused { .. })));
+        insert(3).await.commit().await.unwrap();
+
+        store
+            .claim(bundle, Fence::new(fence.get() + 1))
+            .await
+            .unwrap();
+        assert!(matches!(
+            store.begin(&served).await,
+            Err(Error::Fenced { .. })
+        ));
+        assert!(matches!(
+            store.claim(bundle, fence).await,
+            Err(Error::Fenced { .. })
+        ));
+    });
+    assert_eq!(server.admin("select value from data"), "3");
+}
+
+#[test]
+fn a_paused_owner_is_terminated_and_its_successor_goes_on() {
+    let server = Postgres::start();
+    let (_pooler, pooled) = server.pooler();
+    server.script("create table data (value int)");
+    let runtime = Runtime::new().unwrap();
+    for (url, namespace) in [(server.url(), "a/direct"), (pooled, "a/pooled")] {
+        let (_broker, served) = serve(namespace);
+        let (bundle, fence) = (served.bundle(), served.fence());
+        runtime.block_on(async {
+            let store = FencedStore::connect(&url, options()).await.unwrap();
+            store.claim(bundle, fence).await.unwrap();
+            let paused = store.begin(&served).await.unwrap();
+            paused
+                .batch_execute("insert into data values (1)")
+                .await
+                .unwrap();
+            store
+                .claim(bundle, Fence::new(fence.get() + 1))
+                .await
+                .unwrap();
+            paused.commit().await.unwrap_err();
+        });
+    }
+    assert_eq!(server.admin("select count(*) from data"), "0");
+}

@@ -1,0 +1,13 @@
+//! The engine and the fenced store on real servers, which the tests start themselves.
+#![cfg(test)]
+
+mod access;
+mod brokers;
+mod command;
+mod conformance;
+mod counter;
+mod faults;
+mod fencing;
+mod figures;
+mod recovery;
+mod server;

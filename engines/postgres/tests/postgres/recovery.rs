@@ -1,0 +1,111 @@
+//! The server loses acknowledged commits. Fences never repeat, no key has two owners, and the
+//! brokers rejoin by themselves.
+
+use crate::brokers::Brokers;
+use crate::server::{PATIENCE, Postgres, connect, options, pass, until, url};
+use deedbook::state::View;
+use deedbook::testing::conformance::broker;
+use deedbook::{Fence, Follower};
+use deedbook_postgres::PostgresCluster;
+use std::time::Duration;
+
+const TTL: Duration = Duration::from_secs(3);
+
+/// Moves all bundles and creates a namespace; `lose` then takes that back.
+fn survives(brokers: Brokers, url: &str, lose: impl FnOnce()) {
+    let follower = Follower::follow(connect(url, options()).log()).unwrap();
+    let namespace = "acme/lost".parse().unwrap();
+    until("a namespace is created", || {
+        let created = brokers.channels[0].ensure_namespace(&namespace, None);
+        let read = created
+            .wait_result()
+            .map(|done| follower.wait_for(done.position, PATIENCE));
+        read == Ok(true)
+    });
+    let lost: Fence = brokers.rotate().into_iter().max().unwrap();
+    lose();
+    until("every bundle has a new owner", || {
+        brokers.settle().iter().all(|fence| *fence > lost)
+    });
+    brokers.rotate();
+    let first = &brokers.channels[0];
+    assert!(first.read(|table| table.rows_of(&namespace).next().is_none()));
+    until("a follower agrees", || {
+        follower.read(|table| table.digest()) == first.read(|table| table.digest())
+    });
+    brokers.finish();
+}
+
+#[test]
+fn brokers_survive_a_failover_to_a_lagging_standby() {
+    let primary = Postgres::start();
+    let standby = Postgres::without_data();
+    let url = url(&[primary.port, standby.port]);
+    let brokers = Brokers::start(&url, TTL);
+    primary.back_up_to(&standby);
+    survives(brokers, &url, || {
+        // It cannot reach the primary, which so has commits that it lacks.
+        standby.write("data/postgresql.auto.conf", b"");
+        standby.run();
+        primary.crash();
+        standby.admin("select pg_promote()");
+    });
+}
+
+#[test]
+fn brokers_survive_the_restore_of_a_dump_into_the_running_server() {
+    let server = Postgres::start();
+    let brokers = Brokers::start(&server.url(), TTL);
+    let dump = server.dump();
+    survives(brokers, &server.url(), || {
+        // Dropping the tables one by one could deadlock with the brokers.
+        server.admin("alter schema deedbook rename to damaged");
+        server.script(&dump);
+    });
+}
+
+/// This looks like a clean restart, until a broker shows a position that the server lacks.
+#[test]
+fn brokers_survive_the_restore_of_a_cold_copy() {
+    let server = Postgres::start();
+    let brokers = Brokers::start(&server.url(), TTL);
+    server.stop();
+    server.save_files();
+    server.run();
+    survives(brokers, &server.url(), || {
+        server.stop();
+        server.restore_files();
+        // As the documentation demands for this kind of restore.
+        pass(TTL);
+        server.run();
+    });
+}
+
+/// A broker that is cut off knows nothing of the loss, and serves until its lease is over.
+#[test]
+fn after_a_loss_nobody_registers_while_a_lease_may_last() {
+    let server = Postgres::start();
+    let long = server.connect(options().session_ttl(Duration::from_secs(3_600)));
+    let session = long.registry().register(&broker(1)).unwrap();
+    server.crash();
+    server.run();
+    let short = server.connect(options().session_ttl(Duration::from_secs(1)));
+    for _ in 0..3 {
+        let refused = short.registry().register(&broker(2)).unwrap_err();
+        assert!(refused.to_string().contains("busy"), "{refused}");
+        pass(Duration::from_millis(600));
+    }
+    assert!(!short.registry().members().unwrap().is_alive(session));
+}
+
+#[test]
+fn a_standby_is_not_read() {
+    let (primary, standby) = (Postgres::start(), Postgres::without_data());
+    primary.connect(options());
+    primary.back_up_to(&standby);
+    standby.run();
+    let cluster = PostgresCluster::connect(&standby.url(), options());
+    let refused = cluster.wait_result().unwrap().registry().members();
+    let refused = refused.unwrap_err().to_string();
+    assert!(refused.contains("read-only"), "{refused}");
+}

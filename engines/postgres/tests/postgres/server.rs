@@ -1,0 +1,340 @@
+//! PostgreSQL and PgBouncer on free loopback ports, in temporary directories.
+#![allow(dead_code, reason = "not every test program uses every part")]
+
+use deedbook::clock::{BootClock, Clock};
+use deedbook_postgres::{Options, PostgresCluster};
+use std::cell::RefCell;
+use std::fs::{self, File};
+use std::io::Write;
+use std::net::{TcpListener, UdpSocket};
+use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+use tempfile::TempDir;
+
+/// How long anything may take on a busy machine.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The password of the role `app`, which owns the database and is no superuser.
+pub(crate) const PASSWORD: &str = "s3cret-pw";
+
+/// Servers refuse to run as root.
+const NOBODY: u32 = 65_534;
+
+#[expect(clippy::disallowed_methods, reason = "other processes use real time")]
+pub(crate) fn pass(time: Duration) {
+    std::thread::sleep(time);
+}
+
+/// Waits until `attempt` gives a value.
+#[track_caller]
+pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let began = BootClock.now();
+    loop {
+        if let Some(value) = attempt() {
+            return value;
+        }
+        assert!(BootClock.now().since(began) < PATIENCE, "timed out: {what}");
+        pass(Duration::from_millis(20));
+    }
+}
+
+#[track_caller]
+pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    eventually(what, || holds().then_some(()));
+}
+
+pub(crate) fn free_port() -> u16 {
+    let reserve = |port: u16| {
+        // Tests in all processes mark their ports by holding the same number in UDP.
+        let mark = UdpSocket::bind(("127.0.0.1", port)).ok()?;
+        TcpListener::bind(("127.0.0.1", port)).ok()?;
+        std::mem::forget(mark);
+        Some(port)
+    };
+    // Below the ports of outgoing connections, so it stays free while its server restarts.
+    let first = 16_000 + 8 * (std::process::id() % 900) as u16;
+    (first..32_768).find_map(reserve).expect("a port is free")
+}
+
+/// A child process, which is killed when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Process(pub(crate) Child);
+
+impl Process {
+    pub(crate) fn signal(&self, name: &str) {
+        let kill = format!("kill -s {name} {}", self.0.id());
+        output(Command::new("sh").args(["-c", &kill]));
+    }
+
+    pub(crate) fn end(mut self, signal: &str) {
+        if self.0.try_wait().unwrap().is_none() {
+            self.signal(signal);
+            self.0.wait().unwrap();
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[track_caller]
+pub(crate) fn output(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {errors}");
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
+
+fn copy(from: &Path, to: &Path) {
+    output(Command::new("cp").arg("-a").args([from, to]));
+}
+
+/// A program of the newest installed PostgreSQL, or one on the path.
+fn program(name: &str) -> PathBuf {
+    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
+    let found = versions.map(|version| version.unwrap().path().join("bin").join(name));
+    let found = found.chain([Path::new("/usr/sbin").join(name)]);
+    found
+        .filter(|path| path.exists())
+        .max()
+        .unwrap_or(name.into())
+}
+
+#[derive(Debug)]
+pub(crate) struct Postgres {
+    process: RefCell<Option<Process>>,
+    pub(crate) port: u16,
+    home: TempDir,
+}
+
+impl Postgres {
+    pub(crate) fn start() -> Self {
+        let server = Self::without_data();
+        server.initialize();
+        server.run();
+        server
+    }
+
+    pub(crate) fn without_data() -> Self {
+        let home = tempfile::tempdir().unwrap();
+        if home.path().metadata().unwrap().uid() == 0 {
+            chown(home.path(), Some(NOBODY), Some(NOBODY)).unwrap();
+        }
+        Self {
+            process: RefCell::default(),
+            port: free_port(),
+            home,
+        }
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
+    }
+
+    /// Writes a file that only the server's user can read.
+    pub(crate) fn write(&self, name: &str, content: &[u8]) -> PathBuf {
+        let (path, owner) = (self.path(name), self.home.path().metadata().unwrap().uid());
+        fs::write(&path, content).unwrap();
+        chown(&path, Some(owner), None).unwrap();
+        fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+        path
+    }
+
+    fn command(&self, name: &str) -> Command {
+        let (mut command, home) = (Command::new(program(name)), self.home.path());
+        let owner = home.metadata().unwrap();
+        command.env_clear().current_dir(home);
+        command.uid(owner.uid()).gid(owner.gid());
+        command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
+        command.env("PGHOST", "127.0.0.1").env("PGUSER", "admin");
+        command.env("PGPORT", self.port.to_string());
+        command
+            .env("PGDATABASE", "postgres")
+            .env("PGDATA", self.path("data"));
+        command
+    }
+
+    /// `initdb` is slow, so all tests copy the result of one run.
+    fn initialize(&self) {
+        let version = output(self.command("initdb").arg("--version"));
+        let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
+        fs::create_dir_all(cache).unwrap();
+        let lock = File::create(cache.join("initdb.lock")).unwrap();
+        lock.lock().unwrap();
+        let template = cache.join(version.replace(|c: char| !c.is_alphanumeric(), "-"));
+        if template.exists() {
+            drop(lock);
+            return copy(&template, &self.path("data"));
+        }
+        let flags = [
+            "-Uadmin",
+            "-Atrust",
+            "-EUTF8",
+            "--no-locale",
+            "--no-sync",
+            "--wal-segsize=1",
+        ];
+        output(self.command("initdb").args(flags));
+        let access = "host all,replication admin 127.0.0.1/32 trust\n\
+                      host all all 127.0.0.1/32 scram-sha-256\n";
+        fs::write(self.path("data/pg_hba.conf"), access).unwrap();
+        let settings = "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\n\
+                        password_encryption = 'scram-sha-256'\nshared_buffers = 32MB\n\
+                        dynamic_shared_memory_type = mmap\nfsync = off\nwal_keep_size = 32MB\n";
+        fs::write(self.path("data/postgresql.conf"), settings).unwrap();
+        self.run();
+        self.admin(&format!(
+            "create role app login password '{PASSWORD}'; alter database postgres owner to app;
+             grant all on schema public to app"
+        ));
+        self.stop();
+        let staged = tempfile::tempdir_in(cache).unwrap();
+        copy(&self.path("data"), &staged.path().join("data"));
+        fs::rename(staged.path().join("data"), template).unwrap();
+    }
+
+    fn spawn(&self, command: &mut Command, log: &str) -> Process {
+        let log = File::options()
+            .append(true)
+            .create(true)
+            .open(self.path(log));
+        Process(command.stderr(log.unwrap()).spawn().unwrap())
+    }
+
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.path("log")).unwrap()
+    }
+
+    /// Starts the server, and waits until it takes connections.
+    pub(crate) fn run(&self) {
+        let mut process = self.spawn(&mut self.command("postgres"), "log");
+        let pid = format!("{}\n", process.0.id());
+        until("the server is ready", || {
+            assert!(process.0.try_wait().unwrap().is_none(), "{}", self.log());
+            let status = fs::read_to_string(self.path("data/postmaster.pid")).unwrap_or_default();
+            status.starts_with(&pid) && status.trim_end().ends_with("ready")
+        });
+        self.process.replace(Some(process));
+    }
+
+    /// A clean shutdown.
+    pub(crate) fn stop(&self) {
+        self.process.take().unwrap().end("INT");
+    }
+
+    /// Ends the server without a checkpoint.
+    pub(crate) fn crash(&self) {
+        if let Some(process) = self.process.take() {
+            process.end("QUIT");
+        }
+    }
+
+    /// Runs SQL as the superuser, in one transaction, and returns what it prints.
+    #[track_caller]
+    pub(crate) fn admin(&self, sql: &str) -> String {
+        output(self.command("psql").args(["-XAtq", "-c", sql]))
+    }
+
+    /// Runs a script as the role `app`, in one transaction.
+    pub(crate) fn script(&self, sql: &str) {
+        let mut command = self.command("psql");
+        command.args(["-Xq1", "-Uapp", "-vON_ERROR_STOP=1", "-f-"]);
+        command.env("PGPASSWORD", PASSWORD).stdout(Stdio::null());
+        let mut psql = command.stdin(Stdio::piped()).spawn().unwrap();
+        psql.stdin
+            .take()
+            .unwrap()
+            .write_all(sql.as_bytes())
+            .unwrap();
+        assert!(psql.wait().unwrap().success());
+    }
+
+    /// Changes a setting of the server, and waits until it applies.
+    pub(crate) fn set(&self, name: &str, value: &str) {
+        self.admin(&format!("alter system set {name} = '{value}'"));
+        self.admin("select pg_reload_conf()");
+        until(name, || self.admin(&format!("show {name}")) == value);
+    }
+
+    pub(crate) fn dump(&self) -> String {
+        output(self.command("pg_dump").args(["-ndeedbook", "-O"]))
+    }
+
+    /// Copies the files of the stopped server.
+    pub(crate) fn save_files(&self) {
+        copy(&self.path("data"), &self.path("saved"));
+    }
+
+    pub(crate) fn restore_files(&self) {
+        fs::remove_dir_all(self.path("data")).unwrap();
+        fs::rename(self.path("saved"), self.path("data")).unwrap();
+    }
+
+    /// Makes a server without data a standby of this one.
+    pub(crate) fn back_up_to(&self, standby: &Self) {
+        let mut backup = self.command("pg_basebackup");
+        backup.args(["-R", "-N", "-cfast", "-D"]);
+        output(backup.arg(standby.path("data")));
+    }
+
+    pub(crate) fn url(&self) -> String {
+        url(&[self.port])
+    }
+
+    pub(crate) fn connect(&self, options: Options) -> PostgresCluster {
+        connect(&self.url(), options)
+    }
+
+    /// PgBouncer in transaction mode before this server, and its URL.
+    pub(crate) fn pooler(&self) -> (Process, String) {
+        let port = free_port();
+        let users = self.write("users", format!("\"app\" \"{PASSWORD}\"\n").as_bytes());
+        let settings = format!(
+            "[databases]\npostgres = host=127.0.0.1 port={}\n[pgbouncer]\npool_mode = transaction\n\
+             listen_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
+             default_pool_size = 4\nserver_round_robin = 1\nserver_login_retry = 1\n\
+             auth_type = scram-sha-256\nauth_file = {}\n",
+            self.port,
+            users.display()
+        );
+        let settings = self.write("pgbouncer.ini", settings.as_bytes());
+        let process = self.spawn(self.command("pgbouncer").arg(settings), "pooler-log");
+        until("the pooler is ready", || {
+            let log = fs::read_to_string(self.path("pooler-log")).unwrap();
+            log.contains("process up")
+        });
+        (process, url(&[port]))
+    }
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        self.crash();
+    }
+}
+
+pub(crate) fn url(ports: &[u16]) -> String {
+    let hosts: Vec<_> = ports
+        .iter()
+        .map(|port| format!("127.0.0.1:{port}"))
+        .collect();
+    format!("postgres://app:{PASSWORD}@{}/postgres", hosts.join(","))
+}
+
+/// Options whose timeout a busy machine does not reach.
+pub(crate) fn options() -> Options {
+    Options::default().timeout(PATIENCE / 2)
+}
+
+pub(crate) fn connect(url: &str, options: Options) -> PostgresCluster {
+    PostgresCluster::connect(url, options)
+        .wait_result()
+        .unwrap()
+}

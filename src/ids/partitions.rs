@@ -1,0 +1,106 @@
+//! Partitions 0 to n-1, as bundles that never split or merge.
+
+use super::{BundleId, Cuts, Error, KeyRange, Namespace};
+
+/// Marks the namespace of fixed partitions. Being part of the name, it binds every broker, balancer
+/// and operator without a setting. Stored; keep stable.
+const SUFFIX: &str = "~fixed";
+
+/// The most partitions of a namespace.
+pub(crate) const PARTITIONS_MAX: u32 = 65_536;
+
+/// A fixed number of partitions, one bundle each.
+///
+/// Their namespace is the given name followed by `~fixed`. Bundles of such a namespace are
+/// balanced like any other, but never split or merged. Create it with
+/// [`Channel::ensure_partitions`](crate::Channel::ensure_partitions).
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::{Channel, Cluster, Partitions, Route};
+/// use std::time::Duration;
+///
+/// let timeout = Duration::from_secs(10);
+/// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?).start()?;
+/// assert!(broker.wait_ready(timeout));
+/// let partitions = Partitions::new("acme/orders", 12)?;
+/// broker.ensure_partitions(&partitions).wait_result()?;
+///
+/// let key = partitions.key(7).expect("there are 12");
+/// let route = broker.route_key_within(partitions.namespace(), key, timeout).wait();
+/// let Route::Here(served) = route else { unreachable!("there is one broker") };
+/// assert_eq!(partitions.index(served.bundle()), Some(7)); // hooks ask this too
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Partitions {
+    namespace: Namespace,
+    count: u32,
+}
+
+impl Namespace {
+    /// Whether it holds [`Partitions`].
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.as_str().ends_with(SUFFIX)
+    }
+}
+
+impl Partitions {
+    /// `count` partitions under a name of the form `tenant/namespace`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`] if the name is invalid, or `count` is not between 1 and 65,536.
+    pub fn new(name: &str, count: u32) -> Result<Self, Error> {
+        if !(1..=PARTITIONS_MAX).contains(&count) {
+            return Err(Error::Form {
+                what: "number of partitions",
+                text: count.to_string(),
+                expected: "a number from 1 to 65536",
+            });
+        }
+        let namespace = Namespace::new(format!("{}{SUFFIX}", Namespace::new(name)?))?;
+        Ok(Self { namespace, count })
+    }
+
+    /// The namespace to route in.
+    #[must_use]
+    pub const fn namespace(&self) -> &Namespace {
+        &self.namespace
+    }
+
+    /// The number of partitions.
+    #[must_use]
+    pub const fn count(&self) -> u32 {
+        self.count
+    }
+
+    /// A key that routes to a partition. None if there is no such partition.
+    #[must_use]
+    pub fn key(&self, index: u32) -> Option<u32> {
+        u32::try_from((u64::from(index) << 32) / u64::from(self.count)).ok()
+    }
+
+    /// The bundle of a partition. None if there is no such partition.
+    #[must_use]
+    pub fn bundle(&self, index: u32) -> Option<BundleId> {
+        let (lower, upper) = (self.key(index)?, self.key(index + 1).unwrap_or(u32::MAX));
+        let range = KeyRange::new(lower, upper).ok()?;
+        Some(BundleId::new(self.namespace.clone(), range))
+    }
+
+    /// The partition that a bundle is. None for any other bundle.
+    #[must_use]
+    pub fn index(&self, bundle: &BundleId) -> Option<u32> {
+        // Lower bounds are rounded down, so `key * count >> 32` would be one too low for most.
+        let scaled = (u64::from(bundle.range().lower()) + 1) * u64::from(self.count) - 1;
+        let index = u32::try_from(scaled >> 32).ok()?;
+        (self.bundle(index)? == *bundle).then_some(index)
+    }
+
+    pub(crate) fn cuts(&self) -> Option<Cuts> {
+        Cuts::even(KeyRange::FULL, self.count)
+    }
+}

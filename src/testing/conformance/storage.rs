@@ -1,0 +1,214 @@
+//! What storage must do so that a stale owner cannot write.
+
+use super::promise::{broken, kept};
+use super::subject::PATIENCE;
+use crate::ids::{BundleId, Fence, KeyRange, Namespace};
+use crate::sync::mpsc;
+use std::error::Error;
+use std::thread;
+use std::time::Duration;
+
+/// How long a write stalls before its commit, unless the successor is done earlier.
+const STALL: Duration = Duration::from_secs(1);
+
+const MIDDLE: u32 = 1 << 31;
+
+/// Your storage, reduced to a number for each key, for [`check_storage`].
+///
+/// Implement it with the code that your service uses. Calls come from several threads, so give
+/// each its own connection. Any error counts as a rejection.
+pub trait FencedStorage: Sync {
+    /// What the `acquire` hook does before it reads the bundle.
+    ///
+    /// # Errors
+    ///
+    /// If a higher fence has claimed any of its keys.
+    fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Box<dyn Error>>;
+
+    /// The committed value of a key, if it has one.
+    fn read(&self, namespace: &Namespace, key: u32) -> Option<u64>;
+
+    /// Writes a key as the owner of `bundle`. Call `before_commit` after the fence was checked, at
+    /// the last moment before the write takes effect. The suite stalls there.
+    ///
+    /// # Errors
+    ///
+    /// If the fence is stale.
+    fn write(
+        &self,
+        bundle: &BundleId,
+        fence: Fence,
+        key: u32,
+        value: u64,
+        before_commit: &dyn Fn(),
+    ) -> Result<(), Box<dyn Error>>;
+}
+
+/// Tests that an empty storage fences stale owners: at a transfer, a split and a merge, during a
+/// slow commit, and in a race. It takes a few seconds. `docs/fencing.md` explains the rule.
+///
+/// # Panics
+///
+/// With the rule that the storage breaks.
+pub fn check_storage(storage: &dyn FencedStorage) {
+    let case = |name| Case {
+        storage,
+        namespace: kept("the name is valid", Namespace::new(name)),
+    };
+    case("fencing/transfer").transfer();
+    case("fencing/split").split();
+    case("fencing/merge").merge();
+    case("fencing/stale-claim").stale_claim();
+    case("fencing/slow-commit").slow_commit();
+    case("fencing/race").race();
+}
+
+/// Each case has its own namespace and starts with low fences, so namespaces must be independent.
+struct Case<'a> {
+    storage: &'a dyn FencedStorage,
+    namespace: Namespace,
+}
+
+type Owner = (BundleId, Fence);
+
+impl Case<'_> {
+    fn owner(&self, lower: u32, upper: u32, fence: u64) -> Owner {
+        let range = kept("the range is valid", KeyRange::new(lower, upper));
+        let bundle = BundleId::new(self.namespace.clone(), range);
+        (bundle, Fence::new(fence))
+    }
+
+    fn claim(&self, lower: u32, upper: u32, fence: u64) -> Owner {
+        let (bundle, fence) = self.owner(lower, upper, fence);
+        kept("a new owner can claim", self.storage.claim(&bundle, fence));
+        (bundle, fence)
+    }
+
+    fn read(&self, key: u32) -> Option<u64> {
+        self.storage.read(&self.namespace, key)
+    }
+
+    fn accepts(&self, (bundle, fence): &Owner, key: u32) {
+        let value = self.read(key).unwrap_or(0) + 1;
+        let written = self.storage.write(bundle, *fence, key, value, &|| {});
+        kept("the owner can write", written);
+        if self.read(key) != Some(value) {
+            broken("an accepted write can be read");
+        }
+    }
+
+    fn rejects(&self, (bundle, fence): &Owner, key: u32, rule: &str) {
+        let before = self.read(key);
+        let written = self.storage.write(bundle, *fence, key, 1_000, &|| {});
+        if written.is_ok() || self.read(key) != before {
+            broken(&format!("{rule}: fence {fence} wrote key {key:#010x}"));
+        }
+    }
+
+    fn transfer(&self) {
+        let old = self.claim(0, u32::MAX, 10);
+        self.accepts(&old, 7);
+        self.claim(0, u32::MAX, 20);
+        // A claim whose answer was lost is repeated.
+        let new = self.claim(0, u32::MAX, 20);
+        for key in [7, 0, u32::MAX] {
+            let rule = "a transfer fences keys that the new owner has not written yet";
+            self.rejects(&old, key, rule);
+            self.accepts(&new, key);
+        }
+    }
+
+    fn split(&self) {
+        let parent = self.claim(0, u32::MAX, 10);
+        let rule = "a split fences the parent";
+        let right = self.claim(MIDDLE, u32::MAX, 20);
+        self.rejects(&parent, MIDDLE, rule);
+        self.rejects(&parent, u32::MAX, rule);
+        // Children share a fence.
+        let left = self.claim(0, MIDDLE, 20);
+        self.rejects(&parent, MIDDLE - 1, rule);
+        self.accepts(&right, MIDDLE);
+        // A neighbour's transfer changes nothing.
+        self.claim(MIDDLE, u32::MAX, 30);
+        self.accepts(&left, MIDDLE - 1);
+    }
+
+    fn merge(&self) {
+        let (left, right) = (self.claim(0, MIDDLE, 15), self.claim(MIDDLE, u32::MAX, 10));
+        let merged = self.claim(0, u32::MAX, 20);
+        for (half, key) in [(left, MIDDLE - 1), (right, MIDDLE)] {
+            self.rejects(&half, key, "a merge fences both halves");
+            self.accepts(&merged, key);
+        }
+    }
+
+    fn stale_claim(&self) {
+        self.claim(0, u32::MAX, 20);
+        let inner = self.claim(100, 200, 30);
+        for (lower, upper, fence) in [(0, u32::MAX, 25), (199, 300, 25), (200, 300, 10)] {
+            let (bundle, fence) = self.owner(lower, upper, fence);
+            if self.storage.claim(&bundle, fence).is_ok() {
+                broken("a claim fails if a higher fence has claimed any of its keys");
+            }
+        }
+        self.accepts(&inner, 199);
+    }
+
+    fn slow_commit(&self) {
+        let (bundle, fence) = self.claim(0, u32::MAX, 10);
+        let (stalls, stalled) = mpsc::channel();
+        let (has_read, successor_done) = mpsc::channel();
+        let seen = thread::scope(|scope| {
+            scope.spawn(move || {
+                let stall = || {
+                    let _ = stalls.send(());
+                    let _ = successor_done.recv_timeout(STALL);
+                };
+                // The storage may finish this write first, or abort it.
+                let _ = self.storage.write(&bundle, fence, 7, 1, &stall);
+            });
+            kept(
+                "a write calls `before_commit`",
+                stalled.recv_timeout(PATIENCE),
+            );
+            self.claim(0, MIDDLE, 20);
+            let seen = self.read(7);
+            let _ = has_read.send(());
+            seen
+        });
+        if self.read(7) != seen {
+            broken("a slow commit cannot land after the successor has claimed and read");
+        }
+    }
+
+    /// Owners count from their caches while their successors take over, split and merge.
+    fn race(&self) {
+        let mut counted: Vec<u64> = thread::scope(|scope| {
+            let owners = (1..=12).map(|fence| {
+                let upper = if fence % 3 == 0 { MIDDLE } else { u32::MAX };
+                let (bundle, fence) = self.claim(0, upper, fence);
+                let cached = self.read(7).unwrap_or(0);
+                let (counts, counting) = mpsc::channel();
+                let owner = scope.spawn(move || {
+                    let write = |value: &u64| {
+                        let written = self.storage.write(&bundle, fence, 7, *value, &|| {});
+                        let _ = counts.send(());
+                        written.is_ok()
+                    };
+                    (cached + 1..=cached + 50).take_while(write).collect()
+                });
+                let _ = counting.recv_timeout(PATIENCE);
+                owner
+            });
+            let owners: Vec<thread::ScopedJoinHandle<'_, Vec<u64>>> = owners.collect();
+            let counted = owners.into_iter().map(|owner| owner.join());
+            counted
+                .flat_map(|values| values.unwrap_or_else(|_| broken("a write does not panic")))
+                .collect()
+        });
+        counted.sort_unstable();
+        if !counted.into_iter().eq(1..=self.read(7).unwrap_or(0)) {
+            broken("owners that race hand out each value of a counter once");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Fixed partitions map to bundles and back, and are never split or merged.
+
+use deedbook::balance::Splitter;
+use deedbook::planner::split::{Config, Topics};
+use deedbook::planner::{BundleLoad, ClusterLoad};
+use deedbook::protocol::Refused;
+use deedbook::{BrokerLoad, BundleId, Channel, Cluster, CommandError, Cuts, KeyRange, Partitions};
+use std::time::Duration;
+
+fn broker() -> Channel {
+    let broker = Channel::join(Cluster::memory(), "a:1".parse().unwrap());
+    let broker = broker.start().unwrap();
+    assert!(broker.wait_ready(Duration::from_secs(30)));
+    broker
+}
+
+#[test]
+fn partitions_are_the_bundles_of_their_namespace_in_order() {
+    let broker = broker();
+    for count in [1, 3, 1_000, 65_536] {
+        let partitions = Partitions::new(&format!("t/n{count}"), count).unwrap();
+        broker.ensure_partitions(&partitions).wait_result().unwrap();
+        let table = broker.snapshot();
+        let own = table
+            .rows()
+            .filter(|(bundle, _)| bundle.namespace() == partitions.namespace());
+        let indexes = own.map(|(bundle, _)| {
+            let index = partitions.index(bundle).unwrap();
+            assert!(bundle.range().contains(partitions.key(index).unwrap()));
+            index
+        });
+        assert!(indexes.eq(0..count));
+        assert_eq!(
+            (partitions.key(count), partitions.bundle(u32::MAX)),
+            (None, None)
+        );
+        let foreign = BundleId::new("t/other".parse().unwrap(), KeyRange::FULL);
+        assert_eq!(partitions.index(&foreign), None);
+    }
+    for (name, count) in [("t/n", 0), ("t/n", 65_537), ("t/", 1)] {
+        assert!(Partitions::new(name, count).is_err());
+    }
+}
+
+#[test]
+fn the_number_of_partitions_cannot_change() {
+    let (broker, partitions) = (broker(), Partitions::new("t/n", 2).unwrap());
+    let namespace = partitions.namespace().clone();
+    for _ in 0..2 {
+        broker.ensure_partitions(&partitions).wait_result().unwrap();
+    }
+    let more = broker.ensure_partitions(&Partitions::new("t/n", 3).unwrap());
+    let refused = Refused::PartitionCount {
+        namespace: namespace.clone(),
+        found: 2,
+    };
+    assert_eq!(more.wait_result(), Err(refused.into()));
+
+    broker.place_namespace(&namespace).wait().unwrap();
+    let [left, right] = [0, 1].map(|index| partitions.bundle(index).unwrap());
+    let refused = Err(CommandError::from(Refused::FixedPartitions { namespace }));
+    let halves = Cuts::even(left.range(), 2).unwrap();
+    assert_eq!(broker.split(&left, halves).wait_result(), refused);
+    assert_eq!(broker.merge(&left, &right).wait_result(), refused);
+}
+
+#[test]
+fn a_splitter_passes_over_partitions() {
+    let (broker, partitions) = (broker(), Partitions::new("t/n", 1).unwrap());
+    let ordinary = BundleId::new("t/n".parse().unwrap(), KeyRange::FULL);
+    let mut load = BrokerLoad::default();
+    for bundle in [partitions.bundle(0).unwrap(), ordinary.clone()] {
+        broker
+            .ensure_namespace(bundle.namespace(), None)
+            .wait_result()
+            .unwrap();
+        broker.place(&bundle).wait_result().unwrap();
+        let big = BundleLoad {
+            topics: 5_000,
+            ..BundleLoad::default()
+        };
+        load.bundles.insert(bundle, Some(big));
+    }
+    let mut cluster = ClusterLoad::default();
+    cluster.brokers.insert("a:1".parse().unwrap(), load);
+    let mut splitter = Splitter::new(Config {
+        hits: 0,
+        ..Config::default()
+    })
+    .unwrap();
+    let plan = splitter.round(&broker.snapshot(), cluster, Topics::new());
+    assert!(
+        plan.splits
+            .iter()
+            .map(|split| &split.bundle)
+            .eq([&ordinary])
+    );
+}
