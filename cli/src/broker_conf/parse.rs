@@ -11,16 +11,18 @@ use std::collections::BTreeMap;
 const ENVIRONMENT: &str = "PULSAR_PREFIX_";
 
 /// The largest settings file, in bytes. A complete `broker.conf` has about 100 KiB.
-const BYTES_MAX: usize = 4 << 20;
+const BYTES_MAX: usize = 1 << 20;
 
 /// Reads all keys with their values.
 pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     if text.len() > BYTES_MAX {
         return Err(format!("it is larger than {} MiB", BYTES_MAX >> 20));
     }
-    let pairs = if text.trim_start().starts_with('{') {
-        Budget::default().check(text)?;
-        let json: Value = serde_json::from_str(text).map_err(|error| explain(&error, text))?;
+    let pairs = if first_word(text).starts_with('{') {
+        let json: Value = match Budget::default().json5(text)? {
+            Some(json) => json,
+            None => serde_json::from_str(text).map_err(|error| explain(&error, text))?,
+        };
         // Compact JSON is YAML, and may be nested the same way, as in `kubectl get -o json`.
         yaml::pairs(&json.to_string())?
     } else if is_yaml(text) {
@@ -41,18 +43,25 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     Ok(plain)
 }
 
+/// The first word that is not in a comment line of any of the formats.
+fn first_word(text: &str) -> &str {
+    let lines = text
+        .lines()
+        .filter_map(|line| line.split_whitespace().next());
+    let mut words = lines.filter(|word| !word.starts_with(['#', '!', '/', '*']));
+    words.next().unwrap_or_default()
+}
+
 /// Whether the first line with content starts a YAML document, list or mapping.
 fn is_yaml(text: &str) -> bool {
-    let mut lines = text.lines().map(str::trim);
-    let first = lines.find(|line| !line.is_empty() && !line.starts_with(['#', '!']));
-    let word = first.and_then(|line| line.split_whitespace().next());
-    let starts = |word: &str| word == "---" || word == "-" || word.ends_with(':');
+    let word = first_word(text);
+    let starts = word == "---" || word == "-" || word.ends_with(':');
     // Properties may use a colon too, and then mix it with `=`, which YAML cannot.
     let assigns = |line: &str| {
         let word = line.split_whitespace().next().unwrap_or_default();
         line.starts_with(char::is_alphabetic) && word.contains('=')
     };
-    word.is_some_and(starts) && !text.lines().any(assigns)
+    starts && !text.lines().any(assigns)
 }
 
 /// A value without what Java's `toString` adds to collections and optionals.
@@ -81,6 +90,7 @@ mod tests {
             "clusterName    eu\nmaxUnloadPercentage    Optional[0.3]\n",
             "{\"clusterName\": \"eu\", \"maxUnloadPercentage\": 0.3}",
             "{\n\t\"data\": {\"clusterName\": \"eu\", \"maxUnloadPercentage\": \"0.3\"}}",
+            "// saved\n{\n\"clusterName\": \"eu\",\n\"maxUnloadPercentage\": \"0.3\",\n}",
             "- clusterName=eu\n- \"maxUnloadPercentage=0.3\"\n",
             "x: &a 0.3\nclusterName: eu\nmaxUnloadPercentage: *a\n",
             "data:\n  broker.conf: |\n    clusterName=eu\n    maxUnloadPercentage=0.3\n",
