@@ -2,6 +2,7 @@
 
 use crate::browser::{Browser, check_manners};
 use deedbook::channel::{Channel, Cluster};
+use serde_json::json;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -52,6 +53,19 @@ fn the_page_of_a_cluster_follows_it() {
     create("acme/more");
     let has_more = "document.querySelector('h1').textContent.includes('in 2 namespaces')";
     wait_for(&mut browser, has_more);
+    let strips = "[...document.querySelectorAll('.strip > svg g')].map(of => of.classList[0])";
+    assert_eq!(browser.see(strips), json!(["free", "free"]));
+    let bundle = "acme/orders/0x00000000_0xffffffff".parse().unwrap();
+    broker.place(&bundle).wait_result().unwrap();
+    wait_for(&mut browser, "document.querySelector('.strip .served')");
+    // The owner's part has its colour in the legend, and lies above the tables.
+    let served = "(() => { const part = document.querySelector('.strip .served rect'); \
+        const legend = getComputedStyle(document.querySelector('#keys .legend b')); \
+        const top = element => element.getBoundingClientRect().top; \
+        return [getComputedStyle(part).fill === legend.backgroundColor, \
+            part.getBoundingClientRect().width > 600, \
+            top(part) < top(document.querySelector('table'))]; })()";
+    assert_eq!(browser.see(served), json!([true, true, true]));
     browser.take_picture("cluster");
     browser.look(390, "dark");
     let wide = browser.see("document.documentElement.scrollWidth");
@@ -64,7 +78,7 @@ fn the_page_of_a_cluster_follows_it() {
     command.wait().unwrap();
     wait_for(&mut browser, "!document.getElementById('silence').hidden");
     assert_eq!(
-        browser.see("document.querySelectorAll('tbody tr').length"),
-        1
+        browser.see("document.querySelectorAll('.strip > svg').length"),
+        2
     );
 }

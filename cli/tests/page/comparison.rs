@@ -63,9 +63,25 @@ fn the_page_shows_what_moved_and_why() {
     assert!(scenario.as_str().unwrap().contains("[[events]]"));
 
     the_events_are_named(&mut browser);
+    the_strips_are_explained(&mut browser);
     look_at_all_sizes(&mut browser);
     the_winner_is_in_sight(&mut browser);
     check_manners(&browser.events, "file:");
+}
+
+fn the_strips_are_explained(browser: &mut Browser) {
+    let drawn = "(() => { const texts = []; \
+        CanvasRenderingContext2D.prototype.fillText = text => texts.push(text); \
+        dispatchEvent(new Event('resize')); return texts.map(text => text.split(': ')[0]); })()";
+    let names: Vec<_> = (1..=6).map(|of| format!("broker-{of}:8080")).collect();
+    assert_eq!(browser.see(drawn), json!([&names[..]; 3].concat()));
+    let scales = "document.querySelectorAll('.plot .strips .scale').length";
+    assert_eq!(browser.see(scales), 3);
+    browser
+        .events
+        .retain(|event| event["method"] != "Page.loadEventFired");
+    let page = browser.see("location.href");
+    browser.open(page.as_str().unwrap());
 }
 
 fn the_events_are_named(browser: &mut Browser) {

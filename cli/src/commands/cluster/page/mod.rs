@@ -1,6 +1,8 @@
 //! `deedbook cluster ADDRESS page`: the state of a cluster as a live page for a browser on this
 //! machine.
 
+mod key_space;
+mod picture;
 mod render;
 
 use super::observer::Observer;
@@ -10,6 +12,7 @@ use crate::printer::Printer;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::{BootClock, Clock, Tick};
+use key_space::KeySpace;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -27,11 +30,11 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; c
 
 /// Serve the status as a live page for a browser on this machine, until Ctrl-C
 ///
-/// The page is for looking only, and loads nothing from elsewhere. It has no password, so it is
-/// served to this machine alone; from another one, go through ssh -L.
+/// The page is read-only and loads no external resources. It has no authentication, so it listens
+/// only on loopback; from another machine, use ssh -L.
 #[derive(Debug, Args)]
 pub(super) struct Page {
-    /// Address of this machine and port; port 0 chooses a free one
+    /// Loopback address and port; port 0 chooses a free one
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8790")]
     listen: SocketAddr,
 }
@@ -40,7 +43,14 @@ pub(super) struct Page {
 struct Site {
     observer: Observer,
     /// The last state, and when it was seen.
-    seen: Option<(Tick, Overview)>,
+    seen: Option<(Tick, Seen)>,
+}
+
+/// The state of the cluster, with its picture.
+#[derive(Clone, Debug)]
+struct Seen {
+    overview: Overview,
+    keys: KeySpace,
 }
 
 /// An answer: its status, its type and its content.
@@ -83,11 +93,7 @@ impl Site {
                 (403, "text/plain", text.to_owned())
             }
             Method::Get | Method::Head => self.find(request.url()),
-            _ => (
-                405,
-                "text/plain",
-                "This page is for looking only.".to_owned(),
-            ),
+            _ => (405, "text/plain", "This page is read-only.".to_owned()),
         };
         let mut response = Response::from_string(content).with_status_code(code);
         for (name, value) in [
@@ -108,12 +114,12 @@ impl Site {
         match url {
             "/" => (200, "text/html", render::page(self.look().as_ref())),
             "/state" => match self.look() {
-                Ok(overview) => (200, "text/html", render::state(&overview).into_string()),
+                Ok(seen) => (200, "text/html", render::state(&seen).into_string()),
                 Err(error) => (503, "text/plain", error),
             },
             "/status.json" => match self.look() {
-                Ok(overview) => {
-                    let json = serde_json::to_string_pretty(&overview);
+                Ok(seen) => {
+                    let json = serde_json::to_string_pretty(&seen.overview);
                     (200, "application/json", json.unwrap_or_default())
                 }
                 Err(error) => (503, "text/plain", error),
@@ -125,16 +131,18 @@ impl Site {
     }
 
     /// The state, not older than a second; or why it is unknown.
-    fn look(&mut self) -> Result<Overview, String> {
+    fn look(&mut self) -> Result<Seen, String> {
         let now = BootClock.now();
-        if let Some((at, overview)) = &self.seen
+        if let Some((at, seen)) = &self.seen
             && now.since(*at) < KEPT
         {
-            return Ok(overview.clone());
+            return Ok(seen.clone());
         }
         let overview = self.observer.look().map_err(|error| error.to_string())?;
-        self.seen = Some((now, overview.clone()));
-        Ok(overview)
+        let keys = KeySpace::of(self.observer.story().table(), &overview);
+        let seen = Seen { overview, keys };
+        self.seen = Some((now, seen.clone()));
+        Ok(seen)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The HTML of the page. Names are text in it, whatever they contain.
 
-use super::Overview;
+use super::picture::picture;
+use super::{Overview, Seen};
 use crate::commands::cluster::overview::{Broker, InFlight, Moved, Offered};
 use crate::commands::cluster::status::{self, name, seconds};
 use crate::commands::cluster::why::Why;
@@ -14,7 +15,7 @@ pub(super) const STYLE: [&str; 2] = [web::STYLE, include_str!("page.css")];
 pub(super) const SCRIPT: &str = include_str!("page.js");
 
 /// The whole page, with the state or the reason why it is unknown.
-pub(super) fn page(seen: Result<&Overview, &String>) -> String {
+pub(super) fn page(seen: Result<&Seen, &String>) -> String {
     let head = html! {
         link rel="stylesheet" href="page.css";
         script type="module" src="page.js" {}
@@ -23,13 +24,13 @@ pub(super) fn page(seen: Result<&Overview, &String>) -> String {
         p #silence.warning role="status" hidden[seen.is_ok()] {
             @if let Err(error) = seen { (error) }
         }
-        div #state { @if let Ok(overview) = seen { (state(overview)) } }
+        div #state { @if let Ok(seen) = seen { (state(seen)) } }
     };
     web::page("Cluster", head, body)
 }
 
 /// The part that changes.
-pub(super) fn state(overview: &Overview) -> Markup {
+pub(super) fn state(Seen { overview, keys }: &Seen) -> Markup {
     let Overview {
         verdict,
         problems,
@@ -48,6 +49,7 @@ pub(super) fn state(overview: &Overview) -> Markup {
             h1 .bad[!problems.is_empty()] { (verdict) }
             p { (address) @if let Some(time) = time { ", " time { (clock(*time)) } } }
         }
+        @if !keys.strips.is_empty() { (picture(keys, overview)) }
         @for problem in problems {
             section.problem { h2 { (problem.text) } p { (problem.advice) } }
         }
@@ -72,7 +74,7 @@ pub(super) fn state(overview: &Overview) -> Markup {
         }
         section {
             h2 { "Last moves" }
-            @if moves.is_empty() { p { "The log tells of none." } } @else {
+            @if moves.is_empty() { p { "The log retains none." } } @else {
                 (rows(&["at", "from", "to", "because"], moves.iter().take(30).map(moved)))
             }
         }

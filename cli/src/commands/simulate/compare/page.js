@@ -19,6 +19,8 @@ const time = (seconds) => {
 // So few lines that each can have a colour of its own, else all have the same.
 const COLOURS = ["#2f6fde", "#d99a00", "#12a07c", "#c45fa0", "#3fb3e0", "#8a63d2", "#87942f", "#8b8f98"];
 const colour = (index, count) => (count <= COLOURS.length ? COLOURS[index] : "var(--accent)");
+// Up to this many strips have a label each.
+const NAMED = 12;
 // Minutes between two times on the axis: the least of these that leaves room.
 const STEPS = [5, 10, 15, 30, 60, 120, 240, 360, 720, 1440, 10080];
 
@@ -116,12 +118,16 @@ function nearest(variant, svg, event) {
 
 function heat(variant, canvas, width) {
   const rows = variant.bundles;
-  const row = Math.max(3, Math.min(16, Math.floor(200 / rows.length)));
+  const named = rows.length <= NAMED;
+  // A named row has its label above its strip.
+  const label = named ? 16 : 0;
+  const row = named ? label + 11 : Math.max(3, Math.floor(200 / rows.length));
   const scale = devicePixelRatio || 1;
   canvas.width = width * scale;
   canvas.height = row * rows.length * scale;
   canvas.style.height = `${row * rows.length}px`;
-  const ink = getComputedStyle(document.documentElement).getPropertyValue("--heat");
+  const style = getComputedStyle(document.documentElement);
+  const ink = style.getPropertyValue("--heat");
   const context = canvas.getContext("2d");
   context.scale(scale, scale);
   const room = width - MARGIN.left - MARGIN.right;
@@ -132,8 +138,17 @@ function heat(variant, canvas, width) {
     // What is narrower than a pixel would darken its neighbour.
     if (to <= from) return;
     context.fillStyle = `rgba(${ink}, ${0.05 + (0.95 * count) / most})`;
-    context.fillRect(from, broker * row, to - from, row - (row > 5 ? 1 : 0));
+    context.fillRect(from, broker * row + label, to - from, row - label - (row > 5 ? 1 : 0));
   }));
+  if (named) {
+    context.font = "11px system-ui, sans-serif";
+    context.fillStyle = style.getPropertyValue("--faint");
+    rows.forEach((counts, broker) => {
+      const known = counts.filter((count) => count !== null);
+      const range = known.length === 0 ? "never runs" : `${known[0]} at the start, ${known.at(-1)} at the end`;
+      context.fillText(`${variant.brokers[broker]}: ${range}`, MARGIN.left, broker * row + 12, room);
+    });
+  }
   canvas.onpointermove = (event) => {
     const box = canvas.getBoundingClientRect();
     const at = ((event.clientX - box.left - MARGIN.left) / room) * last;
@@ -146,6 +161,12 @@ function heat(variant, canvas, width) {
   canvas.onpointerleave = hide;
 }
 
+// The caption of the bundle strips, with their colour scale.
+function caption({ brokers }) {
+  const order = brokers.length <= NAMED ? "" : `<span>one row each, from ${escape(brokers[0])} down to ${escape(brokers.at(-1))}</span>`;
+  return `<div class="legend strips"><b>Bundles on each broker</b><span>0 <i class="scale"></i>${most}</span><span>blank: not running</span>${order}</div>`;
+}
+
 function draw() {
   const plots = document.getElementById("plots");
   plots.replaceChildren(...data.variants.map((variant) => {
@@ -154,8 +175,8 @@ function draw() {
     const few = variant.brokers.length <= COLOURS.length;
     const legend = few
       ? variant.brokers.map((name, index) => `<span><i style="background:${colour(index, variant.brokers.length)}"></i>${escape(name)}</span>`).join("")
-      : `<span>${variant.brokers.length} of ${variant.broker_count} brokers are drawn; the area holds all, the dashed line is their average</span>`;
-    card.innerHTML = `<h3>${escape(variant.name)}</h3><div class="legend">${legend}</div><div class="chart"></div><canvas role="img" aria-label="Bundles of each broker over time"></canvas>`;
+      : `<span>${variant.brokers.length} of ${variant.broker_count} brokers are drawn; the shaded area spans all of them</span>`;
+    card.innerHTML = `<h3>${escape(variant.name)}</h3><div class="legend">${legend}</div><div class="chart"></div>${caption(variant)}<canvas role="img" aria-label="Bundles of each broker over time"></canvas>`;
     return card;
   }));
   data.variants.forEach((variant, index) => {

@@ -69,9 +69,14 @@ fn load(output: &Compared, highest: f64) -> Markup {
         section {
             h2 { "Load and moves" }
             p {
-                "A line is a broker's load, in percent of its fullest resource (seed " (first) "). A dot "
-                "is a shedding: point at it to see what moved, and why. Below is the number of bundles of "
-                "each broker: the darker, the more."
+                "A line is a broker's load, in percent of its busiest resource (seed " (first) "). "
+                "Point at a dot to see what moved, and why. The strips below each plot show how "
+                "many bundles each broker holds over the same time."
+            }
+            div.legend #marks {
+                span { i.mean {} "average load" }
+                span { i.dot {} "bundles moved; the size shows their traffic" }
+                span { i.dot.wrong {} "a move that left the destination hotter than the source" }
             }
             @if highest > 100.0 { p { (OVERLOADED) } }
             @if !output.events.is_empty() {

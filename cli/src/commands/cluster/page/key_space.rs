@@ -1,0 +1,150 @@
+//! Who holds which part of each namespace's key space, reduced to what a picture can show.
+
+use super::Overview;
+use crate::commands::cluster::overview::Role;
+use deedbook::ids::{BrokerId, BundleId, Namespace};
+use deedbook::protocol::signals::is_signal;
+use deedbook::state::{Record, Row};
+use deedbook::table::Table;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most namespaces in the picture.
+const STRIPS_MAX: usize = 24;
+
+/// Bundles within the same 1/256 of the key space share a segment.
+const CELL_BITS: u32 = 24;
+
+/// The key space of a cluster.
+#[derive(Clone, Debug)]
+pub(super) struct KeySpace {
+    /// The namespaces that most need attention.
+    pub(super) strips: Vec<Strip>,
+    /// How many namespaces are left out.
+    pub(super) omitted: usize,
+}
+
+/// One namespace.
+#[derive(Clone, Debug)]
+pub(super) struct Strip {
+    pub(super) namespace: Namespace,
+    pub(super) segments: Vec<Segment>,
+}
+
+/// A bundle, or several narrow ones, shown as the one that most needs attention.
+#[derive(Clone, Debug)]
+pub(super) struct Segment {
+    pub(super) lower: u32,
+    pub(super) upper: u32,
+    pub(super) bundles: usize,
+    pub(super) bundle: BundleId,
+    pub(super) condition: Condition,
+    pub(super) holder: Option<BrokerId>,
+    pub(super) next: Option<BrokerId>,
+}
+
+/// What clients of a bundle experience, from harmless to urgent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Condition {
+    Served,
+    Free,
+    /// Served, while a transfer or a merge is prepared.
+    Offered,
+    InFlight,
+    /// Its owner is dead, or has not opened it.
+    Unserved,
+}
+
+impl KeySpace {
+    pub(super) fn of(table: &Table, overview: &Overview) -> Self {
+        let dead = overview.brokers.iter().filter(|of| of.role == Role::Dead);
+        let dead: BTreeSet<u64> = dead.map(|of| of.session).collect();
+        let offers = overview.offers.iter().map(|of| (&of.bundle, &of.to));
+        let offers: BTreeMap<_, _> = offers.collect();
+        let condition = |bundle: &BundleId, row: &Row| match &row.record {
+            Record::Free => Condition::Free,
+            Record::Owned { owner } if dead.contains(&owner.session.get()) => Condition::Unserved,
+            Record::Owned { .. } if offers.contains_key(bundle) => Condition::Offered,
+            Record::Owned { .. } => Condition::Served,
+            _ => Condition::InFlight,
+        };
+        let mut strips: BTreeMap<&Namespace, Vec<Segment>> = BTreeMap::new();
+        for (bundle, row) in table.rows() {
+            if row.record == Record::Deleted || is_signal(bundle.namespace()) {
+                continue;
+            }
+            let offered = || offers.get(bundle)?.as_ref();
+            let segment = Segment {
+                lower: bundle.range().lower(),
+                upper: bundle.range().upper(),
+                bundles: 1,
+                bundle: bundle.clone(),
+                condition: condition(bundle, row),
+                holder: row.record.holder().map(|holder| holder.broker.clone()),
+                next: row.record.destination().or_else(offered).cloned(),
+            };
+            append(strips.entry(bundle.namespace()).or_default(), segment);
+        }
+        Self::most_urgent(strips)
+    }
+
+    fn most_urgent(strips: BTreeMap<&Namespace, Vec<Segment>>) -> Self {
+        let mut strips = Vec::from_iter(strips);
+        let omitted = strips.len().saturating_sub(STRIPS_MAX);
+        strips.sort_by_cached_key(|(_, all)| Reverse(all.iter().map(|of| of.condition).max()));
+        strips.truncate(STRIPS_MAX);
+        // Strips keep their places from one second to the next.
+        strips.sort_by_key(|(namespace, _)| *namespace);
+        let strips = strips.into_iter().map(|(namespace, segments)| Strip {
+            namespace: namespace.clone(),
+            segments,
+        });
+        Self {
+            strips: strips.collect(),
+            omitted,
+        }
+    }
+}
+
+/// Adds the next segment of a strip, joining it to the last one if both are too narrow to see.
+fn append(segments: &mut Vec<Segment>, next: Segment) {
+    let last = segments.last_mut();
+    let Some(last) = last.filter(|last| last.lower >> CELL_BITS == next.upper >> CELL_BITS) else {
+        return segments.push(next);
+    };
+    let (lower, upper, bundles) = (last.lower, next.upper, last.bundles + 1);
+    if next.condition > last.condition {
+        *last = next;
+    }
+    (last.lower, last.upper, last.bundles) = (lower, upper, bundles);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use deedbook::ids::KeyRange;
+
+    #[test]
+    fn one_unserved_bundle_among_thousands_stays_visible() {
+        let mut segments = Vec::new();
+        for number in 0..10_000 {
+            let (lower, upper) = (number << 18, (number + 1) << 18);
+            let range = KeyRange::new(lower, upper).unwrap();
+            let segment = Segment {
+                lower,
+                upper,
+                bundles: 1,
+                bundle: BundleId::new("a/b".parse().unwrap(), range),
+                condition: [Condition::Served, Condition::Unserved][usize::from(number == 777)],
+                holder: None,
+                next: None,
+            };
+            append(&mut segments, segment);
+        }
+        assert!(segments.len() <= 512);
+        assert_eq!(segments.iter().map(|of| of.bundles).sum::<usize>(), 10_000);
+        segments.retain(|of| of.condition == Condition::Unserved);
+        let named = segments.iter().map(|of| of.bundle.range().lower());
+        assert_eq!(Vec::from_iter(named), [777 << 18]);
+    }
+}

@@ -1,0 +1,166 @@
+//! Draws the key space: a strip for each namespace, coloured by owner.
+//!
+//! It is SVG with classes only, because the page's security policy forbids inline styles.
+
+use super::Overview;
+use super::key_space::{Condition, KeySpace, Segment};
+use crate::text::count;
+use deedbook::ids::BrokerId;
+use maud::{Markup, html};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How many colours page.css has for brokers. Beyond that, their numbers tell them apart.
+const COLOURS: usize = 8;
+
+/// The least width of a segment that needs attention, and of one with a label, in percent.
+const VISIBLE_MIN: f64 = 0.5;
+const LABELLED_MIN: f64 = 3.0;
+
+/// The conditions that the legend explains.
+const LEGEND: [Condition; 4] = [
+    Condition::Offered,
+    Condition::InFlight,
+    Condition::Unserved,
+    Condition::Free,
+];
+
+/// The number of each broker in the picture, from 1.
+struct Numbers<'a>(BTreeMap<&'a BrokerId, usize>);
+
+pub(super) fn picture(keys: &KeySpace, overview: &Overview) -> Markup {
+    let names: BTreeSet<&BrokerId> = overview.brokers.iter().map(|of| &of.broker).collect();
+    let numbers = Numbers(names.into_iter().zip(1..).collect());
+    html! {
+        section #keys {
+            h2 { "Key space" }
+            (patterns())
+            div.legend {
+                @for (broker, number) in &numbers.0 {
+                    span { b class=(numbers.colour(Some(broker))) { (number) } (broker) }
+                }
+            }
+            @for strip in &keys.strips {
+                div.strip {
+                    span { (strip.namespace) }
+                    svg role="img" aria-label={ "Owners of " (strip.namespace) } {
+                        // What needs attention is drawn last, over its neighbours.
+                        @let (calm, urgent): (Vec<_>, Vec<_>) =
+                            strip.segments.iter().partition(|of| of.condition <= Condition::Free);
+                        @for one in calm.into_iter().chain(urgent) { (segment(one, &numbers)) }
+                    }
+                }
+            }
+            div.strip.axis { span {} div { span { "0x00000000" } span { "0xffffffff" } } }
+            div.legend {
+                @for condition in LEGEND {
+                    span { (sample(condition)) (words(condition)) }
+                }
+            }
+            @if keys.omitted > 0 {
+                p { "Not shown: " (count(keys.omitted, "namespace")) " in no worse condition." }
+            }
+        }
+    }
+}
+
+/// Hatching, so that the conditions do not depend on colour vision.
+fn patterns() -> Markup {
+    html! {
+        svg.patterns aria-hidden="true" {
+            @for (id, angle) in [("in-flight", 45), ("unserved", -45)] {
+                pattern id=(id) width="8" height="8" patternUnits="userSpaceOnUse"
+                    patternTransform={ "rotate(" (angle) ")" } {
+                    rect.ground width="8" height="8" {}
+                    rect.hatch width="3" height="8" {}
+                }
+            }
+        }
+    }
+}
+
+fn sample(condition: Condition) -> Markup {
+    html! {
+        svg.sample aria-hidden="true" {
+            g class=(class(condition)) {
+                rect.bundle.other width="100%" height="100%" {}
+                @if condition == Condition::Offered {
+                    rect.next y="72%" width="100%" height="28%" {}
+                }
+            }
+        }
+    }
+}
+
+fn segment(of: &Segment, numbers: &Numbers<'_>) -> Markup {
+    let percent = |key: u32| f64::from(key) * 100.0 / f64::from(u32::MAX);
+    let least = if of.condition > Condition::Free {
+        VISIBLE_MIN
+    } else {
+        0.0
+    };
+    let width = (percent(of.upper) - percent(of.lower)).max(least);
+    let left = percent(of.lower).min(100.0 - width);
+    let [x, middle, wide] = [left, left + width / 2.0, width].map(|at| format!("{at:.3}%"));
+    let (holder, next) = (of.holder.as_ref(), of.next.as_ref());
+    html! {
+        g class=(class(of.condition)) {
+            title { (describe(of)) }
+            rect class={ "bundle " (numbers.colour(holder)) } x=(x) width=(wide) height="100%" {}
+            @if next.is_some() || of.condition == Condition::Offered {
+                rect class={ "next " (numbers.colour(next)) } x=(x) y="72%" width=(wide)
+                    height="28%" {}
+            }
+            @if width >= LABELLED_MIN {
+                text x=(middle) y="50%" {
+                    (numbers.label(holder))
+                    @if next.is_some() { "→" (numbers.label(next)) }
+                }
+            }
+        }
+    }
+}
+
+fn describe(of: &Segment) -> String {
+    let mut text = format!("{}: {}", of.bundle, words(of.condition));
+    text.extend(of.holder.iter().map(|holder| format!("\nowner: {holder}")));
+    text.extend(of.next.iter().map(|next| format!("\nnext owner: {next}")));
+    if of.bundles > 1 {
+        text += &format!("\nstands for {} narrow bundles", of.bundles);
+    }
+    text
+}
+
+const fn class(condition: Condition) -> &'static str {
+    match condition {
+        Condition::Served => "served",
+        Condition::Free => "free",
+        Condition::Offered => "offered",
+        Condition::InFlight => "in-flight",
+        Condition::Unserved => "unserved",
+    }
+}
+
+const fn words(condition: Condition) -> &'static str {
+    match condition {
+        Condition::Served => "served",
+        Condition::Free => "free until a client looks it up",
+        Condition::Offered => "served while the next owner prepares",
+        Condition::InFlight => "in flight",
+        Condition::Unserved => "not served",
+    }
+}
+
+impl Numbers<'_> {
+    fn colour(&self, broker: Option<&BrokerId>) -> String {
+        let number = broker.and_then(|broker| self.0.get(broker));
+        number.map_or_else(
+            || "other".to_owned(),
+            |of| format!("c{}", (of - 1) % COLOURS),
+        )
+    }
+
+    fn label(&self, broker: Option<&BrokerId>) -> String {
+        let number = broker.and_then(|broker| self.0.get(broker));
+        number.map(ToString::to_string).unwrap_or_default()
+    }
+}
