@@ -9,7 +9,7 @@ mod polling;
 
 pub(crate) use polling::{poll_before, poll_while};
 
-use crate::sync::{Condvar, Mutex};
+use crate::sync::{self, Condvar, Mutex};
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
@@ -188,6 +188,7 @@ impl<T> Shared<T> {
 impl<T: Clone> Shared<T> {
     /// Sleeps until there is a result.
     fn sleep(&self) -> Result<T, Abandoned> {
+        sync::check_may_block();
         let mut state = self.state.lock();
         loop {
             if let Some(answer) = state.answer() {

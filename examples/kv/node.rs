@@ -3,6 +3,7 @@
 use super::storage::Shared;
 use deedbook::channel::{AsyncHandler, Channel, Cluster, HookError, HookTask, Route};
 use deedbook::ids::{BrokerId, BundleId, Fence, Namespace};
+use deedbook::protocol::Config;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,8 +23,7 @@ pub(crate) enum Refused {
 /// one write at a time.
 type Counts = Mutex<BTreeMap<u32, u64>>;
 
-/// The hooks: a bundle is opened when it is acquired, and forgotten when it is released. A write
-/// that is under way then is not waited for: that is what the fence is for.
+/// The hooks: a bundle is opened when it is acquired, and forgotten when it is released.
 struct Bundles(Arc<dyn Shared>);
 
 impl AsyncHandler for Bundles {
@@ -52,7 +52,12 @@ impl Node {
         cluster: impl Into<Cluster>,
         storage: Arc<dyn Shared>,
     ) -> Result<Self, Box<dyn std::error::Error>> {
+        // This node has nothing to flush, so a handover need not wait for requests in flight. The
+        // fence stops their writes.
+        let mut config = Config::default();
+        config.request_grace = Duration::ZERO;
         let channel = Channel::join(cluster, name)
+            .config(config)
             .async_handler(Bundles(Arc::clone(&storage)), run_now)
             .start()?;
         if !channel.wait_ready(Duration::from_secs(30)) {

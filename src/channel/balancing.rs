@@ -1,6 +1,7 @@
 //! The balancer's thread, which plans and starts moves while this broker leads.
 
 use super::core::Core;
+use super::health::Health;
 use super::replies::ReplyTo;
 use super::trace;
 use crate::balance::{
@@ -215,11 +216,14 @@ impl BalancerHandle {
     /// Collects the load reports. Not with the balancer locked: a slow store must not hold up a
     /// caller that switches it.
     fn input<'a>(&'a self, core: &'a Core) -> Input<'a> {
+        let (mut reports, mut profiles) = (self.loads.collect(), self.loads.profiles());
+        reports.retain(|report| !Health::is_report(&report.broker));
+        profiles.retain(|name, _| !Health::is_report(name));
         Input {
             core,
             recent: &self.recent,
-            reports: Cell::new(self.loads.collect()),
-            profiles: self.loads.profiles(),
+            reports: Cell::new(reports),
+            profiles,
         }
     }
 

@@ -9,10 +9,12 @@ use super::driver::Driver;
 use super::effects::Effects;
 use super::handle::{Channel, Parts};
 use super::handler::{Ignore, OwnershipHandler};
+use super::health::HealthReporter;
 use super::load_reports::{self, LoadReports};
+use super::open_bundles::{Noting, OpenBundles, Ownerships};
 use super::outages::Outages;
+use super::releases::Releases;
 use super::router::Router;
-use super::served::{Noting, OpenBundles};
 use super::splitting::OwnSplits;
 use super::tasks::Tasks;
 use super::threads::{self, Threads};
@@ -30,6 +32,14 @@ use std::sync::Arc;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
+    /// A field of the [`Config`] has a value that cannot work.
+    #[error("invalid configuration: `{field}` must be {expected}")]
+    Config {
+        /// The name of the field.
+        field: &'static str,
+        /// The values that are allowed.
+        expected: &'static str,
+    },
     /// The operating system gives no more threads.
     #[error("cannot start a thread for {broker}: {source}")]
     Thread {
@@ -48,6 +58,8 @@ pub struct Builder<T = ()> {
     handler: Arc<dyn OwnershipHandler>,
     /// What the handler opens.
     open: Arc<OpenBundles<T>>,
+    /// The same, without the type of the values.
+    ownerships: Arc<dyn Ownerships>,
     placement: Option<Box<dyn Placement>>,
     config: Config,
     policy: Policy,
@@ -92,8 +104,9 @@ impl Channel {
 
 impl Builder {
     fn new(broker: BrokerId) -> Self {
-        let open = Arc::default();
+        let open = Arc::<OpenBundles<()>>::default();
         Self {
+            ownerships: Arc::clone(&open) as _,
             broker,
             cluster: None,
             handler: Arc::new(Noting {
@@ -167,7 +180,7 @@ impl<T> Builder<T> {
         self.with_hooks(Arc::new(tasks), open)
     }
 
-    fn with_hooks<U>(
+    fn with_hooks<U: Send + Sync + 'static>(
         self,
         handler: Arc<dyn OwnershipHandler>,
         open: Arc<OpenBundles<U>>,
@@ -176,6 +189,7 @@ impl<T> Builder<T> {
             broker: self.broker,
             cluster: self.cluster,
             handler,
+            ownerships: Arc::clone(&open) as _,
             open,
             placement: self.placement,
             config: self.config,
@@ -190,6 +204,9 @@ impl<T> Builder<T> {
     /// [constraints](Config::constraints). It gets the load of all brokers each time that this one
     /// [reports](Channel::report_load) its own. Default: [`AtRandom`](crate::planner::AtRandom),
     /// which goes by no load.
+    ///
+    /// The placement runs while the broker's state is locked, so it must not call the channel,
+    /// except for [`is_mine`](Channel::is_mine). If it does, or panics, the default is used.
     pub fn placement(mut self, placement: impl Placement + 'static) -> Self {
         self.placement = Some(Box::new(placement));
         self
@@ -272,7 +289,7 @@ impl<T> Builder<T> {
     ///
     /// # Errors
     ///
-    /// [`StartError`] if there are no threads for it.
+    /// [`StartError`] if the configuration is invalid, or a thread cannot be started.
     pub fn start(self) -> Result<Channel<T>, StartError> {
         let Cluster {
             log_use,
@@ -283,10 +300,19 @@ impl<T> Builder<T> {
         } = self.cluster.unwrap_or_else(|| alone(&self.broker));
         let mut config = self.config;
         config.session_ttl = registry.ttl();
+        if let Some((field, expected)) = config.invalid_field() {
+            return Err(StartError::Config { field, expected });
+        }
         let outages = Outages::new(&config);
         let broker = self.broker.clone();
         let (placement, kind) = load_reports::placement(self.placement, self.balancer.as_ref());
-        let protocol = Protocol::new(self.broker, config, self.startup, placement, clock.now());
+        let protocol = Protocol::new(
+            self.broker,
+            config.clone(),
+            self.startup,
+            placement,
+            clock.now(),
+        );
         let core = Arc::new(Core::new(protocol, outages, clock));
         let schedule = self.balancer.as_ref().map(LeaderBalancer::schedule);
         let report_ttl = schedule.unwrap_or(&Schedule::default()).report_ttl;
@@ -295,23 +321,24 @@ impl<T> Builder<T> {
         let balancer = self.balancer.map(handle);
         let (effects, registry_calls) = Effects::new(Arc::clone(&log));
         let compaction = Compaction::new(Arc::clone(&log), self.policy);
-        let driver = Driver::new(Arc::clone(&core), effects, compaction, balancer.clone());
+        let releases = Releases::new(&core, &config, self.ownerships);
+        let health = HealthReporter::new(Arc::clone(&loads));
+        let (shared, plans) = (Arc::clone(&core), balancer.clone());
+        let driver = Driver::new(shared, effects, compaction, releases, health, plans);
         let driver = Arc::new(driver);
         let start_threads = || {
-            let balancing = match balancer.clone() {
-                Some(balancer) => {
-                    let core = Arc::clone(&core);
-                    let run = move || balancing::run(&core, &balancer, &messages);
-                    Some(threads::spawn("deedbook-balance", run)?)
-                }
-                None => None,
-            };
+            let balancing = balancer.clone().map(|balancer| {
+                let core = Arc::clone(&core);
+                threads::spawn("deedbook-balance", move || {
+                    balancing::run(&core, &balancer, &messages)
+                })
+            });
             let threads = Threads {
                 log,
                 registry,
                 registry_calls,
                 handler: self.handler,
-                balancer: balancing,
+                balancer: balancing.transpose()?,
             };
             threads.start(&driver)
         };

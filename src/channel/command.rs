@@ -8,7 +8,7 @@ use crate::balance::find_cuts;
 use crate::ids::{BrokerId, BundleId, Cuts, Position};
 use crate::pending::{self, Pending};
 use crate::planner::split::{SplitStrategy, TopicLoad};
-use crate::protocol::{Action, Ask, Merge, Refused, Request};
+use crate::protocol::{Action, Ask, Merge, Request};
 use std::time::Duration;
 
 /// A command about one subject, with the version that it expects and its time limit.
@@ -95,7 +95,8 @@ impl BundleCommand<'_> {
     ///
     /// The owner serves until the destination has [prepared](super::OwnershipHandler::prepare). If
     /// that fails, the command is [superseded](super::CommandError::Superseded) and the bundle
-    /// stays. A transfer to the owner itself cancels a transfer or a merge that is being prepared.
+    /// stays. A transfer to the owner itself cancels a transfer, split or merge that has not
+    /// completed.
     pub fn transfer(self, destination: BrokerId) -> Pending<CommandResult> {
         self.change(Action::Transfer { destination })
     }
@@ -103,18 +104,14 @@ impl BundleCommand<'_> {
     /// Moves an owned bundle anywhere else: placement chooses the broker. Completes as
     /// [`transfer`](Self::transfer) does.
     pub fn move_away(self) -> Pending<CommandResult> {
-        let mut protocol = self.core.protocol.write();
-        let version = protocol.table().get(&self.subject).map(|row| row.version);
-        let placed = protocol.place_elsewhere(&self.subject);
-        drop(protocol);
-        match placed {
-            Some(destination) => Self {
-                expected: self.expected.or(version),
-                ..self
-            }
-            .transfer(destination),
-            None => pending::ready(Err(Refused::NoDestination.into())),
-        }
+        let (completer, pending) = pending::channel();
+        let (bundle, expected) = (self.subject, self.expected);
+        self.core.submit(
+            Ask::MoveAway { bundle, expected },
+            self.within,
+            ReplyTo::Command(completer),
+        );
+        pending
     }
 
     /// Takes a bundle from its owner. Completes when the bundle is free.
@@ -122,7 +119,7 @@ impl BundleCommand<'_> {
         self.change(Action::Unload)
     }
 
-    /// Divides an owned bundle at `cuts`. Completes when its owner owns the children.
+    /// Divides an owned bundle at `cuts`. Completes when the children are served.
     pub fn split(self, cuts: Cuts) -> Pending<CommandResult> {
         self.change(Action::Split { cuts })
     }

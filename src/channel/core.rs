@@ -12,7 +12,7 @@ use crate::clock::Clock;
 use crate::ids::{BrokerId, BundleId, Namespace, Position};
 use crate::pending::{self, Completer, Pending};
 use crate::protocol::{Answer, Ask, CloseReport, Event, Holdings, Mine, Protocol};
-use crate::sync::RwLock;
+use crate::sync::ReentrantLock;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,9 +22,10 @@ use std::time::Duration;
 pub(super) struct Core {
     pub(super) broker: BrokerId,
     /// Guards the protocol and its table. The driving thread writes it for one step at a time, and
-    /// calls nothing of the embedder meanwhile. `replies`, `listeners`, `outages` and the
+    /// calls only the embedder's placement meanwhile.
+    /// `replies`, `listeners`, `outages` and the
     /// balancer's recent moves may be locked inside.
-    pub(super) protocol: RwLock<Protocol>,
+    pub(super) protocol: ReentrantLock<Protocol>,
     /// What the broker holds, for callers that must not wait for that lock.
     pub(super) holdings: Arc<Holdings>,
     /// Which bundle holds a key, likewise.
@@ -49,7 +50,7 @@ impl Core {
             broker: protocol.broker().clone(),
             holdings: protocol.holdings(),
             layouts: Layouts::default(),
-            protocol: RwLock::new(protocol),
+            protocol: ReentrantLock::new(protocol),
             clock,
             queue: Queue::default(),
             replies: Replies::default(),
@@ -73,6 +74,7 @@ impl Core {
         let Some(ticket) = self.replies.add_request(reply_to) else {
             return;
         };
+        self.protocol.note_dependent();
         let deadline = within.map(|within| self.clock.now().after(within));
         self.queue.push(Message::Step(Event::Ask {
             ticket,
@@ -129,6 +131,7 @@ impl Core {
             completer.complete(());
             return;
         }
+        self.protocol.note_dependent();
         let refused = self.replies.add_position(position, completer);
         drop(protocol);
         drop(refused);
@@ -147,6 +150,7 @@ impl Core {
         if self.is_running() && protocol.is_ready(self.clock.now()) {
             return pending::ready(());
         }
+        self.protocol.note_dependent();
         self.replies.wait_ready()
     }
 

@@ -5,14 +5,16 @@ use super::compaction::{Compaction, LogState};
 use super::core::Core;
 use super::effects::Effects;
 use super::handler::HookCall;
+use super::health::HealthReporter;
 use super::queue::Message;
+use super::releases::Releases;
 use super::trace::{self, StateTrace};
 use crate::clock::{Tick, UnixTime};
 use crate::ids::{Epoch, Position};
 use crate::log::{Append, Payload, TailItem};
 use crate::pending::Completer;
-use crate::protocol::{CloseReport, Command, Event};
-use crate::state::Entry;
+use crate::protocol::{CloseReport, Command, Event, Hook, HookId};
+use crate::state::{Entry, Fact};
 use crate::sync::Mutex;
 use std::mem;
 use std::ops::ControlFlow;
@@ -34,9 +36,12 @@ pub(super) struct Driver {
 struct Stepper {
     effects: Effects,
     compaction: Compaction,
+    releases: Releases,
+    health: HealthReporter,
     /// The balancer, if this broker has one.
     balancer: Option<Arc<BalancerHandle>>,
     trace: StateTrace,
+    was_ready: bool,
     /// The epoch in which this broker acted as leader after the last step.
     acting_epoch: Option<Epoch>,
     /// Callers that wait until this broker may get bundles again.
@@ -54,13 +59,18 @@ impl Driver {
         core: Arc<Core>,
         effects: Effects,
         compaction: Compaction,
+        releases: Releases,
+        health: HealthReporter,
         balancer: Option<Arc<BalancerHandle>>,
     ) -> Self {
         let stepper = Stepper {
             effects,
             compaction,
+            releases,
+            health,
             balancer,
             trace: StateTrace::new(core.broker.clone()),
+            was_ready: false,
             acting_epoch: None,
             drain_ends: Vec::new(),
             commands: Vec::new(),
@@ -81,9 +91,17 @@ impl Driver {
             return;
         };
         let outcome = catch_unwind(AssertUnwindSafe(|| stepper.run_batch(&self.core, batch)));
+        if !matches!(outcome, Ok(ControlFlow::Continue(_))) {
+            stepper.effects.hooks.extend(stepper.releases.finish());
+        }
         self.core.queue.push_hooks(&mut stepper.effects.hooks);
         match outcome {
-            Ok(ControlFlow::Continue(next_timer)) => return self.core.queue.end_batch(next_timer),
+            Ok(ControlFlow::Continue(next_timer)) => {
+                return self
+                    .core
+                    .queue
+                    .end_batch(next_timer, stepper.releases.next_due());
+            }
             Ok(ControlFlow::Break(end)) => stepper.end = end,
             Err(_) => {
                 self.core.poison();
@@ -131,6 +149,7 @@ impl Stepper {
                     self.drain_ends.push(completer);
                     Event::EndDrain
                 }
+                Message::Idle(id) => self.call_release(id),
                 Message::Stop => return ControlFlow::Break(None),
             };
             // The registry answers every few seconds, and before the first entry.
@@ -139,8 +158,18 @@ impl Stepper {
             }
             self.step(core, event)?;
         }
+        while let Some(id) = self.releases.first_due() {
+            let event = self.call_release(id);
+            self.step(core, event)?;
+        }
         self.step(core, Event::Flush)?;
-        ControlFlow::Continue(self.check_compaction(core))
+        ControlFlow::Continue(self.end_batch(core, core.clock.now()))
+    }
+
+    /// Calls a release that has waited for requests. The returned event restarts its timeout.
+    fn call_release(&mut self, id: HookId) -> Event {
+        self.effects.hooks.extend(self.releases.take(id));
+        Event::HookProgress(id)
     }
 
     /// Takes a step, starts its commands, and notifies those who wait for what has changed.
@@ -151,6 +180,11 @@ impl Stepper {
         let entry = entry.map(|(position, entry)| (position, Arc::clone(entry)));
         let is_from_registry = matches!(event, Event::Registry(_));
         let now = core.clock.now();
+        match event {
+            Event::Close { deadline } => self.releases.on_close(deadline.since(now)),
+            Event::HookDone { end: Err(_), .. } => self.health.check_soon(now),
+            _ => {}
+        }
         let mut protocol = core.protocol.write();
         let before = protocol.table().next();
         self.commands.extend(protocol.machine.step(now, event));
@@ -168,6 +202,9 @@ impl Stepper {
             core.replies.answer_applied(next);
         }
         self.start_commands(core)?;
+        if is_ready != mem::replace(&mut self.was_ready, is_ready) {
+            self.releases.open.set_in_doubt(!is_ready);
+        }
         if trace::EMITS {
             self.trace.update(&core.protocol.read(), is_ready);
         }
@@ -197,21 +234,37 @@ impl Stepper {
                     self.effects.append(core, Append { entry, guard });
                 }
                 Command::Registry(call) => self.effects.call_registry(call),
+                Command::RunHook {
+                    id,
+                    hook: hook @ Hook::Release { .. },
+                } => {
+                    let (bundle, call) = (hook.bundle().clone(), HookCall::Hook(id, hook));
+                    self.effects
+                        .hooks
+                        .extend(self.releases.begin(core, id, &bundle, call));
+                }
                 Command::RunHook { id, hook } => self.effects.hooks.push(HookCall::Hook(id, hook)),
+                Command::StopServing(bundle) => self.releases.open.stop(&bundle),
                 Command::Prepare(call) => self.effects.hooks.push(HookCall::Preparation(call)),
                 Command::Answer { ticket, answer } => core.replies.answer(ticket, answer),
                 Command::Applied(applied) => {
+                    if let Some(Fact::NamespaceEnded(namespace)) = &applied.fact {
+                        core.layouts.forget(namespace);
+                    }
                     core.listeners.notify(applied.outcome.iter().flatten());
                 }
-                Command::Jumped { changes, .. } => core.listeners.notify(&changes),
+                Command::Jumped { changes, .. } => {
+                    core.layouts.clear();
+                    core.listeners.notify(&changes);
+                }
                 Command::Closed(report) => return ControlFlow::Break(Some(report)),
             }
         }
         ControlFlow::Continue(())
     }
 
-    /// Compacts the log if it is time, once for each batch. Says when the next timer is due.
-    fn check_compaction(&mut self, core: &Core) -> Option<Tick> {
+    /// Compacts the log and reports the broker's health, if it is time. Returns the next timer.
+    fn end_batch(&mut self, core: &Core, now: Tick) -> Option<Tick> {
         let protocol = core.protocol.read();
         let table = protocol.table();
         let state = LogState {
@@ -219,10 +272,18 @@ impl Stepper {
             next: table.next(),
             rows: u64::try_from(table.row_count()).unwrap_or(u64::MAX),
         };
-        let next_timer = protocol.next_wake();
+        // Background work must learn at once that the lease has run out.
+        let lease = protocol.certain_until().filter(|_| self.was_ready);
+        let wake = protocol.next_wake();
+        if protocol.may_have_unserved() {
+            self.health.check_soon(now);
+        }
         drop(protocol);
-        self.compaction.check(core.clock.now(), state);
-        next_timer
+        self.compaction.check(now, state);
+        [wake, lease, self.health.run(core, now)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 

@@ -58,12 +58,21 @@ impl FailedHooks {
     /// The failures that are kept, the oldest first.
     pub(super) fn list(&self, now: Tick) -> Vec<FailedHook> {
         let last = self.last.lock();
-        let listed = last.iter().map(|failure| FailedHook {
-            kind: failure.kind,
-            bundle: failure.bundle.clone(),
-            reason: failure.reason.clone(),
-            ago: now.since(failure.at),
-        });
-        listed.collect()
+        last.iter().map(|failure| failure.seen_at(now)).collect()
+    }
+
+    pub(super) fn last(&self, now: Tick) -> Option<FailedHook> {
+        self.last.lock().back().map(|failure| failure.seen_at(now))
+    }
+}
+
+impl Failure {
+    fn seen_at(&self, now: Tick) -> FailedHook {
+        FailedHook {
+            kind: self.kind,
+            bundle: self.bundle.clone(),
+            reason: self.reason.clone(),
+            ago: now.since(self.at),
+        }
     }
 }

@@ -149,13 +149,16 @@ impl<T> Channel<T> {
 
     /// Who serves a topic. Assigns nothing.
     pub fn owner_of(&self, topic: &Topic) -> Pending<LookUpResult> {
-        let bundle = self.read(|table| {
-            table
-                .at_key(topic.namespace(), topic.key())
-                .map(|(bundle, _)| bundle.clone())
-        });
+        let protocol = self.core().protocol.read();
+        let found = protocol.table().at_key(topic.namespace(), topic.key());
+        let (bundle, is_caught_up) = (
+            found.map(|(bundle, _)| bundle.clone()),
+            protocol.is_caught_up(),
+        );
+        drop(protocol);
         match bundle {
             Some(bundle) => self.owner(&bundle),
+            None if !is_caught_up => pending::ready(Err(LookUpError::Refused(Refused::NotReady))),
             None => {
                 let namespace = topic.namespace().clone();
                 let refused = Refused::UnknownNamespace { namespace };
@@ -237,6 +240,9 @@ impl<T> Channel<T> {
 
     /// Gives `read` the table. No entry is applied meanwhile, so all that it reads belongs
     /// together: be brief.
+    ///
+    /// `read` may call the channel. It must not wait for a command or lookup that it has started,
+    /// which cannot complete before `read` returns: such a wait panics.
     pub fn read<R>(&self, read: impl FnOnce(&Table) -> R) -> R {
         read(self.core().protocol.read().table())
     }
@@ -388,12 +394,17 @@ impl<T> Channel<T> {
         self.core().is_ready()
     }
 
-    /// Closes the broker in order: it is no destination any more, hands over or frees its bundles,
-    /// gives up the lead and ends its session. All that takes no longer than `within`, of which a
-    /// part is kept for the last two steps. The report lists the bundles that were left.
+    /// Closes the broker gracefully: it hands over or frees its bundles, resigns as leader and ends
+    /// its session. The report lists the bundles that it could not hand over within the timeout.
+    ///
+    /// `release` is called for every open bundle, even if the log is unreachable or `within` is
+    /// zero. The last releases get [`close_reserve`](crate::protocol::Config::close_reserve), which
+    /// may overrun a timeout shorter than twice that reserve. If one is still running after that,
+    /// the session is left to expire, which delays the takeover.
     pub fn close(&self, within: Duration) -> Pending<CloseReport> {
         let (completer, pending) = pending::channel();
         let core = self.core();
+        core.protocol.note_dependent();
         core.replies.add_close(completer);
         let deadline = core.clock.now().after(within);
         core.queue.push(Message::Step(Event::Close { deadline }));

@@ -82,6 +82,14 @@ pub(crate) enum HookCall {
 }
 
 impl HookCall {
+    /// The run that it starts, if it needs an answer.
+    pub(super) const fn id(&self) -> Option<HookId> {
+        match self {
+            Self::Hook(id, _) | Self::Preparation(Preparation::Begin { id, .. }) => Some(*id),
+            Self::Preparation(Preparation::Cancel { .. }) => None,
+        }
+    }
+
     /// Makes the call. If an answer is due, `completion` gets its run, its kind and its bundle.
     pub(crate) fn make(
         &self,
@@ -151,6 +159,9 @@ pub(crate) trait HookReport: Send + Sync + 'static {
     /// Gets each sign of life.
     fn progress(&self);
 
+    /// Gets each wake-up of an async hook.
+    fn woken(&self) {}
+
     /// Gets the end of the hook, once.
     fn end(&self, end: HookEnd);
 }
@@ -185,6 +196,10 @@ impl Completion {
     /// Cheap; call it after each piece of a long work.
     pub fn progress(&self) {
         self.0.report.progress();
+    }
+
+    pub(super) fn woken(&self) {
+        self.0.report.woken();
     }
 
     /// Reports success.

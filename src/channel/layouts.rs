@@ -39,6 +39,16 @@ impl Layouts {
             self.0.pin().insert(namespace.clone(), bundles);
         }
     }
+
+    /// Drops the copy of a namespace that has ended.
+    pub(super) fn forget(&self, namespace: &Namespace) {
+        self.0.pin().remove(namespace);
+    }
+
+    /// Drops all copies, because the table has jumped to a snapshot.
+    pub(super) fn clear(&self) {
+        self.0.pin().clear();
+    }
 }
 
 impl fmt::Debug for Layouts {

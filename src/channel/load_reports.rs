@@ -1,6 +1,8 @@
 //! Where a broker's load reports go.
 
 use super::core::Core;
+use super::guarded_placement::GuardedPlacement;
+use super::health::Health;
 use super::queue::Message;
 use super::threads::spawn;
 use crate::balance::{LeaderBalancer, LoadStore, Reported};
@@ -40,7 +42,7 @@ pub(super) fn placement(
         Some(balancer) => balancer.shedder().placement(given),
         None => given,
     };
-    match chosen.map(Shared::new) {
+    match chosen.map(|chosen| Shared::new(Box::new(GuardedPlacement(chosen)))) {
         Some(shared) => (Box::new(shared.clone()), PlacementKind::ByLoad(shared)),
         None => (Box::<AtRandom>::default(), PlacementKind::Blind),
     }
@@ -49,7 +51,9 @@ pub(super) fn placement(
 impl PlacementKind {
     fn show_profiles(&self, store: &dyn LoadStore) {
         if let Self::ByLoad(placement) = self {
-            placement.clone().observe_profiles(&store.profiles());
+            let mut profiles = store.profiles();
+            profiles.retain(|name, _| !Health::is_report(name));
+            placement.clone().observe_profiles(&profiles);
         }
     }
 }
@@ -130,7 +134,7 @@ fn show(core: &Core, reports: Vec<Reported>, ttl: Duration) {
     } in reports
     {
         load.age = now.since(at);
-        if load.age <= ttl {
+        if load.age <= ttl && !Health::is_report(&broker) {
             recent.brokers.insert(broker, load);
         }
     }

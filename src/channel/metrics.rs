@@ -2,6 +2,7 @@
 
 use super::status::Status;
 use crate::protocol::HookTimes;
+use crate::state::State;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -68,6 +69,10 @@ macro_rules! define {
 define! {
     READY = Gauge "deedbook_ready": "1 while commands are taken";
     OWNED = Gauge "deedbook_owned_bundles": "bundles that this broker holds";
+    UNSERVED = Gauge "deedbook_unserved_bundles":
+        "bundles that this broker is opening, or that brokers have failed to open";
+    UNSERVED_LONGEST = Gauge "deedbook_unserved_longest_seconds":
+        "the longest time that one of them has been unserved, over all attempts";
     IN_FLIGHT = Gauge "deedbook_in_flight_bundles" by "state":
         "bundles of the whole cluster that are in flight";
     LOOK_UPS = Counter "deedbook_look_ups_total" by "outcome": "look-ups that have ended";
@@ -191,8 +196,18 @@ impl Samples {
     fn of_bundles(&mut self, status: &Status) {
         self.add(&READY, f64::from(u8::from(status.ready)));
         self.add(&OWNED, status.held as f64);
-        let in_flight = status.in_flight.iter();
-        self.add_by(&IN_FLIGHT, in_flight.map(|(state, n)| (state, *n as f64)));
+        self.add(&UNSERVED, status.unserved.len() as f64);
+        let longest = status.unserved.first().map(|first| first.unserved_for);
+        self.add(&UNSERVED_LONGEST, longest.unwrap_or_default().as_secs_f64());
+        // A recorder keeps the last value of a gauge, so every state needs a sample.
+        let count = |state| {
+            (
+                state,
+                status.in_flight.get(&state).map_or(0.0, |n| *n as f64),
+            )
+        };
+        let states = [State::Assigning, State::Releasing, State::Splitting];
+        self.add_by(&IN_FLIGHT, states.into_iter().map(count));
     }
 
     fn of_questions(&mut self, status: &Status) {

@@ -3,7 +3,7 @@
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Holder};
 use crate::log::Members;
-use crate::protocol::{Config, Protocol};
+use crate::protocol::{Config, Protocol, UnservedBundle};
 use crate::state::{Record, Row};
 use crate::sync::Mutex;
 use std::collections::BTreeMap;
@@ -23,6 +23,14 @@ pub enum NotServed {
     /// Its bundle is on its way to a broker, or that broker opens it.
     #[error("its bundle is on its way, or is being opened")]
     OnItsWay,
+    /// Brokers have failed to open its bundle, and keep trying with a backoff.
+    #[error("its bundle cannot be opened ({attempts} failed attempts): {error}")]
+    Failing {
+        /// How many attempts have failed, on any broker.
+        attempts: u32,
+        /// The error of the last attempt on the asked broker, if it has made one.
+        error: String,
+    },
     /// The owner is dead. Another broker takes over as soon as the dead one certainly serves
     /// nothing any more.
     #[error("{broker} is dead, and another broker takes over as soon as that is safe")]
@@ -88,7 +96,8 @@ impl Outages {
                     let left = taken_at.since(now);
                     return (NotServed::OwnerDead { broker }, left.max(self.soon));
                 }
-                NotServed::OnItsWay
+                let unserved = found.and_then(|(bundle, _)| protocol.unserved_bundle(now, bundle));
+                unserved.and_then(failing).unwrap_or(NotServed::OnItsWay)
             }
         };
         (why, self.soon)
@@ -112,4 +121,12 @@ impl Outages {
             since.unwrap_or(now).after(protocol.takeover_wait(holder)),
         ))
     }
+}
+
+fn failing(unserved: UnservedBundle) -> Option<NotServed> {
+    let attempts = unserved.failed_attempts;
+    // A broker also passes an assignment on when it leaves, so one attempt proves nothing.
+    let elsewhere = || (attempts > 1).then(|| "`acquire` failed on other brokers".to_owned());
+    let error = unserved.error.or_else(elsewhere)?;
+    Some(NotServed::Failing { attempts, error })
 }

@@ -5,10 +5,10 @@
 //! the standby thread takes the events meanwhile.
 
 use super::handler::HookCall;
-use crate::clock::Tick;
+use crate::clock::{BootClock, Clock, Tick};
 use crate::log::{Payload, TailItem};
 use crate::pending::{Completer, poll_while};
-use crate::protocol::Event;
+use crate::protocol::{Event, HookId};
 use crate::state::CHANGES_MAX;
 use crate::sync::thread::{self, ThreadId};
 use crate::sync::{self, Condvar, Mutex, MutexGuard};
@@ -35,6 +35,8 @@ const IDLE_WAIT: Duration = Duration::from_secs(3600);
 pub(super) enum Message {
     /// An event for the protocol.
     Step(Event),
+    /// The last request in flight that this release waited for has ended.
+    Idle(HookId),
     /// The log can't be read any further.
     ReadFailed(Error),
     /// A drain of this broker ends. Tells the caller once the broker may get bundles again.
@@ -87,6 +89,8 @@ struct State {
     driving: Option<ThreadId>,
     /// When the protocol's next timer is due, as of the last batch.
     next_timer: Option<Tick>,
+    /// A second timer, in real time.
+    real_timer: Option<Tick>,
     /// Whether the driver thread calls hooks.
     is_in_hooks: bool,
     /// Whether a round of hooks has begun since the standby thread last looked.
@@ -160,9 +164,14 @@ impl Queue {
         }
     }
 
-    /// Gives the right to drive back, and says when the protocol's next timer is due.
-    pub(super) fn end_batch(&self, next_timer: Option<Tick>) {
+    /// Gives the right to drive back, and says when the next timers are due: by the cluster's
+    /// clock, and in real time.
+    pub(super) fn end_batch(&self, next_timer: Option<Tick>, real_timer: Option<Tick>) {
         let mut state = self.state.lock();
+        let before = mem::replace(&mut state.real_timer, real_timer);
+        if real_timer.is_some_and(|timer| before.is_none_or(|before| timer < before)) {
+            self.wakes_standby.notify_one();
+        }
         state.driving = None;
         state.next_timer = next_timer;
         self.unlock_and_wake(state);
@@ -201,7 +210,13 @@ impl Queue {
         if state.is_closed {
             return None;
         }
-        if state.next_timer.take_if(|timer| *timer <= now).is_some() {
+        let real_wait = state.real_timer.map(|timer| timer.since(BootClock.now()));
+        if state.next_timer.take_if(|timer| *timer <= now).is_some()
+            || state
+                .real_timer
+                .take_if(|_| real_wait == Some(Duration::ZERO))
+                .is_some()
+        {
             drop(state);
             self.push(Message::Step(Event::Wake));
         } else if mem::take(&mut state.is_new_round) {
@@ -211,6 +226,7 @@ impl Queue {
             return Some(self.begin_batch(state));
         } else {
             let until = state.next_timer.unwrap_or(now.after(IDLE_WAIT));
+            let until = until.min(now.after(real_wait.unwrap_or(IDLE_WAIT)));
             state.standby_until = Some(until);
             sync::wait_within(&self.wakes_standby, &mut state, until.since(now));
             state.standby_until = None;
@@ -286,7 +302,7 @@ mod tests {
         Some(match queue.next_job()? {
             Job::Drive(events) => {
                 assert!(queue.is_driven_here());
-                queue.end_batch(None);
+                queue.end_batch(None, None);
                 ("events", events.len())
             }
             Job::Hooks(hooks) => ("hooks", hooks.len()),
@@ -320,7 +336,7 @@ mod tests {
         ));
 
         let due = Tick::from_nanos(5);
-        queue.end_batch(Some(due));
+        queue.end_batch(Some(due), None);
         assert!(queue.stand_by(due).is_none());
         assert!(matches!(
             queue.stand_by(due).as_deref(),

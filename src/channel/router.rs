@@ -1,8 +1,9 @@
 //! Knows where requests go: a route, and how it is found.
 
 use super::core::Core;
+use super::open_bundles::OpenBundles;
 use super::outages::NotServed;
-use super::served::{OpenBundles, Served};
+use super::served::Served;
 use crate::ids::{BrokerId, BundleId, Namespace};
 use crate::protocol::{Answer, Mine};
 use std::fmt;

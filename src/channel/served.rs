@@ -1,39 +1,193 @@
-//! What this process has open: its bundles, each with a value of the embedder.
+//! A bundle that this broker serves, as requests and background work see it.
 
-use super::handler::{Completion, OwnershipHandler};
-use crate::ids::{BrokerId, BundleId, Fence, Shards, SharedIdMap};
-use crate::protocol::Origin;
+use crate::ids::{BundleId, Fence};
+use crate::pending::{self, Completer, Pending};
 use crate::sync::Mutex;
 use std::fmt;
 use std::ops::Deref;
-use std::sync::{Arc, Weak};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
-/// A bundle that this broker serves, with its fence and with the value that
-/// [`acquire`](super::AsyncHandler::acquire) returned for it. It dereferences to that value. Cheap
-/// to clone.
+/// A bundle that this broker serves, with its fencing token. It dereferences to the value that
+/// [`acquire`](super::AsyncHandler::acquire) returned. Cheap to clone.
 ///
-/// The value lives until the last clone is dropped, which may be after the bundle was released: a
-/// request that is under way keeps what it works with. Storage must refuse its writes then, by the
-/// [fence](Self::fence).
-pub struct Served<T = ()>(Arc<Opened<T>>);
+/// Hold it for as long as a request works on the bundle: `release` is called once the last clone is
+/// dropped, so that it flushes what the request wrote. After
+/// [`request_grace`](crate::protocol::Config::request_grace) it is called anyway. The value stays
+/// alive for the remaining clones, and only the [fencing token](Self::fence) stops their writes.
+pub struct Served<T = ()>(pub(super) Arc<Handle<T>>);
 
-struct Opened<T> {
+/// Why work on a bundle has to stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Loss {
+    /// The broker's lease has run out without an answer from the registry. Another broker may take
+    /// over; [`Served::regained`] tells whether one did.
+    InDoubt,
+    /// This ownership has ended.
+    Ended,
+}
+
+/// What the clones of a [`Served`] share.
+pub(super) struct Handle<T> {
+    pub(super) opened: Arc<Opened<T>>,
+    /// Called when the last clone is dropped.
+    pub(super) on_idle: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+/// One ownership of a bundle.
+pub(super) struct Opened<T> {
     bundle: BundleId,
     fence: Fence,
     value: T,
+    broker: Arc<BrokerLink>,
+    has_ended: AtomicBool,
+    /// Guards those who wait for a change of the ownership. They are answered outside it.
+    waiters: Mutex<Waiters>,
+}
+
+#[derive(Default)]
+struct Waiters {
+    lost: Option<(Completer<Loss>, Pending<Loss>)>,
+    regained: Option<(Completer<bool>, Pending<bool>)>,
+}
+
+/// Passes a rejected fence on to the protocol.
+pub(super) type RejectFence = Box<dyn Fn(BundleId, Fence) + Send + Sync>;
+
+/// What all open bundles know of their broker.
+#[derive(Default)]
+pub(super) struct BrokerLink {
+    pub(super) is_in_doubt: AtomicBool,
+    pub(super) reject_fence: OnceLock<RejectFence>,
 }
 
 impl<T> Served<T> {
+    pub(super) fn new(opened: Arc<Opened<T>>) -> Self {
+        let on_idle = OnceLock::new();
+        Self(Arc::new(Handle { opened, on_idle }))
+    }
+
     /// The bundle.
     #[must_use]
     pub fn bundle(&self) -> &BundleId {
-        &self.0.bundle
+        &self.0.opened.bundle
     }
 
-    /// The fencing token: send it to storage with each write.
+    /// The fencing token. Send it to storage with every write.
     #[must_use]
     pub fn fence(&self) -> Fence {
-        self.0.fence
+        self.0.opened.fence
+    }
+
+    /// Completes when this ownership is in doubt or has ended. Background work should stop then and
+    /// drop its `Served`, so that `release` can begin.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::Served;
+    /// use deedbook::channel::Loss;
+    ///
+    /// async fn compact_until_lost(shard: Served) {
+    ///     loop {
+    ///         let work = tokio::spawn(async { /* compact the shard */ });
+    ///         let loss = shard.lost().await;
+    ///         work.abort();
+    ///         if loss != Ok(Loss::InDoubt) || shard.regained().await != Ok(true) {
+    ///             return;
+    ///         }
+    ///     }
+    /// }
+    /// ```
+    pub fn lost(&self) -> Pending<Loss> {
+        let opened = &self.0.opened;
+        let mut waiters = opened.waiters.lock();
+        match opened.loss() {
+            Some(loss) => pending::ready(loss),
+            None => waiters.lost.get_or_insert_with(pending::channel).1.clone(),
+        }
+    }
+
+    /// Completes when this ownership is not in doubt: with `true` if the broker serves the bundle
+    /// with the same fencing token, with `false` if the ownership has ended.
+    pub fn regained(&self) -> Pending<bool> {
+        let opened = &self.0.opened;
+        let mut waiters = opened.waiters.lock();
+        match opened.loss() {
+            Some(Loss::InDoubt) => waiters
+                .regained
+                .get_or_insert_with(pending::channel)
+                .1
+                .clone(),
+            loss => pending::ready(loss.is_none()),
+        }
+    }
+
+    /// Reports that storage has rejected this fencing token. The broker stops serving the bundle at
+    /// once and releases it, and the bundle is assigned again with a new token.
+    pub fn fence_rejected(&self) {
+        let opened = &self.0.opened;
+        if opened.end()
+            && let Some(reject) = opened.broker.reject_fence.get()
+        {
+            reject(opened.bundle.clone(), opened.fence);
+        }
+    }
+}
+
+impl<T> Opened<T> {
+    pub(super) fn new(bundle: BundleId, fence: Fence, value: T, broker: Arc<BrokerLink>) -> Self {
+        Self {
+            bundle,
+            fence,
+            value,
+            broker,
+            has_ended: AtomicBool::new(false),
+            waiters: Mutex::default(),
+        }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::SeqCst)
+    }
+
+    fn loss(&self) -> Option<Loss> {
+        let is_in_doubt = self.broker.is_in_doubt.load(Ordering::SeqCst);
+        self.has_ended()
+            .then_some(Loss::Ended)
+            .or(is_in_doubt.then_some(Loss::InDoubt))
+    }
+
+    /// Ends the ownership. False if it had ended before.
+    pub(super) fn end(&self) -> bool {
+        let had_ended = self.has_ended.swap(true, Ordering::SeqCst);
+        self.notify();
+        !had_ended
+    }
+
+    /// Answers those who wait for the current state of the ownership.
+    pub(super) fn notify(&self) {
+        let mut waiters = self.waiters.lock();
+        let loss = self.loss();
+        let lost = loss.and_then(|loss| Some((waiters.lost.take()?.0, loss)));
+        let regained = waiters.regained.take_if(|_| loss != Some(Loss::InDoubt));
+        drop(waiters);
+        if let Some((completer, loss)) = lost {
+            completer.complete(loss);
+        }
+        if let Some((completer, _)) = regained {
+            completer.complete(loss.is_none());
+        }
+    }
+}
+
+impl<T> Drop for Handle<T> {
+    fn drop(&mut self) {
+        if let Some(on_idle) = self.on_idle.get() {
+            on_idle();
+        }
     }
 }
 
@@ -41,7 +195,7 @@ impl<T> Deref for Served<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        &self.0.value
+        &self.0.opened.value
     }
 }
 
@@ -69,120 +223,6 @@ impl<T> fmt::Debug for Served<T> {
     }
 }
 
-/// The bundles that hooks have opened and not closed. Whether this broker still owns one of them,
-/// [`Holdings`](crate::protocol::Holdings) know.
-pub(super) struct OpenBundles<T>(Shards<SharedIdMap<BundleId, OpenBundle<T>>>);
-
-/// An entry of the map, which may drop it long after it was removed.
-struct OpenBundle<T> {
-    /// Guards what keeps the value alive, until the entry is removed.
-    kept: Mutex<Option<Served<T>>>,
-    /// The same for threads that must not wait.
-    found: Weak<Opened<T>>,
-}
-
-impl<T> OpenBundle<T> {
-    fn find(&self) -> Option<Served<T>> {
-        self.found.upgrade().map(Served)
-    }
-
-    fn close(&self) -> Option<Served<T>> {
-        self.kept.lock().take()
-    }
-}
-
-impl<T: Send + Sync + 'static> Default for OpenBundles<T> {
-    fn default() -> Self {
-        Self(Shards::shared())
-    }
-}
-
-impl<T> OpenBundles<T> {
-    /// Adds a bundle that was opened, in place of an earlier ownership.
-    pub(super) fn open(&self, bundle: BundleId, fence: Fence, value: T) {
-        let served = Served(Arc::new(Opened {
-            bundle: bundle.clone(),
-            fence,
-            value,
-        }));
-        let found = Arc::downgrade(&served.0);
-        let kept = Mutex::new(Some(served));
-        let before = self
-            .0
-            .of(&bundle)
-            .pin()
-            .insert(bundle, OpenBundle { kept, found })
-            .map(OpenBundle::close);
-        drop(before);
-    }
-
-    /// Takes out a bundle that is to be closed.
-    pub(super) fn close(&self, bundle: &BundleId) -> Option<Served<T>> {
-        self.0.of(bundle).pin().remove(bundle)?.close()
-    }
-
-    /// An open bundle. Takes no lock.
-    pub(super) fn find(&self, bundle: &BundleId) -> Option<Served<T>> {
-        self.0.of(bundle).pin().get(bundle)?.find()
-    }
-
-    /// All open bundles, in order.
-    pub(super) fn all(&self) -> Vec<Served<T>> {
-        let mut all = Vec::new();
-        for map in self.0.iter() {
-            all.extend(map.pin().values().filter_map(OpenBundle::find));
-        }
-        all.sort_unstable_by(|a, b| a.bundle().cmp(b.bundle()));
-        all
-    }
-}
-
-/// Notes which bundles the hooks of an embedder open that keeps the values itself.
-pub(super) struct Noting<H> {
-    pub(super) handler: H,
-    pub(super) open: Arc<OpenBundles<()>>,
-}
-
-impl<H: OwnershipHandler> OwnershipHandler for Noting<H> {
-    fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
-        // It counts only once the hook has ended: until then the broker does not serve the bundle.
-        self.open.open(bundle.clone(), fence, ());
-        self.handler.acquire(bundle, fence, done);
-    }
-
-    fn release(&self, bundle: &BundleId, fence: Fence, to: Option<&BrokerId>, done: Completion) {
-        self.open.close(bundle);
-        self.handler.release(bundle, fence, to, done);
-    }
-
-    fn split(&self, bundle: &BundleId, fence: Fence, children: &[BundleId], done: Completion) {
-        self.handler.split(bundle, fence, children, done);
-    }
-
-    fn prepare(&self, bundle: &BundleId, origin: &Origin, done: Completion) {
-        self.handler.prepare(bundle, origin, done);
-    }
-
-    fn cancel(&self, bundle: &BundleId) {
-        self.handler.cancel(bundle);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bundles_of_many_namespaces_are_found_and_listed_in_order() {
-        let bundle = |number| {
-            format!("acme/{number:03}/0x00000000_0xffffffff")
-                .parse()
-                .unwrap()
-        };
-        let open = OpenBundles::default();
-        (0..100).for_each(|number| open.open(bundle(number), Fence::new(1), number));
-        assert_eq!(open.close(&bundle(0)).as_deref(), Some(&0));
-        assert_eq!(open.find(&bundle(7)).as_deref(), Some(&7));
-        assert!(open.all().iter().map(|served| **served).eq(1..100));
-    }
-}
+// No panic can leave the shared state beside the value half changed.
+impl<T: RefUnwindSafe> UnwindSafe for Served<T> {}
+impl<T: RefUnwindSafe> RefUnwindSafe for Served<T> {}

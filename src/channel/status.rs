@@ -7,7 +7,7 @@ use super::splitting::Splitting;
 use crate::ids::{BrokerId, Epoch, Position, SessionToken};
 use crate::log::Members;
 use crate::planner::Avoided;
-use crate::protocol::{Counters, OverdueHook, Wait};
+use crate::protocol::{Counters, OverdueHook, UnservedBundle, Wait};
 use crate::state::State;
 use crate::table;
 use std::collections::BTreeMap;
@@ -39,6 +39,10 @@ pub struct Status {
     pub lag: Option<Duration>,
     /// How many bundles it holds.
     pub held: usize,
+    /// The bundles whose keys are not served although they have an owner or a destination, the
+    /// longest unserved first: those that this broker is opening, and those that brokers have
+    /// failed to open.
+    pub unserved: Vec<UnservedBundle>,
     /// How many bundles of the whole cluster are in flight, by state.
     pub in_flight: BTreeMap<State, usize>,
     /// The state of balancing by this broker; none if it has no balancer. While a round is planned,
@@ -89,6 +93,7 @@ impl<T> Channel<T> {
             avoided: protocol.avoided(now),
             splitting: self.splitting(),
             held: protocol.held().count(),
+            unserved: protocol.unserved(now),
             in_flight: protocol.in_flight(),
             failed_hooks: core.failed_hooks.list(now),
             overdue_hooks: protocol.overdue_hooks(now),

@@ -2,7 +2,7 @@
 
 use super::async_handler::{AsyncHandler, HookError, Spawn};
 use super::handler::{Completion, OwnershipHandler, panicked};
-use super::served::OpenBundles;
+use super::open_bundles::OpenBundles;
 use crate::ids::{BrokerId, BundleId, Fence, IdMap};
 use crate::pending::{self, Completer};
 use crate::protocol::Origin;
@@ -57,7 +57,7 @@ impl<H: AsyncHandler, S: Spawn> Tasks<H, S> {
             let hook = poll_fn(|context| {
                 let polled = Pin::new(&mut hook).poll(context);
                 if polled.is_pending() {
-                    done.progress();
+                    done.woken();
                 }
                 polled
             });

@@ -71,14 +71,11 @@ pub(super) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Resu
 
 /// The driver thread: steps the protocol, and calls the hooks in the protocol's order.
 fn drive(driver: &Driver, handler: &dyn OwnershipHandler) {
+    let mut reported_in = 0;
     while let Some(job) = driver.core.queue.next_job() {
         match job {
             Job::Drive(events) => driver.drive(events),
-            Job::Hooks(calls) => {
-                for call in calls {
-                    hook_run::call(&driver.core, handler, &call);
-                }
-            }
+            Job::Hooks(calls) => hook_run::call_all(&driver.core, handler, calls, &mut reported_in),
         }
     }
 }

@@ -292,6 +292,11 @@ pub(super) fn split(bundle: &BundleId, answer: &Answer) {
     );
 }
 
+/// The embedder's placement has panicked.
+pub(super) fn placement_panicked(reason: &str) {
+    emit!(ERROR, "deedbook.placement.panicked", reason = reason);
+}
+
 /// The strategy has panicked.
 pub(super) fn strategy_panicked(broker: &BrokerId) {
     emit!(ERROR, "deedbook.balance.panicked", broker = broker);

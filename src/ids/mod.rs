@@ -7,7 +7,6 @@
 mod bundle;
 mod cuts;
 mod error;
-mod finger_map;
 mod holder;
 mod key_range;
 mod map;
@@ -15,13 +14,11 @@ mod name;
 mod number;
 mod partitions;
 mod range_fences;
-mod shards;
 mod topic;
 
 pub use bundle::BundleId;
 pub use cuts::Cuts;
 pub use error::Error;
-pub(crate) use finger_map::FingerMap;
 pub use holder::Holder;
 pub use key_range::KeyRange;
 pub(crate) use map::{IdMap, SharedIdMap, first_repeated, id_hash, place_of, scattered_hash};
@@ -30,5 +27,4 @@ pub use number::{EntryId, Epoch, Fence, LogId, Position, SessionToken};
 pub(crate) use partitions::PARTITIONS_MAX;
 pub use partitions::Partitions;
 pub use range_fences::{FenceRejected, RangeFences};
-pub(crate) use shards::Shards;
 pub use topic::{Topic, key_of};

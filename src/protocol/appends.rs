@@ -38,6 +38,7 @@ pub(super) struct Appends {
     /// The namespaces whose end is under way.
     ending: IdMap<Namespace, ()>,
     raises_rules: bool,
+    has_marker: bool,
     /// Where namespaces ended while entries about namespaces waited or were under way.
     ended: IdMap<Namespace, Position>,
     /// The last position that the table has jumped over.
@@ -131,6 +132,7 @@ impl Appends {
                 Kind::Leader,
                 std::mem::replace(&mut self.raises_rules, true),
             ),
+            Purpose::Marker => (Kind::Single, std::mem::replace(&mut self.has_marker, true)),
             Purpose::LeaderStarted => (Kind::Leader, false),
             _ => (Kind::Single, false),
         };
@@ -344,6 +346,7 @@ impl Appends {
                 Purpose::Override { bundle, .. } => _ = self.overridden.remove(bundle),
                 Purpose::End(namespace) => _ = self.ending.remove(namespace),
                 Purpose::Rules => self.raises_rules = false,
+                Purpose::Marker => self.has_marker = false,
                 Purpose::Operation(_) | Purpose::LeaderStarted => {}
             }
         }

@@ -1,13 +1,18 @@
 //! All that a client can ask.
 
 use super::io::{Action, Merge, Request};
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::{BrokerId, BundleId, Position};
 
 /// A request. The public [`Request`] is exhaustive, so newer kinds stand beside it.
 #[derive(Debug)]
 pub(crate) enum Ask {
     Request(Request),
     Merge(Merge),
+    /// A transfer to a broker that placement chooses.
+    MoveAway {
+        bundle: BundleId,
+        expected: Option<Position>,
+    },
 }
 
 impl From<Request> for Ask {
@@ -32,7 +37,7 @@ impl Ask {
                 matches!(action, Action::Transfer { .. } | Action::Split { .. })
             }
             Self::Request(request) => matches!(request, Request::Drain { .. }),
-            Self::Merge(_) => true,
+            Self::Merge(_) | Self::MoveAway { .. } => true,
         }
     }
 
@@ -52,9 +57,9 @@ impl Ask {
     /// The bundle that a command is about.
     pub(super) fn into_bundle(self) -> Option<BundleId> {
         match self {
-            Self::Request(Request::Bundle { bundle, .. }) | Self::Merge(Merge { bundle, .. }) => {
-                Some(bundle)
-            }
+            Self::Request(Request::Bundle { bundle, .. })
+            | Self::Merge(Merge { bundle, .. })
+            | Self::MoveAway { bundle, .. } => Some(bundle),
             Self::Request(_) => None,
         }
     }

@@ -36,6 +36,10 @@ fn awaits_rules(view: &BrokerView, request: &Ask) -> bool {
 }
 
 impl AwaitingMembers {
+    pub(super) fn has(&self, ticket: Ticket) -> bool {
+        self.0.contains_key(&ticket)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }

@@ -1,33 +1,35 @@
-//! The bundles that this process serves, and the hooks that run for them.
+//! The bundles that this process has open, and the stage of their hooks.
 
 use super::event::Command;
-use super::hook::{Hook, HookEnd, HookId, OverdueHook};
+use super::failures::Failures;
+use super::hook::{Hook, HookEnd, HookId};
+use super::hook_runs::HookRuns;
 use super::output::Output;
 use super::timers::Timer;
 use super::touched::Touched;
 use super::view::BrokerView;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Cuts, Fence, FingerMap, IdMap, KeyRange, Shards};
-use crate::table::RowHint;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::ids::{BrokerId, BundleId, Cuts, Fence, IdMap, KeyRange};
+use crate::state::{Row, State};
+use crate::table::RowChange;
+use std::collections::BTreeSet;
 
-/// How far the hooks of each bundle are, and which bundles are to be reconciled.
+/// The stage of each open bundle, and the bundles to reconcile.
 #[derive(Debug, Default)]
 pub(super) struct Bundles {
-    stages: Shards<FingerMap<BundleId, Stage>>,
-    running: IdMap<HookId, Run>,
-    /// The bundles whose hook has shown no sign of life for too long.
-    overdue: BTreeMap<BundleId, HookId>,
+    stages: IdMap<BundleId, Stage>,
+    pub(super) runs: HookRuns,
+    pub(super) failures: Failures,
     /// The last try to give each bundle away.
     pub(super) tried: IdMap<BundleId, Try>,
     touched: Touched,
-    /// The hint of the bundle that is being reconciled.
-    hint: RowHint,
     /// For a bundle whose hook runs, the bundles that wait for its end.
     awaited: IdMap<BundleId, Vec<BundleId>>,
     /// Bundles that are still open here although other bundles have their keys by now.
     replaced: BTreeSet<BundleId>,
-    /// Bundles that this broker frees to promise them to itself again.
+    /// Bundles whose `acquire` waits for a release or for a free slot, and since when.
+    pub(super) delayed: IdMap<BundleId, (Fence, Tick)>,
+    /// Bundles that this broker frees in order to assign them to itself with a new fence.
     renewed: BTreeSet<BundleId>,
 }
 
@@ -41,35 +43,30 @@ pub(super) struct Try {
     pub(super) next_at: Tick,
 }
 
-/// A hook that runs.
-#[derive(Debug)]
-struct Run {
-    bundle: BundleId,
-    hint: RowHint,
-    kind: &'static str,
-    since: Tick,
-    /// Its last sign of life.
-    alive_at: Tick,
-    /// Whether the broker has ended a session for it.
-    has_cost_session: bool,
-}
-
-/// How far the hooks of a bundle are. One runs at a time; a bundle without a stage is not served
-/// here.
+/// The stage of a bundle's hooks, which run one at a time. A bundle without a stage is not open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// The acquire hook runs. A bundle that is only promised until `confirm_at` is owned from then
-    /// on, as the leader gives promises that take too long to another broker.
-    Acquiring { fence: Fence, confirm_at: Tick },
-    /// The acquire hook failed: the process serves nothing, and the broker gives the bundle up.
-    Failed { fence: Fence },
+    /// `acquire` runs. The keys have been waiting for this broker since `since`.
+    Acquiring { fence: Fence, since: Tick },
     /// The bundle is served.
     Acquired { fence: Fence },
-    /// It is served, and the split hook runs.
-    Splitting { fence: Fence, cuts: Cuts },
+    /// It is served, and `split` runs, after this many failures.
+    Splitting {
+        fence: Fence,
+        cuts: Cuts,
+        failures: u32,
+    },
+    /// It is served, and `split` has failed.
+    SplitFailed {
+        fence: Fence,
+        failures: u32,
+        at: Tick,
+    },
     /// It is served, and ready to be divided.
     Split { fence: Fence, cuts: Cuts },
-    /// The release hook runs.
+    /// It is no longer served, and `release` waits for a free slot.
+    Stopped { fence: Fence },
+    /// `release` runs.
     Releasing,
 }
 
@@ -86,8 +83,9 @@ impl Stage {
         match self {
             Self::Acquired { fence }
             | Self::Splitting { fence, .. }
+            | Self::SplitFailed { fence, .. }
             | Self::Split { fence, .. } => Some(*fence),
-            _ => None,
+            Self::Acquiring { .. } | Self::Stopped { .. } | Self::Releasing => None,
         }
     }
 }
@@ -95,17 +93,12 @@ impl Stage {
 impl Bundles {
     /// Marks the bundle: it is reconciled before the step ends.
     pub(super) fn touch(&mut self, bundle: &BundleId) {
-        self.touch_hinted(bundle, RowHint::default());
+        self.touched.extend([bundle.clone()]);
     }
 
-    pub(super) fn touch_hinted(&mut self, bundle: &BundleId, hint: RowHint) {
-        self.touched.insert(bundle.clone(), hint);
-    }
-
-    /// Marks the bundle of a hook, if that still runs.
-    pub(super) fn touch_running(&mut self, id: HookId) {
-        self.touched
-            .extend(self.running.get(&id).map(|run| run.bundle.clone()));
+    /// Marks all open bundles.
+    pub(super) fn touch_served(&mut self) {
+        self.touched.extend(self.stages.keys().cloned());
     }
 
     /// Marks `waiting` when the hook of `bundle` ends, if one runs.
@@ -122,16 +115,29 @@ impl Bundles {
             .push(waiting.clone());
     }
 
-    fn touch_waiting(&mut self, bundle: &BundleId) {
+    /// Marks a bundle whose hook has ended or timed out, and all that waited for it.
+    fn touch_with_waiting(&mut self, bundle: BundleId) {
         if !self.awaited.is_empty() {
             self.touched
-                .extend(self.awaited.remove(bundle).unwrap_or_default());
+                .extend(self.awaited.remove(&bundle).unwrap_or_default());
         }
+        self.touched.extend([bundle]);
     }
 
-    /// The bundle was split, merged or removed with its namespace.
-    pub(super) fn on_replaced(&mut self, bundle: &BundleId) {
-        if self.stage(bundle).is_some() {
+    pub(super) fn next_touched(&mut self) -> Option<BundleId> {
+        self.touched.pop_first()
+    }
+
+    /// The bundle's row has changed.
+    pub(super) fn on_change(&mut self, view: &BrokerView, output: &mut Output, change: &RowChange) {
+        let bundle = &change.bundle;
+        self.touch(bundle);
+        self.failures.on_change(view, output, change);
+        let is_gone = matches!(
+            Row::state_of(change.after.as_ref()),
+            State::Deleted | State::Init
+        );
+        if is_gone && self.stages.contains_key(bundle) {
             self.replaced.insert(bundle.clone());
         }
     }
@@ -155,59 +161,48 @@ impl Bundles {
         open.map(|open| self.wait_for(open, bundle)).is_some()
     }
 
-    /// A split was called off: the next one runs its hook again.
-    pub(super) fn forget_split(&mut self, bundle: &BundleId) {
-        if let Some(stage) = self.stages.of_mut(bundle).find(bundle)
-            && let Stage::Split { fence, .. } = *stage
-        {
-            *stage = Stage::Acquired { fence };
-        }
+    pub(super) fn stage(&self, bundle: &BundleId) -> Option<&Stage> {
+        self.stages.get(bundle)
     }
 
-    /// Marks all bundles that have a stage.
-    pub(super) fn touch_served(&mut self) {
-        self.touched
-            .extend(self.stages.iter().flat_map(FingerMap::keys).cloned());
-    }
-
-    pub(super) fn next_touched(&mut self) -> Option<(BundleId, RowHint)> {
-        self.touched
-            .pop_first()
-            .inspect(|(_, hint)| self.hint = *hint)
-    }
-
-    pub(super) fn stage(&mut self, bundle: &BundleId) -> Option<&Stage> {
-        Some(self.stages.of_mut(bundle).find(bundle)?)
+    pub(super) fn set_stage(&mut self, bundle: &BundleId, stage: Stage) {
+        self.stages.insert(bundle.clone(), stage);
     }
 
     /// Whether the bundle is served with this fence.
-    pub(super) fn serves(&mut self, bundle: &BundleId, fence: Fence) -> bool {
+    pub(super) fn serves(&self, bundle: &BundleId, fence: Fence) -> bool {
         self.stage(bundle).and_then(Stage::fence) == Some(fence)
+            && self.failures.backoff(bundle, fence).is_none()
     }
 
-    /// Whether nothing is served and no hook runs, but for overdue ones.
+    pub(super) fn is_overdue(&self, bundle: &BundleId) -> bool {
+        self.runs.is_overdue(bundle)
+    }
+
+    /// Whether nothing is open, except for bundles with an overdue hook.
     pub(super) fn is_idle(&self) -> bool {
-        self.stages.iter().map(FingerMap::len).sum::<usize>() == self.overdue.len()
+        self.stages.len() == self.runs.overdue_count()
     }
 
-    /// Forgets a bundle that is not open here: it was released, or its acquire hook failed.
-    pub(super) fn forget(&mut self, bundle: &BundleId) {
-        self.stages.of_mut(bundle).remove(bundle);
-        self.replaced.remove(bundle);
-        self.touch_waiting(bundle);
+    /// Whether the application may still flush writes of a bundle whose hook is not overdue.
+    pub(super) fn may_flush(&self) -> bool {
+        let mut stages = self.stages.iter();
+        stages.any(|(bundle, stage)| {
+            !matches!(stage, Stage::Acquiring { .. }) && !self.is_overdue(bundle)
+        })
     }
 
-    /// Notes that the broker frees a bundle to promise it to itself again.
+    /// Notes that the broker frees a bundle in order to assign it to itself again.
     pub(super) fn renew(&mut self, bundle: &BundleId) {
         self.renewed.insert(bundle.clone());
     }
 
-    /// Whether the broker has freed the bundle to promise it to itself again. Says so once.
+    /// Whether the broker has freed the bundle in order to assign it to itself again. True once.
     pub(super) fn take_renewed(&mut self, bundle: &BundleId) -> bool {
         !self.renewed.is_empty() && self.renewed.remove(bundle)
     }
 
-    /// Runs a hook; the bundle is in `stage` until it ends.
+    /// Starts a hook. The bundle is in `stage` until the hook ends.
     pub(super) fn run_hook(
         &mut self,
         view: &BrokerView,
@@ -216,17 +211,9 @@ impl Bundles {
         stage: Stage,
     ) {
         let id = output.next_hook();
-        let run = Run {
-            bundle: hook.bundle().clone(),
-            hint: self.hint,
-            kind: hook.kind(),
-            since: view.now,
-            alive_at: view.now,
-            has_cost_session: false,
-        };
         let due = view.now.after(view.config.hook_limit);
         let confirm_at = match stage {
-            Stage::Acquiring { confirm_at, .. } => Some(confirm_at),
+            Stage::Acquiring { since, .. } => Some(view.config.confirm_at(since)),
             _ => None,
         };
         if let Some(at) = confirm_at {
@@ -236,60 +223,37 @@ impl Bundles {
         if confirm_at.is_none_or(|at| due < at) {
             output.set(due, Timer::Hook(id));
         }
-        self.running.insert(id, run);
-        self.stages
-            .of_mut(hook.bundle())
-            .insert(hook.bundle().clone(), stage);
+        self.runs.start(view.now, id, &hook);
+        self.set_stage(hook.bundle(), stage);
         output.push(Command::RunHook { id, hook });
     }
 
-    pub(super) fn is_running(&self, id: HookId) -> bool {
-        self.running.contains_key(&id)
-    }
-
-    /// A hook shows a sign of life.
-    pub(super) fn on_progress(&mut self, now: Tick, id: HookId) {
-        if let Some(run) = self.running.get_mut(&id) {
-            run.alive_at = now;
-        }
-    }
-
-    /// The time of a hook is over, unless it has ended or shown a sign of life.
+    /// A timer of a hook is due.
     pub(super) fn check_hook(&mut self, view: &BrokerView, output: &mut Output, id: HookId) {
-        let Some(run) = self.running.get(&id) else {
+        let Some(bundle) = self.runs.get(id).map(|run| run.bundle.clone()) else {
             return;
         };
-        let due = run.alive_at.after(view.config.hook_limit);
-        if view.now < due {
-            return output.set(due, Timer::Hook(id));
+        if !self.runs.check(view, output, id) {
+            return self.touch(&bundle);
         }
-        let bundle = run.bundle.clone();
-        self.touched.insert(bundle.clone(), run.hint);
-        self.touch_waiting(&bundle);
-        self.overdue.insert(bundle, id);
+        if let Some(&Stage::Acquiring { fence, since }) = self.stage(&bundle)
+            && view.has_fence(&bundle, fence)
+        {
+            let error = format!(
+                "timed out after {:?} without a heartbeat",
+                view.config.hook_limit
+            );
+            self.failures.count(view, &bundle, since, error);
+        }
+        self.touch_with_waiting(bundle);
     }
 
-    pub(super) fn is_overdue(&self, bundle: &BundleId) -> bool {
-        self.overdue.contains_key(bundle)
-    }
-
-    /// The hooks that are overdue, by bundle.
-    pub(super) fn overdue(&self, now: Tick) -> impl Iterator<Item = OverdueHook> {
-        let runs = self.overdue.values().filter_map(|id| self.running.get(id));
-        runs.map(move |run| OverdueHook {
-            kind: run.kind,
-            bundle: run.bundle.clone(),
-            running_for: now.since(run.since),
-        })
-    }
-
-    /// Whether the bundle's overdue hook may cost a session. Says so once.
-    pub(super) fn may_cost_session(&mut self, bundle: &BundleId) -> bool {
-        let run = self
-            .overdue
-            .get(bundle)
-            .and_then(|id| self.running.get_mut(id));
-        run.is_some_and(|run| !std::mem::replace(&mut run.has_cost_session, true))
+    /// Storage has rejected the fence with which the bundle is served.
+    pub(super) fn on_fence_rejected(&mut self, view: &BrokerView, bundle: &BundleId, fence: Fence) {
+        if self.serves(bundle, fence) && view.has_fence(bundle, fence) {
+            self.failures.on_rejected(view, bundle, fence);
+            self.touch(bundle);
+        }
     }
 
     /// A hook has ended: the bundle goes on to its next stage.
@@ -298,36 +262,52 @@ impl Bundles {
         view: &BrokerView,
         output: &mut Output,
         id: HookId,
-        end: &HookEnd,
+        end: HookEnd,
     ) {
-        let Some(run) = self.running.remove(&id) else {
+        let Some(run) = self.runs.end(id) else {
             return;
         };
         let bundle = run.bundle;
-        self.overdue.remove(&bundle);
-        self.touch_waiting(&bundle);
-        let done = end.is_ok();
-        let took = view.now.since(run.since);
-        output.counters.count_hook(run.kind, took, done);
-        let stage = self.stages.of_mut(&bundle).find(&bundle);
-        let next = match stage.as_deref().cloned() {
-            Some(Stage::Acquiring { fence, .. }) if done => Some(Stage::Acquired { fence }),
-            Some(Stage::Acquiring { fence, .. }) => Some(Stage::Failed { fence }),
-            Some(Stage::Splitting { fence, cuts }) if done => Some(Stage::Split { fence, cuts }),
-            Some(Stage::Splitting { fence, .. }) => Some(Stage::Acquired { fence }),
+        output
+            .counters
+            .count_hook(run.kind, view.now.since(run.since), end.is_ok());
+        let next = match (self.stages.get(&bundle).cloned(), end) {
+            (Some(Stage::Acquiring { fence, .. }), Ok(())) => {
+                if self.failures.get(&bundle).is_some() && view.has_fence(&bundle, fence) {
+                    self.failures.on_served(&bundle);
+                }
+                Some(Stage::Acquired { fence })
+            }
+            (Some(Stage::Acquiring { fence, since }), Err(error)) => {
+                if view.has_fence(&bundle, fence) {
+                    self.failures
+                        .on_failed(view, &bundle, (fence, since), error);
+                }
+                None
+            }
+            (Some(Stage::Splitting { fence, cuts, .. }), Ok(())) => {
+                Some(Stage::Split { fence, cuts })
+            }
+            (
+                Some(Stage::Splitting {
+                    fence, failures, ..
+                }),
+                Err(_),
+            ) => Some(Stage::SplitFailed {
+                fence,
+                failures: failures.saturating_add(1),
+                at: view.now,
+            }),
             // A release ends even if its hook fails: the fence stops late writes.
             _ => None,
         };
-        let retry_split = !done && matches!(next, Some(Stage::Acquired { .. }));
-        match stage.zip(next) {
-            Some((stage, next)) => *stage = next,
-            None => self.forget(&bundle),
+        match next {
+            Some(next) => self.set_stage(&bundle, next),
+            None => {
+                self.stages.remove(&bundle);
+                self.replaced.remove(&bundle);
+            }
         }
-        if retry_split {
-            let again = view.now.after(view.config.retry_interval);
-            output.set(again, Timer::Reconcile(bundle));
-        } else {
-            self.touched.insert(bundle, run.hint);
-        }
+        self.touch_with_waiting(bundle);
     }
 }

@@ -98,7 +98,7 @@ impl<'a> CleanUp<'a> {
                 } else {
                     Duration::ZERO
                 };
-                let wait = delay + grace;
+                let wait = delay.saturating_add(grace);
                 if view.now.since(*since) < wait {
                     self.output.set(since.after(wait), Timer::CleanUp);
                 } else if !self.appends.overrides(bundle) {
@@ -193,14 +193,17 @@ impl<'a> CleanUp<'a> {
         destination: &BrokerId,
     ) -> Option<Record> {
         let view = self.view;
+        // A live broker may be running hooks for the bundle, even if it is leaving. It passes the
+        // bundle on by itself.
+        let is_alive = view.members.list()?.session_of(destination).is_some();
+        let limit = view.config.in_flight_limit;
+        if is_alive && !self.leadership.is_older(view, self.output, row, limit) {
+            return None;
+        }
         if !view.is_live(bundle.namespace()) {
             return Some(Record::Free);
         }
         let dead = !view.is_destination(destination);
-        let limit = view.config.in_flight_limit;
-        if !dead && !self.leadership.is_older(view, self.output, row, limit) {
-            return None;
-        }
         match self.destinations.place(view, bundle, Some(destination)) {
             Some(destination) => Some(Record::Assigning { destination }),
             None if dead => Some(Record::Free),

@@ -5,10 +5,10 @@ use super::appends::Appends;
 use super::ask::Ask;
 use super::destinations::Destinations;
 use super::drain;
-use super::goal::{Goal, Subject};
+use super::goal::{Goal, OperationId, Subject};
 use super::io::{Action, Merge, Request, Ticket};
 use super::lane::Purpose;
-use super::operations::{OperationId, Operations};
+use super::operations::Operations;
 use super::output::Output;
 use super::ownership::releasing;
 use super::view::BrokerView;
@@ -51,6 +51,11 @@ impl<'a> Commands<'a> {
         let id = match request {
             Ask::Request(request) => self.begin_request(request)?,
             Ask::Merge(merge) => Some(self.merge(&merge)?),
+            Ask::MoveAway { bundle, expected } => {
+                let destination = self.destinations.place_anew(self.view, &bundle);
+                let destination = destination.ok_or(Refused::NoDestination)?;
+                Some(self.change_bundle(&bundle, expected, Action::Transfer { destination })?)
+            }
         };
         if let Some(id) = id {
             self.operations.join(id, ticket);
@@ -268,6 +273,13 @@ impl<'a> Commands<'a> {
             }
             (Action::Transfer { destination }, Record::Owned { .. }) => {
                 self.plan_transfer(bundle, row, destination)
+            }
+            (Action::Transfer { destination }, Record::Splitting { source, .. }) => {
+                let owner = source.clone().filter(|owner| owner.broker == destination);
+                let owner = owner
+                    .filter(|_| self.view.has_offers())
+                    .ok_or_else(wrong_state)?;
+                Ok(Plan::Append(Record::Owned { owner }, Goal::Undivided))
             }
             (
                 Action::Transfer {

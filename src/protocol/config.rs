@@ -1,65 +1,84 @@
-//! The times, limits and rules of a broker.
+//! The timeouts, limits and constraints of a broker.
 
+use crate::clock::Tick;
 use crate::ids::{BundleId, Namespace};
 use crate::log::SessionEnd;
 use crate::planner::Constraints;
+use crate::state::PARTS_MAX;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The times, limits and rules of a broker. Use the same for all brokers of a cluster.
+/// Longer leases would overflow the clock.
+const SESSION_TTL_MAX: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
+
+/// The timeouts, limits and constraints of a broker. Use the same values for all brokers of a
+/// cluster.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Config {
-    /// How far two clocks may drift apart, as a share of the measured time. Default: 0.01.
+    /// The greatest difference between the rates of two clocks, as a fraction. Default: 0.01.
     pub drift: f64,
-    /// How long a take-over waits beyond a whole session, if the former owner may not know that its
-    /// session is over. Default: 500 ms.
+    /// How long a takeover waits beyond a whole lease, if the former owner may not know that its
+    /// session has ended. Default: 500 ms.
     pub takeover_margin: Duration,
-    /// How long a take-over waits after a session has expired or was closed. Its owner is silent by
-    /// then; this is for writes that are under way. Default: 100 ms.
+    /// How long a takeover waits for writes in flight after a session has expired or was closed.
+    /// Default: 100 ms.
     pub expiry_margin: Duration,
-    /// How much longer the leader leaves a dead broker its bundles, in case the broker comes back.
-    /// Default: 0.
+    /// How much longer the leader waits for a dead broker to come back before it reassigns its
+    /// bundles. Default: 0.
     pub reclaim_grace: Duration,
-    /// How often the leader looks for bundles of dead brokers, and cleans up. Default: 60 s.
+    /// The interval of the leader's periodic cleanup. Default: 60 s.
     pub monitor_interval: Duration,
-    /// How long a bundle may stay promised to a broker that does not take it. Default: 30 s.
+    /// How long a bundle may stay assigned to a broker that does not confirm it, before the leader
+    /// reassigns it. Default: 30 s.
     pub in_flight_limit: Duration,
-    /// How long a bundle stays in the table after its split or merge. Default: 3600 s.
+    /// How long a bundle stays in the table after it was split or merged. Default: 3600 s.
     pub tombstone_delay: Duration,
-    /// How long a hook may run without a sign of life. Then the broker gives its bundle up, and
-    /// serves the others. Default: 60 s.
+    /// The timeout of `acquire`, `release` and `split`, from the call or from the last
+    /// [heartbeat](crate::Completion::progress). After it the hook is overdue, and its bundle goes
+    /// to another broker. Default: 60 s.
     pub hook_limit: Duration,
-    /// How long a transfer, a split or a merge may be prepared. Then the owner calls it off.
-    /// Default: 3600 s.
+    /// How long a transfer, split or merge may be prepared before the owner cancels it. Also the
+    /// longest time for which wake-ups keep an async hook from becoming overdue. Default: 3600 s.
     pub prepare_limit: Duration,
     /// How many transfers are prepared at once in the whole cluster, whether the balancer, a drain
     /// or a command began them. Further offers wait in log order, while their owners serve.
     /// Default: no limit.
     pub cluster_prepares_max: usize,
-    /// How long a look-up waits if it does not say. Default: 30 s.
+    /// How many `prepare` hooks run at once on this broker. Others wait, while their bundles are
+    /// still served. Default: 8.
+    pub prepares_max: usize,
+    /// How many `acquire`, `release` and `split` hooks run at once on this broker, not counting
+    /// overdue ones. Others wait, and their keys may be unserved meanwhile. Default: no limit.
+    pub hooks_max: usize,
+    /// How long `release` waits for requests in flight, that is for the last
+    /// [`Served`](crate::Served) of the bundle to be dropped. At most half of
+    /// [`hook_limit`](Self::hook_limit) is used. Default: 1 s.
+    pub request_grace: Duration,
+    /// The default timeout of lookups. Default: 30 s.
     pub lookup_limit: Duration,
-    /// How long a command waits if it does not say. Default: 60 s.
+    /// The default timeout of commands. Default: 60 s.
     pub command_limit: Duration,
-    /// How long the broker waits before it tries again. Default: 1 s.
+    /// The delay before a retry, and the unit of all backoffs. Default: 1 s.
     pub retry_interval: Duration,
-    /// How many forced changes of the leader may be under way at once. Default: 10 000.
+    /// How many forced changes the leader has in flight at once. Default: 10,000.
     pub overrides_max: usize,
-    /// How many look-ups and commands may wait at once. The broker refuses more. Default: 100 000.
+    /// How many lookups and commands may wait at once. The broker refuses more. Default: 100,000.
     pub waiting_max: usize,
-    /// The part of the time for closing that is kept for ending the session. Default: 2 s.
+    /// The time that [`close`](crate::Channel::close) keeps for releasing the bundles that it could
+    /// not hand over, and for ending the session. Default: 2 s.
     pub close_reserve: Duration,
-    /// How long a session lives without a renewal, as the registry has it. Default: 10 s.
+    /// The time to live of a session's lease. A channel takes it from the registry. Default: 10 s.
     pub session_ttl: Duration,
-    /// Creates a missing namespace when a client locates a key in it, with so many equal bundles.
-    /// None refuses such a look-up. Default: none.
+    /// If set, a lookup in a missing namespace creates it with this many equal bundles. Otherwise
+    /// the lookup is refused. Default: `None`.
     pub bundles_on_demand: Option<u32>,
-    /// Which broker may have which bundle, until an [input](super::Input::Constrain) replaces it.
-    /// Placement and balancing keep to it, and commands that break it are refused. Default:
-    /// [`Constraints::default`], by which any broker may have any bundle.
+    /// Which broker may have which bundle, until [`constrain`](crate::Channel::constrain) replaces
+    /// it. Placement and balancing obey it, and commands that violate it are refused. Default: any
+    /// broker may have any bundle.
     pub constraints: Constraints,
-    /// Namespaces that other ones need to work. Their bundles are taken over and given away last,
-    /// once the same broker has no other bundle left. Default: `pulsar/system`.
+    /// Namespaces that the others depend on. Their bundles are taken over and handed over last.
+    /// Default: `pulsar/system`.
     pub system_namespaces: BTreeSet<Namespace>,
 }
 
@@ -77,6 +96,9 @@ impl Default for Config {
             hook_limit: Duration::from_secs(60),
             prepare_limit: Duration::from_secs(3600),
             cluster_prepares_max: usize::MAX,
+            prepares_max: 8,
+            hooks_max: usize::MAX,
+            request_grace: Duration::from_secs(1),
             lookup_limit: Duration::from_secs(30),
             command_limit: Duration::from_secs(60),
             retry_interval: Duration::from_secs(1),
@@ -103,7 +125,9 @@ impl Config {
     /// it, if the owner may not know of the end. The leader's clock may be fast.
     #[must_use]
     pub fn takeover_delay(&self) -> Duration {
-        self.session_ttl.mul_f64(1.0 + self.drift.max(0.0)) + self.takeover_margin
+        self.session_ttl
+            .mul_f64(1.0 + self.drift.max(0.0))
+            .saturating_add(self.takeover_margin)
     }
 
     /// How long a take-over waits after a session was seen to have ended in this way.
@@ -121,6 +145,46 @@ impl Config {
     #[must_use]
     pub fn renew_interval(&self) -> Duration {
         self.session_ttl / 3
+    }
+
+    /// The first field with a value that cannot work, and what it must be.
+    pub(crate) fn invalid_field(&self) -> Option<(&'static str, &'static str)> {
+        let positive = [
+            ("monitor_interval", self.monitor_interval.is_zero()),
+            ("in_flight_limit", self.in_flight_limit.is_zero()),
+            ("hook_limit", self.hook_limit.is_zero()),
+            ("prepare_limit", self.prepare_limit.is_zero()),
+            ("prepares_max", self.prepares_max == 0),
+            ("hooks_max", self.hooks_max == 0),
+            ("retry_interval", self.retry_interval.is_zero()),
+            ("overrides_max", self.overrides_max == 0),
+            ("waiting_max", self.waiting_max == 0),
+            ("session_ttl", self.session_ttl.is_zero()),
+        ];
+        if let Some((field, _)) = positive.into_iter().find(|(_, is_zero)| *is_zero) {
+            return Some((field, "greater than zero"));
+        }
+        if !(0.0..1.0).contains(&self.drift) {
+            return Some(("drift", "at least 0 and less than 1"));
+        }
+        if self.session_ttl > SESSION_TTL_MAX {
+            return Some(("session_ttl", "at most 100 years"));
+        }
+        let is_too_many = |parts: u32| parts as usize > PARTS_MAX;
+        self.bundles_on_demand
+            .is_some_and(is_too_many)
+            .then_some(("bundles_on_demand", "at most 65536"))
+    }
+
+    /// When a broker that was assigned a bundle at `since` confirms it although it does not serve
+    /// it yet, so that the leader does not reassign it.
+    pub(super) fn confirm_at(&self, since: Tick) -> Tick {
+        since.after(self.in_flight_limit / 2)
+    }
+
+    /// Whether an assignment that took this long may have been confirmed before it was served.
+    pub(super) fn may_have_confirmed_early(&self, took: Duration) -> bool {
+        took >= self.in_flight_limit / 4
     }
 
     /// Whether the bundle is of a [system namespace](Self::system_namespaces).

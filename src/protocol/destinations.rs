@@ -9,6 +9,7 @@ use crate::ids::{BrokerId, BundleId};
 use crate::planner::{ClusterLoad, Constrained, Constraints, Placement};
 use crate::state::{Offer, Row};
 use crate::table::RowChange;
+use siphasher::sip::SipHasher13;
 use std::collections::VecDeque;
 
 /// Chooses brokers for bundles, and checks those that a command names.
@@ -94,6 +95,13 @@ impl Destinations {
         self.place_among(view, bundle, &view.destinations(without))
     }
 
+    /// A broker for the bundle, other than its current owner or destination.
+    pub(super) fn place_anew(&mut self, view: &BrokerView, bundle: &BundleId) -> Option<BrokerId> {
+        let row = view.table.get(bundle)?;
+        let holder = row.record.holder().map(|holder| &holder.broker);
+        self.place(view, bundle, row.record.destination().or(holder))
+    }
+
     /// Another broker than this one for the bundle; `rather_not` only if no third may have it.
     pub(super) fn place_elsewhere(
         &mut self,
@@ -107,6 +115,31 @@ impl Destinations {
             self.place_among(view, bundle, &candidates)
         });
         third.or_else(|| self.place(view, bundle, Some(&view.me)))
+    }
+
+    /// The broker after this one in the bundle's ring: a fixed order of all brokers, different for
+    /// each bundle. Brokers that pass a bundle along it try every broker before they try one twice,
+    /// without knowing where it has been. Avoided brokers come last until all have had an attempt.
+    pub(super) fn next_in_ring(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        attempts: u32,
+    ) -> Option<BrokerId> {
+        let name = bundle.to_string();
+        let rank =
+            |broker: &BrokerId| SipHasher13::new().hash(format!("{name} {broker}").as_bytes());
+        let (own, all) = (rank(&view.me), view.destinations(None));
+        let is_first_round = (attempts as usize) < all.len();
+        let mut ring: Vec<_> = all.iter().filter(|broker| **broker != view.me).collect();
+        ring.sort_by_cached_key(|broker| {
+            let is_avoided = is_first_round && self.handovers.verdict(view.now, broker).is_some();
+            (is_avoided, rank(broker).wrapping_sub(own))
+        });
+        ring.into_iter().find_map(|broker| {
+            let is_allowed = self.placement.bar(bundle, broker, &all).is_none();
+            is_allowed.then(|| self.place_among(view, bundle, std::slice::from_ref(broker)))?
+        })
     }
 
     /// Chooses an avoided broker only as a probe that is due, or if no other may have the bundle.

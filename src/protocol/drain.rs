@@ -7,8 +7,8 @@
 use super::answer::{Answer, Refused};
 use super::destinations::Destinations;
 use super::event::RegistryCall;
-use super::goal::Subject;
-use super::operations::{OperationId, Operations};
+use super::goal::{OperationId, Subject};
+use super::operations::Operations;
 use super::output::Output;
 use super::view::BrokerView;
 use crate::ids::{BrokerId, BundleId, SessionToken};
@@ -112,7 +112,12 @@ fn check(
         drain.given_away.extend(left_at(view, broker));
     }
     if has_nothing(view, broker) && drain.given_away.has_arrived(&view.table) {
-        operations.finish_done(output, id, view.table.next().previous());
+        let mut moved = std::mem::take(&mut drain.given_away.arrived);
+        if !operations.is_slow(view, id) {
+            moved.clear();
+        }
+        let (position, fence) = (view.table.next().previous(), None);
+        operations.finish_when_served(output, id, Answer::Done { position, fence }, moved);
     }
 }
 

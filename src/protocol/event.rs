@@ -5,7 +5,7 @@ use super::ask::Ask;
 use super::hook::{Hook, HookEnd, HookId, Preparation};
 use super::io::{CloseReport, RegistryAnswer, Ticket};
 use crate::clock::{Tick, UnixTime};
-use crate::ids::{EntryId, Epoch, Position, SessionToken};
+use crate::ids::{BundleId, EntryId, Epoch, Fence, Position, SessionToken};
 use crate::log::{AppendResult, Guard, TailItem};
 use crate::planner::{ClusterLoad, Constraints};
 use crate::registry::Registration;
@@ -32,10 +32,17 @@ pub(crate) enum Event {
         request: Ask,
         deadline: Option<Tick>,
     },
+    /// The driver has called this hook, and all earlier ones. A driver that calls hooks at once
+    /// need not report it; others report at short intervals.
+    HookCalled(HookId),
+    /// An async hook was woken.
+    HookWoken(HookId),
     /// A hook sent a heartbeat, which restarts its timeout.
     HookProgress(HookId),
     /// A hook ended.
     HookDone { id: HookId, end: HookEnd },
+    /// Storage has rejected the fence with which the bundle is served.
+    FenceRejected { bundle: BundleId, fence: Fence },
     /// The load of all brokers, for placement.
     Load(Box<ClusterLoad>),
     /// New constraints, which replace the old ones.
@@ -62,6 +69,8 @@ pub(crate) enum Command {
     Registry(RegistryCall),
     /// Call a hook, and answer with [`Event::HookDone`].
     RunHook { id: HookId, hook: Hook },
+    /// The bundle is no longer served, but its `release` has to wait.
+    StopServing(BundleId),
     /// Call `prepare`, and answer with [`Event::HookDone`]; or call `cancel`.
     Prepare(Preparation),
     /// Answer a request.

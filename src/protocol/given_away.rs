@@ -1,4 +1,4 @@
-//! What a leaving broker gives away, until others serve it.
+//! What a leaving broker gives away, until others own it.
 
 use crate::ids::BundleId;
 use crate::state::{Row, State};
@@ -7,21 +7,24 @@ use std::collections::BTreeSet;
 
 /// The bundles that a leaving broker had.
 #[derive(Debug, Default)]
-pub(super) struct GivenAway(BTreeSet<BundleId>);
+pub(super) struct GivenAway {
+    in_flight: BTreeSet<BundleId>,
+    pub(super) arrived: Vec<BundleId>,
+}
 
 impl GivenAway {
     pub(super) fn extend(&mut self, bundles: impl IntoIterator<Item = BundleId>) {
-        self.0.extend(bundles);
+        self.in_flight.extend(bundles);
     }
 
-    /// Whether none of them is on its way any more: another broker serves it, or it is free.
+    /// Whether none of them is in flight any more: another broker owns it, or it is free.
     pub(super) fn has_arrived(&mut self, table: &Table) -> bool {
-        while let Some(bundle) = self.0.first() {
+        while let Some(bundle) = self.in_flight.first() {
             let state = Row::state_of(table.get(bundle));
             if matches!(state, State::Assigning | State::Releasing) {
                 return false;
             }
-            self.0.pop_first();
+            self.arrived.extend(self.in_flight.pop_first());
         }
         true
     }

@@ -4,6 +4,10 @@ use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace, Position, Sessio
 use crate::state::{Offer, Record, Row, State};
 use crate::table::Table;
 
+/// Names a command in flight. Several requests may share one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) struct OperationId(pub(super) u64);
+
 /// What a command is about. Two commands with equal subjects are one operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Subject {
@@ -42,6 +46,8 @@ pub(super) enum Goal {
     OwnedBy(BrokerId),
     Unloaded,
     Divided(Cuts),
+    /// Its split is cancelled.
+    Undivided,
     /// With this bundle, which follows it.
     Merged(BundleId),
 }
@@ -72,7 +78,7 @@ impl Goal {
         let Some(row) = row else {
             return match self {
                 Self::Divided(_) | Self::Unloaded => Progress::Complete(Position::ZERO),
-                Self::OwnedBy(_) | Self::Merged(_) => Progress::Superseded,
+                Self::OwnedBy(_) | Self::Undivided | Self::Merged(_) => Progress::Superseded,
             };
         };
         let complete = Progress::Complete(row.version);
@@ -95,6 +101,8 @@ impl Goal {
             (Self::Divided(cuts), Record::Splitting { cuts: other, .. }) if cuts == other => {
                 Progress::OnTheWay
             }
+            (Self::Undivided, Record::Owned { .. }) => complete,
+            (Self::Undivided, Record::Splitting { .. }) => Progress::OnTheWay,
             // One entry has deleted both.
             (Self::Merged(right), Record::Deleted)
                 if table.get(right) == Some(row)
@@ -104,7 +112,9 @@ impl Goal {
             {
                 complete
             }
-            (Self::Unloaded | Self::Divided(_) | Self::Merged(_), _) => Progress::Superseded,
+            (Self::Unloaded | Self::Divided(_) | Self::Undivided | Self::Merged(_), _) => {
+                Progress::Superseded
+            }
         }
     }
 }

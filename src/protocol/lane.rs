@@ -1,6 +1,6 @@
 //! What waits to be appended: a few entries are under way, and what comes meanwhile goes together.
 
-use super::operations::OperationId;
+use super::goal::OperationId;
 use crate::ids::{BrokerId, BundleId, Epoch, Namespace, first_repeated};
 use crate::log::ENTRY_BYTES_MAX;
 use crate::state::{Body, CHANGES_MAX, Change, Record};
@@ -15,6 +15,8 @@ pub(super) enum Purpose {
     Operation(OperationId),
     /// The leader's change of a bundle.
     Override { bundle: BundleId, removes: bool },
+    /// An empty entry, by which a session learns that it has read the log up to its own start.
+    Marker,
     /// The leader's first entry.
     LeaderStarted,
     /// The leader ends a namespace that is being deleted.

@@ -23,6 +23,8 @@ pub(super) struct Leadership {
     first_seen: IdMap<Position, (Tick, usize)>,
     /// When it first saw each holder dead.
     pub(super) dead_since: BTreeMap<Holder, Tick>,
+    /// Those of them whose process may still serve, because their lease has not run out.
+    unproven: BTreeSet<Holder>,
     /// Whether the last round had no room for all that is due.
     pub(super) has_more: bool,
     /// When the next clean-up round in turn is due.
@@ -45,6 +47,7 @@ impl Leadership {
             has_more: false,
             first_seen: IdMap::default(),
             dead_since: BTreeMap::new(),
+            unproven: BTreeSet::new(),
             next_round: view.now,
             next_ending: view.now,
             ending: BTreeSet::new(),
@@ -121,18 +124,25 @@ impl Leadership {
         self.dead_since
             .retain(|holder, _| !list.is_alive(holder.session));
         for holder in view.table.holders() {
-            if list.is_alive(holder.session) || self.dead_since.contains_key(holder) {
+            let is_silent = list.end_of(holder).proves_silence();
+            // A replaced session whose lease runs out is taken over like one that has just expired.
+            let has_expired = is_silent && self.unproven.remove(holder);
+            if list.is_alive(holder.session) || self.dead_since.contains_key(holder) && !has_expired
+            {
                 continue;
             }
             let mut held = view.table.held_by(holder);
             if held.any(|(_, row)| row.version < read_to) {
                 self.dead_since.insert(holder.clone(), view.now);
+                self.unproven.extend((!is_silent).then(|| holder.clone()));
                 let due = view.now.after(view.takeover_delay(holder));
                 output.set(due, Timer::CleanUp);
             }
         }
         self.dead_since
             .retain(|holder, _| view.table.held_by(holder).next().is_some());
+        self.unproven
+            .retain(|holder| self.dead_since.contains_key(holder));
     }
 
     /// When this leader first saw a row that is in flight or deleted.

@@ -20,10 +20,21 @@ struct Closing {
     listed_from: u64,
     /// Whether that list has come.
     hands_over: bool,
-    /// Whether there is no time left to prepare hand-overs.
-    hurries: bool,
-    /// Whether the broker has closed.
-    done: bool,
+    phase: Phase,
+}
+
+/// The phases of closing, in order. A broker that has handed everything over skips the middle ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Phase {
+    /// Handovers are prepared.
+    Preparing,
+    /// There is no time left to prepare them.
+    Hurrying,
+    /// There is no time left for the log: all bundles are released, whatever their rows say.
+    Releasing,
+    /// The remaining releases start, regardless of the limit on concurrent hooks.
+    Ending,
+    Closed,
 }
 
 impl Leaving {
@@ -32,8 +43,7 @@ impl Leaving {
         self.closing = Some(Closing {
             listed_from: next_list,
             hands_over: false,
-            hurries: false,
-            done: false,
+            phase: Phase::Preparing,
         });
     }
 
@@ -69,21 +79,29 @@ impl Leaving {
         begins
     }
 
-    /// There is no time left to prepare hand-overs.
-    pub(super) const fn hurry(&mut self) {
+    /// Moves a closing broker on to a later phase.
+    pub(super) fn enter(&mut self, phase: Phase) {
         if let Some(closing) = &mut self.closing {
-            closing.hurries = true;
+            closing.phase = closing.phase.max(phase);
         }
     }
 
-    pub(super) fn hurries(&self) -> bool {
-        self.closing.as_ref().is_some_and(|closing| closing.hurries)
+    fn has_reached(&self, phase: Phase) -> bool {
+        self.closing
+            .as_ref()
+            .is_some_and(|closing| closing.phase >= phase)
     }
 
-    /// Closes; false if it has not begun to, or has closed.
-    pub(super) fn close(&mut self) -> bool {
-        let closing = self.closing.as_mut();
-        closing.is_some_and(|closing| !std::mem::replace(&mut closing.done, true))
+    pub(super) fn hurries(&self) -> bool {
+        self.has_reached(Phase::Hurrying)
+    }
+
+    pub(super) fn stops_serving(&self) -> bool {
+        self.has_reached(Phase::Releasing)
+    }
+
+    pub(super) fn is_ending(&self) -> bool {
+        self.has_reached(Phase::Ending)
     }
 
     pub(super) const fn is_closing(&self) -> bool {
@@ -91,7 +109,7 @@ impl Leaving {
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.closing.as_ref().is_some_and(|closing| closing.done)
+        self.has_reached(Phase::Closed)
     }
 
     /// Whether this broker takes no more bundles.

@@ -75,6 +75,10 @@ impl WaitingLookUps {
         self.touch(&BundleId::new(namespace.clone(), KeyRange::FULL));
     }
 
+    pub(super) fn has(&self, ticket: Ticket) -> bool {
+        self.waiting.contains_key(&ticket)
+    }
+
     /// How many wait.
     pub(super) fn len(&self) -> usize {
         self.waiting.len()

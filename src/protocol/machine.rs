@@ -19,6 +19,7 @@ use super::given_away::GivenAway;
 use super::holdings::Holdings;
 use super::io::Ticket;
 use super::leadership::Leadership;
+use super::leaving::Phase;
 use super::look_ups::{LookUps, WaitingLookUps};
 use super::membership::Membership;
 use super::operations::Operations;
@@ -31,11 +32,10 @@ use super::timers::Timer;
 use super::view::BrokerView;
 use super::wanted::Wanted;
 use crate::clock::{Tick, UnixTime};
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, BundleId};
 use crate::log::{Payload, TailItem};
 use crate::planner::Placement;
-use crate::state::{Row, State};
-use crate::table::{RowChange, RowHint};
+use crate::table::RowChange;
 use std::sync::Arc;
 use std::time::Duration;
 use std::vec::Drain;
@@ -102,7 +102,9 @@ impl Machine {
     pub(crate) fn step(&mut self, now: Tick, event: Event) -> Drain<'_, Command> {
         match event {
             Event::TimeOfDay(time) => self.set_time_of_day(now, time),
-            Event::HookProgress(id) => self.bundles.on_progress(now, id),
+            Event::HookCalled(id) => self.bundles.runs.on_called(now, id),
+            Event::HookWoken(id) => self.bundles.runs.on_woken(&self.view.config, now, id),
+            Event::HookProgress(id) => self.bundles.runs.on_progress(now, id),
             Event::Flush => self.flush(),
             event => self.advance(now, event),
         }
@@ -128,9 +130,15 @@ impl Machine {
 
     /// Appends as many entries as may be in flight.
     fn flush(&mut self) {
-        self.output
-            .timers
-            .drop_ended(|id| self.bundles.is_running(id));
+        self.output.timers.purge(|timer| match *timer {
+            Timer::Hook(id) | Timer::Confirm(id) => self.bundles.runs.get(id).is_some(),
+            Timer::Deadline(ticket) => {
+                self.operations.has(ticket)
+                    || self.look_ups.has(ticket)
+                    || self.awaiting_members.has(ticket)
+            }
+            _ => true,
+        });
         if !self.view.leaving.is_closed() {
             self.appends.send(&self.view, &mut self.output);
         }
@@ -169,33 +177,43 @@ impl Machine {
                 }
             });
         loop {
-            if let Some((bundle, hint)) = self.bundles.next_touched() {
-                self.ownership().reconcile(&bundle, hint);
+            if let Some(bundle) = self.bundles.next_touched() {
+                self.ownership().reconcile(&bundle);
                 // This broker names itself once it serves, and that depends on its hooks.
                 self.look_ups.touch(&bundle);
+                self.operations.touch(&bundle);
+            } else if let Some(bundle) = self.next_in_line() {
+                self.bundles.touch(&bundle);
             } else if let Some(bundle) = self.operations.next_touched() {
-                self.operations
-                    .check_bundle(&self.view, &mut self.output, &bundle);
+                let (view, output) = (&self.view, &mut self.output);
+                self.operations.check_bundle(view, output, &bundle);
+                self.operations.check_served(
+                    view,
+                    &self.bundles,
+                    &mut self.appends,
+                    output,
+                    &bundle,
+                );
             } else if let Some(bundle) = self.look_ups.next_touched() {
                 self.look_ups().check_bundle(&bundle);
             } else {
-                return drain::check_all(&mut self.operations, &self.view, &mut self.output);
+                drain::check_all(&mut self.operations, &self.view, &mut self.output);
+                if !self.operations.has_touched() {
+                    return;
+                }
             }
         }
     }
 
+    /// The next bundle whose hook has waited for a slot that is free now.
+    fn next_in_line(&mut self) -> Option<BundleId> {
+        let next = self.bundles.runs.next_in_line(&self.view);
+        next.or_else(|| self.preparations.next_in_line(&self.view))
+    }
+
     /// Marks all that depends on a bundle's row: it is reconciled before the step ends.
-    fn touch(&mut self, change: &RowChange, hint: RowHint) {
-        let bundle = &change.bundle;
-        self.bundles.touch_hinted(bundle, hint);
-        if matches!(
-            Row::state_of(change.after.as_ref()),
-            State::Deleted | State::Init
-        ) {
-            self.bundles.on_replaced(bundle);
-        }
-        self.operations.touch(bundle);
-        self.look_ups.touch(bundle);
+    fn touch(&mut self, change: &RowChange) {
+        self.bundles.on_change(&self.view, &mut self.output, change);
         if let Some(leadership) = &mut self.leadership {
             leadership.on_change(&self.view, &mut self.output, change);
         }
@@ -252,14 +270,22 @@ impl Machine {
                 let (view, output) = (&self.view, &mut self.output);
                 match self.preparations.on_hook_done(view, output, id, &end) {
                     Some(cause) => self.bundles.touch(&cause),
-                    None => self.bundles.on_hook_done(view, output, id, &end),
+                    None => self.bundles.on_hook_done(view, output, id, end),
                 }
             }
             Event::Load(load) => self.destinations.observe(&load),
             Event::Constrain(constraints) => self.destinations.constrain(*constraints),
             Event::Close { deadline } => self.on_close(deadline),
             Event::EndDrain => self.undo_drain(),
-            Event::Wake | Event::HookProgress(_) | Event::TimeOfDay(_) | Event::Flush => {}
+            Event::FenceRejected { bundle, fence } => {
+                self.bundles.on_fence_rejected(&self.view, &bundle, fence)
+            }
+            Event::Wake
+            | Event::HookCalled(_)
+            | Event::HookWoken(_)
+            | Event::HookProgress(_)
+            | Event::TimeOfDay(_)
+            | Event::Flush => {}
         }
     }
 
@@ -270,22 +296,19 @@ impl Machine {
             Timer::Members => self.membership().list_members_if_due(),
             Timer::CleanUp => self.clean_up(),
             Timer::Deadline(ticket) => self.requests().time_out(ticket),
-            Timer::Hook(id) => self.bundles.check_hook(&self.view, &mut self.output, id),
+            Timer::Hook(id) | Timer::Confirm(id) => {
+                self.bundles.check_hook(&self.view, &mut self.output, id)
+            }
             Timer::GiveUp(session) if self.view.session.token() == Some(session) => {
                 self.end_session()
             }
             Timer::GiveUp(_) => {}
-            Timer::Confirm(id) => {
-                self.bundles.touch_running(id);
-                self.bundles.check_hook(&self.view, &mut self.output, id);
-            }
             Timer::Resend(id) => self.appends.resend(id, &mut self.output),
             Timer::Reconcile(bundle) => self.bundles.touch(&bundle),
-            Timer::CloseHurry => {
-                self.view.leaving.hurry();
-                self.touch_own();
-            }
-            Timer::CloseReserve => self.close(),
+            Timer::Settle(bundle) => self.bundles.failures.settle(self.view.now, &bundle),
+            Timer::CloseHurry => self.enter_phase(Phase::Hurrying),
+            Timer::CloseReserve => self.enter_phase(Phase::Releasing),
+            Timer::CloseEnd => self.close(),
         }
     }
 

@@ -65,11 +65,13 @@ mod destinations;
 mod drain;
 mod election;
 mod event;
+mod failures;
 mod given_away;
 mod goal;
 mod handovers;
 mod holdings;
 mod hook;
+mod hook_runs;
 mod io;
 mod lane;
 mod leadership;
@@ -88,6 +90,7 @@ pub mod signals;
 mod startup;
 mod timers;
 mod touched;
+mod unserved;
 mod view;
 mod wanted;
 
@@ -102,6 +105,7 @@ pub use holdings::Holdings;
 pub use hook::{Hook, HookId, HookResult, Origin, OverdueHook, Preparation};
 pub use io::{Action, CloseReport, Merge, Mine, NotMine, RegistryAnswer, Request, Ticket, Wait};
 pub use machine::Protocol;
+pub use unserved::UnservedBundle;
 
 pub use crate::compat::protocol::{Effect, Input};
 

@@ -2,18 +2,18 @@
 
 use super::answer::Answer;
 use super::given_away::GivenAway;
-use super::goal::{Goal, Progress, Subject};
+use super::goal::{Goal, OperationId, Progress, Subject};
 use super::io::Ticket;
 use super::output::Output;
 use super::touched::Touched;
 use super::view::BrokerView;
+use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position, SessionToken};
-use crate::state::{Phase, State};
+use crate::state::{Phase, Row, State};
+use serving::{Finishing, Wait};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names a command under way. Several requests may share one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct OperationId(u64);
+mod serving;
 
 /// The commands under way.
 #[derive(Debug, Default)]
@@ -26,6 +26,8 @@ pub(super) struct Operations {
     by_ticket: IdMap<Ticket, OperationId>,
     /// Those that drain a broker, and how far each is.
     drains: BTreeMap<OperationId, Drain>,
+    /// Those that wait for each bundle to be served.
+    waits: IdMap<BundleId, Vec<Wait>>,
     /// Bundles whose operations are to be checked.
     touched: Touched,
 }
@@ -44,18 +46,43 @@ struct Operation {
     /// Whether its entry counts. Until then the row says nothing about it.
     accepted: bool,
     tickets: BTreeSet<Ticket>,
+    /// When it was first checked.
+    since: Option<Tick>,
+    /// Whether it joined an assignment of unknown age.
+    joined_late: bool,
+    finishing: Option<Finishing>,
 }
 
 impl Operations {
     /// Marks the operations of a bundle: they are checked before the step ends.
     pub(super) fn touch(&mut self, bundle: &BundleId) {
-        if self.by_bundle.contains_key(bundle) {
+        if self.by_bundle.contains_key(bundle) || self.waits.contains_key(bundle) {
             self.touched.extend([bundle.clone()]);
         }
     }
 
     pub(super) fn next_touched(&mut self) -> Option<BundleId> {
-        self.touched.pop_first().map(|(bundle, _)| bundle)
+        self.touched.pop_first()
+    }
+
+    pub(super) const fn has_touched(&self) -> bool {
+        !self.touched.is_empty()
+    }
+
+    pub(super) fn has(&self, ticket: Ticket) -> bool {
+        self.by_ticket.contains_key(&ticket)
+    }
+
+    /// Whether an operation has taken so long that an `Owned` row may not be served yet.
+    pub(super) fn is_slow(&self, view: &BrokerView, id: OperationId) -> bool {
+        self.all.get(&id).is_some_and(|operation| {
+            let took = view.now.since(operation.since.unwrap_or(view.now));
+            operation.joined_late || view.config.may_have_confirmed_early(took)
+        })
+    }
+
+    pub(super) fn subject(&self, id: OperationId) -> Option<&Subject> {
+        self.all.get(&id).map(|operation| &operation.subject)
     }
 
     /// How many requests wait.
@@ -101,6 +128,9 @@ impl Operations {
             subject,
             accepted,
             tickets: BTreeSet::new(),
+            since: None,
+            joined_late: false,
+            finishing: None,
         };
         self.all.insert(id, operation);
         id
@@ -208,9 +238,20 @@ impl Operations {
 
     /// Answers an operation if its bundle's row says that it is complete or superseded.
     pub(super) fn check(&mut self, view: &BrokerView, output: &mut Output, id: OperationId) {
+        if let Some(operation) = self
+            .all
+            .get_mut(&id)
+            .filter(|operation| operation.since.is_none())
+        {
+            operation.since = Some(view.now);
+            let row = operation.subject.bundle().filter(|_| operation.accepted);
+            operation.joined_late =
+                Row::state_of(row.and_then(|bundle| view.table.get(bundle))) == State::Assigning;
+        }
         let Some(Operation {
             subject: Subject::Bundle(bundle, goal),
             accepted: true,
+            finishing: None,
             ..
         }) = self.all.get(&id)
         else {
@@ -229,7 +270,13 @@ impl Operations {
                 };
                 let owned = row.filter(|row| row.record.state() == State::Owned);
                 let fence = owned.map(|row| row.fence);
-                self.finish(output, id, &Answer::Done { position, fence });
+                let opened = match goal {
+                    Goal::OwnedBy(_) if self.is_slow(view, id) => vec![bundle.clone()],
+                    Goal::Divided(cuts) => bundle.children(cuts).collect(),
+                    Goal::Merged(right) => Vec::from_iter(bundle.merged_with(right)),
+                    Goal::OwnedBy(_) | Goal::Unloaded | Goal::Undivided => Vec::new(),
+                };
+                self.finish_when_served(output, id, Answer::Done { position, fence }, opened);
             }
             Progress::Superseded => {
                 let row = row.cloned();

@@ -6,20 +6,23 @@
 use super::appends::Appends;
 use super::bundles::{Bundles, Stage};
 use super::destinations::Destinations;
+use super::event::Command;
 use super::holdings::{Hold, Holdings};
 use super::hook::Hook;
+use super::lane::Purpose;
 use super::output::Output;
 use super::preparations::Preparations;
 use super::session::Addressee;
 use super::timers::Timer;
 use super::view::BrokerView;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Cuts, Fence, Holder, SessionToken};
-use crate::state::{Record, Row};
-use crate::table::RowHint;
+use crate::ids::{BrokerId, BundleId, Cuts, Holder, SessionToken};
+use crate::state::{Body, Record, Row, View};
 
 mod giving_up;
 mod offers;
+mod retrying;
+mod splitting;
 
 /// Reconciles bundles: changes their stages, runs hooks, appends, and publishes what is served.
 pub(super) struct Ownership<'a> {
@@ -50,11 +53,11 @@ enum Want {
 
 impl Ownership<'_> {
     /// Brings a bundle one step closer to what its row wants: runs a hook, or appends.
-    pub(super) fn reconcile(&mut self, bundle: &BundleId, hint: RowHint) {
+    pub(super) fn reconcile(&mut self, bundle: &BundleId) {
         if !self.view.caught_up {
             return;
         }
-        let row = self.view.table.get_hinted(bundle, hint);
+        let row = self.view.table.get(bundle);
         let want = self.want(row);
         self.preparations
             .cancel_outdated(self.view, self.output, bundle);
@@ -62,17 +65,20 @@ impl Ownership<'_> {
         if !self.bundles.tried.is_empty() && !is_overdue && !matches!(want, Want::Serve) {
             self.bundles.tried.remove(bundle);
         }
+        let delayed =
+            (!self.bundles.delayed.is_empty()).then(|| self.bundles.delayed.remove(bundle));
+        let is_same = |(fence, _): &(_, _)| row.is_some_and(|row| row.fence == *fence);
+        let since = delayed.flatten().filter(is_same).map(|(_, since)| since);
         match (self.bundles.stage(bundle).cloned(), row) {
             (Some(_), Some(row)) if is_overdue => self.while_overdue(bundle, row, want),
-            (Some(Stage::Acquiring { fence, confirm_at }), Some(row))
+            (Some(Stage::Acquiring { fence, since }), Some(row))
                 if matches!(want, Want::Take) && row.fence == fence =>
             {
-                self.while_promised(bundle, row, confirm_at);
+                self.confirm_if_due(bundle, row, since);
             }
             (Some(stage), _) if stage.is_running() => {}
-            (Some(Stage::Failed { fence }), row) => self.after_failure(bundle, row, want, fence),
-            (Some(stage), row) => self.while_served(bundle, row, want, &stage),
-            (None, Some(row)) => self.while_idle(bundle, row, want),
+            (Some(stage), row) => self.while_open(bundle, row, want, &stage),
+            (None, Some(row)) => self.while_idle(bundle, row, want, since.unwrap_or(self.view.now)),
             (None, None) => {}
         }
         self.follow_offer(bundle, row);
@@ -100,8 +106,14 @@ impl Ownership<'_> {
         }
     }
 
-    /// The process does not serve the bundle.
-    fn while_idle(&mut self, bundle: &BundleId, row: &Row, want: Want) {
+    /// The bundle is not open here. If it is to be, its keys have been waiting since `since`.
+    fn while_idle(&mut self, bundle: &BundleId, row: &Row, want: Want, since: Tick) {
+        let leaving = &self.view.leaving;
+        if matches!(want, Want::Take | Want::Serve | Want::Divide(_))
+            && let Some(backoff) = self.bundles.failures.backoff(bundle, row.fence)
+        {
+            return self.after_failure(bundle, row, backoff);
+        }
         match want {
             Want::Nothing => {
                 if self.bundles.take_renewed(bundle) && row.record == Record::Free {
@@ -109,83 +121,66 @@ impl Ownership<'_> {
                     self.append_step(bundle, row, Record::Assigning { destination });
                 }
             }
-            Want::Take => self.take_promised(bundle, row),
-            Want::Serve if self.view.leaving.hands_over() => self.hand_over(bundle, row),
+            Want::Take => self.take_promised(bundle, row, since),
+            Want::Serve if leaving.hands_over() => self.hand_over(bundle, row),
             // It is handed over in a moment, so the process does not begin to serve it.
-            Want::Serve if self.view.leaving.is_closing() => {}
-            Want::Serve | Want::Divide(_) => self.acquire(bundle, row),
+            Want::Serve if leaving.is_closing() => {}
+            Want::Divide(_) if leaving.is_leaving() && self.view.has_offers() => {
+                self.call_off(bundle, row)
+            }
+            Want::Divide(_) if leaving.stops_serving() => {}
+            Want::Serve | Want::Divide(_) => self.acquire(bundle, row, since),
             Want::Release(destination) => self.finish_release(bundle, row, destination),
             Want::TakeOver(session) => self.take_over(bundle, row, session),
         }
     }
 
-    /// The process serves the bundle, with the fence of `stage`.
-    fn while_served(&mut self, bundle: &BundleId, row: Option<&Row>, want: Want, stage: &Stage) {
-        let fence = stage.fence();
-        match (want, row) {
-            (Want::Take, Some(row)) if fence == Some(row.fence) && self.may_take(bundle) => {
-                self.confirm(bundle, row);
-            }
-            (Want::Serve, Some(row)) if fence == Some(row.fence) => {
-                if matches!(stage, Stage::Split { .. }) {
-                    self.bundles.forget_split(bundle);
+    /// The bundle is open here, and none of its hooks runs.
+    fn while_open(&mut self, bundle: &BundleId, row: Option<&Row>, want: Want, stage: &Stage) {
+        let may_serve = |row: &&Row| {
+            self.bundles.serves(bundle, row.fence) && !self.view.leaving.stops_serving()
+        };
+        match (want, row.filter(may_serve)) {
+            // Even a leaving broker confirms: only an owner's release is waited for.
+            (Want::Take, Some(row)) => self.confirm(bundle, row),
+            (Want::Serve, Some(row)) => {
+                // If a split was cancelled, the next one starts afresh.
+                if !matches!(stage, Stage::Acquired { .. }) {
+                    self.bundles
+                        .set_stage(bundle, Stage::Acquired { fence: row.fence });
                 }
                 if self.view.leaving.hands_over() {
                     self.hand_over(bundle, row);
                 }
             }
-            (Want::Divide(cuts), Some(row)) if fence == Some(row.fence) => {
-                if matches!(stage, Stage::Split { cuts: ready, .. } if *ready == cuts) {
-                    return self.finish_split(bundle, row, &cuts);
-                }
-                let fence = row.fence;
-                let hook = Hook::Split {
-                    bundle: bundle.clone(),
-                    fence,
-                    children: bundle.children(&cuts).collect(),
-                };
-                self.run_hook(hook, Stage::Splitting { fence, cuts });
-            }
-            (_, row) => {
-                let hook = Hook::Release {
-                    bundle: bundle.clone(),
-                    fence: fence.unwrap_or_default(),
-                    destination: row.and_then(|row| self.next_server(row)),
-                };
-                self.run_hook(hook, Stage::Releasing);
-            }
+            (Want::Divide(cuts), Some(row)) => self.divide(bundle, row, cuts, stage),
+            _ => self.release(bundle, row, stage),
         }
     }
 
-    /// The acquire hook failed for this fence: the broker gives the bundle up.
-    fn after_failure(&mut self, bundle: &BundleId, row: Option<&Row>, want: Want, fence: Fence) {
-        match (want, row) {
-            (Want::Take, Some(row)) if row.fence == fence => {
-                self.append_step(bundle, row, Record::Free);
-            }
-            (Want::Serve, Some(row)) if row.fence == fence => {
-                self.append_step(bundle, row, releasing(row, None));
-            }
-            (Want::Divide(_), Some(row)) if row.fence == fence => {
-                // A split cannot be given up: the broker tries to acquire the bundle again.
-                self.bundles.forget(bundle);
-                self.reconcile_later(bundle);
-            }
-            _ => {
-                self.bundles.forget(bundle);
-                self.bundles.touch(bundle);
-            }
+    fn release(&mut self, bundle: &BundleId, row: Option<&Row>, stage: &Stage) {
+        let fence = match stage {
+            Stage::Stopped { fence } => *fence,
+            stage => stage.fence().unwrap_or_default(),
+        };
+        if self.bundles.runs.ask_slot(self.view, bundle) {
+            let hook = Hook::Release {
+                bundle: bundle.clone(),
+                fence,
+                destination: row.and_then(|row| self.next_server(row)),
+            };
+            self.run_hook(hook, Stage::Releasing);
+        } else if stage.fence().is_some() {
+            self.bundles.set_stage(bundle, Stage::Stopped { fence });
+            self.output.push(Command::StopServing(bundle.clone()));
         }
     }
 
     /// Takes a bundle that is promised to this broker: acquires it first and confirms that in the
     /// log afterwards, so that the log names the broker that serves. Passes the promise on if the
     /// broker leaves, or if an earlier process of its name may use the same fence.
-    fn take_promised(&mut self, bundle: &BundleId, row: &Row) {
+    fn take_promised(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
         let view = self.view;
-        let Some(since) = view.session.since() else {
-            return;
-        };
         if view.table.is_ending(bundle.namespace()) {
             return self.append_step(bundle, row, Record::Free);
         }
@@ -196,11 +191,11 @@ impl Ownership<'_> {
             }
             return;
         }
-        let known_by = since.after(view.config.retry_interval);
         let read_to = SessionToken::at(view.table.next());
         let is_unread = view.session.token() >= Some(read_to);
+        let has_written = view.table.session_of(&view.me) >= view.session.token();
         match view.session.addressee(row.version, view.gone_below) {
-            Addressee::This => self.acquire(bundle, row),
+            Addressee::This => self.acquire(bundle, row, since),
             Addressee::PerhapsLater => self.reconcile_later(bundle),
             Addressee::Earlier if view.members.list().is_none() => self.reconcile_later(bundle),
             Addressee::Earlier => {
@@ -210,39 +205,47 @@ impl Ownership<'_> {
                 }
                 self.promise(bundle, row, destination);
             }
-            // The log tells of the session, however far this broker lags.
-            Addressee::Unknown if is_unread && view.session.is_in_log => {
-                self.reconcile_later(bundle)
+            // The record of this session may still be ahead. It precedes the session's first
+            // entry, so an empty entry shows whether the engine writes such records at all.
+            Addressee::Unknown if is_unread && !has_written => {
+                if !view.session.is_in_log {
+                    self.appends
+                        .append(Body::Changes(Vec::new()), None, Purpose::Marker);
+                }
+                self.reconcile_later(bundle);
             }
-            // Or it may do so in a moment.
-            Addressee::Unknown if is_unread && view.now < known_by => {
-                self.output.set(known_by, Timer::Reconcile(bundle.clone()));
-            }
-            // Or not at all, with an engine that writes no membership records. Of all sessions only
-            // the living one can confirm.
+            // Without a record, confirm before acquiring: only the live session can do that.
             Addressee::Unknown => self.confirm(bundle, row),
         }
     }
 
-    fn acquire(&mut self, bundle: &BundleId, row: &Row) {
-        if self.bundles.awaits_release(bundle) {
+    fn acquire(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
+        let fence = row.fence;
+        if self.bundles.awaits_release(bundle) || !self.bundles.runs.ask_slot(self.view, bundle) {
+            self.bundles.delayed.insert(bundle.clone(), (fence, since));
+            if row.record.holder().is_none() && !self.confirm_if_due(bundle, row, since) {
+                self.output.set(
+                    self.view.config.confirm_at(since),
+                    Timer::Reconcile(bundle.clone()),
+                );
+            }
             return;
         }
         self.preparations.on_acquire(self.output, bundle);
-        let fence = row.fence;
         let hook = Hook::Acquire {
             bundle: bundle.clone(),
             fence,
         };
-        let confirm_at = self.view.now.after(self.view.config.in_flight_limit / 2);
-        self.run_hook(hook, Stage::Acquiring { fence, confirm_at });
+        self.run_hook(hook, Stage::Acquiring { fence, since });
     }
 
-    /// The acquire hook runs, and the bundle is only promised.
-    fn while_promised(&mut self, bundle: &BundleId, row: &Row, confirm_at: Tick) {
-        if self.view.now >= confirm_at && self.may_take(bundle) {
+    /// Confirms an assignment before `acquire` has ended, if the leader would soon reassign it.
+    fn confirm_if_due(&mut self, bundle: &BundleId, row: &Row, since: Tick) -> bool {
+        let is_due = self.view.now >= self.view.config.confirm_at(since);
+        if is_due {
             self.confirm(bundle, row);
         }
+        is_due
     }
 
     /// Whether this broker takes bundles of this namespace.
@@ -353,6 +356,7 @@ impl Ownership<'_> {
                 }
                 record if record.holder() != Some(session) => return None,
                 Record::Releasing { .. } => Hold::Releasing,
+                _ if self.view.leaving.stops_serving() => Hold::Releasing,
                 _ if self.bundles.serves(bundle, row.fence) => Hold::Served(row.fence),
                 _ => Hold::Acquiring,
             };

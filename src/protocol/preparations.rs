@@ -8,6 +8,7 @@ use super::arrivals::Arrivals;
 use super::event::Command;
 use super::hook::{HookEnd, HookId, Origin, Preparation};
 use super::output::Output;
+use super::touched::WaitList;
 use super::view::BrokerView;
 use crate::clock::Tick;
 use crate::ids::{BundleId, IdMap, Position};
@@ -19,6 +20,8 @@ pub(super) struct Preparations {
     causes: IdMap<BundleId, Cause>,
     targets: IdMap<BundleId, Target>,
     running: IdMap<HookId, BundleId>,
+    /// The causes whose next hook waits for [`prepares_max`](super::Config::prepares_max).
+    waiting: WaitList,
     pub(super) arrivals: Arrivals,
 }
 
@@ -28,6 +31,8 @@ struct Cause {
     version: Position,
     since: Tick,
     targets: Vec<BundleId>,
+    /// How many of them have been started.
+    begun: usize,
     /// How many of them are not ready.
     missing: usize,
     has_failed: bool,
@@ -38,6 +43,7 @@ struct Cause {
 struct Target {
     cause: BundleId,
     version: Position,
+    since: Tick,
     /// The hook, until it is done.
     run: Option<HookId>,
 }
@@ -79,34 +85,64 @@ impl Preparations {
             version: row.version,
             since: view.now,
             targets: Vec::new(),
+            begun: 0,
             missing: 0,
             has_failed: false,
         });
     }
 
-    /// Prepares a bundle for a row that is [watched](Self::watch).
-    pub(super) fn begin(
+    /// Whether a hook may start now. If not, the cause waits for a slot.
+    pub(super) fn ask_slot(&mut self, view: &BrokerView, cause: &BundleId) -> bool {
+        let has_slot = self.running.len() < view.config.prepares_max;
+        if !has_slot {
+            self.waiting.push(cause);
+        }
+        has_slot
+    }
+
+    /// The next waiting cause, if a slot is free.
+    pub(super) fn next_in_line(&mut self, view: &BrokerView) -> Option<BundleId> {
+        (self.running.len() < view.config.prepares_max).then(|| self.waiting.pop())?
+    }
+
+    /// Sets the bundles to prepare for a row that is [watched](Self::watch).
+    pub(super) fn queue(&mut self, cause: &BundleId, targets: Vec<BundleId>) {
+        if let Some(watched) = self.causes.get_mut(cause) {
+            (watched.missing, watched.targets) = (targets.len(), targets);
+        }
+    }
+
+    /// Starts as many of a row's remaining preparations as there are free slots.
+    pub(super) fn begin_queued(
         &mut self,
+        view: &BrokerView,
         output: &mut Output,
         cause: &BundleId,
-        bundle: BundleId,
-        origin: Origin,
+        origin: &Origin,
     ) {
-        self.cancel(output, &bundle);
-        let Some(watched) = self.causes.get_mut(cause) else {
-            return;
-        };
-        watched.targets.push(bundle.clone());
-        watched.missing += 1;
-        let id = output.next_hook();
-        let target = Target {
-            cause: cause.clone(),
-            version: watched.version,
-            run: Some(id),
-        };
-        self.targets.insert(bundle.clone(), target);
-        self.running.insert(id, bundle.clone());
-        output.push(Command::Prepare(Preparation::Begin { id, bundle, origin }));
+        while let Some(watched) = self.causes.get(cause)
+            && let Some(bundle) = watched.targets.get(watched.begun).cloned()
+        {
+            let version = watched.version;
+            if !self.ask_slot(view, cause) {
+                return;
+            }
+            self.causes
+                .entry(cause.clone())
+                .and_modify(|watched| watched.begun += 1);
+            self.cancel(output, &bundle);
+            let id = output.next_hook();
+            let target = Target {
+                cause: cause.clone(),
+                version,
+                since: view.now,
+                run: Some(id),
+            };
+            self.targets.insert(bundle.clone(), target);
+            self.running.insert(id, bundle.clone());
+            let origin = origin.clone();
+            output.push(Command::Prepare(Preparation::Begin { id, bundle, origin }));
+        }
     }
 
     /// A hook has ended. Gives its cause, if it was one of these.
@@ -125,7 +161,7 @@ impl Preparations {
         let done = end.is_ok();
         output
             .counters
-            .count_hook("prepare", view.now.since(cause.since), done);
+            .count_hook("prepare", view.now.since(target.since), done);
         if done {
             cause.missing -= 1;
         } else {

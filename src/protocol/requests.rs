@@ -5,14 +5,14 @@ use super::appends::Resolution;
 use super::ask::Ask;
 use super::awaiting_members::{AwaitingMembers, must_wait};
 use super::drain;
-use super::goal::Subject;
+use super::goal::{Goal, OperationId, Subject};
 use super::io::{Request, Ticket};
 use super::look_ups::{LookUps, Question};
-use super::operations::OperationId;
 use super::output::Output;
 use super::timers::Timer;
 use super::wanted::Wanted;
 use crate::clock::Tick;
+use crate::state::Rejection;
 
 /// Begins requests, and ends those that cannot go on: changes all that waits for an answer.
 pub(super) struct Requests<'a> {
@@ -94,9 +94,18 @@ impl Requests<'_> {
     /// The entry of an operation has ended. If it counts, the bundle's row says when the operation
     /// is complete; if not, the operation ends here, and look-ups that waited for it go on.
     pub(super) fn on_entry(&mut self, id: OperationId, resolution: Resolution) {
-        let accepted = matches!(resolution, Resolution::Accepted { .. });
         let commands = &mut self.look_ups.commands;
         let (view, operations) = (commands.view, &mut *commands.operations);
+        // The holder of a splitting bundle takes this rejected entry as a request to cancel.
+        if let (
+            Resolution::Rejected(Rejection::WrongAuthor { .. }),
+            Some(Subject::Bundle(_, Goal::Undivided)),
+        ) = (&resolution, operations.subject(id))
+        {
+            operations.on_entry(id, true);
+            return operations.check(view, commands.output, id);
+        }
+        let accepted = matches!(resolution, Resolution::Accepted { .. });
         let Some(subject) = operations.on_entry(id, accepted) else {
             return;
         };

@@ -37,6 +37,15 @@ pub fn end_of_drain(broker: &BrokerId) -> Option<Namespace> {
     Namespace::new(format!("{TENANT}/undrain-{name}")).ok()
 }
 
+/// The destination of a probe: an offer that moves nothing. The owner withdraws it as soon as it
+/// serves the bundle, which tells other brokers that its hooks have ended.
+#[doc(hidden)]
+#[must_use]
+pub fn probe() -> &'static BrokerId {
+    static NAME: OnceLock<BrokerId> = OnceLock::new();
+    NAME.get_or_init(|| BrokerId::new(format!("{TENANT}:probe")).expect("the name is valid"))
+}
+
 /// Whether a namespace is a signal.
 #[must_use]
 pub fn is_signal(namespace: &Namespace) -> bool {

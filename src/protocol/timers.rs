@@ -6,6 +6,9 @@ use crate::clock::Tick;
 use crate::ids::{BundleId, EntryId, SessionToken};
 use std::collections::{BTreeSet, VecDeque};
 
+/// Fewer timers are not worth a purge.
+const PURGE_MIN: usize = 1024;
+
 /// Something that becomes due. A timer need not be cancelled: the code that it wakes checks whether
 /// there is still something to do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,10 +33,14 @@ pub(super) enum Timer {
     Resend(EntryId),
     /// Reconcile a bundle again.
     Reconcile(BundleId),
+    /// Forget the failures of a bundle that another broker owns.
+    Settle(BundleId),
     /// The time for closing is nearly over: no hand-over is prepared any more.
     CloseHurry,
     /// The time for closing is over, but for its reserve.
     CloseReserve,
+    /// The time for the last releases is over too.
+    CloseEnd,
 }
 
 /// The timers, in the order in which they become due.
@@ -45,6 +52,8 @@ pub(super) struct Timers {
     in_order: [VecDeque<(Tick, Timer)>; 3],
     /// When the first of all becomes due.
     next: Option<Tick>,
+    /// How many timers were left by the last purge.
+    kept: usize,
 }
 
 impl Timers {
@@ -63,17 +72,23 @@ impl Timers {
         }
     }
 
-    /// Drops the first timers of hooks for as long as their hooks have ended. Most end at once, and
-    /// their timers would take memory for a minute.
-    pub(super) fn drop_ended(&mut self, is_running: impl Fn(HookId) -> bool) {
-        for queue in &mut self.in_order {
-            while let Some((_, Timer::Hook(id) | Timer::Confirm(id))) = queue.front()
-                && !is_running(*id)
-            {
-                queue.pop_front();
-            }
+    /// Drops obsolete timers, once there may be many. Most requests and hooks end at once, and
+    /// their timers would keep memory until they are due.
+    pub(super) fn purge(&mut self, is_needed: impl Fn(&Timer) -> bool) {
+        if self.len() < 2 * self.kept + PURGE_MIN {
+            return;
         }
+        self.sorted.retain(|(_, timer)| is_needed(timer));
+        for queue in &mut self.in_order {
+            queue.retain(|(_, timer)| is_needed(timer));
+            queue.shrink_to(2 * queue.len() + PURGE_MIN);
+        }
+        self.kept = self.len();
         self.find_next();
+    }
+
+    fn len(&self) -> usize {
+        self.sorted.len() + self.in_order.iter().map(VecDeque::len).sum::<usize>()
     }
 
     fn find_next(&mut self) {
@@ -92,6 +107,7 @@ impl Timers {
         let mut queues = self.in_order.iter_mut();
         let queue = queues.find(|queue| queue.front().is_some_and(|(at, _)| *at == due));
         let (_, timer) = queue.map_or_else(|| self.sorted.pop_first(), VecDeque::pop_front)?;
+        self.kept = self.kept.min(self.len());
         self.find_next();
         Some(timer)
     }

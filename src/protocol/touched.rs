@@ -1,35 +1,52 @@
-//! The bundles that are looked at before a step ends.
+//! The bundles to check before a step ends, and those that wait for a free slot.
 
-use crate::ids::BundleId;
-use crate::table::RowHint;
+use crate::ids::{BundleId, IdMap};
+use std::collections::VecDeque;
 
-/// Bundles in rounds. A round has those that were added before it, in order and each once.
+/// Bundles in rounds. A round has the bundles that were added before it, in order and each once.
 #[derive(Debug, Default)]
 pub(super) struct Touched {
-    /// The rest of the present round, the last one first.
-    round: Vec<(BundleId, RowHint)>,
-    added: Vec<(BundleId, RowHint)>,
+    /// The rest of the current round, in reverse order.
+    round: Vec<BundleId>,
+    added: Vec<BundleId>,
 }
 
 impl Touched {
-    pub(super) fn insert(&mut self, bundle: BundleId, hint: RowHint) {
-        self.added.push((bundle, hint));
-    }
-
     pub(super) fn extend(&mut self, bundles: impl IntoIterator<Item = BundleId>) {
-        self.added.extend(
-            bundles
-                .into_iter()
-                .map(|bundle| (bundle, RowHint::default())),
-        );
+        self.added.extend(bundles);
     }
 
-    pub(super) fn pop_first(&mut self) -> Option<(BundleId, RowHint)> {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.round.is_empty() && self.added.is_empty()
+    }
+
+    pub(super) fn pop_first(&mut self) -> Option<BundleId> {
         if self.round.is_empty() && !self.added.is_empty() {
             std::mem::swap(&mut self.round, &mut self.added);
-            self.round.sort_by(|(a, _), (b, _)| b.cmp(a));
-            self.round.dedup_by(|(a, _), (b, _)| a == b);
+            self.round.sort_by(|a, b| b.cmp(a));
+            self.round.dedup();
         }
         self.round.pop()
+    }
+}
+
+/// A first-in, first-out queue that holds each bundle at most once.
+#[derive(Debug, Default)]
+pub(super) struct WaitList {
+    order: VecDeque<BundleId>,
+    members: IdMap<BundleId, ()>,
+}
+
+impl WaitList {
+    pub(super) fn push(&mut self, bundle: &BundleId) {
+        if self.members.insert(bundle.clone(), ()).is_none() {
+            self.order.push_back(bundle.clone());
+        }
+    }
+
+    pub(super) fn pop(&mut self) -> Option<BundleId> {
+        let bundle = self.order.pop_front()?;
+        self.members.remove(&bundle);
+        Some(bundle)
     }
 }

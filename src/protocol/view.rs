@@ -6,7 +6,7 @@ use super::members::MemberList;
 use super::session::Session;
 use super::startup::Startup;
 use crate::clock::{Tick, UnixTime};
-use crate::ids::{BrokerId, BundleId, Holder, Namespace, SessionToken};
+use crate::ids::{BrokerId, BundleId, Fence, Holder, Namespace, SessionToken};
 use crate::log::SessionEnd;
 use crate::state::{OFFERS_SINCE, Phase, RULES_VERSION, Row, View};
 use crate::table::{Error, Table};
@@ -132,6 +132,11 @@ impl BrokerView {
             None => SessionEnd::Unknown,
         };
         self.config.takeover_delay_after(end)
+    }
+
+    /// Whether the ownership with this fence is still the current one.
+    pub(super) fn has_fence(&self, bundle: &BundleId, fence: Fence) -> bool {
+        self.table.get(bundle).is_some_and(|row| row.fence == fence)
     }
 
     /// Whether the namespace exists and is not being deleted.

@@ -49,6 +49,7 @@ pub struct LogRegistry {
 #[derive(Debug, Default)]
 struct State {
     members: Members,
+    /// When each lease runs out. That of a replaced session runs on, but cannot be renewed.
     leases: BTreeMap<SessionToken, Tick>,
     /// The newest rules that each living session knows.
     rules: BTreeMap<SessionToken, u32>,
@@ -93,11 +94,13 @@ impl LogRegistry {
             .try_for_each(|session| self.end(state, session, SessionEnd::Expired))
     }
 
-    /// Ends a session, if it is alive.
+    /// Ends a live session, or the remaining lease of a replaced one.
     fn end(&self, state: &mut State, session: SessionToken, how: SessionEnd) -> Result<(), Error> {
-        if state.members.is_alive(session) {
+        let is_alive = state.members.is_alive(session);
+        if is_alive {
             self.write(state, Member::Left { session })?;
-            state.leases.remove(&session);
+        }
+        if (is_alive || how.proves_silence()) && state.leases.remove(&session).is_some() {
             state.rules.remove(&session);
             let forgotten = self
                 .clock
@@ -119,10 +122,7 @@ impl LogRegistry {
                 broker: broker.clone(),
             },
         )?;
-        // Only now: if the record had not been written, the earlier session would have no lease and
-        // never end.
         if let Some(earlier) = earlier {
-            state.leases.remove(&earlier);
             state.rules.remove(&earlier);
         }
         let session = SessionToken::at(position);

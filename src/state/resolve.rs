@@ -139,7 +139,7 @@ pub(crate) fn resolve_changes(
     let has_offers = view.rules_version() >= OFFERS_SINCE && signature.epoch.is_none();
     let merge = has_offers.then(|| Merge::of(view, changes)).flatten();
     let mut last = None;
-    for (index, change) in changes.iter().enumerate() {
+    for change in changes {
         let bundle: &BundleId = change.bundle.borrow();
         let namespace = bundle.namespace();
         let phase = match last {
@@ -153,7 +153,7 @@ pub(crate) fn resolve_changes(
             forced: signature.epoch.is_some(),
             phase,
         };
-        let kept = view.row_of_change(index, bundle);
+        let kept = view.row(bundle);
         if kept.is_none() && change.expected == Position::ZERO && change.next.is_some() {
             // Some bundle has held these keys since the namespace was created. A new bundle can
             // only come from a split.

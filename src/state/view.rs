@@ -10,7 +10,7 @@ pub const COVERING_MAX: usize = 8;
 pub trait View {
     /// The row of a bundle; none if it is absent.
     fn row(&self, bundle: &BundleId) -> Option<&Row>;
-    /// The same for the change at an index of the entry, which a view may have looked for already.
+    /// Not called by the library; kept for implementations of earlier releases.
     #[doc(hidden)]
     fn row_of_change(&self, _index: usize, bundle: &BundleId) -> Option<&Row> {
         self.row(bundle)

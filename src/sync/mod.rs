@@ -7,8 +7,21 @@
 #[cfg(shuttle)]
 mod checked;
 mod pipeline;
+mod reentrant;
 
 pub(crate) use pipeline::pipeline;
+pub(crate) use reentrant::{ReentrantLock, check_may_block};
+
+#[cfg(shuttle)]
+use shuttle::{
+    sync::{RwLockReadGuard, RwLockWriteGuard},
+    thread_local,
+};
+#[cfg(not(shuttle))]
+use {
+    parking_lot::{RwLockReadGuard, RwLockWriteGuard},
+    std::thread_local,
+};
 
 #[cfg(shuttle)]
 pub(crate) use checked::{
@@ -21,6 +34,14 @@ pub(crate) use std::{
     sync::{atomic, mpsc},
     thread,
 };
+
+/// Locks for reading on a thread that already does.
+fn read_again<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
+    #[cfg(not(shuttle))]
+    return lock.read_recursive();
+    #[cfg(shuttle)]
+    return lock.read();
+}
 
 /// Receives the next message. Waits no longer than the limit.
 #[cfg(not(shuttle))]

@@ -9,7 +9,7 @@ pub(super) use replay::Hints;
 use super::digest::Digest;
 use super::error::Error;
 use super::index::Indexes;
-use super::rows::{RowHint, Rows};
+use super::rows::Rows;
 use crate::ids::{BrokerId, BundleId, Holder, IdMap, Position, SessionToken};
 use crate::state::{
     Entry, Fact, Facts, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Rejection, Resolved, Row,
@@ -56,8 +56,6 @@ pub struct Table {
     indexes: OnceLock<Indexes>,
     /// A reused buffer for the rows that an entry changes.
     resolved: Resolved,
-    /// One for each change of the last entry.
-    hints: Vec<RowHint>,
     /// The next position to read. The rows and facts contain everything before it.
     next: Position,
 }
@@ -98,7 +96,6 @@ impl Default for Table {
             indexes: OnceLock::new(),
             offers: IdMap::default(),
             resolved: Resolved::default(),
-            hints: Vec::new(),
             next: Position::ZERO.next(),
         }
     }
@@ -194,7 +191,6 @@ impl Table {
         entry: &Entry,
         changes: Option<&mut Vec<RowChange>>,
     ) -> Result<Option<Ruling>, Error> {
-        self.rows.prefetch_changes(entry.changes(), &mut self.hints);
         self.fold(position, entry.signature(), changes, |table, rows| {
             resolve_into(table, position, entry, rows)
         })
@@ -231,17 +227,16 @@ impl Table {
         if let Some(fact) = &fact {
             self.begin(fact);
         }
-        for (index, (bundle, after)) in resolved.rows.drain(..).enumerate() {
-            let hint = self.hint(index);
+        for (bundle, after) in resolved.rows.drain(..) {
             if !self.offers.is_empty() {
                 self.offers.remove(&bundle);
             }
             let Some(changes) = &mut changes else {
-                self.set(&bundle, hint, after);
+                self.set(&bundle, after);
                 continue;
             };
             changes.push(RowChange {
-                before: self.set(&bundle, hint, after.clone()),
+                before: self.set(&bundle, after.clone()),
                 bundle,
                 after,
             });
@@ -345,8 +340,8 @@ impl Table {
     }
 
     /// Sets or removes a row, and returns the one before.
-    fn set(&mut self, bundle: &BundleId, hint: RowHint, row: Option<Row>) -> Option<Row> {
-        let (slot, before) = match (self.rows.slot_hinted(bundle, hint), row) {
+    fn set(&mut self, bundle: &BundleId, row: Option<Row>) -> Option<Row> {
+        let (slot, before) = match (self.rows.slot(bundle), row) {
             (Some(slot), Some(row)) => {
                 (slot, Some(std::mem::replace(self.rows.row_mut(slot)?, row)))
             }

@@ -21,5 +21,4 @@ pub use error::Error;
 pub use feed::{Feed, FeedItem, Replay};
 pub use fold::{Applied, RowChange, Table};
 pub use reader::{Reader, ReaderEvent};
-pub(crate) use rows::RowHint;
 pub use times::Times;

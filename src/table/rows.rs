@@ -3,7 +3,7 @@
 use super::slots::{SlotId, Slots};
 use crate::ids::{BundleId, IdMap, KeyRange, Namespace, id_hash};
 use crate::log::Entries;
-use crate::state::{Change, Phase, Row, State};
+use crate::state::{Phase, Row, State};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use prefetch_index::prefetch_index;
@@ -19,16 +19,6 @@ pub(super) struct Rows {
     namespaces: IdMap<Namespace, NamespaceRows>,
     /// How many namespaces are being deleted.
     ending_count: usize,
-}
-
-/// The slot in which a row probably is. A wrong hint costs a search, and nothing else.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RowHint(SlotId);
-
-impl Default for RowHint {
-    fn default() -> Self {
-        Self(NO_SLOT)
-    }
 }
 
 /// The slots in which rows probably are, by the numbers that the log gives to their bundles. Any
@@ -169,34 +159,7 @@ impl Rows {
         }
     }
 
-    /// The same for the changes of an entry, and gives a hint for each. Many changes mostly come in
-    /// the order of the ranges.
-    pub(super) fn prefetch_changes(&self, changes: &[Change], hints: &mut Vec<RowHint>) {
-        hints.clear();
-        for alike in changes.chunk_by(|a, b| a.bundle.namespace() == b.bundle.namespace()) {
-            let shared = alike
-                .get(1)
-                .and_then(|second| self.namespaces.get(second.bundle.namespace()));
-            hints.extend(alike.iter().map(|Change { bundle, .. }| {
-                let by_range =
-                    shared.and_then(|rows| rows.ranges.below(bundle.range().lower()).next());
-                let slot = by_range.unwrap_or_else(|| self.guess(bundle));
-                self.slots.prefetch(slot);
-                RowHint(slot)
-            }));
-        }
-    }
-
-    /// The slot of a bundle: that of its hint, or else by look-up.
-    #[inline]
-    pub(super) fn slot_hinted(&self, bundle: &BundleId, RowHint(slot): RowHint) -> Option<SlotId> {
-        if bundle_in(&self.slots, slot) == Some(bundle) {
-            return Some(slot);
-        }
-        self.slot(bundle)
-    }
-
-    /// The same for a bundle with a number. Corrects its hint.
+    /// The slot of a bundle with a number: that of its hint, or else by lookup. Corrects the hint.
     #[inline]
     pub(super) fn find(
         &self,

@@ -2,7 +2,7 @@
 //! there.
 
 use deedbook::channel::{
-    Channel, Cluster, CommandError, Completion, Ignore, NotServed, OwnershipHandler, Route,
+    Channel, Cluster, CommandError, Completion, Ignore, Loss, NotServed, OwnershipHandler, Route,
 };
 use deedbook::clock::ManualClock;
 use deedbook::ids::{BrokerId, BundleId, Cuts, Epoch, Fence, KeyRange, LogId, SessionToken, Topic};
@@ -178,6 +178,8 @@ fn a_broker_is_ready_while_it_is_certain_of_its_session() {
     created.wait().unwrap().unwrap();
     a.place(&whole()).wait().unwrap().unwrap();
     let here = a.route_within(&topic(), LIMIT).wait();
+    let served = a.served().remove(0);
+    let lost = served.lost();
 
     // The session lives on, but by a slow clock it might be over.
     let closed = registry.gate.lock();
@@ -187,7 +189,11 @@ fn a_broker_is_ready_while_it_is_certain_of_its_session() {
     let ready = a.ready();
     let owner = a.owner_of(&topic());
     assert_eq!((ready.get(), owner.get()), (None, None));
+    assert_eq!(lost.wait(), Ok(Loss::InDoubt));
+    let regained = served.regained();
+    assert_eq!(regained.get(), None);
     drop(closed);
+    assert_eq!(regained.wait(), Ok(true));
     assert_eq!(ready.wait_for(LIMIT), Some(Ok(())));
     assert_eq!(a.route(&topic()), here);
     let owner = owner.wait().unwrap().unwrap();

@@ -5,7 +5,6 @@ use crate::support::by_hand::ByHand;
 use deedbook::ids::Position;
 use deedbook::planner::InTurn;
 use deedbook::protocol::{Action, Answer, Refused, Request};
-use deedbook::sim::{HookPlan, Span};
 use deedbook::state::{Record, State};
 
 #[test]
@@ -63,23 +62,6 @@ fn a_hook_that_takes_long_does_not_cost_the_bundle() {
     cluster.advance(seconds(25)).unwrap();
     assert!(cluster.is_mine(&broker("b"), &bundle).is_some());
     assert_eq!(hooks(&cluster, &bundle).len(), 1);
-}
-
-#[test]
-fn a_bundle_whose_hook_fails_is_free() {
-    let mut cluster = cluster(&["a", "b"]);
-    create(&mut cluster, 1);
-    let plan = HookPlan {
-        takes: Span::millis(1, 1),
-        failing_per_mille: 1_000,
-    };
-    cluster.set_hooks(&broker("b"), plan);
-    let bundle = bundle(0, 1);
-    let answer = change(&mut cluster, "a", &bundle, assign("b"));
-    let Answer::Superseded { row: Some(row) } = answer else {
-        panic!("{answer:?}");
-    };
-    assert_eq!(row.record, Record::Free);
 }
 
 #[test]

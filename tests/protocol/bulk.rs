@@ -205,7 +205,9 @@ fn many_namespaces_come_and_go_at_once() {
 
 #[test]
 fn prepared_bundles_are_released_five_hundred_at_a_time() {
-    let mut cluster = cluster_with(Cluster::builder(1).rules(2), &["a", "b"]);
+    let mut config = config();
+    config.prepares_max = usize::MAX;
+    let mut cluster = cluster_with(Cluster::builder(1).rules(2).config(config), &["a", "b"]);
     create(&mut cluster, 800);
     for bundle in bundles(cluster.table()) {
         ask(&mut cluster, "a", &bundle, assign("a"));

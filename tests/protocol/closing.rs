@@ -93,12 +93,11 @@ fn the_deadline_is_kept_whatever_is_left() {
     cluster.close(&broker("b"), seconds(10));
     assert!(cluster.advance_until(seconds(11), has_closed("b")).unwrap());
     let took = cluster.now().since(closing);
-    // A part of the time is reserved for ending the session.
-    assert!(took <= seconds(9), "{took:?}");
+    assert!(took <= seconds(10), "{took:?}");
     assert_eq!(cluster.close_report(&broker("b")).unwrap().left.len(), 2);
     cluster.advance(seconds(1)).unwrap();
-    let names: Vec<_> = cluster.members().sessions().values().collect();
-    assert_eq!(names.len(), 1, "{names:?}");
+    // Its releases still run, so nobody may take over before its lease expires.
+    assert_eq!(cluster.members().sessions().len(), 2);
     let limit = config().takeover_delay() + config().monitor_interval;
     for index in 0..2 {
         until_owned(&mut cluster, limit, &bundle(index, 2), "a");

@@ -3,8 +3,9 @@
 
 use crate::held_hooks::Hooks;
 use crate::scene::*;
-use deedbook::protocol::{Action, Merge, Request};
-use deedbook::sim::Cluster;
+use deedbook::protocol::{Action, Merge, Request, Ticket};
+use deedbook::sim::{Cluster, Delays, Span};
+use std::time::Duration;
 
 /// Splits the only bundle, whose `release` does not end.
 fn split_with_a_slow_release() -> (Cluster, Hooks) {
@@ -75,4 +76,102 @@ fn a_merged_bundle_is_acquired_after_both_parts_are_released() {
         cluster.advance(seconds(1)).unwrap();
     }
     assert_eq!(hooks.calls(), ["a acquire"]);
+}
+
+/// Checks that a command is answered when the held hooks have ended, and not before.
+fn ends_with_its_hooks(mut cluster: Cluster, hooks: &Hooks, ticket: Ticket) {
+    // After 15 seconds the log names the owner, although its hook still runs.
+    cluster.advance(seconds(20)).unwrap();
+    let held = hooks.held();
+    assert!(!held.is_empty());
+    for hook in held {
+        assert_eq!(cluster.outcome(ticket), None);
+        hook.done();
+        cluster.advance(seconds(1)).unwrap();
+    }
+    assert!(cluster.outcome(ticket).is_some());
+    assert_eq!(outcome(&mut cluster, ticket), "done");
+    assert_eq!(cluster.table().offers().count(), 0);
+}
+
+#[test]
+fn a_command_ends_after_its_hooks_whichever_broker_was_asked() {
+    let (left, right) = (bundle(0, 2), bundle(1, 2));
+    let cuts = halves(&left);
+    let requests = [
+        request(&left, Action::Split { cuts }),
+        request(&left, transfer("b")),
+        Request::Drain {
+            broker: broker("a"),
+            expected: None,
+        },
+    ];
+    for asked in ["a", "b", "c"] {
+        for request in requests.iter().map(Some).chain([None]) {
+            let (mut cluster, hooks) = Hooks::cluster(&["a", "a"]);
+            hooks.hold("acquire");
+            let merge = Merge {
+                bundle: left.clone(),
+                expected: None,
+                neighbour: right.clone(),
+            };
+            let ticket = match request {
+                Some(request) => cluster.ask(&broker(asked), request.clone()),
+                None => cluster.ask_merge(&broker(asked), merge),
+            };
+            ends_with_its_hooks(cluster, &hooks, ticket);
+        }
+    }
+}
+
+#[test]
+fn a_draining_broker_releases_what_it_was_acquiring_before_another_one_acquires() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"]);
+    hooks.hold("b acquire");
+    ask(&mut cluster, "a", &bundle(0, 1), transfer("b"));
+    cluster.advance(seconds(1)).unwrap();
+    hooks.calls();
+    cluster.ask(
+        &broker("a"),
+        Request::Drain {
+            broker: broker("b"),
+            expected: None,
+        },
+    );
+    cluster.advance(seconds(40)).unwrap();
+    assert!(hooks.calls().is_empty());
+    hooks.finish();
+    cluster.advance(seconds(1)).unwrap();
+    let calls = hooks.calls();
+    assert!(
+        calls[1] == "b release" && calls[2].ends_with("acquire"),
+        "{calls:?}"
+    );
+}
+
+#[test]
+fn a_lagging_successor_does_not_acquire_with_the_fence_of_its_predecessor() {
+    for seed in 0..5 {
+        let mut builder = Cluster::builder(seed).rules(2);
+        let registry = Span::millis(200, 200);
+        builder = builder.delays(Delays {
+            registry,
+            ..Delays::default()
+        });
+        let mut cluster =
+            cluster_with(builder.compactions(Span::millis(1_000, 1_000)), &["a", "b"]);
+        create(&mut cluster, 1);
+        slow_hooks(&mut cluster, "b", 25_000);
+        ask(&mut cluster, "a", &bundle(0, 1), assign("b"));
+        cluster.advance(seconds(5)).unwrap();
+        cluster.replace(&broker("b"), seconds(60));
+        cluster.advance(Duration::from_millis(100)).unwrap();
+        cluster.slow_tail(&broker("b"), seconds(5));
+        cluster.advance(seconds(20)).unwrap();
+        let acquired = hooks(&cluster, &bundle(0, 1));
+        assert!(
+            acquired.len() > 1 && acquired.is_sorted_by(|x, y| x.1 < y.1),
+            "{acquired:?}"
+        );
+    }
 }

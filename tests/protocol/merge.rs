@@ -8,7 +8,7 @@ use deedbook::planner::BundleLoad;
 use deedbook::protocol::{Action, Answer, Merge, Refused, Ticket};
 use deedbook::sim::Cluster;
 use deedbook::state::State;
-use deedbook::{BrokerLoad, BundleId, Origin, Strategy};
+use deedbook::{BrokerLoad, BundleId, Fence, Origin, Strategy};
 use std::time::Duration;
 
 fn merge(cluster: &mut Cluster, bundle: BundleId, neighbour: BundleId) -> Ticket {
@@ -46,7 +46,8 @@ fn one_entry_replaces_both_by_a_prepared_bundle() {
     assert!(cluster.is_mine(&broker("a"), &whole) > Some(fence));
     for part in [&left, &right] {
         assert_eq!(state(&cluster, part), State::Deleted);
-        assert_eq!(row(&cluster, part).version, row(&cluster, &whole).version);
+        let deleted_at = row(&cluster, part).version;
+        assert_eq!(row(&cluster, &whole).fence, Fence::at(deleted_at));
     }
     assert_eq!(hooks.origins(), [(whole, Origin::Merge { left, right })]);
 }

@@ -125,26 +125,6 @@ fn a_late_release_after_an_override_changes_nothing() {
 }
 
 #[test]
-fn a_hook_that_cannot_acquire_gives_the_bundle_up() {
-    let mut cluster = cluster(&["a", "b"]);
-    create(&mut cluster, 1);
-    let bundle = bundle(0, 1);
-    let failing = deedbook::sim::HookPlan {
-        takes: deedbook::sim::Span::millis(10, 10),
-        failing_per_mille: 1_000,
-    };
-    cluster.set_hooks(&broker("b"), failing);
-    change(&mut cluster, "a", &bundle, assign("b"));
-    until(&mut cluster, seconds(2), &bundle, State::Free);
-    let hooks = hooks(&cluster, &bundle);
-    assert_eq!(
-        hooks.len(),
-        1,
-        "nothing was acquired, nothing is released: {hooks:?}"
-    );
-}
-
-#[test]
 fn a_free_bundle_cannot_be_unloaded() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);

@@ -83,9 +83,9 @@ fn a_new_incarnation_takes_over_after_the_delay_with_a_new_fence() {
     );
     assert!(!served_early);
     let waited = cluster.now().since(restarted);
-    // By its own clock, which may be fast.
+    // The old lease was renewed at most one interval before the restart.
     assert!(
-        waited >= config().takeover_delay().mul_f64(0.99),
+        waited >= config().certain_for() - config().renew_interval(),
         "{waited:?}"
     );
     cluster.advance(seconds(5)).unwrap();

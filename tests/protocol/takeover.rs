@@ -148,5 +148,22 @@ fn with_the_word_of_a_supervisor_a_new_process_serves_at_once() {
         unserved_during(&mut cluster, seconds(30))
     };
     assert!(unserved(Cluster::builder(1).supervised()) < seconds(1));
-    assert!(unserved(Cluster::builder(1)) > seconds(10));
+    assert!(unserved(Cluster::builder(1)) > seconds(6));
+}
+
+#[test]
+fn a_restart_does_not_lengthen_the_outage() {
+    let outage = |restart_after: Option<u64>| {
+        let mut cluster = own(cluster_with(Cluster::builder(1), &["a", "b"]), &["b"]);
+        cluster.crash(&broker("b"));
+        let before = unserved_during(&mut cluster, seconds(restart_after.unwrap_or(0)));
+        if restart_after.is_some() {
+            cluster.restart(&broker("b"));
+        }
+        before + unserved_during(&mut cluster, seconds(30))
+    };
+    let longest = outage(None) + config().expiry_margin;
+    for restart_after in [0, 3, 6] {
+        assert!(outage(Some(restart_after)) <= longest, "{restart_after}");
+    }
 }

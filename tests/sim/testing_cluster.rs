@@ -372,7 +372,7 @@ fn a_process_that_starts_again_at_once_takes_its_bundle_back_with_a_new_fence() 
     assert_eq!(after.len(), 1, "{after:?}");
     assert!(after[0].2 > before[0].2, "{after:?}");
     // The old process may still serve, so the new one waits as any other broker would.
-    assert!(scene.cluster.now().since(restarted) >= seconds(9));
+    assert!(scene.cluster.now().since(restarted) >= seconds(6));
 }
 
 /// Two processes of one name: the cluster checks after each event that they never both serve.

@@ -4,6 +4,7 @@ use super::Machine;
 use crate::clock::Tick;
 use crate::protocol::event::{Command, Event, RegistryCall};
 use crate::protocol::io::{CloseReport, RegistryAnswer};
+use crate::protocol::leaving::Phase;
 use crate::protocol::timers::Timer;
 use crate::state::State;
 
@@ -15,8 +16,14 @@ impl Machine {
         }
         view.leaving.begin_closing(view.members.next_request());
         let time = deadline.since(view.now);
-        let time = time.saturating_sub(view.config.close_reserve);
-        self.output.set(view.now.after(time), Timer::CloseReserve);
+        let time = time - view.config.close_reserve.min(time / 2);
+        let reserve_at = view.now.after(time);
+        self.output.set(reserve_at, Timer::CloseReserve);
+        // Releases always get their time, even if that overruns a short deadline. The last quarter
+        // of the reserve is for the registry.
+        let reserve = view.config.close_reserve;
+        self.output
+            .set(reserve_at.after(reserve - reserve / 4), Timer::CloseEnd);
         // The last quarter is for the bundles that no broker has prepared by then.
         self.output
             .set(view.now.after(time - time / 4), Timer::CloseHurry);
@@ -46,6 +53,9 @@ impl Machine {
         if !view.leaving.is_closing() || view.leaving.is_closed() || !self.bundles.is_idle() {
             return;
         }
+        if view.leaving.stops_serving() {
+            return self.close();
+        }
         let is_empty = view.holder().is_none_or(|session| {
             let mut promised = view.table.destined_to(&view.me);
             view.table.held_by(session).next().is_none()
@@ -57,18 +67,32 @@ impl Machine {
         }
     }
 
+    /// Moves on to a later phase of closing, in which every bundle may need something else.
+    pub(super) fn enter_phase(&mut self, phase: Phase) {
+        self.view.leaving.enter(phase);
+        self.touch_own();
+        self.reconcile();
+    }
+
     /// Closes, whatever is left.
     pub(super) fn close(&mut self) {
-        if !self.view.leaving.close() {
-            return;
+        if !self.bundles.is_idle() {
+            self.enter_phase(Phase::Ending);
         }
+        self.view.leaving.enter(Phase::Closed);
         self.appends.send(&self.view, &mut self.output);
         let held = self.view.held().into_iter();
         let left = held.map(|(bundle, _)| bundle.clone()).collect();
         if let Some(leadership) = self.leadership.take() {
             self.output.call(RegistryCall::Resign(leadership.epoch));
         }
-        if let Some(session) = self.view.session.token() {
+        // While releases still run, the lease is left to expire: until then nobody takes over.
+        if let Some(session) = self
+            .view
+            .session
+            .token()
+            .filter(|_| !self.bundles.may_flush())
+        {
             self.output.call(RegistryCall::Leave(session));
         }
         self.preparations.cancel_all(&mut self.output);

@@ -9,7 +9,7 @@ use crate::protocol::lane::Purpose;
 use crate::protocol::signals::end_of_drain;
 use crate::protocol::timers::Timer;
 use crate::state::{Entry, Fact, Rejection};
-use crate::table::{Error, RowHint, Table};
+use crate::table::{Error, Table};
 use std::time::Duration;
 
 /// While more of its changes are under way, a leader with nothing left over begins no round.
@@ -27,15 +27,16 @@ impl Machine {
         };
         let resolution = match &applied.outcome {
             Ok(changes) => {
-                for (index, change) in changes.iter().enumerate() {
+                for change in changes {
                     self.destinations
                         .on_change(&self.view, Some(&entry.author.broker), change);
-                    self.touch(change, self.view.table.hint(index));
+                    self.touch(change);
                 }
                 Resolution::Accepted { position }
             }
             Err(rejection) => {
                 self.output.counters.count_rejection(rejection);
+                self.ownership().cancel_requested_splits(entry);
                 Resolution::Rejected(rejection.clone())
             }
         };
@@ -131,7 +132,7 @@ impl Machine {
         }
         for change in &changes {
             self.destinations.on_change(&self.view, None, change);
-            self.touch(change, RowHint::default());
+            self.touch(change);
         }
         self.output.push(Command::Jumped {
             horizon: self.view.table.next(),
@@ -187,6 +188,8 @@ impl Machine {
                     self.output.set(again, Timer::Reconcile(bundle));
                 }
             },
+            Purpose::Marker if matches!(resolution, Resolution::Refused(_)) => {}
+            Purpose::Marker => self.touch_own(),
             Purpose::LeaderStarted => self.on_leader_started(&resolution),
             Purpose::Override { removes, .. } => {
                 if matches!(resolution, Resolution::Accepted { .. }) {

@@ -14,6 +14,7 @@ use crate::protocol::hook::{OverdueHook, Preparation};
 use crate::protocol::io::{Mine, Wait};
 use crate::protocol::look_ups::served_at;
 use crate::protocol::startup::Startup;
+use crate::protocol::unserved::{self, UnservedBundle};
 use crate::state::{Row, State};
 use crate::table::{Error, Table};
 use std::collections::BTreeMap;
@@ -61,12 +62,9 @@ impl Protocol {
     /// Chooses a broker for the bundle, other than its current owner or destination.
     #[must_use]
     pub fn place_elsewhere(&mut self, bundle: &BundleId) -> Option<BrokerId> {
-        let Machine {
-            view, destinations, ..
-        } = &mut self.machine;
-        let row = view.table.get(bundle)?;
-        let holder = row.record.holder().map(|holder| &holder.broker);
-        destinations.place(view, bundle, row.record.destination().or(holder))
+        self.machine
+            .destinations
+            .place_anew(&self.machine.view, bundle)
     }
 
     /// When the next [`Input::Wake`](crate::protocol::Input::Wake) is due, if nothing else happens before.
@@ -147,7 +145,9 @@ impl Protocol {
     /// How long the leader waits, after it saw a session dead, until it takes what that owns.
     #[must_use]
     pub fn takeover_wait(&self, dead: &Holder) -> Duration {
-        self.machine.view.takeover_delay(dead) + self.machine.view.config.reclaim_grace
+        let view = &self.machine.view;
+        view.takeover_delay(dead)
+            .saturating_add(view.config.reclaim_grace)
     }
 
     /// When this broker last saw that a broker has begun to leave, still gives its bundles away, or
@@ -160,7 +160,7 @@ impl Protocol {
     /// The hooks that have shown no sign of life for too long, and still run at `now`.
     #[must_use]
     pub fn overdue_hooks(&self, now: Tick) -> Vec<OverdueHook> {
-        self.machine.bundles.overdue(now).collect()
+        self.machine.bundles.runs.overdue(now).collect()
     }
 
     /// For how many bundles the hook `prepare` runs.
@@ -192,6 +192,34 @@ impl Protocol {
     #[must_use]
     pub fn is_ready(&self, now: Tick) -> bool {
         self.machine.view.is_certain(now)
+    }
+
+    /// Whether the log has been read to its end once.
+    pub(crate) const fn is_caught_up(&self) -> bool {
+        self.machine.view.caught_up
+    }
+
+    /// Whether [`unserved`](Self::unserved) may list something. Cheap.
+    pub(crate) fn may_have_unserved(&self) -> bool {
+        let bundles = &self.machine.bundles;
+        bundles.runs.all().next().is_some()
+            || bundles.failures.all().next().is_some()
+            || !bundles.delayed.is_empty()
+    }
+
+    /// When the lease runs out unless it is renewed, if the broker may act at all.
+    pub(crate) fn certain_until(&self) -> Option<Tick> {
+        self.machine.view.certain_until()
+    }
+
+    /// The bundles that this broker is opening or knows to have failed, the longest unserved first.
+    pub(crate) fn unserved(&self, now: Tick) -> Vec<UnservedBundle> {
+        unserved::all(&self.machine.view, &self.machine.bundles, now)
+    }
+
+    /// The same for one bundle.
+    pub(crate) fn unserved_bundle(&self, now: Tick, bundle: &BundleId) -> Option<UnservedBundle> {
+        unserved::one(&self.machine.view, &self.machine.bundles, now, bundle)
     }
 
     /// Why the log can be applied no further, if so.

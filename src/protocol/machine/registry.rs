@@ -98,7 +98,7 @@ impl Machine {
             // The list says how an earlier session of this broker ended.
             let is_earlier =
                 |holder: &Holder| holder.broker == self.view.me && holder.session < own;
-            let takes_over = news.changed && self.view.table.holders().any(is_earlier);
+            let takes_over = self.view.table.holders().any(is_earlier);
             if is_marked && self.view.leaving.on_mark(own) || is_certain || takes_over {
                 self.touch_own();
             }

@@ -74,22 +74,16 @@ impl Ownership<'_> {
             Want::Release(destination) => self.finish_release(bundle, row, destination),
             Want::Divide(_) if self.view.has_offers() => self.call_off(bundle, row),
             // Version 1 of the rules has no way out of a split but the end of the session.
-            Want::Divide(_) if !is_served && self.bundles.may_cost_session(bundle) => {
+            Want::Divide(_) if !is_served && self.bundles.runs.may_cost_session(bundle) => {
                 let session = self.view.session.token().unwrap_or_default();
                 self.output.set(self.view.now, Timer::GiveUp(session));
             }
             Want::Serve if self.view.leaving.hands_over() => self.hand_over(bundle, row),
-            Want::Serve | Want::Take if !is_served && self.may_try(bundle) => {
-                let is_live = self.view.is_live(bundle.namespace());
-                match self.try_elsewhere(bundle).filter(|_| is_live) {
-                    // No other broker may have it, so it waits for the hook.
-                    None if self.may_take(bundle) => self.reconcile_later(bundle),
-                    destination if matches!(want, Want::Take) => {
-                        self.promise(bundle, row, destination)
-                    }
-                    destination => self.append_step(bundle, row, releasing(row, destination)),
-                }
-            }
+            Want::Serve | Want::Take if !is_served => match self.next_to_try(bundle) {
+                // No other broker may have it, so it waits for the hook.
+                None if self.may_take(bundle) => self.reconcile_later(bundle),
+                next => self.pass_on(bundle, row, next),
+            },
             // The leader takes what an earlier session holds.
             Want::Nothing | Want::TakeOver(_) | Want::Serve | Want::Take | Want::Divide(_) => {}
         }
@@ -108,21 +102,17 @@ impl Ownership<'_> {
 
     /// A broker for the bundle, if possible another one than at the last try.
     fn try_elsewhere(&mut self, bundle: &BundleId) -> Option<BrokerId> {
-        // Keys that are served can wait longer after each refusal.
-        let most = if self.bundles.is_overdue(bundle) {
-            1
-        } else {
-            BACK_OFF_MAX
-        };
         let last = self.bundles.tried.entry(bundle.clone()).or_default();
         last.destination =
             self.destinations
                 .place_elsewhere(self.view, bundle, last.destination.as_ref());
         last.count = last.count.saturating_add(1);
-        last.next_at = self
-            .view
-            .now
-            .after(self.view.config.retry_interval * last.count.min(most));
+        last.next_at = self.view.now.after(
+            self.view
+                .config
+                .retry_interval
+                .saturating_mul(last.count.min(BACK_OFF_MAX)),
+        );
         last.destination.clone()
     }
 }

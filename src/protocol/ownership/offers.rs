@@ -2,9 +2,10 @@
 //! the bundle stays as it was.
 
 use super::{Ownership, releasing};
-use crate::ids::{BrokerId, BundleId, Cuts};
+use crate::ids::{BrokerId, BundleId};
 use crate::protocol::hook::Origin;
 use crate::protocol::preparations::Readiness;
+use crate::protocol::signals::probe;
 use crate::state::{Body, Offer, Record, Row, change_both};
 
 impl Ownership<'_> {
@@ -31,6 +32,11 @@ impl Ownership<'_> {
                 self.take_offer(bundle, row, &owner.broker);
             }
             _ if owner != session => {}
+            Offer::Transfer { destination } if destination == probe() => {
+                if self.bundles.serves(bundle, row.fence) {
+                    self.call_off(bundle, row);
+                }
+            }
             Offer::Transfer { destination } => self.watch_offer(bundle, row, destination),
             Offer::Merge { right } => self.merge(bundle, row, right),
         }
@@ -59,22 +65,6 @@ impl Ownership<'_> {
         let is_gone = view.members.is_newer_than(row.version) && !view.is_destination(destination);
         if is_gone || self.preparations.readiness(view, bundle) == Some(Readiness::Failed) {
             self.call_off(bundle, row);
-        }
-    }
-
-    /// The split hook is done: prepares the children, and then replaces the parent by them.
-    pub(super) fn finish_split(&mut self, bundle: &BundleId, row: &Row, cuts: &Cuts) {
-        if self.view.prepares() && self.view.leaving.is_leaving() {
-            return self.call_off(bundle, row);
-        }
-        let parent = bundle.clone();
-        if self.prepare(
-            bundle,
-            row,
-            bundle.children(cuts),
-            &Origin::Split { parent },
-        ) {
-            self.append_step(bundle, row, Record::Deleted);
         }
     }
 
@@ -111,7 +101,7 @@ impl Ownership<'_> {
 
     /// Prepares bundles for what the row of `cause` wants; says whether all are ready. Calls it off
     /// if one fails.
-    fn prepare(
+    pub(super) fn prepare(
         &mut self,
         cause: &BundleId,
         row: &Row,
@@ -123,8 +113,12 @@ impl Ownership<'_> {
         }
         match self.preparations.readiness(self.view, cause) {
             Some(Readiness::Ready) => return true,
-            Some(Readiness::Running) => {}
+            Some(Readiness::Running) => {
+                self.preparations
+                    .begin_queued(self.view, self.output, cause, origin)
+            }
             Some(Readiness::Failed) => self.call_off(cause, row),
+            None if !self.preparations.ask_slot(self.view, cause) => {}
             None => {
                 let bundles: Vec<_> = bundles.into_iter().collect();
                 // An earlier ownership of the same bundle may not be released yet.
@@ -136,10 +130,9 @@ impl Ownership<'_> {
                     return false;
                 }
                 self.preparations.watch(self.view, cause, row);
-                for bundle in bundles {
-                    self.preparations
-                        .begin(self.output, cause, bundle, origin.clone());
-                }
+                self.preparations.queue(cause, bundles);
+                self.preparations
+                    .begin_queued(self.view, self.output, cause, origin);
             }
         }
         false

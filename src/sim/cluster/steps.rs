@@ -233,7 +233,9 @@ impl SimulatedCluster {
                     self.node_mut(id).closed = Some(report);
                     self.end_node(id, "has closed");
                 }
-                protocol::Command::Applied(_) | protocol::Command::Jumped { .. } => {}
+                protocol::Command::StopServing(_)
+                | protocol::Command::Applied(_)
+                | protocol::Command::Jumped { .. } => {}
             }
         }
     }

@@ -4,7 +4,6 @@ use super::Table;
 use crate::ids::{BrokerId, BundleId, Holder, Namespace, Position};
 use crate::state::{Facts, Offer, Row};
 use crate::table::index::Indexes;
-use crate::table::rows::RowHint;
 use crate::table::slots::SlotId;
 use std::ops::Bound;
 
@@ -26,19 +25,6 @@ impl Table {
     pub fn get(&self, bundle: &BundleId) -> Option<&Row> {
         let (_, row) = self.rows.row(self.rows.slot(bundle)?)?;
         Some(row)
-    }
-
-    /// The same, without a search if the hint is right.
-    #[inline]
-    pub(crate) fn get_hinted(&self, bundle: &BundleId, hint: RowHint) -> Option<&Row> {
-        let (_, row) = self.rows.row(self.rows.slot_hinted(bundle, hint)?)?;
-        Some(row)
-    }
-
-    /// The hint for the change at an index of the last entry.
-    #[inline]
-    pub(crate) fn hint(&self, index: usize) -> RowHint {
-        self.hints.get(index).copied().unwrap_or_default()
     }
 
     /// The bundle that holds a key, and its row; none if the namespace does not exist.

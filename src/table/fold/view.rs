@@ -9,11 +9,6 @@ impl View for Table {
         self.get(bundle)
     }
 
-    #[inline]
-    fn row_of_change(&self, index: usize, bundle: &BundleId) -> Option<&Row> {
-        self.get_hinted(bundle, self.hint(index))
-    }
-
     fn namespace(&self, namespace: &Namespace) -> Option<Phase> {
         self.rows.phase(namespace)
     }

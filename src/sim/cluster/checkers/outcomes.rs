@@ -4,8 +4,8 @@
 
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, EntryId, Namespace};
-use crate::protocol::{self, Answer, Ask, Event, Request, Ticket};
-use crate::state::{Body, Entry};
+use crate::protocol::{self, Answer, Ask, Event, Merge, Request, Ticket};
+use crate::state::{Body, Entry, Rejection};
 use crate::table::Applied;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,8 +59,8 @@ impl Command {
         };
         let request = match request {
             Ask::Request(request) => request,
-            Ask::Merge(merge) => {
-                let (ticket, about) = (*ticket, About::Bundle(merge.bundle.clone()));
+            Ask::Merge(Merge { bundle, .. }) | Ask::MoveAway { bundle, .. } => {
+                let (ticket, about) = (*ticket, About::Bundle(bundle.clone()));
                 return Some(Self { ticket, about });
             }
         };
@@ -130,6 +130,8 @@ impl Outcomes {
             return Ok(());
         };
         written.counts |= applied.outcome.is_ok();
+        // A request to cancel a split, which only the holder can carry out.
+        written.is_shared |= matches!(applied.outcome, Err(Rejection::WrongAuthor { .. }));
         if !written.counts && self.entries.contains_key(&written.command.ticket) {
             self.rejected.insert(id);
         }

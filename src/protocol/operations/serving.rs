@@ -1,0 +1,143 @@
+//! The last part of a command: waiting until the bundles that it created or moved are served.
+//!
+//! Usually `Owned` in the log means served. But the children of a split and a merged bundle are
+//! owned from their creation, and a slow `acquire` is confirmed before it ends. If this broker is
+//! the owner, it knows more. Otherwise it sends a [probe].
+
+use super::Operations;
+use crate::ids::{BundleId, Fence};
+use crate::protocol::answer::Answer;
+use crate::protocol::appends::Appends;
+use crate::protocol::bundles::Bundles;
+use crate::protocol::goal::{Goal, OperationId, Subject};
+use crate::protocol::output::Output;
+use crate::protocol::signals::probe;
+use crate::protocol::view::BrokerView;
+use crate::state::{Offer, Record, Row};
+
+/// An operation that is complete in the log.
+#[derive(Debug)]
+pub(super) struct Finishing {
+    answer: Answer,
+    /// How many of its bundles are not known to be served.
+    missing: usize,
+}
+
+/// An operation's wait for one bundle.
+#[derive(Debug)]
+pub(super) struct Wait {
+    operation: OperationId,
+    /// The fence of the owner that has a probe to answer.
+    probed: Option<Fence>,
+}
+
+impl Operations {
+    /// Gives the answer once all these bundles are served.
+    pub(in crate::protocol) fn finish_when_served(
+        &mut self,
+        output: &mut Output,
+        id: OperationId,
+        answer: Answer,
+        bundles: Vec<BundleId>,
+    ) {
+        let waited_for = self
+            .all
+            .get_mut(&id)
+            .filter(|operation| !operation.tickets.is_empty());
+        let Some(operation) = waited_for.filter(|_| !bundles.is_empty()) else {
+            return self.finish(output, id, &answer);
+        };
+        let missing = bundles.len();
+        operation.finishing = Some(Finishing { answer, missing });
+        self.drains.remove(&id);
+        for bundle in bundles {
+            let wait = Wait {
+                operation: id,
+                probed: None,
+            };
+            self.waits.entry(bundle.clone()).or_default().push(wait);
+            self.touched.extend([bundle]);
+        }
+    }
+
+    /// Ends the operations that depend on this bundle's hooks, as far as possible.
+    pub(in crate::protocol) fn check_served(
+        &mut self,
+        view: &BrokerView,
+        bundles: &Bundles,
+        appends: &mut Appends,
+        output: &mut Output,
+        bundle: &BundleId,
+    ) {
+        let row = view.table.get(bundle);
+        // The retry may be on this broker again, so the row alone does not show the failure.
+        if row.is_some_and(|row| bundles.failures.backoff(bundle, row.fence).is_some())
+            && let Some(id) = self.find_of_bundle(bundle, &Goal::OwnedBy(view.me.clone()))
+        {
+            self.finish(output, id, &Answer::Superseded { row: row.cloned() });
+        }
+        let Some(mut waits) = self.waits.remove(bundle) else {
+            return;
+        };
+        waits.retain_mut(|wait| {
+            let id = wait.operation;
+            let Some(operation) = self.all.get_mut(&id) else {
+                return false;
+            };
+            let Some(Finishing { answer, missing }) = &mut operation.finishing else {
+                return false;
+            };
+            if let (Subject::Bundle(_, Goal::OwnedBy(_)), Answer::Done { fence, .. }) =
+                (&operation.subject, &*answer)
+                && *fence != row.map(|row| row.fence)
+            {
+                *answer = Answer::Superseded { row: row.cloned() };
+            } else if row.is_some_and(|row| wait.is_open(view, bundles, appends, (bundle, row))) {
+                return true;
+            }
+            *missing -= 1;
+            if *missing == 0 {
+                let answer = answer.clone();
+                self.finish(output, id, &answer);
+            }
+            false
+        });
+        if !waits.is_empty() {
+            self.waits.insert(bundle.clone(), waits);
+        }
+    }
+}
+
+impl Wait {
+    /// Whether the bundle may still be unserved. Sends a probe if only its owner knows.
+    fn is_open(
+        &mut self,
+        view: &BrokerView,
+        bundles: &Bundles,
+        appends: &mut Appends,
+        (bundle, row): (&BundleId, &Row),
+    ) -> bool {
+        let holder = row.record.holder();
+        match (
+            &row.record,
+            view.table.offer(bundle).map(Offer::destination),
+        ) {
+            (Record::Assigning { .. } | Record::Releasing { .. }, _) => true,
+            _ if holder.is_some() && holder == view.holder() => !bundles.serves(bundle, row.fence),
+            (Record::Owned { .. }, Some(destination)) if destination == Some(probe()) => {
+                self.probed = Some(row.fence);
+                true
+            }
+            (Record::Owned { .. }, None) if view.has_offers() && self.probed != Some(row.fence) => {
+                if view.is_live(bundle.namespace()) {
+                    let destination = probe().clone();
+                    appends.append_step(bundle, row, Record::Assigning { destination });
+                }
+                true
+            }
+            // The probe is answered, a later command has taken over, or the protocol version has
+            // no probes.
+            _ => false,
+        }
+    }
+}

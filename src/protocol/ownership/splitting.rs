@@ -1,0 +1,84 @@
+//! The owner's part of a split: the `split` hook, its retries, and the entry that ends it.
+
+use super::Ownership;
+use crate::ids::{BundleId, Cuts};
+use crate::protocol::bundles::Stage;
+use crate::protocol::hook::{Hook, Origin};
+use crate::protocol::timers::Timer;
+use crate::state::{Entry, Record, Row, State};
+
+/// How often the `split` hook may fail before the split is cancelled.
+const SPLIT_FAILURES_MAX: u32 = 5;
+
+impl Ownership<'_> {
+    /// The bundle is served here, and its row asks for a split.
+    pub(super) fn divide(&mut self, bundle: &BundleId, row: &Row, cuts: Cuts, stage: &Stage) {
+        let view = self.view;
+        let failures = match stage {
+            Stage::Split { cuts: ready, .. } if *ready == cuts => {
+                return self.finish_split(bundle, row, &cuts);
+            }
+            &Stage::SplitFailed { failures, at, .. } => {
+                // Protocol version 1 cannot cancel a split, so the hook is retried indefinitely.
+                if view.has_offers() && (failures >= SPLIT_FAILURES_MAX || !self.may_take(bundle)) {
+                    return self.call_off(bundle, row);
+                }
+                let factor = 1 << (failures.min(SPLIT_FAILURES_MAX) - 1);
+                let due = at.after(view.config.retry_interval.saturating_mul(factor));
+                if view.now < due {
+                    return self.output.set(due, Timer::Reconcile(bundle.clone()));
+                }
+                failures
+            }
+            _ => 0,
+        };
+        if self.bundles.runs.ask_slot(view, bundle) {
+            let fence = row.fence;
+            let hook = Hook::Split {
+                bundle: bundle.clone(),
+                fence,
+                children: bundle.children(&cuts).collect(),
+            };
+            self.run_hook(
+                hook,
+                Stage::Splitting {
+                    fence,
+                    cuts,
+                    failures,
+                },
+            );
+        }
+    }
+
+    /// The split hook is done: prepares the children, and then replaces the parent by them.
+    fn finish_split(&mut self, bundle: &BundleId, row: &Row, cuts: &Cuts) {
+        if self.view.prepares() && self.view.leaving.is_leaving() {
+            return self.call_off(bundle, row);
+        }
+        let parent = bundle.clone();
+        if self.prepare(
+            bundle,
+            row,
+            bundle.children(cuts),
+            &Origin::Split { parent },
+        ) {
+            self.append_step(bundle, row, Record::Deleted);
+        }
+    }
+
+    /// Cancels the splits of this broker that a rejected entry tried to cancel. Only the holder may
+    /// cancel a split, so other brokers ask for it by trying.
+    pub(in crate::protocol) fn cancel_requested_splits(&mut self, rejected: &Entry) {
+        let view = self.view;
+        for change in rejected.changes() {
+            if let Some(Record::Owned { owner }) = &change.next
+                && view.holder() == Some(owner)
+                && view.has_offers()
+                && let Some(row) = view.table.get(&change.bundle)
+                && (row.record.state(), row.version) == (State::Splitting, change.expected)
+            {
+                self.call_off(&change.bundle, row);
+            }
+        }
+    }
+}

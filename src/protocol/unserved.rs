@@ -1,0 +1,68 @@
+//! Bundles that have an owner or a destination, but whose keys nobody serves.
+
+use super::bundles::{Bundles, Stage};
+use super::view::BrokerView;
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A bundle that is assigned or owned, but not served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnservedBundle {
+    /// The bundle.
+    pub bundle: BundleId,
+    /// The broker that is to serve it now.
+    pub broker: BrokerId,
+    /// How long it has been unserved, over all attempts that the reporting broker has seen.
+    pub unserved_for: Duration,
+    /// How many attempts to open it have failed, on any broker.
+    pub failed_attempts: u32,
+    /// The error of the last failed attempt on the reporting broker.
+    pub error: Option<String>,
+}
+
+/// All that this broker knows of, the longest unserved first.
+pub(super) fn all(view: &BrokerView, bundles: &Bundles, now: Tick) -> Vec<UnservedBundle> {
+    let running = bundles.runs.all().map(|run| &run.bundle);
+    let failed = bundles.failures.all().map(|(bundle, _)| bundle);
+    let candidates: BTreeSet<_> = running
+        .chain(failed)
+        .chain(bundles.delayed.keys())
+        .collect();
+    let mut all: Vec<_> = candidates
+        .into_iter()
+        .filter_map(|bundle| one(view, bundles, now, bundle))
+        .collect();
+    all.sort_by_key(|unserved| Reverse(unserved.unserved_for));
+    all
+}
+
+pub(super) fn one(
+    view: &BrokerView,
+    bundles: &Bundles,
+    now: Tick,
+    bundle: &BundleId,
+) -> Option<UnservedBundle> {
+    let row = view.table.get(bundle)?;
+    let holder = row.record.holder().map(|holder| &holder.broker);
+    let broker = row.record.destination().or(holder)?;
+    let opening = match bundles.stage(bundle) {
+        Some(&Stage::Acquiring { fence, since }) => Some((fence, since)),
+        _ => bundles.delayed.get(bundle).copied(),
+    };
+    let opening = opening.filter(|(fence, _)| *fence == row.fence);
+    let failure = bundles.failures.get(bundle);
+    let since = failure
+        .map(|failure| failure.since)
+        .or(opening.map(|(_, since)| since))?;
+    Some(UnservedBundle {
+        bundle: bundle.clone(),
+        broker: broker.clone(),
+        unserved_for: now.since(since),
+        failed_attempts: failure.map_or(0, |failure| failure.attempts),
+        error: failure.and_then(|failure| failure.error.clone()),
+    })
+}

@@ -1,0 +1,133 @@
+//! Neither the embedder's callbacks nor its configuration can take a broker down.
+
+use crate::setup::*;
+use deedbook::channel::StartError;
+use deedbook::planner::Placement;
+use deedbook::protocol::{Config, Refused};
+use deedbook::{BrokerId, BundleId, Channel, Cluster, LookUpError, Route};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+#[test]
+fn read_may_call_the_channel_while_a_step_waits_for_the_table() {
+    let cluster = Cluster::memory();
+    let a = start(Channel::join(cluster.clone(), name("a")));
+    a.place(&whole()).wait_result().unwrap();
+    let _b = start(Channel::join(cluster, name("b")));
+    while a.members().sessions().len() < 2 {
+        catch_up(&a);
+    }
+    let moved = a.read(|_| {
+        let moved = a.move_away(&whole());
+        for _ in 0..1000 {
+            std::thread::yield_now();
+            assert!(matches!(
+                a.route_key(whole().namespace(), 7),
+                Route::Here(_)
+            ));
+            assert_eq!(a.status().held, 1);
+        }
+        moved
+    });
+    moved.wait_result().unwrap();
+}
+
+#[test]
+fn waiting_for_a_command_inside_read_panics_and_the_broker_goes_on() {
+    let a = start(Channel::join(Cluster::memory(), name("a")));
+    let waited = catch_unwind(AssertUnwindSafe(|| a.read(|_| a.place(&whole()).wait())));
+    assert!(waited.is_err());
+    here(&a, 7);
+}
+
+/// Calls its own channel once it has one, and panics before that.
+#[derive(Debug, Default)]
+struct Faulty(Arc<OnceLock<Channel>>);
+
+impl Placement for Faulty {
+    fn place(&mut self, _: &BundleId, _: &[BrokerId]) -> Option<BrokerId> {
+        self.0.get().unwrap().status().leader
+    }
+}
+
+#[test]
+fn the_default_placement_replaces_one_that_panics_or_calls_the_channel() {
+    let own = Arc::default();
+    let a = start(Channel::join(Cluster::memory(), name("a")).placement(Faulty(Arc::clone(&own))));
+    a.place(&whole()).wait_result().unwrap();
+    a.unload(&whole()).wait_result().unwrap();
+    own.set(a.clone()).unwrap();
+    a.place(&whole()).wait_result().unwrap();
+    a.close(LIMIT).wait().unwrap();
+}
+
+#[test]
+fn a_configuration_that_cannot_work_is_rejected_by_the_name_of_its_field() {
+    let check = |expected: &str, change: fn(&mut Config)| {
+        let mut config = Config::default();
+        change(&mut config);
+        let started = Channel::join(Cluster::memory(), name("a"))
+            .config(config)
+            .start();
+        assert!(
+            matches!(started, Err(StartError::Config { field, .. }) if field == expected),
+            "{expected}"
+        );
+    };
+    check("drift", |config| config.drift = f64::NAN);
+    check("drift", |config| config.drift = 1.0);
+    check("retry_interval", |config| {
+        config.retry_interval = Duration::ZERO
+    });
+    check("prepares_max", |config| config.prepares_max = 0);
+    check("bundles_on_demand", |config| {
+        config.bundles_on_demand = Some(u32::MAX)
+    });
+}
+
+#[test]
+fn endless_timeouts_are_honoured() {
+    let mut config = Config::default();
+    for timeout in [
+        &mut config.takeover_margin,
+        &mut config.expiry_margin,
+        &mut config.reclaim_grace,
+        &mut config.monitor_interval,
+        &mut config.in_flight_limit,
+        &mut config.tombstone_delay,
+        &mut config.hook_limit,
+        &mut config.prepare_limit,
+        &mut config.request_grace,
+        &mut config.command_limit,
+        &mut config.close_reserve,
+    ] {
+        *timeout = Duration::MAX;
+    }
+    let cluster = Cluster::memory();
+    let [a, b] = ["a", "b"]
+        .map(|broker| start(Channel::join(cluster.clone(), name(broker)).config(config.clone())));
+    b.on(&whole()).assign(name("b")).wait_result().unwrap();
+    cluster
+        .registry()
+        .leave(b.status().session.unwrap())
+        .unwrap();
+    catch_up(&a);
+    a.close(Duration::MAX).wait().unwrap();
+    assert!(!a.status().poisoned);
+}
+
+#[test]
+fn a_starting_broker_does_not_deny_a_namespace() {
+    let cluster = Cluster::memory();
+    let _a = start(Channel::join(cluster.clone(), name("a")));
+    let topic = "persistent://acme/orders/eu".parse().unwrap();
+    for _ in 0..20 {
+        let b = Channel::join(cluster.clone(), name("b")).start().unwrap();
+        let answer = b.owner_of(&topic).wait_result();
+        assert!(!matches!(
+            answer,
+            Err(LookUpError::Refused(Refused::UnknownNamespace { .. }))
+        ));
+    }
+}

@@ -1,0 +1,85 @@
+//! The timeout of a hook starts when it is called, and wake-ups extend it only for a limited time.
+
+use crate::setup::*;
+use deedbook::channel::HookTask;
+use deedbook::clock::ManualClock;
+use deedbook::protocol::Config;
+use deedbook::{
+    AsyncHandler, BrokerId, BundleId, Channel, Completion, Cuts, Fence, HookError, KeyRange,
+    OwnershipHandler,
+};
+use std::sync::mpsc;
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+/// Each `release` blocks the thread that calls hooks until the test lets it return.
+struct Blocking(mpsc::Sender<mpsc::Sender<()>>);
+
+impl OwnershipHandler for Blocking {
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        let (gate, opened) = mpsc::channel();
+        self.0.send(gate).unwrap();
+        let _ = opened.recv();
+        done.done();
+    }
+}
+
+fn advance<T>(clock: &ManualClock, broker: &Channel<T>, time: Duration) {
+    catch_up(broker);
+    clock.advance(time);
+    catch_up(broker);
+}
+
+#[test]
+fn time_in_the_queue_behind_healthy_hooks_does_not_count() {
+    let ((cluster, clock), (calls, gates)) = (manual_cluster(), mpsc::channel());
+    let a = start(Channel::join(cluster, name("a")).handler(Blocking(calls)));
+    let namespace = "acme/many".parse().unwrap();
+    a.create_namespace(&namespace, Cuts::even(KeyRange::FULL, 5))
+        .wait_result()
+        .unwrap();
+    a.place_namespace(&namespace).wait().unwrap();
+    let _unloading = a.on_all(a.owned()).unload();
+    for _ in 0..5 {
+        let gate = gates.recv_timeout(LIMIT).unwrap();
+        advance(&clock, &a, Config::default().hook_limit * 2 / 3);
+        assert_eq!(a.status().overdue_hooks, []);
+        drop(gate);
+    }
+}
+
+struct NeverOpens;
+
+impl AsyncHandler for NeverOpens {
+    type Value = ();
+
+    async fn acquire(&self, _: &BundleId, _: Fence) -> Result<(), HookError> {
+        std::future::pending().await
+    }
+}
+
+#[test]
+fn an_async_hook_that_keeps_waking_up_is_overdue_after_the_prepare_limit() {
+    let ((cluster, clock), (spawned, tasks)) = (manual_cluster(), mpsc::channel());
+    let spawn = move |task: HookTask| spawned.send(task).unwrap();
+    let a = start(Channel::join(cluster, name("a")).async_handler(NeverOpens, spawn));
+    let _placing = a.place(&whole());
+    let mut hook = tasks.recv_timeout(LIMIT).unwrap();
+    let mut retry_for = |minutes: u32| {
+        for _ in 0..2 * minutes {
+            assert!(
+                hook.as_mut()
+                    .poll(&mut Context::from_waker(Waker::noop()))
+                    .is_pending()
+            );
+            advance(&clock, &a, Duration::from_secs(30));
+        }
+        a.status().overdue_hooks.len()
+    };
+    assert_eq!(retry_for(59), 0);
+    assert_eq!(retry_for(2), 1);
+}

@@ -1,0 +1,65 @@
+//! Brokers with one bundle, for tests of what the application sees.
+
+use deedbook::channel::{Builder, HookTask};
+use deedbook::clock::ManualClock;
+use deedbook::ids::LogId;
+use deedbook::log::MemoryLog;
+use deedbook::registry::LogRegistry;
+use deedbook::{BrokerId, BundleId, Channel, Cluster, KeyRange, Route, Served};
+use std::sync::Arc;
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+/// Far more than any step takes; reaching it is a failure.
+pub(crate) const LIMIT: Duration = Duration::from_secs(30);
+
+pub(crate) fn name(name: &str) -> BrokerId {
+    name.parse().unwrap()
+}
+
+pub(crate) fn whole() -> BundleId {
+    BundleId::new("acme/orders".parse().unwrap(), KeyRange::FULL)
+}
+
+/// A cluster whose clock the test advances. Its leases last for a year.
+pub(crate) fn manual_cluster() -> (Cluster, Arc<ManualClock>) {
+    let clock = Arc::new(ManualClock::default());
+    let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
+    let year = Duration::from_secs(365 * 24 * 3600);
+    let registry = Arc::new(LogRegistry::new(log.clone(), clock.clone(), year));
+    (Cluster::on(log, registry, clock.clone()), clock)
+}
+
+/// Starts a broker, and creates the namespace of [`whole`].
+pub(crate) fn start<T>(builder: Builder<T>) -> Channel<T> {
+    let broker = builder.start().unwrap();
+    assert!(broker.wait_ready(LIMIT));
+    broker
+        .ensure_namespace(whole().namespace(), None)
+        .wait_result()
+        .unwrap();
+    broker
+}
+
+/// Runs a hook that never waits.
+pub(crate) fn run_now(mut hook: HookTask) {
+    let _ = hook.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+}
+
+pub(crate) fn here<T: Send + Sync + 'static>(broker: &Channel<T>, key: u32) -> Served<T> {
+    match broker
+        .route_key_within(whole().namespace(), key, LIMIT)
+        .wait()
+    {
+        Route::Here(served) => served,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Returns when the broker has handled all that was sent to it before, and its due timers.
+pub(crate) fn catch_up<T>(broker: &Channel<T>) {
+    let absent = BundleId::new("acme/absent".parse().unwrap(), KeyRange::FULL);
+    for _ in 0..2 {
+        assert!(broker.owner(&absent).wait_result().is_err());
+    }
+}

@@ -1,0 +1,150 @@
+//! Hooks that fail: the bundle goes to the next broker until it is served, at a bounded cost.
+
+use crate::held_hooks::Hooks;
+use crate::scene::*;
+use deedbook::protocol::{Action, Request};
+use deedbook::sim::{Cluster, HookPlan, Span};
+use deedbook::state::State;
+use std::time::Duration;
+
+fn set_failing(cluster: &mut Cluster, name: &str, failing_per_mille: u64) {
+    let takes = Span::millis(1, 1);
+    cluster.set_hooks(
+        &broker(name),
+        HookPlan {
+            takes,
+            failing_per_mille,
+        },
+    );
+}
+
+fn with_broken(brokers: &[&str], broken: &[&str], parts: u32) -> Cluster {
+    let mut cluster = cluster_with(Cluster::builder(1).rules(2), brokers);
+    create(&mut cluster, parts);
+    for name in broken {
+        set_failing(&mut cluster, name, 1_000);
+    }
+    cluster
+}
+
+#[test]
+fn the_only_healthy_broker_gets_every_bundle_without_being_asked() {
+    let mut cluster = with_broken(&["a", "b", "c", "d"], &["a", "b", "c"], 8);
+    for index in 0..8 {
+        let bundle = bundle(index, 8);
+        let ticket = ask(&mut cluster, "d", &bundle, assign("a"));
+        assert_eq!(outcome(&mut cluster, ticket), "superseded");
+        until_owned(&mut cluster, seconds(2), &bundle, "d");
+        // No broker is tried twice, and what was not acquired is not released.
+        assert!(hooks(&cluster, &bundle).len() <= 4);
+    }
+}
+
+fn hook_count(cluster: &Cluster) -> u64 {
+    let protocols = cluster
+        .running_brokers()
+        .filter_map(|name| cluster.protocol(name));
+    let kinds = protocols.flat_map(|protocol| protocol.counters().hooks.values());
+    kinds.map(|times| times.count).sum()
+}
+
+#[test]
+fn a_bundle_that_nobody_can_open_is_tried_a_few_times_a_minute_until_it_works() {
+    for brokers in [&["a"][..], &["a", "b", "c"]] {
+        let (mut cluster, bundle) = (with_broken(brokers, brokers, 1), bundle(0, 1));
+        locate(&mut cluster, "a", &bundle);
+        cluster.advance(seconds(60)).unwrap();
+        let (attempts, end) = (hook_count(&cluster), cluster.end().get());
+        assert!(attempts <= 12, "{attempts}");
+        for _ in 0..120 {
+            locate(&mut cluster, "a", &bundle);
+            cluster.advance(seconds(1)).unwrap();
+        }
+        assert!(hook_count(&cluster) - attempts <= 10);
+        assert!(cluster.end().get() - end <= 10);
+
+        set_failing(&mut cluster, "a", 0);
+        until_owned(&mut cluster, seconds(60), &bundle, "a");
+    }
+}
+
+#[test]
+fn retries_survive_a_crash_during_the_backoff() {
+    let (mut cluster, bundle) = (with_broken(&["a"], &["a"], 1), bundle(0, 1));
+    ask(&mut cluster, "a", &bundle, assign("a"));
+    cluster.advance(seconds(30)).unwrap();
+    cluster.crash(&broker("a"));
+    cluster.add_broker(&broker("b"));
+    until_owned(&mut cluster, seconds(30), &bundle, "b");
+}
+
+#[test]
+fn a_drain_ends_only_when_its_bundles_are_served() {
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    set_failing(&mut cluster, "b", 1_000);
+    let drain = Request::Drain {
+        broker: broker("a"),
+        expected: None,
+    };
+    let ticket = cluster.ask(&broker("a"), drain);
+    cluster.advance(seconds(5)).unwrap();
+    assert!(cluster.outcome(ticket).is_none());
+    set_failing(&mut cluster, "b", 0);
+    assert_eq!(outcome(&mut cluster, ticket), "done");
+    assert!(cluster.is_mine(&broker("b"), &bundle(0, 1)).is_some());
+}
+
+fn split(cluster: &mut Cluster) -> deedbook::protocol::Ticket {
+    let cuts = halves(&bundle(0, 1));
+    ask(cluster, "c", &bundle(0, 1), Action::Split { cuts })
+}
+
+#[test]
+fn a_split_whose_hook_keeps_failing_is_cancelled_while_the_bundle_is_served() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"]);
+    hooks.hold("split");
+    let ticket = split(&mut cluster);
+    for _ in 0..20 {
+        assert_eq!(unserved_during(&mut cluster, seconds(1)), Duration::ZERO);
+        drop(hooks.held());
+    }
+    cluster.advance(seconds(5)).unwrap();
+    drop(hooks.held());
+    assert_eq!(outcome(&mut cluster, ticket), "superseded");
+    assert_eq!(hooks.calls(), ["a split"; 5]);
+    assert_eq!(state(&cluster, &bundle(0, 1)), State::Owned);
+}
+
+#[test]
+fn a_transfer_to_the_owner_cancels_a_split_from_any_broker() {
+    for asked in ["a", "b"] {
+        let (mut cluster, hooks) = Hooks::cluster(&["a"]);
+        hooks.hold("prepare");
+        let splitting = split(&mut cluster);
+        cluster.advance(seconds(1)).unwrap();
+        let cancelling = ask(&mut cluster, asked, &bundle(0, 1), transfer("a"));
+        assert_eq!(unserved_during(&mut cluster, seconds(1)), Duration::ZERO);
+        assert_eq!(outcome(&mut cluster, cancelling), "done");
+        assert_eq!(outcome(&mut cluster, splitting), "superseded");
+        assert!(
+            hooks
+                .calls()
+                .ends_with(&["a cancel".to_owned(), "a cancel".to_owned()])
+        );
+    }
+}
+
+#[test]
+fn a_broker_that_cannot_open_an_orphaned_split_passes_it_on() {
+    let builder = Cluster::builder(1).rules(2);
+    let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a"]);
+    slow_hooks(&mut cluster, "a", 50_000);
+    set_failing(&mut cluster, "b", 1_000);
+    let cuts = halves(&bundle(0, 1));
+    ask(&mut cluster, "a", &bundle(0, 1), Action::Split { cuts });
+    cluster.advance(seconds(1)).unwrap();
+    cluster.crash(&broker("a"));
+    cluster.advance(seconds(30)).unwrap();
+    cluster.add_broker(&broker("c"));
+    until_owned(&mut cluster, seconds(30), &bundle(0, 1), "c");
+}
