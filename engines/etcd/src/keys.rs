@@ -8,6 +8,8 @@
 //! | `alive/<broker>` | | the same, on the session's lease |
 //! | `draining/<broker>` | | there while the session drains |
 //! | `ended/<broker>` | a session, and `expired` or `closed` | on a lease; without it the end is unknown |
+//! | `ended/<session>/replaced` | a session, and `replaced` | on a lease; written before it is replaced |
+//! | `ended/<session>/lease` | a session, and `leased` | on its lease; once this is gone, it has expired |
 //! | `leader` | session and broker | its mod revision is the epoch |
 //! | `changed` | | its mod revision is the newest record about members |
 //! | `snapshot` | horizon, attempt, blocks | which snapshot counts |

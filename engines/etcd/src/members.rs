@@ -7,12 +7,20 @@ use deedbook::ids::{BrokerId, Position, SessionToken};
 use deedbook::log::{Leader, MemberInfo, Members, SessionEnd};
 use etcd_client::{GetOptions, KeyValue, TxnOp, TxnOpResponse};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// The ends of sessions that are written down. Stored; keep stable.
 const ENDS: [(SessionEnd, &str); 2] = [
     (SessionEnd::Expired, "expired"),
     (SessionEnd::Closed, "closed"),
 ];
+
+/// The words of the two keys about a replaced session. Stored; keep stable.
+pub(crate) const REPLACED: &str = "replaced";
+pub(crate) const LEASED: &str = "leased";
+
+/// How often brokers list the members while the lease of a replaced session runs out.
+const LEASE_POLL: Duration = Duration::from_millis(200);
 
 /// The keys about members, at one revision.
 #[derive(Debug, Default)]
@@ -26,6 +34,8 @@ pub(crate) struct MemberKeys {
     newest: Position,
     rules: Vec<(SessionToken, u32)>,
     ended: Vec<(SessionToken, SessionEnd)>,
+    /// The replaced sessions whose lease has not run out.
+    leased: BTreeSet<SessionToken>,
 }
 
 impl MemberKeys {
@@ -66,7 +76,18 @@ impl MemberKeys {
         for kv in next() {
             found.draining.insert(broker("draining", &kv)?);
         }
-        found.ended = next().iter().filter_map(read_end).collect();
+        let ended = next();
+        let sessions = |word| ended.iter().filter_map(move |kv| session_with(kv, word));
+        found.leased = sessions(LEASED).collect();
+        let expired = sessions(REPLACED).filter(|session| !found.leased.contains(session));
+        found.ended = expired
+            .map(|session| (session, SessionEnd::Expired))
+            .collect();
+        for (how, word) in ENDS {
+            found
+                .ended
+                .extend(sessions(word).map(|session| (session, how)));
+        }
         if let Some(kv) = next().first() {
             found.leader = Some(Leader {
                 epoch: keys.epoch(kv),
@@ -95,9 +116,11 @@ impl MemberKeys {
         let is_alive = |(session, _): &(SessionToken, BrokerId)| self.alive.contains(session);
         let listed = self.listed.into_iter().filter(is_alive);
         let sessions: BTreeMap<_, _> = listed.map(info).collect();
+        let is_running_out = !self.leased.is_subset(&self.alive);
         Members::new(sessions, self.leader, self.newest)
             .with_rules(self.rules)
             .with_ends(self.ended)
+            .with_next_expiry(is_running_out.then_some(LEASE_POLL))
     }
 }
 
@@ -114,8 +137,7 @@ pub(crate) fn write_end(session: SessionToken, how: SessionEnd) -> Option<String
     Some(format!("{session} {word}"))
 }
 
-fn read_end(kv: &KeyValue) -> Option<(SessionToken, SessionEnd)> {
-    let words = words(kv)?;
-    let (how, _) = ENDS.iter().find(|(_, word)| words.get(1) == Some(word))?;
-    Some((named_session(kv).ok()?, *how))
+/// The session in a value that has this word after it.
+fn session_with(kv: &KeyValue, word: &str) -> Option<SessionToken> {
+    (words(kv)?.get(1) == Some(&word)).then(|| named_session(kv).ok())?
 }

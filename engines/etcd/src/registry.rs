@@ -8,14 +8,14 @@
 use crate::fault::Fault;
 use crate::keys::{Keys, whole};
 use crate::link::Link;
-use crate::members::{MemberKeys, named_session, write_end};
+use crate::members::{LEASED, MemberKeys, REPLACED, named_session, write_end};
 use crate::options::seconds;
 use crate::record::{Terms, write_member};
 use deedbook::ids::{BrokerId, Epoch, Position, SessionToken};
 use deedbook::log::{AppendError, AppendRefused, Member, Members, SessionEnd};
 use deedbook::registry::{Error, Registration, Registry};
 use etcd_client::{
-    Client, Compare, CompareOp, GetOptions, KeyValue, PutOptions, TxnOp, WatchFilterType,
+    Client, Compare, CompareOp, GetOptions, KeyValue, PutOptions, Txn, TxnOp, WatchFilterType,
     WatchOptions,
 };
 use std::future::Future;
@@ -151,11 +151,47 @@ impl EtcdRegistry {
         None
     }
 
+    /// Leaves a key on the lease of the session that is about to be replaced. When it disappears,
+    /// all brokers know that the old process has stopped serving, as if it had not been replaced.
+    async fn watch_replaced_lease(&self, broker: &BrokerId) -> Result<(), Fault> {
+        let found = self
+            .link
+            .get(&self.keys.of("alive", broker), &GetOptions::new())
+            .await?;
+        let Some(alive) = found.kvs().first() else {
+            return Ok(());
+        };
+        let session = self.keys.session(alive);
+        let put = |name: &str, word: &str, lease| {
+            let key = self.keys.at(&format!("ended/{session}/{name}"));
+            TxnOp::put(
+                key,
+                format!("{session} {word}"),
+                Some(PutOptions::new().with_lease(lease)),
+            )
+        };
+        let kept = self.lease(ENDS_KEPT_TTLS).await?;
+        let both = Txn::new().and_then([
+            put("replaced", REPLACED, kept),
+            put("lease", LEASED, alive.lease()),
+        ]);
+        let write = |client: Client| {
+            let both = both.clone();
+            async move { client.kv_client().txn(both).await }
+        };
+        match self.link.ask(write).await {
+            // It has expired meanwhile, which the next list records.
+            Ok(_) | Err(Fault::NoLease) => Ok(()),
+            Err(fault) => Err(fault),
+        }
+    }
+
     async fn begin(
         self,
         broker: BrokerId,
         registration: Registration,
     ) -> Result<SessionToken, Problem> {
+        self.watch_replaced_lease(&broker).await?;
         // If the broker's last session has expired, that is written before its keys are replaced.
         self.clone().list().await?;
         let lease = self.lease(1).await?;

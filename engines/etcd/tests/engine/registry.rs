@@ -89,3 +89,17 @@ fn an_expiry_that_no_process_saw_is_noted_when_the_broker_returns() {
         SessionEnd::Expired
     );
 }
+
+#[test]
+fn a_replaced_session_counts_as_expired_once_its_lease_has_run_out() {
+    let etcd = Etcd::one();
+    let replaced = register(&*etcd.connect(sessions_of(2)).registry(), "a:1", 2);
+    let registry = etcd.connect(sessions_of(3600)).registry();
+    register(&*registry, "a:1", 2);
+    until("the old lease runs out", PATIENCE, || {
+        let members = registry.members().unwrap();
+        let has_expired = members.end_of(&replaced) == SessionEnd::Expired;
+        assert_eq!(members.next_expiry().is_none(), has_expired);
+        has_expired
+    });
+}
