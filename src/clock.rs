@@ -1,7 +1,7 @@
-//! The only source of time: monotonic [`Tick`]s, from a real clock or from one that a test sets.
+//! The only source of time: monotonic [`Tick`]s, from a real clock or one controlled by a test.
 //!
-//! Higher layers never read the time themselves: they are told. No decision uses wall-clock time:
-//! [`UnixTime`] is for people.
+//! Higher layers never read the time themselves; it is passed to them. No decision uses wall-clock
+//! time: [`UnixTime`] is only for display.
 
 mod unix_time;
 
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A moment of a monotonic clock, in nanoseconds since the start of that clock.
+/// An instant of a monotonic clock, in nanoseconds since the start of that clock.
 ///
 /// Ticks of different clocks cannot be compared, for example those of two machines.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -22,7 +22,7 @@ impl Tick {
     /// The start of the clock.
     pub const ZERO: Self = Self(0);
 
-    /// The moment `nanos` nanoseconds after the start of the clock.
+    /// The instant `nanos` nanoseconds after the start of the clock.
     #[must_use]
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
@@ -34,7 +34,7 @@ impl Tick {
         self.0
     }
 
-    /// The moment `wait` later. It stays at the maximum instead of overflowing (after 584 years).
+    /// The instant `wait` later. It saturates instead of overflowing (after 584 years).
     #[must_use]
     pub fn after(self, wait: Duration) -> Self {
         Self(
@@ -43,7 +43,7 @@ impl Tick {
         )
     }
 
-    /// The time from `earlier` to this moment; zero if this one is not later.
+    /// The duration since `earlier`, saturating at zero.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -58,14 +58,14 @@ impl fmt::Debug for Tick {
 
 /// A source of time.
 ///
-/// An implementation must never go backwards. It should continue while the machine is suspended: a
-/// lease that ran out meanwhile is over.
+/// An implementation must never go backwards. It should keep running while the machine is
+/// suspended, because leases expire during that time too.
 pub trait Clock: Send + Sync + fmt::Debug {
     /// The current moment.
     fn now(&self) -> Tick;
 }
 
-/// The time since the machine was booted. On Linux this includes the time in suspension.
+/// The time since the machine booted. On Linux this includes time spent suspended.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BootClock;
 
@@ -90,7 +90,7 @@ impl Clock for BootClock {
     }
 }
 
-/// A clock that only moves when it is told to. Clones show the same time.
+/// A clock that is advanced manually. Clones share the same time.
 ///
 /// # Examples
 ///

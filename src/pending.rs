@@ -20,7 +20,7 @@ use std::time::Duration;
 /// The completing side went away without a result. The requested operation may or may not have
 /// happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no result came, and none will come; the outcome is unknown")]
+#[error("the operation was abandoned without a result; the outcome is unknown")]
 pub struct Abandoned;
 
 /// A result that arrives later. Cheap to clone; every clone gets the result.

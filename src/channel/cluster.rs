@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Who writes a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LogUse {
-    /// This process alone. The log may be opened again once the last handle is dropped.
+    /// Only this process. The log can be reopened once the last handle is dropped.
     Exclusive,
     /// Several processes.
     Shared,
@@ -31,7 +31,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster within this process, whose log is in memory and ends with the process.
+    /// Creates an in-process cluster with an in-memory log, which is lost when the process exits.
     ///
     /// # Examples
     ///
@@ -47,9 +47,8 @@ impl Cluster {
         Self::embedded(log, clock, Config::default().session_ttl)
     }
 
-    /// A cluster within this process, whose log is in the files of a directory. Creates the
-    /// directory if it does not exist. No other process can open the log for writing meanwhile;
-    /// followers can read it.
+    /// Opens an in-process cluster with a file log, creating the directory if it does not exist.
+    /// While it is open, other processes can follow the log but cannot write to it.
     ///
     /// # Errors
     ///
@@ -77,8 +76,8 @@ impl Cluster {
         ))
     }
 
-    /// A cluster within this process over a log that was just opened for writing. A session ends if
-    /// it is not renewed for `ttl`.
+    /// Creates an in-process cluster on a log that was just opened for writing. A session expires
+    /// if it is not renewed within `ttl`.
     #[must_use]
     pub fn embedded<L: MemberLog + 'static>(
         log: Arc<L>,
@@ -96,8 +95,8 @@ impl Cluster {
         }
     }
 
-    /// A cluster on any engine. Load reports stay within this process, unless
-    /// [`loads_in`](Self::loads_in) names a store that all its processes share.
+    /// Creates a cluster on any engine. Load reports stay within this process unless
+    /// [`loads_in`](Self::loads_in) sets a store that all processes share.
     #[must_use]
     pub fn on(log: Arc<dyn EventLog>, registry: Arc<dyn Registry>, clock: Arc<dyn Clock>) -> Self {
         Self {
@@ -109,7 +108,7 @@ impl Cluster {
         }
     }
 
-    /// The same cluster with another store for load reports.
+    /// Sets the store for load reports.
     #[must_use]
     pub fn loads_in(mut self, store: Arc<dyn LoadStore>) -> Self {
         self.loads = store;

@@ -18,7 +18,8 @@ use crate::table::{Error, Feed, FeedItem, ReaderEvent, Table};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Follows a log without being a member of the cluster: for proxies, tools and tests.
+/// A read-only view of a cluster's log that does not join the cluster, for proxies, tools and
+/// tests.
 ///
 /// Its table may lag behind the log, but never contradicts it.
 ///
@@ -54,11 +55,11 @@ struct Shared {
 }
 
 impl Follower {
-    /// Begins to follow the cluster's log.
+    /// Starts following the cluster's log.
     ///
     /// # Errors
     ///
-    /// The operating system's, if it gives no thread. [`error`](Follower::error) has later ones.
+    /// Fails if a thread cannot be spawned. [`error`](Follower::error) returns later errors.
     pub fn open(cluster: &Cluster) -> std::io::Result<Self> {
         let mut follower = Self::follow(Arc::clone(cluster.log()))?;
         if cluster.log_use == LogUse::Shared {
@@ -67,7 +68,7 @@ impl Follower {
         Ok(follower)
     }
 
-    /// Begins to follow a log.
+    /// Starts following a log.
     ///
     /// # Errors
     ///
@@ -90,19 +91,19 @@ impl Follower {
         })
     }
 
-    /// Gives `read` the table. No entry is applied meanwhile, so all that it reads belongs
-    /// together: be brief.
+    /// Calls `read` with a consistent view of the table. No entry is applied during the call, so
+    /// keep it short.
     pub fn read<T>(&self, read: impl FnOnce(&Table) -> T) -> T {
         read(&self.shared.table.read())
     }
 
-    /// The row of a bundle, as far as the log has been read; none if there is no such bundle.
+    /// Returns the latest known row of a bundle, or `None` if there is no such bundle.
     #[must_use]
     pub fn row(&self, bundle: &BundleId) -> Option<Row> {
         self.read(|table| table.get(bundle).cloned())
     }
 
-    /// The bundle that holds a topic, and its row, as far as the log has been read.
+    /// Returns the bundle that contains a topic, and its latest known row.
     #[must_use]
     pub fn row_of(&self, topic: &Topic) -> Option<(BundleId, Row)> {
         self.read(|table| {
@@ -111,8 +112,8 @@ impl Follower {
         })
     }
 
-    /// The changes of the table from now on, to be read at any pace: a slow reader does not hold up
-    /// the follower. Ends with the follower.
+    /// Subscribes to future changes of the table. A slow subscriber does not block the follower.
+    /// The subscription ends when the follower stops.
     #[must_use = "dropped, it ends"]
     pub fn subscribe(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);
@@ -121,8 +122,8 @@ impl Follower {
         subscription
     }
 
-    /// Completes once the table has everything up to `position`.
-    /// [Abandoned](crate::pending::Abandoned) if the follower stops before.
+    /// Completes once the table has applied everything up to `position`, or with
+    /// [Abandoned](crate::pending::Abandoned) if the follower stops first.
     #[must_use = "it completes later"]
     pub fn refresh(&self, position: Position) -> Pending<()> {
         let (completer, pending) = pending::channel();
@@ -139,15 +140,14 @@ impl Follower {
         pending
     }
 
-    /// Blocks the thread until the table has everything up to `position`, as
-    /// [`refresh`](Self::refresh) says. False if that takes longer than `limit`, or if the follower
-    /// has stopped before.
+    /// The blocking form of [`refresh`](Self::refresh). Returns `false` if the timeout `limit`
+    /// elapses or the follower stops first.
     #[must_use]
     pub fn wait_for(&self, position: Position, limit: Duration) -> bool {
         self.refresh(position).wait_for(limit) == Some(Ok(()))
     }
 
-    /// Why it reads no further, if so.
+    /// Returns the error that stopped the follower, if any.
     #[must_use]
     pub fn error(&self) -> Option<Error> {
         self.shared.error.lock().clone()

@@ -67,50 +67,46 @@ macro_rules! define {
 }
 
 define! {
-    READY = Gauge "deedbook_ready": "1 while commands are taken";
+    READY = Gauge "deedbook_ready": "1 while the broker accepts commands";
     OWNED = Gauge "deedbook_owned_bundles": "bundles that this broker holds";
     UNSERVED = Gauge "deedbook_unserved_bundles":
         "bundles that this broker is opening, or that brokers have failed to open";
     UNSERVED_LONGEST = Gauge "deedbook_unserved_longest_seconds":
-        "the longest time that one of them has been unserved, over all attempts";
-    IN_FLIGHT = Gauge "deedbook_in_flight_bundles" by "state":
-        "bundles of the whole cluster that are in flight";
-    LOOK_UPS = Counter "deedbook_look_ups_total" by "outcome": "look-ups that have ended";
+        "the longest time that a bundle has been unserved, over all attempts";
+    IN_FLIGHT = Gauge "deedbook_in_flight_bundles" by "state": "bundles in flight in the cluster";
+    LOOK_UPS = Counter "deedbook_look_ups_total" by "outcome": "completed lookups";
     DEFERRED = Counter "deedbook_look_ups_deferred_total":
-        "look-ups that could not be answered at once";
+        "lookups that could not be answered immediately";
     COMMANDS = Counter "deedbook_commands_total" by "outcome":
-        "commands that have ended, the balancer's among them";
-    CONFLICTS = Counter "deedbook_conflicts_total" by "reason":
-        "entries of all brokers that were read and rejected";
+        "completed commands, including the balancer's moves";
+    CONFLICTS = Counter "deedbook_conflicts_total" by "reason": "rejected entries, from any broker";
     OVERRIDES = Counter "deedbook_overrides_total":
-        "forced changes of this broker, as leader, that count";
-    CLEAN_UPS = Counter "deedbook_clean_ups_total":
-        "rows that this broker, as leader, took out of the table";
-    HOOKS = Counter "deedbook_hooks_total" by "kind": "hooks that have ended";
-    HOOKS_FAILED = Counter "deedbook_hooks_failed_total" by "kind": "those of them that failed";
+        "accepted forced changes that this broker wrote as leader";
+    CLEAN_UPS = Counter "deedbook_clean_ups_total": "rows that this broker removed as leader";
+    HOOKS = Counter "deedbook_hooks_total" by "kind": "completed hooks";
+    HOOKS_FAILED = Counter "deedbook_hooks_failed_total" by "kind": "failed hooks";
     HOOK_MILLIS = Counter "deedbook_hook_milliseconds_total" by "kind":
-        "the time that hooks took, all together";
+        "total duration of completed hooks";
     HOOK_LONGEST = Gauge "deedbook_hook_longest_seconds" by "kind":
-        "the time that the longest one took";
+        "maximum duration of a completed hook";
     HOOKS_OVERDUE = Gauge "deedbook_hooks_overdue":
-        "hooks that still run and have shown no sign of life within their limit";
-    PREPARING = Gauge "deedbook_preparing_bundles": "bundles for which the hook `prepare` runs";
-    RULES = Gauge "deedbook_rules_version": "the version of the rules that the log follows";
-    POSITION = Gauge "deedbook_log_position": "the next position that the table waits for";
-    UNAPPLIED = Gauge "deedbook_log_unapplied_positions":
-        "positions that were read and are not in the table yet";
+        "running hooks that have reported no progress within their timeout";
+    PREPARING = Gauge "deedbook_preparing_bundles": "bundles with a running `prepare` hook";
+    RULES = Gauge "deedbook_rules_version": "the log's protocol version";
+    POSITION = Gauge "deedbook_log_position": "the next log position that the table expects";
+    UNAPPLIED = Gauge "deedbook_log_unapplied_positions": "positions read but not yet applied";
     LAG = Gauge "deedbook_log_lag_seconds":
-        "how long ago the log had last been read to its end; absent before that";
-    LEADS = Gauge "deedbook_leads": "1 while this broker leads";
+        "time since the broker was last caught up with the log; absent until the first time";
+    LEADS = Gauge "deedbook_leads": "1 while this broker is the leader";
     WAITS = Gauge "deedbook_leader_waits":
-        "as leader: dead sessions whose bundles it does not take yet";
+        "on the leader: dead sessions whose bundles are awaiting takeover";
     SESSION_AGE = Gauge "deedbook_session_age_seconds":
-        "how long the session has lived; absent without one";
-    PLANNED = Gauge "deedbook_balance_planned_moves": "moves that are planned and not begun";
-    UNDER_WAY = Gauge "deedbook_balance_moves_under_way": "moves that have begun and not ended";
-    MOVES = Counter "deedbook_balance_moves_total" by "outcome": "moves that have ended";
+        "age of the session; absent without a session";
+    PLANNED = Gauge "deedbook_balance_planned_moves": "planned moves that have not started";
+    UNDER_WAY = Gauge "deedbook_balance_moves_under_way": "moves in flight";
+    MOVES = Counter "deedbook_balance_moves_total" by "outcome": "completed moves";
     SPLITS = Counter "deedbook_own_splits_total" by "outcome":
-        "splits of its own bundles that this broker began by itself, and that have ended";
+        "completed automatic splits of this broker's bundles";
 }
 
 impl Status {

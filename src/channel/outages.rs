@@ -9,39 +9,38 @@ use crate::sync::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Why no broker serves a topic, as far as the asked one knows.
+/// Why no broker serves a topic, as far as the queried broker knows.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotServed {
     /// There is no such namespace.
-    #[error("there is no such namespace")]
+    #[error("no such namespace")]
     NoNamespace,
     /// Its bundle has no owner. [`route_within`](super::Channel::route_within) and
-    /// [`locate`](super::Channel::locate) have it assigned.
+    /// [`locate`](super::Channel::locate) assign it.
     #[error("its bundle has no owner yet")]
     Free,
-    /// Its bundle is on its way to a broker, or that broker opens it.
-    #[error("its bundle is on its way, or is being opened")]
+    /// Its bundle is being moved to a broker, or that broker is opening it.
+    #[error("its bundle is being moved or opened")]
     OnItsWay,
     /// Brokers have failed to open its bundle, and keep trying with a backoff.
     #[error("its bundle cannot be opened ({attempts} failed attempts): {error}")]
     Failing {
         /// How many attempts have failed, on any broker.
         attempts: u32,
-        /// The error of the last attempt on the asked broker, if it has made one.
+        /// The error of the last attempt on the queried broker, if it has made one.
         error: String,
     },
-    /// The owner is dead. Another broker takes over as soon as the dead one certainly serves
-    /// nothing any more.
-    #[error("{broker} is dead, and another broker takes over as soon as that is safe")]
+    /// The owner is dead. Another broker takes over once the owner's lease must have expired.
+    #[error("{broker} is dead; another broker will take over as soon as that is safe")]
     OwnerDead {
         /// The dead broker.
         broker: BrokerId,
     },
-    /// The asked broker is not certain of its own session: it starts, or is cut off.
-    #[error("this broker is not certain of its session")]
+    /// The queried broker's session is not confirmed: it is starting or disconnected.
+    #[error("this broker's session is not confirmed")]
     InDoubt,
-    /// The asked broker has closed, and did not know of another one that serves the topic.
+    /// The queried broker has closed, and knew of no other broker that serves the topic.
     #[error("this broker has closed")]
     Closed,
 }

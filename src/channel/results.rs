@@ -5,7 +5,7 @@ use crate::pending::Abandoned;
 use crate::protocol::{Answer, Refused};
 use crate::state::{Rejection, Row};
 
-/// How a command ended: its result, or why it did not complete.
+/// The result of a command, or the reason why it did not complete.
 pub type CommandResult = Result<Completed, CommandError>;
 
 /// The result of a command.
@@ -25,15 +25,16 @@ pub type LookUpResult = Result<Owner, LookUpError>;
 #[non_exhaustive]
 pub enum CommandError {
     /// Another change came first.
-    #[error("another change came first: {rejection}")]
+    #[error("conflict with another change: {rejection}")]
     Conflict {
-        /// Why this one was rejected.
+        /// Why this change was rejected.
         rejection: Rejection,
-        /// The row that won; none if the bundle is gone or the conflict is not about one.
+        /// The winning row; `None` if the bundle no longer exists or the conflict is not about a
+        /// bundle.
         row: Option<Row>,
     },
-    /// It was accepted, but another change took over before it was complete.
-    #[error("something else took over before it was complete")]
+    /// The command was accepted, but a later change superseded it before it completed.
+    #[error("superseded by a later change of the bundle")]
     Superseded {
         /// The present row.
         row: Option<Row>,
@@ -41,59 +42,59 @@ pub enum CommandError {
     /// Nothing was written.
     #[error("nothing was written: {0}")]
     Refused(#[from] Refused),
-    /// It did not complete in time. It may still happen.
-    #[error("it did not complete in time; it may still happen")]
+    /// The command timed out. It may still take effect.
+    #[error("timed out; the command may still take effect")]
     TimedOut {
         /// The row at that time.
         last_seen: Option<Row>,
     },
-    /// The drained broker still held bundles when the time was over. The drain goes on.
-    #[error("it still held {} bundles when the time was over; it goes on", left.len())]
+    /// The drain timed out while the broker still held bundles. The drain continues.
+    #[error("drain timed out with {} bundles left; it continues", left.len())]
     NotEmpty {
-        /// The bundles that it still held or was promised, in order.
+        /// The bundles that it still held or was being assigned, in order.
         left: Vec<BundleId>,
     },
-    /// The broker lost its session meanwhile. The command may have taken effect.
-    #[error("the broker lost its session meanwhile; it may have happened")]
+    /// The broker lost its session. The command may have taken effect.
+    #[error("the broker lost its session; the command may have taken effect")]
     Unknown {
         /// The row at that time.
         last_seen: Option<Row>,
     },
-    /// The channel closed before the answer was known. The command may have taken effect.
-    #[error("the channel was closed before the answer was known")]
+    /// The channel closed before the result was known. The command may have taken effect.
+    #[error("the channel was closed before the result was known")]
     Closed,
 }
 
 /// The owner of a bundle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// The bundle of the look-up, or the one that holds its key.
+    /// The bundle that was looked up, or the one that contains the key.
     pub bundle: BundleId,
-    /// The broker that serves it; none if it has no owner.
+    /// The broker that serves it; `None` if it has no owner.
     pub broker: Option<BrokerId>,
 }
 
-/// Why a look-up has no answer.
+/// Why a lookup failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LookUpError {
     /// It can't be answered.
-    #[error("the look-up cannot be answered: {0}")]
+    #[error("the lookup cannot be answered: {0}")]
     Refused(#[from] Refused),
-    /// The bundle could not be assigned: another change came first.
+    /// The bundle could not be assigned because of a conflicting change.
     #[error("the bundle could not be assigned: {rejection}")]
     Conflict {
         /// Why.
         rejection: Rejection,
     },
-    /// The answer was not known in time.
-    #[error("the owner was not known in time")]
+    /// The lookup timed out.
+    #[error("timed out waiting for the owner")]
     TimedOut {
         /// The row at that time.
         last_seen: Option<Row>,
     },
-    /// The broker lost its session meanwhile, or can't read the log any more.
-    #[error("the broker is not certain of anything now")]
+    /// The broker lost its session, or can no longer read the log.
+    #[error("owner unknown: the broker's session is not confirmed")]
     Unknown,
     /// The channel is closed.
     #[error("the channel is closed")]

@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-/// A time of day by the clock on the wall: whole seconds since 1970 (UTC). For people only: no
-/// decision uses it, as such clocks differ and may be set.
+/// Wall-clock time in whole seconds since the Unix epoch. It is only for display: no decision uses
+/// it, because wall clocks differ and can be adjusted.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct UnixTime(u64);
 
 impl UnixTime {
-    /// The time so many seconds after the beginning of 1970.
+    /// Creates a time from seconds since the Unix epoch.
     #[must_use]
     pub const fn new(seconds: u64) -> Self {
         Self(seconds)
@@ -28,7 +28,7 @@ impl UnixTime {
         Self(since.map_or(0, |since| since.as_secs()))
     }
 
-    /// Seconds since the beginning of 1970.
+    /// Seconds since the Unix epoch.
     #[must_use]
     pub const fn seconds(self) -> u64 {
         self.0
@@ -40,7 +40,7 @@ impl UnixTime {
         Self(self.0.saturating_add(wait.as_secs()))
     }
 
-    /// The time from `earlier` to this one; zero if this one is not later.
+    /// The duration since `earlier`, saturating at zero.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_secs(self.0.saturating_sub(earlier.0))

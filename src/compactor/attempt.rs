@@ -12,8 +12,8 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// How many entries to read, or rows to write, in one step. Default 1,024. A log in files is
-    /// read by whole frames, and a long one by up to a quarter of a million changes.
+    /// How many entries to read, or rows to write, in one step. Default 1,024. A file log is read
+    /// in whole frames, and a long one in steps of up to 250,000 changes.
     pub step_items: usize,
     /// The approximate size of a snapshot block, in bytes. Default [`BLOCK_BYTES`].
     pub block_bytes: usize,
@@ -28,7 +28,7 @@ impl Default for Config {
     }
 }
 
-/// Where replay ends. Later entries stay in the log behind the snapshot.
+/// Where replay ends. Later entries stay in the log after the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// When the log first reports that everything was read.
@@ -45,7 +45,7 @@ pub enum Progress {
     Replaying,
     /// Writing more of the snapshot, which is not visible yet.
     Writing,
-    /// Making the snapshot the newest one.
+    /// Publishing the snapshot.
     Publishing,
     /// Trimming what the snapshot covers.
     Trimming,
@@ -61,7 +61,7 @@ pub struct Report {
     /// The horizon of the newest snapshot now. It is unchanged if nothing had been appended; then
     /// no snapshot was written.
     pub horizon_after: Position,
-    /// How many rows the snapshot had that it started from.
+    /// The number of rows in the snapshot that it started from.
     pub rows_before: u64,
     /// How many entries it read after that snapshot.
     pub entries_read: u64,
@@ -81,10 +81,10 @@ impl Report {
 
 /// An attempt to compact a log. Each [`step`](Self::step) does a bounded part of the work.
 ///
-/// It reads the newest snapshot and the entries behind it, up to an end, with the same fold as
-/// every reader. It writes a new snapshot, publishes it in the name of its epoch, and trims the
-/// log. Before the publication nothing is visible, and dropping the attempt undoes everything.
-/// After it, at most the trimming is left, which any later attempt does. An error ends the attempt.
+/// It reads the newest snapshot and the following entries, up to an end position, with the same
+/// fold as every reader. It writes a new snapshot, publishes it under its epoch, and trims the log.
+/// Nothing is visible before publication, and dropping the attempt undoes everything. After
+/// publication only trimming remains, which any later attempt completes. An error ends the attempt.
 #[derive(Debug)]
 pub struct Attempt {
     log: Arc<dyn EventLog>,
@@ -114,7 +114,7 @@ struct Writing {
 }
 
 impl Attempt {
-    /// A new attempt in the name of the leader of `epoch`.
+    /// Creates an attempt on behalf of the leader of `epoch`.
     #[must_use]
     pub fn new(log: Arc<dyn EventLog>, epoch: Epoch, end: End, config: Config) -> Self {
         let table = Table::default();
@@ -137,10 +137,10 @@ impl Attempt {
         self
     }
 
-    /// Does a part of the work, and returns what comes next. Waits for the log if there is nothing
-    /// to read yet, but no longer than `wait`.
+    /// Does part of the work and returns the next step. If there is nothing to read yet, waits for
+    /// the log with the timeout `wait`.
     ///
-    /// Loading the first snapshot is a single step, and so is writing the facts beside the rows.
+    /// Loading the first snapshot is a single step, and so is writing the metadata before the rows.
     ///
     /// # Errors
     ///
@@ -165,7 +165,7 @@ impl Attempt {
         self.report
     }
 
-    /// Does the whole work. Does not wait for a log that has nothing to read yet.
+    /// Runs the attempt to completion. Does not wait for a log that has nothing to read yet.
     ///
     /// # Errors
     ///

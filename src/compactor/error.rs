@@ -4,7 +4,7 @@ use crate::ids::Position;
 use crate::log::{SnapshotError, TrimError};
 use crate::{snapshot, table};
 
-/// Why an attempt to compact failed, or did only a part of its work.
+/// Why a compaction attempt failed or completed only partly.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -15,12 +15,13 @@ pub enum Error {
     /// The snapshot cannot be written. No part of it is visible.
     #[error("the snapshot cannot be written: {0}")]
     Write(#[from] snapshot::Error),
-    /// The snapshot was refused: it came too late, or its epoch is over. No part of it is visible.
+    /// The snapshot was refused because it is outdated or its epoch has ended. No part of it is
+    /// visible.
     #[error("the snapshot cannot be published: {0}")]
     Publish(#[from] SnapshotError),
     /// The snapshot is published, but the entries that it covers are still there. The next attempt
     /// trims them.
-    #[error("the snapshot at {horizon} is published, but nothing was trimmed: {source}")]
+    #[error("the snapshot at {horizon} was published, but nothing was trimmed: {source}")]
     Trim {
         /// The published horizon.
         horizon: Position,
@@ -30,14 +31,13 @@ pub enum Error {
     /// The compactor was stopped before the attempt was done.
     #[error("the compactor was stopped")]
     Stopped,
-    /// The compactor panicked, in this attempt or an earlier one. It does nothing more until it is
-    /// started again.
-    #[error("the compactor panicked, and does nothing more until it is started anew")]
+    /// The compactor panicked in this attempt or an earlier one, and must be restarted.
+    #[error("the compactor panicked and must be restarted")]
     Panicked,
-    /// The operating system provided no thread.
-    #[error("no thread for the compactor: {kind}")]
+    /// The thread could not be spawned.
+    #[error("failed to spawn the compactor's thread: {kind}")]
     NoThread {
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: std::io::ErrorKind,
     },
 }

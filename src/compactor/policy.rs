@@ -3,8 +3,8 @@
 use crate::clock::Tick;
 use std::time::Duration;
 
-/// When to compact. It is pure: the caller follows the log, keeps the [`Counters`], and asks
-/// [`due`](Policy::due).
+/// Decides when to compact. It performs no I/O: the caller follows the log, maintains the
+/// [`Counters`], and calls [`due`](Policy::due).
 ///
 /// A snapshot holds no removed rows. So a removed row costs new readers time only until the next
 /// snapshot, which comes after [`interval_max`](Policy::interval_max) even if the removal is the
@@ -15,16 +15,16 @@ pub struct Policy {
     /// Compact once this many entries follow the snapshot. Default 100,000: a new reader replays
     /// them in a fraction of a second. A channel counts each change as an entry.
     pub entries_max: u64,
-    /// Compact once the entries behind the snapshot take this many bytes. Default 64 MiB.
+    /// Compact once the entries after the snapshot take this many bytes. Default 64 MiB.
     pub bytes_max: u64,
-    /// Compact once this share, in percent, of what a new reader reads (the rows of the snapshot
-    /// and the entries behind it) is obsolete. Default 50.
+    /// Compact once this percentage of what a new reader reads (the snapshot's rows and the entries
+    /// after it) is obsolete. Default 50.
     pub dead_percent_min: u8,
-    /// Ignore that share while there are fewer entries than this. Default 10,000.
+    /// Ignore that percentage while there are fewer entries than this. Default 10,000.
     pub dead_entries_min: u64,
-    /// Compact after this time if there is any entry behind the snapshot. Default 1 hour.
+    /// Compact after this interval if there is any entry after the snapshot. Default 1 hour.
     pub interval_max: Duration,
-    /// The least time between two attempts, including failed ones. Default 10 seconds.
+    /// The minimum time between two attempts, including failed ones. Default 10 seconds.
     pub interval_min: Duration,
 }
 

@@ -27,8 +27,8 @@ impl Cuts {
         Ok(Self(Arc::new(cuts)))
     }
 
-    /// The boundaries that divide `range` into `parts` of equal width, as far as whole keys allow.
-    /// None if there are fewer than two parts, or the range is too narrow.
+    /// Returns the boundaries that divide `range` into `parts` of equal width, up to rounding.
+    /// Returns `None` if there are fewer than two parts, or the range is too narrow.
     #[must_use]
     pub fn even(range: KeyRange, parts: u32) -> Option<Self> {
         let width = range.width();
@@ -47,7 +47,7 @@ impl Cuts {
         &self.0
     }
 
-    /// How many parts there are.
+    /// Returns the number of parts.
     #[must_use]
     pub fn part_count(&self) -> usize {
         self.0.len() + 1

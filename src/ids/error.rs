@@ -1,6 +1,6 @@
 //! Why a name is not valid.
 
-/// Why a text is not a valid name of its kind.
+/// Why a name, range or list of boundaries is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -22,7 +22,7 @@ pub enum Error {
         /// The limit.
         max: usize,
     },
-    /// The name has a character that is not allowed in its kind.
+    /// The name contains a character that is not allowed.
     #[error("the {what} {text:?} has the character {found:?}, which is not allowed there")]
     Character {
         /// The kind of name.
@@ -32,8 +32,8 @@ pub enum Error {
         /// The first character that is not allowed.
         found: char,
     },
-    /// The text does not have the form of its kind.
-    #[error("{text:?} is no {what}; expected {expected}")]
+    /// The text does not have the expected form.
+    #[error("{text:?} is not a valid {what}; expected {expected}")]
     Form {
         /// The kind of name.
         what: &'static str,
@@ -54,7 +54,7 @@ pub enum Error {
         upper: u32,
     },
     /// The cuts do not strictly increase, or there are none.
-    #[error("the boundaries {cuts:x?} do not grow strictly, or there are none")]
+    #[error("the boundaries {cuts:x?} must be non-empty and strictly increasing")]
     Cuts {
         /// The given cuts.
         cuts: Vec<u32>,

@@ -4,7 +4,7 @@ use super::{BrokerId, SessionToken};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A broker in one of its sessions: its stable name and the token of the session.
+/// A broker and one of its sessions: its stable name and the session token.
 ///
 /// Two sessions of one broker are two different holders. The later one takes over what the earlier
 /// one held, and entries of the earlier one are rejected.

@@ -4,8 +4,8 @@ use super::Error;
 use std::fmt;
 use std::str::FromStr;
 
-/// A range of keys. The lower bound is inside. The upper bound is outside, except for `0xffffffff`,
-/// which is inside.
+/// A range of keys. The lower bound is inclusive. The upper bound is exclusive, except for
+/// `0xffffffff`, which is inclusive.
 ///
 /// Its text form is `0xLLLLLLLL_0xUUUUUUUU`, with eight lower-case digits each. No other form is
 /// accepted.
@@ -22,7 +22,7 @@ impl KeyRange {
         upper: u32::MAX,
     };
 
-    /// A range with these bounds.
+    /// Creates a range with these bounds.
     ///
     /// # Errors
     ///
@@ -41,7 +41,8 @@ impl KeyRange {
         self.lower
     }
 
-    /// The first key after the range, or `0xffffffff`, which is inside. See [`last`](Self::last).
+    /// The first key after the range, or `0xffffffff`, which is inclusive. See
+    /// [`last`](Self::last).
     #[must_use]
     pub const fn upper(self) -> u32 {
         self.upper
@@ -63,7 +64,7 @@ impl KeyRange {
         self.lower <= key && (key < self.upper || self.upper == u32::MAX)
     }
 
-    /// How many keys the range holds, from 1 to 2^32.
+    /// The number of keys in the range, from 1 to 2^32.
     #[must_use]
     pub const fn width(self) -> u64 {
         let last_is_inside = if self.upper == u32::MAX { 1 } else { 0 };
@@ -82,8 +83,8 @@ impl KeyRange {
         self.lower < key && key < self.upper
     }
 
-    /// The key in the middle, which divides the range into halves of equal width. None if the range
-    /// is too narrow.
+    /// The midpoint, which divides the range into halves of equal width. `None` if the range is too
+    /// narrow.
     #[must_use]
     pub const fn middle(self) -> Option<u32> {
         let middle = self.lower + (self.upper - self.lower) / 2;

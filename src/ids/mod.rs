@@ -1,8 +1,8 @@
 //! Typed names and numbers, which all other layers use.
 //!
-//! This is the bottom layer. Positions, session tokens, epochs and fences are all numbers in the
-//! order of the log. Confusing them could let a former owner write. So each is a type of its own,
-//! and no arithmetic mixes them.
+//! This is the bottom layer. Positions, session tokens, epochs and fencing tokens are all derived
+//! from the order of the log. Confusing them could let a former owner write, so each has its own
+//! type, and no arithmetic mixes them.
 
 mod bundle;
 mod cuts;

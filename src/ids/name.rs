@@ -8,12 +8,12 @@ use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 
-/// The longest name of a broker or a namespace, in bytes.
+/// The maximum length of a broker or namespace name, in bytes.
 pub const NAME_BYTES_MAX: usize = 255;
 
 /// The stable name of a broker, such as `host:port`. Cheap to clone.
 ///
-/// It names the place, not the process. A restarted broker has the same name and a new
+/// It identifies the broker, not the process: a restarted broker has the same name and a new
 /// [`SessionToken`](super::SessionToken).
 ///
 /// # Examples
@@ -120,7 +120,7 @@ impl BrokerId {
     ///
     /// # Errors
     ///
-    /// [`Error`] if it is empty, longer than [`NAME_BYTES_MAX`], or holds white space or control
+    /// [`Error`] if it is empty, longer than [`NAME_BYTES_MAX`], or contains whitespace or control
     /// characters.
     pub fn new(name: impl AsRef<str>) -> Result<Self, Error> {
         let name = name.as_ref();
@@ -142,12 +142,12 @@ impl BrokerId {
 }
 
 impl Namespace {
-    /// Checks a name of the form `tenant/namespace`.
+    /// Validates a name of the form `tenant/namespace`.
     ///
     /// # Errors
     ///
     /// [`Error`] if it does not have exactly two non-empty parts, is longer than
-    /// [`NAME_BYTES_MAX`], or holds white space or control characters.
+    /// [`NAME_BYTES_MAX`], or contains whitespace or control characters.
     pub fn new(name: impl AsRef<str>) -> Result<Self, Error> {
         let name = name.as_ref();
         let form = || Error::Form {

@@ -65,13 +65,13 @@ number! {
 }
 
 number! {
-    /// The token of a broker's registration. It grows with each registration, so it also numbers
-    /// the incarnations of a broker.
+    /// The token of a broker's session. It increases with each registration, so it also orders the
+    /// incarnations of a broker.
     SessionToken, "session token"
 }
 
 number! {
-    /// The term of a leader. It grows with each election.
+    /// The term of a leader. It increases with each election.
     Epoch, "epoch"
 }
 
@@ -106,7 +106,7 @@ impl Position {
         Self(self.0 + 1)
     }
 
-    /// The position before this one. For [`Position::ZERO`] that is itself.
+    /// The previous position, saturating at [`Position::ZERO`].
     #[must_use]
     pub const fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
@@ -114,7 +114,7 @@ impl Position {
 }
 
 impl Fence {
-    /// The fence of the owner that the entry at `position` chooses.
+    /// The fencing token of the owner that the entry at `position` chooses.
     #[must_use]
     pub const fn at(position: Position) -> Self {
         Self(position.0)
@@ -137,12 +137,12 @@ impl Epoch {
     }
 }
 
-/// Identifies an entry, so that a repeated append is recognised.
+/// Identifies an entry, so that a retried append is deduplicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EntryId {
     /// The session of the author.
     pub session: SessionToken,
-    /// Counts the entries of the session from 1.
+    /// Increases with each entry of the session.
     pub counter: u64,
 }
 
@@ -152,7 +152,7 @@ impl fmt::Display for EntryId {
     }
 }
 
-/// The id of a log's history. If it differs, all positions that were known before are meaningless.
+/// The id of a log's history. Positions are valid only within one history.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct LogId(u128);

@@ -48,7 +48,7 @@ impl Namespace {
 }
 
 impl Partitions {
-    /// `count` partitions under a name of the form `tenant/namespace`.
+    /// Creates `count` partitions under a name of the form `tenant/namespace`.
     ///
     /// # Errors
     ///
@@ -77,13 +77,13 @@ impl Partitions {
         self.count
     }
 
-    /// A key that routes to a partition. None if there is no such partition.
+    /// Returns a key that routes to a partition, or `None` if there is no such partition.
     #[must_use]
     pub fn key(&self, index: u32) -> Option<u32> {
         u32::try_from((u64::from(index) << 32) / u64::from(self.count)).ok()
     }
 
-    /// The bundle of a partition. None if there is no such partition.
+    /// Returns the bundle of a partition, or `None` if there is no such partition.
     #[must_use]
     pub fn bundle(&self, index: u32) -> Option<BundleId> {
         let (lower, upper) = (self.key(index)?, self.key(index + 1).unwrap_or(u32::MAX));
@@ -91,7 +91,7 @@ impl Partitions {
         Some(BundleId::new(self.namespace.clone(), range))
     }
 
-    /// The partition that a bundle is. None for any other bundle.
+    /// Returns the partition index of a bundle, or `None` if it is not one of these partitions.
     #[must_use]
     pub fn index(&self, bundle: &BundleId) -> Option<u32> {
         // Lower bounds are rounded down, so `key * count >> 32` would be one too low for most.

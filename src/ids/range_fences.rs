@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 
-/// Which fence has claimed each key of one namespace.
+/// Tracks which fencing token has claimed each key of one namespace.
 ///
 /// Keep it under the same lock, or in the same transaction, as the data. An owner
 /// [claims](Self::claim) its range before it reads, and each write is [checked](Self::check)
@@ -65,7 +65,7 @@ impl RangeFences {
         }
     }
 
-    /// Gives the keys of `range` to `fence`. Repeating a claim is allowed.
+    /// Claims the keys of `range` for `fence`. Repeating a claim is allowed.
     ///
     /// # Errors
     ///

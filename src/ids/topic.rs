@@ -3,8 +3,8 @@
 use super::{Error, Namespace};
 use std::str::FromStr;
 
-/// The key of a topic, or of anything else with a name: the CRC-32 (IEEE) of its UTF-8 bytes, as in
-/// Apache Pulsar.
+/// Returns the key of a topic or any other name: the CRC-32 (IEEE) of its UTF-8 bytes, as in Apache
+/// Pulsar.
 ///
 /// # Examples
 ///
@@ -27,9 +27,10 @@ pub struct Topic {
 }
 
 impl Topic {
-    /// A topic by its name within a namespace, for programs that name topics in their own way. It
-    /// is the same topic as `persistent://tenant/namespace/name`. A name may also be spelled out
-    /// like that, and slashes around it do not count: all spellings have one key.
+    /// Creates a topic from its local name within a namespace, for applications with their own
+    /// naming scheme. The result equals `persistent://tenant/namespace/name`. The name may also be
+    /// given in that full form, and leading and trailing slashes are ignored, so all spellings have
+    /// the same key.
     ///
     /// # Examples
     ///
@@ -46,7 +47,7 @@ impl Topic {
     ///
     /// # Errors
     ///
-    /// [`Error::Form`] if the name is empty or of another namespace.
+    /// [`Error::Form`] if the name is empty or belongs to another namespace.
     pub fn in_namespace(namespace: &Namespace, name: &str) -> Result<Self, Error> {
         let form = || Error::Form {
             what: "topic",

@@ -34,7 +34,7 @@ const USUAL_BYTES: usize = 256;
 // author is one more name.
 const _: () = assert!((CHANGES_MAX + 1) * 3 * (NAME_BYTES_MAX + 64) <= ENTRY_BYTES_MAX);
 
-/// Encodes a payload that stands alone.
+/// Encodes a self-contained payload.
 ///
 /// # Errors
 ///
@@ -73,7 +73,7 @@ pub(crate) fn check(payload: &Payload) -> Result<(), Error> {
     encode(payload).map(drop)
 }
 
-/// Decodes a payload that stands alone.
+/// Decodes a self-contained payload.
 ///
 /// # Errors
 ///
@@ -83,12 +83,12 @@ pub fn decode(bytes: &[u8]) -> Result<Payload, Error> {
 }
 
 impl Dictionary {
-    /// Encodes a payload and introduces its new names.
+    /// Encodes a payload and defines its new names.
     ///
     /// # Errors
     ///
     /// [`Error::TooLarge`] if it needs more than [`ENTRY_BYTES_MAX`]; [`Error::TooMany`] if a list
-    /// is longer than a reader accepts. No name is introduced then.
+    /// is longer than a reader accepts. The dictionary is unchanged on error.
     pub fn encode(&mut self, payload: &Payload) -> Result<Vec<u8>, Error> {
         let mut bytes = Vec::with_capacity(USUAL_BYTES);
         self.encode_into(payload, &mut bytes)?;
@@ -133,12 +133,12 @@ impl Dictionary {
         write_bytes(&stored, bytes).inspect_err(|_| self.roll_back(mark))
     }
 
-    /// Decodes a payload and learns the names that it introduces.
+    /// Decodes a payload and records the names that it defines.
     ///
     /// # Errors
     ///
     /// [`Error`] if the bytes are not what [`Dictionary::encode`] writes after the same payloads.
-    /// No name is learned then.
+    /// The dictionary is unchanged on error.
     pub fn decode(&mut self, bytes: &[u8]) -> Result<Payload, Error> {
         match self.decode_plain(bytes) {
             Some(entry) => Ok(Payload::Entry(Arc::new(entry))),

@@ -21,8 +21,8 @@ pub enum AppendError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Indeterminate {
-    /// No answer came, or none in time.
-    #[error("no answer came; append the same entry again to find out")]
+    /// No response arrived in time.
+    #[error("no response; append the same entry again to find out")]
     NoAnswer,
     /// The entry was written, but syncing it failed.
     #[error(
@@ -33,11 +33,12 @@ pub enum Indeterminate {
     Unsynced {
         /// What could not be made durable.
         path: PathBuf,
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: std::io::ErrorKind,
     },
-    /// An earlier opening of the log may hold the entry, and its entries cannot be read.
-    #[error("what was appended earlier cannot be read, and may hold it: {0}")]
+    /// The entry may have been written before the log was reopened, and those entries cannot be
+    /// read.
+    #[error("earlier entries, which may include it, cannot be read: {0}")]
     Unreadable(ReadError),
 }
 
@@ -45,11 +46,11 @@ pub enum Indeterminate {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AppendRefused {
-    /// The session or the epoch of the guard is over.
-    #[error("the session or epoch of its author is over")]
+    /// The guard's session or epoch has ended.
+    #[error("its author's session or epoch has ended")]
     Fenced,
     /// The encoded entry is too large.
-    #[error("it takes {bytes} bytes, and at most {max} are allowed")]
+    #[error("it has {bytes} bytes; at most {max} are allowed")]
     TooLarge {
         /// Its size.
         bytes: usize,
@@ -59,8 +60,8 @@ pub enum AppendRefused {
     /// The entry cannot be encoded.
     #[error("it cannot be encoded: {0}")]
     Codec(#[from] codec::Error),
-    /// The disk is full. The log continues once there is room.
-    #[error("there is no room left at {}; make room and append again", .path.display())]
+    /// The disk is full. The log recovers once there is space.
+    #[error("no space left at {}; free some space and append again", .path.display())]
     Full {
         /// Where room is missing.
         path: PathBuf,
@@ -70,30 +71,30 @@ pub enum AppendRefused {
     Unavailable {
         /// What could not be written.
         path: PathBuf,
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: std::io::ErrorKind,
     },
-    /// A sync failed earlier, or the current segment was removed, so later appends cannot be
-    /// promised to last. Reopen the log.
+    /// An earlier sync failed, or the current segment was removed, so durability cannot be
+    /// guaranteed. Reopen the log.
     #[error(
-        "{} could not be made durable ({kind}){}; nothing more is taken until the log is reopened",
+        "{} could not be made durable ({kind}){}; appends are refused until the log is reopened",
         .path.display(),
         advice(*.kind)
     )]
     Poisoned {
         /// What could not be made durable.
         path: PathBuf,
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: std::io::ErrorKind,
     },
-    /// Too many appends wait for the writer. Append again once some of them were answered.
-    #[error("{max} appends wait already; append again once some were answered")]
+    /// Too many appends are queued for the writer. Retry when some have completed.
+    #[error("{max} appends are already pending; retry when some have completed")]
     Busy {
-        /// The most appends that may wait.
+        /// The maximum number of queued appends.
         max: usize,
     },
-    /// The log was opened for reading only.
-    #[error("the log was opened to be read only")]
+    /// The log was opened read-only.
+    #[error("the log was opened read-only")]
     ReadOnly,
     /// The log was closed.
     #[error("the log is closed")]
@@ -105,21 +106,21 @@ pub enum AppendRefused {
 #[non_exhaustive]
 pub enum ReadError {
     /// The requested position was trimmed. Load the snapshot and continue at its horizon.
-    #[error("everything below {horizon} was trimmed; load the snapshot and go on there")]
+    #[error("everything below {horizon} was trimmed; load the snapshot and continue from there")]
     Trimmed {
         /// The first retained position.
         horizon: Position,
     },
     /// A position that should exist is missing.
-    #[error("position {expected} is missing: {found} came instead")]
+    #[error("position {expected} is missing: found {found} instead")]
     Gap {
         /// The missing position.
         expected: Position,
         /// The position that was found instead.
         found: Position,
     },
-    /// The log holds another history than the one that was read so far.
-    #[error("this is log {found}, not {expected}; positions of the other log mean nothing here")]
+    /// The log has a different history from the one read so far.
+    #[error("this is log {found}, not {expected}; positions of one log are not valid in another")]
     WrongLog {
         /// The history read so far.
         expected: LogId,
@@ -136,7 +137,7 @@ pub enum ReadError {
         /// The newest version known.
         known: u32,
     },
-    /// A payload does not decode although its checksum holds.
+    /// A payload cannot be decoded although its checksum is valid.
     #[error("the payload at position {position} cannot be decoded: {source}")]
     Codec {
         /// Where it stands.
@@ -159,7 +160,7 @@ pub enum ReadError {
     Unavailable {
         /// What could not be read.
         path: PathBuf,
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: std::io::ErrorKind,
     },
     /// The log was closed.
@@ -172,14 +173,14 @@ pub enum ReadError {
 #[non_exhaustive]
 pub enum SnapshotError {
     /// The horizon is not above the committed one: the attempt is late or repeated.
-    #[error("a snapshot of horizon {wanted} comes too late: {committed} is committed")]
+    #[error("a snapshot at horizon {wanted} is outdated: {committed} is already committed")]
     Stale {
         /// The horizon of the attempt.
         wanted: Position,
         /// The committed horizon.
         committed: Position,
     },
-    /// The horizon lies behind the end of the log.
+    /// The horizon lies beyond the end of the log.
     #[error("a snapshot cannot have horizon {wanted}: the log ends at {end}")]
     BeyondEnd {
         /// The horizon of the attempt.
@@ -187,8 +188,8 @@ pub enum SnapshotError {
         /// The next position to be written.
         end: Position,
     },
-    /// The epoch of the leader that writes it is over.
-    #[error("the epoch in whose name the snapshot was written is over")]
+    /// The epoch of the writing leader has ended.
+    #[error("the epoch in which the snapshot was written has ended")]
     Fenced,
     /// Stored bytes differ from what was written.
     #[error("snapshot {} is damaged at byte {offset}: {found}", .path.display())]
@@ -228,24 +229,24 @@ pub enum SnapshotError {
     Poisoned {
         /// What could not be made durable.
         path: PathBuf,
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: std::io::ErrorKind,
     },
-    /// The log was opened for reading only.
-    #[error("the log was opened to be read only")]
+    /// The log was opened read-only.
+    #[error("the log was opened read-only")]
     ReadOnly,
     /// The disk is full.
-    #[error("there is no room for the snapshot at {}; make room and compact again", .path.display())]
+    #[error("no space for the snapshot at {}; free some space and compact again", .path.display())]
     Full {
         /// Where room is missing.
         path: PathBuf,
     },
     /// The snapshot cannot be read or written at the moment.
-    #[error("snapshot {} is out of reach: {kind}{}", .path.display(), advice(*.kind))]
+    #[error("snapshot {} cannot be accessed: {kind}{}", .path.display(), advice(*.kind))]
     Unavailable {
         /// What could not be read or written.
         path: PathBuf,
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: std::io::ErrorKind,
     },
     /// The log was closed.
@@ -272,14 +273,14 @@ pub enum TrimError {
     Unavailable {
         /// What could not be removed.
         path: PathBuf,
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: std::io::ErrorKind,
     },
     /// The snapshot that covers the entries to be trimmed cannot be read. Nothing was removed.
-    #[error("nothing is trimmed, since the snapshot cannot be read: {0}")]
+    #[error("nothing was trimmed, because the snapshot cannot be read: {0}")]
     Snapshot(#[from] SnapshotError),
-    /// The log was opened for reading only.
-    #[error("the log was opened to be read only")]
+    /// The log was opened read-only.
+    #[error("the log was opened read-only")]
     ReadOnly,
     /// The log was closed.
     #[error("the log is closed")]
@@ -287,7 +288,7 @@ pub enum TrimError {
 }
 
 impl AppendRefused {
-    /// The refusal of a payload that the codec cannot encode.
+    /// Returns the error for a payload that cannot be encoded.
     #[must_use]
     pub fn not_encoded(error: codec::Error) -> Self {
         match error {

@@ -7,19 +7,19 @@ use std::time::Duration;
 /// A membership record. Its position is the session token or the epoch that it issues.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Member {
-    /// The log was opened for writing. All earlier sessions and epochs are over.
+    /// The log was opened for writing, which ends all earlier sessions and epochs.
     Opened,
-    /// A broker registered. Its earlier session, if any, is over.
+    /// A broker registered, which ends its earlier session, if any.
     Joined {
         /// The broker.
         broker: BrokerId,
     },
-    /// A session is about to leave. It is no destination any more.
+    /// A session is about to leave, and is no longer a destination.
     Draining {
         /// The session.
         session: SessionToken,
     },
-    /// A session is over, and its leadership with it.
+    /// A session ended, and its leadership with it.
     Left {
         /// The session.
         session: SessionToken,
@@ -58,29 +58,29 @@ pub struct Leader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionEnd {
-    /// Its time to live has passed since the last renewal arrived. Its broker stopped being certain
-    /// before: that long after it sent the renewal.
+    /// Its TTL has elapsed since the last renewal arrived. The broker's own lease expired earlier,
+    /// one TTL after it sent that renewal.
     Expired,
-    /// Its own broker has closed it, after it stopped serving.
+    /// Its broker closed it after it stopped serving.
     Closed,
-    /// Another session took its name. Its process may not know.
+    /// Another session took its name. Its process may be unaware of that.
     Replaced,
-    /// The registry does not say. Its process may not know.
+    /// The registry gives no reason. Its process may be unaware that it ended.
     Unknown,
 }
 
 impl SessionEnd {
-    /// Whether the session's broker certainly says "mine" no more.
+    /// Whether the session's broker is guaranteed to have stopped serving.
     #[must_use]
     pub const fn proves_silence(self) -> bool {
         matches!(self, Self::Expired | Self::Closed)
     }
 }
 
-/// The fold of all membership records up to a position: the living sessions and the leader.
+/// The fold of all membership records up to a position: the live sessions and the leader.
 ///
-/// A registry may add what no record says: which rules a session knows, and how sessions ended.
-/// That does not count when two lists are compared.
+/// A registry may add information that is not in the records: the protocol version of each session,
+/// and how sessions ended. Comparisons of two lists ignore it.
 #[derive(Clone, Debug, Default, Eq)]
 pub struct Members {
     sessions: BTreeMap<SessionToken, MemberInfo>,
@@ -99,8 +99,8 @@ impl PartialEq for Members {
 }
 
 impl Members {
-    /// The members as known by an engine that folds no records itself. A leader without a living
-    /// session is ignored.
+    /// Creates a member list for an engine that does not fold records itself. A leader without a
+    /// live session is ignored.
     #[must_use]
     pub fn new(
         sessions: BTreeMap<SessionToken, MemberInfo>,
@@ -115,41 +115,41 @@ impl Members {
         }
     }
 
-    /// The same, with the newest version of the rules that sessions know.
+    /// Adds the newest protocol version that each session supports.
     #[must_use]
     pub fn with_rules(mut self, rules: impl IntoIterator<Item = (SessionToken, u32)>) -> Self {
         self.rules.extend(rules);
         self
     }
 
-    /// The same, with how sessions ended.
+    /// Adds how sessions ended.
     #[must_use]
     pub fn with_ends(mut self, ends: impl IntoIterator<Item = (SessionToken, SessionEnd)>) -> Self {
         self.ended.extend(ends);
         self
     }
 
-    /// The same, with the time that is left until a session expires unless it is renewed. Brokers
-    /// ask again then. For registries that notice an expiry only when they are asked.
+    /// Adds the time until the next session expires unless it is renewed. Brokers poll again at
+    /// that time. This is for registries that detect an expiry only when they are queried.
     #[must_use]
     pub const fn with_next_expiry(mut self, left: Option<Duration>) -> Self {
         self.next_expiry = left;
         self
     }
 
-    /// The time that was left until the next session expires, if the registry says.
+    /// The time that was left until the next session expires, if the registry reports it.
     #[must_use]
     pub const fn next_expiry(&self) -> Option<Duration> {
         self.next_expiry
     }
 
-    /// The newest version of the rules that a session knows; 1 if it does not say.
+    /// The newest protocol version that a session supports; 1 if it announced none.
     #[must_use]
     pub fn rules_of(&self, session: SessionToken) -> u32 {
         self.rules.get(&session).copied().unwrap_or(1)
     }
 
-    /// How a session ended that is not alive.
+    /// How a dead session ended.
     #[must_use]
     pub fn end_of(&self, holder: &Holder) -> SessionEnd {
         match self.ended.get(&holder.session) {
@@ -159,14 +159,14 @@ impl Members {
         }
     }
 
-    /// The living sessions by token.
+    /// The live sessions by token.
     #[must_use]
     pub fn sessions(&self) -> &BTreeMap<SessionToken, MemberInfo> {
         &self.sessions
     }
 
-    /// The position of the newest record in the fold, or zero if there is none. A reader of the log
-    /// that has reached it knows everything that the members had done before.
+    /// The position of the newest record in the fold, or zero if there is none. A reader that has
+    /// reached this position has seen everything that the members wrote before it.
     #[must_use]
     pub fn newest(&self) -> Position {
         self.newest
@@ -184,7 +184,7 @@ impl Members {
         self.sessions.contains_key(&session)
     }
 
-    /// The living session of a broker.
+    /// The live session of a broker.
     #[must_use]
     pub fn session_of(&self, broker: &BrokerId) -> Option<SessionToken> {
         self.sessions

@@ -1,7 +1,9 @@
-//! The event log: one total order of entries, and the interface that every engine implements.
+//! The event log: a totally ordered sequence of entries, and the interface that every engine
+//! implements.
 //!
-//! Snapshots, the table view and the protocol build on it. It knows entries, but nothing else of
-//! the layers above. To it a snapshot is a series of opaque blocks with a horizon.
+//! Snapshots, the table view and the protocol build on it. It depends on the entry type, but on
+//! nothing else from the layers above. It treats a snapshot as a sequence of opaque blocks with a
+//! horizon.
 
 mod batch;
 pub mod codec;
@@ -39,7 +41,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-/// The largest encoded entry, in bytes, on every engine.
+/// The maximum size of an encoded entry, in bytes, on every engine.
 pub const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 /// A record of the log: an entry of a broker or, on engines that keep the members in the log, a
@@ -48,14 +50,14 @@ pub const ENTRY_BYTES_MAX: usize = 1 << 20;
 pub enum Payload {
     /// An entry.
     Entry(Arc<Entry>),
-    /// A member came, left, or was elected.
+    /// A member joined, left, or was elected.
     Member(Member),
 }
 
 /// The input of [`EventLog::append`].
 #[derive(Clone, Debug)]
 pub struct Append {
-    /// The entry. Its [`id`](Entry::id) identifies a repeated append.
+    /// The entry. Its [`id`](Entry::id) identifies a retried append.
     pub entry: Arc<Entry>,
     /// The condition that the engine checks before it accepts the entry.
     pub guard: Guard,
@@ -96,12 +98,12 @@ pub struct Appended {
 /// again.
 pub type AppendResult = Result<Appended, AppendError>;
 
-/// The abilities and limits of an engine.
+/// The capabilities and limits of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The largest encoded entry, in bytes.
+    /// The maximum size of an encoded entry, in bytes.
     pub entry_bytes_max: usize,
-    /// The shortest time to live of a session.
+    /// The minimum session TTL.
     pub session_ttl_min: Duration,
     /// Whether positions follow each other without gaps.
     pub contiguous: bool,
@@ -132,9 +134,10 @@ pub enum TailItem {
         /// The payload.
         payload: Payload,
     },
-    /// The reader has read everything that was in the log when it asked. The next position to read
-    /// is `next` or a later one. If the log is on a server, only the first such item after opening
-    /// is that strict: later ones describe the log as it was when the server sent them.
+    /// The reader has read everything that was in the log at the time of its request. The next
+    /// position to read is `next` or later. For a log on a server, this is guaranteed only for the
+    /// first such item after opening: later ones describe the log as it was when the server sent
+    /// them.
     CaughtUp {
         /// The next position to read.
         next: Position,
@@ -156,11 +159,10 @@ impl TailItem {
 ///
 /// An implementation must:
 ///
-/// - give each accepted entry a position greater than all before it, and never use a position
-///   twice;
-/// - answer an append only once the entry will survive what the engine promises to survive;
-/// - accept an entry with a known [`id`](Entry::id) only once while it is retained, and answer a
-///   repeated append with the first position;
+/// - give each accepted entry a position greater than all before it, and never reuse a position;
+/// - acknowledge an append only once the entry is as durable as the engine guarantees;
+/// - accept an entry with a given [`id`](Entry::id) only once while it is retained, and answer a
+///   retried append with the original position;
 /// - refuse an append whose guard does not hold, if [`Limits::guards`] is set;
 /// - show every reader the same payloads at the same positions, in order, without omissions above
 ///   the horizon;
@@ -169,29 +171,30 @@ pub trait EventLog: Send + Sync + Debug {
     /// The id of the log's history.
     fn id(&self) -> LogId;
 
-    /// The abilities and limits of this engine.
+    /// The capabilities and limits of this engine.
     fn limits(&self) -> Limits;
 
     /// Submits an entry and returns immediately.
     fn append(&self, append: Append) -> Pending<AppendResult>;
 
-    /// Submits many entries with one answer: the result of each, in their order. Each entry counts
-    /// on its own, as after [`append`](Self::append). The embedded engines write them in this
-    /// order; others may not.
+    /// Submits many entries and returns their results together, in order. The batch is not atomic:
+    /// each entry is treated as by [`append`](Self::append). The embedded engines write them in
+    /// this order; others may not.
     ///
-    /// The log in files does this much faster than single appends. It refuses all of them as
-    /// [busy](AppendRefused::Busy) if more than [`file::PENDING_APPENDS_MAX`] would wait.
+    /// On the file log this is much faster than single appends. It refuses the whole batch as
+    /// [busy](AppendRefused::Busy) if more than [`file::PENDING_APPENDS_MAX`] appends would be
+    /// queued.
     fn append_batch(&self, appends: Vec<Append>) -> Pending<AppendResults> {
         let parts = appends.into_iter().map(|append| self.append(append));
         pending::join(parts.collect(), Err(Indeterminate::NoAnswer.into()))
     }
 
-    /// Reads from position `from` on, and follows the log.
+    /// Reads from position `from` and follows the log.
     ///
     /// # Errors
     ///
-    /// [`ReadError::Trimmed`] if `from` lies below the retained part: load the snapshot, use its
-    /// difference, continue at its horizon. After any other error stop and report it.
+    /// [`ReadError::Trimmed`] if `from` is below the retained part: load the snapshot, apply the
+    /// difference, and continue at its horizon. After any other error, stop and report it.
     fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError>;
 
     /// The newest snapshot, if there is one.
@@ -201,12 +204,12 @@ pub trait EventLog: Send + Sync + Debug {
     /// [`SnapshotError`] if it cannot be read.
     fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError>;
 
-    /// Begins a snapshot of everything below `horizon`, in the name of the leader of `epoch`. No
-    /// part of it is visible until it is committed.
+    /// Starts a snapshot of everything below `horizon`, on behalf of the leader of `epoch`. No part
+    /// of it is visible until it is committed.
     ///
     /// # Errors
     ///
-    /// [`SnapshotError`] if `horizon` is not above the current one, or there is no room.
+    /// [`SnapshotError`] if `horizon` is not above the current one, or there is no space.
     fn put_snapshot(
         &self,
         horizon: Position,
@@ -230,25 +233,25 @@ pub trait MemberLog: EventLog {
 
 /// A reader that follows a log.
 pub trait Tail: Send + Debug {
-    /// The next item, if there is one now. After the last payload it returns [`TailItem::CaughtUp`]
-    /// once, and again after each later series of payloads.
+    /// Returns the next item, if one is available. After the last payload it returns
+    /// [`TailItem::CaughtUp`] once, and again after each later series of payloads.
     ///
     /// # Errors
     ///
     /// [`ReadError`]. Nothing is skipped: a later call fails in the same way.
     fn poll(&mut self) -> Result<Option<TailItem>, ReadError>;
 
-    /// Waits for the next item, but no longer than `limit`.
+    /// Waits for the next item, with the timeout `limit`.
     ///
     /// # Errors
     ///
     /// As [`Tail::poll`].
     fn next(&mut self, limit: Duration) -> Result<Option<TailItem>, ReadError>;
 
-    /// The next item if it is in memory; never waits. `Pending` if there is no item: the log wakes
-    /// `waker` when it grows or closes, and holds none of its locks meanwhile. `Ready(None)` if
-    /// [`Tail::next`] must be called instead, also for errors. Implement it to save a broker a
-    /// switch of threads for each entry.
+    /// Returns the next item if it is in memory, without blocking. Returns `Pending` if there is no
+    /// item: the log wakes `waker` when it grows or closes, without holding any of its locks.
+    /// Returns `Ready(None)` if [`Tail::next`] must be called instead, including for errors.
+    /// Implementing it saves a broker one context switch per entry.
     fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
         let _ = waker;
         Poll::Ready(None)
@@ -266,7 +269,7 @@ pub trait Tail: Send + Debug {
         Ok(false)
     }
 
-    /// When this reader last had proof of its connection to the log, by the clock of the log.
+    /// When this reader's connection to the log was last confirmed, by the log's clock.
     fn live_at(&self) -> Tick;
 }
 
@@ -275,8 +278,8 @@ pub trait SnapshotSource: Send + Debug {
     /// The next position to read after it.
     fn horizon(&self) -> Position;
 
-    /// The next block, as it was written. None after the last one. May wait for the disk or the
-    /// network.
+    /// Returns the next block as it was written, or `None` after the last one. May block on disk or
+    /// network I/O.
     ///
     /// # Errors
     ///
@@ -287,18 +290,18 @@ pub trait SnapshotSource: Send + Debug {
 /// A snapshot that is being written. Dropping it without [`commit`](SnapshotSink::commit) removes
 /// it.
 pub trait SnapshotSink: Send + Debug {
-    /// Writes the next block. May wait for the disk or the network.
+    /// Writes the next block. May block on disk or network I/O.
     ///
     /// # Errors
     ///
     /// [`SnapshotError`] if it cannot be written.
     fn write_block(&mut self, block: &[u8]) -> Result<(), SnapshotError>;
 
-    /// Makes it the newest snapshot, durably and in one step.
+    /// Publishes it as the newest snapshot, atomically and durably.
     ///
     /// # Errors
     ///
-    /// [`SnapshotError`] if a newer one was committed meanwhile, or the epoch is over. The horizon
-    /// never moves back.
+    /// [`SnapshotError`] if a newer one was committed in the meantime, or the epoch has ended. The
+    /// horizon never decreases.
     fn commit(self: Box<Self>) -> Result<(), SnapshotError>;
 }

@@ -6,10 +6,10 @@ use crate::ids::{BrokerId, BundleId, Position};
 use crate::state::{Change, Signature};
 use std::ops::Range;
 
-/// What [`Tail::replay`](super::Tail::replay) passes on at a position.
+/// What [`Tail::replay`](super::Tail::replay) yields at a position.
 #[derive(Clone, Copy, Debug)]
 pub enum Replayed<'a> {
-    /// Entries at the position and at those behind it.
+    /// Consecutive entries, starting at the position.
     Entries(Entries<'a>),
     /// A single payload of any kind.
     Payload(&'a Payload),

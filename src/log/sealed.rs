@@ -5,7 +5,7 @@ use super::{Payload, ReadError, codec};
 use crate::ids::Position;
 use std::path::Path;
 
-/// Encodes a payload behind its checksum.
+/// Encodes a payload, prefixed with its checksum.
 pub fn seal(payload: &Payload) -> Result<Vec<u8>, codec::Error> {
     let payload = codec::encode(payload)?;
     let mut sealed = crc32fast::hash(&payload).to_le_bytes().to_vec();

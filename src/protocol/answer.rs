@@ -10,7 +10,7 @@ use crate::state::{Rejection, Row, State};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Answer {
-    /// It is done, and is in the log.
+    /// The request completed and is in the log.
     Done {
         /// The position of the entry that completed it.
         position: Position,
@@ -31,32 +31,32 @@ pub enum Answer {
     },
     /// Another change came first.
     Conflict {
-        /// Why this one does not count.
+        /// Why this change was rejected.
         rejection: Rejection,
-        /// The row as the other change left it; none if the bundle is gone or the conflict is not
-        /// about a bundle.
+        /// The row after the other change; `None` if the bundle no longer exists or the conflict is
+        /// not about a bundle.
         row: Option<Row>,
     },
-    /// It counted, but another change took over before it was complete.
+    /// The request was accepted, but a later change superseded it before it completed.
     Superseded {
-        /// The row as it is.
+        /// The current row.
         row: Option<Row>,
     },
     /// Nothing was appended.
     Refused(Refused),
-    /// It did not end in time. It may still happen.
+    /// The request timed out. It may still take effect.
     TimedOut {
-        /// The row as it is.
+        /// The current row.
         last_seen: Option<Row>,
     },
-    /// The drained broker still had bundles when the time was over. It goes on giving them away.
+    /// The drain timed out while the broker still held bundles. The drain continues.
     NotEmpty {
-        /// The bundles that it still held or was promised, in order.
+        /// The bundles that it still held or was being assigned, in order.
         left: Vec<BundleId>,
     },
-    /// The broker lost its session. The command may have happened.
+    /// The broker lost its session. The command may have taken effect.
     Unknown {
-        /// The row as it is.
+        /// The current row.
         last_seen: Option<Row>,
     },
     /// The broker closed before the answer was known.
@@ -64,7 +64,7 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// How it ended, in a word that stays the same in all releases, such as `timed_out`.
+    /// Returns a label for the outcome, such as `timed_out`. Labels are stable across releases.
     #[must_use]
     pub const fn outcome(&self) -> &'static str {
         match self {
@@ -82,36 +82,36 @@ impl Answer {
     }
 }
 
-/// Why a request was refused, and nothing was appended.
+/// Why a request was refused. Nothing was appended to the log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
-    /// The broker has no certain session, or has not read the log to its end. A free bundle that
-    /// was to be located or placed gets an owner once the session is certain again.
-    #[error("this broker has no certain session yet, or has not read the log to its end")]
+    /// The broker has no confirmed session, or has not caught up with the log. A free bundle that
+    /// was to be located or placed is assigned once the session is confirmed.
+    #[error("this broker has no confirmed session yet, or has not caught up with the log")]
     NotReady,
-    /// The destination is not alive, or leaves. If this broker did not know it, it has asked the
+    /// The destination is not alive, or is leaving. An unknown destination is checked with the
     /// registry first.
     #[error("{broker} is not alive, or about to leave")]
     NotADestination {
         /// The destination.
         broker: BrokerId,
     },
-    /// The destination may not have the bundle.
-    #[error("{broker} may not have it, as it {rule}")]
+    /// A constraint excludes the destination.
+    #[error("{broker} is not eligible, as it {rule}")]
     Barred {
         /// The destination.
         broker: BrokerId,
-        /// The [constraint](super::Config::constraints) that says so.
+        /// The [constraint](super::Config::constraints) that excludes it.
         rule: Barred,
     },
-    /// The broker is no member: it has no living session.
-    #[error("{broker} has no living session")]
+    /// The broker is not a member: it has no live session.
+    #[error("{broker} has no live session")]
     NotAMember {
         /// The broker.
         broker: BrokerId,
     },
-    /// The broker has another session than the client saw.
+    /// The broker's session differs from the one that the client saw.
     #[error("{broker} has session {found}, not {expected}")]
     OtherSession {
         /// The broker.
@@ -121,14 +121,14 @@ pub enum Refused {
         /// What it is.
         found: SessionToken,
     },
-    /// The destination owns the bundle already.
+    /// The destination already owns the bundle.
     #[error("{broker} owns it already")]
     OwnerAlready {
         /// The owner.
         broker: BrokerId,
     },
-    /// No living broker may take the bundle.
-    #[error("no living broker may take it")]
+    /// No live broker is eligible for the bundle.
+    #[error("no live broker may take it")]
     NoDestination,
     /// The broker cannot be drained: no other broker may take one of its bundles.
     #[error("no other broker may take {bundle}: {}", match .rule {
@@ -138,7 +138,7 @@ pub enum Refused {
     NowhereToGo {
         /// The first such bundle.
         bundle: BundleId,
-        /// The constraint that bars the first other broker; `None` if there is no other broker.
+        /// The constraint that excludes the first other broker; `None` if there is no other broker.
         rule: Option<Barred>,
     },
     /// There is no such bundle.
@@ -155,7 +155,7 @@ pub enum Refused {
         /// The namespace.
         namespace: Namespace,
     },
-    /// The bundle is in a state that does not allow it.
+    /// The bundle's state does not allow the command.
     #[error("{bundle} is {state}")]
     WrongState {
         /// The bundle.
@@ -163,14 +163,14 @@ pub enum Refused {
         /// Its state.
         state: State,
     },
-    /// The cuts do not divide the bundle.
+    /// The cuts do not lie inside the bundle.
     #[error("the cuts do not lie inside {bundle}")]
     NotAPartition {
         /// The bundle.
         bundle: BundleId,
     },
-    /// The bundles do not lie next to each other in one namespace.
-    #[error("{left} and {right} are no neighbours")]
+    /// The bundles are not adjacent in one namespace.
+    #[error("{left} and {right} are not adjacent")]
     NotNeighbours {
         /// The first of them.
         left: BundleId,
@@ -191,7 +191,7 @@ pub enum Refused {
         /// Their namespace.
         namespace: Namespace,
     },
-    /// The namespace exists with another number of [partitions](crate::Partitions).
+    /// The namespace exists with a different number of [partitions](crate::Partitions).
     #[error("{namespace} already exists with {found} partitions")]
     PartitionCount {
         /// Their namespace.
@@ -199,31 +199,31 @@ pub enum Refused {
         /// How many it has.
         found: usize,
     },
-    /// The log follows older rules than the command needs.
-    #[error("this needs version {needed} of the rules, which not all brokers know yet")]
+    /// The command needs a newer protocol version than the log uses.
+    #[error("this needs protocol version {needed}, which not all brokers support yet")]
     OlderRules {
         /// The version that the command needs.
         needed: u32,
     },
-    /// The split strategy finds no place to cut.
-    #[error("{bundle} stays whole: {why}")]
+    /// The split strategy found no split point.
+    #[error("{bundle} was not split: {why}")]
     StaysWhole {
         /// The bundle.
         bundle: BundleId,
         /// Why.
         why: Whole,
     },
-    /// The namespace has another version than the client saw.
+    /// The namespace's version differs from the one that the client saw.
     #[error("{namespace} was last changed at {found}, not at {expected}")]
     StaleNamespace {
         /// The namespace.
         namespace: Namespace,
         /// What the client saw.
         expected: Position,
-        /// What it is; [`Position::ZERO`] if it is absent.
+        /// The actual version; [`Position::ZERO`] if the namespace does not exist.
         found: Position,
     },
-    /// The bundle has another version than the client saw.
+    /// The bundle's version differs from the one that the client saw.
     #[error("{bundle} was last changed at {found}, not at {expected}")]
     StaleVersion {
         /// The bundle.
@@ -233,11 +233,11 @@ pub enum Refused {
         /// What it is.
         found: Position,
     },
-    /// The log refuses the entry.
-    #[error("the log does not take it: {0}")]
+    /// The log refused the entry.
+    #[error("the log refused it: {0}")]
     Log(#[from] AppendRefused),
-    /// Too many requests wait already.
-    #[error("too many requests wait already")]
+    /// Too many requests are pending.
+    #[error("too many requests are pending")]
     TooMany,
     /// The broker is leaving.
     #[error("this broker is leaving")]

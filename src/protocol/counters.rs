@@ -5,24 +5,24 @@ use crate::state::Rejection;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What a broker has counted since it started: plain numbers for any metrics system.
-/// docs/observability.md says what each means.
+/// A broker's counters since it started, as plain numbers for any metrics system.
+/// docs/observability.md describes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counters {
-    /// Look-ups that have ended, by outcome.
+    /// Completed lookups, by outcome.
     pub look_ups: BTreeMap<&'static str, u64>,
-    /// Look-ups that had to wait for their answer.
+    /// Lookups that could not be answered immediately.
     pub look_ups_deferred: u64,
-    /// Commands that have ended, by outcome.
+    /// Completed commands, by outcome.
     pub commands: BTreeMap<&'static str, u64>,
-    /// Entries of any broker that were read and do not count, by reason.
+    /// Rejected entries from any broker, by reason.
     pub conflicts: BTreeMap<&'static str, u64>,
-    /// Forced changes of this broker, as leader, that count.
+    /// Accepted forced changes that this broker wrote as leader.
     pub overrides: u64,
     /// Rows that this broker, as leader, removed from the table.
     pub clean_ups: u64,
-    /// Hooks that have ended, by kind: prepare, acquire, release, split.
+    /// Completed hooks, by kind: prepare, acquire, release, split.
     pub hooks: BTreeMap<&'static str, HookTimes>,
 }
 
@@ -34,9 +34,9 @@ pub struct HookTimes {
     pub count: u64,
     /// How many of them failed.
     pub failed: u64,
-    /// How long all of them took together.
+    /// Their total duration.
     pub total: Duration,
-    /// How long the longest took.
+    /// Their maximum duration.
     pub longest: Duration,
 }
 

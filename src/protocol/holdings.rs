@@ -11,8 +11,8 @@ use ranges::{Full, HeldRanges};
 
 mod ranges;
 
-/// The bundles that a broker's session holds. Any thread may ask, also during a step of the
-/// protocol, and never waits.
+/// The bundles that a broker's session holds. Any thread can query it without blocking, even during
+/// a protocol step.
 ///
 /// # Examples
 ///
@@ -48,9 +48,9 @@ pub(super) enum Hold {
 }
 
 impl Holdings {
-    /// Whether the bundle is the broker's, now: never "yes" in doubt (invariant I3). `clock` gives
-    /// the broker's time; it is read last, so that the session was still certain when the rest was
-    /// read.
+    /// Returns whether the broker owns the bundle now. The answer is never "yes" without a
+    /// confirmed session (invariant I3). `clock` returns the broker's time, and is called last, to
+    /// prove that the lease was still valid during the other reads.
     #[must_use]
     pub fn is_mine(&self, bundle: &BundleId, clock: impl FnOnce() -> Tick) -> Mine {
         let held = self.get(bundle);

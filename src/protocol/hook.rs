@@ -3,10 +3,10 @@
 use crate::ids::{BrokerId, BundleId, Fence};
 use std::time::Duration;
 
-/// What the embedder does when ownership changes.
+/// A callback into the application for a change of ownership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hook {
-    /// Begin to serve a bundle; hand the fence to storage with every write.
+    /// Start serving a bundle. Pass the fencing token to storage with every write.
     Acquire {
         /// The bundle.
         bundle: BundleId,
@@ -19,22 +19,22 @@ pub enum Hook {
         bundle: BundleId,
         /// The fencing token that it was acquired with.
         fence: Fence,
-        /// The broker that serves it next, if that is known, so that clients can go there.
+        /// The next owner, if known, so that clients can be redirected.
         destination: Option<BrokerId>,
     },
-    /// Prepare a bundle's data to be divided. The bundle is served until its children are.
+    /// Prepare a bundle's data for a split. The bundle is served until its children take over.
     Split {
         /// The bundle.
         bundle: BundleId,
         /// The fencing token of the parent's ownership.
         fence: Fence,
-        /// What it becomes, in order.
+        /// The resulting bundles, in order.
         children: Vec<BundleId>,
     },
 }
 
 impl Hook {
-    /// Which bundle it is about.
+    /// Returns the bundle that the hook concerns.
     #[must_use]
     pub const fn bundle(&self) -> &BundleId {
         match self {
@@ -44,7 +44,7 @@ impl Hook {
         }
     }
 
-    /// What it does, in a word: `acquire`, `release` or `split`.
+    /// Returns the hook's name: `acquire`, `release` or `split`.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
@@ -55,21 +55,21 @@ impl Hook {
     }
 }
 
-/// Where the keys of a bundle come from that is prepared.
+/// Where the keys of a bundle that is being prepared come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Origin {
-    /// Another broker serves the bundle, and is going to hand it over.
+    /// Another broker serves the bundle and will hand it over.
     Transfer {
         /// That broker.
         source: BrokerId,
     },
-    /// It is going to be a child of a bundle that this broker serves.
+    /// The bundle will be a child of one that this broker serves.
     Split {
         /// That bundle.
         parent: BundleId,
     },
-    /// It is going to replace two bundles that this broker serves.
+    /// The bundle will replace two that this broker serves.
     Merge {
         /// The one with the lower keys.
         left: BundleId,
@@ -78,7 +78,7 @@ pub enum Origin {
     },
 }
 
-/// What the embedder does before a bundle is this broker's.
+/// A callback into the application before this broker owns a bundle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Preparation {
@@ -91,14 +91,14 @@ pub enum Preparation {
         /// Where its keys come from.
         origin: Origin,
     },
-    /// Stop preparing a bundle, and drop what is prepared. It needs no answer.
+    /// Stop preparing a bundle and discard the prepared state. No response is needed.
     Cancel {
         /// The bundle.
         bundle: BundleId,
     },
 }
 
-/// Names one run of a hook.
+/// Identifies one invocation of a hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct HookId(pub u64);
 
@@ -123,11 +123,11 @@ impl HookResult {
     }
 }
 
-/// A hook that has shown no sign of life within the [limit](super::Config::hook_limit).
+/// A hook that has reported no progress within its [timeout](super::Config::hook_limit).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OverdueHook {
-    /// What it is to do: `acquire`, `release` or `split`.
+    /// The hook's name: `acquire`, `release` or `split`.
     pub kind: &'static str,
     /// The bundle.
     pub bundle: BundleId,

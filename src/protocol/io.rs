@@ -7,11 +7,11 @@ use crate::ids::{
 use crate::log::Members;
 use crate::registry;
 
-/// Names a request, and comes back with its answer. The caller counts tickets, and uses none twice.
+/// Correlates a request with its answer. The caller must not reuse tickets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Ticket(pub u64);
 
-/// An answer of the registry. `sent_at` is when it was asked.
+/// A response from the registry. `sent_at` is when the request was sent.
 #[derive(Debug)]
 pub enum RegistryAnswer {
     /// To [`Effect::Register`](super::Effect::Register).
@@ -41,55 +41,54 @@ pub enum RegistryAnswer {
     Campaigned {
         /// The session.
         session: SessionToken,
-        /// The epoch; none if another broker leads.
+        /// The epoch; `None` if another broker is the leader.
         result: Result<Option<Epoch>, registry::Error>,
     },
 }
 
-/// What a client can ask of a broker.
+/// A client's request to a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Create a namespace.
     CreateNamespace {
         /// The namespace.
         namespace: Namespace,
-        /// Where its bundles meet; none for one bundle.
+        /// The boundaries of its bundles; `None` for a single bundle.
         cuts: Option<Cuts>,
-        /// The version that the client saw, as
-        /// [`Protocol::version_of`](super::Protocol::version_of) gives it: [`Position::ZERO`] if it
-        /// was absent. None for any version.
+        /// The version that the client saw, as returned by
+        /// [`Protocol::version_of`](super::Protocol::version_of): [`Position::ZERO`] if the
+        /// namespace did not exist. `None` matches any version.
         expected: Option<Position>,
     },
     /// Delete a namespace and all its bundles.
     DeleteNamespace {
         /// The namespace.
         namespace: Namespace,
-        /// The version that the client saw; none for any version.
+        /// The version that the client saw; `None` matches any version.
         expected: Option<Position>,
     },
-    /// Drain a broker: it gets no more bundles and gives away those that it has, until its process
-    /// ends.
+    /// Drain a broker: it hands over its bundles and receives no more until its process exits.
     Drain {
         /// The broker.
         broker: BrokerId,
-        /// The session that the client saw; none for any session.
+        /// The session that the client saw; `None` matches any session.
         expected: Option<SessionToken>,
     },
     /// Change who owns a bundle.
     Bundle {
         /// The bundle.
         bundle: BundleId,
-        /// The version that the client saw; none for any version.
+        /// The version that the client saw; `None` matches any version.
         expected: Option<Position>,
         /// The change.
         action: Action,
     },
-    /// Which broker owns the bundle?
+    /// Look up the owner of a bundle.
     Owner {
         /// The bundle.
         bundle: BundleId,
     },
-    /// Which broker owns the bundle that contains this key? Assigns the bundle if it is free.
+    /// Look up the owner of the bundle that contains a key, and assign the bundle if it is free.
     Locate {
         /// The namespace.
         namespace: Namespace,
@@ -101,12 +100,12 @@ pub enum Request {
 /// What to do with a bundle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Give a free bundle to a broker.
+    /// Assign a free bundle to a broker.
     Assign {
-        /// The broker; none leaves the choice to placement.
+        /// The broker; `None` leaves the choice to placement.
         destination: Option<BrokerId>,
     },
-    /// Move an owned bundle to another broker. To name its owner withdraws its offer.
+    /// Move an owned bundle to another broker. Naming the current owner withdraws the offer.
     Transfer {
         /// The broker.
         destination: BrokerId,
@@ -120,25 +119,25 @@ pub enum Action {
     },
 }
 
-/// A request to make one bundle of two neighbours that one broker owns.
+/// A request to merge two adjacent bundles that one broker owns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Merge {
     /// One of them.
     pub bundle: BundleId,
-    /// Its version as the client saw it; none for any version.
+    /// Its version as the client saw it; `None` matches any version.
     pub expected: Option<Position>,
-    /// The other one, on either side.
+    /// The adjacent bundle, on either side.
     pub neighbour: BundleId,
 }
 
 /// How a broker closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CloseReport {
-    /// The bundles that it still owned when its time was over.
+    /// The bundles that it still owned when the timeout elapsed.
     pub left: Vec<BundleId>,
 }
 
-/// A dead session, and how long the leader waits before it takes what the session holds.
+/// A dead session, and how long the leader waits before taking over its bundles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Wait {
@@ -148,35 +147,35 @@ pub struct Wait {
     pub bundles: usize,
     /// When this leader first saw it dead, by its own clock.
     pub since: Tick,
-    /// When the leader takes its bundles. It takes those in flight earlier, by the
-    /// [grace](super::Config::reclaim_grace) for the broker's return.
+    /// When the leader takes over its bundles. Bundles in flight are taken over earlier, by the
+    /// [grace period](super::Config::reclaim_grace) for the broker's return.
     pub until: Tick,
 }
 
-/// Whether a bundle is this broker's, now.
+/// Whether this broker owns a bundle now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mine {
-    /// It is. Hand the fence to storage with every write.
+    /// This broker owns the bundle. Pass the fencing token to storage with every write.
     Yes {
         /// The fencing token.
         fence: Fence,
     },
     /// It is not.
     No(NotMine),
-    /// Unknown: the session may be over, and the bundle another broker's.
+    /// The session may have expired, so another broker may own the bundle.
     Unknown,
 }
 
-/// Why a bundle is not this broker's.
+/// Why this broker does not own a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NotMine {
-    /// This broker does not hold it. Another one does, or none does, or there is no such bundle: a
-    /// look-up says which.
+    /// This broker does not hold the bundle. A lookup shows whether it has another owner, has none,
+    /// or does not exist.
     NotHeld,
-    /// It is not yet: the acquire hook runs first.
+    /// The `acquire` hook has not finished yet.
     Acquiring,
-    /// It was, and is being released.
+    /// The bundle is being released.
     LettingGo,
 }

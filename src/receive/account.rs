@@ -5,7 +5,7 @@
 
 use super::limit::MemoryLimit;
 
-/// The most bytes that a queue reserves in advance.
+/// The maximum number of bytes that a queue reserves in advance.
 pub const RESERVE_BYTES_MAX: u64 = 65_536;
 
 /// Smaller reserves are not worth it: a queue that could only have less has none.

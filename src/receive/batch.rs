@@ -11,12 +11,12 @@ pub const BATCH_BYTES_MAX: usize = 10 << 20;
 /// When a batch is complete: as soon as one of the three limits is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// The most items. 0 counts as 1. Default: [`BATCH_COUNT_MAX`].
+    /// The maximum number of items. 0 is treated as 1. Default: [`BATCH_COUNT_MAX`].
     pub count_max: usize,
-    /// The most bytes, as the queue weighs its items. A single larger item is a batch of its own.
-    /// Default: [`BATCH_BYTES_MAX`].
+    /// The maximum number of bytes, as measured by the queue's weigher. A larger item forms a batch
+    /// on its own. Default: [`BATCH_BYTES_MAX`].
     pub bytes_max: usize,
-    /// How long to wait for more items. After that the batch is whatever has come, even if it is
+    /// How long to wait for more items. After that the batch is returned as it is, even if it is
     /// empty. Default: 100 ms.
     pub wait: Duration,
 }

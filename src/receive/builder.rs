@@ -10,10 +10,10 @@ use crate::sync::{Condvar, Mutex};
 use std::fmt;
 use std::sync::Arc;
 
-/// The default for the largest size of a queue, in items.
+/// The default maximum size of a queue, in items.
 pub const QUEUE_SIZE_MAX: usize = 1_000;
 
-/// Sets up a [`Queue`]. Created by [`Queue::builder`].
+/// Configures a [`Queue`]. Created by [`Queue::builder`].
 #[must_use = "there is no queue before it is built"]
 pub struct QueueBuilder<T> {
     size_min: usize,
@@ -43,23 +43,23 @@ impl<T> QueueBuilder<T> {
         }
     }
 
-    /// The largest size, in items. 0 counts as 1. Default: [`QUEUE_SIZE_MAX`].
+    /// The maximum size, in items. 0 is treated as 1. Default: [`QUEUE_SIZE_MAX`].
     pub fn size_max(mut self, items: usize) -> Self {
         self.size_max = items;
         self
     }
 
-    /// The smallest size, in items, which is also the initial one. It is at most the largest size.
-    /// A queue that other queues feed should have at least one item for each of them. Default: 1,
-    /// or what batches need.
+    /// The minimum and initial size, in items, capped at the maximum size. A queue that other
+    /// queues feed should have at least one item for each of them. Default: 1, or what batches
+    /// need.
     pub fn size_min(mut self, items: usize) -> Self {
         self.size_min = items;
         self
     }
 
-    /// Defines batches. The smallest size becomes twice the most items of a batch, less two, so
-    /// that a batch can fill. If the largest size has no room for a batch, batches are smaller.
-    /// Default: [`Batch::default`], without an effect on the smallest size.
+    /// Configures batches. The minimum size becomes twice a batch's maximum item count, minus two,
+    /// so that a batch can fill. If a batch does not fit in the maximum size, batches are smaller.
+    /// Default: [`Batch::default`], which does not affect the minimum size.
     pub fn batch(mut self, batch: Batch) -> Self {
         self.batch = Some(batch);
         self
@@ -78,17 +78,17 @@ impl<T> QueueBuilder<T> {
         self
     }
 
-    /// For a producer elsewhere, for example behind a connection. `on_grant` gets the number of
-    /// further items that it may send: first the initial permits, later more when half of the size
-    /// was consumed or the size has grown. It runs without locks, on the thread that consumed; the
-    /// numbers can be added in any order. Granted permits stay valid if the queue shrinks. Default:
-    /// the producers are in this process.
+    /// Configures a remote producer, for example one behind a connection. `on_grant` receives the
+    /// number of additional items that it may send: first the initial permits, then more whenever
+    /// half of the size has been consumed or the size has grown. It is called on the consuming
+    /// thread with no locks held; the numbers can be added in any order. Granted permits stay valid
+    /// if the queue shrinks. Default: the producers are in this process.
     pub fn remote(mut self, on_grant: impl Fn(usize) + Send + Sync + 'static) -> Self {
         self.on_grant = Some(Box::new(on_grant));
         self
     }
 
-    /// The queue, empty and with its smallest size.
+    /// Builds an empty queue with the minimum size.
     #[must_use]
     pub fn build(self) -> Queue<T> {
         let for_batch = self.batch.map_or(1, |batch| batch.size_min());

@@ -11,18 +11,17 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// A memory limit, in bytes, for any number of queues and producers. Cheap to clone; clones are the
-/// same limit.
+/// A memory limit, in bytes, shared by any number of queues and producers. Cheap to clone; clones
+/// refer to the same limit.
 ///
-/// Queues count the items in them whatever the use is, because these items exist already. The limit
-/// controls the sizes of the queues. They may grow only while less than 75 % of it is used. When
-/// more than 95 % is used, all of them halve their size, whichever queue used the memory; they
-/// halve it again at twice that use, and so on, until they may grow again. A queue that may not
-/// grow, and that holds less than a fair share, makes those shrink that hold more than their share:
-/// each halves its size once.
+/// Queues always charge their items to the limit, because those items already exist. The limit
+/// controls the queues' sizes. They may grow only while usage is below 75 %. Above 95 %, all of
+/// them halve their size, whichever queue used the memory. They halve it again each time usage
+/// doubles, until they may grow again. If a queue cannot grow and holds less than its fair share,
+/// each queue that holds more than its share halves its size once.
 ///
-/// Producers reserve memory before they create something. A reservation succeeds if the use before
-/// it is at most the limit. So one that is larger than the whole limit succeeds, too, and the
+/// Producers reserve memory before they allocate it. A reservation succeeds if usage does not
+/// already exceed the limit. A reservation larger than the whole limit therefore succeeds too, and
 /// others wait until it is released.
 ///
 /// # Examples
@@ -72,7 +71,7 @@ impl MemoryLimit {
         }))
     }
 
-    /// No limit: every reservation succeeds, and the use is 0 %.
+    /// Creates an unlimited instance: every reservation succeeds, and usage is 0 %.
     #[must_use]
     pub fn unlimited() -> Self {
         Self::new(0)
@@ -101,7 +100,7 @@ impl MemoryLimit {
         self.0.waiting.load(Ordering::SeqCst)
     }
 
-    /// Reserves memory, if that is possible now.
+    /// Reserves memory if that is possible without waiting.
     #[must_use]
     pub fn try_reserve(&self, bytes: u64) -> Option<Reservation> {
         // A new reservation must not overtake those that wait.
@@ -109,8 +108,8 @@ impl MemoryLimit {
         reserved.then(|| self.reservation(bytes))
     }
 
-    /// Reserves memory. Waits for it, but no longer than `limit`. Reservations succeed in the order
-    /// in which they came, whatever their sizes.
+    /// Reserves memory, waiting with the timeout `limit`. Reservations are granted in FIFO order,
+    /// regardless of size.
     #[must_use]
     pub fn reserve_for(&self, bytes: u64, limit: Duration) -> Option<Reservation> {
         let reservation = self.try_reserve(bytes);
@@ -133,8 +132,8 @@ impl MemoryLimit {
         got.then(|| self.reservation(bytes))
     }
 
-    /// Reserves memory, waiting for it on any runtime. Reservations succeed in the order in which
-    /// they came, whatever their sizes. Dropping the future early reserves nothing.
+    /// Reserves memory asynchronously, on any runtime. Reservations are granted in FIFO order,
+    /// regardless of size. Dropping the future early reserves nothing.
     #[must_use = "nothing is reserved before it is awaited"]
     pub fn reserve_async(&self, bytes: u64) -> Reserve {
         Reserve {
@@ -268,7 +267,7 @@ impl Drop for Reservation {
     }
 }
 
-/// A future reservation. Created by [`MemoryLimit::reserve_async`].
+/// The future returned by [`MemoryLimit::reserve_async`].
 #[derive(Debug)]
 pub struct Reserve {
     limit: MemoryLimit,

@@ -31,13 +31,13 @@ pub enum Ended {
 }
 
 impl<T: Send + 'static> Queue<T> {
-    /// Calls `handle` with each item, one after another, on a thread of its own. The thread takes
-    /// an item only after the previous call has returned. Until then items stay in the queue, where
-    /// other consumers can take them.
+    /// Calls `handle` for each item in order, on a dedicated thread. The thread takes an item only
+    /// after the previous call has returned. Until then items stay in the queue, where other
+    /// consumers can take them.
     ///
     /// # Errors
     ///
-    /// The error of the operating system if it provides no thread.
+    /// Fails if the thread cannot be spawned.
     ///
     /// # Examples
     ///

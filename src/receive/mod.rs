@@ -1,14 +1,14 @@
-//! Receiver queues that adapt their size, and the memory limit that they share.
+//! Auto-scaling receiver queues, and the memory limit that they share.
 //!
-//! A consumer reads through a [`Queue`]. The queue starts small. It doubles, up to its largest
-//! size, when (a) it was full after a put, and then (b) a consumer wants more and finds it empty,
-//! with no put in between that left room. Permits tell the producer how many items may come. New
-//! ones are granted when half of the size was consumed or the size has grown. Any number of queues
-//! and producers share a [`MemoryLimit`]: queues may grow only while less than 75 % of it is used,
-//! and halve their size when more than 95 % is used.
+//! A consumer reads through a [`Queue`]. The queue starts small. It doubles, up to its maximum
+//! size, when (a) it was full after a put, and then (b) a consumer finds it empty, with no put in
+//! between that left space. Permits tell the producer how many items it may send. New ones are
+//! granted when half of the size has been consumed or the size has grown. Any number of queues and
+//! producers share a [`MemoryLimit`]: queues may grow only while less than 75 % of it is used, and
+//! halve their size when more than 95 % is used.
 //!
-//! The decisions are made by step machines without threads and time (`flow`, `state`,
-//! `memory_waiters`). The other modules add locks and waiting. The memory in use under a limit is
+//! The decisions are made by state machines without threads or clocks (`flow`, `state`,
+//! `memory_waiters`). The other modules add locks and waiting. Memory usage under a limit is
 //! counted without a lock (`usage`).
 //!
 //! # Examples

@@ -14,7 +14,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PutError<T> {
-    /// There is no permit for it, or none came in time.
+    /// No permit was available in time.
     #[error("the queue is full")]
     Full(T),
     /// The queue is closed for new items.
@@ -50,9 +50,9 @@ impl<T> Queue<T> {
         self.put_now(item, NoPermit::Refuse)
     }
 
-    /// Adds an item. If there is no permit, it still adds the item as long as the largest size has
-    /// room and less than 75 % of the memory limit is used. For items that cannot wait, and that
-    /// must not be lost while the queue is still growing.
+    /// Adds an item, even without a permit, as long as the queue is below its maximum size and less
+    /// than 75 % of the memory limit is used. This is for items that cannot wait, and that must not
+    /// be lost while the queue is still growing.
     ///
     /// # Errors
     ///
@@ -61,8 +61,8 @@ impl<T> Queue<T> {
         self.put_now(item, NoPermit::Exceed)
     }
 
-    /// Adds an item in any case, because it must not be lost. The queue may then hold more than its
-    /// largest size.
+    /// Adds an item unconditionally, for items that must not be lost. The queue may then exceed its
+    /// maximum size.
     ///
     /// # Errors
     ///
@@ -95,7 +95,7 @@ impl<T> Queue<T> {
         self.put_in(state, item, bytes, NoPermit::Refuse)
     }
 
-    /// Adds an item. Waits for a permit, but no longer than `limit`.
+    /// Adds an item, waiting for a permit with the timeout `limit`.
     ///
     /// # Errors
     ///
@@ -145,7 +145,7 @@ impl<T> Queue<T> {
     }
 }
 
-/// A future put. Created by [`Queue::put_async`].
+/// The future returned by [`Queue::put_async`].
 #[must_use = "nothing is put in before it is awaited"]
 pub struct Put<T> {
     queue: Queue<T>,

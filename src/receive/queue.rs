@@ -13,11 +13,10 @@ use std::time::Duration;
 #[error("the queue is closed")]
 pub struct Closed;
 
-/// A queue that adapts its size. Cheap to clone; clones are the same queue.
+/// An auto-scaling queue. Cheap to clone; clones refer to the same queue.
 ///
-/// It starts small and doubles, up to its largest size, when it is too small: a put had filled it,
-/// and then a consumer wanted more and found it empty. Under a [`MemoryLimit`] it shrinks when
-/// memory is short.
+/// It starts small and doubles, up to its maximum size, whenever a put has filled it and a consumer
+/// later finds it empty. Under a [`MemoryLimit`] it shrinks when memory is scarce.
 ///
 /// # Examples
 ///
@@ -55,7 +54,7 @@ pub(super) struct Shared<T> {
     pub(super) batch_wait: Duration,
 }
 
-/// The state of a queue at a moment.
+/// A snapshot of a queue's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueStatus {
@@ -89,13 +88,13 @@ impl<T> Queue<T> {
         self.status().len
     }
 
-    /// Whether nothing is in it.
+    /// Whether the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The whole state, at one moment.
+    /// Returns a consistent snapshot of the queue's state.
     #[must_use]
     pub fn status(&self) -> QueueStatus {
         let mut state = self.shared.state.lock();
@@ -111,15 +110,15 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Returns permits that brought no item, because items were duplicates or unreadable. Counts no
-    /// more permits than the producers held.
+    /// Returns permits that produced no item, because the items were duplicates or unreadable. The
+    /// count is capped at the permits that producers held.
     pub fn skip(&self, permits: usize) {
         let deferred = self.shared.state.lock().skip(permits);
         self.shared.done(deferred);
     }
 
-    /// Starts again with a remote producer that knows of no permits, for example on a new
-    /// connection. It gets as many as the size has room for.
+    /// Resets the permits of a remote producer, for example after it reconnects. It is granted one
+    /// permit for each free slot.
     pub fn restart(&self) {
         let deferred = self.shared.state.lock().restart();
         self.shared.done(deferred);

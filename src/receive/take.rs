@@ -123,7 +123,7 @@ impl<T> Queue<T> {
         taken.ok_or(Closed)
     }
 
-    /// Takes the oldest item. Waits for it, but no longer than `limit`.
+    /// Takes the oldest item, waiting with the timeout `limit`.
     ///
     /// # Errors
     ///
@@ -139,8 +139,8 @@ impl<T> Queue<T> {
         Take(Receive::new(self))
     }
 
-    /// Takes the part of a batch that is there, which may be empty. If it is less than a batch, the
-    /// queue counts this as a request for more.
+    /// Takes the available part of a batch, which may be empty. If it is less than a full batch,
+    /// the queue treats this as a request for more.
     ///
     /// # Errors
     ///
@@ -150,8 +150,8 @@ impl<T> Queue<T> {
         Ok(taken.unwrap_or_default())
     }
 
-    /// Takes a batch. Waits until it is complete, no more items can come, or the time of the batch
-    /// has passed.
+    /// Takes a batch. Waits until it is full, no more items can arrive, or the batch's timeout
+    /// elapses.
     ///
     /// # Errors
     ///
@@ -176,10 +176,9 @@ impl<T> Queue<T> {
         Ok(taken.unwrap_or_default())
     }
 
-    /// Takes a batch, waiting on any runtime until it is complete or no more items can come. It has
-    /// no time limit, because timers belong to the runtime. If you stop waiting, take the
-    /// incomplete batch with [`try_batch`](Self::try_batch). Dropping the future early takes
-    /// nothing.
+    /// Takes a batch, waiting on any runtime until it is full or no more items can arrive. It has
+    /// no timeout, because timers belong to the runtime. If you stop waiting, take the incomplete
+    /// batch with [`try_batch`](Self::try_batch). Dropping the future early takes nothing.
     #[must_use = "nothing is taken before it is awaited"]
     pub fn batch_async(&self) -> TakeBatch<T> {
         TakeBatch(Receive::new(self))
@@ -273,7 +272,7 @@ impl<T, W: Want<T>> Drop for Receive<T, W> {
     }
 }
 
-/// A future item. Created by [`Queue::take_async`].
+/// The future returned by [`Queue::take_async`].
 #[must_use = "nothing is taken before it is awaited"]
 pub struct Take<T>(Receive<T, One>);
 
@@ -291,7 +290,7 @@ impl<T> fmt::Debug for Take<T> {
     }
 }
 
-/// A future batch. Created by [`Queue::batch_async`].
+/// The future returned by [`Queue::batch_async`].
 #[must_use = "nothing is taken before it is awaited"]
 pub struct TakeBatch<T>(Receive<T, Many>);
 

@@ -2,10 +2,10 @@
 
 use crate::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-/// Queues may grow while less than this share of the limit is used, in percent.
+/// Queues may grow while usage is below this percentage of the limit.
 pub const GROWTH_STOPS_PERCENT: u64 = 75;
 
-/// Queues shrink when more than this share of the limit is used, in percent.
+/// Queues shrink when usage exceeds this percentage of the limit.
 pub const SHRINK_STARTS_PERCENT: u64 = 95;
 
 /// The number of bytes in use, and how often there were too many.

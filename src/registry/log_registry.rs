@@ -14,9 +14,8 @@ const ENDS_KEPT_TTLS: u32 = 6;
 
 /// The registry for a cluster whose brokers share one process and one log.
 ///
-/// Each change of the members is a record in the log, and its position is the session token or the
-/// epoch. Leases run by the clock of this process. A session that was not renewed in time ends with
-/// the next call.
+/// Each membership change is a log record, whose position is the session token or the epoch. Leases
+/// use this process's clock. A session that was not renewed in time is ended by the next call.
 ///
 /// # Examples
 ///
@@ -58,8 +57,8 @@ struct State {
 }
 
 impl LogRegistry {
-    /// A registry without members, over a log that was just opened for writing, which ended all
-    /// earlier sessions.
+    /// Creates an empty registry on a log that was just opened for writing, which ended all earlier
+    /// sessions.
     #[must_use]
     pub fn new(log: Arc<dyn MemberLog>, clock: Arc<dyn Clock>, ttl: Duration) -> Self {
         Self {

@@ -1,9 +1,9 @@
-//! The registry: which brokers are alive, and which one leads.
+//! The registry tracks which brokers are alive and which one is the leader.
 //!
-//! A broker registers and gets a session. The session stays alive while it is renewed; once lost,
-//! it never comes back. One session leads, and its epoch fences everything that it forces. On
-//! engines whose log holds the membership records, [`LogRegistry`] keeps the leases and writes the
-//! records.
+//! A broker registers and receives a session. The session stays alive while it is renewed, and
+//! cannot be revived once lost. One session is the leader, and its epoch fences all its forced
+//! changes. On engines whose log holds the membership records, [`LogRegistry`] tracks the leases
+//! and writes the records.
 
 mod guest;
 mod log_registry;
@@ -20,32 +20,31 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The session is over and cannot be revived. Register again.
-    #[error("session {session} is over; register anew")]
+    /// The session has ended and cannot be revived. Register again.
+    #[error("session {session} has ended; register again")]
     SessionLost {
         /// The session.
         session: SessionToken,
     },
     /// The epoch is over.
-    #[error("epoch {epoch} is over")]
+    #[error("epoch {epoch} has ended")]
     EpochLost {
         /// The epoch.
         epoch: Epoch,
     },
-    /// The registry cannot be reached or cannot write. The requested change may or may not have
-    /// happened.
-    #[error("the registry is out of reach: {0}")]
+    /// The registry is unreachable or cannot write. The change may or may not have taken effect.
+    #[error("the registry is unreachable: {0}")]
     Unavailable(#[from] AppendError),
 }
 
-/// What a broker says of itself when it begins a session.
+/// What a broker announces when it starts a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Registration {
-    /// The newest version of the rules that it knows. Default: 1.
+    /// The newest protocol version that it supports. Default: 1.
     pub rules: u32,
-    /// Whether the session is about to leave from its beginning, and so is never a destination.
-    /// Default: no.
+    /// Whether the session is draining from the start, so that it is never a destination. Default:
+    /// `false`.
     pub is_guest: bool,
 }
 
@@ -56,7 +55,7 @@ impl Default for Registration {
 }
 
 impl Registration {
-    /// Of a broker that knows the rules up to this version.
+    /// Creates the registration of a broker that supports protocol versions up to this one.
     #[must_use]
     pub const fn knowing(rules: u32) -> Self {
         Self {
@@ -65,7 +64,7 @@ impl Registration {
         }
     }
 
-    /// The same for a guest.
+    /// Marks the registration as a guest's.
     #[must_use]
     pub const fn as_guest(self) -> Self {
         Self {
@@ -75,7 +74,7 @@ impl Registration {
     }
 }
 
-/// Keeps sessions and elects leaders. Calls may wait for a disk or a network: make them from a
+/// Manages sessions and elects leaders. Calls may block on disk or network I/O, so make them from a
 /// worker thread.
 ///
 /// An implementation must:
@@ -84,12 +83,12 @@ impl Registration {
 ///   same broker;
 /// - keep a session alive for at least [`ttl`](Registry::ttl) after the last accepted renewal was
 ///   *sent*;
-/// - never revive a session that it has reported as over;
+/// - never revive a session that it has reported as ended;
 /// - give each election an epoch greater than any before it, and have only one leader at a time.
 ///
-/// It should also say in its member lists which [rules](Members::with_rules) sessions know, or the
-/// rules are never raised; and how sessions [ended](Members::with_ends), or each take-over waits
-/// for a whole session.
+/// Its member lists should also include the [protocol version](Members::with_rules) of each
+/// session, or the version is never raised, and how sessions [ended](Members::with_ends), or each
+/// takeover waits for a whole session TTL.
 pub trait Registry: Send + Sync + Debug {
     /// How long a session lives without a renewal.
     fn ttl(&self) -> Duration;
@@ -101,9 +100,9 @@ pub trait Registry: Send + Sync + Debug {
     /// [`Error::Unavailable`].
     fn register(&self, broker: &BrokerId) -> Result<SessionToken, Error>;
 
-    /// Starts a session, with what the broker says of itself. Default:
-    /// [`register`](Registry::register), which forgets the rules; for a guest then
-    /// [`drain`](Registry::drain), so that it may be taken for a destination for a moment.
+    /// Starts a session with the broker's registration details. The default calls
+    /// [`register`](Registry::register), which ignores the protocol version. For a guest it then
+    /// calls [`drain`](Registry::drain), so a guest may briefly be chosen as a destination.
     ///
     /// # Errors
     ///
@@ -124,46 +123,46 @@ pub trait Registry: Send + Sync + Debug {
     ///
     /// # Errors
     ///
-    /// [`Error::SessionLost`] if it is over; [`Error::Unavailable`].
+    /// [`Error::SessionLost`] if the session has ended; [`Error::Unavailable`].
     fn renew(&self, session: SessionToken) -> Result<(), Error>;
 
-    /// The living sessions and the leader.
+    /// Returns the live sessions and the leader.
     ///
     /// # Errors
     ///
     /// [`Error::Unavailable`].
     fn members(&self) -> Result<Members, Error>;
 
-    /// Tries to become the leader. None if there is another leader.
+    /// Tries to become the leader. Returns `None` if there is another leader.
     ///
     /// # Errors
     ///
-    /// [`Error::SessionLost`] if the session is over; [`Error::Unavailable`].
+    /// [`Error::SessionLost`] if the session has ended; [`Error::Unavailable`].
     fn campaign(&self, session: SessionToken) -> Result<Option<Epoch>, Error>;
 
-    /// Announces that the session is about to leave. It is no destination any more.
+    /// Announces that the session is about to leave, so that it is no longer a destination.
     ///
     /// # Errors
     ///
-    /// [`Error::SessionLost`] if it is over; [`Error::Unavailable`].
+    /// [`Error::SessionLost`] if the session has ended; [`Error::Unavailable`].
     fn drain(&self, session: SessionToken) -> Result<(), Error>;
 
-    /// Resigns as leader. It is no error if the epoch is over already.
+    /// Resigns as leader. Succeeds if the epoch has already ended.
     ///
     /// # Errors
     ///
     /// [`Error::Unavailable`].
     fn resign(&self, epoch: Epoch) -> Result<(), Error>;
 
-    /// Ends a session, and its leadership with it. It is no error if the session is over already.
+    /// Ends a session and its leadership. Succeeds if the session has already ended.
     ///
     /// # Errors
     ///
     /// [`Error::Unavailable`].
     fn leave(&self, session: SessionToken) -> Result<(), Error>;
 
-    /// Ends the caller's own session, in which it serves nothing any more: other brokers may take
-    /// over at once. Default: [`leave`](Registry::leave).
+    /// Ends the caller's own session after it has stopped serving, so that other brokers can take
+    /// over immediately. Default: [`leave`](Registry::leave).
     ///
     /// # Errors
     ///

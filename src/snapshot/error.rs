@@ -11,7 +11,7 @@ pub enum Error {
     #[error(transparent)]
     Log(#[from] SnapshotError),
     /// The first block does not belong to a snapshot.
-    #[error("the first block is not that of a snapshot")]
+    #[error("the first block is not a snapshot header")]
     NotASnapshot,
     /// Written by a newer library.
     #[error(
@@ -25,7 +25,7 @@ pub enum Error {
     },
     /// A block is damaged or in the wrong place.
     #[error(
-        "block {block} of the snapshot does not follow from those before it: its chain is {found:#010x}, not {expected:#010x}"
+        "block {block} of the snapshot breaks the checksum chain: found {found:#010x}, expected {expected:#010x}"
     )]
     BadChain {
         /// The number of the block.
@@ -35,7 +35,7 @@ pub enum Error {
         /// The chain value in the block.
         found: u32,
     },
-    /// The snapshot is stored under another horizon than it was written for.
+    /// The snapshot is stored under a different horizon than it was written for.
     #[error("the snapshot was written for horizon {found}, not for {expected}")]
     WrongHorizon {
         /// The horizon under which it is stored.
@@ -52,19 +52,19 @@ pub enum Error {
         source: codec::Error,
     },
     /// The blocks, or the items in them, are in the wrong order.
-    #[error("block {block} of the snapshot is not in order")]
+    #[error("block {block} of the snapshot is out of order")]
     NotInOrder {
         /// The number of the block.
         block: u64,
     },
     /// The last block is missing: the snapshot was never finished.
-    #[error("the snapshot ends after {blocks} blocks, without its last one")]
+    #[error("the snapshot is truncated after {blocks} blocks")]
     Unfinished {
         /// How many blocks there are.
         blocks: u64,
     },
     /// The number of rows differs from the count in the last block.
-    #[error("the snapshot has {found} rows, and says that it has {expected}")]
+    #[error("the snapshot has {found} rows, but declares {expected}")]
     WrongCount {
         /// The count in the last block.
         expected: u64,
@@ -72,7 +72,7 @@ pub enum Error {
         found: u64,
     },
     /// More data follows the last block.
-    #[error("something follows block {block}, the last of the snapshot")]
+    #[error("unexpected data after block {block}, the last of the snapshot")]
     Trailing {
         /// The number of the last block.
         block: u64,

@@ -9,8 +9,8 @@ use crate::log::{ENTRY_BYTES_MAX, StoredName, StoredState};
 use crate::state::{OFFERS_SINCE, Offer, Phase, Record, Row};
 use serde::{Deserialize, Serialize};
 
-/// The newest version of the snapshot format. The library reads it and older ones, and writes the
-/// oldest one that the rules of the log allow.
+/// The newest snapshot format version. The library reads this and older versions, and writes the
+/// oldest one that the log's protocol version allows.
 pub const FORMAT_VERSION: u32 = 2;
 
 /// The version of the format for a table under these rules.
@@ -25,8 +25,8 @@ pub(super) const fn version_for(rules_version: u32) -> u32 {
 /// The default size of a block, in bytes.
 pub const BLOCK_BYTES: usize = 64 << 10;
 
-/// The largest block size that a caller can choose, in bytes. A row with many cuts can exceed it,
-/// but no block is larger than [`ENTRY_BYTES_MAX`].
+/// The maximum configurable block size, in bytes. A row with many cuts can exceed it, but no block
+/// is larger than [`ENTRY_BYTES_MAX`].
 pub const BLOCK_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
 
 /// Stored; keep stable.

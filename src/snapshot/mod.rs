@@ -1,18 +1,18 @@
-//! Turns the state of the fold into blocks of bytes and back.
+//! Encodes a table as a sequence of blocks, and decodes it.
 //!
-//! It builds on the [`log`](crate::log), to which a snapshot is a series of opaque blocks with a
-//! horizon. The [`table`](crate::table) above it is what a snapshot holds. Reading and writing both
-//! stream: they keep no more than one block, and the names of brokers and namespaces, in memory.
+//! It builds on the [`log`](crate::log), which treats a snapshot as a sequence of opaque blocks
+//! with a horizon. A snapshot holds a [`table`](crate::table). Reading and writing both stream:
+//! they keep only one block, and the names of brokers and namespaces, in memory.
 //!
 //! # Layout
 //!
 //! The first block is `magic 8 | version u32 | horizon u64 | chain u32`; every later one is
-//! `chain u32 | body`. Integers are little-endian. The chain value is the CRC-32 of the chain value
-//! before it (zero for the first block) and of the rest of its own block. So damaged, missing,
-//! repeated or reordered blocks do not match. The bodies come in this order: the numbers among the
-//! facts, namespaces, sessions, rows, and finally the count of rows. Lists are sorted and take as
-//! many blocks as they need; empty ones are left out. A name is written out in the first block that
-//! uses it. Version 2 may have offers behind the rows.
+//! `chain u32 | body`. Integers are little-endian. The chain value is the CRC-32 of the previous
+//! chain value (zero for the first block) and the rest of the block, so it detects damaged,
+//! missing, repeated and reordered blocks. The bodies come in this order: global values,
+//! namespaces, sessions, rows, and finally the row count. Lists are sorted and take as many blocks
+//! as they need; empty ones are omitted. A name is defined in the first block that uses it. Version
+//! 2 may have offers after the rows.
 
 mod error;
 mod format;

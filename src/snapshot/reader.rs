@@ -14,7 +14,7 @@ use std::vec;
 pub struct Snapshot {
     /// The next position to read after it.
     pub horizon: Position,
-    /// The state of the fold beside its rows.
+    /// The table's metadata.
     pub facts: Facts,
     /// The rows.
     pub rows: Rows,

@@ -33,15 +33,15 @@ pub struct Sealed {
 }
 
 impl Writer {
-    /// Begins with the facts about everything below `horizon`, which must be the horizon of the
-    /// sink.
+    /// Starts a snapshot with the metadata of everything below `horizon`, which must be the horizon
+    /// of the sink.
     ///
-    /// Writes a block once it takes about `block_bytes`. Values above [`BLOCK_BYTES_MAX`] count as
-    /// that limit.
+    /// A block is written once it reaches about `block_bytes`, which is capped at
+    /// [`BLOCK_BYTES_MAX`].
     ///
     /// # Errors
     ///
-    /// [`Error`] if a block cannot be written. The snapshot is lost then.
+    /// [`Error`] if a block cannot be written. The snapshot is then discarded.
     pub fn begin(
         sink: Box<dyn SnapshotSink>,
         horizon: Position,
@@ -63,7 +63,7 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// [`Error`] if a block cannot be written. The snapshot is lost then.
+    /// [`Error`] if a block cannot be written. The snapshot is then discarded.
     pub fn write_row(&mut self, bundle: &BundleId, row: &Row) -> Result<(), Error> {
         let dictionary = &mut self.blocks.dictionary;
         let known = dictionary.introduced_count();
@@ -80,7 +80,7 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// [`Error`] if a block cannot be written. The snapshot is lost then.
+    /// [`Error`] if a block cannot be written. The snapshot is then discarded.
     pub fn write_offers<'a>(
         &mut self,
         offers: impl Iterator<Item = (&'a BundleId, &'a Offer)>,
@@ -93,7 +93,7 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// [`Error`] if a block cannot be written. The snapshot is lost then.
+    /// [`Error`] if a block cannot be written. The snapshot is then discarded.
     pub fn seal(mut self) -> Result<Sealed, Error> {
         self.write_rows()?;
         self.blocks.write(StoredPart::End {
@@ -171,11 +171,11 @@ impl Sealed {
         self.byte_count
     }
 
-    /// Makes it the newest snapshot, durably and in one step.
+    /// Publishes it as the newest snapshot, atomically and durably.
     ///
     /// # Errors
     ///
-    /// [`SnapshotError`] if a newer one was committed meanwhile, or the epoch is over.
+    /// [`SnapshotError`] if a newer one was committed in the meantime, or the epoch has ended.
     pub fn commit(self) -> Result<(), SnapshotError> {
         self.sink.commit()
     }

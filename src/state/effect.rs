@@ -7,13 +7,13 @@ use crate::ids::{BundleId, Epoch, Namespace};
 /// The effect of an accepted entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accepted {
-    /// The changed rows: each bundle with its new row, or none if the row is removed.
+    /// The changed rows: each bundle with its new row, or `None` if the row is removed.
     pub rows: Vec<(BundleId, Option<Row>)>,
-    /// The change beside the rows, if there is one.
+    /// The change to the table's metadata, if any.
     pub fact: Option<Fact>,
 }
 
-/// A change beside the rows.
+/// A change to the table's metadata, as opposed to its rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
     /// A namespace was created.
@@ -24,7 +24,7 @@ pub enum Fact {
     NamespaceEnded(Namespace),
     /// A new leader started.
     LeaderStarted(Epoch),
-    /// A newer version of the rules applies.
+    /// The protocol version was raised.
     RulesRaised(u32),
 }
 

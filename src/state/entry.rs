@@ -4,10 +4,10 @@ use super::record::Record;
 use crate::clock::UnixTime;
 use crate::ids::{BrokerId, BundleId, Cuts, EntryId, Epoch, Holder, Namespace, Position};
 
-/// The most changes in one entry.
+/// The maximum number of changes in one entry.
 pub const CHANGES_MAX: usize = 1_000;
 
-/// The most bundles with which a namespace can be created, and the most children of one split.
+/// The maximum number of bundles in a new namespace, and of children in one split.
 pub const PARTS_MAX: usize = 1 << 16;
 
 /// The low bits of a counter, which count the entries of one second. Stored; keep stable.
@@ -22,10 +22,10 @@ const SECONDS: std::ops::Range<u64> = 1 << 30..1 << 36;
 pub struct Entry {
     /// The broker that wrote it, and its session at that time.
     pub author: Holder,
-    /// Grows with each entry of the author's session. It identifies a repeated append. Brokers
-    /// write the [time of day](Entry::written_at) in it.
+    /// Increases with each entry of the author's session, and identifies a retried append. Brokers
+    /// encode a [timestamp](Entry::written_at) in it.
     pub counter: u64,
-    /// The epoch of the leader, if the entry uses the leader's powers.
+    /// The leader's epoch, if the author writes as leader.
     pub epoch: Option<Epoch>,
     /// The content.
     pub body: Body,
@@ -40,9 +40,9 @@ pub enum Body {
     CreateNamespace {
         /// The new namespace.
         namespace: Namespace,
-        /// The boundaries between its bundles; none for a single bundle.
+        /// The boundaries between its bundles; `None` for a single bundle.
         cuts: Option<Cuts>,
-        /// The position up to which the author had read the log. An author that does not know the
+        /// The position up to which the author had read the log. An author that has not seen the
         /// last removal must not create a namespace.
         applied: Position,
     },
@@ -51,27 +51,29 @@ pub enum Body {
     DeleteNamespace {
         /// The namespace to delete.
         namespace: Namespace,
-        /// The position up to which the author had read the log. An author that does not know the
-        /// last removal may mean an earlier namespace of the same name.
+        /// The position up to which the author had read the log. An author that has not seen the
+        /// last removal may be referring to an earlier namespace of the same name.
         applied: Position,
     },
     /// Removes a namespace that is being deleted, with all its bundles, which must be free or
-    /// deleted. Only for the leader.
+    /// deleted. Only the leader may write this.
     EndNamespace {
         /// The namespace to end.
         namespace: Namespace,
     },
-    /// A new leader starts. It acts once it has read this entry. Only for the leader.
+    /// Announces a new leader, which starts acting once it has read this entry. Only the leader may
+    /// write this.
     LeaderStarted,
-    /// From here on a newer version of the rules applies. Only for the leader, once every member
-    /// knows that version.
+    /// Raises the protocol version. Only the leader may write this, once every member supports that
+    /// version.
     RaiseRules {
         /// The new version.
         version: u32,
     },
 }
 
-/// "This bundle, last changed at `expected`, gets this record", or is removed.
+/// A compare-and-set on one bundle: if its version is `expected`, its record is replaced or
+/// removed.
 ///
 /// An entry does not list the children of a split. They are created when a splitting bundle changes
 /// to `Deleted`, from the cuts in its record.
@@ -81,16 +83,16 @@ pub struct Change<Bundle = BundleId, Broker = BrokerId> {
     pub bundle: Bundle,
     /// The version that the author saw; zero for an absent bundle.
     pub expected: Position,
-    /// The new record; none removes the bundle.
+    /// The new record; `None` removes the bundle.
     pub next: Option<Record<Broker>>,
 }
 
-/// The author of an entry, and whether it uses the leader's powers.
+/// The author of an entry, and whether it writes as leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signature<'a> {
     /// The broker and its session.
     pub author: Holder<&'a BrokerId>,
-    /// The epoch of the leader, if the entry uses the leader's powers.
+    /// The leader's epoch, if the author writes as leader.
     pub epoch: Option<Epoch>,
 }
 
@@ -113,8 +115,8 @@ impl Entry {
         }
     }
 
-    /// The counter for the next entry of a session, after `last`: it contains the time of day if
-    /// that is known.
+    /// Returns the counter for a session's next entry after `last`. It includes the wall-clock
+    /// time, if known.
     #[must_use]
     pub fn next_counter(last: u64, now: Option<UnixTime>) -> u64 {
         let seconds = now.map(UnixTime::seconds);
@@ -123,8 +125,8 @@ impl Entry {
         last.saturating_add(1).max(begin)
     }
 
-    /// When it was written, by the clock of its author; none if the author wrote no time. For
-    /// people only: nothing is decided by it.
+    /// Returns when the entry was written, by its author's clock, or `None` if it has no timestamp.
+    /// No decision depends on it.
     ///
     /// # Examples
     ///

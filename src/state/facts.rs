@@ -5,7 +5,8 @@ use super::view::Phase;
 use crate::ids::{BrokerId, Epoch, Holder, Namespace, Position, SessionToken};
 use std::collections::BTreeMap;
 
-/// The state of the fold beside its rows. Every snapshot and the digest contain all of it.
+/// The table's metadata: the state of the fold other than its rows. Every snapshot and the digest
+/// include all of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// The namespaces, each with its phase.
@@ -16,7 +17,7 @@ pub struct Facts {
     pub epoch: Epoch,
     /// The position of the last accepted removal.
     pub floor: Position,
-    /// The version of the rules that applies.
+    /// The current protocol version.
     pub rules_version: u32,
 }
 
@@ -45,8 +46,8 @@ impl Facts {
         self.epoch = self.epoch.max(epoch.unwrap_or_default());
     }
 
-    /// Applies the change that an accepted entry at `position` makes beside rows. `removes` says
-    /// whether the entry removes a row.
+    /// Applies the metadata change of an accepted entry at `position`. `removes` indicates whether
+    /// the entry removes a row.
     pub fn apply(&mut self, position: Position, fact: Option<&Fact>, removes: bool) {
         if removes {
             self.floor = position;

@@ -1,4 +1,4 @@
-//! Records, changes and entries, and the rule that accepts or rejects them.
+//! Records, changes and entries, and the rules that accept or reject them.
 //!
 //! The log, which carries entries, and the table, which folds them, build on it. Everything here is
 //! pure.
@@ -34,8 +34,8 @@
 //!
 //! # Version 2 of the rules
 //!
-//! It gives a meaning to changes that version 1 rejects. In the first row the bundle stays owned,
-//! and gets an [`Offer`]. The second withdraws an offer, the third gives a split up.
+//! It adds changes that version 1 rejects. In the first row the bundle stays owned and gets an
+//! [`Offer`]. The second row withdraws an offer, and the third aborts a split.
 //!
 //! | from | to | by | conditions |
 //! | --- | --- | --- | --- |
@@ -43,9 +43,9 @@
 //! | Owned | Owned | any broker | the holder stays |
 //! | Splitting | Owned | the session that holds it | the holder stays |
 //!
-//! A merge is an entry with two equal changes, for two neighbours that one session owns, the left
-//! one first. The first row offers them to their own broker. With the second the merged bundle is
-//! born, owned by the same session.
+//! A merge is an entry with two equal changes for two adjacent bundles that one session owns, the
+//! left one first. The first row offers them to their own broker. The second creates the merged
+//! bundle, owned by the same session.
 //!
 //! | from | to | by | conditions |
 //! | --- | --- | --- | --- |
@@ -80,8 +80,8 @@ pub use view::{COVERING_MAX, Phase, View};
 #[doc(hidden)]
 pub use crate::pulsar::rules as pulsar;
 
-/// The version of the rules that this library knows. It does not read a log that requires a newer
-/// one.
+/// The newest protocol version that this library supports. It does not read a log that requires a
+/// newer one.
 pub const RULES_VERSION: u32 = 2;
 
 /// The first version of the rules that has offers and merges.

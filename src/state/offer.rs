@@ -5,17 +5,18 @@ use super::record::{Record, Row};
 use crate::ids::{BrokerId, BundleId};
 use std::fmt;
 
-/// What is prepared for an owned bundle. An offer belongs to one version of the bundle's row: the
-/// next change of the row ends it. No entry is judged by it.
+/// A change that is being prepared for an owned bundle. An offer belongs to one version of the
+/// bundle's row, and ends with the next change of that row. It does not affect which entries are
+/// accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Offer {
-    /// Another broker prepares to serve it.
+    /// Another broker is preparing to serve it.
     Transfer {
         /// That broker.
         destination: BrokerId,
     },
-    /// Its owner prepares to merge it with the bundle that follows it.
+    /// Its owner is preparing to merge it with the next bundle.
     Merge {
         /// That bundle.
         right: BundleId,
@@ -23,7 +24,7 @@ pub enum Offer {
 }
 
 impl Offer {
-    /// The broker that prepares to serve the bundle, if that is another one than its owner.
+    /// The broker that is preparing to serve the bundle, unless that is its owner.
     #[must_use]
     pub const fn destination(&self) -> Option<&BrokerId> {
         match self {

@@ -10,7 +10,7 @@ pub enum State {
     Init,
     /// No broker owns it.
     Free,
-    /// A destination was chosen and has not taken it yet. No broker holds it.
+    /// A destination was chosen but has not accepted it yet. No broker holds it.
     Assigning,
     /// A broker serves it.
     Owned,
@@ -23,7 +23,7 @@ pub enum State {
 }
 
 impl State {
-    /// All of them, in the order of a bundle's life.
+    /// All states, in lifecycle order.
     pub const ALL: [Self; 7] = [
         Self::Init,
         Self::Free,
@@ -40,7 +40,7 @@ impl State {
         matches!(self, Self::Assigning | Self::Releasing | Self::Splitting)
     }
 
-    /// Whether a broker serves it or is going to.
+    /// Whether a broker serves it or is about to.
     #[must_use]
     pub const fn is_active(self) -> bool {
         self.is_in_flight() || matches!(self, Self::Owned)
@@ -53,7 +53,7 @@ impl fmt::Display for State {
     }
 }
 
-/// A state with exactly the data that it needs.
+/// A state together with its data.
 ///
 /// An absent bundle has no record. The *holder* is the session that may still use the resources of
 /// the bundle: the owner in `Owned`, the source in `Releasing` and `Splitting`. `Assigning` has no
@@ -62,7 +62,7 @@ impl fmt::Display for State {
 pub enum Record<Broker = BrokerId> {
     /// No broker owns it.
     Free,
-    /// Promised to a broker, which owns it after confirming that in the log.
+    /// Assigned to a broker, which owns it after confirming that in the log.
     Assigning {
         /// The broker that is going to own it.
         destination: Broker,
@@ -72,17 +72,17 @@ pub enum Record<Broker = BrokerId> {
         /// The broker, with the session in which it took the bundle.
         owner: Holder<Broker>,
     },
-    /// The source releases it. Then the destination gets it, or it becomes free.
+    /// The source is releasing it. It then goes to the destination, or becomes free.
     Releasing {
         /// The session that served it.
         source: Holder<Broker>,
-        /// The next owner; none if it becomes free.
+        /// The next owner; `None` if the bundle becomes free.
         destination: Option<Broker>,
     },
     /// The source splits it and will own its children.
     Splitting {
-        /// The session that serves it meanwhile. None if that broker is gone and no living broker
-        /// can replace it.
+        /// The session that serves it during the split. `None` if that broker is gone and no live
+        /// broker can replace it.
         source: Option<Holder<Broker>>,
         /// The boundaries between its children. They never change.
         cuts: Cuts,
@@ -212,7 +212,7 @@ impl fmt::Display for Record {
     }
 }
 
-/// A record in the table, with its version and the fence of the owner.
+/// A record in the table, with its version and the owner's fencing token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Row {
     /// The state, with its data.
@@ -220,7 +220,7 @@ pub struct Row {
     /// The position of the entry that wrote the record.
     pub version: Position,
     /// The fencing token of the chosen owner: the position of the entry that chose it. Zero if the
-    /// record names none: for `Free`, `Deleted`, and a `Splitting` without a source.
+    /// record names no owner: for `Free`, `Deleted`, and a `Splitting` without a source.
     pub fence: Fence,
 }
 

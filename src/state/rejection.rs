@@ -4,11 +4,11 @@ use super::record::State;
 use super::rules::{By, Term};
 use crate::ids::{BrokerId, BundleId, Epoch, Namespace, Position, SessionToken};
 
-/// Why an entry changes nothing. If there are several reasons, this is the first one found.
+/// Why an entry was rejected. If several reasons apply, this is the first one found.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Rejection {
-    /// The author did not know the bundle's latest change.
+    /// The author had not seen the bundle's latest change.
     #[error("{bundle} was last changed at {found}, not at {expected}")]
     StaleVersion {
         /// The bundle.
@@ -27,7 +27,7 @@ pub enum Rejection {
         from: State,
         /// The requested state.
         to: State,
-        /// Whether the entry uses the leader's powers.
+        /// Whether the author writes as leader.
         forced: bool,
     },
     /// The transition exists, but this author may not make it.
@@ -46,14 +46,14 @@ pub enum Rejection {
         /// The condition.
         term: Term,
     },
-    /// The cuts do not divide the bundle into a partition.
+    /// The cuts do not partition the bundle.
     #[error("the cuts do not partition {bundle}")]
     NotAPartition {
         /// The bundle.
         bundle: BundleId,
     },
-    /// A newer session of the author's broker has written entries already.
-    #[error("session {session} of {broker} is over: session {highest} has spoken")]
+    /// A newer session of the author's broker has already written entries.
+    #[error("stale session {session} of {broker}: superseded by session {highest}")]
     StaleSession {
         /// The author's broker.
         broker: BrokerId,
@@ -62,8 +62,8 @@ pub enum Rejection {
         /// The newest session so far.
         highest: SessionToken,
     },
-    /// A newer leader has written entries already.
-    #[error("epoch {epoch} is over: epoch {highest} has spoken")]
+    /// A newer leader has already written entries.
+    #[error("stale epoch {epoch}: superseded by epoch {highest}")]
     StaleEpoch {
         /// The author's epoch.
         epoch: Epoch,
@@ -71,7 +71,7 @@ pub enum Rejection {
         highest: Epoch,
     },
     /// Only a leader may write this entry, and it has no epoch.
-    #[error("only a leader may say this, and the entry claims no epoch")]
+    #[error("only a leader may write this, but the entry has no epoch")]
     NoEpoch,
     /// Existing bundles hold some of the keys.
     #[error("its keys belong to {} already", list(.bundles))]
@@ -109,14 +109,14 @@ pub enum Rejection {
         /// The namespace.
         namespace: Namespace,
     },
-    /// The namespace cannot end: it is not marked as being deleted.
+    /// The namespace cannot be removed: it is not marked for deletion.
     #[error("{namespace} is not being deleted")]
     NamespaceNotMarked {
         /// The namespace.
         namespace: Namespace,
     },
     /// The namespace cannot be removed: some of its bundles are still in use.
-    #[error("{namespace} cannot end while {bundle} is {state}")]
+    #[error("{namespace} cannot be removed while {bundle} is {state}")]
     NamespaceInUse {
         /// The namespace.
         namespace: Namespace,
@@ -126,15 +126,15 @@ pub enum Rejection {
         state: State,
     },
     /// The author of a creation or deletion had not read the last removal.
-    #[error("the author had read up to {applied}; the last removal stands at {floor}")]
+    #[error("the author had read up to {applied}; the last removal is at {floor}")]
     StaleView {
         /// The position up to which the author had read the log.
         applied: Position,
         /// The position of the last removal.
         floor: Position,
     },
-    /// This version of the rules, or a newer one, applies already.
-    #[error("the rules are at version {current} already, {version} was asked for")]
+    /// The protocol version is already this one or a newer one.
+    #[error("cannot raise the protocol version to {version}: it is already {current}")]
     RulesNotNewer {
         /// The requested version.
         version: u32,

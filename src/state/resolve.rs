@@ -18,7 +18,7 @@ use crate::ids::{
 };
 use std::borrow::Borrow;
 
-/// Judges the entry at `position` against everything before it.
+/// Validates the entry at `position` against the state before it.
 ///
 /// # Errors
 ///

@@ -21,14 +21,14 @@ pub enum By {
     Leader,
 }
 
-/// A condition for the new record, beside its state.
+/// A condition on the new record, in addition to its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Term {
     /// The new record names the author as holder.
     HolderIsAuthor,
     /// The holder does not change.
     HolderStays,
-    /// The holder changes to another session, or there is none any more.
+    /// The holder changes to another session, or to none.
     HolderChanges,
     /// The destination changes to another broker.
     DestinationChanges,
@@ -130,8 +130,8 @@ pub const ORDINARY: &[Rule] = &[
     ),
 ];
 
-/// The transitions of an entry that uses the leader's epoch. The leader must know that the holder
-/// is dead: this table does not look at the members.
+/// The transitions of an entry with the leader's epoch. The leader must know that the holder is
+/// dead: this table does not check membership.
 pub const FORCED: &[Rule] = &[
     rule(
         Assigning,
@@ -148,8 +148,8 @@ pub const FORCED: &[Rule] = &[
     rule(Deleted, Init, By::Leader, &[]),
 ];
 
-/// The ordinary transitions that version 2 of the rules adds: to make an [offer](super::Offer), to
-/// withdraw one, and to give a split up.
+/// The ordinary transitions that protocol version 2 adds: making an [offer](super::Offer),
+/// withdrawing one, and aborting a split.
 pub const OFFERS: &[Rule] = &[
     rule(
         Owned,
@@ -161,7 +161,8 @@ pub const OFFERS: &[Rule] = &[
     rule(Splitting, Owned, By::Source, &[HolderStays]),
 ];
 
-/// The transitions of both parts of a merge, in version 2 of the rules: its offer, and the merge.
+/// The transitions of both bundles of a merge in protocol version 2: the offer, and the merge
+/// itself.
 pub const MERGES: &[Rule] = &[
     rule(Owned, Assigning, By::Anyone, &[NamespaceStays]),
     rule(Owned, Deleted, By::Source, &[NamespaceStays]),

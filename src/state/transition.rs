@@ -8,8 +8,8 @@ use super::view::Phase;
 use crate::ids::{BrokerId, BundleId, Cuts, Fence, Holder, Position};
 use std::borrow::Borrow;
 
-/// Judges one change of a bundle whose current row is `kept`, by version 1 of the rules. The result
-/// is the new row of this bundle. [`resolve_entry`](super::resolve_entry) handles children,
+/// Validates one change of a bundle whose current row is `kept`, under protocol version 1, and
+/// returns the bundle's new row. [`resolve_entry`](super::resolve_entry) handles children,
 /// namespaces and later versions.
 ///
 /// # Errors
@@ -136,14 +136,14 @@ impl Fault {
     }
 }
 
-/// The circumstances of a change, beside the row of its bundle.
+/// The inputs for validating a change, other than the row of its bundle.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The position of the entry.
     pub position: Position,
     /// The author of the entry.
     pub author: Holder<&'a BrokerId>,
-    /// Whether the entry uses the leader's powers, with an epoch that is not outdated.
+    /// Whether the author writes as leader, with an epoch that is not stale.
     pub forced: bool,
     /// The phase of the bundle's namespace.
     pub phase: Phase,

@@ -3,19 +3,19 @@
 use super::record::Row;
 use crate::ids::{BrokerId, BundleId, Epoch, Namespace, Position, SessionToken};
 
-/// The most bundles that a rejection lists as the holders of keys.
+/// The maximum number of covering bundles that a rejection lists.
 pub const COVERING_MAX: usize = 8;
 
 /// The state of the fold before an entry.
 pub trait View {
-    /// The row of a bundle; none if it is absent.
+    /// The row of a bundle, or `None` if it does not exist.
     fn row(&self, bundle: &BundleId) -> Option<&Row>;
     /// Not called by the library; kept for implementations of earlier releases.
     #[doc(hidden)]
     fn row_of_change(&self, _index: usize, bundle: &BundleId) -> Option<&Row> {
         self.row(bundle)
     }
-    /// The phase of a namespace; none if it does not exist.
+    /// The phase of a namespace, or `None` if it does not exist.
     fn namespace(&self, namespace: &Namespace) -> Option<Phase>;
     /// The bundles that hold keys of this one, in order, at most [`COVERING_MAX`] of them.
     /// `Deleted` bundles hold no keys.
@@ -31,11 +31,11 @@ pub trait View {
     fn epoch(&self) -> Epoch;
     /// The position of the last accepted removal.
     fn floor(&self) -> Position;
-    /// The version of the rules that applies.
+    /// The current protocol version.
     fn rules_version(&self) -> u32;
 }
 
-/// The phase in the life of a namespace.
+/// The lifecycle phase of a namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
     /// Its bundles can be assigned, moved and split.

@@ -8,20 +8,20 @@ use std::path::{Path, PathBuf};
 #[non_exhaustive]
 pub enum Error {
     /// The disk is full.
-    #[error("there is no room left at {}", .path.display())]
+    #[error("no space left at {}", .path.display())]
     Full {
         /// The path that could not be written.
         path: PathBuf,
     },
-    /// The quota is used up.
-    #[error("the quota is used up at {}{}", .path.display(), advice(ErrorKind::QuotaExceeded))]
+    /// The disk quota is exceeded.
+    #[error("the disk quota is exceeded at {}{}", .path.display(), advice(ErrorKind::QuotaExceeded))]
     Quota {
         /// The path that could not be written.
         path: PathBuf,
     },
     /// The file system is read-only.
     #[error(
-        "{} lies on a file system that is read-only{}",
+        "{} is on a read-only file system{}",
         .path.display(),
         advice(ErrorKind::ReadOnlyFilesystem)
     )]
@@ -29,9 +29,9 @@ pub enum Error {
         /// The path that could not be written.
         path: PathBuf,
     },
-    /// This process has no permission.
+    /// Permission was denied.
     #[error(
-        "permission to use {} is missing{}",
+        "permission denied for {}{}",
         .path.display(),
         advice(ErrorKind::PermissionDenied)
     )]
@@ -62,7 +62,7 @@ pub enum Error {
     Io {
         /// The path.
         path: PathBuf,
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: ErrorKind,
     },
 }
@@ -70,10 +70,10 @@ pub enum Error {
 /// Advice for a kind of error, to add to a message. Empty if there is none.
 pub(crate) const fn advice(kind: ErrorKind) -> &'static str {
     match kind {
-        ErrorKind::QuotaExceeded => "; make room, or ask for more",
+        ErrorKind::QuotaExceeded => "; free some space, or raise the quota",
         ErrorKind::ReadOnlyFilesystem => "; mount it writable, or only read the log",
-        ErrorKind::PermissionDenied => "; see who owns it and what its mode allows",
-        ErrorKind::NotFound => "; bring back what was moved or removed",
+        ErrorKind::PermissionDenied => "; check its owner and permissions",
+        ErrorKind::NotFound => "; restore the moved or deleted file",
         _ => "",
     }
 }
@@ -109,7 +109,7 @@ impl Error {
         }
     }
 
-    /// The operating system's kind of error.
+    /// The kind of I/O error.
     #[must_use]
     pub const fn kind(&self) -> ErrorKind {
         match self {

@@ -42,7 +42,7 @@ pub struct FsStorage {
 }
 
 impl FsStorage {
-    /// The directory at `dir`. Creates it durably, with its parents, if it does not exist.
+    /// Opens the directory `dir`, creating it and its parents durably if needed.
     ///
     /// # Errors
     ///
@@ -61,7 +61,7 @@ impl FsStorage {
         Ok(storage)
     }
 
-    /// The existing directory at `dir`. Changes nothing there.
+    /// Opens the existing directory `dir` without modifying it.
     ///
     /// # Errors
     ///

@@ -84,8 +84,8 @@ impl MemoryStorage {
         Self::with_sector_bytes(disk::SECTOR_BYTES)
     }
 
-    /// An empty directory on a disk that writes this many bytes at once, at least 1. A crash can
-    /// interrupt a write between two such sectors. Default = 512.
+    /// Creates an empty directory on a disk with this sector size, at least 1 byte. A crash can
+    /// interrupt a write between two sectors. Default: 512.
     #[must_use]
     pub fn with_sector_bytes(bytes: usize) -> Self {
         let shared = Shared {
@@ -101,9 +101,8 @@ impl MemoryStorage {
         }
     }
 
-    /// Simulates a crash of the machine. Everything that was synced survives, and `keep` decides
-    /// about the rest. All faults end, the lock is released, and all older handles fail from then
-    /// on.
+    /// Simulates a machine crash. Synced data survives, and `keep` decides the fate of the rest.
+    /// All faults are cleared, the lock is released, and all older handles fail from then on.
     #[must_use]
     pub fn crash(&self, mut keep: impl FnMut(Unsynced<'_>) -> bool) -> Self {
         let mut shared = self.shared.lock();
@@ -111,8 +110,8 @@ impl MemoryStorage {
         self.begin_life(&mut shared)
     }
 
-    /// Simulates that the process is killed and another one starts, while the machine continues.
-    /// Nothing is lost, and nothing is synced. All faults end, the lock is released, and all older
+    /// Simulates a process being killed and restarted while the machine keeps running. Nothing is
+    /// lost, and nothing is synced. All faults are cleared, the lock is released, and all older
     /// handles fail from then on.
     #[must_use]
     pub fn restart(&self) -> Self {
@@ -159,15 +158,15 @@ impl MemoryStorage {
         self.shared.lock().faults.halt_at = Some(operation);
     }
 
-    /// Makes the next sync fail, of a file or of the names. The unsynced bytes of a file stay
-    /// visible and may be on the disk. No later sync saves them.
+    /// Makes the next sync of a file or the directory fail. The file's unsynced bytes stay visible
+    /// and may be on disk, but no later sync persists them.
     pub fn fail_next_sync(&self) {
         self.shared.lock().faults.failing_syncs += 1;
     }
 
-    /// Whether a failed sync saves every other sector and makes the rest invisible, like file
-    /// systems that drop pages which they cannot write. Default = no, like file systems that keep
-    /// such pages and mark them as clean.
+    /// Whether a failed sync persists every other sector and discards the rest, like file systems
+    /// that drop pages that they cannot write. Default: `false`, like file systems that keep such
+    /// pages and mark them clean.
     pub fn drop_pages_of_failed_syncs(&self, drops: bool) {
         self.shared.lock().faults.drops_pages = drops;
     }
@@ -178,7 +177,7 @@ impl MemoryStorage {
         self.shared.lock().disk.flip(name, bit)
     }
 
-    /// Limits the total size of all files, in bytes. None removes the limit.
+    /// Limits the total size of all files, in bytes. `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.shared.lock().faults.capacity =
             bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));

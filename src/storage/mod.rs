@@ -1,9 +1,9 @@
 //! Access to files: a single directory, on a real disk or in memory.
 //!
-//! This is a bottom layer; the log in files builds on it. Written data is visible immediately, but
-//! durable only after a sync: [`File::sync`] for the bytes of a file, [`Storage::sync`] for its
-//! name. The storage in memory keeps the two apart, so that tests can simulate a crash at every
-//! operation.
+//! This is a bottom layer; the file log builds on it. Written data is visible immediately, but
+//! durable only after a sync: [`File::sync`] for the content of a file, [`Storage::sync`] for its
+//! name. The in-memory storage tracks the two separately, so that tests can simulate a crash at
+//! every operation.
 
 mod error;
 #[cfg(unix)]
@@ -37,11 +37,11 @@ pub enum Access {
 ///
 /// An implementation must:
 ///
-/// - let a rename replace its target in one step, so that a crash leaves either the old file or the
+/// - make a rename replace its target atomically, so that a crash leaves either the old file or the
 ///   new one;
 /// - make the current names durable with [`sync`](Storage::sync);
 /// - keep an open file readable after it was renamed or removed;
-/// - give the lock to one holder at a time, across processes, and release it when the holder dies.
+/// - grant the lock to one holder at a time, across processes, and release it when the holder dies.
 pub trait Storage: Send + Sync + Debug {
     /// The path of the directory, for messages.
     fn path(&self) -> &Path;
@@ -106,15 +106,14 @@ pub trait File: Send + Sync + Debug {
     ///
     /// # Errors
     ///
-    /// [`Error`] if the operating system cannot tell.
+    /// [`Error`] if the size cannot be determined.
     fn size(&self) -> Result<u64, Error>;
 
-    /// Fills the buffer with the bytes from `offset` on, up to the end of the file. Returns how
-    /// many there were.
+    /// Fills the buffer from `offset`, up to the end of the file. Returns the number of bytes read.
     ///
     /// # Errors
     ///
-    /// [`Error`] if the operating system cannot read.
+    /// [`Error`] if the read fails.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, Error>;
 
     /// Writes all bytes at `offset`. The file grows if needed.
@@ -124,52 +123,53 @@ pub trait File: Send + Sync + Debug {
     /// [`Error::Full`] and others. Some of the bytes may have been written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), Error>;
 
-    /// Sets the size of the file: cuts it off, or adds a hole at its end.
+    /// Truncates the file, or extends it with a hole.
     ///
     /// # Errors
     ///
-    /// [`Error`] if the operating system cannot.
+    /// [`Error`] if the size cannot be changed.
     fn set_size(&self, bytes: u64) -> Result<(), Error>;
 
-    /// Makes its bytes and its size durable. Two threads may call it at once; if a write was lost,
-    /// both must fail.
+    /// Makes the file's content and size durable. Two threads may call it concurrently; if a write
+    /// was lost, both must fail.
     ///
     /// # Errors
     ///
     /// [`Error`]. It is then unknown what is durable, and another sync proves nothing.
     fn sync(&self) -> Result<(), Error>;
 
-    /// Checks that the file still has a name. A removed file accepts writes and syncs like any
-    /// other, but vanishes once it is closed.
+    /// Checks that the file is still linked. A removed file accepts writes and syncs like any
+    /// other, but disappears once it is closed.
     ///
     /// # Errors
     ///
     /// [`Error::NotFound`] if it was removed, or replaced by a rename. A file that was moved, alone
-    /// or with its directory, still has a name.
+    /// or with its directory, is still linked.
     fn check_name(&self) -> Result<(), Error>;
 
-    /// A writer for the part from an offset on, which must hold durable zeroes. Nothing else may
-    /// write to the file while it is used. None if there is no direct I/O, which is the default.
+    /// Returns a direct I/O writer that starts at an offset. The file must hold durable zeroes from
+    /// there, and nothing else may write to it while the writer is in use. The default returns
+    /// `None`, which means that direct I/O is unavailable.
     fn direct_writer(&self, _from: u64) -> Option<Box<dyn DirectWriter>> {
         None
     }
 }
 
-/// Writes a file in order, past the system's cache.
+/// Writes a file sequentially, bypassing the page cache.
 pub trait DirectWriter: Send + Debug {
-    /// Writes bytes behind the last ones, durably.
+    /// Appends bytes durably.
     ///
     /// # Errors
     ///
-    /// As [`File::sync`]: the bytes may be durable all the same.
+    /// As [`File::sync`]: the bytes may be durable despite the error.
     fn append(&mut self, bytes: &[u8]) -> Result<(), Error>;
 }
 
 /// The lock of the writer. Dropping it releases it.
 pub trait Lock: Send + Sync + Debug {}
 
-/// Fills `[start, end)` with zeroes. The disk then has room for these bytes, and later writes to
-/// them change no metadata.
+/// Fills `[start, end)` with zeroes. This allocates the space, so later writes to it change no
+/// metadata.
 ///
 /// # Errors
 ///

@@ -6,8 +6,8 @@ use siphasher::sip128::{Hasher128, SipHasher13};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-/// A hash of the whole fold. It does not depend on the order of computation, and is the same in
-/// every build and on every machine. It does not protect against forgery.
+/// A hash of the whole table. It does not depend on the order of computation, and is the same in
+/// every build and on every machine. It is not cryptographic.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Digest(u128);
 

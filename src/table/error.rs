@@ -4,13 +4,13 @@ use crate::ids::{BundleId, Namespace, Position};
 use crate::log::{ReadError, SnapshotError};
 use crate::snapshot;
 
-/// Why a table cannot be built or continued.
+/// Why a table cannot be built or updated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The log requires newer rules than this library knows.
+    /// The log requires a newer protocol version than this library supports.
     #[error(
-        "the log follows rules of version {version}, this library knows {known}; upgrade before reading on"
+        "the log uses protocol version {version}, but this library supports only {known}; upgrade to read further"
     )]
     NewerRules {
         /// The version in force.
@@ -36,15 +36,15 @@ pub enum Error {
         /// The bundle.
         bundle: BundleId,
     },
-    /// A row of a snapshot was changed at or behind the horizon of the snapshot.
-    #[error("the snapshot has {bundle} with a version that lies beyond its horizon")]
+    /// A row of a snapshot has a version at or after the snapshot's horizon.
+    #[error("the snapshot has {bundle} with a version beyond its horizon")]
     FromTheFuture {
         /// The bundle.
         bundle: BundleId,
     },
     /// The bundles of a namespace overlap or leave a gap.
     #[error(
-        "the bundles of {namespace} do not partition its key space: {key:#010x} belongs to none or to two"
+        "the bundles of {namespace} do not partition its key space: gap or overlap at {key:#010x}"
     )]
     NotWhole {
         /// The namespace.
@@ -58,9 +58,9 @@ pub enum Error {
     /// The log cannot be read.
     #[error(transparent)]
     Log(#[from] ReadError),
-    /// The entries behind the newest snapshot are gone: a part of the history is missing.
+    /// The entries after the newest snapshot were trimmed, so part of the history is missing.
     #[error(
-        "everything below {trimmed} was trimmed, but no snapshot leads beyond {horizon}; restore the log from a backup"
+        "everything below {trimmed} was trimmed, but no snapshot is newer than {horizon}; restore the log from a backup"
     )]
     SnapshotBehind {
         /// The next position to read: the horizon of the newest snapshot, or the first position if

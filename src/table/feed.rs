@@ -14,7 +14,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 impl Table {
-    /// Loads the table of a snapshot, and checks all of it.
+    /// Loads and fully validates the table of a snapshot.
     ///
     /// # Errors
     ///
@@ -41,8 +41,8 @@ impl Table {
         }
     }
 
-    /// Writes and commits the table as a snapshot in one go. `horizon` must be that of the sink,
-    /// and may lie beyond the table.
+    /// Writes and commits the table as a snapshot in one call. `horizon` must be that of the sink,
+    /// and may lie beyond the table's position.
     #[doc(hidden)]
     pub fn save(
         &self,
@@ -68,7 +68,8 @@ pub enum FeedItem {
     Tail(TailItem),
 }
 
-/// Reads a log from a position on and follows it. Where entries were trimmed, it uses snapshots.
+/// Reads a log from a given position and follows it, falling back to snapshots where entries were
+/// trimmed.
 ///
 /// It keeps no table. A [`Reader`](super::Reader) does.
 #[derive(Debug)]
@@ -94,7 +95,7 @@ pub struct Feed {
 pub enum Replay {
     /// The table now has the state of a snapshot. The entries below its horizon were trimmed.
     Jumped,
-    /// The table applied the next entries; the number says how many.
+    /// The table applied this many entries.
     Read(u64),
     /// Nothing came in time.
     Nothing,
@@ -109,8 +110,8 @@ enum Next<T> {
 }
 
 impl Feed {
-    /// Reads from position `next` on. If that is the beginning and there is a snapshot, the newest
-    /// snapshot comes first.
+    /// Reads from position `next`. If that is the start of the log and there is a snapshot, the
+    /// newest snapshot comes first.
     #[must_use]
     pub fn new(log: Arc<dyn EventLog>, next: Position) -> Self {
         Self {
@@ -125,8 +126,8 @@ impl Feed {
         }
     }
 
-    /// Reads from the beginning on. The existing entries come as one table. The membership records
-    /// since the log was last opened follow it.
+    /// Reads from the start. The existing entries are delivered as one table, followed by the
+    /// membership records since the log was last opened.
     #[must_use]
     pub fn gathered(log: Arc<dyn EventLog>) -> Self {
         Self {
@@ -135,7 +136,7 @@ impl Feed {
         }
     }
 
-    /// The next item, if there is one now.
+    /// Returns the next item, if one is available.
     ///
     /// # Errors
     ///
@@ -145,7 +146,7 @@ impl Feed {
         self.next_item(|tail| tail.poll())
     }
 
-    /// Waits for the next item, but no longer than `limit`.
+    /// Waits for the next item, with the timeout `limit`.
     ///
     /// # Errors
     ///
@@ -165,8 +166,8 @@ impl Feed {
     }
 
     /// Applies some of the next entries to a table, which must have applied everything read so far.
-    /// For callers that do not need the result of each entry. Applies nothing from `end` on. Waits
-    /// if there is nothing to read yet, but no longer than `limit`.
+    /// It is for callers that do not need the result of each entry. It stops before `end`. If there
+    /// is nothing to read yet, it waits with the timeout `limit`.
     ///
     /// # Errors
     ///
@@ -262,8 +263,8 @@ impl Feed {
         self.gathered.extend(items.map(FeedItem::Tail));
     }
 
-    /// When it last had proof of its connection to the log, by the clock of the log. None before
-    /// the first item of a tail.
+    /// When its connection to the log was last confirmed, by the log's clock. `None` before the
+    /// first item of a tail.
     #[must_use]
     pub fn live_at(&self) -> Option<Tick> {
         self.tail.as_ref().map(|tail| tail.live_at())

@@ -65,9 +65,9 @@ pub struct Table {
 pub struct Applied {
     /// The position of the entry.
     pub position: Position,
-    /// The changed rows, in the order of the entry's changes; or why nothing changed.
+    /// The changed rows, in the order of the entry's changes, or the reason for its rejection.
     pub outcome: Result<Vec<RowChange>, Rejection>,
-    /// The change beside the rows, if there is one.
+    /// The change to the table's metadata, if any.
     pub fact: Option<Fact>,
 }
 
@@ -79,9 +79,9 @@ type Ruling = Result<Option<Fact>, Rejection>;
 pub struct RowChange {
     /// The bundle.
     pub bundle: BundleId,
-    /// The row before the change; none if it did not exist.
+    /// The row before the change; `None` if it did not exist.
     pub before: Option<Row>,
-    /// The row after the change; none if it was removed.
+    /// The row after the change; `None` if it was removed.
     pub after: Option<Row>,
 }
 
@@ -152,13 +152,13 @@ impl Table {
         Ok(self)
     }
 
-    /// Applies the entry at `position`. An entry that was applied before changes nothing, and the
-    /// result is none.
+    /// Applies the entry at `position`. Returns `None` and changes nothing if the entry was already
+    /// applied.
     ///
     /// # Errors
     ///
-    /// [`Error::NewerRules`] if the entry requires newer rules than this library knows. The table
-    /// stays unchanged.
+    /// [`Error::NewerRules`] if the entry requires a newer protocol version than this library
+    /// supports. The table stays unchanged.
     pub fn apply(&mut self, position: Position, entry: &Entry) -> Result<Option<Applied>, Error> {
         let mut changes = Vec::with_capacity(entry.changes().len());
         let verdict = self.fold_entry(position, entry, Some(&mut changes))?;

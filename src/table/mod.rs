@@ -3,8 +3,8 @@
 //! It builds on the rules of [`state`](crate::state), the [`log`](crate::log) and its
 //! [`snapshots`](crate::snapshot). The compactor, the protocol and the channel build on it. A
 //! [`Table`] is the fold of all accepted entries (invariant I1): every reader of a log gets the
-//! same table and the same [`Digest`], from whichever snapshot it starts. A [`Reader`] keeps a
-//! table up to date with a log. A [`Feed`] is for readers that fold by themselves.
+//! same table and the same [`Digest`], whichever snapshot it starts from. A [`Reader`] keeps a
+//! table up to date with a log. A [`Feed`] is for readers that apply entries themselves.
 
 mod digest;
 mod error;

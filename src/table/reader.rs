@@ -37,7 +37,7 @@ pub enum ReaderEvent {
         /// The net change of every row that changed in between.
         changes: Vec<RowChange>,
     },
-    /// It has read everything that was in the log when it asked.
+    /// It has read everything that was in the log at the time of its request.
     CaughtUp {
         /// The next position to read is this one or a later one.
         next: Position,
@@ -72,7 +72,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A reader at the beginning of the log.
+    /// Creates a reader at the start of the log.
     #[must_use]
     pub fn new(log: Arc<dyn EventLog>) -> Self {
         let table = Table::default();
@@ -89,14 +89,14 @@ impl Reader {
         &self.table
     }
 
-    /// When it last had proof of its connection to the log, by the clock of the log. None before
-    /// the first item of a tail.
+    /// When its connection to the log was last confirmed, by the log's clock. `None` before the
+    /// first item of a tail.
     #[must_use]
     pub fn live_at(&self) -> Option<Tick> {
         self.feed.live_at()
     }
 
-    /// Reads the next item, if there is one now.
+    /// Reads the next item, if one is available.
     ///
     /// # Errors
     ///
@@ -106,7 +106,7 @@ impl Reader {
         self.read(Feed::poll)
     }
 
-    /// Waits for the next item, but no longer than `limit`, and reads it.
+    /// Waits for the next item, with the timeout `limit`, and reads it.
     ///
     /// # Errors
     ///

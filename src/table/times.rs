@@ -4,8 +4,8 @@ use crate::clock::UnixTime;
 use crate::ids::Position;
 use crate::state::Entry;
 
-/// When the entries of a log were written, by the clocks of their authors. For people only: these
-/// clocks differ, and membership records have no time.
+/// When the entries of a log were written, by their authors' clocks. It is only for display: these
+/// clocks differ, and membership records have no timestamp.
 ///
 /// It has one item for each second in which something was written.
 ///
@@ -28,15 +28,15 @@ pub struct Times {
 }
 
 impl Times {
-    /// Takes in the time of an entry, if it has one. Entries come in the order of the log.
+    /// Records the timestamp of an entry, if it has one. Pass entries in log order.
     pub fn read(&mut self, position: Position, entry: &Entry) {
         if let Some(time) = entry.written_at() {
             self.note(position, time);
         }
     }
 
-    /// Takes in when a record was written, or read at the latest. A time before the last known one
-    /// is that of a slow clock, and adds nothing.
+    /// Records when a record was written, or an upper bound such as when it was read. A time before
+    /// the last known one comes from a slow clock and is ignored.
     pub fn note(&mut self, position: Position, time: UnixTime) {
         let last = self.known.last();
         if last.is_none_or(|(at, known)| *at < position && *known < time) {
@@ -44,8 +44,8 @@ impl Times {
         }
     }
 
-    /// When the record at a position was written: the time of the last one up to it that has a
-    /// time. None if that is unknown.
+    /// Returns when the record at a position was written: the latest timestamp up to that position,
+    /// or `None` if there is none.
     #[must_use]
     pub fn at(&self, position: Position) -> Option<UnixTime> {
         let later = self.known.partition_point(|(at, _)| *at <= position);
@@ -59,7 +59,7 @@ impl Times {
         self.known.first().map(|(_, time)| *time)
     }
 
-    /// The first position that was written after a time; none if nothing was.
+    /// Returns the first position that was written after a time, if any.
     #[must_use]
     pub fn after(&self, time: UnixTime) -> Option<Position> {
         let later = self.known.partition_point(|(_, known)| *known <= time);

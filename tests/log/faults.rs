@@ -402,11 +402,14 @@ fn whatever_the_system_says_wherever_it_is_an_error_and_no_loss() {
 #[test]
 fn each_error_of_a_disk_has_a_name_a_path_and_advice() {
     let advice = [
-        (ErrorKind::StorageFull, "make room and append again"),
-        (ErrorKind::QuotaExceeded, "make room, or ask for more"),
+        (ErrorKind::StorageFull, "free some space and append again"),
+        (
+            ErrorKind::QuotaExceeded,
+            "free some space, or raise the quota",
+        ),
         (ErrorKind::ReadOnlyFilesystem, "mount it writable"),
-        (ErrorKind::PermissionDenied, "see who owns it"),
-        (ErrorKind::NotFound, "bring back what was moved"),
+        (ErrorKind::PermissionDenied, "check its owner"),
+        (ErrorKind::NotFound, "restore the moved or deleted file"),
         (ErrorKind::Interrupted, ""),
     ];
     for (kind, advised) in advice {

@@ -51,10 +51,7 @@ fn a_folder_that_is_moved_away_is_named_and_the_log_goes_on_when_it_is_back() {
     };
     assert_eq!((path, *kind), (&dir, ErrorKind::NotFound));
     let said = refused.as_ref().unwrap().to_string();
-    assert!(
-        said.contains("bring back what was moved or removed"),
-        "{said}"
-    );
+    assert!(said.contains("restore the moved or deleted file"), "{said}");
     let error = put_snapshot(&log, log.end(), epoch).unwrap_err();
     assert!(matches!(
         error,
@@ -128,7 +125,7 @@ fn a_log_that_is_removed_takes_nothing_more_and_says_what_is_gone() {
         for said in [unknown.to_string(), refused.to_string()] {
             for part in [
                 path.to_str().unwrap(),
-                "bring back what was moved or removed",
+                "restore the moved or deleted file",
                 "reopen",
             ] {
                 assert!(said.contains(part), "{said}");

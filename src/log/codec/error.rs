@@ -4,8 +4,8 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The value takes too many bytes.
-    #[error("{bytes} bytes are too many; at most {max} are allowed")]
+    /// The value is too large.
+    #[error("a value of {bytes} bytes is too large; at most {max} are allowed")]
     TooLarge {
         /// The size of the value.
         bytes: usize,
@@ -13,24 +13,24 @@ pub enum Error {
         max: usize,
     },
     /// The bytes are not of the expected form.
-    #[error("the bytes do not have the form of a stored value")]
+    #[error("malformed stored value")]
     Malformed,
     /// Bytes follow the value.
-    #[error("{extra} bytes follow the value")]
+    #[error("{extra} trailing bytes follow the value")]
     Trailing {
         /// How many.
         extra: usize,
     },
-    /// The value is encoded in another way than this library encodes it.
-    #[error("the bytes spell the value in another way than it is written")]
+    /// The encoding is not canonical.
+    #[error("non-canonical encoding")]
     NotCanonical,
-    /// A number refers to a name that was not introduced.
-    #[error("number {number} stands for no name that was introduced")]
+    /// A number refers to an undefined name.
+    #[error("name number {number} is undefined")]
     UnknownName {
         /// The number.
         number: u32,
     },
-    /// A stored name breaks the rules of its kind.
+    /// A stored name is invalid.
     #[error("a stored name is not valid: {0}")]
     Name(#[from] crate::ids::Error),
     /// A list is too long.

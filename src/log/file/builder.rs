@@ -30,13 +30,13 @@ use std::sync::Arc;
 /// The default size of a segment, in bytes: 64 MiB.
 pub const SEGMENT_BYTES: u64 = 64 << 20;
 
-/// The largest segment size, in bytes.
+/// The maximum segment size, in bytes.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
-/// How many snapshots a log keeps by default, with the entries behind them.
+/// How many snapshots a log keeps by default, along with the entries after them.
 pub const SNAPSHOTS_KEPT: usize = 2;
 
-/// Sets up a log in files and opens it.
+/// Configures and opens a file log.
 ///
 /// # Examples
 ///
@@ -86,7 +86,7 @@ impl FileLog {
         Self::builder(dir).open_read_only()
     }
 
-    /// Sets up a log in a directory.
+    /// Returns a builder for a log in a directory.
     pub fn builder(dir: impl Into<PathBuf>) -> FileLogBuilder {
         FileLogBuilder::of_directory(dir.into())
     }
@@ -105,7 +105,7 @@ impl FileLogBuilder {
         Self::at(Place::Directory(dir))
     }
 
-    /// A log in any storage, for example in memory.
+    /// Returns a builder for a log on any storage, for example in memory.
     pub fn on(storage: Arc<dyn Storage>) -> Self {
         Self::at(Place::Storage(storage))
     }
@@ -124,39 +124,39 @@ impl FileLogBuilder {
     }
 
     /// The size of a segment, in bytes, between [`SEGMENT_BYTES_MIN`] and [`SEGMENT_BYTES_MAX`]. A
-    /// single larger entry gets a segment of its own. Default = [`SEGMENT_BYTES`].
+    /// larger entry gets its own segment. Default: [`SEGMENT_BYTES`].
     pub fn segment_bytes(mut self, bytes: u64) -> Self {
         self.segment_bytes = bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
         self
     }
 
-    /// When the log acknowledges an append. Default = [`Durability::Always`].
+    /// When the log acknowledges an append. Default: [`Durability::Always`].
     pub fn durability(mut self, durability: Durability) -> Self {
         self.durability = durability;
         self
     }
 
-    /// How many snapshots the log keeps, at least 1. It also keeps all entries behind the oldest of
-    /// them. Default = [`SNAPSHOTS_KEPT`].
+    /// How many snapshots the log keeps, at least 1. It also keeps all entries after the oldest of
+    /// them. Default: [`SNAPSHOTS_KEPT`].
     pub fn snapshots_kept(mut self, count: usize) -> Self {
         self.snapshots_kept = count.max(1);
         self
     }
 
-    /// The clock. Default = [`BootClock`].
+    /// The clock. Default: [`BootClock`].
     pub fn clock(mut self, clock: Arc<dyn Clock>) -> Self {
         self.clock = clock;
         self
     }
 
-    /// The id that the log gets if it is created. Default = 128 random bits.
+    /// The id for a newly created log. Default: 128 random bits.
     pub fn new_log(mut self, id: LogId) -> Self {
         self.new_log = Some(id);
         self
     }
 
-    /// Ignores damaged snapshots: the newest sound snapshot takes their place, with the entries
-    /// behind it. Opening for writing reads all snapshots and renames the damaged ones
+    /// Ignores damaged snapshots, and uses the newest intact snapshot and the entries after it
+    /// instead. Opening for writing reads all snapshots and renames the damaged ones
     /// ([`FileLog::set_aside`]); opening for reading skips them. Without this setting, a reader of
     /// a damaged snapshot gets an error that names it, and the log trims nothing.
     ///
@@ -177,7 +177,7 @@ impl FileLogBuilder {
     ///
     /// # Errors
     ///
-    /// [`OpenError`]. Nothing is lost, and opening succeeds once the cause is gone.
+    /// [`OpenError`]. No data is lost, and opening succeeds once the cause is fixed.
     pub fn open(self) -> Result<FileLog, OpenError> {
         let storage: Arc<dyn Storage> = match &self.place {
             #[cfg(unix)]

@@ -25,8 +25,8 @@ const CHUNK_BYTES: usize = 256 * 1024;
 pub enum Identity {
     /// The same history: a backup, to read or to restore, never to write.
     Same,
-    /// A history of its own, which begins where the copy ends. Later positions of the original mean
-    /// something else there, so readers of the original do not accept the copy.
+    /// A new history that starts where the copy ends. Later positions of the original refer to
+    /// different entries, so readers of the original reject the copy.
     New,
 }
 
@@ -34,12 +34,12 @@ pub enum Identity {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CopyError {
-    /// The log cannot be read, or the copy cannot be written; the path in the error says which.
-    /// Damage is never copied.
+    /// The log cannot be read, or the copy cannot be written; the path in the error shows which.
+    /// Corrupt data is never copied.
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The target directory is not empty.
-    #[error("{} is not empty; name a folder that is, or that is not there", path.display())]
+    #[error("{} is not empty; specify an empty or new directory", path.display())]
     NotEmpty {
         /// The target.
         path: PathBuf,
@@ -79,10 +79,9 @@ pub struct Copied {
 
 /// A copy in progress. Each [`step`](Self::step) copies one file.
 ///
-/// The copy holds everything that was acknowledged when it began. Another process may write, rotate
-/// and compact meanwhile. Every frame and every block is checked. Until the copy is done the target
-/// holds only some of the files and may look like an older log, so write into a directory that gets
-/// its final name at the end.
+/// The copy holds everything that was acknowledged when it started. Another process may write,
+/// rotate and compact concurrently. Every frame and block is verified. An unfinished copy may look
+/// like an older log, so write to a temporary directory and rename it at the end.
 #[derive(Debug)]
 pub struct Copying {
     source: Arc<dyn Storage>,
@@ -160,7 +159,7 @@ impl Plan {
 }
 
 impl Copying {
-    /// Begins to copy the log in `source` to `target`, which must be empty.
+    /// Starts copying the log in `source` to `target`, which must be empty.
     ///
     /// # Errors
     ///
@@ -192,7 +191,7 @@ impl Copying {
         })
     }
 
-    /// About how many bytes there are to read.
+    /// The approximate number of bytes to read.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.plan.files.iter().map(|file| file.bytes).sum()
@@ -209,7 +208,7 @@ impl Copying {
     ///
     /// # Errors
     ///
-    /// [`CopyError`]. The files in the target are useless then.
+    /// [`CopyError`]. The files in the target are then unusable.
     pub fn step(&mut self) -> Result<Option<Copied>, CopyError> {
         let Some(file) = self.plan.files.get(self.next).copied() else {
             self.target.sync()?;

@@ -6,17 +6,17 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Durability {
-    /// After syncing it: it survives a loss of power. The default.
+    /// After syncing it, so it survives a power loss. This is the default.
     #[default]
     Always,
     /// After handing it to the operating system. The log syncs it within this time.
     Interval(Duration),
-    /// After handing it to the operating system, which syncs it at some time.
+    /// After handing it to the operating system, which decides when to sync it.
     Never,
-    /// As `Always`, with direct I/O: one call writes and syncs. An append is a little faster, and
-    /// compaction and other processes read it from the disk, not from the system's cache.
+    /// Like `Always`, but with direct I/O: one system call writes and syncs. Appends are slightly
+    /// faster, but compaction and other processes read from the disk instead of the page cache.
     ///
-    /// It needs Linux 6.1, a file system such as ext4 or XFS, and segments of a multiple of 4 KiB.
-    /// Elsewhere it is `Always`.
+    /// It needs Linux 6.1, a file system such as ext4 or XFS, and a segment size that is a multiple
+    /// of 4 KiB. Otherwise it falls back to `Always`.
     Direct,
 }

@@ -15,8 +15,8 @@ use crate::sync::thread::{self, JoinHandle};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// A log in files, open for writing. Clones are handles to the same log. Dropping the last one
-/// closes it.
+/// A file log that is open for writing. Clones are handles to the same log, and dropping the last
+/// one closes it.
 ///
 /// # Examples
 ///
@@ -97,13 +97,14 @@ impl FileLog {
         self.shared.published.lock().end
     }
 
-    /// The torn write that this opening cut off, if there was one.
+    /// The torn write that was truncated when the log was opened, if any.
     #[must_use]
     pub fn cut(&self) -> Option<&Cut> {
         self.owner.repaired.cut.as_ref()
     }
 
-    /// The damaged snapshots that this opening renamed, under their new names. It does so only with
+    /// The new names of the damaged snapshots that were renamed when the log was opened. This
+    /// happens only with
     /// [`without_damaged_snapshots`](super::FileLogBuilder::without_damaged_snapshots).
     #[must_use]
     pub fn set_aside(&self) -> &[PathBuf] {

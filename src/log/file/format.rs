@@ -69,10 +69,10 @@ pub(super) const FRAME_PAYLOAD_BYTES_MAX: usize = 2 * (ENTRY_BYTES_MAX + RECORD_
 /// The largest frame, in bytes.
 pub(super) const FRAME_BYTES_MAX: usize = frame::PAYLOAD + FRAME_PAYLOAD_BYTES_MAX;
 
-/// The largest block of a snapshot, in bytes.
+/// The maximum size of a snapshot block, in bytes.
 pub const SNAPSHOT_BLOCK_BYTES_MAX: usize = 16 << 20;
 
-/// The smallest segment that can be asked for, in bytes.
+/// The minimum segment size, in bytes.
 pub const SEGMENT_BYTES_MIN: u64 = 128;
 
 const _: () = assert!(header::BYTES == 64);

@@ -1,13 +1,13 @@
-//! The log in files: one directory, one process that writes, any number of processes that follow.
+//! The file log: one directory, one writing process, and any number of following processes.
 //!
-//! docs/format.md describes every byte, and what a crash leaves behind at every step.
+//! docs/format.md specifies every byte, and what a crash leaves at each step.
 //!
-//! The modules, from the bottom: `format` holds the stored numbers. `header`, `frame` and `block`
-//! turn values into bytes and back, and know nothing of files. `directory`, `segment`, `reader` and
-//! `snapshot` read and write files. `group` and `writer` are the step machine that appends.
-//! `recovery` finds the end of a log when it is opened. `queue` decides which thread drives the
-//! writer. `shared` puts locks around all of it. `file_log` and `read_only` are the handles.
-//! `inspect`, `copy` and `repair` serve operators.
+//! The modules, from the bottom up: `format` holds the format's constants. `header`, `frame` and
+//! `block` encode and decode values without I/O. `directory`, `segment`, `reader` and `snapshot`
+//! read and write files. `group` and `writer` are the state machine for appends. `recovery` finds
+//! the end of a log when it is opened. `queue` decides which thread drives the writer. `shared`
+//! adds the locks. `file_log` and `read_only` are the handles. `inspect`, `copy` and `repair` are
+//! for operators.
 
 mod block;
 mod builder;

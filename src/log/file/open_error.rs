@@ -15,7 +15,7 @@ pub enum OpenError {
     /// The stored data is damaged, incomplete, newer than this library, or belongs to another log.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A snapshot is damaged, and the log cannot do without it.
+    /// A snapshot that the log depends on is damaged.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     /// The record that ends earlier sessions cannot be appended.
@@ -24,7 +24,7 @@ pub enum OpenError {
     /// A thread cannot be started.
     #[error("a thread of the log could not be started: {kind}")]
     Thread {
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: std::io::ErrorKind,
     },
     /// The directory holds no log, and this call does not create one.

@@ -15,7 +15,7 @@ use crate::sync::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The most appends that may wait for the writer.
+/// The maximum number of appends queued for the writer.
 pub const PENDING_APPENDS_MAX: usize = 1 << 16;
 
 /// The longest time that an append stays in the queue while nothing waits for its result.

@@ -15,7 +15,7 @@ use crate::pending::{self, Pending};
 use crate::storage::Storage;
 use std::sync::Arc;
 
-/// A read-only handle to a log in files. Another process may write to the log meanwhile. Clones are
+/// A read-only handle to a file log. Another process may write to the log concurrently. Clones are
 /// handles to the same log.
 #[derive(Clone, Debug)]
 pub struct ReadOnlyFileLog {
@@ -44,8 +44,8 @@ impl ReadOnlyFileLog {
         })
     }
 
-    /// The same log, without the snapshots whose horizon is above this one. This shows the state
-    /// before newer snapshots.
+    /// Returns a view of the log without the snapshots above this horizon, which shows the state
+    /// before them.
     #[must_use]
     pub fn with_snapshots_up_to(&self, horizon: Position) -> Self {
         Self {

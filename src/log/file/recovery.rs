@@ -16,17 +16,17 @@ use crate::log::{ReadError, SnapshotError};
 use crate::storage::{self, Access, Storage, write_zeroes};
 use std::path::PathBuf;
 
-/// A torn write that a crash left at the end of a log, and that was cut off. It held nothing that
-/// was acknowledged, unless the durability setting allows the loss of acknowledged appends.
+/// A torn write that a crash left at the end of a log, and that was truncated. It held no
+/// acknowledged data, unless the durability setting allows the loss of acknowledged appends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// The segment.
     pub path: PathBuf,
     /// Where the torn write begins in the segment.
     pub offset: u64,
-    /// How many bytes there are from there to the last byte that is not zero.
+    /// The number of bytes from there to the last non-zero byte.
     pub bytes: u64,
-    /// The position with which the torn write would have begun. It is free again.
+    /// The position at which the torn write would have started. It will be reused.
     pub position: Position,
 }
 

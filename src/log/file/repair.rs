@@ -17,8 +17,8 @@ use crate::storage::{Access, Storage};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The readable part of a damaged log: the newest sound snapshot, and the records behind it up to
-/// the first damage.
+/// The readable part of a damaged log: the newest intact snapshot, and the records after it up to
+/// the first corruption.
 #[derive(Debug)]
 pub struct Salvage {
     storage: Arc<dyn Storage>,
@@ -30,13 +30,13 @@ pub struct Salvage {
     is_damaged: bool,
 }
 
-/// Looks for the readable part of a log. Only reads.
+/// Finds the readable part of a log, without modifying it.
 ///
 /// # Errors
 ///
-/// [`OpenError::Empty`] if there is no log. [`ReadError::Gap`] if there is no sound snapshot and
-/// the records before the first segment are gone. Other errors are no damage: a newer format, files
-/// of two logs, or files that cannot be read now.
+/// [`OpenError::Empty`] if there is no log. [`ReadError::Gap`] if there is no intact snapshot and
+/// the records before the first segment are gone. Other errors do not indicate corruption: a newer
+/// format, files of two logs, or files that are temporarily unreadable.
 ///
 /// # Examples
 ///
@@ -132,7 +132,7 @@ impl Salvage {
         self.log
     }
 
-    /// The newest sound snapshot. If there is none, the records begin with the first one of the
+    /// The newest intact snapshot. If there is none, the records start with the first one of the
     /// log.
     ///
     /// # Errors
@@ -144,11 +144,11 @@ impl Salvage {
         Ok(reader.map(|reader| Box::new(reader) as Box<dyn SnapshotSource>))
     }
 
-    /// The next record behind the snapshot. None at the end; a torn write is left out.
+    /// Returns the next record after the snapshot, or `None` at the end. A torn write is omitted.
     ///
     /// # Errors
     ///
-    /// The damage behind which nothing is readable.
+    /// The corruption after which nothing is readable.
     pub fn read(&mut self) -> Result<Option<(Position, Payload)>, ReadError> {
         if self.ready.is_empty() {
             let segments = &self.listing.segments;

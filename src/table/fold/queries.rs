@@ -14,7 +14,7 @@ impl Table {
         self.next
     }
 
-    /// The state beside the rows.
+    /// The table's metadata.
     #[must_use]
     pub fn facts(&self) -> &Facts {
         &self.facts
@@ -27,13 +27,13 @@ impl Table {
         Some(row)
     }
 
-    /// The bundle that holds a key, and its row; none if the namespace does not exist.
+    /// The bundle that contains a key, and its row; `None` if the namespace does not exist.
     #[must_use]
     pub fn at_key(&self, namespace: &Namespace, key: u32) -> Option<(&BundleId, &Row)> {
         self.rows.at_key(namespace, key)
     }
 
-    /// What is prepared for an owned bundle, if anything is.
+    /// The change that is being prepared for an owned bundle, if any.
     #[must_use]
     pub fn offer(&self, bundle: &BundleId) -> Option<&Offer> {
         self.offers.get(bundle)
@@ -51,7 +51,7 @@ impl Table {
         self.rows_after(None)
     }
 
-    /// The rows behind a bundle, or all rows, by namespace and range.
+    /// The rows after a bundle, or all rows, ordered by namespace and range.
     pub fn rows_after(&self, last: Option<&BundleId>) -> impl Iterator<Item = (&BundleId, &Row)> {
         let same = last.map(|last| self.rows.of(last.namespace(), Some(last.range())));
         let namespaces = match last {
@@ -91,12 +91,12 @@ impl Table {
         self.in_slots(self.indexes().destined.get(broker))
     }
 
-    /// The bundles in the middle of a change, in no particular order.
+    /// The bundles in flight, in no particular order.
     pub fn in_flight(&self) -> impl Iterator<Item = (&BundleId, &Row)> {
         self.in_slots(self.indexes().in_flight())
     }
 
-    /// The split or merged bundles that wait for their removal, in no particular order.
+    /// The split or merged bundles that await removal, in no particular order.
     pub fn deleted(&self) -> impl Iterator<Item = (&BundleId, &Row)> {
         self.in_slots(self.indexes().deleted())
     }

@@ -232,7 +232,7 @@ fn a_hole_between_snapshot_and_log_is_an_error() {
         message.contains("everything below 6 was trimmed"),
         "{message}"
     );
-    assert!(message.contains("no snapshot leads beyond 1"), "{message}");
+    assert!(message.contains("no snapshot is newer than 1"), "{message}");
     assert_eq!(
         attempt(log.clone(), &cluster).run(),
         Err(Error::Replay(behind))

@@ -48,7 +48,7 @@ fn a_full_disk_is_reported_and_after_cleaning_up_everything_works() {
     };
     let lines: Vec<_> = said.lines().collect();
     assert_eq!(lines[0], "simulated", "{said}");
-    assert!(lines[1].contains("no room"), "{said}");
+    assert!(lines[1].contains("no space"), "{said}");
     assert_eq!(lines[2], "status 2", "{said}");
     assert!(lines[3].ends_with("no damage"), "{said}");
     assert_eq!(lines[4], "status 0", "{said}");
@@ -102,7 +102,7 @@ fn a_partial_write_is_reported_and_leaves_no_file() {
     let said = String::from_utf8(run(&script).stdout).unwrap();
     let lines: Vec<_> = said.lines().collect();
     assert!(lines[0].contains("file too large"), "{said}");
-    assert!(lines[0].contains(".part is out of reach"), "{said}");
+    assert!(lines[0].contains(".part cannot be accessed"), "{said}");
     assert_eq!(lines[1], "status 2", "{said}");
     assert_eq!(lines[2], "0", "{said}");
     assert!(lines[3].ends_with("no damage"), "{said}");
@@ -130,8 +130,8 @@ fn a_log_of_another_user_can_be_read_but_not_written() {
     }
     let said = String::from_utf8(run.stdout).unwrap();
     let lines: Vec<_> = said.lines().collect();
-    assert!(lines[1].contains("permission to use"), "{said}");
-    assert!(lines[1].contains("see who owns it"), "{said}");
+    assert!(lines[1].contains("permission denied for"), "{said}");
+    assert!(lines[1].contains("check its owner"), "{said}");
     assert_eq!(lines[2], "status 2", "{said}");
     assert!(lines[3].ends_with("no damage"), "{said}");
 }

@@ -88,7 +88,7 @@ fn neighbours_are_merged_and_others_are_not() {
     let (_a, address) = start(&etcd, 2);
     not_done(
         &["cluster", &address, "merge", KEYS[0], KEYS[2]],
-        "no neighbours",
+        "not adjacent",
     );
     let merged = run(
         &["cluster", &address, "merge", KEYS[1], KEYS[0]],

@@ -1,8 +1,8 @@
-//! Inspects the files of a log without opening the log: every record, and every fault with its
-//! place.
+//! Inspects a log's files without opening the log, and reports every record and every fault with
+//! its location.
 //!
-//! Only reads, takes no lock, and works beside a process that writes. A write in progress may then
-//! look like a torn end.
+//! It only reads and takes no lock, so it works while another process writes. A write in progress
+//! may then look like a torn write.
 
 mod stat;
 mod verify;
@@ -44,7 +44,7 @@ pub struct Records {
     has_failed: bool,
 }
 
-/// Begins to read all retained records.
+/// Starts reading all retained records.
 ///
 /// # Errors
 ///
@@ -69,8 +69,7 @@ pub fn records(storage: Arc<dyn Storage>) -> Result<Records, OpenError> {
     records_from(storage, Position::ZERO)
 }
 
-/// Begins to read the retained records from a position on. Of the files before it only the headers
-/// are read.
+/// Starts reading the retained records from a position. Only the headers of earlier files are read.
 ///
 /// # Errors
 ///

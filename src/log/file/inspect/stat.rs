@@ -17,13 +17,13 @@ pub struct Stat {
     pub segments: Vec<SegmentStat>,
     /// The snapshots, in order.
     pub snapshots: Vec<SnapshotStat>,
-    /// How many bytes are prepared for further segments.
+    /// The number of bytes preallocated for further segments.
     pub spare_bytes: u64,
     /// The next position to be written.
     pub end: Position,
     /// How many bytes of the last segment are used.
     pub last_used_bytes: u64,
-    /// A torn write at the end. The next opening cuts it off.
+    /// A torn write at the end, which the next opening truncates.
     pub cut: Option<Cut>,
 }
 

@@ -16,13 +16,13 @@ const ATTEMPTS_MAX: u32 = 8;
 /// The content of a log's files, and all faults in them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// The id of the history; none if no segment has a readable header.
+    /// The id of the history; `None` if no segment has a readable header.
     pub log: Option<LogId>,
     /// The segments, in order.
     pub segments: Vec<SegmentReport>,
     /// The snapshots, in order.
     pub snapshots: Vec<SnapshotReport>,
-    /// A torn write at the end. The next opening cuts it off. This is no damage.
+    /// A torn write at the end, which the next opening truncates. It is not corruption.
     pub cut: Option<Cut>,
     /// A segment is missing or belongs to another log.
     pub flaw: Option<ReadError>,
@@ -35,7 +35,7 @@ pub struct SegmentReport {
     pub path: PathBuf,
     /// Its first position.
     pub first: Position,
-    /// The position behind its last readable record.
+    /// The position after its last readable record.
     pub end: Position,
     /// How many bytes its header and frames take.
     pub used_bytes: u64,
@@ -57,7 +57,7 @@ pub struct SnapshotReport {
 }
 
 impl Report {
-    /// Whether all files are as they were written. A torn end is no fault.
+    /// Whether all files are intact. A torn write at the end does not count as a fault.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         self.flaw.is_none()
@@ -82,8 +82,8 @@ pub fn verify(storage: &dyn Storage) -> Result<Report, OpenError> {
 
 /// A verification in progress. Each [`step`](Self::step) reads one file.
 ///
-/// It works beside a process that writes: it leaves out files that are trimmed meanwhile, and
-/// begins again if files came or went and the rest does not fit together.
+/// It works while another process writes: it skips files that are trimmed in the meantime, and
+/// restarts if files were added or removed and the result is inconsistent.
 #[derive(Debug)]
 pub struct Verification<'a> {
     storage: &'a dyn Storage,
