@@ -1,8 +1,8 @@
 //! Fixed partitions map to bundles and back, and are never split or merged.
 
-use deedbook::balance::Splitter;
+use deedbook::balance::{self, Balancer, LeaderBalancer, MergeConfig, Schedule, Splitter};
 use deedbook::planner::split::{Config, Topics};
-use deedbook::planner::{BundleLoad, ClusterLoad};
+use deedbook::planner::{BundleLoad, ClusterLoad, Mode, Strategy};
 use deedbook::protocol::Refused;
 use deedbook::{BrokerLoad, BundleId, Channel, Cluster, CommandError, Cuts, KeyRange, Partitions};
 use std::time::Duration;
@@ -95,4 +95,39 @@ fn a_splitter_passes_over_partitions() {
             .map(|split| &split.bundle)
             .eq([&ordinary])
     );
+}
+
+#[test]
+fn the_leader_merges_other_bundles_instead_of_partitions() {
+    let (mut schedule, mut merges) = (Schedule::default(), MergeConfig::default());
+    schedule.interval = Duration::from_millis(1);
+    merges.small_for = Duration::ZERO;
+    // The partitions come first by name, and would take up every round.
+    (merges.namespace_bundles_min, merges.merges_per_round_max) = (1, 1);
+    let shedder = Strategy::Avg.settings(Mode::Safe).build().unwrap();
+    let balancer = Balancer::new(shedder, balance::Config::default());
+    let broker = Channel::join(Cluster::memory(), "a:1".parse().unwrap());
+    let broker = broker.balance(LeaderBalancer::new(balancer, schedule).merging(merges));
+    let (broker, timeout) = (broker.start().unwrap(), Duration::from_secs(60));
+    assert!(broker.wait_ready(timeout));
+    let whole = BundleId::new("t/z".parse().unwrap(), KeyRange::FULL);
+    for namespace in [
+        Partitions::new("t/a", 2).unwrap().namespace(),
+        whole.namespace(),
+    ] {
+        let created = broker.create_namespace(namespace, Cuts::even(KeyRange::FULL, 2));
+        created.wait_result().unwrap();
+        broker.place_namespace(namespace).wait().unwrap();
+    }
+    let mut load = BrokerLoad::default();
+    let idle = |(bundle, _): (&BundleId, _)| (bundle.clone(), Some(BundleLoad::default()));
+    load.bundles.extend(broker.snapshot().rows().map(idle));
+    let (sender, merged) = std::sync::mpsc::channel();
+    broker.listen(move |bundle, _| {
+        if bundle.range() == KeyRange::FULL {
+            let _ = sender.send(bundle.clone());
+        }
+    });
+    broker.report_load(load);
+    assert_eq!(merged.recv_timeout(timeout), Ok(whole));
 }

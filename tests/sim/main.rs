@@ -7,4 +7,5 @@ mod fast_run;
 mod sick_brokers;
 mod simulation;
 mod slow_moves;
+mod tail_loss;
 mod testing_cluster;

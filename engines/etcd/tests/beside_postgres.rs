@@ -1,7 +1,8 @@
-//! The same measurements on PostgreSQL and on etcd: one server each, with fsync, and three brokers.
+//! What needs both engines: moving a log between them, and the same measurements on each, with one
+//! server that syncs and three brokers.
 //!
 //! ```sh
-//! cargo test --release -p deedbook-etcd --test beside_postgres -- --ignored --nocapture
+//! cargo test --release -p deedbook-etcd --test beside_postgres figures -- --ignored --nocapture
 //! ```
 #![cfg(test)]
 
@@ -143,7 +144,7 @@ fn row(what: &str, engines: [Engine<'_>; 2], measure: impl Fn(Engine<'_>) -> Str
 
 #[test]
 #[ignore = "figures; takes two minutes"]
-fn postgres_beside_etcd() {
+fn figures() {
     let (server, etcd) = (Postgres::start(), Etcd::one());
     server.set("fsync", "on");
     let on_postgres = |name: &str, ttl| {
@@ -185,4 +186,37 @@ fn postgres_beside_etcd() {
             format!("{}; {}", spread(assigned), spread(reassigned))
         },
     );
+}
+
+#[test]
+#[ignore = "needs PostgreSQL; `scripts/verify postgres` runs it"]
+fn fences_keep_growing_from_etcd_to_postgres_and_back() {
+    let (server, etcd) = (Postgres::start(), Etcd::one());
+    let on_etcd = |prefix| format!("{}/{prefix}/", etcd.endpoints()[0].replace("http", "etcd"));
+    let addresses = [on_etcd("first"), server.url(), on_etcd("last")];
+    let bundle = BundleId::new("tenant/space".parse().unwrap(), KeyRange::FULL);
+    let mut fences = Vec::new();
+    for (index, address) in addresses.iter().enumerate() {
+        if let Some(source) = index.checked_sub(1).map(|before| &addresses[before]) {
+            let copy = ["deedbook", "log", "copy", source, address];
+            let status = deedbook_cli::run(copy, &mut std::io::stdout(), &mut std::io::stderr());
+            assert_eq!(status, deedbook_cli::Status::Good);
+        }
+        let cluster: Cluster = match address.parse::<deedbook_etcd::Address>() {
+            Ok(address) => address.connect(Default::default()).unwrap().into(),
+            Err(_) => server.connect(postgres::options()).into(),
+        };
+        let channel = Channel::join(cluster, broker(0)).start().unwrap();
+        assert!(channel.wait_ready(TIMEOUT));
+        if index == 0 {
+            channel
+                .create_namespace(bundle.namespace(), None)
+                .wait_result()
+                .unwrap();
+        }
+        fences.push(channel.place(&bundle).wait_result().unwrap().fence.unwrap());
+        channel.unload(&bundle).wait_result().unwrap();
+        channel.close(TIMEOUT).wait().unwrap();
+    }
+    assert!(fences.is_sorted_by(|a, b| a < b), "{fences:?}");
 }

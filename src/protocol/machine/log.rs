@@ -123,6 +123,14 @@ impl Machine {
     /// The tail fell behind what the log retains, and the table jumps to a snapshot.
     pub(super) fn on_jump(&mut self, table: Table) {
         let changes = self.view.table.difference(&table);
+        // A row that goes back means that the store has lost entries, which ends all sessions. This
+        // one must not act on its old rows until the registry says so: their fences are stale.
+        let mut rows = changes.iter().filter_map(|change| change.after.as_ref());
+        let goes_back = rows.any(|row| row.version < self.view.table.next());
+        let own = self.view.session.token();
+        if goes_back && own.is_some_and(|own| own < SessionToken::at(table.next())) {
+            self.end_session();
+        }
         self.view.table = table;
         let next_list = self.view.members.next_request();
         let read_to = self.view.table.next();

@@ -49,6 +49,18 @@ impl History {
         Ok(())
     }
 
+    /// Continues from an older table, after the log has lost its tail. The fences of the lost part
+    /// are kept, so that none can be used again.
+    pub(super) fn continue_from(&mut self, table: Table) {
+        self.assigned = table
+            .rows()
+            .filter(|(_, row)| is_assigned(Some(row)))
+            .count();
+        self.first_valid = FirstValid::default();
+        self.fold.note(&table);
+        self.table = table;
+    }
+
     /// Reads and checks the new payloads.
     pub(super) fn read(&mut self) -> Result<Vec<HistoryItem>, Violation> {
         let mut all = Vec::new();

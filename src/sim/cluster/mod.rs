@@ -59,6 +59,7 @@ mod serving;
 mod state;
 mod steps;
 mod store;
+mod tail_loss;
 mod tails;
 mod time;
 mod trace;

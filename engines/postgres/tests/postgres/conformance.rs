@@ -5,7 +5,7 @@ use deedbook::testing::conformance::Subject;
 use std::time::Duration;
 
 fn subject(server: Postgres, pooler: Option<Process>, url: String) -> Subject {
-    let cluster = connect(&url, options().session_ttl(Duration::from_secs(1)));
+    let cluster = connect(&url, options().session_ttl(Duration::from_secs(4)));
     Subject::new(cluster.log(), cluster.registry(), pass)
         .with_connections(move || connect(&url, options()).log())
         .with_outages(move |time| {

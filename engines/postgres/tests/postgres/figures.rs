@@ -63,7 +63,7 @@ fn cost_of_the_guard() {
         (median(plain), median(guarded))
     });
     let percent = 100.0 * (guarded.div_duration_f64(plain) - 1.0);
-    println!("| one-row update | {plain:.0?} plain, {guarded:.0?} guarded: {percent:+.0} % |");
+    println!("| one-row update | {plain:.2?} plain, {guarded:.2?} guarded: {percent:+.0} % |");
 }
 
 #[test]

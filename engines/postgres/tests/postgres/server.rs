@@ -96,15 +96,17 @@ fn copy(from: &Path, to: &Path) {
     output(Command::new("cp").arg("-a").args([from, to]));
 }
 
-/// A program of the newest installed PostgreSQL, or one on the path.
+/// A program of the PostgreSQL on the path, or else of the newest one that Debian has installed.
 fn program(name: &str) -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap_or_default();
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
-    let found = versions.map(|version| version.unwrap().path().join("bin").join(name));
-    let found = found.chain([Path::new("/usr/sbin").join(name)]);
-    found
-        .filter(|path| path.exists())
-        .max()
-        .unwrap_or(name.into())
+    let newest = versions
+        .map(|version| version.unwrap().path().join("bin"))
+        .max();
+    let own = std::env::split_paths(&path).find(|directory| directory.join("initdb").exists());
+    let directories = own.into_iter().chain(newest).chain(["/usr/sbin".into()]);
+    let mut found = directories.map(|directory| directory.join(name));
+    found.find(|path| path.exists()).unwrap_or(name.into())
 }
 
 #[derive(Debug)]

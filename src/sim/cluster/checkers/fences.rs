@@ -3,7 +3,7 @@
 use super::Violation;
 use crate::ids::{BundleId, Fence, Holder, KeyRange, Namespace};
 use crate::sim::cluster::key_map::{overlapping, overwrite};
-use crate::state::State;
+use crate::state::{Row, State};
 use crate::table::Applied;
 use std::collections::BTreeMap;
 
@@ -15,6 +15,11 @@ pub(in crate::sim) struct Fences {
     newest: BTreeMap<BundleId, Fence>,
 }
 
+fn owner_of(row: &Row) -> Option<(&Holder, Fence)> {
+    let serves = matches!(row.record.state(), State::Owned | State::Splitting);
+    Some((row.record.holder().filter(|_| serves)?, row.fence))
+}
+
 impl Fences {
     /// Checks an entry of the history: the new owner of keys has a higher fence than the one
     /// before.
@@ -24,8 +29,9 @@ impl Fences {
             if row.fence != Fence::default() {
                 overwrite(&mut self.newest, &change.bundle, row.fence);
             }
-            let serves = matches!(row.record.state(), State::Owned | State::Splitting);
-            if let Some(holder) = row.record.holder().filter(|_| serves) {
+            // After the log has lost its tail, a row may still name an owner that was followed.
+            let is_new = change.before.as_ref().and_then(owner_of) != owner_of(row);
+            if let Some((holder, _)) = owner_of(row).filter(|_| is_new) {
                 self.own(&change.bundle, holder, row.fence)?;
             }
         }
