@@ -90,7 +90,8 @@ impl FencedStore {
     /// # Errors
     ///
     /// [`Error::Fenced`] if a later owner has claimed keys of the bundle, or this owner did not
-    /// claim it; others if the call fails.
+    /// claim it. That is [reported](Served::fence_rejected) to the broker, which gives the bundle
+    /// up. Other errors if the call fails.
     pub async fn begin<T>(&self, served: &Served<T>) -> Result<Transaction, Error> {
         let (bundle, fence) = (served.bundle(), served.fence());
         let mut transaction = Transaction {
@@ -99,6 +100,12 @@ impl FencedStore {
         };
         let begin = format!("begin; {}", self.call("guard", bundle, fence));
         let begun = transaction.send(&begin).await;
+        if begun
+            .as_ref()
+            .is_err_and(|error| error.has_code(code::FENCED))
+        {
+            served.fence_rejected();
+        }
         begun.map_err(fenced(bundle, fence))?;
         Ok(transaction)
     }

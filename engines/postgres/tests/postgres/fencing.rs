@@ -180,7 +180,7 @@ pub(crate) fn serve(namespace: &str) -> (Channel, Served) {
 fn only_a_committed_transaction_of_the_owner_counts() {
     let server = Postgres::start();
     server.script("create table data (value int primary key)");
-    let (_broker, served) = serve("o'neil/$$--\\");
+    let (broker, served) = serve("o'neil/$$--\\");
     let (bundle, fence) = (served.bundle(), served.fence());
     Runtime::new().unwrap().block_on(async {
         let store = FencedStore::connect(&server.url(), options().connections(1)).await;
@@ -214,6 +214,8 @@ fn only_a_committed_transaction_of_the_owner_counts() {
         ));
     });
     assert_eq!(server.admin("select value from data"), "3");
+    let route = broker.route_key(bundle.namespace(), 0);
+    assert_ne!(route, Route::Here(served), "the rejection was reported");
 }
 
 #[test]
