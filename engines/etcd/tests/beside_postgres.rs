@@ -2,7 +2,8 @@
 //! server that syncs and three brokers.
 //!
 //! ```sh
-//! cargo test --release -p deedbook-etcd --test beside_postgres figures -- --ignored --nocapture
+//! cargo test --release -p deedbook-etcd --test beside_postgres figures -- \
+//!     --ignored --nocapture --test-threads 1
 //! ```
 #![cfg(test)]
 
@@ -11,7 +12,7 @@ mod postgres;
 mod servers;
 
 use deedbook::clock::{BootClock, Clock, Tick};
-use deedbook::ids::Holder;
+use deedbook::ids::{Holder, SessionToken};
 use deedbook::state::{Row, State};
 use deedbook::testing::conformance::broker;
 use deedbook::{
@@ -87,15 +88,16 @@ fn times_of(watcher: &Channel, state: State) -> Receiver<Tick> {
 }
 
 /// Stops the first broker as a crash would. Returns the time until all its bundles are owned
-/// again, from the crash and from the first reassignment.
-fn crash(mut brokers: Vec<Channel>) -> (Duration, Duration) {
+/// again, from the crash and from the first reassignment. `then` gets its session.
+fn crash(mut brokers: Vec<Channel>, then: impl FnOnce(SessionToken)) -> (Duration, Duration) {
     let dead = Holder::new(broker(0), brokers[0].status().session.unwrap());
     let held = brokers[2].read(|table| table.held_by(&dead).count());
     let [assigned, owned] = [State::Assigning, State::Owned].map(|to| times_of(&brokers[2], to));
     let crashed = BootClock.now();
     drop(brokers.remove(0));
+    then(dead.session);
     let times = (0..held).map(|_| owned.recv_timeout(TIMEOUT).unwrap());
-    let last = times.last().unwrap();
+    let last = times.max().unwrap();
     (last.since(crashed), last.since(assigned.recv().unwrap()))
 }
 
@@ -137,14 +139,8 @@ fn spread(mut times: Vec<Duration>) -> String {
     format!("{median} ms (longest {longest})")
 }
 
-fn row(what: &str, engines: [Engine<'_>; 2], measure: impl Fn(Engine<'_>) -> String) {
-    let [postgres, etcd] = engines.map(measure);
-    println!("| {what} | {postgres} | {etcd} |");
-}
-
-#[test]
-#[ignore = "figures; takes two minutes"]
-fn figures() {
+/// Prints a row of a table: what is measured, on PostgreSQL, and on etcd.
+fn row(what: &str, measure: impl Fn(Engine<'_>) -> String) {
     let (server, etcd) = (Postgres::start(), Etcd::one());
     server.set("fsync", "on");
     let on_postgres = |name: &str, ttl| {
@@ -156,31 +152,43 @@ fn figures() {
         etcd.connect(options.session_ttl(ttl)).into()
     };
     let engines: [Engine<'_>; 2] = [&on_postgres, &on_etcd];
-    println!("| median | PostgreSQL | etcd |\n| --- | --- | --- |");
+    let [postgres, etcd] = engines.map(measure);
+    println!("| {what} | {postgres} | {etcd} |");
+}
+
+#[test]
+#[ignore = "figures; takes two minutes"]
+fn figures_of_pauses() {
     row(
         "unserved after a crash; sessions of 1 s, on etcd 2 s",
-        engines,
         |engine| {
             let unserved = (0..9).map(|round| {
                 let brokers = start(engine, &format!("crash_{round}"), 1);
                 assign(&brokers[2], 100);
                 // Spreads the crashes over the time between two heartbeats.
                 pass(Duration::from_millis(500 + 75 * round));
-                crash(brokers).0
+                crash(brokers, drop).0
             });
             spread(unserved.collect())
         },
     );
-    row("pause of a prepared handover", engines, |engine| {
+    row("pause of a prepared handover", |engine| {
         spread(handover_pauses(&start(engine, "handover", 10)))
     });
+}
+
+#[test]
+#[ignore = "figures; takes a minute"]
+fn figures_of_many_bundles() {
     row(
         "100,000 bundles assigned; a dead broker's third reassigned",
-        engines,
         |engine| {
             let runs = (0..3).map(|round| {
-                let brokers = start(engine, &format!("bulk_{round}"), 10);
-                (assign(&brokers[2], 100_000), crash(brokers).1)
+                // The sessions outlast any load; that of the dead broker is ended for it.
+                let name = format!("bulk_{round}");
+                let (brokers, cluster) = (start(engine, &name, 600), engine(&name, TIMEOUT));
+                let end = |session| cluster.registry().close_session(session).unwrap();
+                (assign(&brokers[2], 100_000), crash(brokers, end).1)
             });
             let (assigned, reassigned) = runs.unzip();
             format!("{}; {}", spread(assigned), spread(reassigned))
