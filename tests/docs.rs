@@ -134,8 +134,8 @@ fn settings_of_strategies_are_listed_with_their_defaults() {
         .collect();
     let splits = serde_json::to_value(split::Config::default()).unwrap();
     all.push(("\n## Splits\n".to_owned(), splits));
-    for (heading, settings_of) in all {
-        let (_, section) = document.split_once(&heading).unwrap();
+    let table = |heading: &str| {
+        let (_, section) = document.split_once(heading).unwrap();
         let section = section.split("\n#").next().unwrap();
         let mut listed = BTreeMap::new();
         for line in section.lines() {
@@ -149,8 +149,14 @@ fn settings_of_strategies_are_listed_with_their_defaults() {
                 listed.insert(key.to_owned(), default);
             }
         }
+        listed
+    };
+    for (heading, settings_of) in all {
         let mut expected = BTreeMap::new();
         settings("", &settings_of, &mut expected);
+        let mut listed = table("\n### Shared settings\n");
+        listed.retain(|key, _| expected.contains_key(key));
+        listed.extend(table(&heading));
         let number = |value: &Value| value.as_f64().map_or_else(|| value.clone(), Value::from);
         for defaults in [&mut listed, &mut expected] {
             for value in defaults.values_mut() {

@@ -175,7 +175,7 @@ pub enum Error {
         fitting: Vec<BrokerId>,
     },
     /// A file of profiles is invalid.
-    #[error("{} is not a valid profiles file: {reason}; see docs/payback.md", path.display())]
+    #[error("{} is not a valid profiles file: {reason}; see docs/planner.md", path.display())]
     NoProfiles {
         /// The file.
         path: PathBuf,

@@ -16,7 +16,7 @@ use super::config::Config;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap, Position, SessionToken};
 use crate::log::Members;
-use crate::planner::{Avoided, HookFault};
+use crate::planner::{AvoidReason, Avoided};
 use crate::state::{Offer, Phase, Record, Row, View};
 use crate::table::{RowChange, Table};
 use standing::Standing;
@@ -307,10 +307,10 @@ impl Handovers {
                 }
                 return;
             }
-            Stage::Offered if standing.is_stalled(now, patience) => HookFault::PrepareHangs,
+            Stage::Offered if standing.is_stalled(now, patience) => AvoidReason::PrepareHangs,
             Stage::Offered if by_destination && next.is_none() => {
                 standing.answered_at = now;
-                HookFault::PrepareFails
+                AvoidReason::PrepareFails
             }
             // A destination confirms at half the limit, whether or not `acquire` has ended.
             Stage::Assigned if is_held && took >= self.config.in_flight_limit / 5 * 2 => {
@@ -324,14 +324,14 @@ impl Handovers {
                 return standing.on_success(watch.was_prepared);
             }
             Stage::Assigned if goes_on => return,
-            Stage::Assigned if by_destination => HookFault::AcquireFails,
-            Stage::Assigned => HookFault::AcquireHangs,
+            Stage::Assigned if by_destination => AvoidReason::AcquireFails,
+            Stage::Assigned => AvoidReason::AcquireHangs,
             Stage::Unproven
                 if by_destination
                     && matches!(row.record, Record::Releasing { .. })
                     && took < unproven_for(&self.config) =>
             {
-                HookFault::AcquireHangs
+                AvoidReason::AcquireHangs
             }
             _ => return,
         };
@@ -341,7 +341,7 @@ impl Handovers {
         let last = self.failed_at.entry(bundle.clone());
         let last = last.or_insert_with(|| Some(watch.to.clone()));
         last.take_if(|last| *last != watch.to);
-        if last.is_some() || watch.is_probe || fault == HookFault::PrepareHangs {
+        if last.is_some() || watch.is_probe || fault == AvoidReason::PrepareHangs {
             standing.on_failure(now, &self.config, fault, watch.is_probe);
         }
     }

@@ -2,13 +2,13 @@
 
 use crate::held_hooks::Hooks;
 use crate::scene::*;
-use deedbook::planner::HookFault;
+use deedbook::planner::AvoidReason;
 use deedbook::protocol::{Action, Answer, Request};
 use deedbook::sim::Cluster;
 use std::time::Duration;
 
 /// Why `observer` avoids `c`, and in how many whole seconds, rounded up, it would probe it.
-fn verdict(cluster: &Cluster, observer: &str) -> Option<(HookFault, Option<u64>)> {
+fn verdict(cluster: &Cluster, observer: &str) -> Option<(AvoidReason, Option<u64>)> {
     let observer = broker(observer);
     let now = cluster.clock_of(&observer).unwrap();
     let avoided = cluster.protocol(&observer).unwrap().avoided(now);
@@ -50,8 +50,8 @@ fn drain_a(cluster: &mut Cluster) {
 #[test]
 fn three_failures_in_a_row_make_all_avoid_a_broker_until_a_probe_succeeds() {
     let kinds = [
-        ("c prepare", HookFault::PrepareFails),
-        ("c acquire", HookFault::AcquireFails),
+        ("c prepare", AvoidReason::PrepareFails),
+        ("c acquire", AvoidReason::AcquireFails),
     ];
     for (hook, fault) in kinds {
         let (mut cluster, hooks) = Hooks::cluster(&["a"; 8]);
@@ -160,12 +160,12 @@ fn a_broker_whose_acquire_hangs_is_avoided_before_its_hooks_time_out() {
     cluster.advance(seconds(20)).unwrap();
     assert_eq!(
         verdict(&cluster, "b"),
-        Some((HookFault::AcquireHangs, None))
+        Some((AvoidReason::AcquireHangs, None))
     );
     cluster.advance(seconds(200)).unwrap();
     assert_eq!(
         verdict(&cluster, "b"),
-        Some((HookFault::AcquireHangs, Some(0)))
+        Some((AvoidReason::AcquireHangs, Some(0)))
     );
 }
 

@@ -104,3 +104,19 @@ fn a_drain_that_all_refuse_backs_off_and_keeps_the_balancer_still() {
     assert_eq!(hooks.origins().len(), 20);
     assert!(cluster.is_mine(&broker("a"), &bundle(0, 5)).is_some());
 }
+
+/// A round has just run, and the next one in turn would come after a minute.
+#[test]
+fn balancing_by_count_starts_two_seconds_after_brokers_have_joined() {
+    let (mut cluster, _) = Hooks::cluster(&["a", "b", "c"].repeat(5));
+    let mut balancer = LeaderBalancer::from(ByCount::default());
+    assert_eq!(round(&mut cluster, &mut balancer, Vec::new()), 0);
+    let moves = [Some("d"), Some("e"), None, None].map(|joins| {
+        if let Some(name) = joins {
+            cluster.add_broker(&broker(name));
+        }
+        cluster.advance(seconds(1)).unwrap();
+        round(&mut cluster, &mut balancer, Vec::new())
+    });
+    assert_eq!(moves, [0, 0, 0, 6]);
+}

@@ -1,7 +1,7 @@
 //! Balancing beside a broker whose hooks fail or hang, and the ideal under constraints.
 
 use crate::slow_moves::{run, scale_out};
-use deedbook::planner::{HookFault, Mode, Strategy};
+use deedbook::planner::{AvoidReason, Mode, Strategy};
 use deedbook::sim::FastRun;
 use deedbook::sim::load::SyntheticHooks;
 use deedbook::sim::scenario::Scenario;
@@ -10,7 +10,7 @@ use deedbook::sim::scenario::Scenario;
 /// 60, and is probed at the latest when as much time has passed again.
 #[test]
 fn the_others_are_balanced_and_the_broker_is_used_again_once_it_works() {
-    use HookFault::{AcquireHangs, PrepareFails, PrepareHangs};
+    use AvoidReason::{AcquireHangs, PrepareFails, PrepareHangs};
     for fault in [PrepareFails, PrepareHangs, AcquireHangs] {
         for strategy in [Strategy::Count, Strategy::Avg, Strategy::Payback] {
             let mut scenario = scale_out(2, 2, 24);

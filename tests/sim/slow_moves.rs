@@ -86,7 +86,6 @@ fn comes_to_rest_with_few_more_moves(strategy: Strategy) {
         let slow = run(&preparing_for(scenario, prepare), strategy);
         let (moves, rounds) = (slow.moves.len(), slow.moments.len());
         let case = format!("seed {seed}, prepare of {prepare} rounds");
-        println!("{strategy} {case}: {moves} / {instant} in {rounds}");
         assert!(rounds < 1000, "{case}: no rest after {moves} moves");
         assert!(instant > 0 && moves > 0, "{case}: nothing moves");
         assert!(

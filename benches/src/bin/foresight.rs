@@ -1,4 +1,5 @@
-//! Does it pay to plan for the load that came at this time yesterday? (docs/evidence.md)
+//! Does it pay to plan for the load that came at this time yesterday?
+//! See docs/decisions/planner-strategies.md.
 //!
 //! `foresight FIRST_SEED SCENARIO...` plays three days of each scenario with ten seeds, and
 //! measures the last two.

@@ -145,3 +145,21 @@ fn a_drain_and_a_comparison_go_by_metrics_and_places() {
     assert_eq!(found["compared"][0]["misplaced"], json!(["acme/metrics"]));
     assert_eq!(found["compared"][1]["misplaced"], json!([]));
 }
+
+/// The 48 bundles end at 12 a broker. Until round 30 the sick one takes none, so the healthy one
+/// first gets 16, and the sick one then gets its 12 from all three.
+#[test]
+fn a_scenario_has_slow_and_failing_hooks() {
+    let flags = "simulate scenarios/sick-broker.toml --seeds 1 --json --measure moves";
+    let found: Value = serde_json::from_str(&text(&Vec::from_iter(flags.split(' ')))).unwrap();
+    let moves = number(&found["variants"][0]["measures"][0]["median"]);
+    assert!((28.0..=28.0 * 1.2).contains(&moves), "{moves}");
+
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("sick.toml");
+    let file = fs::read_to_string(root().join("scenarios/sick-broker.toml")).unwrap();
+    fs::write(&path, file.replace("[\"sick:8080\"]", "[\"stranger\"]")).unwrap();
+    let run = deedbook().arg("simulate").arg(&path).assert();
+    run.code(2)
+        .stderr_eq("error: [..]described for stranger, which is not a broker[..]\n");
+}

@@ -9,7 +9,7 @@ use std::time::Duration;
 #[non_exhaustive]
 pub struct Avoided {
     /// What went wrong last.
-    pub fault: HookFault,
+    pub fault: AvoidReason,
     /// How many handovers to it have failed in a row.
     pub failures: u32,
     /// The time until it may be probed with one bundle. `None` while a handover to it is in flight.
@@ -20,7 +20,7 @@ pub struct Avoided {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum HookFault {
+pub enum AvoidReason {
     /// It withdraws offers: `prepare` returns an error.
     PrepareFails,
     /// Offers to it make no progress.
@@ -38,7 +38,7 @@ impl Avoided {
     }
 }
 
-impl fmt::Display for HookFault {
+impl fmt::Display for AvoidReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::PrepareFails => "its `prepare` hook keeps failing",

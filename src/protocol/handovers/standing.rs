@@ -2,7 +2,7 @@
 
 use crate::clock::Tick;
 use crate::ids::SessionToken;
-use crate::planner::{Avoided, HookFault};
+use crate::planner::{AvoidReason, Avoided};
 use crate::protocol::config::Config;
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ pub(super) struct Standing {
 /// Failures without a success between them.
 #[derive(Clone, Copy, Debug)]
 struct Streak {
-    fault: HookFault,
+    fault: AvoidReason,
     failures: u32,
     /// The wait for the next probe; zero until the broker is avoided.
     wait: Duration,
@@ -68,12 +68,12 @@ impl Standing {
         let failures = streak.map_or(0, |streak| streak.failures);
         let unproven = self.unproven.filter(|_| !self.is_proven(now));
         let (fault, probe_in) = if self.is_stalled(now, patience) {
-            (HookFault::PrepareHangs, None)
+            (AvoidReason::PrepareHangs, None)
         } else if let Some(streak) = streak.filter(|_| failures >= FAILURES_MAX) {
             let is_idle = self.offers == 0 && self.arriving == 0 && unproven.is_none();
             (streak.fault, is_idle.then(|| streak.probe_at.since(now)))
         } else if unproven.is_some_and(|(count, _)| count >= FAILURES_MAX) && others_are_quick() {
-            (HookFault::AcquireHangs, None)
+            (AvoidReason::AcquireHangs, None)
         } else {
             return None;
         };
@@ -119,7 +119,7 @@ impl Standing {
         self.streak = self.streak.and_then(|streak| {
             let of_prepare = matches!(
                 streak.fault,
-                HookFault::PrepareFails | HookFault::PrepareHangs
+                AvoidReason::PrepareFails | AvoidReason::PrepareHangs
             );
             let failures = streak.failures.min(FAILURES_MAX - 1);
             (of_prepare && !was_prepared).then_some(Streak { failures, ..streak })
@@ -132,7 +132,7 @@ impl Standing {
         &mut self,
         now: Tick,
         config: &Config,
-        fault: HookFault,
+        fault: AvoidReason,
         is_probe: bool,
     ) {
         if self.is_proven(now) {
@@ -146,7 +146,7 @@ impl Standing {
             .unproven
             .take()
             .is_some_and(|of| of.0 >= FAILURES_MAX && now < of.1);
-        if fault == HookFault::PrepareHangs || fault == HookFault::AcquireHangs && was_late {
+        if fault == AvoidReason::PrepareHangs || fault == AvoidReason::AcquireHangs && was_late {
             // It has been avoided while these handovers hung.
             failures = failures.max(FAILURES_MAX);
         }
@@ -158,7 +158,7 @@ impl Standing {
                 intervals(PROBE_INTERVALS_MAX),
             );
         }
-        self.acquires_quickly &= fault != HookFault::AcquireHangs;
+        self.acquires_quickly &= fault != AvoidReason::AcquireHangs;
         self.streak = Some(Streak {
             fault,
             failures,

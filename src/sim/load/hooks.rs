@@ -1,7 +1,7 @@
 //! What a scenario says about the hooks of its brokers.
 
 use crate::ids::BrokerId;
-use crate::planner::HookFault;
+use crate::planner::AvoidReason;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub struct SyntheticHooks {
     #[serde(with = "humantime_serde")]
     pub prepare_time: Duration,
     /// Which hook fails or hangs. Default: none.
-    pub fault: Option<HookFault>,
+    pub fault: Option<AvoidReason>,
     /// The first round in which this applies. Default: the first.
     pub from: u32,
     /// The first round in which it no longer applies. Default: none.

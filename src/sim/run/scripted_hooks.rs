@@ -3,7 +3,7 @@
 use crate::channel::{Completion, OwnershipHandler};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence};
-use crate::planner::HookFault;
+use crate::planner::AvoidReason;
 use crate::protocol::Origin;
 use crate::sim::load::SyntheticHooks;
 use crate::sync::Mutex;
@@ -51,7 +51,7 @@ impl ScriptedHooks {
     /// Whether some `acquire` fails or hangs.
     pub(super) fn disturbs_acquire(&self) -> bool {
         let mut faults = self.script.iter().filter_map(|hooks| hooks.fault);
-        faults.any(|fault| matches!(fault, HookFault::AcquireFails | HookFault::AcquireHangs))
+        faults.any(|fault| matches!(fault, AvoidReason::AcquireFails | AvoidReason::AcquireHangs))
     }
 
     pub(super) fn handler(&self, broker: &BrokerId) -> Handler {
@@ -74,10 +74,12 @@ impl ScriptedHooks {
             let is_early = now.since(began) < takes.unwrap_or_default();
             match (call.is_prepare, script.find_map(|hooks| hooks.fault)) {
                 (true, _) if is_early => self.running.push((began, call)),
-                (true, Some(HookFault::PrepareHangs)) | (false, Some(HookFault::AcquireHangs)) => {
+                (true, Some(AvoidReason::PrepareHangs))
+                | (false, Some(AvoidReason::AcquireHangs)) => {
                     self.running.push((began, call));
                 }
-                (true, Some(HookFault::PrepareFails)) | (false, Some(HookFault::AcquireFails)) => {
+                (true, Some(AvoidReason::PrepareFails))
+                | (false, Some(AvoidReason::AcquireFails)) => {
                     call.done.fail("the scenario says so");
                 }
                 _ => call.done.done(),

@@ -6,7 +6,7 @@ use deedbook::ids::{BrokerId, BundleId};
 use deedbook::planner::payback::Forecast;
 use deedbook::planner::{
     ClusterLoad, Constrained, Constraints, DenyReason, DryRunResult, InTurn, KeepReason, Move,
-    Placement, Profiles, Settings, Traffic,
+    Placement, Profiles, Settings, StopReason, Traffic,
 };
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -61,6 +61,10 @@ impl Drained {
         for one in &result.plan.moves {
             placement.place(&one.bundle, slice::from_ref(&one.to));
         }
+        let is_avoided = |broker: &BrokerId| {
+            let verdict = result.plan.brokers.get(broker);
+            verdict.is_some_and(|of| matches!(of.stopped, Some(StopReason::Avoided { .. })))
+        };
         for one in leaving {
             if let Some(reason) = constraints.keep(one.bundle) {
                 drained.kept.push((one.bundle.clone(), reason).into());
@@ -68,7 +72,9 @@ impl Drained {
             }
             let barred = placement.barred(one.bundle, &others);
             let allowed = others.iter().filter(|broker| !barred.contains_key(*broker));
-            if let Some(to) = &expected.destination(&one, allowed) {
+            let healthy = allowed.clone().filter(|broker| !is_avoided(broker));
+            let to = expected.destination(&one, healthy);
+            if let Some(to) = &to.or_else(|| expected.destination(&one, allowed)) {
                 placement.place(one.bundle, slice::from_ref(to));
                 drained.moves.push(expected.give(&one, to));
             } else {

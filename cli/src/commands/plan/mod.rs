@@ -69,7 +69,7 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     strategy: Vec<Strategy>,
 
-    /// Metrics, labels and move costs of the brokers, as JSON (see docs/payback.md)
+    /// Metrics, labels and move costs of the brokers, as JSON (see docs/planner.md)
     #[arg(long, value_name = "FILE", conflicts_with = "generate")]
     profiles: Option<PathBuf>,
 

@@ -2,7 +2,7 @@
 
 use super::{Hits, Measure, Wanted};
 use crate::ids::BrokerId;
-use crate::planner::HookFault;
+use crate::planner::AvoidReason;
 use crate::planner::transfer::Skip;
 use std::time::Duration;
 
@@ -266,7 +266,7 @@ pub enum StopReason {
     #[error("is avoided as a destination: {fault}")]
     Avoided {
         /// The reason.
-        fault: HookFault,
+        fault: AvoidReason,
     },
     /// It has at most one bundle more than the emptiest broker.
     #[error("has {bundles} bundles, at most one more than the emptiest broker")]
