@@ -52,6 +52,8 @@ struct Watch {
     to: BrokerId,
     stage: Stage,
     since: Tick,
+    /// Whether `since` is when the stage began, and not only when this broker learned of it.
+    is_timed: bool,
     /// The position of the first offer: a redirected one keeps its place in the queue.
     order: Position,
     redirects: u32,
@@ -187,8 +189,8 @@ impl Handovers {
             }
             self.end(bundle, watch);
         }
-        if let Some(row) = row {
-            self.begin(now, bundle, row, table, watch);
+        if let Some(watch) = row.and_then(|row| self.begin(now, bundle, row, table, watch)) {
+            watch.is_timed = author.is_some();
         }
         if row.is_none_or(|row| row.record == Record::Deleted) {
             self.failed_at.remove(bundle);
@@ -224,7 +226,7 @@ impl Handovers {
         row: &Row,
         table: &Table,
         last: Option<Watch>,
-    ) {
+    ) -> Option<&mut Watch> {
         let next = heading(bundle, row, table).filter(|(to, _)| self.brokers.contains_key(*to));
         let Some((to, mut stage)) = next else {
             let is_kept = |of: &Watch| match &row.record {
@@ -234,7 +236,7 @@ impl Handovers {
             if let Some(last) = last.filter(|of| of.stage == Stage::Unproven && is_kept(of)) {
                 self.watched.insert(bundle.clone(), last);
             }
-            return;
+            return None;
         };
         let redirected = last.as_ref().filter(|of| of.stage == Stage::Offered);
         let order = redirected.map_or(row.version, |of| of.order);
@@ -242,13 +244,11 @@ impl Handovers {
         let same = last.filter(|of| of.to == *to);
         let is_probe = same.as_ref().map(|of| of.is_probe);
         let is_probe = is_probe.unwrap_or_else(|| self.verdict(now, to).is_some());
-        let Some(standing) = self.brokers.get_mut(to) else {
-            return;
-        };
+        let standing = self.brokers.get_mut(to)?;
         if stage != Stage::Offered {
             // A new process passes on what was assigned to its predecessor.
             if SessionToken::at(row.version) < standing.session {
-                return;
+                return None;
             }
             standing.arriving += 1;
         } else if self.config.cluster_prepares_max == usize::MAX {
@@ -261,12 +261,13 @@ impl Handovers {
             to: to.clone(),
             stage,
             since: now,
+            is_timed: false,
             order,
             redirects,
             was_prepared: same.is_some_and(|of| of.was_prepared),
             is_probe,
         };
-        self.watched.insert(bundle.clone(), watch);
+        Some(self.watched.entry(bundle.clone()).or_insert(watch))
     }
 
     fn end(&mut self, bundle: &BundleId, watch: &Watch) {
@@ -302,8 +303,8 @@ impl Handovers {
             Stage::Offered if goes_on => {
                 if by_destination && matches!(row.record, Record::Releasing { .. }) {
                     (standing.answered_at, watch.was_prepared) = (now, true);
-                    let fading = self.slowest_prepare.unwrap_or_default() / 16 * 15;
-                    self.slowest_prepare = Some(took.max(fading));
+                    let fading = self.slowest_prepare.map(|slowest| slowest / 16 * 15);
+                    self.slowest_prepare = fading.max(watch.is_timed.then_some(took));
                 }
                 return;
             }

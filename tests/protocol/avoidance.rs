@@ -191,3 +191,18 @@ fn drains_and_transfers_share_the_limit_of_the_cluster() {
     cluster.advance(seconds(1)).unwrap();
     assert_eq!(held(&cluster)[0], 0);
 }
+
+/// `d` sees only the last second of a prepare of five minutes.
+#[test]
+fn a_new_broker_does_not_take_the_end_of_a_prepare_for_its_duration() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"; 2]);
+    hooks.hold("prepare");
+    ask(&mut cluster, "a", &bundle(0, 2), transfer("b"));
+    cluster.advance(seconds(299)).unwrap();
+    cluster.add_broker(&broker("d"));
+    cluster.advance(seconds(1)).unwrap();
+    hooks.finish();
+    ask(&mut cluster, "a", &bundle(1, 2), transfer("c"));
+    cluster.advance(seconds(299)).unwrap();
+    assert_eq!(verdict(&cluster, "d"), None);
+}
