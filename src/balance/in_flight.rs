@@ -6,6 +6,7 @@
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{Avoided, ClusterLoad, Footprint, Profiles};
+use crate::protocol::signals::probe;
 use crate::state::Offer;
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +56,7 @@ pub(super) fn in_table(
     let rows = table.in_flight();
     let rows = rows.filter_map(|(bundle, row)| Some((bundle, row.record.destination()?)));
     let moves = offers.chain(rows);
-    let moves = moves.filter(|(_, to)| !avoided.contains_key(*to));
+    let moves = moves.filter(|(_, to)| *to != probe() && !avoided.contains_key(*to));
     moves
         .map(|(bundle, to)| {
             let (from, to) = (holder(table, bundle).cloned(), Some(to.clone()));

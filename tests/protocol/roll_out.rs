@@ -115,7 +115,7 @@ fn balancing_by_count_starts_two_seconds_after_brokers_have_joined() {
         if let Some(name) = joins {
             cluster.add_broker(&broker(name));
         }
-        cluster.advance(seconds(1)).unwrap();
+        cluster.advance(seconds(3) / 2).unwrap();
         round(&mut cluster, &mut balancer, Vec::new())
     });
     assert_eq!(moves, [0, 0, 0, 6]);

@@ -10,8 +10,8 @@ use deedbook::sim::scenario::Scenario;
 /// 60, and is probed at the latest when as much time has passed again.
 #[test]
 fn the_others_are_balanced_and_the_broker_is_used_again_once_it_works() {
-    use AvoidReason::{AcquireHangs, PrepareFails, PrepareHangs};
-    for fault in [PrepareFails, PrepareHangs, AcquireHangs] {
+    use AvoidReason::{AcquireFails, AcquireHangs, PrepareFails, PrepareHangs};
+    for fault in [PrepareFails, PrepareHangs, AcquireFails, AcquireHangs] {
         for strategy in [Strategy::Count, Strategy::Avg, Strategy::Payback] {
             let mut scenario = scale_out(2, 2, 24);
             let mut hooks = SyntheticHooks::default();

@@ -116,13 +116,14 @@ for_each_strategy!(
     count_comes_to_rest: Count
 );
 
-/// Two brokers with 30 bundles each give 20 to a third. Ten may be in flight, so they arrive in two
-/// batches, however often the commands time out and the leader changes.
+/// Two brokers with 15 bundles each give ten to a third. Five may be in flight, so they arrive in
+/// two batches, however often the commands time out and the leader changes.
 #[test]
 fn the_limit_of_concurrent_moves_outlives_timeouts_and_leaders() {
-    let mut scenario = preparing_for(scale_out(2, 1, 30), 20);
+    let mut scenario = preparing_for(scale_out(2, 1, 15), 20);
+    scenario.balance.moves_at_once_max = 5;
     scenario.change_leader(12);
     let history = run(&scenario, Strategy::Count);
     let arrived_by = |round| history.moves.iter().filter(|of| of.round <= round).count();
-    assert_eq!([21, 41, 120].map(arrived_by), [0, 10, 20]);
+    assert_eq!([21, 41, 120].map(arrived_by), [0, 5, 10]);
 }
