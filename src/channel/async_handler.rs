@@ -21,8 +21,9 @@ pub type HookTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 ///
 /// The hooks of one bundle run one at a time, those of different bundles side by side. One that
 /// returns an error or panics has failed, and the [status](super::Status::failed_hooks) says why.
-/// If one is not woken for [`Config::hook_limit`](crate::protocol::Config::hook_limit), the broker
-/// gives its bundle up.
+/// A hook is overdue if it is not woken for [`hook_limit`](crate::protocol::Config::hook_limit), or
+/// runs for longer than [`prepare_limit`](crate::protocol::Config::prepare_limit). The broker then
+/// goes on without it.
 ///
 /// # Examples
 ///
@@ -75,7 +76,11 @@ pub trait AsyncHandler: Send + Sync + 'static {
     }
 
     /// Prepare the contents of a bundle for a split into `children`. The broker serves the bundle
-    /// until it acquires them. If this fails, it is called again. Default: nothing to prepare.
+    /// until it acquires them. If this fails, it is called again, and the split is cancelled after
+    /// five failures. Default: nothing to prepare.
+    ///
+    /// The future is dropped if the split is cancelled or times out, or if the broker has to stop
+    /// serving the bundle, so that [`release`](Self::release) can still flush it.
     fn split(
         &self,
         served: Served<Self::Value>,

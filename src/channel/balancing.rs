@@ -209,7 +209,7 @@ impl BalancerHandle {
 
     fn is_due(&self, core: &Core, now: Tick) -> bool {
         let mut balancer = self.balancer.lock();
-        balancer.track(now, &core.protocol.read());
+        balancer.track(now, &core.protocol.read_unqueued());
         balancer.is_due(now)
     }
 
@@ -277,7 +277,7 @@ struct Input<'a> {
 
 impl RoundInput for Input<'_> {
     fn read<T>(&self, read: impl FnOnce(&Protocol) -> T) -> T {
-        read(&self.core.protocol.read())
+        read(&self.core.protocol.read_unqueued())
     }
 
     fn reports(&self) -> Vec<Reported> {

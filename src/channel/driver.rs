@@ -166,10 +166,13 @@ impl Stepper {
         ControlFlow::Continue(self.end_batch(core, core.clock.now()))
     }
 
-    /// Calls a release that has waited for requests. The returned event restarts its timeout.
+    /// Queues a release that has waited for requests. The returned event restarts its timeout.
     fn call_release(&mut self, id: HookId) -> Event {
-        self.effects.hooks.extend(self.releases.take(id));
-        Event::HookProgress(id)
+        let Some(call) = self.releases.take(id) else {
+            return Event::Wake;
+        };
+        self.effects.hooks.push(call);
+        Event::HookRequeued(id)
     }
 
     /// Takes a step, starts its commands, and notifies those who wait for what has changed.
@@ -243,7 +246,15 @@ impl Stepper {
                         .hooks
                         .extend(self.releases.begin(core, id, &bundle, call));
                 }
-                Command::RunHook { id, hook } => self.effects.hooks.push(HookCall::Hook(id, hook)),
+                Command::RunHook { id, hook } => {
+                    if let Hook::Split { bundle, .. } = &hook {
+                        self.releases.open.set_split_cancelled(bundle, false);
+                    }
+                    self.effects.hooks.push(HookCall::Hook(id, hook));
+                }
+                Command::CancelSplit(bundle) => {
+                    self.releases.open.set_split_cancelled(&bundle, true)
+                }
                 Command::StopServing(bundle) => self.releases.open.stop(&bundle),
                 Command::Prepare(call) => self.effects.hooks.push(HookCall::Preparation(call)),
                 Command::Answer { ticket, answer } => core.replies.answer(ticket, answer),

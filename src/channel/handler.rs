@@ -34,7 +34,11 @@ pub trait OwnershipHandler: Send + Sync + 'static {
     );
 
     /// Prepare the contents of a bundle for a split into `children`. The broker serves the bundle
-    /// until it acquires them. If this fails, it is called again.
+    /// until it acquires them. If this fails, it is called again, and the split is cancelled after
+    /// five failures.
+    ///
+    /// Give it a timeout of your own. `release` waits for it, so the bundle is not flushed if it
+    /// moves, or the broker closes, while this hook hangs.
     fn split(&self, bundle: &BundleId, fence: Fence, children: &[BundleId], done: Completion) {
         let _ = (bundle, fence, children);
         done.done();

@@ -49,10 +49,12 @@ pub(super) fn placement(
 }
 
 impl PlacementKind {
-    fn show_profiles(&self, store: &dyn LoadStore) {
+    fn show_profiles(&self, core: &Core, store: &dyn LoadStore) {
         if let Self::ByLoad(placement) = self {
             let mut profiles = store.profiles();
             profiles.retain(|name, _| !Health::is_report(name));
+            // A step locks the protocol and then the placement, which may read the channel.
+            let _protocol = core.protocol.read();
             placement.clone().observe_profiles(&profiles);
         }
     }
@@ -82,7 +84,7 @@ impl LoadReports {
         }
         match self.store.collect_now() {
             Some(reports) => {
-                self.placement.show_profiles(&*self.store);
+                self.placement.show_profiles(core, &*self.store);
                 show(core, reports, self.report_ttl);
             }
             None => self.read_later(core),
@@ -118,7 +120,7 @@ fn read(
     while asked.recv().is_ok() {
         asked.try_iter().for_each(drop);
         let reports = store.collect();
-        placement.show_profiles(store);
+        placement.show_profiles(core, store);
         show(core, reports, ttl);
     }
 }

@@ -48,6 +48,9 @@ pub(super) trait Ownerships: Send + Sync {
 
     /// The same for all bundles.
     fn stop_all(&self);
+
+    /// Says whether the bundle's `split` hook, which runs or is about to, is no longer needed.
+    fn set_split_cancelled(&self, bundle: &BundleId, is_cancelled: bool);
 }
 
 impl<T> OpenBundle<T> {
@@ -169,6 +172,12 @@ impl<T: Send + Sync> Ownerships for OpenBundles<T> {
 
     fn stop_all(&self) {
         self.for_each(|opened| _ = opened.end());
+    }
+
+    fn set_split_cancelled(&self, bundle: &BundleId, is_cancelled: bool) {
+        if let Some(opened) = self.map.pin().get(bundle).and_then(OpenBundle::opened) {
+            opened.set_split_cancelled(is_cancelled);
+        }
     }
 }
 

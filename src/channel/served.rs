@@ -4,6 +4,7 @@ use crate::ids::{BundleId, Fence};
 use crate::pending::{self, Completer, Pending};
 use crate::sync::Mutex;
 use std::fmt;
+use std::mem;
 use std::ops::Deref;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -49,8 +50,42 @@ pub(super) struct Opened<T> {
 
 #[derive(Default)]
 struct Waiters {
-    lost: Option<(Completer<Loss>, Pending<Loss>)>,
-    regained: Option<(Completer<bool>, Pending<bool>)>,
+    lost: WaitList<Loss>,
+    regained: WaitList<bool>,
+    /// Whether the last `split` hook is no longer needed.
+    is_split_cancelled: bool,
+    split_cancelled: WaitList<()>,
+}
+
+/// Callers that wait for the same answer. Each has a channel of its own: a shared one would keep
+/// the waker, and so the task, of every request that has ever waited.
+struct WaitList<T>(Vec<Completer<T>>);
+
+impl<T> Default for WaitList<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T: Copy> WaitList<T> {
+    /// Adds a caller. Also returns callers that no longer wait, to be dropped outside the lock.
+    fn add(&mut self) -> (Pending<T>, Vec<Completer<T>>) {
+        let mut gone = Vec::new();
+        if self.0.len() == self.0.capacity() {
+            gone.extend(self.0.extract_if(.., |waiter| !waiter.is_wanted()));
+            // This keeps the cost of the scans constant per caller.
+            self.0.reserve(self.0.len());
+        }
+        let (completer, pending) = pending::channel();
+        self.0.push(completer);
+        (pending, gone)
+    }
+
+    fn complete(self, answer: T) {
+        for waiter in self.0 {
+            waiter.complete(answer);
+        }
+    }
 }
 
 /// Passes a rejected fence on to the protocol.
@@ -103,26 +138,18 @@ impl<T> Served<T> {
     /// ```
     pub fn lost(&self) -> Pending<Loss> {
         let opened = &self.0.opened;
-        let mut waiters = opened.waiters.lock();
-        match opened.loss() {
-            Some(loss) => pending::ready(loss),
-            None => waiters.lost.get_or_insert_with(pending::channel).1.clone(),
-        }
+        opened.wait_for(|_| opened.loss(), |waiters| &mut waiters.lost)
     }
 
     /// Completes when this ownership is not in doubt: with `true` if the broker serves the bundle
     /// with the same fencing token, with `false` if the ownership has ended.
     pub fn regained(&self) -> Pending<bool> {
         let opened = &self.0.opened;
-        let mut waiters = opened.waiters.lock();
-        match opened.loss() {
-            Some(Loss::InDoubt) => waiters
-                .regained
-                .get_or_insert_with(pending::channel)
-                .1
-                .clone(),
-            loss => pending::ready(loss.is_none()),
-        }
+        let answer = |_: &Waiters| match opened.loss() {
+            Some(Loss::InDoubt) => None,
+            loss => Some(loss.is_none()),
+        };
+        opened.wait_for(answer, |waiters| &mut waiters.regained)
     }
 
     /// Reports that storage has rejected this fencing token. The broker stops serving the bundle at
@@ -171,15 +198,44 @@ impl<T> Opened<T> {
     pub(super) fn notify(&self) {
         let mut waiters = self.waiters.lock();
         let loss = self.loss();
-        let lost = loss.and_then(|loss| Some((waiters.lost.take()?.0, loss)));
-        let regained = waiters.regained.take_if(|_| loss != Some(Loss::InDoubt));
+        let lost = loss.map(|loss| (mem::take(&mut waiters.lost), loss));
+        let regained = (loss != Some(Loss::InDoubt)).then(|| mem::take(&mut waiters.regained));
         drop(waiters);
-        if let Some((completer, loss)) = lost {
-            completer.complete(loss);
+        if let Some((waiting, loss)) = lost {
+            waiting.complete(loss);
         }
-        if let Some((completer, _)) = regained {
-            completer.complete(loss.is_none());
+        if let Some(waiting) = regained {
+            waiting.complete(loss.is_none());
         }
+    }
+
+    /// Completes when the current `split` hook is no longer needed.
+    pub(super) fn split_cancelled(&self) -> Pending<()> {
+        let answer = |waiters: &Waiters| waiters.is_split_cancelled.then_some(());
+        self.wait_for(answer, |waiters| &mut waiters.split_cancelled)
+    }
+
+    pub(super) fn set_split_cancelled(&self, is_cancelled: bool) {
+        let mut waiters = self.waiters.lock();
+        waiters.is_split_cancelled = is_cancelled;
+        let waiting = mem::take(&mut waiters.split_cancelled);
+        drop(waiters);
+        waiting.complete(());
+    }
+
+    /// Returns the answer if there is one already, and joins the list otherwise.
+    fn wait_for<A: Copy>(
+        &self,
+        answer: impl FnOnce(&Waiters) -> Option<A>,
+        list: impl FnOnce(&mut Waiters) -> &mut WaitList<A>,
+    ) -> Pending<A> {
+        let mut waiters = self.waiters.lock();
+        if let Some(answer) = answer(&waiters) {
+            return pending::ready(answer);
+        }
+        let (pending, _gone) = list(&mut waiters).add();
+        drop(waiters);
+        pending
     }
 }
 

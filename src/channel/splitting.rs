@@ -83,7 +83,9 @@ impl OwnSplits {
         for (bundle, answer) in ended {
             let _ = splitter.on_answer(&bundle, answer);
         }
-        let last = splitter.round_with(core.protocol.read().table(), load, profiles, topics);
+        let protocol = core.protocol.read_unqueued();
+        let last = splitter.round_with(protocol.table(), load, profiles, topics);
+        drop(protocol);
         let due = splitter.due();
         let mut progress = self.progress.lock();
         progress.state.last = last;

@@ -4,7 +4,7 @@ use super::async_handler::{AsyncHandler, HookError, Spawn};
 use super::handler::{Completion, OwnershipHandler, panicked};
 use super::open_bundles::OpenBundles;
 use crate::ids::{BrokerId, BundleId, Fence, IdMap};
-use crate::pending::{self, Completer};
+use crate::pending::{self, Completer, Pending};
 use crate::protocol::Origin;
 use crate::sync::Mutex;
 use std::error::Error;
@@ -14,6 +14,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
+
+/// The error of a `split` hook that was dropped or never called.
+const SPLIT_CANCELLED: &str = "the split was cancelled";
 
 /// Runs the hooks of an [`AsyncHandler`], and keeps what they open.
 pub(super) struct Tasks<H: AsyncHandler, S> {
@@ -94,10 +97,15 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
 
     fn split(&self, bundle: &BundleId, _: Fence, children: &[BundleId], done: Completion) {
         let Some(served) = self.open.find(bundle) else {
-            return done.done();
+            return done.fail(SPLIT_CANCELLED);
         };
+        let cancelled = served.0.opened.split_cancelled();
         let (handler, children) = (Arc::clone(&self.handler), children.to_vec());
-        self.run(async move { handler.split(served, &children).await }, done);
+        let hook = async move {
+            let ended = unless(cancelled, handler.split(served, &children)).await;
+            ended.unwrap_or_else(|| Err(SPLIT_CANCELLED.into()))
+        };
+        self.run(hook, done);
     }
 
     fn prepare(&self, bundle: &BundleId, origin: &Origin, done: Completion) {
@@ -111,13 +119,8 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
         drop(failed);
         let (handler, bundle, origin) = (Arc::clone(&self.handler), bundle.clone(), origin.clone());
         let hook = async move {
-            let mut cancelled = pin!(cancelled.into_future());
-            let mut hook = pin!(handler.prepare(&bundle, &origin));
-            let either = poll_fn(|context| match cancelled.as_mut().poll(context) {
-                Poll::Ready(_) => Poll::Ready(Ok(None)),
-                Poll::Pending => hook.as_mut().poll(context),
-            });
-            let returned = either.await?;
+            let ended = unless(cancelled, handler.prepare(&bundle, &origin)).await;
+            let returned = ended.transpose()?.flatten();
             *value.lock() = returned;
             Ok(())
         };
@@ -130,6 +133,16 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
             self.runtime.spawn(Box::pin(async move { drop(value) }));
         }
     }
+}
+
+/// Runs a hook, but drops it and returns `None` once `cancelled` completes or is abandoned.
+async fn unless<T>(mut cancelled: Pending<()>, hook: impl Future<Output = T>) -> Option<T> {
+    let mut hook = pin!(hook);
+    poll_fn(|context| match Pin::new(&mut cancelled).poll(context) {
+        Poll::Ready(_) => Poll::Ready(None),
+        Poll::Pending => hook.as_mut().poll(context).map(Some),
+    })
+    .await
 }
 
 /// The hooks as simulated clusters call them: each is polled once, where it is called.

@@ -268,7 +268,7 @@ fn effect_of(command: Command, preparations: &mut Vec<Preparation>) -> Option<Ef
             preparations.push(preparation);
             return None;
         }
-        Command::StopServing(_) => return None,
+        Command::StopServing(_) | Command::CancelSplit(_) => return None,
         Command::Answer { ticket, answer } => Effect::Answer { ticket, answer },
         Command::Applied(applied) => Effect::Applied(applied),
         Command::Jumped { horizon, changes } => Effect::Jumped { horizon, changes },

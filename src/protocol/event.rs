@@ -35,6 +35,8 @@ pub(crate) enum Event {
     /// The driver has called this hook, and all earlier ones. A driver that calls hooks at once
     /// need not report it; others report at short intervals.
     HookCalled(HookId),
+    /// The driver has held this hook back, and has now queued it behind all others.
+    HookRequeued(HookId),
     /// An async hook was woken.
     HookWoken(HookId),
     /// A hook sent a heartbeat, which restarts its timeout.
@@ -71,6 +73,8 @@ pub(crate) enum Command {
     RunHook { id: HookId, hook: Hook },
     /// The bundle is no longer served, but its `release` has to wait.
     StopServing(BundleId),
+    /// The bundle's running `split` hook is no longer needed. End it early, if that is possible.
+    CancelSplit(BundleId),
     /// Call `prepare`, and answer with [`Event::HookDone`]; or call `cancel`.
     Prepare(Preparation),
     /// Answer a request.

@@ -16,9 +16,11 @@ pub(super) struct HookRuns {
     running: IdMap<HookId, Run>,
     /// The bundles whose hook has timed out.
     overdue: BTreeMap<BundleId, HookId>,
-    /// The last hook that the driver reported as called, and when. The driver calls hooks in order,
-    /// so later ones were still in its queue at that time.
+    /// The position of the last hook that the driver reported as called, and when. The driver calls
+    /// hooks in order, so later ones were still in its queue at that time.
     called: (u64, Tick),
+    /// The hooks that the driver has queued again, by their new position.
+    requeued: IdMap<HookId, HookId>,
     /// The bundles whose next hook waits for [`Config::hooks_max`].
     waiting: WaitList,
 }
@@ -28,6 +30,8 @@ pub(super) struct HookRuns {
 pub(super) struct Run {
     pub(super) bundle: BundleId,
     pub(super) kind: &'static str,
+    /// Its position in the driver's queue: its own id, or an unused later one if it was requeued.
+    position: HookId,
     /// When it was called.
     pub(super) since: Tick,
     /// Its last heartbeat.
@@ -60,6 +64,7 @@ impl HookRuns {
         let run = Run {
             bundle: hook.bundle().clone(),
             kind: hook.kind(),
+            position: id,
             since: now,
             alive_at: now,
             has_cost_session: false,
@@ -70,6 +75,7 @@ impl HookRuns {
     pub(super) fn end(&mut self, id: HookId) -> Option<Run> {
         let run = self.running.remove(&id)?;
         self.overdue.remove(&run.bundle);
+        self.requeued.remove(&run.position);
         Some(run)
     }
 
@@ -84,17 +90,27 @@ impl HookRuns {
 
     /// The driver has just called this hook. It reports only some calls: those in between followed
     /// the previous report closely.
-    pub(super) fn on_called(&mut self, now: Tick, HookId(id): HookId) {
+    pub(super) fn on_called(&mut self, now: Tick, id: HookId) {
+        let HookId(position) = self.get(id).map_or(id, |run| run.position);
         let (previous, at) = self.called;
-        if id <= previous {
+        if position <= previous {
             return;
         }
-        for between in (previous..id).map(HookId) {
-            if let Some(run) = self.running.get_mut(&between) {
+        for between in (previous..position).map(HookId) {
+            let id = self.requeued.get(&between).unwrap_or(&between);
+            if let Some(run) = self.running.get_mut(id) {
                 (run.since, run.alive_at) = (run.since.max(at), run.alive_at.max(at));
             }
         }
-        self.called = (id, now);
+        self.called = (position, now);
+    }
+
+    /// The driver has moved a hook that it had not called yet to the end of its queue.
+    pub(super) fn on_requeued(&mut self, now: Tick, id: HookId, position: HookId) {
+        if let Some(run) = self.running.get_mut(&id) {
+            (run.position, run.alive_at) = (position, now);
+            self.requeued.insert(position, id);
+        }
     }
 
     /// An explicit heartbeat restarts the hook's timeout.
@@ -122,7 +138,7 @@ impl HookRuns {
         };
         // A queued hook times out only if the driver's queue has stalled.
         let (last_called, at) = self.called;
-        let alive_at = if id.0 >= last_called {
+        let alive_at = if run.position.0 >= last_called {
             run.alive_at.max(at)
         } else {
             run.alive_at

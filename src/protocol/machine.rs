@@ -103,6 +103,10 @@ impl Machine {
         match event {
             Event::TimeOfDay(time) => self.set_time_of_day(now, time),
             Event::HookCalled(id) => self.bundles.runs.on_called(now, id),
+            Event::HookRequeued(id) => {
+                let position = self.output.next_hook();
+                self.bundles.runs.on_requeued(now, id, position);
+            }
             Event::HookWoken(id) => self.bundles.runs.on_woken(&self.view.config, now, id),
             Event::HookProgress(id) => self.bundles.runs.on_progress(now, id),
             Event::Flush => self.flush(),
@@ -282,6 +286,7 @@ impl Machine {
             }
             Event::Wake
             | Event::HookCalled(_)
+            | Event::HookRequeued(_)
             | Event::HookWoken(_)
             | Event::HookProgress(_)
             | Event::TimeOfDay(_)

@@ -69,7 +69,11 @@ impl Ownership<'_> {
             (!self.bundles.delayed.is_empty()).then(|| self.bundles.delayed.remove(bundle));
         let is_same = |(fence, _): &(_, _)| row.is_some_and(|row| row.fence == *fence);
         let since = delayed.flatten().filter(is_same).map(|(_, since)| since);
-        match (self.bundles.stage(bundle).cloned(), row) {
+        let stage = self.bundles.stage(bundle).cloned();
+        if let Some(Stage::Splitting { .. }) = stage {
+            self.while_split_runs(bundle, row, &want);
+        }
+        match (stage, row) {
             (Some(_), Some(row)) if is_overdue => self.while_overdue(bundle, row, want),
             (Some(Stage::Acquiring { fence, since }), Some(row))
                 if matches!(want, Want::Take) && row.fence == fence =>

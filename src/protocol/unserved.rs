@@ -1,6 +1,7 @@
 //! Bundles that have an owner or a destination, but whose keys nobody serves.
 
 use super::bundles::{Bundles, Stage};
+use super::hook_runs::Run;
 use super::view::BrokerView;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
@@ -14,7 +15,7 @@ use std::time::Duration;
 pub struct UnservedBundle {
     /// The bundle.
     pub bundle: BundleId,
-    /// The broker that is to serve it now.
+    /// The broker that is to serve it now, or that is still releasing it.
     pub broker: BrokerId,
     /// How long it has been unserved, over all attempts that the reporting broker has seen.
     pub unserved_for: Duration,
@@ -36,8 +37,27 @@ pub(super) fn all(view: &BrokerView, bundles: &Bundles, now: Tick) -> Vec<Unserv
         .into_iter()
         .filter_map(|bundle| one(view, bundles, now, bundle))
         .collect();
+    let is_listed = |bundle| all.binary_search_by(|one| one.bundle.cmp(bundle)).is_ok();
+    let unlisted = bundles.runs.all().filter(|run| !is_listed(&run.bundle));
+    let mut released: Vec<_> = unlisted
+        .filter_map(|run| releasing(view, now, run))
+        .collect();
+    released.sort_unstable_by(|a, b| a.bundle.cmp(&b.bundle));
+    all.extend(released);
     all.sort_by_key(|unserved| Reverse(unserved.unserved_for));
     all
+}
+
+/// The bundle of a running `release`, if this broker still holds it: its next owner has to wait.
+fn releasing(view: &BrokerView, now: Tick, run: &Run) -> Option<UnservedBundle> {
+    let holder = view.table.get(&run.bundle)?.record.holder()?;
+    (run.kind == "release" && holder.broker == view.me).then(|| UnservedBundle {
+        bundle: run.bundle.clone(),
+        broker: view.me.clone(),
+        unserved_for: now.since(run.since),
+        failed_attempts: 0,
+        error: None,
+    })
 }
 
 pub(super) fn one(

@@ -35,7 +35,7 @@ pub(crate) use std::{
     thread,
 };
 
-/// Locks for reading on a thread that already does.
+/// Locks for reading, ahead of a writer that waits for other readers.
 fn read_again<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
     #[cfg(not(shuttle))]
     return lock.read_recursive();

@@ -39,6 +39,15 @@ impl<T> ReentrantLock<T> {
         self.enter(guard, false)
     }
 
+    /// Reads without queueing behind a waiting writer. For a thread that holds another lock, which
+    /// a current reader may be waiting for.
+    pub(crate) fn read_unqueued(&self) -> Guard<RwLockReadGuard<'_, T>> {
+        match self.with_held(|_| ()) {
+            None => self.enter(read_again(&self.0), false),
+            Some(()) => self.read(),
+        }
+    }
+
     pub(crate) fn write(&self) -> Guard<RwLockWriteGuard<'_, T>> {
         self.enter(self.0.write(), true)
     }

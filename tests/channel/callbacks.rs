@@ -1,12 +1,13 @@
 //! Neither the embedder's callbacks nor its configuration can take a broker down.
 
 use crate::setup::*;
+use deedbook::balance::{ByCount, Switch};
 use deedbook::channel::StartError;
-use deedbook::planner::Placement;
+use deedbook::planner::{BrokerLoad, Placement, Profiles};
 use deedbook::protocol::{Config, Refused};
 use deedbook::{BrokerId, BundleId, Channel, Cluster, LookUpError, Route};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
 
 #[test]
@@ -60,6 +61,64 @@ fn the_default_placement_replaces_one_that_panics_or_calls_the_channel() {
     own.set(a.clone()).unwrap();
     a.place(&whole()).wait_result().unwrap();
     a.close(LIMIT).wait().unwrap();
+}
+
+/// Fails instead of hanging if `work` deadlocks.
+fn must_end(work: impl FnOnce() + Send + 'static) {
+    let (done, ended) = mpsc::channel();
+    std::thread::spawn(move || {
+        work();
+        done.send(())
+    });
+    ended.recv_timeout(LIMIT).unwrap();
+}
+
+#[test]
+fn read_may_switch_the_balancer_while_a_step_waits_for_the_table() {
+    must_end(|| {
+        let a = start(Channel::join(Cluster::memory(), name("a")).balance(ByCount::default()));
+        let placed = a.read(|_| {
+            let placed = a.place(&whole());
+            for _ in 0..200 {
+                std::thread::yield_now();
+                assert!(a.switch_balancing(Switch::On));
+            }
+            placed
+        });
+        placed.wait_result().unwrap();
+    });
+}
+
+/// Reads its own channel when load is reported, while that channel has a bundle to place.
+#[derive(Debug)]
+struct Observer(Arc<OnceLock<Channel>>);
+
+impl Placement for Observer {
+    fn place(&mut self, _: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        candidates.first().cloned()
+    }
+
+    fn observe_profiles(&mut self, _: &Profiles) {
+        let channel = self.0.get().unwrap();
+        drop(channel.place(&whole()));
+        for _ in 0..200 {
+            std::thread::yield_now();
+            drop(channel.members());
+        }
+    }
+}
+
+#[test]
+fn a_placement_may_read_the_channel_when_load_is_reported() {
+    must_end(|| {
+        let own = Arc::default();
+        let builder = Channel::join(Cluster::memory(), name("a"));
+        let a = start(builder.placement(Observer(Arc::clone(&own))));
+        own.set(a.clone()).unwrap();
+        a.report_load(BrokerLoad::default());
+        here(&a, 7);
+        a.close(LIMIT).wait().unwrap();
+    });
 }
 
 #[test]

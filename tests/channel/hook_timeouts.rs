@@ -34,22 +34,42 @@ fn advance<T>(clock: &ManualClock, broker: &Channel<T>, time: Duration) {
     catch_up(broker);
 }
 
-#[test]
-fn time_in_the_queue_behind_healthy_hooks_does_not_count() {
+/// Unloads five bundles whose releases take two thirds of the timeout each.
+fn release_one_after_the_other(has_requests_in_flight: bool) {
     let ((cluster, clock), (calls, gates)) = (manual_cluster(), mpsc::channel());
-    let a = start(Channel::join(cluster, name("a")).handler(Blocking(calls)));
+    let mut config = Config::default();
+    config.request_grace = LIMIT;
+    let builder = Channel::join(cluster, name("a")).config(config);
+    let a = start(builder.handler(Blocking(calls)));
     let namespace = "acme/many".parse().unwrap();
     a.create_namespace(&namespace, Cuts::even(KeyRange::FULL, 5))
         .wait_result()
         .unwrap();
     a.place_namespace(&namespace).wait().unwrap();
+    let mut requests = a.served();
+    requests.retain(|_| has_requests_in_flight);
     let _unloading = a.on_all(a.owned()).unload();
+    for request in &requests {
+        request.lost().wait().unwrap();
+    }
+    // They end in another order than that in which their releases began to wait.
+    requests.into_iter().rev().for_each(drop);
     for _ in 0..5 {
         let gate = gates.recv_timeout(LIMIT).unwrap();
         advance(&clock, &a, Config::default().hook_limit * 2 / 3);
         assert_eq!(a.status().overdue_hooks, []);
         drop(gate);
     }
+}
+
+#[test]
+fn time_in_the_queue_behind_healthy_hooks_does_not_count() {
+    release_one_after_the_other(false);
+}
+
+#[test]
+fn time_in_the_queue_does_not_count_for_a_release_that_has_waited_for_requests() {
+    release_one_after_the_other(true);
 }
 
 struct NeverOpens;

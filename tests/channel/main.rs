@@ -10,6 +10,7 @@ mod end_to_end;
 mod executors;
 mod hello_example;
 mod hook_timeouts;
+mod hung_split;
 mod loads;
 mod log_in_files;
 mod own_numbers;

@@ -10,7 +10,9 @@ use deedbook::{
 };
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 type Cache = Mutex<BTreeMap<u32, u64>>;
@@ -110,6 +112,48 @@ fn a_rejected_fence_ends_the_ownership_and_the_next_one_has_a_higher_fence() {
     catch_up(&a);
     clock.advance(Config::default().retry_interval);
     assert!(here(&a, 7).fence() > fence);
+}
+
+/// Stands for the task of a request, which lives as long as its waker.
+struct Task;
+
+impl Wake for Task {
+    fn wake(self: Arc<Self>) {}
+}
+
+#[test]
+fn requests_that_have_watched_for_a_loss_keep_no_memory() {
+    let a = start(Channel::join(Cluster::memory(), name("a")));
+    let (served, background) = (here(&a, 7), here(&a, 7).lost());
+    let request = |_| {
+        let task = Arc::new(Task);
+        let waker = Waker::from(Arc::clone(&task));
+        let polled = pin!(served.lost()).poll(&mut Context::from_waker(&waker));
+        assert!(polled.is_pending());
+        Arc::downgrade(&task)
+    };
+    let tasks: Vec<_> = (0..1000).map(request).collect();
+    let kept = tasks.iter().filter(|task| task.strong_count() > 0).count();
+    assert!(kept < 20, "{kept} tasks are kept");
+    served.fence_rejected();
+    assert_eq!(background.get(), Some(Ok(Loss::Ended)));
+}
+
+#[test]
+fn status_shows_a_bundle_whose_release_is_slow() {
+    let ((cluster, clock), store) = (manual_cluster(), Store::default());
+    let a = store.broker(&cluster, "a", LIMIT);
+    let request = here(&a, 7);
+    let _b = store.broker(&cluster, "b", LIMIT);
+    let moved = a.transfer(&whole(), &name("b"));
+    request.lost().wait().unwrap();
+    clock.advance(Duration::from_secs(5));
+    let unserved = a.status().unserved.into_iter();
+    let unserved: Vec<_> = unserved.map(|one| (one.broker, one.unserved_for)).collect();
+    assert_eq!(unserved, [(name("a"), Duration::from_secs(5))]);
+    drop(request);
+    moved.wait_result().unwrap();
+    assert_eq!(a.status().unserved, []);
 }
 
 struct Broken;

@@ -212,7 +212,8 @@ impl Protocol {
         self.machine.view.certain_until()
     }
 
-    /// The bundles that this broker is opening or knows to have failed, the longest unserved first.
+    /// The bundles that this broker is opening, is releasing or knows to have failed, the longest
+    /// unserved first.
     pub(crate) fn unserved(&self, now: Tick) -> Vec<UnservedBundle> {
         unserved::all(&self.machine.view, &self.machine.bundles, now)
     }

@@ -1,8 +1,9 @@
 //! The owner's part of a split: the `split` hook, its retries, and the entry that ends it.
 
-use super::Ownership;
+use super::{Ownership, Want};
 use crate::ids::{BundleId, Cuts};
 use crate::protocol::bundles::Stage;
+use crate::protocol::event::Command;
 use crate::protocol::hook::{Hook, Origin};
 use crate::protocol::timers::Timer;
 use crate::state::{Entry, Record, Row, State};
@@ -47,6 +48,21 @@ impl Ownership<'_> {
                     failures,
                 },
             );
+        }
+    }
+
+    /// The `split` hook runs, and holds up `release`. Tells the driver if it is no longer needed,
+    /// and if the bundle is no longer served.
+    pub(super) fn while_split_runs(&mut self, bundle: &BundleId, row: Option<&Row>, want: &Want) {
+        let is_served = matches!(want, Want::Serve | Want::Divide(_))
+            && row.is_some_and(|row| self.bundles.serves(bundle, row.fence))
+            && !self.view.leaving.stops_serving();
+        if !is_served {
+            self.output.push(Command::StopServing(bundle.clone()));
+        }
+        let has_timed_out = self.view.has_offers() && self.bundles.is_overdue(bundle);
+        if !is_served || has_timed_out || matches!(want, Want::Serve) {
+            self.output.push(Command::CancelSplit(bundle.clone()));
         }
     }
 

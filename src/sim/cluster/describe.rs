@@ -78,7 +78,10 @@ impl fmt::Display for EventText<'_> {
                 ticket, request, ..
             } => write!(f, "< ask {} {request:?}", ticket.0),
             Event::FenceRejected { bundle, fence } => write!(f, "< rejected {bundle} {fence}"),
-            Event::HookCalled(id) | Event::HookWoken(id) | Event::HookProgress(id) => {
+            Event::HookCalled(id)
+            | Event::HookRequeued(id)
+            | Event::HookWoken(id)
+            | Event::HookProgress(id) => {
                 write!(f, "< hook {} heartbeat", id.0)
             }
             Event::HookDone { id, end: Ok(()) } => write!(f, "< hook {} Done", id.0),
@@ -162,6 +165,7 @@ impl fmt::Display for CommandText<'_> {
             Command::Prepare(Preparation::Cancel { bundle }) => write!(f, "> cancel {bundle}"),
             Command::RunHook { id, hook } => write!(f, "> hook {} {}", id.0, HookText(hook)),
             Command::StopServing(bundle) => write!(f, "> stop serving {bundle}"),
+            Command::CancelSplit(bundle) => write!(f, "> cancel split {bundle}"),
             Command::Answer { ticket, answer } => write!(f, "> answer {} {answer:?}", ticket.0),
             Command::Applied(applied) => match &applied.outcome {
                 Ok(_) => write!(f, "> applied {}", applied.position),

@@ -234,6 +234,7 @@ impl SimulatedCluster {
                     self.end_node(id, "has closed");
                 }
                 protocol::Command::StopServing(_)
+                | protocol::Command::CancelSplit(_)
                 | protocol::Command::Applied(_)
                 | protocol::Command::Jumped { .. } => {}
             }
