@@ -348,8 +348,11 @@ impl EtcdRegistry {
                 let lease = alive.lease();
                 let revoke =
                     |client: Client| async move { client.lease_client().revoke(lease).await };
-                // No keys belong to the lease any more. If revoking it fails, it expires by itself.
-                let _ = self.link.ask(revoke).await;
+                // A successor may have put a key on the lease, whose end tells all brokers that
+                // the process has stopped serving. A lease that is not revoked expires by itself.
+                if how.proves_silence() {
+                    let _ = self.link.ask(revoke).await;
+                }
                 Ok(left)
             }
             Err(Problem::Lost(_)) => Ok(None),

@@ -91,6 +91,18 @@ fn an_expiry_that_no_process_saw_is_noted_when_the_broker_returns() {
 }
 
 #[test]
+fn a_removed_session_keeps_its_lease_because_its_process_may_still_serve() {
+    let etcd = Etcd::one();
+    let registry = etcd.connect(sessions_of(3600)).registry();
+    let removed = register(&*registry, "a:1", 2);
+    registry.leave(removed.session).unwrap();
+    let lease_count = etcd.operate(0, |mut client| async move {
+        Ok(client.leases().await?.leases().len())
+    });
+    assert_eq!(lease_count, 1);
+}
+
+#[test]
 fn a_replaced_session_counts_as_expired_once_its_lease_has_run_out() {
     let etcd = Etcd::one();
     let replaced = register(&*etcd.connect(sessions_of(2)).registry(), "a:1", 2);
