@@ -70,7 +70,7 @@ define! {
     READY = Gauge "deedbook_ready": "1 while the broker accepts commands";
     OWNED = Gauge "deedbook_owned_bundles": "bundles that this broker holds";
     UNSERVED = Gauge "deedbook_unserved_bundles":
-        "bundles that this broker is opening, or that brokers have failed to open";
+        "bundles that this broker is opening or releasing, or that brokers have failed to open";
     UNSERVED_LONGEST = Gauge "deedbook_unserved_longest_seconds":
         "the longest time that a bundle has been unserved, over all attempts";
     IN_FLIGHT = Gauge "deedbook_in_flight_bundles" by "state": "bundles in flight in the cluster";

@@ -40,8 +40,8 @@ pub struct Status {
     /// How many bundles it holds.
     pub held: usize,
     /// The bundles whose keys are not served although they have an owner or a destination, the
-    /// longest unserved first: those that this broker is opening, and those that brokers have
-    /// failed to open.
+    /// longest unserved first: those that this broker is opening or releasing, and those that
+    /// brokers have failed to open.
     pub unserved: Vec<UnservedBundle>,
     /// How many bundles of the whole cluster are in flight, by state.
     pub in_flight: BTreeMap<State, usize>,
