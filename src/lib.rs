@@ -1,12 +1,12 @@
-//! Brokers agree on who owns which bundle of keys.
+//! Shard ownership and load balancing for brokers and other sharded services.
 //!
-//! Embed this library in a broker, or in any service that divides keys among machines. All changes
-//! of ownership are in one ordered log. Every broker reads it and applies the same rule, so all
-//! accept the same changes, and each key has one owner at a time.
+//! A *bundle* is a range of hashed keys in a namespace. This crate gives each bundle one owner at a
+//! time, calls your hooks to open and close it, and moves bundles when brokers join, fail or get
+//! too busy. It follows Apache Pulsar's PIP-192: every change of ownership is an entry in a
+//! compacted log, and every broker validates each entry by the same rule.
 //!
-//! It is no broker, and moves no data: your hooks open and close what a bundle holds. It replicates
-//! nothing: the logs that it brings serve the brokers of one process, and brokers on several
-//! machines share a log in etcd. Your storage must refuse writes with an old [`Fence`].
+//! It neither moves nor replicates your data. The built-in logs serve one process; brokers on
+//! several machines share PostgreSQL or etcd. Your storage must check [fencing tokens](Fence).
 //!
 //! ```
 //! use deedbook::{Channel, Cluster, Cuts, KeyRange, Route};
@@ -34,7 +34,7 @@
 //!
 //! # Modules
 //!
-//! What most embedders name stands at the root of the crate. The rest is in modules.
+//! The common types are at the root of the crate.
 //!
 //! **Embed**
 //!

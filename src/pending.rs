@@ -329,7 +329,7 @@ impl<T: Clone, E: Clone + From<Abandoned>> Pending<Result<T, E>> {
     /// # Examples
     ///
     /// ```
-    /// use deedbook::{Channel, CommandError};
+    /// use deedbook::{Channel, Cluster, CommandError};
     /// use std::time::Duration;
     ///
     /// fn create(broker: &Channel) -> Result<(), CommandError> {
@@ -338,7 +338,7 @@ impl<T: Clone, E: Clone + From<Abandoned>> Pending<Result<T, E>> {
     ///     Ok(())
     /// }
     ///
-    /// let broker = Channel::builder("a:8080".parse()?).start()?;
+    /// let broker = Channel::join(Cluster::memory(), "a:8080".parse()?).start()?;
     /// assert!(broker.wait_ready(Duration::from_secs(10)));
     /// create(&broker)?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -19,11 +19,12 @@ pub type HookTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// [`Channel::route`](super::Channel::route) hands it to the requests for that bundle, so that an
 /// embedder needs no map of its own.
 ///
-/// The hooks of one bundle run one at a time, those of different bundles side by side. One that
-/// returns an error or panics has failed, and the [status](super::Status::failed_hooks) says why.
-/// A hook is overdue if it is not woken for [`hook_limit`](crate::protocol::Config::hook_limit), or
-/// runs for longer than [`prepare_limit`](crate::protocol::Config::prepare_limit). The broker then
-/// goes on without it.
+/// For any key, the old owner's `release` ends before the new owner's `acquire` or `activate`
+/// begins. Hooks of different bundles run concurrently. One that returns an error or panics has
+/// failed, and the [status](super::Status::failed_hooks) shows why. One that is not woken for
+/// [`Config::hook_limit`](crate::protocol::Config::hook_limit), or runs for longer than
+/// [`Config::prepare_limit`](crate::protocol::Config::prepare_limit), is overdue and loses its
+/// bundle.
 ///
 /// # Examples
 ///
@@ -56,8 +57,8 @@ pub trait AsyncHandler: Send + Sync + 'static {
     /// What serves a bundle.
     type Value: Send + Sync + 'static;
 
-    /// Begin to serve a bundle. Storage keeps the highest fence that it saw and refuses writes with
-    /// lower ones. If this fails, the broker gives the bundle up.
+    /// Start serving a bundle. Claim its keys in storage with the [`Fence`] before reading them. If
+    /// this fails, the next broker tries.
     fn acquire(
         &self,
         bundle: &BundleId,

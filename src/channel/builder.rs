@@ -76,8 +76,9 @@ impl<T> fmt::Debug for Builder<T> {
     }
 }
 
+/// # Starting
 impl Channel {
-    /// Begins to set up a broker that joins a cluster.
+    /// Returns a builder for a broker that joins a cluster.
     ///
     /// # Examples
     ///
@@ -92,18 +93,10 @@ impl Channel {
     pub fn join(cluster: impl Into<Cluster>, broker: BrokerId) -> Builder {
         Builder::new(broker).cluster(cluster).rules(RULES_VERSION)
     }
-
-    /// As [`join`](Self::join); [`Builder::cluster`] names the cluster. Without it, the broker has
-    /// a cluster of its own in memory, which no other broker joins. The event
-    /// `deedbook.broker.alone` says so. It announces version 1 of the [rules](Builder::rules).
-    #[doc(hidden)]
-    pub fn builder(broker: BrokerId) -> Builder {
-        Builder::new(broker)
-    }
 }
 
 impl Builder {
-    fn new(broker: BrokerId) -> Self {
+    pub(crate) fn new(broker: BrokerId) -> Self {
         let open = Arc::<OpenBundles<()>>::default();
         Self {
             ownerships: Arc::clone(&open) as _,
@@ -202,7 +195,7 @@ impl<T> Builder<T> {
 
     /// Chooses the broker for a bundle where a command names none, under the
     /// [constraints](Config::constraints). It gets the load of all brokers each time that this one
-    /// [reports](Channel::report_load) its own. Default: [`AtRandom`](crate::planner::AtRandom),
+    /// [reports](Channel::report) its own. Default: [`AtRandom`](crate::planner::AtRandom),
     /// which goes by no load.
     ///
     /// The placement runs while the broker's state is locked, so it must not call the channel,
@@ -232,10 +225,12 @@ impl<T> Builder<T> {
     /// # Examples
     ///
     /// ```
-    /// use deedbook::channel::Channel;
+    /// use deedbook::{Channel, Cluster};
     /// use deedbook::planner::Strategy;
     ///
-    /// let broker = Channel::builder("broker-1:8080".parse()?).balance(Strategy::Avg).start()?;
+    /// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?)
+    ///     .balance(Strategy::Avg)
+    ///     .start()?;
     /// assert!(broker.balancing().is_some_and(|balancing| balancing.under_way.is_empty()));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -245,17 +240,17 @@ impl<T> Builder<T> {
     }
 
     /// Splits this broker's own bundles when they stay too big. Each
-    /// [report](Channel::report_load) is a round. Reports with the load of single topics let it cut
+    /// [report](Channel::report) is a round. Reports with the load of single topics let it cut
     /// between them, which a [leader that splits](LeaderBalancer::splitting) cannot. Default: off.
     ///
     /// # Examples
     ///
     /// ```
     /// use deedbook::balance::Splitter;
-    /// use deedbook::channel::Channel;
+    /// use deedbook::{Channel, Cluster};
     /// use deedbook::planner::split::Config;
     ///
-    /// let broker = Channel::builder("broker-1:8080".parse()?)
+    /// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?)
     ///     .split(Splitter::new(Config::default())?)
     ///     .start()?;
     /// assert!(broker.splitting().is_some_and(|splitting| splitting.reports.is_empty()));

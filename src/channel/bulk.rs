@@ -1,13 +1,11 @@
 //! One command for many bundles.
 
 use super::core::Core;
-use super::handle::Channel;
 use super::replies::ReplyTo;
 use super::results::{CommandError, CommandResult, command_result};
-use crate::ids::{BrokerId, BundleId, Namespace};
+use crate::ids::{BrokerId, BundleId};
 use crate::pending::{self, Completer, Pending};
 use crate::protocol::{Action, Request};
-use crate::state::{Record, View};
 use crate::sync::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,9 +40,9 @@ pub type BulkResult = Vec<(BundleId, CommandResult)>;
 #[derive(Debug)]
 #[must_use = "nothing is asked before one of the commands is called"]
 pub struct BulkCommand<'a> {
-    core: &'a Core,
-    bundles: Vec<BundleId>,
-    within: Option<Duration>,
+    pub(super) core: &'a Core,
+    pub(super) bundles: Vec<BundleId>,
+    pub(super) within: Option<Duration>,
 }
 
 /// The results so far. The last reply that lets go of them completes the command.
@@ -115,27 +113,5 @@ impl BulkCommand<'_> {
                 .submit(request, self.within, ReplyTo::Internal(Box::new(reply)));
         }
         pending
-    }
-}
-
-impl<T> Channel<T> {
-    /// A command about many bundles: place, assign, transfer, unload.
-    pub fn on_all(&self, bundles: impl IntoIterator<Item = BundleId>) -> BulkCommand<'_> {
-        BulkCommand {
-            core: self.core(),
-            bundles: bundles.into_iter().collect(),
-            within: None,
-        }
-    }
-
-    /// Gives all free bundles of a namespace to the brokers that placement chooses.
-    pub fn place_namespace(&self, namespace: &Namespace) -> Pending<BulkResult> {
-        let free = self.read(|table| {
-            let free = table
-                .rows_of(namespace)
-                .filter(|(_, row)| row.record == Record::Free);
-            self.on_all(free.map(|(bundle, _)| bundle.clone()))
-        });
-        free.place()
     }
 }

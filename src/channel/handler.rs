@@ -12,15 +12,14 @@ use std::sync::Arc;
 /// The hooks of an embedder, which run when ownership changes. An async program implements
 /// [`AsyncHandler`](super::AsyncHandler) instead.
 ///
-/// The hooks of one bundle run one at a time. One thread of the channel calls them all, so return
-/// at once: give longer work to a thread or task of your own, together with the [`Completion`],
-/// which may be used on any thread. A hook that panics or drops its completion has failed. If a
-/// hook shows no [sign of life](Completion::progress) for
-/// [`Config::hook_limit`](crate::protocol::Config::hook_limit), the broker gives its bundle up.
+/// For any key, the old owner's `release` ends before the new owner's `acquire` begins. One thread
+/// of the channel calls all hooks, so return at once: pass longer work to a thread or task,
+/// together with the [`Completion`]. A hook that panics or drops its completion has failed. One
+/// that sends no [heartbeat](Completion::progress) for
+/// [`Config::hook_limit`](crate::protocol::Config::hook_limit) is overdue, and loses its bundle.
 pub trait OwnershipHandler: Send + Sync + 'static {
-    /// Begin to serve a bundle. Send the fence to storage with each write: storage keeps the
-    /// highest fence that it saw and refuses lower ones. If this fails, the broker gives the bundle
-    /// up.
+    /// Start serving a bundle. Claim its keys in storage with the [`Fence`] before reading them. If
+    /// this fails, the next broker tries.
     fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion);
 
     /// Stop serving a bundle. `destination` is the broker that serves it next, if that is known:
@@ -196,8 +195,8 @@ impl Completion {
         Self(Arc::new(Run { state, report }))
     }
 
-    /// Gives a sign of life: the hook's [limit](crate::protocol::Config::hook_limit) begins again.
-    /// Cheap; call it after each piece of a long work.
+    /// Sends a heartbeat, which restarts the hook's [timeout](crate::protocol::Config::hook_limit).
+    /// It is cheap: call it whenever long work has made progress.
     pub fn progress(&self) {
         self.0.report.progress();
     }

@@ -116,9 +116,9 @@ impl Status {
     /// # Examples
     ///
     /// ```
-    /// use deedbook::channel::Channel;
+    /// use deedbook::{Channel, Cluster};
     ///
-    /// let broker = Channel::builder("broker-1:8080".parse()?).start()?;
+    /// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?).start()?;
     /// for sample in broker.status().samples() {
     ///     let label = sample.label.as_deref().unwrap_or_default();
     ///     println!("{} {label} {}", sample.metric.name, sample.value);

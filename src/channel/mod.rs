@@ -1,23 +1,8 @@
 //! The embedder's handle of a broker, and the threads that run it.
 //!
-//! All decisions are made below, in [`protocol`](crate::protocol). This module gives it events, and
-//! carries out the effects that it returns. One thread at a time does that, the one that *drives*:
-//!
-//! ```text
-//!  embedder's threads          the log                 registry thread     standby thread
-//!  commands, look-ups,     entries, and answers        sessions, members   due timers
-//!  ends of hooks           to appends                        |                  |
-//!         +----------------------+-------------+-------------+------------------+
-//!                                              v
-//!                                         event queue
-//!                                              |
-//!      driver thread:    a batch of events, a step of the protocol each  <-->  a round of hooks
-//!                                              |
-//!         +---------------+--------------------+------------------+
-//!         v               v                    v                  v
-//!      replies        listeners          appends, calls      balancer thread,
-//!     to callers     of the table        of the registry     compactor thread
-//! ```
+//! All decisions are made in [`protocol`](crate::protocol). This module feeds it events and carries
+//! out its commands. One thread at a time does that, the one that *drives*. ARCHITECTURE.md shows
+//! the threads and queues.
 //!
 //! [`is_mine`](Channel::is_mine), [`route`](Channel::route), reads of the table, and look-ups whose
 //! answer is known do not pass through the queue. `is_mine` takes no lock, nor does `route` for
@@ -26,50 +11,24 @@
 //!
 //! # The way of a command
 //!
-//! 1. `command.rs`: [`Channel::transfer`] makes a request of its arguments.
+//! 1. `api`: [`Channel::transfer`] makes a request of its arguments.
 //! 2. `core.rs`: `Core::submit` keeps the caller in `Replies`, and adds the request to the `Queue`.
 //! 3. `driver.rs`: the thread that drives steps the protocol, which appends entries and runs hooks
 //!    ([its part of the way](crate::protocol)).
 //! 4. `replies.rs`: once the table shows the goal, the protocol answers, and the caller gets the
 //!    result.
 //!
-//! # Threads
-//!
-//! `threads.rs` starts and ends them.
-//!
-//! | thread | does | waits for |
-//! | --- | --- | --- |
-//! | `deedbook-driver` | drives, and calls the embedder's hooks, in turn | an event; the return of a hook |
-//! | `deedbook-standby` | keeps the timers; drives while hooks hold the driver thread up; ends the broker | the next timer; a slow hook |
-//! | `deedbook-tail` | reads the log; sleeps while a log of this process passes its entries on by itself | the log; room in the event queue |
-//! | `deedbook-registry` | calls the registry: sessions, members, leadership | the next call, and the registry |
-//! | `deedbook-balance` | plans rounds while this broker leads | a message; the next round |
-//! | `deedbook-loads` | reads all load reports, if placement needs them and the store may wait | the next own report; the store |
-//!
-//! Besides these run the threads of the log, and that of the compactor once this broker has led.
-//! Threads of the embedder never drive, since they may hold locks that a listener wants.
-//!
-//! # Queues
-//!
-//! | queue | from | to | bound |
-//! | --- | --- | --- | --- |
-//! | events of the `Queue` | all threads | the one that drives | 1024 events of the log, then its reader waits; the protocol refuses requests beyond [`waiting_max`](crate::protocol::Config::waiting_max) |
-//! | hooks of the `Queue` | the one that drives | `deedbook-driver` | one hook for each bundle |
-//! | registry calls | the one that drives | `deedbook-registry` | none: timers space them out |
-//! | balancer's messages | the one that drives; handles | `deedbook-balance` | none: one for each move that ends |
-//! | [`Subscription`] | the one that drives | the subscriber | [`size_max`](SubscriptionConfig::size_max), then one net change for each bundle |
-//!
 //! # Locks
 //!
 //! A lock that the last column does not name is never taken inside. Listeners, hooks and answers
-//! run outside all locks but `stepper`, for which only the end of the broker waits. Two calls of
-//! the embedder's code run while `protocol` is held to read: that of [`Channel::read`] and the
-//! first one of [`Channel::wait_until`].
+//! run outside all locks but `stepper`, for which only the end of the broker waits. The embedder's
+//! code runs under `protocol` in three places: [`Channel::read`], the first call of
+//! [`Channel::wait_until`], and placement.
 //!
 //! | lock | guards | held | may be locked inside |
 //! | --- | --- | --- | --- |
 //! | `Driver::stepper` | what only the driving thread uses | while a thread drives | all but `balancer` and `splitter` |
-//! | `Core::protocol` | the protocol and its table | to write: one step, or a change by a handle; to read: a look | to read: `Replies`, `Listeners`, `Outages`, `recent` |
+//! | `Core::protocol` | the protocol and its table | to write: one step; to read: a look | to read: `Replies`, `Listeners`, `Outages`, `recent` |
 //! | `Queue::state` | the events, the hooks, and who drives | to add or take some | |
 //! | `SharedReader::reader` | the place in the log | while entries are read; only the tail thread waits for it | the log's locks, `Queue::state` |
 //! | `Replies::waiting` | callers that wait | to add or take one | |
@@ -78,6 +37,7 @@
 //! | `Outages::dead` | since when owners are dead | to read or replace it | |
 //! | `FailedHooks::last` | the hooks that failed last | to add or copy some | |
 //! | `OpenBundle::kept` | what keeps a value of the embedder alive | to take it out | |
+//! | `Opened::waiters` | who waits for the loss of an ownership | to add or take one | |
 //! | `Completion`'s state | whether a hook has ended | to note that | |
 //! | `LoadReports::reader` | the way to the thread that reads load reports | to ask or start it | |
 //! | `BalancerHandle::balancer` | the balancer | for a whole round | `recent`, `shown`, `protocol` to read |
@@ -108,11 +68,9 @@ mod hook_run;
 mod layouts;
 mod listeners;
 mod load_reports;
-mod loads;
 mod metrics;
 mod open_bundles;
 mod outages;
-mod partitions;
 mod progress;
 mod queue;
 mod registry_calls;
@@ -129,6 +87,9 @@ mod tail;
 mod tasks;
 mod threads;
 mod trace;
+
+// After `builder`, so that rustdoc shows `Channel::join` first.
+mod api;
 
 pub use admin::{BrokerCommand, NamespaceCommand};
 pub use async_handler::{AsyncHandler, HookError, HookTask, Spawn};

@@ -70,18 +70,16 @@ pub struct Status {
     pub poisoned: bool,
 }
 
-impl<T> Channel<T> {
-    /// The state of the broker in one value.
-    #[must_use]
-    pub fn status(&self) -> Status {
-        let core = self.core();
-        let ready = self.is_ready();
-        let balancing = self.balancing();
+impl Status {
+    pub(super) fn of<T>(channel: &Channel<T>) -> Self {
+        let core = channel.core();
+        let ready = channel.is_ready();
+        let balancing = channel.balancing();
         let now = core.clock.now();
         let protocol = core.protocol.read();
         let next = protocol.table().next();
         let leader = protocol.members().and_then(Members::leader_holder);
-        Status {
+        Self {
             broker: protocol.broker().clone(),
             session: protocol.session().map(|holder| holder.session),
             ready,
@@ -91,7 +89,7 @@ impl<T> Channel<T> {
             lag: core.progress.at_end().map(|at| now.since(at)),
             balancing,
             avoided: protocol.avoided(now),
-            splitting: self.splitting(),
+            splitting: channel.splitting(),
             held: protocol.held().count(),
             unserved: protocol.unserved(now),
             in_flight: protocol.in_flight(),

@@ -73,7 +73,7 @@ impl Default for SubscriptionConfig {
 /// use std::time::Duration;
 ///
 /// let limit = Duration::from_secs(10);
-/// let broker = Channel::builder("broker-1:8080".parse()?).cluster(Cluster::memory()).start()?;
+/// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?).start()?;
 /// assert!(broker.wait_ready(limit));
 /// let changes = broker.subscribe();
 /// broker.create_namespace(&"acme/orders".parse()?, None).wait_result()?;

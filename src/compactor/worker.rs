@@ -37,6 +37,7 @@ const WAIT: Duration = Duration::from_millis(50);
 /// # Ok::<(), deedbook::compactor::Error>(())
 /// ```
 #[derive(Debug)]
+#[doc(alias("StrategicTwoPhaseCompactor"))]
 pub struct Compactor {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,

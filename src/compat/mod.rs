@@ -2,4 +2,5 @@
 //!
 //! Other modules only re-export from here, under the old paths. Nothing else depends on it.
 
+mod channel;
 pub(crate) mod protocol;

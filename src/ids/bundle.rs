@@ -24,6 +24,7 @@ use std::str::FromStr;
 /// ```
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
+#[doc(alias("ServiceUnit", "NamespaceBundle", "shard"))]
 pub struct BundleId {
     namespace: Namespace,
     range: KeyRange,

@@ -31,6 +31,7 @@ pub struct Closed;
 /// assert_eq!(queue.size(), 2);
 /// # Ok::<(), deedbook::receive::PutError<&str>>(())
 /// ```
+#[doc(alias("autoScaledReceiverQueueSizeEnabled"))]
 pub struct Queue<T> {
     pub(super) shared: Arc<Shared<T>>,
 }

@@ -23,13 +23,13 @@ use std::time::Duration;
 /// use std::time::Duration;
 ///
 /// let cluster = Cluster::memory();
-/// let broker = Channel::builder("broker-1:8080".parse()?).cluster(cluster.clone()).start()?;
+/// let broker = Channel::join(cluster.clone(), "broker-1:8080".parse()?).start()?;
 /// let limit = Duration::from_secs(10);
 /// assert!(broker.wait_ready(limit));
 ///
 /// let registry = GuestRegistry::new(Arc::clone(cluster.registry()));
 /// let as_guest = Cluster::on(Arc::clone(cluster.log()), Arc::new(registry), Arc::new(BootClock));
-/// let guest = Channel::builder("alice@desk".parse()?).cluster(as_guest).start()?;
+/// let guest = Channel::join(as_guest, "alice@desk".parse()?).start()?;
 /// assert!(guest.wait_ready(limit));
 ///
 /// let bundle = BundleId::new("acme/orders".parse()?, KeyRange::FULL);

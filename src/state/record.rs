@@ -5,6 +5,7 @@ use std::fmt;
 
 /// The states of a bundle. The names are those that Apache Pulsar uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[doc(alias("ServiceUnitState"))]
 pub enum State {
     /// Absent: not created yet, or removed.
     Init,
@@ -59,6 +60,7 @@ impl fmt::Display for State {
 /// the bundle: the owner in `Owned`, the source in `Releasing` and `Splitting`. `Assigning` has no
 /// holder.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[doc(alias("ServiceUnitStateData"))]
 pub enum Record<Broker = BrokerId> {
     /// No broker owns it.
     Free,

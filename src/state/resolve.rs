@@ -23,6 +23,7 @@ use std::borrow::Borrow;
 /// # Errors
 ///
 /// The [`Rejection`] if the entry changes nothing.
+#[doc(alias("ServiceUnitStateDataConflictResolver"))]
 pub fn resolve_entry(view: &impl View, position: Position, entry: &Entry) -> Verdict {
     let mut resolved = Resolved::default();
     let fact = resolve_into(view, position, entry, &mut resolved)?;

@@ -44,6 +44,7 @@ use std::sync::OnceLock;
 /// # Ok::<(), deedbook::ids::Error>(())
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("TableView"))]
 pub struct Table {
     facts: Facts,
     /// The sessions among the facts, by hash.

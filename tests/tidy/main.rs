@@ -138,6 +138,11 @@ fn imports_go_down() {
 }
 
 #[test]
+fn examples_use_join() {
+    check_rust("examples_use_join", rules::examples_use_join);
+}
+
+#[test]
 fn files_import_in_one_direction() {
     circles::check(sources());
 }

@@ -55,6 +55,15 @@ pub(crate) fn file_lines(source: &Source<'_>) -> usize {
     lines.filter(|&line| !source.in_test_item(line)).count()
 }
 
+/// One broker started with the hidden constructor disables prepared handovers for its cluster.
+pub(crate) fn examples_use_join(source: &Source<'_>) -> Vec<Finding> {
+    let lines = (1..).zip(source.text.lines());
+    let is_shown = |line: &str| source.path.contains("examples/") || line.trim().starts_with("//");
+    let found = lines.filter(|(_, line)| is_shown(line) && line.contains("Channel::builder("));
+    let advice = |(line, _)| Finding::new(source.path, line, "use `Channel::join`".to_owned());
+    found.map(advice).collect()
+}
+
 pub(crate) fn files_are_short(source: &Source<'_>) -> Vec<Finding> {
     let lines = file_lines(source);
     let advice = || {

@@ -1,0 +1,56 @@
+//! Waiting until a broker is ready, and closing it.
+
+use crate::channel::handle::Channel;
+use crate::channel::queue::Message;
+use crate::pending::{self, Pending};
+use crate::protocol::{CloseReport, Event};
+use std::time::Duration;
+
+/// # Readiness and shutdown
+impl<T> Channel<T> {
+    /// Completes when the broker accepts commands: it has a valid lease and has read the log to its
+    /// end. [Abandoned](pending::Abandoned) if the broker ends first.
+    ///
+    /// # Examples
+    ///
+    /// On any runtime:
+    ///
+    /// ```
+    /// use deedbook::{Channel, Cluster};
+    /// use std::error::Error;
+    ///
+    /// async fn start(cluster: Cluster) -> Result<Channel, Box<dyn Error>> {
+    ///     let broker = Channel::join(cluster, "a:8080".parse()?).start()?;
+    ///     broker.ready().await?;
+    ///     broker.create_namespace(&"acme/orders".parse()?, None).await??;
+    ///     Ok(broker)
+    /// }
+    /// ```
+    pub fn ready(&self) -> Pending<()> {
+        self.core().ready()
+    }
+
+    /// Blocks until the broker is [ready](Self::ready). Returns `false` if that takes longer than
+    /// `limit`, or if the broker ends first.
+    #[must_use]
+    pub fn wait_ready(&self, limit: Duration) -> bool {
+        self.ready().wait_for(limit) == Some(Ok(()))
+    }
+
+    /// Closes the broker gracefully: it hands over or frees its bundles, resigns as leader and ends
+    /// its session. The report lists the bundles that it could not hand over within the timeout.
+    ///
+    /// `release` is called for every open bundle, even if the log is unreachable or `within` is
+    /// zero. The last releases get [`close_reserve`](crate::protocol::Config::close_reserve), which
+    /// may overrun a timeout shorter than twice that reserve. If one is still running after that,
+    /// the session is left to expire, which delays the takeover.
+    pub fn close(&self, within: Duration) -> Pending<CloseReport> {
+        let (completer, pending) = pending::channel();
+        let core = self.core();
+        core.protocol.note_dependent();
+        core.replies.add_close(completer);
+        let deadline = core.clock.now().after(within);
+        core.queue.push(Message::Step(Event::Close { deadline }));
+        pending
+    }
+}

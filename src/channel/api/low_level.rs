@@ -1,0 +1,243 @@
+//! Variants of the other methods for special needs.
+
+use crate::balance::Switch;
+use crate::channel::admin::{BrokerCommand, NamespaceCommand};
+use crate::channel::balancing::{BalancerHandle, Balancing};
+use crate::channel::handle::Channel;
+use crate::channel::listeners::Interest;
+use crate::channel::results::{CommandResult, LookUpError, LookUpResult};
+use crate::channel::splitting::{OwnSplits, Splitting};
+use crate::channel::subscription::{Subscription, SubscriptionConfig};
+use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position, Topic};
+use crate::pending::{self, Pending};
+use crate::planner::split::Topics;
+use crate::planner::{LoadReport, Plan};
+use crate::protocol::{Refused, Request};
+use crate::state::Row;
+use crate::table::Table;
+use std::time::Duration;
+
+/// # Low-level
+///
+/// Variants of the methods above. Most programs need none of them.
+impl<T> Channel<T> {
+    /// Returns whether the broker is [ready](Self::ready).
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.core().is_ready()
+    }
+
+    /// Like [`owner`](Self::owner), for the bundle of a topic.
+    pub fn owner_of(&self, topic: &Topic) -> Pending<LookUpResult> {
+        let protocol = self.core().protocol.read();
+        let found = protocol.table().at_key(topic.namespace(), topic.key());
+        let (bundle, is_caught_up) = (
+            found.map(|(bundle, _)| bundle.clone()),
+            protocol.is_caught_up(),
+        );
+        drop(protocol);
+        match bundle {
+            Some(bundle) => self.owner(&bundle),
+            None if !is_caught_up => pending::ready(Err(LookUpError::Refused(Refused::NotReady))),
+            None => {
+                let namespace = topic.namespace().clone();
+                let refused = Refused::UnknownNamespace { namespace };
+                pending::ready(Err(LookUpError::Refused(refused)))
+            }
+        }
+    }
+
+    /// Like [`route_within`](Self::route_within), but returns the owner's name or an error instead
+    /// of a route. Concurrent calls share one log entry.
+    pub fn locate(&self, topic: &Topic, within: Duration) -> Pending<LookUpResult> {
+        self.locate_key(topic.namespace(), topic.key(), within)
+    }
+
+    /// Like [`locate`](Self::locate), for a key.
+    pub fn locate_key(
+        &self,
+        namespace: &Namespace,
+        key: u32,
+        within: Duration,
+    ) -> Pending<LookUpResult> {
+        let core = self.core();
+        if !core.is_running()
+            && let Some(last_known) = core.owner_of_key(namespace, key)
+        {
+            return pending::ready(last_known);
+        }
+        let namespace = namespace.clone();
+        self.look_up(Request::Locate { namespace, key }, Some(within))
+    }
+
+    /// Returns the bundles that the log attributes to this broker, in order. Unlike
+    /// [`served`](Self::served), this includes bundles that it is still opening or releasing.
+    #[must_use]
+    pub fn owned(&self) -> Vec<BundleId> {
+        let protocol = self.core().protocol.read();
+        protocol.held().map(|(bundle, _)| bundle.clone()).collect()
+    }
+
+    /// Creates a namespace with free bundles divided at `cuts`. Unlike
+    /// [`ensure_namespace`](Self::ensure_namespace), it fails if the namespace exists.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::{Channel, Cluster};
+    /// use deedbook::ids::{Cuts, KeyRange};
+    /// use std::time::Duration;
+    ///
+    /// let broker = Channel::join(Cluster::memory(), "a:8080".parse()?).start()?;
+    /// assert!(broker.wait_ready(Duration::from_secs(10)));
+    /// let namespace = "acme/orders".parse()?;
+    /// broker.create_namespace(&namespace, Cuts::even(KeyRange::FULL, 4)).wait_result()?;
+    /// assert_eq!(broker.read(|table| table.row_count()), 4);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn create_namespace(
+        &self,
+        namespace: &Namespace,
+        cuts: Option<Cuts>,
+    ) -> Pending<CommandResult> {
+        self.on_namespace(namespace).create(cuts)
+    }
+
+    /// Starts a command for one namespace, with options such as a timeout.
+    pub fn on_namespace(&self, namespace: &Namespace) -> NamespaceCommand<'_> {
+        NamespaceCommand::new(self.core(), namespace.clone())
+    }
+
+    /// Starts a command for one broker, with options such as a timeout.
+    pub fn on_broker(&self, broker: &BrokerId) -> BrokerCommand<'_> {
+        BrokerCommand::new(self.core(), broker.clone())
+    }
+
+    /// Returns the version of a namespace, which is that of its most recently changed bundle, or
+    /// [`Position::ZERO`] if it does not exist.
+    #[must_use]
+    pub fn version_of(&self, namespace: &Namespace) -> Position {
+        self.core().protocol.read().version_of(namespace)
+    }
+
+    /// Like [`report`](Self::report), with the load of individual topics, so that a split can cut
+    /// between them. Only this broker uses the topics.
+    pub fn report_by_topic(&self, report: LoadReport, topics: Topics) {
+        if let Some(splits) = self.parts().own_splits.as_ref() {
+            splits.run_round(self.core(), report.clone(), topics);
+        }
+        let parts = self.parts();
+        parts.load_reports.publish(&parts.core, report);
+    }
+
+    /// Like [`plan_balancing`](Self::plan_balancing), but blocks the calling thread. Returns `None`
+    /// without a balancer.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::{Channel, Cluster};
+    /// use deedbook::planner::Strategy;
+    ///
+    /// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?)
+    ///     .balance(Strategy::Avg)
+    ///     .start()?;
+    /// let plan = broker.dry_run_balancing().unwrap();
+    /// assert!(plan.moves.is_empty());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn dry_run_balancing(&self) -> Option<Plan> {
+        let balancer = self.parts().balancer.as_deref()?;
+        Some(balancer.dry_run(self.core()))
+    }
+
+    /// Returns the state of this broker's balancer, if it has one. While a round is being planned,
+    /// this is the state before that round.
+    #[must_use]
+    pub fn balancing(&self) -> Option<Balancing> {
+        self.parts().balancer.as_deref().map(BalancerHandle::state)
+    }
+
+    /// Turns this broker's [splitter](crate::channel::Builder::split) on or off, or pauses it.
+    /// Returns `false` if it has none.
+    pub fn switch_splitting(&self, switch: Switch) -> bool {
+        let splits = self.parts().own_splits.as_ref();
+        splits.inspect(|splits| splits.switch(switch)).is_some()
+    }
+
+    /// Returns the state of this broker's splitter, if it has one.
+    #[must_use]
+    pub fn splitting(&self) -> Option<Splitting> {
+        self.parts().own_splits.as_ref().map(OwnSplits::state)
+    }
+
+    /// Returns the row of a bundle in this broker's table, or `None` if there is no such bundle.
+    #[must_use]
+    pub fn row(&self, bundle: &BundleId) -> Option<Row> {
+        self.read(|table| table.get(bundle).cloned())
+    }
+
+    /// Returns a copy of the whole table.
+    #[must_use]
+    pub fn snapshot(&self) -> Table {
+        self.read(Clone::clone)
+    }
+
+    /// Calls `listener` with every change of a row, in log order, after the table has it. After a
+    /// jump to a snapshot it gets one net change for each row.
+    ///
+    /// Listeners run on the channel's threads, one at a time. Keep them short, and never wait for
+    /// this channel in one.
+    pub fn listen(&self, mut listener: impl FnMut(&BundleId, Option<&Row>) + Send + 'static) {
+        self.core().listeners.add(move |change| {
+            listener(&change.bundle, change.after.as_ref());
+            Interest::Stays
+        });
+    }
+
+    /// Like [`subscribe`](Self::subscribe), with settings.
+    #[must_use = "dropped, it ends"]
+    pub fn subscribe_with(&self, config: &SubscriptionConfig) -> Subscription {
+        let (subscription, mut sender) = Subscription::new(config);
+        let listeners = &self.core().listeners;
+        listeners.add_keeping(move |notice| Interest::stays_if(sender.send(notice.shared())));
+        subscription
+    }
+
+    /// Like [`subscribe`](Self::subscribe), for one bundle.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::channel::{Channel, Cluster, Update};
+    /// use deedbook::ids::{BundleId, KeyRange};
+    /// use deedbook::state::State;
+    /// use std::time::Duration;
+    ///
+    /// let broker = Channel::join(Cluster::memory(), "a:8080".parse()?).start()?;
+    /// assert!(broker.wait_ready(Duration::from_secs(10)));
+    /// let bundle = BundleId::new("acme/orders".parse()?, KeyRange::FULL);
+    /// let watch = broker.watch(&bundle);
+    /// broker.create_namespace(bundle.namespace(), None).wait_result()?;
+    ///
+    /// let Some(Update::Changed(change)) = watch.next_for(Duration::from_secs(10))? else {
+    ///     panic!("it was created");
+    /// };
+    /// assert_eq!(change.after.map(|row| row.record.state()), Some(State::Free));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use = "dropped, it ends"]
+    pub fn watch(&self, bundle: &BundleId) -> Subscription {
+        let (subscription, mut sender) = Subscription::new(&SubscriptionConfig::default());
+        let watched = bundle.clone();
+        self.core().listeners.add_keeping(move |notice| {
+            Interest::stays_if(if notice.change.bundle == watched {
+                sender.send(notice.shared())
+            } else {
+                sender.is_wanted()
+            })
+        });
+        subscription
+    }
+}

@@ -1,0 +1,138 @@
+//! Where a request goes.
+
+use crate::channel::handle::Channel;
+use crate::channel::outages::NotServed;
+use crate::channel::replies::ReplyTo;
+use crate::channel::results::LookUpResult;
+use crate::channel::route::Routing;
+use crate::channel::router::Route;
+use crate::channel::served::Served;
+use crate::ids::{BundleId, Namespace, Topic};
+use crate::pending::{self, Pending};
+use crate::protocol::{Mine, Request};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// # Routing
+impl<T: Send + Sync + 'static> Channel<T> {
+    /// Returns where a request for a topic goes. Call it for every request.
+    ///
+    /// If no broker serves the topic, its bundle is assigned, and the answer comes once a broker
+    /// serves it. After `limit` the answer is [`Route::NotYet`]. That answer comes at once if the
+    /// owner is dead and no other broker can take over in time.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::{Channel, Route, Topic};
+    /// use std::time::Duration;
+    ///
+    /// async fn respond(broker: &Channel, topic: &Topic) -> String {
+    ///     match broker.route_within(topic, Duration::from_secs(2)).await {
+    ///         Route::Here(bundle) => format!("write with fence {}", bundle.fence()),
+    ///         Route::Elsewhere { broker } => format!("go to {broker}"),
+    ///         Route::NotYet { retry_after, .. } => format!("ask again in {retry_after:?}"),
+    ///     }
+    /// }
+    /// ```
+    pub fn route_within(&self, topic: &Topic, limit: Duration) -> Routing<T> {
+        self.route_key_within(topic.namespace(), topic.key(), limit)
+    }
+
+    /// Like [`route_within`](Self::route_within), for a key.
+    pub fn route_key_within(&self, namespace: &Namespace, key: u32, limit: Duration) -> Routing<T> {
+        let router = self.router().clone();
+        let route = router.route(namespace, key);
+        let is_worth_a_wait = match &route {
+            Route::Here(_) | Route::Elsewhere { .. } => false,
+            Route::NotYet { why, retry_after } => match why {
+                NotServed::OwnerDead { .. } => *retry_after <= limit,
+                _ => router.core.is_running(),
+            },
+        };
+        if !is_worth_a_wait {
+            return Routing(pending::ready(route));
+        }
+        let (completer, pending) = pending::channel();
+        let core = Arc::clone(&router.core);
+        let namespace = namespace.clone();
+        let request = Request::Locate {
+            namespace: namespace.clone(),
+            key,
+        };
+        // Whatever the answer is, the table has it too.
+        let reply = move |_| completer.complete(router.route(&namespace, key));
+        core.submit(request, Some(limit), ReplyTo::Internal(Box::new(reply)));
+        Routing(pending)
+    }
+}
+
+/// # Routing without waiting for an assignment
+impl<T> Channel<T> {
+    /// Returns where a request for a topic goes, as far as this broker knows now. It never waits,
+    /// and assigns nothing.
+    ///
+    /// The answer is [`Route::Here`] exactly when [`is_mine`](Self::is_mine) says yes, and takes no
+    /// lock in that case.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::{Channel, Route, Topic};
+    ///
+    /// fn respond(broker: &Channel, topic: &Topic) -> String {
+    ///     match broker.route(topic) {
+    ///         Route::Here(bundle) => format!("write with fence {}", bundle.fence()),
+    ///         Route::Elsewhere { broker } => format!("go to {broker}"),
+    ///         Route::NotYet { why, .. } => format!("ask again later: {why}"),
+    ///     }
+    /// }
+    /// ```
+    #[must_use]
+    pub fn route(&self, topic: &Topic) -> Route<T> {
+        self.route_key(topic.namespace(), topic.key())
+    }
+
+    /// Like [`route`](Self::route), for a key.
+    #[must_use]
+    pub fn route_key(&self, namespace: &Namespace, key: u32) -> Route<T> {
+        self.router().route(namespace, key)
+    }
+
+    /// Returns whether this broker serves the bundle now, with its fencing token. The answer is
+    /// never yes while the broker's lease is in doubt. It takes no lock.
+    #[must_use]
+    pub fn is_mine(&self, bundle: &BundleId) -> Mine {
+        self.core().is_mine(bundle)
+    }
+
+    /// Returns the bundles that this broker serves now, in order.
+    #[must_use]
+    pub fn served(&self) -> Vec<Served<T>> {
+        let router = self.router();
+        let mut open = router.open.all();
+        open.retain(|served| router.serves(served.bundle()).as_ref() == Some(served));
+        open
+    }
+
+    /// Looks up the broker that serves a bundle, waiting if the bundle is in flight. Assigns
+    /// nothing.
+    pub fn owner(&self, bundle: &BundleId) -> Pending<LookUpResult> {
+        if let Some(answer) = self.core().owner_now(bundle) {
+            return pending::ready(answer);
+        }
+        let bundle = bundle.clone();
+        self.look_up(Request::Owner { bundle }, None)
+    }
+
+    pub(super) fn look_up(
+        &self,
+        request: Request,
+        within: Option<Duration>,
+    ) -> Pending<LookUpResult> {
+        let (completer, pending) = pending::channel();
+        self.core()
+            .submit(request, within, ReplyTo::LookUp(completer));
+        pending
+    }
+}

@@ -1,0 +1,106 @@
+//! Reading and watching the state of the cluster.
+
+use crate::channel::handle::Channel;
+use crate::channel::listeners::Interest;
+use crate::channel::status::Status;
+use crate::channel::subscription::{Subscription, SubscriptionConfig};
+use crate::ids::{BundleId, Position};
+use crate::log::Members;
+use crate::pending::{self, Completer, Pending};
+use crate::state::Row;
+use crate::table::Table;
+
+/// # Watching the cluster
+impl<T> Channel<T> {
+    /// Returns a snapshot of the broker's state, for metrics and health checks.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        Status::of(self)
+    }
+
+    /// Returns the live brokers and the leader, as this broker last listed them. The list is empty
+    /// at first, and may lag by a moment.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::{Channel, Cluster};
+    /// use std::time::Duration;
+    ///
+    /// let broker = Channel::join(Cluster::memory(), "a:8080".parse()?).start()?;
+    /// assert!(broker.wait_ready(Duration::from_secs(10)));
+    /// let members = broker.members();
+    /// for member in members.sessions().values() {
+    ///     println!("{} {}", member.broker, if member.draining { "leaves" } else { "stays" });
+    /// }
+    /// if let Some((_, leader)) = members.leader_holder() {
+    ///     println!("{} leads", leader.broker);
+    /// }
+    /// assert!(members.session_of(&"a:8080".parse()?).is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn members(&self) -> Members {
+        let protocol = self.core().protocol.read();
+        protocol.members().cloned().unwrap_or_default()
+    }
+
+    /// Calls `read` with a consistent view of the table. Keep it short: the broker applies no entry
+    /// meanwhile.
+    ///
+    /// `read` may call the channel. It must not wait for a command or lookup that it has started,
+    /// which cannot complete before `read` returns: such a wait panics.
+    pub fn read<R>(&self, read: impl FnOnce(&Table) -> R) -> R {
+        read(self.core().protocol.read().table())
+    }
+
+    /// Subscribes to all changes of the table from now on. A slow reader delays neither the channel
+    /// nor other readers.
+    #[must_use = "dropped, it ends"]
+    pub fn subscribe(&self) -> Subscription {
+        self.subscribe_with(&SubscriptionConfig::default())
+    }
+
+    /// Completes with the first row of a bundle that `wanted` accepts. It is called with the
+    /// current row and with every later one; `None` stands for an absent bundle.
+    pub fn wait_until(
+        &self,
+        bundle: &BundleId,
+        wanted: impl Fn(Option<&Row>) -> bool + Send + 'static,
+    ) -> Pending<Option<Row>> {
+        let (completer, pending) = pending::channel();
+        let watched = bundle.clone();
+        // No entry is applied while this is held, so that no change is missed in between.
+        let protocol = self.core().protocol.read();
+        let row = protocol.table().get(bundle);
+        if wanted(row) {
+            completer.complete(row.cloned());
+            return pending;
+        }
+        let mut completer = Some(completer);
+        self.core().listeners.add(move |change| {
+            let row = change.after.as_ref();
+            if change.bundle != watched || !wanted(row) {
+                // The listener ends with the last caller that waits.
+                return Interest::stays_if(completer.as_ref().is_some_and(Completer::is_wanted));
+            }
+            if let Some(completer) = completer.take() {
+                completer.complete(row.cloned());
+            }
+            Interest::Ends
+        });
+        pending
+    }
+
+    /// Completes when this broker's table has read the log up to a position, such as that of a
+    /// command on another broker. [Abandoned](pending::Abandoned) if the broker ends first.
+    ///
+    /// A listener must not wait for a later position than that of its change, because no entry is
+    /// applied while it runs.
+    #[must_use = "it completes later"]
+    pub fn refresh(&self, position: Position) -> Pending<()> {
+        let (completer, pending) = pending::channel();
+        self.core().refresh(position, completer);
+        pending
+    }
+}
