@@ -449,3 +449,21 @@ fn every_event_has_its_row() {
     let rows = rows.map(|row| [row[0].clone(), row[1].clone(), row[2].clone()]);
     assert_eq!(rows.collect::<BTreeSet<_>>(), events());
 }
+
+#[test]
+fn the_state_diagram_has_the_transitions_of_the_rules() {
+    let arrow = |rule: &state::rules::Rule| format!("{} --> {}", rule.from, rule.to);
+    let ordinary = state::rules::ORDINARY.iter().chain(state::rules::MERGES);
+    let all = ordinary
+        .chain(state::rules::OFFERS)
+        .chain(state::rules::FORCED);
+    let mut expected: BTreeSet<_> = all.filter(|rule| rule.from != rule.to).map(arrow).collect();
+    // Bundles are created by their namespace, or by a split or merge of others.
+    expected.extend(["Init --> Free", "Init --> Owned"].map(str::to_owned));
+    let readme = read(&root().join("README.md"));
+    let (_, diagram) = readme.split_once("stateDiagram-v2").unwrap();
+    let lines = diagram.split("```").next().unwrap().lines();
+    let drawn = lines.filter(|line| line.contains("-->"));
+    let drawn = drawn.map(|line| line.split(':').next().unwrap().trim().to_owned());
+    assert_eq!(drawn.collect::<BTreeSet<_>>(), expected);
+}

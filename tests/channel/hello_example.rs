@@ -1,4 +1,4 @@
-//! The smallest program, `examples/hello.rs`, does what it says, and the README shows it.
+//! The programs of the README do what it says.
 
 use std::env;
 use std::process::Command;
@@ -6,6 +6,8 @@ use std::process::Command;
 // Its `main` is `pub(crate)` for this module.
 #[path = "../../examples/hello.rs"]
 mod hello;
+#[path = "../../examples/tour.rs"]
+mod tour;
 
 /// Tells this test program to be the example.
 const RUN_EXAMPLE: &str = "DEEDBOOK_RUN_HELLO";
@@ -41,4 +43,16 @@ fn the_readme_shows_it() {
     let code = code.replace("pub(crate) fn main", "fn main");
     let readme = include_str!("../../README.md");
     assert!(readme.contains(&format!("```rust\n{code}```\n")));
+}
+
+#[test]
+fn the_tour_prints_what_the_readme_shows() {
+    let mut printed = Vec::new();
+    tour::run(&mut printed).unwrap();
+    let printed = String::from_utf8(printed).unwrap();
+    let readme = include_str!("../../README.md");
+    assert!(
+        readme.contains(&format!("```text\n{printed}```\n")),
+        "{printed}"
+    );
 }

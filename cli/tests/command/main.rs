@@ -29,6 +29,7 @@ mod plan_strategies;
 #[cfg(unix)]
 mod pulsar_recipes;
 mod queue;
+mod readme_plot;
 mod rows;
 mod scenarios;
 mod scrapes;
