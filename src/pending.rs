@@ -1,5 +1,4 @@
-//! Results that arrive later: wait for them on a thread, poll them, or `.await` them on any
-//! runtime.
+//! Asynchronous results: block on them, poll them, or `.await` them on any runtime.
 //!
 //! One side holds a [`Completer`], the other holds clones of a [`Pending`]. If the completer is
 //! dropped without a result, the waiting side gets [`Abandoned`], which means that the outcome is
@@ -17,15 +16,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-/// The completing side went away without a result. The requested operation may or may not have
-/// happened.
+/// The completer was dropped without a result. The operation may or may not have taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the operation was abandoned without a result; the outcome is unknown")]
 pub struct Abandoned;
 
-/// A result that arrives later. Cheap to clone; every clone gets the result.
+/// The result of an asynchronous operation. Cheap to clone; every clone receives the result.
 ///
-/// Dropping it cancels nothing: the requested operation may still happen.
+/// Dropping it does not cancel the operation.
 ///
 /// # Examples
 ///
@@ -98,7 +96,7 @@ pub(crate) trait SharedWork: Send + Sync {
     fn has_worker(&self) -> bool;
 }
 
-/// A completer and the result that it provides.
+/// Creates a completer and its pending result.
 pub fn channel<T>() -> (Completer<T>, Pending<T>) {
     channel_with(None)
 }
@@ -119,7 +117,7 @@ fn channel_with<T>(work: Option<Arc<dyn SharedWork>>) -> (Completer<T>, Pending<
     (Completer(Some(Arc::clone(&shared))), Pending(shared))
 }
 
-/// A result that is there already.
+/// Creates an already completed result.
 pub fn ready<T>(answer: T) -> Pending<T> {
     let (completer, pending) = channel();
     completer.complete(answer);
@@ -127,7 +125,7 @@ pub fn ready<T>(answer: T) -> Pending<T> {
 }
 
 impl<T> Completer<T> {
-    /// Provides the result and wakes everyone who waits for it.
+    /// Provides the result and wakes all waiters.
     pub fn complete(mut self, answer: T) {
         if let Some(shared) = self.0.take() {
             shared.answer(Ok(answer));
@@ -220,14 +218,14 @@ impl<T: Clone> Shared<T> {
 }
 
 impl<T: Clone> Pending<T> {
-    /// The result, if it is there.
+    /// Returns the result, if it is available.
     #[must_use]
     pub fn get(&self) -> Option<Result<T, Abandoned>> {
         self.0.state.lock().answer().cloned()
     }
 
-    /// Waits for the result without a limit. Meanwhile the thread may do the work that produces it,
-    /// such as writing a log.
+    /// Blocks until the result is available. While it waits, the thread may do the work that
+    /// produces the result, such as writing the log.
     ///
     /// # Errors
     ///
@@ -248,7 +246,7 @@ impl<T: Clone> Pending<T> {
         }
     }
 
-    /// Waits for the result, but no longer than `limit`. `None` if it did not come in time.
+    /// Blocks until the result is available. Returns `None` if the timeout `limit` elapses first.
     #[must_use]
     pub fn wait_for(&self, limit: Duration) -> Option<Result<T, Abandoned>> {
         if let Some(answer) = self.get() {
@@ -323,8 +321,8 @@ pub(crate) fn join<T: Clone + Send + 'static, All: FromIterator<T> + Send + 'sta
 }
 
 impl<T: Clone, E: Clone + From<Abandoned>> Pending<Result<T, E>> {
-    /// As [`wait`](Self::wait), for a result that can be an error itself: if the completer was
-    /// dropped, that becomes an error of the same type.
+    /// Like [`wait`](Self::wait), but flattens a result that can itself be an error: a dropped
+    /// completer becomes an error of the same type.
     ///
     /// # Examples
     ///
@@ -346,16 +344,16 @@ impl<T: Clone, E: Clone + From<Abandoned>> Pending<Result<T, E>> {
     ///
     /// # Errors
     ///
-    /// That of the result, or the one that [`Abandoned`] becomes.
+    /// The operation's error, or one converted from [`Abandoned`].
     pub fn wait_result(&self) -> Result<T, E> {
         self.wait()?
     }
 
-    /// As [`wait_result`](Self::wait_result), for tasks: `.result().await?`.
+    /// The asynchronous form of [`wait_result`](Self::wait_result): `.result().await?`.
     ///
     /// # Errors
     ///
-    /// That of the result, or the one that [`Abandoned`] becomes.
+    /// The operation's error, or one converted from [`Abandoned`].
     pub async fn result(self) -> Result<T, E> {
         self.await?
     }

@@ -1,4 +1,4 @@
-//! Names and keys, which every look-up and every entry parses first.
+//! Names and keys, which every lookup and every entry parses first.
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use deedbook::ids::{BundleId, key_of};

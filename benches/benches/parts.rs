@@ -1,4 +1,4 @@
-//! The time of the paths whose instructions are counted, for one entry, look-up or item.
+//! The time of the paths whose instructions are counted, for one entry, lookup or item.
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use deedbook_bench::hot_paths::ALL;

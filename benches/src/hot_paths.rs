@@ -1,4 +1,4 @@
-//! Paths that run once for each entry, look-up or item. Each is prepared so that only the path
+//! Paths that run once for each entry, lookup or item. Each is prepared so that only the path
 //! itself runs between two lines: `scripts/instructions` counts its instructions.
 
 use crate::compare::Stopwatch;
@@ -72,7 +72,7 @@ const fn path(name: &'static str, what: &'static str, prepare: fn() -> (usize, W
 }
 
 impl HotPath {
-    /// Prepares and runs it; gives the time that it takes for each entry, look-up or item.
+    /// Prepares and runs it; gives the time that it takes for each entry, lookup or item.
     #[must_use]
     pub fn time(&self) -> Duration {
         let (count, mut work) = (self.prepare)();
@@ -81,7 +81,7 @@ impl HotPath {
         watch.elapsed() / u32::try_from(count).unwrap()
     }
 
-    /// Prepares it and runs it in [`measured`]; gives the number of entries, look-ups or items.
+    /// Prepares it and runs it in [`measured`]; gives the number of entries, lookups or items.
     #[must_use]
     pub fn run(&self) -> usize {
         let (count, mut work) = (self.prepare)();

@@ -89,7 +89,7 @@ impl BrokerCommand<'_> {
     /// chooses; a bundle that no broker may take becomes free. Completes when the broker has none
     /// left; if the time is over before, [`NotEmpty`](super::CommandError::NotEmpty) lists the
     /// rest. The broker stays empty until its process ends or [ends the drain](crate::Channel::end_drain):
-    /// it answers look-ups and may lead, but owns nothing.
+    /// it answers lookups and may lead, but owns nothing.
     pub fn drain(self) -> Pending<CommandResult> {
         self.submit(|broker, expected| Request::Drain { broker, expected })
     }

@@ -6,12 +6,12 @@ use crate::state::State;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Whether a metric only grows.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricKind {
-    /// It only grows, from 0 when the channel starts.
+    /// A value that starts at 0 with the channel and never decreases.
     Counter,
-    /// It goes up and down.
+    /// A value that can increase and decrease.
     Gauge,
 }
 
@@ -28,17 +28,17 @@ impl fmt::Display for MetricKind {
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metric {
-    /// Its name, the same in every release; the unit stands in it.
+    /// The name, including the unit. It is stable across releases.
     pub name: &'static str,
     /// Whether it only grows.
     pub kind: MetricKind,
-    /// The label that distinguishes its samples; none if it has one sample.
+    /// The label that distinguishes its samples; `None` if it has one sample.
     pub label: Option<&'static str>,
     /// What it measures.
     pub help: &'static str,
 }
 
-/// One number of a metric.
+/// One value of a metric.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
     /// The metric.
@@ -110,8 +110,8 @@ define! {
 }
 
 impl Status {
-    /// The status as samples, in the order of [`METRICS`]. Numbers that are not known yet are left
-    /// out.
+    /// Returns the status as samples, in the order of [`METRICS`]. Values that are not known yet
+    /// are omitted.
     ///
     /// # Examples
     ///
@@ -136,8 +136,8 @@ impl Status {
         samples.0
     }
 
-    /// Sends the samples to the installed recorder of the crate `metrics`, with the broker's name
-    /// as label `broker`. Call it as often as you need fresh numbers.
+    /// Sends the samples to the installed recorder of the `metrics` crate, with the broker's name
+    /// as the label `broker`. Call it whenever the values should be refreshed.
     #[cfg(feature = "metrics")]
     pub fn record(&self) {
         for Sample {

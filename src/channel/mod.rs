@@ -4,7 +4,7 @@
 //! out its commands. One thread at a time does that, the one that *drives*. ARCHITECTURE.md shows
 //! the threads and queues.
 //!
-//! [`is_mine`](Channel::is_mine), [`route`](Channel::route), reads of the table, and look-ups whose
+//! [`is_mine`](Channel::is_mine), [`route`](Channel::route), reads of the table, and lookups whose
 //! answer is known do not pass through the queue. `is_mine` takes no lock, nor does `route` for
 //! what this broker serves: `Layouts` lead from a key to its bundle, `OpenBundles` from there to
 //! what the embedder opened, and `Holdings` say whether it counts.

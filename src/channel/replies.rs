@@ -14,7 +14,7 @@ use std::mem;
 pub(super) enum ReplyTo {
     /// To the caller of a command.
     Command(Completer<CommandResult>),
-    /// To the caller of a look-up.
+    /// To the caller of a lookup.
     LookUp(Completer<LookUpResult>),
     /// To a part of the channel. It runs on the thread that drives, and must not block.
     Internal(Box<dyn FnOnce(Answer) + Send>),

@@ -1,4 +1,4 @@
-//! How commands and look-ups end.
+//! How commands and lookups end.
 
 use crate::ids::{BrokerId, BundleId, Fence, Position};
 use crate::pending::Abandoned;
@@ -17,7 +17,7 @@ pub struct Completed {
     pub fence: Option<Fence>,
 }
 
-/// How a look-up ended.
+/// How a lookup ended.
 pub type LookUpResult = Result<Owner, LookUpError>;
 
 /// Why a command did not complete.
@@ -126,14 +126,14 @@ pub(crate) fn command_result(answer: Answer) -> CommandResult {
         Answer::NotEmpty { left } => Err(CommandError::NotEmpty { left }),
         Answer::Unknown { last_seen } => Err(CommandError::Unknown { last_seen }),
         Answer::Closed => Err(CommandError::Closed),
-        // Only look-ups get these.
+        // Only lookups get these.
         Answer::Served { .. } | Answer::Nobody { .. } => {
             Err(CommandError::Unknown { last_seen: None })
         }
     }
 }
 
-/// The result that the embedder gets for the protocol's answer to a look-up.
+/// The result that the embedder gets for the protocol's answer to a lookup.
 pub(crate) fn look_up_result(answer: Answer) -> LookUpResult {
     match answer {
         Answer::Served { bundle, broker } => Ok(Owner {

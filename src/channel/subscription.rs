@@ -23,25 +23,25 @@ use std::time::Duration;
 pub enum Update {
     /// A row has changed.
     Changed(RowChange),
-    /// The subscriber was too slow: some changes were not kept one by one. Instead it gets the net
-    /// change of each row that differs from what the subscriber knows.
+    /// The subscriber fell behind, so changes were merged. It receives the net change of each row
+    /// that differs from what it last saw.
     Lagged {
         /// How many changes were merged.
         missed: u64,
-        /// The net changes, in the order of bundles.
+        /// The net changes, ordered by bundle.
         changes: Vec<RowChange>,
     },
 }
 
-/// How many changes may wait for a subscriber.
+/// The buffer limits of a subscription.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SubscriptionConfig {
-    /// How many changes may wait for the subscriber; further ones are merged. 0 counts as 1.
-    /// Default: [`QUEUE_SIZE_MAX`].
+    /// The maximum number of buffered changes; further ones are merged. 0 is treated as 1. Default:
+    /// [`QUEUE_SIZE_MAX`].
     pub size_max: usize,
-    /// Memory that the subscription shares with other queues. While 75 % or more of it is used, no
-    /// more changes may wait than the size that the queue has found for itself. Default: no limit.
+    /// A memory limit shared with other queues. While 75 % or more of it is used, the buffer does
+    /// not grow beyond the queue's current size. Default: no limit.
     pub limit: Option<MemoryLimit>,
 }
 
@@ -54,17 +54,15 @@ impl Default for SubscriptionConfig {
     }
 }
 
-/// The changes of a table since the subscription began. Made by
-/// [`Channel::subscribe`](super::Channel::subscribe) and
-/// [`Follower::subscribe`](super::Follower::subscribe).
+/// A stream of changes to the table. Created by [`Channel::subscribe`](super::Channel::subscribe)
+/// and [`Follower::subscribe`](super::Follower::subscribe).
 ///
-/// A slow subscriber holds up nothing. What waits for it is bounded: by the maximum of its queue,
-/// and beyond that by one net change for each bundle that exists or existed. The subscription ends
-/// when it is dropped.
+/// A slow subscriber blocks nothing. Its buffer is bounded by the queue's maximum size, plus one
+/// net change for each bundle that exists or existed. Dropping the subscription ends it.
 ///
-/// To begin with a whole table, subscribe first, then take a snapshot, then apply each change in
-/// order. The snapshot may have the first changes already; applying them again does no harm, since
-/// the later ones follow.
+/// To mirror the whole table, subscribe first, then take a snapshot, then apply each change in
+/// order. The snapshot may already include the first changes; applying them again is harmless,
+/// because the later ones follow.
 ///
 /// # Examples
 ///
@@ -132,7 +130,7 @@ impl Subscription {
         (Self { queue }, sender)
     }
 
-    /// The next update, if there is one now.
+    /// Returns the next update, if one is available.
     ///
     /// # Errors
     ///
@@ -142,7 +140,7 @@ impl Subscription {
         Ok(item.map(Update::from))
     }
 
-    /// Waits for the next update, but no longer than `limit`.
+    /// Waits for the next update, with the timeout `limit`.
     ///
     /// # Errors
     ///
@@ -152,14 +150,14 @@ impl Subscription {
         Ok(item.map(Update::from))
     }
 
-    /// The next update, to be awaited on any runtime. It takes no update if it is dropped before.
-    /// The error is that of [`try_next`](Self::try_next).
+    /// Returns a future for the next update, which works on any runtime. It is cancel safe:
+    /// dropping it loses no update. It fails like [`try_next`](Self::try_next).
     #[must_use = "nothing is taken before it is awaited"]
     pub fn next_async(&self) -> NextUpdate {
         NextUpdate(self.queue.take_async())
     }
 
-    /// Up to a hundred updates that are there now, possibly none.
+    /// Returns up to 100 available updates, possibly none.
     ///
     /// # Errors
     ///
@@ -169,12 +167,12 @@ impl Subscription {
         Ok(items.into_iter().map(Update::from).collect())
     }
 
-    /// Calls `on_update` with each update, one after another, on a thread of its own, until the
-    /// listener is dropped or the channel has ended.
+    /// Calls `on_update` for each update in order, on a dedicated thread, until the listener is
+    /// dropped or the channel closes.
     ///
     /// # Errors
     ///
-    /// The operating system's, if it gives no thread.
+    /// Fails if the thread cannot be spawned.
     pub fn listen(
         self,
         mut on_update: impl FnMut(Update) + Send + 'static,
@@ -206,7 +204,7 @@ impl fmt::Debug for Subscription {
     }
 }
 
-/// An update that comes later. Made by [`Subscription::next_async`].
+/// The future returned by [`Subscription::next_async`].
 #[derive(Debug)]
 #[must_use = "nothing is taken before it is awaited"]
 pub struct NextUpdate(Take<Item>);

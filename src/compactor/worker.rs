@@ -73,7 +73,7 @@ impl Compactor {
     ///
     /// # Errors
     ///
-    /// [`Error::NoThread`] if the operating system provides none.
+    /// [`Error::NoThread`] if the thread cannot be spawned.
     pub fn start(log: Arc<dyn EventLog>, config: Config) -> Result<Self, Error> {
         let shared = Arc::new(Shared {
             log,
@@ -91,8 +91,9 @@ impl Compactor {
         })
     }
 
-    /// Requests an attempt in the name of the leader of `epoch`, after the current one. If another
-    /// request waits already, both share one attempt, with the epoch and end of the later request.
+    /// Requests an attempt on behalf of the leader of `epoch`, after the current one. If another
+    /// request is already queued, both share one attempt, with the epoch and end of the later
+    /// request.
     pub fn request(&self, epoch: Epoch, end: End) -> Pending<Result<Report, Error>> {
         let mut state = self.shared.state.lock();
         if let Some(error) = &state.ended {

@@ -8,7 +8,7 @@ use std::str::FromStr;
 /// The name of a bundle, the unit that brokers own: `tenant/namespace/0xLLLLLLLL_0xUUUUUUUU`. Cheap
 /// to clone.
 ///
-/// The namespace is a part of the name: bundles of two namespaces can have the same range.
+/// The namespace is part of the name, so bundles of different namespaces can have the same range.
 ///
 /// # Examples
 ///
@@ -31,7 +31,7 @@ pub struct BundleId {
 }
 
 impl BundleId {
-    /// The bundle of a namespace with this range.
+    /// Creates the id of the bundle with this range in a namespace.
     #[must_use]
     pub const fn new(namespace: Namespace, range: KeyRange) -> Self {
         Self { namespace, range }
@@ -55,7 +55,7 @@ impl BundleId {
         self.namespace == other.namespace && self.range.overlaps(other.range)
     }
 
-    /// The bundle with the keys of both; none unless `right` begins where this one ends.
+    /// Returns the union of both bundles, or `None` unless `right` starts where this one ends.
     #[must_use]
     pub fn merged_with(&self, right: &Self) -> Option<Self> {
         let meet = self.namespace == right.namespace && self.range.upper() == right.range.lower();

@@ -36,7 +36,7 @@ pub enum Member {
     },
 }
 
-/// A living session.
+/// A live session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberInfo {
     /// Its broker.

@@ -56,7 +56,7 @@ impl Run {
         self.heads.len()
     }
 
-    /// Whether it is to be passed on. A run fits into the processor's cache.
+    /// Whether it is to be passed on. A run fits into the CPU cache.
     pub(super) fn is_full(&self) -> bool {
         self.heads.len().max(self.changes.len()) >= 512
     }

@@ -22,7 +22,7 @@ impl From<Request> for Ask {
 }
 
 impl Ask {
-    /// Whether it is a look-up; all others are commands.
+    /// Whether it is a lookup; all others are commands.
     pub(crate) const fn is_look_up(&self) -> bool {
         matches!(
             self,

@@ -130,7 +130,7 @@ impl Config {
             .saturating_add(self.takeover_margin)
     }
 
-    /// How long a take-over waits after a session was seen to have ended in this way.
+    /// How long a takeover waits after a session was seen to have ended in this way.
     #[must_use]
     pub fn takeover_delay_after(&self, end: SessionEnd) -> Duration {
         if end.proves_silence() {

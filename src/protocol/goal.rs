@@ -22,7 +22,7 @@ pub(super) enum Subject {
 }
 
 impl Subject {
-    /// The bundle under which look-ups wait for it.
+    /// The bundle under which lookups wait for it.
     pub(super) fn looked_up(&self) -> Option<BundleId> {
         match self {
             Self::Bundle(bundle, _) => Some(bundle.clone()),

@@ -1,8 +1,8 @@
-//! Look-ups: which broker serves a bundle or a key, now or as soon as that is known.
+//! Lookups: which broker serves a bundle or a key, now or as soon as that is known.
 //!
-//! A look-up that has to wait is checked again after each change of its bundle's row and of the
+//! A lookup that has to wait is checked again after each change of its bundle's row and of the
 //! members, and when this broker is certain of its session again. It never waits for another
-//! look-up: it begins what it needs itself.
+//! lookup: it begins what it needs itself.
 
 use super::answer::{Answer, Refused};
 use super::commands::Commands;
@@ -14,7 +14,7 @@ use crate::ids::{BundleId, Cuts, IdMap, KeyRange, Namespace};
 use crate::state::{Record, Row, View};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a look-up asks.
+/// What a lookup asks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Question {
     Owner(BundleId),
@@ -34,17 +34,17 @@ impl Question {
     }
 }
 
-/// The look-ups that wait.
+/// The lookups that wait.
 #[derive(Debug, Default)]
 pub(super) struct WaitingLookUps {
     waiting: BTreeMap<Ticket, (Question, BundleId)>,
     by_bundle: IdMap<BundleId, BTreeSet<Ticket>>,
-    /// Bundles whose look-ups are to be checked.
+    /// Bundles whose lookups are to be checked.
     touched: BTreeSet<BundleId>,
 }
 
 impl WaitingLookUps {
-    /// Marks the look-ups of a bundle: they are checked before the step ends.
+    /// Marks the lookups of a bundle: they are checked before the step ends.
     #[inline]
     pub(super) fn touch(&mut self, bundle: &BundleId) {
         if self.by_bundle.contains_key(bundle) {
@@ -70,7 +70,7 @@ impl WaitingLookUps {
             })
     }
 
-    /// Marks the look-ups that wait for a namespace.
+    /// Marks the lookups that wait for a namespace.
     pub(super) fn touch_namespace(&mut self, namespace: &Namespace) {
         self.touch(&BundleId::new(namespace.clone(), KeyRange::FULL));
     }
@@ -90,7 +90,7 @@ impl WaitingLookUps {
         self.waiting.insert(ticket, (question, bundle));
     }
 
-    /// Lets a look-up go.
+    /// Lets a lookup go.
     pub(super) fn leave(&mut self, ticket: Ticket) -> Option<Question> {
         let (question, bundle) = self.waiting.remove(&ticket)?;
         if let Some(tickets) = self.by_bundle.get_mut(&bundle) {
@@ -102,7 +102,7 @@ impl WaitingLookUps {
         Some(question)
     }
 
-    /// Takes out the look-ups of a bundle.
+    /// Takes out the lookups of a bundle.
     fn take(&mut self, bundle: &BundleId) -> Vec<(Ticket, Question)> {
         let tickets = self.by_bundle.get(bundle).cloned().unwrap_or_default();
         let taken = tickets.into_iter();
@@ -111,7 +111,7 @@ impl WaitingLookUps {
             .collect()
     }
 
-    /// Takes out all look-ups.
+    /// Takes out all lookups.
     pub(super) fn drain(&mut self) -> Vec<(Ticket, Question)> {
         let all = std::mem::take(self).waiting;
         all.into_iter()
@@ -120,7 +120,7 @@ impl WaitingLookUps {
     }
 }
 
-/// Answers look-ups, or lets them wait. May begin commands for them.
+/// Answers lookups, or lets them wait. May begin commands for them.
 pub(super) struct LookUps<'a> {
     pub(super) waiting: &'a mut WaitingLookUps,
     pub(super) holdings: &'a Holdings,
@@ -128,14 +128,14 @@ pub(super) struct LookUps<'a> {
 }
 
 impl LookUps<'_> {
-    /// Answers a new look-up, or lets it wait.
+    /// Answers a new lookup, or lets it wait.
     pub(super) fn begin(&mut self, ticket: Ticket, question: Question) {
         if !self.look_up(ticket, question) {
             self.commands.output.counters.look_ups_deferred += 1;
         }
     }
 
-    /// Whether the look-up is answered; if not, it waits.
+    /// Whether the lookup is answered; if not, it waits.
     fn look_up(&mut self, ticket: Ticket, question: Question) -> bool {
         let answer = self.try_answer(&question);
         let answered = answer.is_some();
@@ -149,21 +149,21 @@ impl LookUps<'_> {
         answered
     }
 
-    /// Answers the look-ups of a bundle, as far as that is possible.
+    /// Answers the lookups of a bundle, as far as that is possible.
     pub(super) fn check_bundle(&mut self, bundle: &BundleId) {
         for (ticket, question) in self.waiting.take(bundle) {
             self.look_up(ticket, question);
         }
     }
 
-    /// Ends the look-ups of a bundle: what they wait for does not happen.
+    /// Ends the lookups of a bundle: what they wait for does not happen.
     pub(super) fn end(&mut self, bundle: &BundleId, answer: &Answer) {
         for (ticket, _) in self.waiting.take(bundle) {
             self.commands.output.answer_look_up(ticket, answer.clone());
         }
     }
 
-    /// The answer; none while the look-up has to wait.
+    /// The answer; none while the lookup has to wait.
     fn try_answer(&mut self, question: &Question) -> Option<Answer> {
         let view = self.commands.view;
         if !view.reads() {
@@ -232,7 +232,7 @@ impl LookUps<'_> {
     }
 }
 
-/// The broker that serves a bundle, if a look-up would name one at once.
+/// The broker that serves a bundle, if a lookup would name one at once.
 pub(super) fn served_at(
     view: &BrokerView,
     holdings: &Holdings,
@@ -246,7 +246,7 @@ pub(super) fn served_at(
     matches!(answer, Answer::Served { .. }).then_some(answer)
 }
 
-/// The broker that serves a bundle, as its row says; none while a look-up has to wait, because the
+/// The broker that serves a bundle, as its row says; none while a lookup has to wait, because the
 /// bundle is on its way. A broker is named only if it lives: otherwise the leader finds another one
 /// first. This broker names itself only when it would say of the bundle that it is its own, as
 /// [`Holdings::is_mine`] does. `clock` is read only for that.

@@ -92,7 +92,7 @@ impl Requests<'_> {
     }
 
     /// The entry of an operation has ended. If it counts, the bundle's row says when the operation
-    /// is complete; if not, the operation ends here, and look-ups that waited for it go on.
+    /// is complete; if not, the operation ends here, and lookups that waited for it go on.
     pub(super) fn on_entry(&mut self, id: OperationId, resolution: Resolution) {
         let commands = &mut self.look_ups.commands;
         let (view, operations) = (commands.view, &mut *commands.operations);

@@ -35,7 +35,7 @@ pub(super) enum Timer {
     Reconcile(BundleId),
     /// Forget the failures of a bundle that another broker owns.
     Settle(BundleId),
-    /// The time for closing is nearly over: no hand-over is prepared any more.
+    /// The time for closing is nearly over: no handover is prepared any more.
     CloseHurry,
     /// The time for closing is over, but for its reserve.
     CloseReserve,

@@ -6,11 +6,11 @@ use crate::log::Members;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The registry for a guest: a process that asks a cluster for changes, such as a tool of its
-/// operators. A [`Channel`](crate::channel::Channel) with this registry never gets a bundle and
-/// never leads. It can do all else: look up, subscribe, and give every command.
+/// A registry for a guest: a process that only sends requests to a cluster, such as an admin tool.
+/// A [`Channel`](crate::channel::Channel) with this registry never owns a bundle and never becomes
+/// the leader. It can still look up owners, subscribe, and issue every command.
 ///
-/// Give each guest a name of its own, which no broker has.
+/// Give each guest a unique name that no broker uses.
 ///
 /// # Examples
 ///
@@ -43,7 +43,7 @@ use std::time::Duration;
 pub struct GuestRegistry(Arc<dyn Registry>);
 
 impl GuestRegistry {
-    /// The same registry, for a guest.
+    /// Wraps a registry for use by a guest.
     #[must_use]
     pub fn new(registry: Arc<dyn Registry>) -> Self {
         Self(registry)

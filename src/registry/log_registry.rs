@@ -50,7 +50,7 @@ struct State {
     members: Members,
     /// When each lease runs out. That of a replaced session runs on, but cannot be renewed.
     leases: BTreeMap<SessionToken, Tick>,
-    /// The newest rules that each living session knows.
+    /// The newest rules that each live session knows.
     rules: BTreeMap<SessionToken, u32>,
     /// How sessions ended, and when that is forgotten.
     ended: BTreeMap<SessionToken, (SessionEnd, Tick)>,

@@ -26,7 +26,7 @@ pub enum Error {
         /// The session.
         session: SessionToken,
     },
-    /// The epoch is over.
+    /// The epoch has ended.
     #[error("epoch {epoch} has ended")]
     EpochLost {
         /// The epoch.

@@ -22,7 +22,7 @@ pub struct Facts {
 }
 
 impl Default for Facts {
-    /// Before the first entry: there is no namespace, and version 1 of the rules applies.
+    /// Before the first entry: there is no namespace, and protocol version 1 applies.
     fn default() -> Self {
         Self {
             namespaces: BTreeMap::new(),

@@ -32,7 +32,7 @@
 //! | Splitting | Splitting | the leader | another holder, or none; the cuts stay |
 //! | Deleted | Init | the leader | - |
 //!
-//! # Version 2 of the rules
+//! # Protocol version 2
 //!
 //! It adds changes that version 1 rejects. In the first row the bundle stays owned and gets an
 //! [`Offer`]. The second row withdraws an offer, and the third aborts a split.
@@ -84,5 +84,5 @@ pub use crate::pulsar::rules as pulsar;
 /// newer one.
 pub const RULES_VERSION: u32 = 2;
 
-/// The first version of the rules that has offers and merges.
+/// The first protocol version that has offers and merges.
 pub(crate) const OFFERS_SINCE: u32 = 2;

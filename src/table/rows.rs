@@ -30,7 +30,7 @@ pub(super) struct SlotHints(Vec<SlotId>);
 const NO_SLOT: SlotId = SlotId::MAX;
 
 impl SlotHints {
-    /// Begins to bring the hint and the name of a bundle into the processor's cache.
+    /// Begins to bring the hint and the name of a bundle into the CPU cache.
     #[inline]
     pub(super) fn prefetch(&self, (number, bundle): (u32, &BundleId)) {
         prefetch_index(&self.0, number as usize);
@@ -52,7 +52,7 @@ struct NamespaceRows {
 /// The ranges of a namespace, in order, with their slots. A deleted parent overlaps with its
 /// children; no other ranges overlap.
 ///
-/// Every look-up of a topic searches it, and only splits change it. So it is a list, which is
+/// Every lookup of a topic searches it, and only splits change it. So it is a list, which is
 /// faster to search than a tree.
 #[derive(Clone, Debug, Default)]
 struct Ranges(Vec<(KeyRange, SlotId)>);
@@ -148,7 +148,7 @@ impl Rows {
         );
     }
 
-    /// Begins to bring the probable row of a bundle into the processor's cache.
+    /// Begins to bring the probable row of a bundle into the CPU cache.
     #[inline]
     pub(super) fn prefetch(&self, hints: &mut SlotHints, (number, bundle): (u32, &BundleId)) {
         if let Some(hint) = hints.0.get_mut(number as usize) {

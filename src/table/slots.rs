@@ -14,7 +14,7 @@ pub(super) type SlotId = u32;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Slots(Vec<Vec<Slot>>);
 
-/// A slot for a row. It takes exactly one line of the processor's cache.
+/// A slot for a row. It takes exactly one line of the CPU cache.
 #[derive(Clone, Debug)]
 #[repr(align(64))]
 struct Slot(Option<(BundleId, Row)>);
@@ -40,7 +40,7 @@ impl Slots {
         self.0.get(slot / BLOCK)?.get(slot % BLOCK)?.0.as_ref()
     }
 
-    /// Begins to bring a slot into the processor's cache.
+    /// Begins to bring a slot into the CPU cache.
     #[inline]
     pub(super) fn prefetch(&self, slot: SlotId) {
         let slot = slot as usize;

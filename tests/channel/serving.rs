@@ -271,7 +271,7 @@ fn after_the_close_look_ups_say_where_clients_go() {
     assert!(matches!(route, Route::Here(_)), "{route:?}");
 }
 
-/// A look-up names a broker that would send the client away again only if that one is about to
+/// A lookup names a broker that would send the client away again only if that one is about to
 /// serve: the owner itself answers once it does.
 #[test]
 fn an_owner_names_itself_once_it_serves() {

@@ -1,4 +1,4 @@
-//! The balancer keeps every strategy to the budgets of an hour, and measures hand-overs.
+//! The balancer keeps every strategy to the budgets of an hour, and measures handovers.
 
 use crate::support::load::{bundle_load, cluster, messages};
 use crate::support::{broker, bundle};

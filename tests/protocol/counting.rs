@@ -26,7 +26,7 @@ fn look_ups_are_counted_by_outcome_and_those_that_had_to_wait_once() {
     let counters = cluster.protocol(&broker("a")).unwrap().counters();
     assert_eq!(counters.look_ups_deferred, 0);
 
-    // The look-up that has the bundle assigned waits through several changes of the row.
+    // The lookup that has the bundle assigned waits through several changes of the row.
     let ticket = locate(&mut cluster, "a", &bundle);
     assert!(matches!(wait(&mut cluster, ticket), Answer::Served { .. }));
     assert!(matches!(
@@ -125,7 +125,7 @@ fn the_leader_says_whom_it_waits_for_since_when_and_until_when() {
     assert_eq!(state(&cluster, &theirs), State::Owned);
 }
 
-/// Six bundles stay in six states: the outcome of a look-up follows from the state alone.
+/// Six bundles stay in six states: the outcome of a lookup follows from the state alone.
 #[test]
 fn look_ups_in_each_state_are_counted() {
     let mut cluster = owned_by(&["a", "b"], &["b"; 6]);

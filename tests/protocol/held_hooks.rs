@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest pause of a prepared hand-over in this cluster: the hooks `release` and `acquire`,
+/// The longest pause of a prepared handover in this cluster: the hooks `release` and `acquire`,
 /// and two entries that each go to the log and to a reader, at 1 ms for each of these six steps.
 pub(crate) const HAND_OVER: Duration = Duration::from_millis(6);
 

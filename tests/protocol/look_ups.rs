@@ -43,7 +43,7 @@ fn look_ups_at_all_brokers_name_the_same_owner() {
     assert_eq!(answers[1], answers[2]);
 }
 
-/// A look-up never names a dead broker: it waits until the leader has chosen another one.
+/// A lookup never names a dead broker: it waits until the leader has chosen another one.
 #[test]
 fn a_look_up_waits_while_the_owner_is_dead() {
     let mut cluster = owned_by(&["a", "b", "c"], &["b"]);
@@ -171,7 +171,7 @@ fn absent_bundles_and_namespaces_are_said_to_be_so() {
     assert_eq!(answer(&mut cluster, "a", request), Answer::Refused(unknown));
 }
 
-/// No look-up depends on the end of another one: each begins what it needs itself.
+/// No lookup depends on the end of another one: each begins what it needs itself.
 #[test]
 fn a_lost_race_to_assign_is_answered_by_its_winner() {
     let mut cluster = cluster(&["a", "b", "c"]);
@@ -258,7 +258,7 @@ fn a_destination_that_cannot_write_is_not_named() {
     }
 }
 
-/// A look-up that meets a promise which no broker keeps ends, at its limit at the latest.
+/// A lookup that meets a promise which no broker keeps ends, at its limit at the latest.
 #[test]
 fn a_look_up_in_the_middle_of_an_assignment_ends() {
     let mut cluster = cluster(&["a", "b"]);

@@ -139,7 +139,7 @@ fn a_free_bundle_cannot_be_unloaded() {
 }
 
 /// The release hook gets the next owner of a bundle that moves, so clients can go there without a
-/// look-up. Clients of an unloaded bundle have to look up.
+/// lookup. Clients of an unloaded bundle have to look up.
 #[test]
 fn a_release_names_the_next_owner_for_the_clients() {
     let mut cluster = owned_by(&["a", "b"], &["a", "a"]);

@@ -1,4 +1,4 @@
-//! Look-ups at a broker that is not certain of its session: it does not name itself.
+//! Lookups at a broker that is not certain of its session: it does not name itself.
 
 use crate::scene::*;
 use crate::support::by_hand::ByHand;
@@ -7,7 +7,7 @@ use deedbook::ids::{BundleId, SessionToken};
 use deedbook::planner::AtRandom;
 use deedbook::protocol::{Answer, Effect, Input, Mine, NotMine, RegistryAnswer, Request, Ticket};
 
-/// Both look-ups that can name the owner of a bundle.
+/// Both lookups that can name the owner of a bundle.
 fn look_ups(bundle: &BundleId) -> [Request; 2] {
     let owner = Request::Owner {
         bundle: bundle.clone(),
@@ -20,7 +20,7 @@ fn look_ups(bundle: &BundleId) -> [Request; 2] {
 }
 
 /// A broker that reaches neither registry nor log cannot know that another one has taken over. Its
-/// look-ups wait, and end in time with what it read last.
+/// lookups wait, and end in time with what it read last.
 #[test]
 fn a_broker_that_is_cut_off_does_not_send_clients_to_itself() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);

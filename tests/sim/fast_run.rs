@@ -117,7 +117,7 @@ fn a_fast_run_decides_like_the_whole_cluster_and_is_measured_like_it() {
         assert_eq!(moves(&fast), moves(&whole), "{strategy}");
         assert_eq!(fast.events, whole.events);
         for measure in MEASURES {
-            // The time of a hand-over is drawn by chance, and whole brokers write more entries.
+            // The time of a handover is drawn by chance, and whole brokers write more entries.
             if ["unavailable", "entries", "compactions"].contains(&measure.name) {
                 continue;
             }
@@ -129,7 +129,7 @@ fn a_fast_run_decides_like_the_whole_cluster_and_is_measured_like_it() {
     }
 }
 
-/// A hand-over takes 100 to 300 ms, and some more between whole brokers, which send messages.
+/// A handover takes 100 to 300 ms, and some more between whole brokers, which send messages.
 /// Clients that take five seconds to reconnect add these to each move.
 #[test]
 fn bundles_that_move_are_unavailable_until_their_clients_are_back() {
@@ -206,7 +206,7 @@ fn the_bundles_of_a_lost_broker_have_no_owner_for_a_while() {
     assert_eq!(bundles(0), bundles(1));
 }
 
-/// Of a hand-over of 8 s, opening the bundle takes half. Both a plan and a drain prepare.
+/// Of a handover of 8 s, opening the bundle takes half. Both a plan and a drain prepare.
 #[test]
 fn prepared_hand_overs_halve_the_time_without_an_owner() {
     let drain = Event {

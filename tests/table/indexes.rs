@@ -1,4 +1,4 @@
-//! Compares every look-up in the table with a scan of all rows, after each entry of random
+//! Compares every lookup in the table with a scan of all rows, after each entry of random
 //! histories, and for a new reader of the compacted log.
 
 use crate::support::book::compacted;

@@ -121,7 +121,7 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     }
 }
 
-/// The room of a table that was full with so many names. In a sparse table look-ups meet fewer
+/// The room of a table that was full with so many names. In a sparse table lookups meet fewer
 /// wrong names, and for the brokers of a cluster that costs a few KiB.
 fn room_for(count: usize) -> usize {
     (8 * count).min(2048).max(2 * count)

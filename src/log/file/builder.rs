@@ -1,4 +1,4 @@
-//! Opens a log in files.
+//! Opens a file log.
 
 use super::directory::{self, Listing};
 use super::durability::Durability;

@@ -1,4 +1,4 @@
-//! The handle to a log in files that this process writes.
+//! The handle to a file log that this process writes.
 
 use super::recovery::Cut;
 use super::shared::Shared;

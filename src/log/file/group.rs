@@ -57,7 +57,7 @@ pub(super) struct Memory {
     pub(super) dictionary: Dictionary,
     /// The entries that are in the log.
     pub(super) known: KnownIds,
-    /// The living sessions and the leader.
+    /// The live sessions and the leader.
     pub(super) members: Members,
     /// The position from which on the content of the log is uncertain, and why.
     pub(super) doubt: Option<(Position, Indeterminate)>,
@@ -294,7 +294,7 @@ impl Group {
     }
 }
 
-/// Takes the first submission, and begins to bring what later ones need into the processor's cache.
+/// Takes the first submission, and begins to bring what later ones need into the CPU cache.
 #[inline(always)]
 fn pop_prefetching(
     queue: &mut VecDeque<Submission>,

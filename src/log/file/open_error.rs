@@ -1,4 +1,4 @@
-//! Why a log in files cannot be opened.
+//! Why a file log cannot be opened.
 
 use crate::log::{AppendError, ReadError, SnapshotError};
 use crate::storage;

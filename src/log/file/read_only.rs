@@ -1,4 +1,4 @@
-//! A log in files that this process only reads.
+//! A file log that this process only reads.
 
 use super::directory::{self, Listing};
 use super::open_error::OpenError;

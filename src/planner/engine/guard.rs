@@ -19,7 +19,7 @@ const MOVING_ONE_OF: usize = 16;
 pub(crate) struct Guard<'a> {
     load: &'a ClusterLoad,
     pub(crate) legality: Legality<'a>,
-    /// The bundles that move. Used for look-ups only, so its order is never visible.
+    /// The bundles that move. Used for lookups only, so its order is never visible.
     moving: IdMap<&'a BundleId, ()>,
 }
 

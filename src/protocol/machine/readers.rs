@@ -246,7 +246,7 @@ impl Protocol {
         self.machine.view.held().into_iter()
     }
 
-    /// The broker that serves a bundle, if a look-up would name one at once. `clock` gives the
+    /// The broker that serves a bundle, if a lookup would name one at once. `clock` gives the
     /// broker's time: it names itself only while it is certain of its session, as in
     /// [`is_mine`](Self::is_mine). Changes nothing, so many threads may ask at the same time.
     #[must_use]

@@ -59,7 +59,7 @@ impl Machine {
         self.touch_own();
     }
 
-    /// The session lives on. Look-ups may have waited for that.
+    /// The session lives on. Lookups may have waited for that.
     fn on_renewed(&mut self, sent_at: Tick) {
         let was_ready = self.view.is_ready();
         self.membership().on_renewed(sent_at);

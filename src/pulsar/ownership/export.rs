@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// Turns the changes of a table into events that the current rules of Apache Pulsar accept.
 ///
 /// - A record repeats the brokers of the record before it where those rules demand it.
-/// - What those rules forbid, such as a take-over by a newer session, is written with force.
+/// - What those rules forbid, such as a takeover by a newer session, is written with force.
 /// - The children of a split come before the removal of their parent, each with its own event.
 /// - The parts of a merge are deleted before the merged bundle comes. Offers are left out.
 /// - A split whose broker has died names that broker all the same, since a record must name one.

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     pub(super) count: u64,
-    /// The requests that wait for a look-up.
+    /// The requests that wait for a lookup.
     pub(super) looking: BTreeMap<Ticket, ClientRequest>,
-    /// Which process served a key at the last look-up. Clients go there again, although the bundle
+    /// Which process served a key at the last lookup. Clients go there again, although the bundle
     /// may have moved.
     pub(super) known: BTreeMap<(Namespace, u32), NodeId>,
 }

@@ -59,7 +59,7 @@ impl SimulatedCluster {
         self.submit(broker, ticket, look_up, None);
     }
 
-    /// Sends a client's request to the broker that its look-up has found.
+    /// Sends a client's request to the broker that its lookup has found.
     pub(super) fn on_look_up_ended(&mut self, ticket: Ticket, outcome: &Outcome) {
         let Some(request) = self.clients.looking.remove(&ticket) else {
             return;

@@ -1,4 +1,4 @@
-//! Commands and look-ups that a test waits for, as an embedder would.
+//! Commands and lookups that a test waits for, as an embedder would.
 
 use super::failure::Failure;
 use super::outcome::Outcome;

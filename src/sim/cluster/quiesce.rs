@@ -55,7 +55,7 @@ impl SimulatedCluster {
     }
 
     /// As [`quiesce`](Self::quiesce), after all brokers have started again, except perhaps one
-    /// whose bundles must find new owners. Then checks that all brokers serve look-ups. Gives the
+    /// whose bundles must find new owners. Then checks that all brokers serve lookups. Gives the
     /// time until the cluster was quiet. `look` sees the cluster at each event.
     pub(super) fn heal(&mut self, look: &mut dyn FnMut(&Self)) -> Result<Duration, Box<Failure>> {
         if !self.broken_hooks.is_empty() {

@@ -18,7 +18,7 @@ const TRIES_MAX: usize = 8;
 
 impl SimulatedCluster {
     /// Unloads a few bundles, and looks them up at all brokers while their owners still let go.
-    /// Each look-up must cause the new assignment itself, and must not wait for another look-up.
+    /// Each lookup must cause the new assignment itself, and must not wait for another lookup.
     pub(super) fn check_service(
         &mut self,
         look: &mut dyn FnMut(&Self),

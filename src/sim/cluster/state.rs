@@ -35,7 +35,7 @@ use std::sync::Arc;
 ///
 /// # Examples
 ///
-/// Three brokers agree on an owner, and look-ups at all of them name it.
+/// Three brokers agree on an owner, and lookups at all of them name it.
 ///
 /// ```
 /// use deedbook::ids::BrokerId;

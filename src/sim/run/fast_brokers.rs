@@ -23,7 +23,7 @@ pub(super) struct FastBrokers {
     remembers: bool,
     dice: Dice,
     now: Duration,
-    /// About how long a hand-over takes.
+    /// About how long a handover takes.
     hand_over: Duration,
     /// Whether its second half comes first where it is planned, while the owner still serves.
     prepares: bool,
@@ -60,7 +60,7 @@ impl FastBrokers {
         })
     }
 
-    /// Draws how long one hand-over takes.
+    /// Draws how long one handover takes.
     fn draw_hand_over(&mut self) -> Duration {
         self.dice.between(Span {
             min: self.hand_over / 2,
@@ -103,7 +103,7 @@ impl FastBrokers {
         Ok(())
     }
 
-    /// Prepares a planned hand-over, if brokers do that. Gives its time without an owner.
+    /// Prepares a planned handover, if brokers do that. Gives its time without an owner.
     fn prepare(&mut self, takes: Duration) -> Duration {
         if !self.prepares {
             return takes;

@@ -85,7 +85,7 @@ impl RealBrokers {
         make_log: impl FnOnce(Arc<dyn Clock>) -> Arc<dyn MemberLog> + 'static,
     ) -> Result<Self, Error> {
         let delays = Delays {
-            // Two hooks make a hand-over.
+            // Two hooks make a handover.
             hook: Span {
                 min: scenario.hand_over / 4,
                 max: scenario.hand_over * 3 / 4,

@@ -1,4 +1,4 @@
-//! The look-ups in a table.
+//! The lookups in a table.
 
 use super::Table;
 use crate::ids::{BrokerId, BundleId, Holder, Namespace, Position};

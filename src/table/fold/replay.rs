@@ -97,7 +97,7 @@ impl Table {
         *session
     }
 
-    /// A fast path for most entries: a single change that sets one row by version 1 of the rules or
+    /// A fast path for most entries: a single change that sets one row by protocol version 1 or
     /// is rejected, by an author whose session and epoch are known. Returns none, and does nothing,
     /// for any other entry.
     fn step(

@@ -56,7 +56,7 @@ fn without_a_plan_the_reference_places_at_random() {
     }
 }
 
-/// Ten look-ups before the bundle has arrived give the same answer.
+/// Ten lookups before the bundle has arrived give the same answer.
 #[test]
 fn each_look_up_returns_the_planned_destination() {
     for mode in BOTH {

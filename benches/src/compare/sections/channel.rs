@@ -152,7 +152,7 @@ fn failover(setting: &Setting) -> Case {
     }
 }
 
-/// How long many look-ups of one bundle without an owner take.
+/// How long many lookups of one bundle without an owner take.
 fn look_ups(setting: &Setting) -> Case {
     let count = setting.count(1000, 20);
     let setting = setting.clone();

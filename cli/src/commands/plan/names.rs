@@ -84,7 +84,7 @@ impl SubjectName {
     }
 }
 
-/// The broker with this name, or else the only one on its host. Look-ups answer with the port for
+/// The broker with this name, or else the only one on its host. Lookups answer with the port for
 /// clients, while reports name the port for HTTP.
 fn broker_at<'a>(address: &'a BrokerId, load: &'a ClusterLoad) -> Option<&'a BrokerId> {
     if load.brokers.contains_key(address) {

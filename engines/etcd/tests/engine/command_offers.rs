@@ -1,4 +1,4 @@
-//! The command `deedbook` beside brokers that prepare hand-overs and merge.
+//! The command `deedbook` beside brokers that prepare handovers and merge.
 
 use crate::servers::{Etcd, until};
 use deedbook::{

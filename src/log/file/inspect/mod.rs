@@ -34,7 +34,7 @@ pub struct StoredRecord {
     pub payload: Payload,
 }
 
-/// All retained records of a log, in order. Ends at the current end of the log, at a torn end, or
+/// All retained records of a log, in order. Ends at the current end of the log, at a torn write, or
 /// with the first error.
 #[derive(Debug)]
 pub struct Records {

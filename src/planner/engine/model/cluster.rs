@@ -21,7 +21,7 @@ pub(in crate::planner) struct Model<'a> {
     legality: Legality<'a>,
     /// The moves so far.
     pub(in crate::planner) steps: Vec<Step<'a>>,
-    /// Their bundles. Used for look-ups only.
+    /// Their bundles. Used for lookups only.
     moving: IdMap<&'a BundleId, ()>,
     pub(in crate::planner) moves_max: usize,
     pub(in crate::planner) plan: Plan,

@@ -42,7 +42,7 @@ struct Sums {
     biggest: f64,
 }
 
-/// The levels of bundles that have left their brokers. Used for look-ups only.
+/// The levels of bundles that have left their brokers. Used for lookups only.
 type Departed = IdMap<BundleId, Vec<Level>>;
 
 impl Estimator {

@@ -14,7 +14,7 @@ const GAIN_MIN: f64 = 1e-3;
 pub(super) struct Prices<'a> {
     config: &'a Config,
     context: &'a Context,
-    /// By namespace, the seconds of all measured hand-overs and their number.
+    /// By namespace, the seconds of all measured handovers and their number.
     measured: BTreeMap<&'a Namespace, (f64, f64)>,
 }
 
@@ -34,7 +34,7 @@ impl<'a> Prices<'a> {
     }
 
     /// Returns for how many seconds a move disturbs a bundle: as its owner reports, else as long as
-    /// its last hand-over took, else as long as those of its namespace.
+    /// its last handover took, else as long as those of its namespace.
     pub(super) fn seconds(&self, owner: &Report<'_>, bundle: &BundleId) -> f64 {
         let reported = owner
             .profile

@@ -14,7 +14,7 @@ const ROUNDS_KEPT: u32 = 240;
 pub(super) struct Surge {
     /// The dimension in which it was the highest.
     metric: String,
-    /// By how much each bundle rose. Used for look-ups only.
+    /// By how much each bundle rose. Used for lookups only.
     rises: IdMap<BundleId, f64>,
     /// The greatest sum of these in one round.
     total: f64,

@@ -165,14 +165,14 @@ pub enum Violation {
         /// What is true instead.
         what: &'static str,
     },
-    /// A look-up in a quiet cluster ended without an owner.
+    /// A lookup in a quiet cluster ended without an owner.
     #[error("I6 every request ends: {broker} was asked for {bundle} and said {answer:?}")]
     NotServed {
         /// The broker that was asked.
         broker: BrokerId,
         /// The bundle.
         bundle: BundleId,
-        /// How the look-up ended.
+        /// How the lookup ended.
         answer: Option<Outcome>,
     },
     /// A hook ran at the wrong moment.

@@ -1,4 +1,4 @@
-//! Look-ups of rows by bundle and by key, alone and beside a writer that never pauses.
+//! Lookups of rows by bundle and by key, alone and beside a writer that never pauses.
 
 mod shared;
 
@@ -129,7 +129,7 @@ fn alone(setting: &Setting, bundles: &Rc<Vec<BundleId>>) -> Case {
     }
 }
 
-/// Two readers at once, each with this many look-ups.
+/// Two readers at once, each with this many lookups.
 fn from_two_threads(table: Arc<Table>, bundles: &[BundleId], count: usize) -> Subject {
     let bundles = bundles.to_vec();
     Subject::new(TWO_THREADS, move || {
