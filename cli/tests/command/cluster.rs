@@ -370,11 +370,11 @@ fn a_watch_prints_changes_as_they_come() {
     assert_eq!(first, expected);
     assert_eq!(
         next(),
-        format!("2025-06-01 14:05:59  {LOWER} is promised to b:1")
+        format!("2025-06-01 14:05:59  {LOWER} is assigned to b:1")
     );
     assert_eq!(
         next(),
-        format!("2025-06-01 14:06:00  {LOWER} is served by b:1, fence 12")
+        format!("2025-06-01 14:06:00  {LOWER} is owned by b:1, fence 12")
     );
 
     release(&mut day, &b);

@@ -12,6 +12,9 @@ const IN_FLIGHT_MAX: u64 = 30;
 /// The same for a split whose parts are prepared while the bundle is served.
 const PREPARED_SPLIT_MAX: u64 = 3600;
 
+/// For how long a failed hook is a problem, in seconds. After that it is only listed.
+pub(super) const FAILURE_RECENT: u64 = 60;
+
 /// From this percentage of its fullest resource on, a broker is too hot.
 const HOT: f64 = 90.0;
 
@@ -37,20 +40,21 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut alive = overview.brokers.iter().filter(|of| of.role != Role::Dead);
     if alive.next().is_none() {
-        let advice = "Start the brokers. If they run, they do not reach the log: see their events \
-                      `deedbook.registry.failed`.";
+        let advice = "Start the brokers. If they are running, they cannot reach the log: see their \
+                      `deedbook.registry.failed` events.";
         problems.push(problem(
             "no_broker",
             "No broker is alive.".to_owned(),
             advice,
         ));
     } else if overview.leader.is_none() {
-        let advice = "Wait: a broker is elected within seconds. Until then nothing is taken over \
-                      from dead brokers, and nothing is balanced.";
+        let advice = "Wait: a leader is elected within seconds. Until then there is no failover \
+                      and no balancing.";
         problems.push(problem("no_leader", "No broker leads.".to_owned(), advice));
     }
     let dead = overview.brokers.iter().filter(|of| of.role == Role::Dead);
     problems.extend(dead.map(|broker| dead_broker(overview, broker)));
+    problems.extend(unserved(overview));
     let stuck = |of: &&InFlight| {
         let is_prepared = of.state == "splitting" && overview.rules > 1 && of.waits_for.is_some();
         of.seconds
@@ -65,6 +69,7 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
             .in_flight
             .iter()
             .filter(stuck)
+            .filter(|of| overview.hooks.overlapping(&of.bundle).is_none())
             .map(|of| stuck_bundle(of, overview.rules)),
     );
     problems.extend(overview.avoided.iter().map(|(broker, of)| {
@@ -73,6 +78,7 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
                       intervals and used again once that succeeds, or at once after a restart.";
         problem("avoided", text, advice)
     }));
+    problems.extend(failed_hooks(overview));
     problems.extend(no_report(overview));
     problems.extend(hot(overview));
     problems
@@ -87,18 +93,48 @@ fn dead_broker(overview: &Overview, broker: &Broker) -> Problem {
         return problem(
             "restarted",
             text,
-            "Wait: it does that once it is certain of its session.",
+            "Wait: it does so once its session is confirmed.",
         );
     }
     let advice = match &overview.leader {
         Some(leader) => format!(
-            "Wait: the leader gives them to other brokers once {name} certainly serves nothing, by \
-             default within 11 s of its death. If it takes longer, look at the leader, {leader}."
+            "Wait: the leader reassigns them once the lease of {name} has expired, by default \
+             within 11 s of its death. If it takes longer, check the leader, {leader}."
         ),
-        None => "A leader gives them to other brokers: start one.".to_owned(),
+        None => "Only a leader can reassign them: start a broker.".to_owned(),
     };
     let text = format!("{name} is dead. No broker serves its {bundles}.");
     problem("dead_broker", text, advice)
+}
+
+/// Bundles that a live broker should serve, and does not.
+fn unserved(overview: &Overview) -> Option<Problem> {
+    let hooks = &overview.hooks;
+    let longest = hooks.unserved.first()?;
+    let bundle = &longest.bundle;
+    let text = match hooks.unserved.len() + hooks.unlisted.values().sum::<usize>() {
+        1 => format!("{bundle} has been {longest}."),
+        many => format!("{many} bundles are not served. {bundle} has been {longest}."),
+    };
+    let advice = match longest.error {
+        Some(_) => "Fix the cause of the error. The brokers keep retrying, with backoff.",
+        None => "If this lasts, find out what the broker's hooks are waiting for.",
+    };
+    Some(problem("unserved", text, advice))
+}
+
+fn failed_hooks(overview: &Overview) -> impl Iterator<Item = Problem> {
+    let failed = overview.hooks.failed_hooks.iter();
+    // A bundle that is still unserved is a problem of its own, and may fail on every broker.
+    let failed = failed.filter(|of| overview.hooks.overlapping(&of.bundle).is_none());
+    let recent = failed.filter(|of| of.seconds_ago < FAILURE_RECENT);
+    recent.map(|failed| {
+        let advice = format!(
+            "Check the logs of {}. Drain it if it keeps failing.",
+            failed.broker
+        );
+        problem("hook_failed", failed.to_string(), advice)
+    })
 }
 
 fn stuck_bundle(of: &InFlight, rules: u32) -> Problem {
@@ -108,31 +144,31 @@ fn stuck_bundle(of: &InFlight, rules: u32) -> Problem {
     let broker = waits_for.unwrap_or_else(|| "a broker".to_owned());
     let (what, advice) = match of.state.as_str() {
         "assigning" => (
-            format!("{broker} does not take it"),
+            format!("{broker} has not accepted it"),
             format!(
                 "See what its hook `acquire` waits for, and whether {broker} can write to the log. \
                  The leader gives the bundle to another broker after 30 s, if one may have it."
             ),
         ),
         "splitting" if rules > 1 => (
-            format!("{broker} does not end its hook `split` or `prepare`"),
+            format!("{broker} has not finished its split or prepare hook"),
             format!(
-                "See what the hook waits for. {broker} calls the split off after 60 s without a \
-                 sign of life from `split`, or after 1 h of `prepare`."
+                "See what the hook waits for. {broker} cancels the split after 60 s without \
+                 progress in `split`, or after 1 h of `prepare`."
             ),
         ),
         "splitting" => (
-            format!("{broker} does not end its hook `split`"),
+            format!("{broker} has not finished its split hook"),
             format!(
-                "See what the hook waits for. Version 1 of the rules cannot call a split off: if \
-                 the hook never ends, restart {broker}."
+                "See what the hook waits for. Protocol version 1 cannot cancel a split: if \
+                 the hook never returns, restart {broker}."
             ),
         ),
         _ => (
             format!("{broker} has not finished its release hook"),
             format!(
-                "See what the hook waits for. After 60 s without a sign of life {broker} hands \
-                 this bundle on, and keeps its others."
+                "See what the hook waits for. After 60 s without progress {broker} hands \
+                 this bundle over, and keeps its others."
             ),
         ),
     };
@@ -189,8 +225,15 @@ fn summarize(overview: &Overview) -> String {
         Some(leader) => format!("{leader} leads"),
         None => "no broker leads".to_owned(),
     };
+    // The owner of a splitting bundle may still serve it.
+    let is_paused = |of: &&InFlight| of.state != "splitting" || overview.rules == 1;
+    let paused = overview.in_flight.iter().filter(is_paused).count() + overview.probed;
     match overview.problems.len() {
         _ if overview.is_abandoned => format!("Nothing is served: {cluster}; {leader}."),
+        0 if paused > 0 => {
+            let paused = count(paused, "bundle");
+            format!("Clients of {paused} wait for a handover: {cluster}; {leader}.")
+        }
         0 => format!("All is well: {cluster}; {leader}."),
         1 => format!("One thing is wrong: {cluster}; {leader}."),
         many => format!("{many} things are wrong: {cluster}; {leader}."),

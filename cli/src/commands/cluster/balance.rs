@@ -1,6 +1,6 @@
 //! `deedbook cluster ADDRESS balance`: balances a cluster by reported load, or by count.
 
-use super::change::{Given, Outcome, transfer, unload};
+use super::change::{Outcome, transfer, unload, wait_all};
 use super::guest::Guest;
 use super::load::read;
 use crate::commands::plan::live::Deciding;
@@ -159,8 +159,7 @@ fn carry_out(guest: &Guest, moves: &[Wanted]) -> Vec<Outcome> {
             Some(to) => transfer(guest, &one.bundle, row, to, MOVE_MAX),
             None => unload(guest, &one.bundle, row, MOVE_MAX),
         });
-        let given: Vec<Given> = given.collect();
-        changes.extend(given.into_iter().map(Given::wait));
+        changes.extend(wait_all(guest, given.collect()));
     }
     changes
 }

@@ -1,7 +1,9 @@
 //! `deedbook cluster ADDRESS transfer`, `unload`, `split` and `merge`: changes of bundles.
 
 use super::guest::Guest;
+use super::health::Hooks;
 use super::subject::{self, Subject};
+use super::top::pause;
 use crate::moment::length;
 use crate::printer::Printer;
 use crate::{Error, Status};
@@ -18,6 +20,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+/// How long a broker takes to report a failed hook.
+const REPORT_DELAY: Duration = Duration::from_secs(1);
+
 /// The bundles to change.
 #[derive(Debug, Args)]
 pub(super) struct Bundles {
@@ -29,17 +34,17 @@ pub(super) struct Bundles {
     within: Duration,
 }
 
-/// Move bundles to a broker, and wait until it owns them
+/// Move bundles to a broker, and wait until it serves them
 #[derive(Debug, Args)]
 pub(super) struct Transfer {
     #[command(flatten)]
     bundles: Bundles,
-    /// Broker that gets them
+    /// Destination broker
     #[arg(long, value_name = "BROKER")]
     to: BrokerId,
 }
 
-/// Take bundles from their owners, and wait until they are free; the next client gets each a broker
+/// Take bundles from their owners, and wait until they are free; the next lookup assigns them
 #[derive(Debug, Args)]
 pub(super) struct Unload {
     #[command(flatten)]
@@ -239,10 +244,48 @@ impl Bundles {
                 Some(ask(bundle, &row, prepared))
             });
         let given: Vec<Given> = given.collect();
-        let changes: Vec<Outcome> = given.into_iter().map(Given::wait).collect();
+        let changes = wait_all(guest, given);
         let all = changes.iter().all(|one| one.done);
         printer.print(&Outcomes { changes })?;
         Ok(if all { Status::Good } else { Status::False })
+    }
+}
+
+/// Waits for the outcomes, and adds what the brokers report about the hooks involved.
+pub(super) fn wait_all(guest: &Guest, given: Vec<Given>) -> Vec<Outcome> {
+    let began = BootClock.now();
+    let mut outcomes: Vec<Outcome> = given.into_iter().map(Given::wait).collect();
+    if outcomes.iter().any(|of| !of.done) {
+        pause(REPORT_DELAY);
+    }
+    let (hooks, waited) = (guest.hooks(), BootClock.now().since(began));
+    for outcome in &mut outcomes {
+        outcome.add_hooks(&hooks, waited);
+    }
+    outcomes
+}
+
+impl Outcome {
+    fn add_hooks(&mut self, hooks: &Hooks, waited: Duration) {
+        let unserved = hooks.overlapping(&self.bundle);
+        if self.done {
+            // A change is confirmed by its owner, which is newer than any report. A command that
+            // changed nothing is not.
+            if let Some(unserved) = unserved.filter(|_| self.position.is_none()) {
+                self.done = false;
+                self.text = format!("{}, but it has been {unserved}", self.text);
+            }
+            return;
+        }
+        let failed = hooks.failed_hooks.iter().find(|failed| {
+            let is_involved = [&self.from, &self.to].contains(&&Some(failed.broker.clone()));
+            is_involved && failed.seconds_ago <= waited.as_secs()
+        });
+        if let Some(unserved) = unserved {
+            self.text += &format!(". It has been {unserved}");
+        } else if let Some(failed) = failed {
+            self.text += &format!(". {}", failed.to_string().trim_end_matches('.'));
+        }
     }
 }
 
@@ -266,7 +309,7 @@ impl Given {
     }
 
     /// Waits for the outcome.
-    pub(super) fn wait(self) -> Outcome {
+    fn wait(self) -> Outcome {
         let answer = self.answer.wait_result();
         let seconds = BootClock.now().since(self.began).as_secs_f64();
         let is_kept = |row: &Row| row.record.state() == State::Owned && row.fence == self.fence;
@@ -276,7 +319,7 @@ impl Given {
                 (true, error.to_string())
             }
             Err(CommandError::Superseded { row: Some(row) }) if is_kept(row) => {
-                let text = "it was called off, and the owner serves as before: a hook failed, a \
+                let text = "it was called off, and the owner keeps it: a hook failed, a \
                             broker left, or another command came";
                 (false, text.to_owned())
             }
@@ -285,7 +328,7 @@ impl Given {
                     last_seen: Some(row),
                 },
             ) if is_kept(row) => {
-                let advice = "The owner serves as before; `status` shows what is being prepared";
+                let advice = "The owner keeps it; `status` shows what is being prepared";
                 (false, format!("{error}. {advice}"))
             }
             Err(error) => (false, explain(error)),
@@ -311,11 +354,11 @@ pub(super) fn explain(error: &CommandError) -> String {
     };
     match error {
         CommandError::Conflict { row, .. } | CommandError::Superseded { row } => {
-            format!("{error}. {}. Look at it, and decide anew", now(row))
+            format!("{error}. {}. Check it, and retry if needed", now(row))
         }
         CommandError::TimedOut { last_seen } | CommandError::Unknown { last_seen } => {
             format!(
-                "{error}. {}. Look at it before you repeat the command",
+                "{error}. {}. Check it before you repeat the command",
                 now(last_seen)
             )
         }

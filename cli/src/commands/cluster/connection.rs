@@ -3,11 +3,13 @@
 use crate::Error;
 use crate::engine;
 use deedbook::balance::Reported;
-use deedbook::channel::Cluster;
+use deedbook::channel::{Cluster, Health};
+use deedbook::ids::BrokerId;
 use deedbook::log::file::{FileLog, inspect};
 use deedbook::log::{EventLog, Members};
 use deedbook::planner::Profiles;
 use deedbook::storage::FsStorage;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -59,11 +61,24 @@ impl Connection {
         shared.map_or_else(Vec::new, |cluster| cluster.loads().collect())
     }
 
+    /// What the live brokers report about their hooks, freshly read.
+    pub(super) fn health(&self, members: &Members) -> BTreeMap<BrokerId, Health> {
+        let shared = self.shared.as_ref();
+        shared.map_or_else(BTreeMap::new, |cluster| health(cluster, members))
+    }
+
     /// The profiles that came with these reports.
     pub(super) fn profiles(&self) -> Profiles {
         let shared = self.shared.as_ref();
         shared.map_or_else(Profiles::new, |cluster| cluster.loads().profiles())
     }
+}
+
+/// What these members report about their hooks, freshly read.
+pub(super) fn health(cluster: &Cluster, members: &Members) -> BTreeMap<BrokerId, Health> {
+    // A store knows the profiles of the reports that it collected last.
+    cluster.loads().collect();
+    Health::of_members(&cluster.loads().profiles(), members)
 }
 
 /// The cluster at an address, to take part in it.

@@ -65,10 +65,10 @@ impl Event {
         let (kind, text) = match &row.record {
             Record::Free => ("free", "is free".to_owned()),
             Record::Assigning { destination } => {
-                ("assigning", format!("is promised to {destination}"))
+                ("assigning", format!("is assigned to {destination}"))
             }
             Record::Owned { owner } => {
-                let text = format!("is served by {}, fence {}", owner.broker, row.fence);
+                let text = format!("is owned by {}, fence {}", owner.broker, row.fence);
                 ("owned", text)
             }
             Record::Releasing {

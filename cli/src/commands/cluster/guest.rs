@@ -1,6 +1,7 @@
 //! Takes part in a cluster as one who never owns anything, to give commands.
 
 use super::connection;
+use super::health::Hooks;
 use super::members::{guest, guest_name};
 use crate::Error;
 use crate::engine::PATIENCE;
@@ -52,7 +53,13 @@ impl Guest {
         Err(refused.map_or(Error::Silent, explain))
     }
 
-    /// Checks that a broker lives.
+    /// What the brokers report about their hooks right now.
+    pub(super) fn hooks(&self) -> Hooks {
+        let reports = connection::health(&self.cluster, &self.channel.members());
+        self.channel.read(|table| Hooks::of(reports, table))
+    }
+
+    /// Checks that a broker is alive.
     pub(super) fn check_broker(&self, name: &BrokerId) -> Result<(), Error> {
         let members = self.channel.members();
         if members.session_of(name).is_some() {

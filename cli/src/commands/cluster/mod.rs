@@ -7,6 +7,7 @@ mod connection;
 mod drain;
 mod event;
 mod guest;
+mod health;
 mod load;
 mod members;
 mod moves;
@@ -35,10 +36,9 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// Look at a running cluster, and steer it
+/// Inspect and control a running cluster
 ///
-/// `deedbook cluster ADDRESS` alone shows its state, and what is wrong. docs/cluster.md goes on
-/// from there.
+/// `deedbook cluster ADDRESS` alone shows the status and any problems. See docs/cluster.md.
 #[derive(Debug, Args)]
 pub(crate) struct Cluster {
     /// Address of the cluster, such as postgres://app@db/shop or etcd://10.0.0.1:2379/brokers/;
@@ -50,7 +50,7 @@ pub(crate) struct Cluster {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Show brokers, load, what is in flight and the last moves, and say what is wrong
+    /// Show brokers, load, what is in flight, the last moves and any problems
     Status,
     /// Keep the status on the screen until Ctrl-C
     Top,

@@ -2,6 +2,7 @@
 
 use super::advice::judge;
 use super::connection::Connection;
+use super::health::Hooks;
 use super::outage::Outage;
 use super::overview::Overview;
 use super::story::Story;
@@ -64,10 +65,12 @@ impl Observer {
             (self.loads, self.collected) = (self.connection.loads(), now);
         }
         let story = &mut self.story;
+        let health = members.as_ref().map(|of| self.connection.health(of));
+        let hooks = Hooks::of(health.unwrap_or_default(), story.table());
         if let Some(members) = &members {
             story.members.know_leader(members);
         }
-        let seen = Overview::of(&self.connection, story, members, &self.loads)?;
+        let seen = Overview::of(&self.connection, story, members, &self.loads, hooks)?;
         Ok(judge(seen))
     }
 }

@@ -1,11 +1,13 @@
 //! The state of a cluster in one value: what `status`, `top` and the page show.
 
 use super::connection::Connection;
+use super::health::Hooks;
 use super::members::guest;
 use super::moves::{Move, Outcome};
 use super::story::Story;
 use super::why::Why;
 use crate::Error;
+use crate::commands::offers::is_probe;
 use crate::moment::as_stamp;
 use deedbook::balance::Reported;
 use deedbook::clock::UnixTime;
@@ -46,6 +48,11 @@ pub(super) struct Overview {
     /// The transfers and merges that are being prepared, the longest first.
     pub(super) offers: Vec<Offered>,
     pub(super) in_flight: Vec<InFlight>,
+    #[serde(flatten)]
+    pub(super) hooks: Hooks,
+    /// How many bundles have an owner that has not confirmed yet that it serves them.
+    #[serde(skip)]
+    pub(super) probed: usize,
     /// The last changes that have ended, the newest first.
     pub(super) moves: Vec<Moved>,
     /// The last position that was read.
@@ -94,6 +101,8 @@ pub(super) struct Broker {
     #[serde(serialize_with = "as_stamp")]
     pub(super) since: Option<UnixTime>,
     pub(super) bundles: usize,
+    /// How many bundles it should serve and does not.
+    pub(super) unserved: usize,
     /// The newest rules that it announces; none if no registry says.
     pub(super) rules: Option<u32>,
     /// What it reports; none if it reports nothing.
@@ -170,6 +179,7 @@ impl Overview {
         story: &Story,
         listed: Option<Members>,
         loads: &[Reported],
+        hooks: Hooks,
     ) -> Result<Self, Error> {
         let now = UnixTime::now();
         let table = story.table();
@@ -196,7 +206,7 @@ impl Overview {
             problems: Vec::new(),
             address: connection.address.display().to_string(),
             time: Some(now),
-            brokers: brokers(story, &members, listed.as_ref(), loads),
+            brokers: brokers(story, &members, listed.as_ref(), loads, &hooks),
             operators: operators.into_iter().map(str::to_owned).collect(),
             leader,
             namespaces: namespaces.filter(|name| !is_signal(name)).count(),
@@ -206,6 +216,8 @@ impl Overview {
             rules: table.facts().rules_version,
             offers: offers(story, now),
             in_flight: in_flight(story, now),
+            hooks,
+            probed: table.offers().filter(|(_, offer)| is_probe(offer)).count(),
             moves: (story.moves.newest().take(MOVES_SHOWN))
                 .map(|one| Moved::of(one, story))
                 .collect(),
@@ -222,6 +234,7 @@ fn brokers(
     members: &Members,
     listed: Option<&Members>,
     loads: &[Reported],
+    hooks: &Hooks,
 ) -> Vec<Broker> {
     let table = story.table();
     let loads: BTreeMap<_, _> = loads.iter().map(|of| (&of.broker, &of.load)).collect();
@@ -240,6 +253,7 @@ fn brokers(
             session: session.get(),
             since: since(session),
             bundles: table.held_by(&holder).count(),
+            unserved: hooks.unserved_on(&info.broker),
             rules: listed.map(|listed| listed.rules_of(session)),
             load: loads.get(&info.broker).map(|load| Load::of(load)),
             broker: info.broker.clone(),
@@ -259,6 +273,7 @@ fn brokers(
             .ended(holder.session)
             .and_then(|at| story.times.at(at)),
         bundles: table.held_by(holder).count(),
+        unserved: table.held_by(holder).count(),
         rules: None,
         load: None,
     });
@@ -307,7 +322,8 @@ fn offers(story: &Story, now: UnixTime) -> Vec<Offered> {
             position: row.version.get(),
         })
     };
-    let mut offers: Vec<_> = story.table().offers().filter_map(describe).collect();
+    let offers = story.table().offers().filter(|(_, offer)| !is_probe(offer));
+    let mut offers: Vec<_> = offers.filter_map(describe).collect();
     offers.sort_by_key(|offer| offer.position);
     offers
 }

@@ -1,5 +1,7 @@
 //! `deedbook cluster ADDRESS status`: the state of a cluster, with what is wrong.
 
+use super::advice::FAILURE_RECENT;
+use super::health::Failed;
 use super::observer::Observer;
 use super::overview::{Broker, InFlight, Load, Moved, Overview, Role};
 use super::why::Why;
@@ -47,20 +49,21 @@ impl Display for Overview {
             let address = one_line(&self.address);
             writeln!(
                 f,
-                "\nBalancing is off; `deedbook cluster {address} balance on` lets it go on."
+                "\nBalancing is off; `deedbook cluster {address} balance on` resumes it."
             )?;
         }
         if self.free > 0 {
             writeln!(f, "\n{}", free(self.free))?;
         }
         writeln!(f, "\n{}", self.rules_in_words())?;
+        self.write_hooks(f)?;
         self.write_offers(f)?;
         self.write_in_flight(f)?;
         self.write_moves(f)?;
         if !self.operators.is_empty() {
             writeln!(
                 f,
-                "\nTaking part with a command: {}",
+                "\nOperators with a running command: {}",
                 self.operators.join(", ")
             )?;
         }
@@ -71,7 +74,7 @@ impl Display for Overview {
 impl Overview {
     /// The version of the rules, and which brokers keep it from being raised.
     pub(super) fn rules_in_words(&self) -> String {
-        let text = format!("The log follows version {} of the rules.", self.rules);
+        let text = format!("The cluster uses protocol version {}.", self.rules);
         let is_behind = |of: &&Broker| self.rules < RULES_VERSION && of.rules == Some(self.rules);
         let mut behind = self.brokers.iter().filter(is_behind);
         let Some(first) = behind.next() else {
@@ -81,7 +84,27 @@ impl Overview {
             0 => String::new(),
             others => format!(" and {}", count(others, "other broker")),
         };
-        format!("{text} A newer one waits for {}{others}.", first.broker)
+        format!("{text} The upgrade waits for {}{others}.", first.broker)
+    }
+
+    /// Failed hooks that are too old to be a problem.
+    pub(super) fn earlier_failures(&self) -> impl Iterator<Item = &Failed> {
+        let failed = self.hooks.failed_hooks.iter();
+        failed.filter(|of| of.seconds_ago >= FAILURE_RECENT)
+    }
+
+    fn write_hooks(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        for failed in self.earlier_failures() {
+            writeln!(f, "\n{failed}")?;
+        }
+        let unserved = &self.hooks.unserved;
+        if !unserved.is_empty() {
+            writeln!(f, "\n{} not served", count(unserved.len(), "bundle"))?;
+        }
+        for one in unserved.iter().take(IN_FLIGHT_SHOWN) {
+            writeln!(f, "  {} on {}, {one}", one.bundle, one.broker)?;
+        }
+        write_rest(f, unserved.len())
     }
 
     fn write_offers(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -120,7 +143,7 @@ impl Overview {
     /// The last moves. Those with the same brokers and the same reason stand in one line.
     fn write_moves(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.moves.is_empty() {
-            return writeln!(f, "\nThe log tells of no earlier moves.");
+            return writeln!(f, "\nThe log retains no earlier moves.");
         }
         writeln!(f, "\nLast moves")?;
         let is_like = |a: &Moved, b: &Moved| {
@@ -228,6 +251,11 @@ pub(super) fn cells(of: &Broker) -> Vec<String> {
 
 /// What a broker does, and since when.
 fn role(of: &Broker) -> String {
+    match of.role {
+        Role::Serves if of.unserved > 0 => return format!("has {} unserved", of.unserved),
+        Role::Leads if of.unserved > 0 => return format!("leads, {} unserved", of.unserved),
+        _ => {}
+    }
     let role = match of.role {
         Role::Leads => "leads",
         Role::Serves => "serves",

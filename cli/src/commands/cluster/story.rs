@@ -6,7 +6,7 @@ use super::moves::Moves;
 use super::owned_since::OwnedSince;
 use super::why::Why;
 use crate::Error;
-use crate::commands::offers::Step;
+use crate::commands::offers::{Step, StepReader};
 use crate::engine::PATIENCE;
 use deedbook::clock::{Tick, UnixTime};
 use deedbook::ids::{BrokerId, Position};
@@ -23,6 +23,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(super) struct Story {
     reader: Reader,
+    steps: StepReader,
     pub(super) times: Times,
     pub(super) members: LogMembers,
     pub(super) moves: Moves,
@@ -38,6 +39,7 @@ impl Story {
     pub(super) fn new(log: Arc<dyn EventLog>) -> Self {
         Self {
             reader: Reader::new(log),
+            steps: StepReader::default(),
             times: Times::default(),
             members: LogMembers::default(),
             moves: Moves::default(),
@@ -146,9 +148,13 @@ impl Story {
         for change in changes {
             self.handovers
                 .on_change(now, author, change, self.reader.table());
-            let step = Step::of(change, self.reader.table());
+            let step = self.steps.read(change, self.reader.table());
             let step = step.as_ref();
             self.owned_since.read(change);
+            if step.is_some_and(Step::is_of_probe) {
+                events.extend(Event::of_row(at, change, step, None));
+                continue;
+            }
             let why = Why::of(entry, change, step, &self.members, self.reader.table());
             self.moves.read(applied.position, change, step, why.clone());
             events.extend(Event::of_row(at, change, step, why));

@@ -1,11 +1,12 @@
 //! `deedbook cluster ADDRESS who`: which broker serves something, or served it then.
 
 use super::connection::Connection;
+use super::health::Unserved;
 use super::observer::Observer;
 use super::overview::{Overview, Role};
 use super::owned_since::OwnedSince;
 use super::subject::Subject;
-use crate::commands::offers::offer_of;
+use crate::commands::offers::{is_probe, offer_of};
 use crate::engine::PATIENCE;
 use crate::moment::{Moment, as_stamp, clock};
 use crate::printer::Printer;
@@ -21,14 +22,14 @@ use serde::Serialize;
 use std::fmt;
 use std::sync::Arc;
 
-/// Say which broker serves a topic, a bundle, a key or a namespace, since when, with which fence
+/// Show who serves a topic, bundle, key or namespace, since when, and with which fencing token
 #[derive(Debug, Args)]
 pub(super) struct Who {
     /// Topic (persistent://acme/orders/eu), bundle, namespace (acme/orders), or a key in one
     /// (acme/orders/0x1c2f0a11)
     #[arg(value_name = "TOPIC|BUNDLE|KEY")]
     subject: Subject,
-    /// Say who served it at this time: 14:05, "2026-12-24 14:05:30", or 10m for ten minutes ago
+    /// Show who owned it at this time: 14:05, "2026-12-24 14:05:30", or 10m for ten minutes ago
     #[arg(long, value_name = "TIME")]
     at: Option<Moment>,
 }
@@ -55,6 +56,11 @@ struct Ownership {
     broker: Option<BrokerId>,
     /// Whether the session of that broker is over.
     dead: bool,
+    /// Why its keys are not served, if a broker reports that.
+    unserved: Option<Unserved>,
+    /// Whether a probe is unanswered, or its owner has more unserved bundles than it lists.
+    #[serde(skip)]
+    is_in_doubt: bool,
     /// The next broker, if one was chosen.
     next: Option<BrokerId>,
     /// What is being prepared for it, in words.
@@ -119,11 +125,18 @@ impl Who {
         let describe = |(bundle, row): (&BundleId, &Row)| {
             let holder = row.record.holder();
             let (offer, began) = (offer_of(table, bundle), owned_since.position(bundle, row));
+            let is_probed = offer.as_ref().is_some_and(is_probe);
+            let offer = offer.filter(|_| !is_probed);
             Ownership {
                 bundle: bundle.clone(),
                 state: row.record.state().to_string().to_lowercase(),
                 broker: holder.map(|holder| holder.broker.clone()),
                 dead: holder.is_some_and(|holder| dead(holder.session.get())),
+                unserved: now.and_then(|now| now.hooks.overlapping(bundle)).cloned(),
+                is_in_doubt: is_probed
+                    || now.zip(holder).is_some_and(|(now, holder)| {
+                        now.hooks.unlisted.contains_key(&holder.broker)
+                    }),
                 next: row
                     .record
                     .destination()
@@ -193,6 +206,12 @@ impl Ownership {
     /// Who has it, in words.
     fn sentence(&self, verb: &str, since: &str) -> String {
         let bundle = &self.bundle;
+        if let Some(unserved) = self.unserved.as_ref().filter(|_| !self.dead) {
+            return format!(
+                "{bundle} has been {unserved}. It is {} {since}.",
+                self.record
+            );
+        }
         match &self.record {
             Record::Owned { owner } if self.dead => {
                 format!(
@@ -200,6 +219,10 @@ impl Ownership {
                     owner.broker
                 )
             }
+            Record::Owned { owner } if self.is_in_doubt => format!(
+                "{} owns {bundle} {since}, but may still be opening it.",
+                owner.broker
+            ),
             Record::Owned { owner } => {
                 let fence = self.fence.unwrap_or_default();
                 format!(
@@ -236,7 +259,11 @@ impl fmt::Display for Answer {
             Column::Right("fence"),
         ];
         let row = |of: &Ownership| {
-            let dead = if of.dead { " (dead)" } else { "" };
+            let dead = match &of.unserved {
+                _ if of.dead => " (dead)".to_owned(),
+                Some(unserved) => format!(" ({unserved})"),
+                None => String::new(),
+            };
             vec![
                 of.bundle.to_string(),
                 format!("{}{dead}{}", of.record, of.offer_suffix()),

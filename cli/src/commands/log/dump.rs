@@ -2,7 +2,7 @@
 
 use super::replay::oldest;
 use super::{Folder, before, file_name};
-use crate::commands::offers::Step;
+use crate::commands::offers::{Step, StepReader};
 use crate::engine::PATIENCE;
 use crate::moment::{as_stamp, clock};
 use crate::printer::Printer;
@@ -58,7 +58,7 @@ struct Record {
 
 /// Applies the log beside the dump, since only a table tells an offer from an assignment. It ends
 /// at its first error: a dump shows all that can be read.
-struct Steps(Option<Reader>);
+struct Steps(Option<Reader>, StepReader);
 
 impl Steps {
     /// Adds to the lines of a record what they mean, if they are offers or merges.
@@ -71,7 +71,7 @@ impl Steps {
                     if applied.position.get() == record.position =>
                 {
                     for change in applied.outcome.iter().flatten() {
-                        if let Some(step) = Step::of(change, reader.table()) {
+                        if let Some(step) = self.1.read(change, reader.table()) {
                             record.explain(&change.bundle, &step);
                         }
                     }
@@ -107,7 +107,10 @@ impl Dump {
         let open = || oldest(&FileLog::open_read_only(self.folder.path()).ok()?, &stat).ok();
         // With --from, what lies before is not read.
         let log = self.from.is_none().then(open).flatten();
-        let mut steps = Steps(log.map(|log| Reader::new(Arc::new(log))));
+        let mut steps = Steps(
+            log.map(|log| Reader::new(Arc::new(log))),
+            StepReader::default(),
+        );
         let watch = Watch::printed_records(stat.end.get());
         let records = inspect::records_from(storage, from)?
             .take(self.max.unwrap_or(usize::MAX))
@@ -138,7 +141,10 @@ impl Dump {
             }
             tail => tail?,
         };
-        let mut steps = Steps(self.from.is_none().then(|| Reader::new(Arc::clone(log))));
+        let mut steps = Steps(
+            self.from.is_none().then(|| Reader::new(Arc::clone(log))),
+            StepReader::default(),
+        );
         let mut next = || match tail.next(PATIENCE)?.ok_or(Error::Silent)? {
             TailItem::Payload { position, payload } => {
                 Ok(Some(steps.explain(Record::new(position, &payload))))

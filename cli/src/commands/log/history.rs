@@ -2,7 +2,7 @@
 
 use super::replay::{oldest, replay};
 use super::{Source, dump};
-use crate::commands::offers::{Step, record_with_offer};
+use crate::commands::offers::{StepReader, record_with_offer};
 use crate::moment::{as_stamp, clock};
 use crate::printer::Printer;
 use crate::text::count;
@@ -67,7 +67,7 @@ impl History {
             }
         };
         let mut at_first = None;
-        let mut events = Vec::new();
+        let (mut events, mut steps) = (Vec::new(), StepReader::default());
         let read = replay(log, end, |event, table| match event {
             ReaderEvent::Jumped { .. } => {
                 at_first = table
@@ -76,7 +76,7 @@ impl History {
                 events.clear();
             }
             ReaderEvent::Applied { entry, applied } => {
-                events.extend(self.event(entry, applied, table));
+                events.extend(self.event(entry, applied, table, &mut steps));
             }
             ReaderEvent::Member { .. } | ReaderEvent::CaughtUp { .. } => {}
         })?;
@@ -90,7 +90,13 @@ impl History {
     }
 
     /// The effect of an entry on the bundle; none if it does not concern it.
-    fn event(&self, entry: &Entry, applied: &Applied, table: &Table) -> Option<Event> {
+    fn event(
+        &self,
+        entry: &Entry,
+        applied: &Applied,
+        table: &Table,
+        steps: &mut StepReader,
+    ) -> Option<Event> {
         let now = table.get(&self.bundle);
         let changes = applied.outcome.as_deref().unwrap_or_default();
         let changed = changes.iter().find(|change| change.bundle == self.bundle);
@@ -113,7 +119,7 @@ impl History {
             },
             None => dump::says(entry).join("; "),
         };
-        if let Some(step) = changed.and_then(|change| Step::of(change, table)) {
+        if let Some(step) = changed.and_then(|change| steps.read(change, table)) {
             says = format!("it {step}");
         }
         if let Some(rejection) = rejection {

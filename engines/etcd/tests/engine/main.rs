@@ -5,6 +5,7 @@ mod access;
 mod axum_example;
 mod by_count;
 mod command;
+mod command_health;
 mod command_offers;
 mod conformance;
 mod idle;

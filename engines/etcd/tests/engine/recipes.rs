@@ -3,7 +3,7 @@
 //! Only addresses and directories are replaced. Lines that start with `cargo` install the command
 //! or start example brokers; this program stands in for both.
 
-use crate::servers::{free_port, signal, until};
+use crate::servers::{Running, free_port, signal, until};
 use deedbook::ids::{Cuts, KeyRange};
 use deedbook::{Channel, Route};
 use deedbook_etcd::{EtcdCluster, Options};
@@ -12,7 +12,7 @@ use std::env;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
-use std::process::{self, Child, Command, Stdio};
+use std::process::{self, Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -48,16 +48,6 @@ fn recipes(name: &str) -> Vec<String> {
         lines.flat_map(|line| [line, "\n"]).collect()
     });
     recipes.collect()
-}
-
-/// A process that ends with the test.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 /// Three machines, as ports on this one.

@@ -339,3 +339,13 @@ impl Drop for Etcd {
         (0..self.clients.len()).for_each(|index| self.kill(index));
     }
 }
+
+/// A process that ends with the test.
+pub(crate) struct Running(pub(crate) Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}

@@ -2,6 +2,7 @@
 
 use super::Overview;
 use crate::commands::cluster::overview::Role;
+use crate::commands::offers::is_probe;
 use deedbook::ids::{BrokerId, BundleId, Namespace};
 use deedbook::protocol::signals::is_signal;
 use deedbook::state::{Record, Row};
@@ -61,10 +62,15 @@ impl KeySpace {
         let dead: BTreeSet<u64> = dead.map(|of| of.session).collect();
         let offers = overview.offers.iter().map(|of| (&of.bundle, &of.to));
         let offers: BTreeMap<_, _> = offers.collect();
+        let unserved = BTreeSet::from_iter(overview.hooks.unserved.iter().map(|of| &of.bundle));
         let condition = |bundle: &BundleId, row: &Row| match &row.record {
+            _ if unserved.contains(bundle) => Condition::Unserved,
             Record::Free => Condition::Free,
             Record::Owned { owner } if dead.contains(&owner.session.get()) => Condition::Unserved,
             Record::Owned { .. } if offers.contains_key(bundle) => Condition::Offered,
+            Record::Owned { .. } if table.offer(bundle).is_some_and(is_probe) => {
+                Condition::InFlight
+            }
             Record::Owned { .. } => Condition::Served,
             _ => Condition::InFlight,
         };

@@ -2,6 +2,7 @@
 
 use super::picture::picture;
 use super::{Overview, Seen};
+use crate::commands::cluster::health::Unserved;
 use crate::commands::cluster::overview::{Broker, InFlight, Moved, Offered};
 use crate::commands::cluster::status::{self, name, seconds};
 use crate::commands::cluster::why::Why;
@@ -41,6 +42,7 @@ pub(super) fn state(Seen { overview, keys }: &Seen) -> Markup {
         free,
         offers,
         in_flight,
+        hooks,
         moves,
         ..
     } = overview;
@@ -58,7 +60,15 @@ pub(super) fn state(Seen { overview, keys }: &Seen) -> Markup {
             (rows(&["", "bundles", "load", "messages/s", "traffic"], brokers.iter().map(broker)))
             @if !balancing { p { "Balancing is off." } }
             @if *free > 0 { p { (status::free(*free)) } }
+            @for failed in overview.earlier_failures() { p { (failed) } }
             p { (overview.rules_in_words()) }
+        }
+        @if !hooks.unserved.is_empty() {
+            section {
+                h2 { "Not served" }
+                @let listed = hooks.unserved.iter().take(30).map(unserved);
+                (rows(&["broker", "for", "failed attempts", "error"], listed))
+            }
         }
         @if !offers.is_empty() {
             section {
@@ -99,6 +109,17 @@ fn rows(headings: &[&str], rows: impl Iterator<Item = (String, Vec<String>)>) ->
 
 fn broker(of: &Broker) -> (String, Vec<String>) {
     (of.broker.to_string(), status::cells(of))
+}
+
+fn unserved(of: &Unserved) -> (String, Vec<String>) {
+    let error = of.error_broker.as_ref().zip(of.error.as_ref());
+    let cells = vec![
+        of.broker.to_string(),
+        seconds(Some(of.seconds)),
+        of.failed_attempts.to_string(),
+        error.map_or_else(String::new, |(broker, error)| format!("{broker}: {error}")),
+    ];
+    (of.bundle.to_string(), cells)
 }
 
 fn offered(of: &Offered) -> (String, Vec<String>) {

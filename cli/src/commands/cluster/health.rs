@@ -1,0 +1,144 @@
+//! What the brokers report about their hooks: the bundles that they own but do not serve.
+
+use crate::moment::length;
+use crate::text::count;
+use deedbook::channel::Health;
+use deedbook::ids::{BrokerId, BundleId};
+use deedbook::table::Table;
+use serde::Serialize;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+/// The health reports of all brokers together.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(super) struct Hooks {
+    /// The longest unserved first.
+    pub(super) unserved: Vec<Unserved>,
+    /// The last failed hook of each broker.
+    pub(super) failed_hooks: Vec<Failed>,
+    /// How many more unserved bundles each broker has than its report lists.
+    #[serde(skip)]
+    pub(super) unlisted: BTreeMap<BrokerId, usize>,
+}
+
+/// A bundle that is assigned or owned, but not served.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Unserved {
+    pub(super) bundle: BundleId,
+    /// The broker that is to serve it.
+    pub(super) broker: BrokerId,
+    /// For how long, over all attempts.
+    pub(super) seconds: u64,
+    pub(super) failed_attempts: u32,
+    /// The error of a failed attempt, and the broker where it failed.
+    pub(super) error: Option<String>,
+    pub(super) error_broker: Option<BrokerId>,
+}
+
+/// A hook that failed.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Failed {
+    pub(super) broker: BrokerId,
+    pub(super) hook: &'static str,
+    pub(super) bundle: BundleId,
+    pub(super) error: String,
+    pub(super) seconds_ago: u64,
+}
+
+impl Hooks {
+    /// Merges the reports. Several brokers may have tried the same bundle.
+    pub(super) fn of(reports: BTreeMap<BrokerId, Health>, table: &Table) -> Self {
+        let mut hooks = Self::default();
+        let mut bundles: BTreeMap<BundleId, Unserved> = BTreeMap::new();
+        for (reporter, health) in reports {
+            let unlisted = health.unserved_count.saturating_sub(health.unserved.len());
+            if unlisted > 0 {
+                hooks.unlisted.insert(reporter.clone(), unlisted);
+            }
+            for one in health.unserved {
+                // The log is newer than any report.
+                let Some(record) = table.get(&one.bundle).map(|row| &row.record) else {
+                    continue;
+                };
+                let holder = record.holder().map(|holder| &holder.broker);
+                let broker = record.destination().or(holder).unwrap_or(&one.broker);
+                let merged = bundles.entry(one.bundle.clone()).or_insert(Unserved {
+                    bundle: one.bundle,
+                    broker: broker.clone(),
+                    seconds: 0,
+                    failed_attempts: 0,
+                    error: None,
+                    error_broker: None,
+                });
+                merged.seconds = merged.seconds.max(one.unserved_for.as_secs());
+                merged.failed_attempts = merged.failed_attempts.max(one.failed_attempts);
+                if one.error.is_some() {
+                    (merged.error, merged.error_broker) = (one.error, Some(reporter.clone()));
+                }
+            }
+            hooks
+                .failed_hooks
+                .extend(health.last_failure.map(|failure| Failed {
+                    broker: reporter,
+                    hook: failure.kind,
+                    bundle: failure.bundle,
+                    error: failure.reason,
+                    seconds_ago: failure.ago.as_secs(),
+                }));
+        }
+        hooks.unserved = bundles.into_values().collect();
+        hooks.unserved.sort_by_key(|of| Reverse(of.seconds));
+        hooks
+    }
+
+    /// An unserved bundle that has keys of this one.
+    pub(super) fn overlapping(&self, bundle: &BundleId) -> Option<&Unserved> {
+        self.unserved.iter().find(|of| {
+            of.bundle.namespace() == bundle.namespace()
+                && of.bundle.range().overlaps(bundle.range())
+        })
+    }
+
+    /// How many of a broker's bundles are not served.
+    pub(super) fn unserved_on(&self, broker: &BrokerId) -> usize {
+        let listed = self.unserved.iter().filter(|of| of.broker == *broker);
+        listed.count() + self.unlisted.get(broker).unwrap_or(&0)
+    }
+}
+
+/// For how long and why, as the end of a sentence that names the bundle.
+impl fmt::Display for Unserved {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "unserved for {}",
+            length(Duration::from_secs(self.seconds))
+        )?;
+        match (&self.error, &self.error_broker) {
+            (Some(error), Some(broker)) => {
+                let attempts = count(self.failed_attempts.max(1), "failed attempt");
+                write!(f, " after {attempts}; the error on {broker} is {error:?}")
+            }
+            _ => write!(f, "; {} is still opening it", self.broker),
+        }
+    }
+}
+
+impl fmt::Display for Failed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            broker,
+            hook,
+            bundle,
+            error,
+            ..
+        } = self;
+        let ago = length(Duration::from_secs(self.seconds_ago));
+        write!(
+            f,
+            "The {hook} hook of {broker} failed {ago} ago for {bundle}: {error:?}."
+        )
+    }
+}
