@@ -1,0 +1,12 @@
+s/contains("no room")/contains("no space")/
+s/\.part is out of reach/.part cannot be accessed/
+s/permission to use/permission denied for/
+s/see who owns it"/check its owner"/
+s/"no neighbours"/"not adjacent"/
+s/no snapshot leads beyond 1/no snapshot is newer than 1/
+s/make room and append again/free some space and append again/
+s/make room, or ask for more/free some space, or raise the quota/
+s/bring back what was moved\( or removed\)\?"/restore the moved or deleted file"/
+s/" is no namespace; expected/" is not a valid namespace; expected/
+s/^ ------ -\{85\}$/&---------/
+s/^ --------------- -\{117\}$/&---------/
