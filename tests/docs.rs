@@ -379,7 +379,7 @@ fn all_that_a_status_says_is_explained_and_nothing_else() {
     let document = read(&root().join("docs/observability.md"));
     for (heading, file, name) in [
         ("\n## Counters\n", "src/protocol/counters.rs", "Counters"),
-        ("\n## Status\n", "src/channel/status.rs", "Status"),
+        ("\n## Status\n", "src/channel/observe/status.rs", "Status"),
     ] {
         let (_, section) = document.split_once(heading).unwrap();
         let section = section.split("\n## ").next().unwrap();
@@ -422,7 +422,7 @@ fn every_metric_has_its_row() {
 
 /// The events that the channel tells of, as its source has them: name, level, fields.
 fn events() -> BTreeSet<[String; 3]> {
-    let source = read(&root().join("src/channel/trace.rs"));
+    let source = read(&root().join("src/channel/observe/trace.rs"));
     let calls = source.split("emit!(").skip(1);
     let parse = |call: &str| {
         let mut depth = 1;

@@ -1,12 +1,12 @@
 //! The handle of a broker. Its methods are in `api`.
 
-use super::balancing::BalancerHandle;
 use super::cluster::LogUse;
-use super::core::Core;
-use super::load_reports::LoadReports;
-use super::queue::Message;
-use super::router::Router;
-use super::splitting::OwnSplits;
+use super::load::balancing::BalancerHandle;
+use super::load::load_reports::LoadReports;
+use super::load::splitting::OwnSplits;
+use super::routing::router::Router;
+use super::runtime::core::Core;
+use super::runtime::queue::Message;
 use crate::sync::Mutex;
 use crate::sync::thread::{self, JoinHandle};
 use std::fmt;

@@ -11,12 +11,11 @@
 //!
 //! # The way of a command
 //!
-//! 1. `api`: [`Channel::transfer`] makes a request of its arguments.
-//! 2. `core.rs`: `Core::submit` keeps the caller in `Replies`, and adds the request to the `Queue`.
-//! 3. `driver.rs`: the thread that drives steps the protocol, which appends entries and runs hooks
-//!    ([its part of the way](crate::protocol)).
-//! 4. `replies.rs`: once the table shows the goal, the protocol answers, and the caller gets the
-//!    result.
+//! 1. `api`: [`Channel::transfer`] turns its arguments into a request.
+//! 2. `runtime/core.rs`: `Core::submit` keeps the caller in `Replies`, and queues the request.
+//! 3. `runtime/driver.rs`: the driving thread steps the [protocol](crate::protocol), which appends
+//!    entries and runs hooks.
+//! 4. `runtime/replies.rs`: once the table shows the goal, the caller gets the result.
 //!
 //! # Locks
 //!
@@ -47,74 +46,45 @@
 //! | `OwnSplits::progress` | how splits ended | to note or to copy it | |
 //! | `Inner::thread` | the standby thread | to take it out, before it is joined | |
 
-mod admin;
-mod async_handler;
-mod balancing;
 mod builder;
-mod bulk;
 mod cluster;
-mod command;
-mod compaction;
-mod core;
-mod driver;
-mod effects;
-mod failed_hooks;
-mod follower;
-mod guarded_placement;
+mod commands;
 mod handle;
-mod handler;
-mod health;
-mod hook_run;
-mod layouts;
-mod listeners;
-mod load_reports;
-mod metrics;
-mod open_bundles;
-mod outages;
-mod progress;
-mod queue;
-mod registry_calls;
-mod releases;
-mod replies;
-mod results;
-mod route;
-mod router;
-mod served;
-mod splitting;
-mod status;
-mod subscription;
-mod tail;
-mod tasks;
-mod threads;
-mod trace;
+mod hooks;
+mod load;
+mod observe;
+mod routing;
+mod runtime;
 
 // After `builder`, so that rustdoc shows `Channel::join` first.
 mod api;
 
-pub use admin::{BrokerCommand, NamespaceCommand};
-pub use async_handler::{AsyncHandler, HookError, HookTask, Spawn};
-pub use balancing::Balancing;
 pub use builder::{Builder, StartError};
-pub use bulk::{BulkCommand, BulkResult};
 pub use cluster::Cluster;
-pub use command::{BundleCommand, Command};
-pub use failed_hooks::FailedHook;
-pub use follower::Follower;
+pub use commands::admin::{BrokerCommand, NamespaceCommand};
+pub use commands::bulk::{BulkCommand, BulkResult};
+pub use commands::command::{BundleCommand, Command};
+pub use commands::results::{
+    CommandError, CommandResult, Completed, LookUpError, LookUpResult, Owner,
+};
+#[cfg(feature = "sim")]
+pub(crate) use commands::results::{command_result, look_up_result};
 pub use handle::Channel;
-pub use handler::{Completion, Ignore, OwnershipHandler};
+pub use hooks::async_handler::{AsyncHandler, HookError, HookTask, Spawn};
+pub use hooks::failed_hooks::FailedHook;
+pub use hooks::handler::{Completion, Ignore, OwnershipHandler};
 #[cfg(feature = "sim")]
-pub(crate) use handler::{HookCall, HookReport};
-pub use health::Health;
-pub use metrics::{METRICS, Metric, MetricKind, Sample};
-pub use outages::NotServed;
-pub use results::{CommandError, CommandResult, Completed, LookUpError, LookUpResult, Owner};
+pub(crate) use hooks::handler::{HookCall, HookReport};
 #[cfg(feature = "sim")]
-pub(crate) use results::{command_result, look_up_result};
-pub use route::Routing;
-pub use router::Route;
-pub use served::{Loss, Served};
-pub use splitting::Splitting;
-pub use status::Status;
-pub use subscription::{NextUpdate, Subscription, SubscriptionConfig, Update};
-#[cfg(feature = "sim")]
-pub(crate) use tasks::polled_once;
+pub(crate) use hooks::tasks::polled_once;
+pub use load::balancing::Balancing;
+pub use load::splitting::Splitting;
+pub use observe::follower::Follower;
+pub use observe::health::Health;
+pub use observe::metrics::{METRICS, Metric, MetricKind, Sample};
+pub use observe::status::Status;
+pub use observe::subscription::{NextUpdate, Subscription, SubscriptionConfig, Update};
+pub use routing::outages::NotServed;
+pub use routing::route::Routing;
+pub use routing::router::Route;
+pub use routing::served::{Loss, Served};

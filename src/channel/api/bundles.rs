@@ -1,9 +1,9 @@
 //! Commands for bundles.
 
-use crate::channel::bulk::{BulkCommand, BulkResult};
-use crate::channel::command::BundleCommand;
+use crate::channel::commands::bulk::{BulkCommand, BulkResult};
+use crate::channel::commands::command::BundleCommand;
+use crate::channel::commands::results::CommandResult;
 use crate::channel::handle::Channel;
-use crate::channel::results::CommandResult;
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
 use crate::pending::Pending;
 use crate::state::{Record, View};

@@ -1,7 +1,7 @@
 //! Waiting until a broker is ready, and closing it.
 
 use crate::channel::handle::Channel;
-use crate::channel::queue::Message;
+use crate::channel::runtime::queue::Message;
 use crate::pending::{self, Pending};
 use crate::protocol::{CloseReport, Event};
 use std::time::Duration;

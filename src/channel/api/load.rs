@@ -2,7 +2,7 @@
 
 use crate::balance::Switch;
 use crate::channel::handle::Channel;
-use crate::channel::queue::Message;
+use crate::channel::runtime::queue::Message;
 use crate::pending::{self, Pending};
 use crate::planner::split::Topics;
 use crate::planner::{Constraints, LoadReport, Plan};

@@ -1,13 +1,13 @@
 //! Variants of the other methods for special needs.
 
 use crate::balance::Switch;
-use crate::channel::admin::{BrokerCommand, NamespaceCommand};
-use crate::channel::balancing::{BalancerHandle, Balancing};
+use crate::channel::commands::admin::{BrokerCommand, NamespaceCommand};
+use crate::channel::commands::results::{CommandResult, LookUpError, LookUpResult};
 use crate::channel::handle::Channel;
-use crate::channel::listeners::Interest;
-use crate::channel::results::{CommandResult, LookUpError, LookUpResult};
-use crate::channel::splitting::{OwnSplits, Splitting};
-use crate::channel::subscription::{Subscription, SubscriptionConfig};
+use crate::channel::load::balancing::{BalancerHandle, Balancing};
+use crate::channel::load::splitting::{OwnSplits, Splitting};
+use crate::channel::observe::subscription::{Subscription, SubscriptionConfig};
+use crate::channel::runtime::listeners::Interest;
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position, Topic};
 use crate::pending::{self, Pending};
 use crate::planner::split::Topics;

@@ -1,12 +1,12 @@
 //! Where a request goes.
 
+use crate::channel::commands::results::LookUpResult;
 use crate::channel::handle::Channel;
-use crate::channel::outages::NotServed;
-use crate::channel::replies::ReplyTo;
-use crate::channel::results::LookUpResult;
-use crate::channel::route::Routing;
-use crate::channel::router::Route;
-use crate::channel::served::Served;
+use crate::channel::routing::outages::NotServed;
+use crate::channel::routing::route::Routing;
+use crate::channel::routing::router::Route;
+use crate::channel::routing::served::Served;
+use crate::channel::runtime::replies::ReplyTo;
 use crate::ids::{BundleId, Namespace, Topic};
 use crate::pending::{self, Pending};
 use crate::protocol::{Mine, Request};

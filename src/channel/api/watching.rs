@@ -1,9 +1,9 @@
 //! Reading and watching the state of the cluster.
 
 use crate::channel::handle::Channel;
-use crate::channel::listeners::Interest;
-use crate::channel::status::Status;
-use crate::channel::subscription::{Subscription, SubscriptionConfig};
+use crate::channel::observe::status::Status;
+use crate::channel::observe::subscription::{Subscription, SubscriptionConfig};
+use crate::channel::runtime::listeners::Interest;
 use crate::ids::{BundleId, Position};
 use crate::log::Members;
 use crate::pending::{self, Completer, Pending};

@@ -1,0 +1,96 @@
+//! Commands about namespaces and brokers.
+
+use super::command::Command;
+use super::results::CommandResult;
+use crate::ids::{BrokerId, Cuts, Namespace, Position, SessionToken};
+use crate::pending::Pending;
+use crate::protocol::Request;
+
+/// A command about one namespace.
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::channel::{Channel, Cluster, CommandError};
+/// use deedbook::ids::Position;
+/// use deedbook::protocol::Refused;
+/// use std::time::Duration;
+///
+/// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?).start()?;
+/// assert!(broker.wait_ready(Duration::from_secs(10)));
+/// let namespace = "acme/orders".parse()?;
+/// broker.on_namespace(&namespace).expecting(Position::ZERO).create(None).wait_result()?;
+///
+/// // It exists already.
+/// let again = broker.on_namespace(&namespace).expecting(Position::ZERO).create(None).wait()?;
+/// assert!(matches!(again, Err(CommandError::Refused(Refused::StaleNamespace { .. }))));
+///
+/// let seen = broker.version_of(&namespace);
+/// let limit = Duration::from_secs(5);
+/// broker.on_namespace(&namespace).expecting(seen).within(limit).delete().wait_result()?;
+/// assert_eq!(broker.version_of(&namespace), Position::ZERO);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub type NamespaceCommand<'a> = Command<'a, Namespace, Position>;
+
+impl NamespaceCommand<'_> {
+    /// Creates the namespace, divided at `cuts`; all its bundles are free. Completes when it
+    /// exists.
+    pub fn create(self, cuts: Option<Cuts>) -> Pending<CommandResult> {
+        self.submit(|namespace, expected| Request::CreateNamespace {
+            namespace,
+            cuts,
+            expected,
+        })
+    }
+
+    /// Deletes the namespace and all its bundles. Completes when it is gone.
+    pub fn delete(self) -> Pending<CommandResult> {
+        self.submit(|namespace, expected| Request::DeleteNamespace {
+            namespace,
+            expected,
+        })
+    }
+}
+
+/// A command about one broker.
+///
+/// # Examples
+///
+/// A drained broker gives away its bundles; the others take them.
+///
+/// ```
+/// use deedbook::channel::{Channel, Cluster};
+/// use deedbook::ids::{BundleId, KeyRange};
+/// use std::time::Duration;
+///
+/// let cluster = Cluster::memory();
+/// let start = |name: &str| {
+///     Channel::join(cluster.clone(), name.parse().unwrap()).start()
+/// };
+/// let (a, b) = (start("a:8080")?, start("b:8080")?);
+/// let limit = Duration::from_secs(10);
+/// assert!(a.wait_ready(limit) && b.wait_ready(limit));
+/// let namespace: deedbook::ids::Namespace = "acme/orders".parse()?;
+/// a.create_namespace(&namespace, None).wait_result()?;
+/// let bundle = BundleId::new(namespace, KeyRange::FULL);
+/// a.on(&bundle).assign("a:8080".parse()?).wait_result()?;
+///
+/// b.on_broker(&"a:8080".parse()?).within(limit).drain().wait_result()?;
+/// assert!(b.row(&bundle).is_some_and(|row| row.record.holder().is_none_or(|of| {
+///     of.broker.as_str() == "b:8080"
+/// })));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub type BrokerCommand<'a> = Command<'a, BrokerId, SessionToken>;
+
+impl BrokerCommand<'_> {
+    /// Empties the broker: it gets no more bundles, and gives its own to the brokers that placement
+    /// chooses; a bundle that no broker may take becomes free. Completes when the broker has none
+    /// left; if the time is over before, [`NotEmpty`](crate::channel::CommandError::NotEmpty) lists the
+    /// rest. The broker stays empty until its process ends or [ends the drain](crate::Channel::end_drain):
+    /// it answers lookups and may lead, but owns nothing.
+    pub fn drain(self) -> Pending<CommandResult> {
+        self.submit(|broker, expected| Request::Drain { broker, expected })
+    }
+}

@@ -1,0 +1,117 @@
+//! One command for many bundles.
+
+use super::results::{CommandError, CommandResult, command_result};
+use crate::channel::runtime::core::Core;
+use crate::channel::runtime::replies::ReplyTo;
+use crate::ids::{BrokerId, BundleId};
+use crate::pending::{self, Completer, Pending};
+use crate::protocol::{Action, Request};
+use crate::sync::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What became of each bundle, in the order of the command.
+pub type BulkResult = Vec<(BundleId, CommandResult)>;
+
+/// A command about many bundles. Their changes share entries of the log, but each bundle succeeds
+/// or fails by itself. Those beyond [`Config::waiting_max`](crate::protocol::Config::waiting_max)
+/// are refused.
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::{Channel, Cluster, Cuts, KeyRange};
+/// # use std::time::Duration;
+///
+/// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?).start()?;
+/// # assert!(broker.wait_ready(Duration::from_secs(10)));
+/// let namespace = "acme/orders".parse()?;
+/// broker.create_namespace(&namespace, Cuts::even(KeyRange::FULL, 5000)).wait_result()?;
+/// broker.place_namespace(&namespace).wait()?;
+/// let all = broker.owned();
+/// assert_eq!(all.len(), 5000);
+///
+/// broker.unload(&all[7]).wait_result()?;
+/// let mut results = broker.on_all(all.clone()).unload().wait()?;
+/// results.retain(|(_, result)| result.is_err());
+/// assert!(matches!(&results[..], [(bundle, _)] if *bundle == all[7])); // it was free already
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug)]
+#[must_use = "nothing is asked before one of the commands is called"]
+pub struct BulkCommand<'a> {
+    pub(crate) core: &'a Core,
+    pub(crate) bundles: Vec<BundleId>,
+    pub(crate) within: Option<Duration>,
+}
+
+/// The results so far. The last reply that lets go of them completes the command.
+struct Gathered {
+    /// Guards the results. Held to set one.
+    results: Mutex<BulkResult>,
+    completer: Option<Completer<BulkResult>>,
+}
+
+impl Drop for Gathered {
+    fn drop(&mut self) {
+        let results = std::mem::take(&mut *self.results.lock());
+        if let Some(completer) = self.completer.take() {
+            completer.complete(results);
+        }
+    }
+}
+
+impl BulkCommand<'_> {
+    /// How long to wait for completion. Default:
+    /// [`Config::command_limit`](crate::protocol::Config::command_limit).
+    pub const fn within(mut self, limit: Duration) -> Self {
+        self.within = Some(limit);
+        self
+    }
+
+    /// Gives free bundles to the brokers that placement chooses.
+    pub fn place(self) -> Pending<BulkResult> {
+        self.change(&Action::Assign { destination: None })
+    }
+
+    /// Gives free bundles to one broker.
+    pub fn assign(self, destination: BrokerId) -> Pending<BulkResult> {
+        let destination = Some(destination);
+        self.change(&Action::Assign { destination })
+    }
+
+    /// Moves owned bundles to one broker.
+    pub fn transfer(self, destination: BrokerId) -> Pending<BulkResult> {
+        self.change(&Action::Transfer { destination })
+    }
+
+    /// Takes bundles from their owners.
+    pub fn unload(self) -> Pending<BulkResult> {
+        self.change(&Action::Unload)
+    }
+
+    fn change(self, action: &Action) -> Pending<BulkResult> {
+        let (completer, pending) = pending::channel();
+        let unanswered = |bundle: &BundleId| (bundle.clone(), Err(CommandError::Closed));
+        let gathered = Arc::new(Gathered {
+            results: Mutex::new(self.bundles.iter().map(unanswered).collect()),
+            completer: Some(completer),
+        });
+        for (index, bundle) in self.bundles.into_iter().enumerate() {
+            let gathered = Arc::clone(&gathered);
+            let reply = move |answer| {
+                if let Some((_, result)) = gathered.results.lock().get_mut(index) {
+                    *result = command_result(answer);
+                }
+            };
+            let request = Request::Bundle {
+                bundle,
+                expected: None,
+                action: action.clone(),
+            };
+            self.core
+                .submit(request, self.within, ReplyTo::Internal(Box::new(reply)));
+        }
+        pending
+    }
+}

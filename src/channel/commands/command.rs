@@ -1,0 +1,196 @@
+//! Commands, and those about one bundle: assign, transfer, unload, split, merge.
+
+use super::results::CommandResult;
+use crate::balance::find_cuts;
+use crate::channel::runtime::core::Core;
+use crate::channel::runtime::replies::ReplyTo;
+use crate::ids::{BrokerId, BundleId, Cuts, Position};
+use crate::pending::{self, Pending};
+use crate::planner::split::{SplitStrategy, TopicLoad};
+use crate::protocol::{Action, Ask, Merge, Request};
+use std::time::Duration;
+
+/// A command about one subject, with the version that it expects and its time limit.
+#[derive(Debug)]
+#[must_use = "nothing is asked before one of the commands is called"]
+pub struct Command<'a, Subject, Seen> {
+    core: &'a Core,
+    subject: Subject,
+    expected: Option<Seen>,
+    within: Option<Duration>,
+}
+
+impl<'a, Subject, Seen> Command<'a, Subject, Seen> {
+    pub(crate) const fn new(core: &'a Core, subject: Subject) -> Self {
+        Self {
+            core,
+            subject,
+            expected: None,
+            within: None,
+        }
+    }
+
+    /// Has the command refused unless its subject is as the caller saw it. `seen` is the version of
+    /// a bundle, that is the position of its last change; the [version](crate::Channel::version_of) of a
+    /// namespace, [`Position::ZERO`] for one that is absent; or the session of a broker. Default:
+    /// any.
+    pub fn expecting(mut self, seen: Seen) -> Self {
+        self.expected = Some(seen);
+        self
+    }
+
+    /// How long to wait for completion. Default:
+    /// [`Config::command_limit`](crate::protocol::Config::command_limit).
+    pub fn within(mut self, limit: Duration) -> Self {
+        self.within = Some(limit);
+        self
+    }
+
+    /// Asks the protocol for what `request` makes of the subject and the expected version.
+    pub(crate) fn submit(
+        self,
+        request: impl FnOnce(Subject, Option<Seen>) -> Request,
+    ) -> Pending<CommandResult> {
+        let (completer, pending) = pending::channel();
+        let request = request(self.subject, self.expected);
+        self.core
+            .submit(request, self.within, ReplyTo::Command(completer));
+        pending
+    }
+}
+
+/// A command about one bundle.
+///
+/// # Examples
+///
+/// ```no_run
+/// # fn f(channel: deedbook::channel::Channel, bundle: deedbook::ids::BundleId) {
+/// use std::time::Duration;
+///
+/// let version = channel.row(&bundle).map(|row| row.version).unwrap_or_default();
+/// let unloaded = channel.on(&bundle).expecting(version).within(Duration::from_secs(5)).unload();
+/// # let _ = unloaded.wait();
+/// # }
+/// ```
+pub type BundleCommand<'a> = Command<'a, BundleId, Position>;
+
+impl BundleCommand<'_> {
+    /// Gives a free bundle to the broker that you name; [`place`](Self::place) leaves the choice to
+    /// placement. Completes when that broker owns it, as with [`transfer`](Self::transfer).
+    pub fn assign(self, destination: BrokerId) -> Pending<CommandResult> {
+        self.change(Action::Assign {
+            destination: Some(destination),
+        })
+    }
+
+    /// Gives a free bundle to the broker that placement chooses; [`assign`](Self::assign) names the
+    /// broker. Completes when that broker owns it.
+    pub fn place(self) -> Pending<CommandResult> {
+        self.change(Action::Assign { destination: None })
+    }
+
+    /// Moves an owned bundle to another broker. Completes when the log says that this broker owns
+    /// the bundle: its `acquire` hook is done then, unless that takes very long.
+    ///
+    /// The owner serves until the destination has [prepared](crate::channel::OwnershipHandler::prepare). If
+    /// that fails, the command is [superseded](crate::channel::CommandError::Superseded) and the bundle
+    /// stays. A transfer to the owner itself cancels a transfer, split or merge that has not
+    /// completed.
+    pub fn transfer(self, destination: BrokerId) -> Pending<CommandResult> {
+        self.change(Action::Transfer { destination })
+    }
+
+    /// Moves an owned bundle anywhere else: placement chooses the broker. Completes as
+    /// [`transfer`](Self::transfer) does.
+    pub fn move_away(self) -> Pending<CommandResult> {
+        let (completer, pending) = pending::channel();
+        let (bundle, expected) = (self.subject, self.expected);
+        self.core.submit(
+            Ask::MoveAway { bundle, expected },
+            self.within,
+            ReplyTo::Command(completer),
+        );
+        pending
+    }
+
+    /// Takes a bundle from its owner. Completes when the bundle is free.
+    pub fn unload(self) -> Pending<CommandResult> {
+        self.change(Action::Unload)
+    }
+
+    /// Divides an owned bundle at `cuts`. Completes when the children are served.
+    pub fn split(self, cuts: Cuts) -> Pending<CommandResult> {
+        self.change(Action::Split { cuts })
+    }
+
+    /// Divides an owned bundle where the strategy cuts it, whether or not it is too big. `topics`
+    /// is the load of its topics, which its owner knows best; a strategy that [cuts in the
+    /// middle](crate::planner::split::cut_in_the_middle) needs none. Completes when the bundle's
+    /// owner owns the children. A bundle that changes meanwhile is left alone.
+    ///
+    /// # Examples
+    ///
+    /// A bundle with three topics, so that two and one can be parted.
+    ///
+    /// ```
+    /// use deedbook::channel::Channel;
+    /// use deedbook::ids::{BundleId, KeyRange};
+    /// use deedbook::planner::split::{Config, SplitAlgorithm, SplitStrategy, TopicLoad};
+    /// use std::time::Duration;
+    ///
+    /// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?).start()?;
+    /// assert!(broker.wait_ready(Duration::from_secs(10)));
+    /// let namespace: deedbook::ids::Namespace = "acme/orders".parse()?;
+    /// broker.create_namespace(&namespace, None).wait_result()?;
+    /// let bundle = BundleId::new(namespace.clone(), KeyRange::FULL);
+    /// broker.place(&bundle).wait_result()?;
+    ///
+    /// let strategy = SplitStrategy::new(Config {
+    ///     algorithm: SplitAlgorithm::TopicCountEquallyDivide,
+    ///     ..Config::default()
+    /// })?;
+    /// let topics = [10, 20, 4_000].map(|key| TopicLoad { key, ..TopicLoad::default() });
+    /// broker.on(&bundle).split_by(&strategy, &topics).wait_result()?;
+    /// let children = broker.owned();
+    /// assert_eq!(children[0].range(), KeyRange::new(0, 15)?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn split_by(
+        self,
+        strategy: &SplitStrategy,
+        topics: &[TopicLoad],
+    ) -> Pending<CommandResult> {
+        let protocol = self.core.protocol.read();
+        let cuts = find_cuts(strategy, &self.subject, topics, protocol.table());
+        drop(protocol);
+        match cuts {
+            Ok((version, cuts)) => {
+                let expected = self.expected.unwrap_or(version);
+                self.expecting(expected).split(cuts)
+            }
+            Err(refused) => pending::ready(Err(refused.into())),
+        }
+    }
+
+    /// Makes one bundle of this one and a neighbour that the same broker owns. Completes when that
+    /// broker owns the merged bundle.
+    pub fn merge(self, neighbour: BundleId) -> Pending<CommandResult> {
+        let (completer, pending) = pending::channel();
+        let merge = Merge {
+            bundle: self.subject,
+            expected: self.expected,
+            neighbour,
+        };
+        self.core
+            .submit(Ask::Merge(merge), self.within, ReplyTo::Command(completer));
+        pending
+    }
+
+    fn change(self, action: Action) -> Pending<CommandResult> {
+        self.submit(|bundle, expected| Request::Bundle {
+            bundle,
+            expected,
+            action,
+        })
+    }
+}

@@ -1,0 +1,78 @@
+//! The hooks that failed last, and why.
+
+use crate::clock::Tick;
+use crate::ids::BundleId;
+use crate::protocol::HookId;
+use crate::sync::Mutex;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// How many failed hooks are kept.
+const KEPT: usize = 100;
+
+/// A hook that failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FailedHook {
+    /// What it was to do: `prepare`, `acquire`, `release` or `split`.
+    pub kind: &'static str,
+    /// The bundle.
+    pub bundle: BundleId,
+    /// Why it failed, in the embedder's words.
+    pub reason: String,
+    /// How long ago it failed.
+    pub ago: Duration,
+}
+
+/// The hooks that failed last.
+#[derive(Debug, Default)]
+pub(crate) struct FailedHooks {
+    /// Guards them, the oldest first. Held to add or to copy some.
+    last: Mutex<VecDeque<Failure>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) id: HookId,
+    pub(crate) kind: &'static str,
+    pub(crate) bundle: BundleId,
+    pub(crate) reason: String,
+    pub(crate) at: Tick,
+}
+
+impl FailedHooks {
+    pub(crate) fn note(&self, failure: Failure) {
+        let mut last = self.last.lock();
+        last.push_back(failure);
+        if last.len() > KEPT {
+            last.pop_front();
+        }
+    }
+
+    /// The failure of one run.
+    pub(crate) fn of(&self, id: HookId) -> Option<Failure> {
+        let last = self.last.lock();
+        last.iter().rev().find(|failure| failure.id == id).cloned()
+    }
+
+    /// The failures that are kept, the oldest first.
+    pub(crate) fn list(&self, now: Tick) -> Vec<FailedHook> {
+        let last = self.last.lock();
+        last.iter().map(|failure| failure.seen_at(now)).collect()
+    }
+
+    pub(crate) fn last(&self, now: Tick) -> Option<FailedHook> {
+        self.last.lock().back().map(|failure| failure.seen_at(now))
+    }
+}
+
+impl Failure {
+    fn seen_at(&self, now: Tick) -> FailedHook {
+        FailedHook {
+            kind: self.kind,
+            bundle: self.bundle.clone(),
+            reason: self.reason.clone(),
+            ago: now.since(self.at),
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! The hooks of an embedder, which run when ownership changes.
+
+use crate::ids::{BrokerId, BundleId, Fence};
+use crate::protocol::{Hook, HookEnd, HookId, Origin, Preparation};
+use crate::sync::Mutex;
+use crate::sync::thread::{self, ThreadId};
+use std::any::Any;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+/// The hooks of an embedder, which run when ownership changes. An async program implements
+/// [`AsyncHandler`](crate::channel::AsyncHandler) instead.
+///
+/// For any key, the old owner's `release` ends before the new owner's `acquire` begins. One thread
+/// of the channel calls all hooks, so return at once: pass longer work to a thread or task,
+/// together with the [`Completion`]. A hook that panics or drops its completion has failed. One
+/// that sends no [heartbeat](Completion::progress) for
+/// [`Config::hook_limit`](crate::protocol::Config::hook_limit) is overdue, and loses its bundle.
+pub trait OwnershipHandler: Send + Sync + 'static {
+    /// Start serving a bundle. Claim its keys in storage with the [`Fence`] before reading them. If
+    /// this fails, the next broker tries.
+    fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion);
+
+    /// Stop serving a bundle. `destination` is the broker that serves it next, if that is known:
+    /// send clients there.
+    fn release(
+        &self,
+        bundle: &BundleId,
+        fence: Fence,
+        destination: Option<&BrokerId>,
+        done: Completion,
+    );
+
+    /// Prepare the contents of a bundle for a split into `children`. The broker serves the bundle
+    /// until it acquires them. If this fails, it is called again, and the split is cancelled after
+    /// five failures.
+    ///
+    /// Give it a timeout of your own. `release` waits for it, so the bundle is not flushed if it
+    /// moves, or the broker closes, while this hook hangs.
+    fn split(&self, bundle: &BundleId, fence: Fence, children: &[BundleId], done: Completion) {
+        let _ = (bundle, fence, children);
+        done.done();
+    }
+
+    /// Open, load and warm up a bundle that this broker is going to [acquire](Self::acquire), so
+    /// that acquiring takes no time. Its keys are served meanwhile, as `origin` says: write
+    /// nothing, and expect what you read to change. It may take
+    /// [`Config::prepare_limit`](crate::protocol::Config::prepare_limit).
+    ///
+    /// If it fails, the transfer, split or merge does not happen; so a broker can refuse one.
+    /// Otherwise `acquire` or [`cancel`](Self::cancel) follows. Bundles that no broker serves are
+    /// acquired without it. Default: nothing to prepare.
+    fn prepare(&self, bundle: &BundleId, origin: &Origin, done: Completion) {
+        let _ = (bundle, origin);
+        done.done();
+    }
+
+    /// Drop what was [prepared](Self::prepare) for a bundle, and stop that work if it still runs.
+    /// The bundle's next hook does not wait for it.
+    fn cancel(&self, bundle: &BundleId) {
+        let _ = bundle;
+    }
+}
+
+/// Hooks that do nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Ignore;
+
+impl OwnershipHandler for Ignore {
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+}
+
+/// A call of the embedder's handler.
+#[derive(Clone, Debug)]
+pub(crate) enum HookCall {
+    Hook(HookId, Hook),
+    Preparation(Preparation),
+}
+
+impl HookCall {
+    /// The run that it starts, if it needs an answer.
+    pub(crate) const fn id(&self) -> Option<HookId> {
+        match self {
+            Self::Hook(id, _) | Self::Preparation(Preparation::Begin { id, .. }) => Some(*id),
+            Self::Preparation(Preparation::Cancel { .. }) => None,
+        }
+    }
+
+    /// Makes the call. If an answer is due, `completion` gets its run, its kind and its bundle.
+    pub(crate) fn make(
+        &self,
+        handler: &dyn OwnershipHandler,
+        completion: impl FnOnce(HookId, &'static str, &BundleId) -> Completion,
+    ) {
+        match self {
+            Self::Hook(id, hook) => {
+                call_hook(handler, hook, completion(*id, hook.kind(), hook.bundle()))
+            }
+            Self::Preparation(Preparation::Begin { id, bundle, origin }) => {
+                let done = completion(*id, "prepare", bundle);
+                guarded(done, |done| handler.prepare(bundle, origin, done));
+            }
+            Self::Preparation(Preparation::Cancel { bundle }) => {
+                // Nothing depends on how it ends.
+                let _ = catch_unwind(AssertUnwindSafe(|| handler.cancel(bundle)));
+            }
+        }
+    }
+}
+
+fn call_hook(handler: &dyn OwnershipHandler, hook: &Hook, done: Completion) {
+    guarded(done, |done| match hook {
+        Hook::Acquire { bundle, fence } => handler.acquire(bundle, *fence, done),
+        Hook::Release {
+            bundle,
+            fence,
+            destination,
+        } => {
+            handler.release(bundle, *fence, destination.as_ref(), done);
+        }
+        Hook::Split {
+            bundle,
+            fence,
+            children,
+        } => {
+            handler.split(bundle, *fence, children, done);
+        }
+    });
+}
+
+/// Calls a hook of the embedder. If it panics, it has failed.
+fn guarded(done: Completion, hook: impl FnOnce(Completion)) {
+    let run = Arc::clone(&done.0);
+    run.called_on(Some(thread::current().id()));
+    let called = catch_unwind(AssertUnwindSafe(|| hook(done)));
+    run.called_on(None);
+    if let Err(panic) = called {
+        run.end(Err(&panicked(&*panic)));
+    }
+}
+
+/// Says that a hook has panicked, with the text of the panic.
+pub(crate) fn panicked(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    format!("it panicked: {}", text.unwrap_or("without a text"))
+}
+
+/// Reports that a hook has ended. If it is dropped without a report, the hook has failed.
+#[must_use = "a completion that is dropped says that the hook failed"]
+pub struct Completion(Arc<Run<dyn HookReport>>);
+
+/// Gets what a hook reports.
+pub(crate) trait HookReport: Send + Sync + 'static {
+    /// Gets each sign of life.
+    fn progress(&self);
+
+    /// Gets each wake-up of an async hook.
+    fn woken(&self) {}
+
+    /// Gets the end of the hook, once.
+    fn end(&self, end: HookEnd);
+}
+
+/// A run of a hook.
+struct Run<R: ?Sized> {
+    /// Guards the state; nothing is called and nothing else is locked inside.
+    state: Mutex<RunState>,
+    report: R,
+}
+
+#[derive(Default)]
+struct RunState {
+    has_ended: bool,
+    /// The thread that is calling the hook. If it panics, the call says so itself, with the text.
+    called_on: Option<ThreadId>,
+}
+
+impl fmt::Debug for Completion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Completion").finish_non_exhaustive()
+    }
+}
+
+impl Completion {
+    pub(crate) fn new(report: impl HookReport) -> Self {
+        let state = Mutex::default();
+        Self(Arc::new(Run { state, report }))
+    }
+
+    /// Sends a heartbeat, which restarts the hook's [timeout](crate::protocol::Config::hook_limit).
+    /// It is cheap: call it whenever long work has made progress.
+    pub fn progress(&self) {
+        self.0.report.progress();
+    }
+
+    pub(crate) fn woken(&self) {
+        self.0.report.woken();
+    }
+
+    /// Reports success.
+    pub fn done(self) {
+        self.0.end(Ok(()));
+    }
+
+    /// Reports failure, with the reason: an error or a text. The
+    /// [status](crate::channel::Status::failed_hooks) and the event `deedbook.hook.failed` show it.
+    pub fn fail(self, reason: impl fmt::Display) {
+        self.0.end(Err(&reason.to_string()));
+    }
+
+    /// Reports failure without a reason.
+    pub fn failed(self) {
+        self.fail("it gave no reason");
+    }
+}
+
+impl Drop for Completion {
+    fn drop(&mut self) {
+        if !self.0.panics_here() {
+            self.0.end(Err("its completion was dropped"));
+        }
+    }
+}
+
+impl Run<dyn HookReport> {
+    fn called_on(&self, thread: Option<ThreadId>) {
+        self.state.lock().called_on = thread;
+    }
+
+    /// Whether the call of the hook is panicking on this thread.
+    fn panics_here(&self) -> bool {
+        std::thread::panicking() && self.state.lock().called_on == Some(thread::current().id())
+    }
+
+    /// Reports the end, unless that is done.
+    fn end(&self, end: Result<(), &str>) {
+        if !std::mem::replace(&mut self.state.lock().has_ended, true) {
+            self.report.end(end.map_err(str::to_owned));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::KeyRange;
+    use std::sync::mpsc;
+
+    /// Ends an acquire hook in one of the ways in which hooks end.
+    struct By(fn(Completion));
+
+    impl OwnershipHandler for By {
+        fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+            (self.0)(done);
+        }
+
+        fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, _: Completion) {}
+    }
+
+    impl HookReport for mpsc::Sender<HookEnd> {
+        fn progress(&self) {}
+
+        fn end(&self, end: HookEnd) {
+            self.send(end).unwrap();
+        }
+    }
+
+    fn end_of(hook: fn(Completion)) -> Vec<HookEnd> {
+        let (sender, ends) = mpsc::channel();
+        let bundle = BundleId::new("acme/orders".parse().unwrap(), KeyRange::FULL);
+        let fence = Fence::new(1);
+        let done = Completion::new(sender);
+        call_hook(&By(hook), &Hook::Acquire { bundle, fence }, done);
+        ends.iter().collect()
+    }
+
+    #[test]
+    fn a_hook_ends_once_and_says_why_it_failed() {
+        let failed = |why: &str| vec![Err(why.to_owned())];
+        assert_eq!(end_of(Completion::done), [Ok(())]);
+        assert_eq!(end_of(|done| done.fail("no space")), failed("no space"));
+        assert_eq!(end_of(Completion::failed), failed("it gave no reason"));
+        assert_eq!(end_of(drop), failed("its completion was dropped"));
+        assert_eq!(
+            end_of(|_done| panic!("shard {} is gone", 7)),
+            failed("it panicked: shard 7 is gone")
+        );
+        let ended_before = |done: Completion| {
+            done.done();
+            panic!("too late");
+        };
+        assert_eq!(end_of(ended_before), [Ok(())]);
+    }
+}

@@ -1,0 +1,87 @@
+//! Turns what a running hook reports into events.
+
+use super::failed_hooks::Failure;
+use super::handler::{Completion, HookCall, HookReport, OwnershipHandler};
+use crate::channel::runtime::core::Core;
+use crate::channel::runtime::queue::Message;
+use crate::ids::BundleId;
+use crate::protocol::{Event, HookEnd, HookId};
+use crate::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+
+/// Calls and heartbeats are reported at most once in a period of this many nanoseconds.
+const PERIOD_NANOS: u64 = 10_000_000;
+
+struct HookRun {
+    core: Arc<Core>,
+    id: HookId,
+    kind: &'static str,
+    bundle: BundleId,
+    /// The period of its last heartbeat.
+    alive_in: AtomicU64,
+}
+
+/// Calls hooks in order. Tells the protocol how far it is, so that the time in the queue does not
+/// count against a hook's timeout.
+pub(crate) fn call_all(
+    core: &Arc<Core>,
+    handler: &dyn OwnershipHandler,
+    calls: Vec<HookCall>,
+    reported_in: &mut u64,
+) {
+    for call in calls {
+        let period = period_of(core);
+        if let Some(id) = call.id().filter(|_| period != *reported_in) {
+            *reported_in = period;
+            core.queue.push(Message::Step(Event::HookCalled(id)));
+        }
+        call.make(handler, |id, kind, bundle| {
+            Completion::new(HookRun {
+                core: Arc::clone(core),
+                id,
+                kind,
+                bundle: bundle.clone(),
+                alive_in: AtomicU64::new(0),
+            })
+        });
+    }
+}
+
+fn period_of(core: &Core) -> u64 {
+    core.clock.now().nanos() / PERIOD_NANOS
+}
+
+impl HookRun {
+    fn report_alive(&self, event: Event) {
+        let period = period_of(&self.core);
+        if self.alive_in.swap(period, Ordering::Relaxed) != period {
+            self.core.queue.push(Message::Step(event));
+        }
+    }
+}
+
+impl HookReport for HookRun {
+    fn progress(&self) {
+        self.report_alive(Event::HookProgress(self.id));
+    }
+
+    fn woken(&self) {
+        self.report_alive(Event::HookWoken(self.id));
+    }
+
+    fn end(&self, end: HookEnd) {
+        let id = self.id;
+        if let Err(reason) = end.clone() {
+            self.core.failed_hooks.note(Failure {
+                id,
+                kind: self.kind,
+                bundle: self.bundle.clone(),
+                reason,
+                at: self.core.clock.now(),
+            });
+        }
+        self.core
+            .queue
+            .push(Message::Step(Event::HookDone { id, end }));
+    }
+}

@@ -1,0 +1,8 @@
+//! The embedder's hooks, and how they are called.
+
+pub(super) mod async_handler;
+pub(super) mod failed_hooks;
+pub(super) mod handler;
+pub(super) mod hook_run;
+pub(super) mod releases;
+pub(super) mod tasks;

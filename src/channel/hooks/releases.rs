@@ -1,0 +1,116 @@
+//! Holds each `release` back until the requests in flight on its bundle have ended.
+//!
+//! The wait is measured in real time, also if the cluster has a manual clock: a program that keeps
+//! a `Served` must not hang.
+
+use super::handler::HookCall;
+use crate::channel::routing::open_bundles::Ownerships;
+use crate::channel::runtime::core::Core;
+use crate::channel::runtime::queue::Message;
+use crate::clock::{BootClock, Clock, Tick};
+use crate::ids::BundleId;
+use crate::protocol::{Config, Event, HookId};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The releases that wait for requests.
+pub(crate) struct Releases {
+    pub(crate) open: Arc<dyn Ownerships>,
+    grace: Duration,
+    close_reserve: Duration,
+    /// The deadline of `close`, once it was called.
+    closes_at: Option<Tick>,
+    /// Each call with the end of its wait.
+    waiting: BTreeMap<HookId, (Tick, HookCall)>,
+}
+
+impl Releases {
+    pub(crate) fn new(core: &Arc<Core>, config: &Config, open: Arc<dyn Ownerships>) -> Self {
+        let core = Arc::downgrade(core);
+        open.connect(Box::new(move |bundle, fence| {
+            if let Some(core) = core.upgrade() {
+                core.queue
+                    .push(Message::Step(Event::FenceRejected { bundle, fence }));
+            }
+        }));
+        Self {
+            open,
+            grace: config.request_grace.min(config.hook_limit / 2),
+            close_reserve: config.close_reserve,
+            closes_at: None,
+            waiting: BTreeMap::new(),
+        }
+    }
+
+    /// The broker begins to close, which leaves less time to wait.
+    pub(crate) fn on_close(&mut self, timeout: Duration) {
+        self.closes_at.get_or_insert(BootClock.now().after(timeout));
+        let latest = self.deadline();
+        for (until, _) in self.waiting.values_mut() {
+            *until = latest.min(*until);
+        }
+    }
+
+    /// Ends the ownership. Returns the call if no request is in flight; keeps it otherwise.
+    pub(crate) fn begin(
+        &mut self,
+        core: &Arc<Core>,
+        id: HookId,
+        bundle: &BundleId,
+        call: HookCall,
+    ) -> Option<HookCall> {
+        let on_idle = || -> Box<dyn Fn() + Send + Sync> {
+            let core = Arc::downgrade(core);
+            Box::new(move || {
+                _ = core
+                    .upgrade()
+                    .map(|core| core.queue.push(Message::Idle(id)))
+            })
+        };
+        if self.open.end(bundle, &on_idle) {
+            return Some(call);
+        }
+        self.waiting.insert(id, (self.deadline(), call));
+        None
+    }
+
+    /// When a wait that begins now ends. A closing broker keeps time for the hook itself.
+    fn deadline(&self) -> Tick {
+        let (now, quarter) = (BootClock.now(), self.close_reserve / 4);
+        let left = self.closes_at.map_or(Duration::MAX, |at| at.since(now));
+        let left = left.saturating_sub(3 * quarter).max(quarter);
+        now.after(self.grace.min(left))
+    }
+
+    /// When the first wait ends, in real time.
+    pub(crate) fn next_due(&self) -> Option<Tick> {
+        self.waiting.values().next().map(|(until, _)| *until)
+    }
+
+    /// A release whose wait has timed out.
+    pub(crate) fn first_due(&self) -> Option<HookId> {
+        let (id, (until, _)) = self.waiting.first_key_value()?;
+        (*until <= BootClock.now()).then_some(*id)
+    }
+
+    /// Ends the wait of a release, unless it has ended.
+    pub(crate) fn take(&mut self, id: HookId) -> Option<HookCall> {
+        self.waiting.remove(&id).map(|(_, call)| call)
+    }
+
+    /// The broker ends, and with it all ownerships and waits.
+    pub(crate) fn finish(&mut self) -> impl Iterator<Item = HookCall> {
+        self.open.stop_all();
+        std::mem::take(&mut self.waiting)
+            .into_values()
+            .map(|(_, call)| call)
+    }
+}
+
+impl fmt::Debug for Releases {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.waiting.keys()).finish()
+    }
+}

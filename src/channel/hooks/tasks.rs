@@ -1,0 +1,184 @@
+//! Runs the hooks of an [`AsyncHandler`] as tasks, and keeps what they prepare and open.
+
+use super::async_handler::{AsyncHandler, HookError, Spawn};
+use super::handler::{Completion, OwnershipHandler, panicked};
+use crate::channel::routing::open_bundles::OpenBundles;
+use crate::ids::{BrokerId, BundleId, Fence, IdMap};
+use crate::pending::{self, Completer, Pending};
+use crate::protocol::Origin;
+use crate::sync::Mutex;
+use std::error::Error;
+use std::fmt::Write;
+use std::future::{Future, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+/// The error of a `split` hook that was dropped or never called.
+const SPLIT_CANCELLED: &str = "the split was cancelled";
+
+/// Runs the hooks of an [`AsyncHandler`], and keeps what they open.
+pub(crate) struct Tasks<H: AsyncHandler, S> {
+    handler: Arc<H>,
+    runtime: S,
+    open: Arc<OpenBundles<H::Value>>,
+    /// Guards the preparations. Held to add or take one.
+    prepared: Mutex<IdMap<BundleId, Prepared<H::Value>>>,
+}
+
+/// A preparation. To drop it cancels its hook.
+struct Prepared<T> {
+    /// Guards what the hook returned. Held to put or take it.
+    value: Arc<Mutex<Option<T>>>,
+    _goes_on: Completer<()>,
+}
+
+impl<H: AsyncHandler, S: Spawn> Tasks<H, S> {
+    pub(crate) fn new(handler: H, runtime: S, open: Arc<OpenBundles<H::Value>>) -> Self {
+        Self {
+            handler: Arc::new(handler),
+            runtime,
+            open,
+            prepared: Mutex::default(),
+        }
+    }
+
+    /// Ends the preparation of a bundle, and gives what it has returned.
+    fn take_prepared(&self, bundle: &BundleId) -> Option<H::Value> {
+        let prepared = self.prepared.lock().remove(bundle)?;
+        prepared.value.lock().take()
+    }
+
+    fn run(
+        &self,
+        hook: impl Future<Output = Result<(), HookError>> + Send + 'static,
+        done: Completion,
+    ) {
+        let mut hook = Caught(Box::pin(hook));
+        self.runtime.spawn(Box::pin(async move {
+            let hook = poll_fn(|context| {
+                let polled = Pin::new(&mut hook).poll(context);
+                if polled.is_pending() {
+                    done.woken();
+                }
+                polled
+            });
+            match hook.await {
+                Ok(()) => done.done(),
+                Err(reason) => done.fail(reason),
+            }
+        }));
+    }
+}
+
+impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
+    fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
+        let (handler, open) = (Arc::clone(&self.handler), Arc::clone(&self.open));
+        let (prepared, bundle) = (self.take_prepared(bundle), bundle.clone());
+        let hook = async move {
+            let value = match prepared {
+                Some(prepared) => handler.activate(prepared, &bundle, fence).await?,
+                None => handler.acquire(&bundle, fence).await?,
+            };
+            open.open(bundle, fence, value);
+            Ok(())
+        };
+        self.run(hook, done);
+    }
+
+    fn release(&self, bundle: &BundleId, _: Fence, to: Option<&BrokerId>, done: Completion) {
+        let Some(served) = self.open.close(bundle) else {
+            return done.done();
+        };
+        let (handler, to) = (Arc::clone(&self.handler), to.cloned());
+        self.run(async move { handler.release(served, to).await }, done);
+    }
+
+    fn split(&self, bundle: &BundleId, _: Fence, children: &[BundleId], done: Completion) {
+        let Some(served) = self.open.find(bundle) else {
+            return done.fail(SPLIT_CANCELLED);
+        };
+        let cancelled = served.0.opened.split_cancelled();
+        let (handler, children) = (Arc::clone(&self.handler), children.to_vec());
+        let hook = async move {
+            let ended = unless(cancelled, handler.split(served, &children)).await;
+            ended.unwrap_or_else(|| Err(SPLIT_CANCELLED.into()))
+        };
+        self.run(hook, done);
+    }
+
+    fn prepare(&self, bundle: &BundleId, origin: &Origin, done: Completion) {
+        let (goes_on, cancelled) = pending::channel();
+        let value = Arc::<Mutex<_>>::default();
+        let prepared = Prepared {
+            value: Arc::clone(&value),
+            _goes_on: goes_on,
+        };
+        let failed = self.prepared.lock().insert(bundle.clone(), prepared);
+        drop(failed);
+        let (handler, bundle, origin) = (Arc::clone(&self.handler), bundle.clone(), origin.clone());
+        let hook = async move {
+            let ended = unless(cancelled, handler.prepare(&bundle, &origin)).await;
+            let returned = ended.transpose()?.flatten();
+            *value.lock() = returned;
+            Ok(())
+        };
+        self.run(hook, done);
+    }
+
+    fn cancel(&self, bundle: &BundleId) {
+        if let Some(value) = self.take_prepared(bundle) {
+            // It may need its runtime to be dropped.
+            self.runtime.spawn(Box::pin(async move { drop(value) }));
+        }
+    }
+}
+
+/// Runs a hook, but drops it and returns `None` once `cancelled` completes or is abandoned.
+async fn unless<T>(mut cancelled: Pending<()>, hook: impl Future<Output = T>) -> Option<T> {
+    let mut hook = pin!(hook);
+    poll_fn(|context| match Pin::new(&mut cancelled).poll(context) {
+        Poll::Ready(_) => Poll::Ready(None),
+        Poll::Pending => hook.as_mut().poll(context).map(Some),
+    })
+    .await
+}
+
+/// The hooks as simulated clusters call them: each is polled once, where it is called.
+#[cfg(feature = "sim")]
+pub(crate) fn polled_once(handler: impl AsyncHandler) -> impl OwnershipHandler {
+    let runtime = |mut hook: super::async_handler::HookTask| {
+        let _ = hook
+            .as_mut()
+            .poll(&mut Context::from_waker(std::task::Waker::noop()));
+    };
+    Tasks::new(handler, runtime, Arc::default())
+}
+
+/// A hook whose error or panic becomes a text.
+struct Caught<F>(Pin<Box<F>>);
+
+impl<F: Future<Output = Result<(), HookError>>> Future for Caught<F> {
+    type Output = Result<(), String>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let hook = self.0.as_mut();
+        match catch_unwind(AssertUnwindSafe(|| hook.poll(context))) {
+            Ok(polled) => polled.map_err(|error| with_causes(&*error)),
+            Err(panic) => Poll::Ready(Err(panicked(&*panic))),
+        }
+    }
+}
+
+/// The text of an error and of all that caused it.
+fn with_causes(error: &dyn Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(error) = cause {
+        // Writing to a string cannot fail.
+        let _ = write!(text, ": {error}");
+        cause = error.source();
+    }
+    text
+}

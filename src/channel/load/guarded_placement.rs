@@ -1,0 +1,45 @@
+//! Keeps a panic in the embedder's placement from ending the broker.
+
+use crate::channel::hooks::handler::panicked;
+use crate::channel::observe::trace;
+use crate::ids::{BrokerId, BundleId};
+use crate::planner::{AtRandom, ClusterLoad, DenyReason, Placement, Plan, Profiles};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+/// A placement that falls back to the default one for each call that panics.
+#[derive(Debug)]
+pub(crate) struct GuardedPlacement(pub(crate) Box<dyn Placement>);
+
+fn guarded<R>(call: impl FnOnce() -> R) -> Option<R> {
+    let result = catch_unwind(AssertUnwindSafe(call));
+    result
+        .map_err(|panic| trace::placement_panicked(&panicked(&*panic)))
+        .ok()
+}
+
+impl Placement for GuardedPlacement {
+    fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        let placed = guarded(|| self.0.place(bundle, candidates));
+        placed.unwrap_or_else(|| AtRandom::default().place(bundle, candidates))
+    }
+
+    fn observe(&mut self, load: &ClusterLoad) {
+        guarded(|| self.0.observe(load));
+    }
+
+    fn observe_profiles(&mut self, profiles: &Profiles) {
+        guarded(|| self.0.observe_profiles(profiles));
+    }
+
+    fn adopt(&mut self, plan: &Plan) {
+        guarded(|| self.0.adopt(plan));
+    }
+
+    fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
+        guarded(|| self.0.follow(bundle, broker));
+    }
+
+    fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
+        guarded(|| self.0.deny(bundle, broker))?
+    }
+}

@@ -1,0 +1,6 @@
+//! Load reports, placement, and the threads that balance and split.
+
+pub(super) mod balancing;
+pub(super) mod guarded_placement;
+pub(super) mod load_reports;
+pub(super) mod splitting;

@@ -1,0 +1,119 @@
+//! Splits of this broker's own bundles, by the load that it reports itself.
+//!
+//! Each report is a round. It is planned on the thread that reports, so that no other thread waits
+//! for the plan.
+
+use crate::balance::{SplitOrder, SplitReport, Splitter, Switch};
+use crate::channel::observe::trace;
+use crate::channel::runtime::core::Core;
+use crate::channel::runtime::replies::ReplyTo;
+use crate::ids::BundleId;
+use crate::planner::split::{SplitPlan, Topics};
+use crate::planner::{ClusterLoad, Context, LoadReport, Profiles};
+use crate::protocol::Answer;
+use crate::sync::Mutex;
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+/// How many reports of splits are kept.
+const REPORTS_KEPT: usize = 1000;
+
+/// The state of splitting by this broker of its own bundles.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Splitting {
+    /// What the last report wanted to split, and why other bundles that are too big stay whole.
+    pub last: SplitPlan,
+    /// The splits that have begun and not ended.
+    pub under_way: Vec<SplitOrder>,
+    /// How many splits have ended, by outcome.
+    pub splits: BTreeMap<&'static str, u64>,
+    /// How the splits ended, the oldest first; the last 1000 are kept.
+    pub reports: Vec<SplitReport>,
+}
+
+/// Splits this broker's own bundles.
+#[derive(Debug)]
+pub(crate) struct OwnSplits {
+    /// Guards the splitter. Held while a round is planned; the protocol and `progress` are locked
+    /// inside. The driver never takes it.
+    splitter: Mutex<Splitter>,
+    /// Guards what has become of the splits. Held to note or to copy it.
+    progress: Arc<Mutex<SplitProgress>>,
+}
+
+#[derive(Debug, Default)]
+struct SplitProgress {
+    state: Splitting,
+    /// Splits that ended since the last report, of which the splitter does not know.
+    ended: Vec<(BundleId, Answer)>,
+}
+
+impl OwnSplits {
+    pub(crate) fn new(splitter: Splitter) -> Self {
+        Self {
+            splitter: Mutex::new(splitter),
+            progress: Arc::default(),
+        }
+    }
+
+    /// Plans a round by the load of this broker, and begins the splits.
+    pub(crate) fn run_round(&self, core: &Core, report: LoadReport, topics: Topics) {
+        let (load, context) = Context::split([(core.broker.clone(), report)]);
+        for order in self.plan(core, load, &context.profiles, topics) {
+            let (progress, bundle) = (Arc::clone(&self.progress), order.split.bundle.clone());
+            let reply = move |answer| {
+                trace::split(&bundle, &answer);
+                progress.lock().note_end(bundle, answer);
+            };
+            core.submit(order.request(), None, ReplyTo::Internal(Box::new(reply)));
+        }
+    }
+
+    fn plan(
+        &self,
+        core: &Core,
+        load: ClusterLoad,
+        profiles: &Profiles,
+        topics: Topics,
+    ) -> Vec<SplitOrder> {
+        let mut splitter = self.splitter.lock();
+        let ended = mem::take(&mut self.progress.lock().ended);
+        for (bundle, answer) in ended {
+            let _ = splitter.on_answer(&bundle, answer);
+        }
+        let protocol = core.protocol.read_unqueued();
+        let last = splitter.round_with(protocol.table(), load, profiles, topics);
+        drop(protocol);
+        let due = splitter.due();
+        let mut progress = self.progress.lock();
+        progress.state.last = last;
+        progress.state.under_way.extend(due.iter().cloned());
+        due
+    }
+
+    pub(crate) fn switch(&self, switch: Switch) {
+        self.splitter.lock().switch(switch);
+    }
+
+    pub(crate) fn state(&self) -> Splitting {
+        self.progress.lock().state.clone()
+    }
+}
+
+impl SplitProgress {
+    fn note_end(&mut self, bundle: BundleId, answer: Answer) {
+        let Self { state, ended } = self;
+        *state.splits.entry(answer.outcome()).or_default() += 1;
+        let mut under_way = state.under_way.iter();
+        if let Some(index) = under_way.position(|order| order.split.bundle == bundle) {
+            let order = state.under_way.remove(index);
+            let answer = answer.clone();
+            state.reports.push(SplitReport { order, answer });
+            let excess = state.reports.len().saturating_sub(REPORTS_KEPT);
+            state.reports.drain(..excess);
+        }
+        ended.push((bundle, answer));
+    }
+}

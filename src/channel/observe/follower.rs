@@ -1,0 +1,205 @@
+//! A reader of the log that is no member of the cluster.
+
+use super::subscription::{Subscription, SubscriptionConfig};
+use crate::channel::cluster::{Cluster, LogUse};
+use crate::channel::runtime::listeners::Interest;
+use crate::channel::runtime::listeners::Listeners;
+use crate::channel::runtime::progress::{STOP_CHECK, is_passing};
+use crate::channel::runtime::replies::Replies;
+use crate::ids::{BundleId, Position, Topic};
+use crate::log::EventLog;
+use crate::pending::{self, Pending};
+use crate::protocol::CloseReport;
+use crate::state::Row;
+use crate::sync::atomic::{AtomicBool, Ordering};
+use crate::sync::thread::{self, JoinHandle};
+use crate::sync::{Mutex, RwLock};
+use crate::table::{Error, Feed, FeedItem, ReaderEvent, Table};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A read-only view of a cluster's log that does not join the cluster, for proxies, tools and
+/// tests.
+///
+/// Its table may lag behind the log, but never contradicts it.
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::channel::{Cluster, Follower};
+/// use deedbook::ids::Position;
+/// use std::time::Duration;
+///
+/// let follower = Follower::open(&Cluster::memory())?;
+/// assert!(follower.wait_for(Position::ZERO, Duration::from_secs(1)));
+/// assert_eq!(follower.read(|table| table.row_count()), 0);
+/// # Ok::<(), std::io::Error>(())
+/// ```
+#[derive(Debug)]
+pub struct Follower {
+    shared: Arc<Shared>,
+    /// The thread to wait for at the end; none if its log may need the thread that waits.
+    thread: Option<JoinHandle<()>>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    /// Guards the table. The follower's thread alone writes it, for one entry at a time.
+    table: RwLock<Table>,
+    listeners: Listeners,
+    /// Those who wait for a position. The table may be locked outside it, never inside.
+    replies: Replies,
+    /// Guards the reason why it reads no further. Held to copy it.
+    error: Mutex<Option<Error>>,
+    stop: AtomicBool,
+}
+
+impl Follower {
+    /// Starts following the cluster's log.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a thread cannot be spawned. [`error`](Follower::error) returns later errors.
+    pub fn open(cluster: &Cluster) -> std::io::Result<Self> {
+        let mut follower = Self::follow(Arc::clone(cluster.log()))?;
+        if cluster.log_use == LogUse::Shared {
+            follower.thread = None;
+        }
+        Ok(follower)
+    }
+
+    /// Starts following a log.
+    ///
+    /// # Errors
+    ///
+    /// As [`Follower::open`].
+    pub fn follow(log: Arc<dyn EventLog>) -> std::io::Result<Self> {
+        let shared = Arc::new(Shared {
+            table: RwLock::default(),
+            listeners: Listeners::default(),
+            replies: Replies::default(),
+            error: Mutex::default(),
+            stop: AtomicBool::new(false),
+        });
+        let worker = Arc::clone(&shared);
+        let thread = thread::Builder::new()
+            .name("deedbook-follower".to_owned())
+            .spawn(move || worker.run(log))?;
+        Ok(Self {
+            shared,
+            thread: Some(thread),
+        })
+    }
+
+    /// Calls `read` with a consistent view of the table. No entry is applied during the call, so
+    /// keep it short.
+    pub fn read<T>(&self, read: impl FnOnce(&Table) -> T) -> T {
+        read(&self.shared.table.read())
+    }
+
+    /// Returns the latest known row of a bundle, or `None` if there is no such bundle.
+    #[must_use]
+    pub fn row(&self, bundle: &BundleId) -> Option<Row> {
+        self.read(|table| table.get(bundle).cloned())
+    }
+
+    /// Returns the bundle that contains a topic, and its latest known row.
+    #[must_use]
+    pub fn row_of(&self, topic: &Topic) -> Option<(BundleId, Row)> {
+        self.read(|table| {
+            let entry = table.at_key(topic.namespace(), topic.key());
+            entry.map(|(bundle, row)| (bundle.clone(), row.clone()))
+        })
+    }
+
+    /// Subscribes to future changes of the table. A slow subscriber does not block the follower.
+    /// The subscription ends when the follower stops.
+    #[must_use = "dropped, it ends"]
+    pub fn subscribe(&self, config: &SubscriptionConfig) -> Subscription {
+        let (subscription, mut sender) = Subscription::new(config);
+        let listeners = &self.shared.listeners;
+        listeners.add_keeping(move |notice| Interest::stays_if(sender.send(notice.shared())));
+        subscription
+    }
+
+    /// Completes once the table has applied everything up to `position`, or with
+    /// [Abandoned](crate::pending::Abandoned) if the follower stops first.
+    #[must_use = "it completes later"]
+    pub fn refresh(&self, position: Position) -> Pending<()> {
+        let (completer, pending) = pending::channel();
+        // No entry is applied while this is held, so that none is missed between check and wait.
+        let table = self.shared.table.read();
+        if table.next() > position {
+            drop(table);
+            completer.complete(());
+            return pending;
+        }
+        let refused = self.shared.replies.add_position(position, completer);
+        drop(table);
+        drop(refused);
+        pending
+    }
+
+    /// The blocking form of [`refresh`](Self::refresh). Returns `false` if the timeout `limit`
+    /// elapses or the follower stops first.
+    #[must_use]
+    pub fn wait_for(&self, position: Position, limit: Duration) -> bool {
+        self.refresh(position).wait_for(limit) == Some(Ok(()))
+    }
+
+    /// Returns the error that stopped the follower, if any.
+    #[must_use]
+    pub fn error(&self) -> Option<Error> {
+        self.shared.error.lock().clone()
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.shared.stop.store(true, Ordering::Release);
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Shared {
+    fn run(&self, log: Arc<dyn EventLog>) {
+        let mut feed = Feed::gathered(log);
+        while !self.stop.load(Ordering::Acquire) {
+            let applied = match feed.wait(STOP_CHECK) {
+                Ok(None) => continue,
+                Ok(Some(item)) => self.apply(item),
+                Err(error) if is_passing(&error) => {
+                    thread::park_timeout(STOP_CHECK);
+                    continue;
+                }
+                Err(error) => Err(error),
+            };
+            let error = applied.err();
+            if error.is_some() {
+                *self.error.lock() = error;
+                break;
+            }
+            let next = self.table.read().next();
+            self.replies.answer_applied(next);
+        }
+        // Subscriptions and waits end here, even if the follower is kept.
+        self.listeners.close();
+        self.replies.close(&CloseReport::default());
+    }
+
+    /// Applies what was read, and then notifies the subscribers. A subscriber that comes in between
+    /// gets a change that its snapshot has already, and misses none.
+    fn apply(&self, item: FeedItem) -> Result<(), Error> {
+        let event = self.table.write().take_item(item)?;
+        match event {
+            Some(ReaderEvent::Applied { applied, .. }) => {
+                self.listeners.notify(applied.outcome.iter().flatten());
+            }
+            Some(ReaderEvent::Jumped { changes, .. }) => self.listeners.notify(&changes),
+            Some(ReaderEvent::Member { .. } | ReaderEvent::CaughtUp { .. }) | None => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,8 @@
+//! What programs and operators can see of a broker.
+
+pub(super) mod follower;
+pub(super) mod health;
+pub(super) mod metrics;
+pub(super) mod status;
+pub(super) mod subscription;
+pub(super) mod trace;

@@ -1,0 +1,311 @@
+//! Changes of a table for subscribers that read at their own pace.
+//!
+//! The sender puts changes into a [receiver queue](crate::receive) and never waits. When the queue
+//! is full, a marker goes in, and behind it the net change of each row gathers until the subscriber
+//! reaches the marker. So memory is bounded, and the last state of every bundle arrives.
+
+use crate::ids::id_hash;
+use crate::receive::{Closed, Listener, MemoryLimit, QUEUE_SIZE_MAX, Queue, QueueStatus, Take};
+use crate::sync::Mutex;
+use crate::table::RowChange;
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+use std::fmt;
+use std::future::Future;
+use std::mem;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+/// What a subscriber gets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Update {
+    /// A row has changed.
+    Changed(RowChange),
+    /// The subscriber fell behind, so changes were merged. It receives the net change of each row
+    /// that differs from what it last saw.
+    Lagged {
+        /// How many changes were merged.
+        missed: u64,
+        /// The net changes, ordered by bundle.
+        changes: Vec<RowChange>,
+    },
+}
+
+/// The buffer limits of a subscription.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SubscriptionConfig {
+    /// The maximum number of buffered changes; further ones are merged. 0 is treated as 1. Default:
+    /// [`QUEUE_SIZE_MAX`].
+    pub size_max: usize,
+    /// A memory limit shared with other queues. While 75 % or more of it is used, the buffer does
+    /// not grow beyond the queue's current size. Default: no limit.
+    pub limit: Option<MemoryLimit>,
+}
+
+impl Default for SubscriptionConfig {
+    fn default() -> Self {
+        Self {
+            size_max: QUEUE_SIZE_MAX,
+            limit: None,
+        }
+    }
+}
+
+/// A stream of changes to the table. Created by [`Channel::subscribe`](crate::Channel::subscribe)
+/// and [`Follower::subscribe`](crate::channel::Follower::subscribe).
+///
+/// A slow subscriber blocks nothing. Its buffer is bounded by the queue's maximum size, plus one
+/// net change for each bundle that exists or existed. Dropping the subscription ends it.
+///
+/// To mirror the whole table, subscribe first, then take a snapshot, then apply each change in
+/// order. The snapshot may already include the first changes; applying them again is harmless,
+/// because the later ones follow.
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::channel::{Channel, Cluster, Update};
+/// use std::time::Duration;
+///
+/// let limit = Duration::from_secs(10);
+/// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?).start()?;
+/// assert!(broker.wait_ready(limit));
+/// let changes = broker.subscribe();
+/// broker.create_namespace(&"acme/orders".parse()?, None).wait_result()?;
+///
+/// let Some(Update::Changed(change)) = changes.next_for(limit)? else {
+///     panic!("the namespace has one bundle, and this is it");
+/// };
+/// assert_eq!(change.bundle.to_string(), "acme/orders/0x00000000_0xffffffff");
+/// assert!(change.before.is_none() && change.after.is_some());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub struct Subscription {
+    queue: Queue<Item>,
+}
+
+/// An item of the queue.
+enum Item {
+    Changed(Arc<RowChange>),
+    Lagged(Arc<Gap>),
+}
+
+/// The table's side of a subscription. After it is dropped, the subscriber gets what is in the
+/// queue, and then the end.
+pub(crate) struct UpdateSender {
+    queue: Queue<Item>,
+    /// Where changes are merged, if the subscriber is too slow.
+    gap: Option<Arc<Gap>>,
+}
+
+/// Changes that are merged instead of kept one by one.
+struct Gap {
+    /// Guards the merged changes; nothing else is locked inside. The sender holds it for one
+    /// change, the subscriber to take all of them.
+    merged: Mutex<Merged>,
+}
+
+#[derive(Default)]
+struct Merged {
+    missed: u64,
+    /// The first and the last change of each row, which all subscribers share; none where the row
+    /// is absent before and after. None at all once the subscriber has taken them.
+    rows: Option<HashTable<[Arc<RowChange>; 2]>>,
+}
+
+impl Subscription {
+    pub(crate) fn new(config: &SubscriptionConfig) -> (Self, UpdateSender) {
+        let mut builder = Queue::builder().size_max(config.size_max);
+        if let Some(limit) = &config.limit {
+            builder = builder.limit(limit);
+        }
+        let queue = builder.build();
+        let sender = UpdateSender {
+            queue: queue.clone(),
+            gap: None,
+        };
+        (Self { queue }, sender)
+    }
+
+    /// Returns the next update, if one is available.
+    ///
+    /// # Errors
+    ///
+    /// [`Closed`] if the channel has ended and no update is left.
+    pub fn try_next(&self) -> Result<Option<Update>, Closed> {
+        let item = self.queue.try_take()?;
+        Ok(item.map(Update::from))
+    }
+
+    /// Waits for the next update, with the timeout `limit`.
+    ///
+    /// # Errors
+    ///
+    /// As [`try_next`](Self::try_next).
+    pub fn next_for(&self, limit: Duration) -> Result<Option<Update>, Closed> {
+        let item = self.queue.take_for(limit)?;
+        Ok(item.map(Update::from))
+    }
+
+    /// Returns a future for the next update, which works on any runtime. It is cancel safe:
+    /// dropping it loses no update. It fails like [`try_next`](Self::try_next).
+    #[must_use = "nothing is taken before it is awaited"]
+    pub fn next_async(&self) -> NextUpdate {
+        NextUpdate(self.queue.take_async())
+    }
+
+    /// Returns up to 100 available updates, possibly none.
+    ///
+    /// # Errors
+    ///
+    /// As [`try_next`](Self::try_next).
+    pub fn try_batch(&self) -> Result<Vec<Update>, Closed> {
+        let items = self.queue.try_batch()?;
+        Ok(items.into_iter().map(Update::from).collect())
+    }
+
+    /// Calls `on_update` for each update in order, on a dedicated thread, until the listener is
+    /// dropped or the channel closes.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the thread cannot be spawned.
+    pub fn listen(
+        self,
+        mut on_update: impl FnMut(Update) + Send + 'static,
+    ) -> std::io::Result<Listener> {
+        let queue = self.queue.clone();
+        queue.listen(move |item| {
+            // Keeps the subscription as long as the listener.
+            let _ = &self;
+            on_update(Update::from(item));
+        })
+    }
+
+    /// The state of its queue.
+    #[must_use]
+    pub fn status(&self) -> QueueStatus {
+        self.queue.status()
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.queue.close();
+    }
+}
+
+impl fmt::Debug for Subscription {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Subscription").field(&self.status()).finish()
+    }
+}
+
+/// The future returned by [`Subscription::next_async`].
+#[derive(Debug)]
+#[must_use = "nothing is taken before it is awaited"]
+pub struct NextUpdate(Take<Item>);
+
+impl Future for NextUpdate {
+    type Output = Result<Update, Closed>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0).poll(context).map_ok(Update::from)
+    }
+}
+
+impl From<Item> for Update {
+    /// Taking a marker ends the merging: later changes are kept one by one again.
+    fn from(item: Item) -> Self {
+        match item {
+            Item::Changed(change) => Self::Changed(Arc::unwrap_or_clone(change)),
+            Item::Lagged(gap) => {
+                let Merged { missed, rows } = mem::take(&mut *gap.merged.lock());
+                let net = |[first, last]: [Arc<RowChange>; 2]| RowChange {
+                    after: last.after.clone(),
+                    ..Arc::unwrap_or_clone(first)
+                };
+                let mut changes: Vec<_> = rows.into_iter().flatten().map(net).collect();
+                changes.sort_unstable_by(|a, b| a.bundle.cmp(&b.bundle));
+                Self::Lagged { missed, changes }
+            }
+        }
+    }
+}
+
+impl UpdateSender {
+    /// Whether the subscription still exists.
+    pub(crate) fn is_wanted(&self) -> bool {
+        !self.queue.is_closed()
+    }
+
+    /// Sends a change, and never waits. False if the subscription has ended.
+    pub(crate) fn send(&mut self, change: &Arc<RowChange>) -> bool {
+        if let Some(gap) = &self.gap {
+            if gap.add(change) {
+                return self.is_wanted();
+            }
+            self.gap = None;
+        }
+        let put = self.queue.push(Item::Changed(change.clone()));
+        if put.is_ok() {
+            return true;
+        }
+        let gap = Arc::new(Gap::new(change));
+        self.gap = Some(Arc::clone(&gap));
+        self.queue.force(Item::Lagged(gap)).is_ok()
+    }
+}
+
+impl fmt::Debug for UpdateSender {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("UpdateSender").field(&self.queue).finish()
+    }
+}
+
+impl Drop for UpdateSender {
+    fn drop(&mut self) {
+        self.queue.finish();
+    }
+}
+
+impl Gap {
+    fn new(change: &Arc<RowChange>) -> Self {
+        let gap = Self {
+            merged: Mutex::new(Merged {
+                missed: 0,
+                rows: Some(HashTable::new()),
+            }),
+        };
+        gap.add(change);
+        gap
+    }
+
+    /// Merges a change in; false if the subscriber has taken the merged changes.
+    fn add(&self, change: &Arc<RowChange>) -> bool {
+        let mut merged = self.merged.lock();
+        let Merged { missed, rows } = &mut *merged;
+        let Some(rows) = rows else { return false };
+        *missed += 1;
+        let is_it = |[first, _]: &[Arc<RowChange>; 2]| first.bundle == change.bundle;
+        match rows.entry(id_hash(&change.bundle), is_it, |[first, _]| {
+            id_hash(&first.bundle)
+        }) {
+            Entry::Vacant(new) => _ = new.insert([change, change].map(Arc::clone)),
+            Entry::Occupied(mut known) => {
+                let [first, last] = known.get_mut();
+                *last = Arc::clone(change);
+                if first.before.is_none() && last.after.is_none() {
+                    known.remove();
+                }
+            }
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests;

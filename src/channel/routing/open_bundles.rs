@@ -1,0 +1,232 @@
+//! The bundles that this process has open, each with a value of the embedder.
+
+use super::served::{BrokerLink, Handle, Opened, RejectFence, Served};
+use crate::channel::hooks::handler::{Completion, OwnershipHandler};
+use crate::ids::{BrokerId, BundleId, Fence, SharedIdMap};
+use crate::protocol::Origin;
+use crate::sync::Mutex;
+use std::hash::BuildHasherDefault;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+/// The bundles that hooks have opened and not closed. [`Holdings`](crate::protocol::Holdings) say
+/// whether this broker still owns them.
+pub(crate) struct OpenBundles<T> {
+    map: SharedIdMap<BundleId, OpenBundle<T>>,
+    broker: Arc<BrokerLink>,
+}
+
+/// An entry of the map, which may drop it long after it was removed. So it is emptied first.
+struct OpenBundle<T> {
+    /// Guards what keeps the value alive. Held to take something out.
+    kept: Mutex<Kept<T>>,
+    /// The handle for requests, which must not wait.
+    handle: Weak<Handle<T>>,
+}
+
+struct Kept<T> {
+    /// Until the bundle is closed.
+    opened: Option<Arc<Opened<T>>>,
+    /// Until the bundle takes no more requests.
+    served: Option<Served<T>>,
+}
+
+/// What the driver does with open bundles, whatever their value is.
+pub(crate) trait Ownerships: Send + Sync {
+    /// Says where reports of rejected fences go.
+    fn connect(&self, reject_fence: RejectFence);
+
+    /// Tells background work whether the broker's lease is in doubt.
+    fn set_in_doubt(&self, is_in_doubt: bool);
+
+    /// Ends the ownership of a bundle. True if it has no requests in flight. Otherwise the last of
+    /// them calls what `on_idle` returns.
+    fn end(&self, bundle: &BundleId, on_idle: &dyn Fn() -> Box<dyn Fn() + Send + Sync>) -> bool;
+
+    /// Tells background work that the ownership of a bundle has ended.
+    fn stop(&self, bundle: &BundleId);
+
+    /// The same for all bundles.
+    fn stop_all(&self);
+
+    /// Says whether the bundle's `split` hook, which runs or is about to, is no longer needed.
+    fn set_split_cancelled(&self, bundle: &BundleId, is_cancelled: bool);
+}
+
+impl<T> OpenBundle<T> {
+    fn find(&self) -> Option<Served<T>> {
+        let handle = self.handle.upgrade()?;
+        (!handle.opened.has_ended()).then(|| Served(handle))
+    }
+
+    fn opened(&self) -> Option<Arc<Opened<T>>> {
+        self.kept.lock().opened.clone()
+    }
+
+    fn close(&self) -> Option<Served<T>> {
+        let mut kept = self.kept.lock();
+        let (opened, served) = (kept.opened.take(), kept.served.take());
+        drop(kept);
+        served.or_else(|| opened.map(Served::new))
+    }
+}
+
+impl<T: Send + 'static + Sync> Default for OpenBundles<T> {
+    fn default() -> Self {
+        // Freeing a batch of removed entries interrupts every running thread of the process.
+        let collector = seize::Collector::new().batch_size(1024);
+        let map = papaya::HashMap::builder()
+            .hasher(BuildHasherDefault::new())
+            .collector(collector);
+        Self {
+            map: map.resize_mode(papaya::ResizeMode::Blocking).build(),
+            broker: Arc::default(),
+        }
+    }
+}
+
+impl<T> OpenBundles<T> {
+    /// Adds a bundle that was opened, in place of an earlier ownership.
+    pub(crate) fn open(&self, bundle: BundleId, fence: Fence, value: T) {
+        let opened = Arc::new(Opened::new(
+            bundle.clone(),
+            fence,
+            value,
+            Arc::clone(&self.broker),
+        ));
+        let served = Served::new(Arc::clone(&opened));
+        let entry = OpenBundle {
+            handle: Arc::downgrade(&served.0),
+            kept: Mutex::new(Kept {
+                opened: Some(opened),
+                served: Some(served),
+            }),
+        };
+        let before = self.map.pin().insert(bundle, entry).map(OpenBundle::close);
+        drop(before);
+    }
+
+    /// Takes out a bundle that is to be closed.
+    pub(crate) fn close(&self, bundle: &BundleId) -> Option<Served<T>> {
+        self.map.pin().remove(bundle)?.close()
+    }
+
+    /// An open bundle that takes requests. Takes no lock.
+    pub(crate) fn find(&self, bundle: &BundleId) -> Option<Served<T>> {
+        self.map.pin().get(bundle)?.find()
+    }
+
+    /// All open bundles that take requests, in order.
+    pub(crate) fn all(&self) -> Vec<Served<T>> {
+        let mut all: Vec<_> = self
+            .map
+            .pin()
+            .values()
+            .filter_map(OpenBundle::find)
+            .collect();
+        all.sort_unstable_by(|a, b| a.bundle().cmp(b.bundle()));
+        all
+    }
+
+    fn for_each(&self, then: impl Fn(&Opened<T>)) {
+        self.map
+            .pin()
+            .values()
+            .filter_map(OpenBundle::opened)
+            .for_each(|opened| then(&opened));
+    }
+}
+
+impl<T: Send + Sync> Ownerships for OpenBundles<T> {
+    fn connect(&self, reject_fence: RejectFence) {
+        let _ = self.broker.reject_fence.set(reject_fence);
+    }
+
+    fn set_in_doubt(&self, is_in_doubt: bool) {
+        if self.broker.is_in_doubt.swap(is_in_doubt, Ordering::SeqCst) != is_in_doubt {
+            self.for_each(Opened::notify);
+        }
+    }
+
+    fn end(&self, bundle: &BundleId, on_idle: &dyn Fn() -> Box<dyn Fn() + Send + Sync>) -> bool {
+        let served = self
+            .map
+            .pin()
+            .get(bundle)
+            .and_then(|open| open.kept.lock().served.take());
+        let Some(Served(handle)) = served else {
+            return true;
+        };
+        handle.opened.end();
+        let shared = Arc::try_unwrap(handle).err();
+        shared
+            .map(|shared| _ = shared.on_idle.set(on_idle()))
+            .is_none()
+    }
+
+    fn stop(&self, bundle: &BundleId) {
+        if let Some(opened) = self.map.pin().get(bundle).and_then(OpenBundle::opened) {
+            opened.end();
+        }
+    }
+
+    fn stop_all(&self) {
+        self.for_each(|opened| _ = opened.end());
+    }
+
+    fn set_split_cancelled(&self, bundle: &BundleId, is_cancelled: bool) {
+        if let Some(opened) = self.map.pin().get(bundle).and_then(OpenBundle::opened) {
+            opened.set_split_cancelled(is_cancelled);
+        }
+    }
+}
+
+/// Notes which bundles the hooks of an embedder open that keeps the values itself.
+pub(crate) struct Noting<H> {
+    pub(crate) handler: H,
+    pub(crate) open: Arc<OpenBundles<()>>,
+}
+
+impl<H: OwnershipHandler> OwnershipHandler for Noting<H> {
+    fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
+        // It counts only once the hook has ended: until then the broker does not serve the bundle.
+        self.open.open(bundle.clone(), fence, ());
+        self.handler.acquire(bundle, fence, done);
+    }
+
+    fn release(&self, bundle: &BundleId, fence: Fence, to: Option<&BrokerId>, done: Completion) {
+        self.open.close(bundle);
+        self.handler.release(bundle, fence, to, done);
+    }
+
+    fn split(&self, bundle: &BundleId, fence: Fence, children: &[BundleId], done: Completion) {
+        self.handler.split(bundle, fence, children, done);
+    }
+
+    fn prepare(&self, bundle: &BundleId, origin: &Origin, done: Completion) {
+        self.handler.prepare(bundle, origin, done);
+    }
+
+    fn cancel(&self, bundle: &BundleId) {
+        self.handler.cancel(bundle);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bundles_of_many_namespaces_are_found_and_listed_in_order() {
+        let bundle = |number| {
+            format!("acme/{number:03}/0x00000000_0xffffffff")
+                .parse()
+                .unwrap()
+        };
+        let open = OpenBundles::default();
+        (0..100).for_each(|number| open.open(bundle(number), Fence::new(1), number));
+        assert_eq!(open.close(&bundle(0)).as_deref(), Some(&0));
+        assert_eq!(open.find(&bundle(7)).as_deref(), Some(&7));
+        assert!(open.all().iter().map(|served| **served).eq(1..100));
+    }
+}

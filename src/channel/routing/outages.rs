@@ -1,0 +1,131 @@
+//! Why no broker serves a bundle, and when that may have changed.
+
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Holder};
+use crate::log::Members;
+use crate::protocol::{Config, Protocol, UnservedBundle};
+use crate::state::{Record, Row};
+use crate::sync::Mutex;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Why no broker serves a topic, as far as the queried broker knows.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotServed {
+    /// There is no such namespace.
+    #[error("no such namespace")]
+    NoNamespace,
+    /// Its bundle has no owner. [`route_within`](crate::Channel::route_within) and
+    /// [`locate`](crate::Channel::locate) assign it.
+    #[error("its bundle has no owner yet")]
+    Free,
+    /// Its bundle is being moved to a broker, or that broker is opening it.
+    #[error("its bundle is being moved or opened")]
+    OnItsWay,
+    /// Brokers have failed to open its bundle, and keep trying with a backoff.
+    #[error("its bundle cannot be opened ({attempts} failed attempts): {error}")]
+    Failing {
+        /// How many attempts have failed, on any broker.
+        attempts: u32,
+        /// The error of the last attempt on the queried broker, if it has made one.
+        error: String,
+    },
+    /// The owner is dead. Another broker takes over once the owner's lease must have expired.
+    #[error("{broker} is dead; another broker will take over as soon as that is safe")]
+    OwnerDead {
+        /// The dead broker.
+        broker: BrokerId,
+    },
+    /// The queried broker's session is not confirmed: it is starting or disconnected.
+    #[error("this broker's session is not confirmed")]
+    InDoubt,
+    /// The queried broker has closed, and knew of no other broker that serves the topic.
+    #[error("this broker has closed")]
+    Closed,
+}
+
+/// Since when the owners of bundles are dead, as this broker learned it.
+#[derive(Debug)]
+pub(crate) struct Outages {
+    /// When it is worth asking again where nothing better is known.
+    soon: Duration,
+    /// Guards the dead. Held to read or to replace them; the protocol may be locked outside it.
+    dead: Mutex<BTreeMap<Holder, Tick>>,
+}
+
+impl Outages {
+    pub(crate) fn new(config: &Config) -> Self {
+        Self {
+            soon: config.retry_interval,
+            dead: Mutex::default(),
+        }
+    }
+
+    /// Notes who has died or is forgotten. To be called after each news of the registry.
+    pub(crate) fn watch(&self, now: Tick, protocol: &Protocol) {
+        let Some(members) = protocol.members() else {
+            return;
+        };
+        let holders = protocol.table().holders();
+        let missing = holders.filter(|holder| !members.is_alive(holder.session));
+        let mut dead = self.dead.lock();
+        let since = |holder: &Holder| dead.get(holder).copied().unwrap_or(now);
+        *dead = missing
+            .map(|holder| (holder.clone(), since(holder)))
+            .collect();
+    }
+
+    /// Why no broker serves a bundle, and after what time it is worth asking again.
+    pub(crate) fn reason(
+        &self,
+        now: Tick,
+        protocol: &Protocol,
+        found: Option<(&BundleId, &Row)>,
+    ) -> (NotServed, Duration) {
+        let why = match found.map(|(_, row)| &row.record) {
+            _ if !protocol.is_ready(now) => NotServed::InDoubt,
+            None => NotServed::NoNamespace,
+            Some(Record::Free) => NotServed::Free,
+            Some(record) => {
+                let dead = record
+                    .holder()
+                    .and_then(|holder| self.taken_at(protocol, holder, now));
+                if let Some((broker, taken_at)) = dead {
+                    let left = taken_at.since(now);
+                    return (NotServed::OwnerDead { broker }, left.max(self.soon));
+                }
+                let unserved = found.and_then(|(bundle, _)| protocol.unserved_bundle(now, bundle));
+                unserved.and_then(failing).unwrap_or(NotServed::OnItsWay)
+            }
+        };
+        (why, self.soon)
+    }
+
+    /// The broker of a dead session, and when its bundles are taken.
+    fn taken_at(
+        &self,
+        protocol: &Protocol,
+        holder: &Holder,
+        now: Tick,
+    ) -> Option<(BrokerId, Tick)> {
+        let is_alive = |members: &Members| members.is_alive(holder.session);
+        // What an earlier session of this broker held, it takes over by itself.
+        if holder.broker == *protocol.broker() || protocol.members().is_none_or(is_alive) {
+            return None;
+        }
+        let since = self.dead.lock().get(holder).copied();
+        Some((
+            holder.broker.clone(),
+            since.unwrap_or(now).after(protocol.takeover_wait(holder)),
+        ))
+    }
+}
+
+fn failing(unserved: UnservedBundle) -> Option<NotServed> {
+    let attempts = unserved.failed_attempts;
+    // A broker also passes an assignment on when it leaves, so one attempt proves nothing.
+    let elsewhere = || (attempts > 1).then(|| "`acquire` failed on other brokers".to_owned());
+    let error = unserved.error.or_else(elsewhere)?;
+    Some(NotServed::Failing { attempts, error })
+}

@@ -1,0 +1,36 @@
+//! A route that may not be known yet.
+
+use super::router::Route;
+use crate::pending::Pending;
+use std::fmt;
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+/// A [`Route`] that may come later: `.await` it on any runtime, or [`wait`](Self::wait) for it on a
+/// thread.
+#[must_use = "a route that is not read is lost"]
+pub struct Routing<T = ()>(pub(crate) Pending<Route<T>>);
+
+impl<T> Routing<T> {
+    /// Waits for the route. An async program awaits it instead.
+    #[must_use]
+    pub fn wait(&self) -> Route<T> {
+        self.0.wait().unwrap_or_else(|_| Route::closed())
+    }
+}
+
+impl<T> Future for Routing<T> {
+    type Output = Route<T>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Route<T>> {
+        let polled = Pin::new(&mut self.0).poll(context);
+        polled.map(|route| route.unwrap_or_else(|_| Route::closed()))
+    }
+}
+
+impl<T> fmt::Debug for Routing<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Routing").field(&self.0).finish()
+    }
+}

@@ -1,0 +1,284 @@
+//! A bundle that this broker serves, as requests and background work see it.
+
+use crate::ids::{BundleId, Fence};
+use crate::pending::{self, Completer, Pending};
+use crate::sync::Mutex;
+use std::fmt;
+use std::mem;
+use std::ops::Deref;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// A bundle that this broker serves, with its fencing token. It dereferences to the value that
+/// [`acquire`](crate::channel::AsyncHandler::acquire) returned. Cheap to clone.
+///
+/// Hold it for as long as a request works on the bundle: `release` is called once the last clone is
+/// dropped, so that it flushes what the request wrote. After
+/// [`request_grace`](crate::protocol::Config::request_grace) it is called anyway. The value stays
+/// alive for the remaining clones, and only the [fencing token](Self::fence) stops their writes.
+pub struct Served<T = ()>(pub(crate) Arc<Handle<T>>);
+
+/// Why work on a bundle has to stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Loss {
+    /// The broker's lease has run out without an answer from the registry. Another broker may take
+    /// over; [`Served::regained`] tells whether one did.
+    InDoubt,
+    /// This ownership has ended.
+    Ended,
+}
+
+/// What the clones of a [`Served`] share.
+pub(crate) struct Handle<T> {
+    pub(crate) opened: Arc<Opened<T>>,
+    /// Called when the last clone is dropped.
+    pub(crate) on_idle: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+/// One ownership of a bundle.
+pub(crate) struct Opened<T> {
+    bundle: BundleId,
+    fence: Fence,
+    value: T,
+    broker: Arc<BrokerLink>,
+    has_ended: AtomicBool,
+    /// Guards those who wait for a change of the ownership. They are answered outside it.
+    waiters: Mutex<Waiters>,
+}
+
+#[derive(Default)]
+struct Waiters {
+    lost: WaitList<Loss>,
+    regained: WaitList<bool>,
+    /// Whether the last `split` hook is no longer needed.
+    is_split_cancelled: bool,
+    split_cancelled: WaitList<()>,
+}
+
+/// Callers that wait for the same answer. Each has a channel of its own: a shared one would keep
+/// the waker, and so the task, of every request that has ever waited.
+struct WaitList<T>(Vec<Completer<T>>);
+
+impl<T> Default for WaitList<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T: Copy> WaitList<T> {
+    /// Adds a caller. Also returns callers that no longer wait, to be dropped outside the lock.
+    fn add(&mut self) -> (Pending<T>, Vec<Completer<T>>) {
+        let mut gone = Vec::new();
+        if self.0.len() == self.0.capacity() {
+            gone.extend(self.0.extract_if(.., |waiter| !waiter.is_wanted()));
+            // This keeps the cost of the scans constant per caller.
+            self.0.reserve(self.0.len());
+        }
+        let (completer, pending) = pending::channel();
+        self.0.push(completer);
+        (pending, gone)
+    }
+
+    fn complete(self, answer: T) {
+        for waiter in self.0 {
+            waiter.complete(answer);
+        }
+    }
+}
+
+/// Passes a rejected fence on to the protocol.
+pub(crate) type RejectFence = Box<dyn Fn(BundleId, Fence) + Send + Sync>;
+
+/// What all open bundles know of their broker.
+#[derive(Default)]
+pub(crate) struct BrokerLink {
+    pub(crate) is_in_doubt: AtomicBool,
+    pub(crate) reject_fence: OnceLock<RejectFence>,
+}
+
+impl<T> Served<T> {
+    pub(crate) fn new(opened: Arc<Opened<T>>) -> Self {
+        let on_idle = OnceLock::new();
+        Self(Arc::new(Handle { opened, on_idle }))
+    }
+
+    /// The bundle.
+    #[must_use]
+    pub fn bundle(&self) -> &BundleId {
+        &self.0.opened.bundle
+    }
+
+    /// The fencing token. Send it to storage with every write.
+    #[must_use]
+    pub fn fence(&self) -> Fence {
+        self.0.opened.fence
+    }
+
+    /// Completes when this ownership is in doubt or has ended. Background work should stop then and
+    /// drop its `Served`, so that `release` can begin.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::Served;
+    /// use deedbook::channel::Loss;
+    ///
+    /// async fn compact_until_lost(shard: Served) {
+    ///     loop {
+    ///         let work = tokio::spawn(async { /* compact the shard */ });
+    ///         let loss = shard.lost().await;
+    ///         work.abort();
+    ///         if loss != Ok(Loss::InDoubt) || shard.regained().await != Ok(true) {
+    ///             return;
+    ///         }
+    ///     }
+    /// }
+    /// ```
+    pub fn lost(&self) -> Pending<Loss> {
+        let opened = &self.0.opened;
+        opened.wait_for(|_| opened.loss(), |waiters| &mut waiters.lost)
+    }
+
+    /// Completes when this ownership is not in doubt: with `true` if the broker serves the bundle
+    /// with the same fencing token, with `false` if the ownership has ended.
+    pub fn regained(&self) -> Pending<bool> {
+        let opened = &self.0.opened;
+        let answer = |_: &Waiters| match opened.loss() {
+            Some(Loss::InDoubt) => None,
+            loss => Some(loss.is_none()),
+        };
+        opened.wait_for(answer, |waiters| &mut waiters.regained)
+    }
+
+    /// Reports that storage has rejected this fencing token. The broker stops serving the bundle at
+    /// once and releases it, and the bundle is assigned again with a new token.
+    pub fn fence_rejected(&self) {
+        let opened = &self.0.opened;
+        if opened.end()
+            && let Some(reject) = opened.broker.reject_fence.get()
+        {
+            reject(opened.bundle.clone(), opened.fence);
+        }
+    }
+}
+
+impl<T> Opened<T> {
+    pub(crate) fn new(bundle: BundleId, fence: Fence, value: T, broker: Arc<BrokerLink>) -> Self {
+        Self {
+            bundle,
+            fence,
+            value,
+            broker,
+            has_ended: AtomicBool::new(false),
+            waiters: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::SeqCst)
+    }
+
+    fn loss(&self) -> Option<Loss> {
+        let is_in_doubt = self.broker.is_in_doubt.load(Ordering::SeqCst);
+        self.has_ended()
+            .then_some(Loss::Ended)
+            .or(is_in_doubt.then_some(Loss::InDoubt))
+    }
+
+    /// Ends the ownership. False if it had ended before.
+    pub(crate) fn end(&self) -> bool {
+        let had_ended = self.has_ended.swap(true, Ordering::SeqCst);
+        self.notify();
+        !had_ended
+    }
+
+    /// Answers those who wait for the current state of the ownership.
+    pub(crate) fn notify(&self) {
+        let mut waiters = self.waiters.lock();
+        let loss = self.loss();
+        let lost = loss.map(|loss| (mem::take(&mut waiters.lost), loss));
+        let regained = (loss != Some(Loss::InDoubt)).then(|| mem::take(&mut waiters.regained));
+        drop(waiters);
+        if let Some((waiting, loss)) = lost {
+            waiting.complete(loss);
+        }
+        if let Some(waiting) = regained {
+            waiting.complete(loss.is_none());
+        }
+    }
+
+    /// Completes when the current `split` hook is no longer needed.
+    pub(crate) fn split_cancelled(&self) -> Pending<()> {
+        let answer = |waiters: &Waiters| waiters.is_split_cancelled.then_some(());
+        self.wait_for(answer, |waiters| &mut waiters.split_cancelled)
+    }
+
+    pub(crate) fn set_split_cancelled(&self, is_cancelled: bool) {
+        let mut waiters = self.waiters.lock();
+        waiters.is_split_cancelled = is_cancelled;
+        let waiting = mem::take(&mut waiters.split_cancelled);
+        drop(waiters);
+        waiting.complete(());
+    }
+
+    /// Returns the answer if there is one already, and joins the list otherwise.
+    fn wait_for<A: Copy>(
+        &self,
+        answer: impl FnOnce(&Waiters) -> Option<A>,
+        list: impl FnOnce(&mut Waiters) -> &mut WaitList<A>,
+    ) -> Pending<A> {
+        let mut waiters = self.waiters.lock();
+        if let Some(answer) = answer(&waiters) {
+            return pending::ready(answer);
+        }
+        let (pending, _gone) = list(&mut waiters).add();
+        drop(waiters);
+        pending
+    }
+}
+
+impl<T> Drop for Handle<T> {
+    fn drop(&mut self) {
+        if let Some(on_idle) = self.on_idle.get() {
+            on_idle();
+        }
+    }
+}
+
+impl<T> Deref for Served<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0.opened.value
+    }
+}
+
+impl<T> Clone for Served<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+/// The same bundle with the same fence: there is one value for each ownership.
+impl<T> PartialEq for Served<T> {
+    fn eq(&self, other: &Self) -> bool {
+        (self.bundle(), self.fence()) == (other.bundle(), other.fence())
+    }
+}
+
+impl<T> Eq for Served<T> {}
+
+impl<T> fmt::Debug for Served<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Served")
+            .field("bundle", self.bundle())
+            .field("fence", &self.fence())
+            .finish_non_exhaustive()
+    }
+}
+
+// No panic can leave the shared state beside the value half changed.
+impl<T: RefUnwindSafe> UnwindSafe for Served<T> {}
+impl<T: RefUnwindSafe> RefUnwindSafe for Served<T> {}

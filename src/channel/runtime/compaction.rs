@@ -1,0 +1,102 @@
+//! Compaction of the log while this broker leads.
+
+use crate::channel::observe::trace;
+use crate::clock::Tick;
+use crate::compactor::{self, Compactor, Counters, End, Policy, Report};
+use crate::ids::{Epoch, Position};
+use crate::log::EventLog;
+use crate::pending::Pending;
+use crate::state::Entry;
+use std::sync::Arc;
+
+/// Starts compactions by the policy, one at a time, while this broker leads.
+#[derive(Debug)]
+pub(crate) struct Compaction {
+    log: Arc<dyn EventLog>,
+    policy: Policy,
+    /// Its thread starts with the first compaction.
+    compactor: Option<Compactor>,
+    running: Option<Pending<Result<Report, compactor::Error>>>,
+    /// The horizon of the newest snapshot, as far as this leader knows.
+    horizon: Position,
+    snapshot_rows: u64,
+    /// How many more changes than entries were read since the last attempt began.
+    more_changes: u64,
+    last_attempt: Option<Tick>,
+}
+
+/// What the policy goes by.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogState {
+    /// The epoch in which this broker leads.
+    pub(crate) epoch: Option<Epoch>,
+    /// The next position to read.
+    pub(crate) next: Position,
+    /// Rows in the table.
+    pub(crate) rows: u64,
+}
+
+impl Compaction {
+    pub(crate) fn new(log: Arc<dyn EventLog>, policy: Policy) -> Self {
+        Self {
+            log,
+            policy,
+            compactor: None,
+            running: None,
+            horizon: Position::ZERO.next(),
+            snapshot_rows: 0,
+            more_changes: 0,
+            last_attempt: None,
+        }
+    }
+
+    /// Counts an entry that was read. Each of its changes costs a new reader as much as an entry.
+    pub(crate) fn note(&mut self, entry: &Entry) {
+        self.more_changes += entry.changes().len().saturating_sub(1) as u64;
+    }
+
+    /// Notes how the last attempt ended, and starts another one if the policy says so.
+    ///
+    /// A failed attempt leaves nothing behind. Damage is not reported here: the reader of the log
+    /// finds it too.
+    pub(crate) fn check(&mut self, now: Tick, state: LogState) {
+        if let Some(answer) = self.running.as_ref().and_then(Pending::get) {
+            self.running = None;
+            self.last_attempt = Some(now);
+            let answer = answer.ok();
+            if let Some(result) = &answer {
+                trace::compacted(result);
+            }
+            if let Some(Ok(report)) = answer {
+                self.horizon = report.horizon_after;
+                self.snapshot_rows = report.rows_after;
+            }
+        }
+        let Some(epoch) = state.epoch else {
+            // The policy counts anew when this broker leads again.
+            self.last_attempt = None;
+            return;
+        };
+        let counters = Counters {
+            entries: state.next.get().saturating_sub(self.horizon.get()) + self.more_changes,
+            bytes: None,
+            snapshot_rows: self.snapshot_rows,
+            rows: state.rows,
+            last_attempt: *self.last_attempt.get_or_insert(now),
+        };
+        if self.running.is_none() && self.policy.due(&counters, now).is_some() {
+            self.more_changes = 0;
+            self.request(epoch);
+        }
+    }
+
+    fn request(&mut self, epoch: Epoch) {
+        if self.compactor.is_none() {
+            let log = Arc::clone(&self.log);
+            // If the system gives no thread, the log grows until a later check gets one.
+            self.compactor = Compactor::start(log, compactor::Config::default()).ok();
+        }
+        let compactor = self.compactor.as_ref();
+        self.running = compactor.map(|compactor| compactor.request(epoch, End::CaughtUp));
+    }
+}

@@ -1,0 +1,167 @@
+//! What the threads of a broker and its handles share.
+
+use super::listeners::Listeners;
+use super::progress::Progress;
+use super::queue::{Message, Queue};
+use super::replies::{Replies, ReplyTo};
+use crate::channel::commands::results::{LookUpResult, look_up_result};
+use crate::channel::hooks::failed_hooks::FailedHooks;
+use crate::channel::routing::layouts::Layouts;
+use crate::channel::routing::outages::Outages;
+use crate::clock::Clock;
+use crate::ids::{BrokerId, BundleId, Namespace, Position};
+use crate::pending::{self, Completer, Pending};
+use crate::protocol::{Answer, Ask, CloseReport, Event, Holdings, Mine, Protocol};
+use crate::sync::ReentrantLock;
+use crate::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What the threads of a broker and its handles share: the protocol, the way in and the ways out.
+#[derive(Debug)]
+pub(crate) struct Core {
+    pub(crate) broker: BrokerId,
+    /// Guards the protocol and its table. The driving thread writes it for one step at a time, and
+    /// calls only the embedder's placement meanwhile.
+    /// `replies`, `listeners`, `outages` and the
+    /// balancer's recent moves may be locked inside.
+    pub(crate) protocol: ReentrantLock<Protocol>,
+    /// What the broker holds, for callers that must not wait for that lock.
+    pub(crate) holdings: Arc<Holdings>,
+    /// Which bundle holds a key, likewise.
+    pub(crate) layouts: Layouts,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// The way in.
+    pub(crate) queue: Queue,
+    /// The ways out.
+    pub(crate) replies: Replies,
+    pub(crate) listeners: Listeners,
+    pub(crate) progress: Progress,
+    pub(crate) outages: Outages,
+    pub(crate) failed_hooks: FailedHooks,
+    /// A step has panicked: nothing is certain from then on.
+    is_poisoned: AtomicBool,
+    has_ended: AtomicBool,
+}
+
+impl Core {
+    pub(crate) fn new(protocol: Protocol, outages: Outages, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            broker: protocol.broker().clone(),
+            holdings: protocol.holdings(),
+            layouts: Layouts::default(),
+            protocol: ReentrantLock::new(protocol),
+            clock,
+            queue: Queue::default(),
+            replies: Replies::default(),
+            listeners: Listeners::default(),
+            progress: Progress::default(),
+            outages,
+            failed_hooks: FailedHooks::default(),
+            is_poisoned: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
+        }
+    }
+
+    /// Asks something of the protocol. The answer goes to `reply_to`, after `within` at the latest;
+    /// without it, after the configured limit.
+    pub(crate) fn submit(
+        &self,
+        request: impl Into<Ask>,
+        within: Option<Duration>,
+        reply_to: ReplyTo,
+    ) {
+        let Some(ticket) = self.replies.add_request(reply_to) else {
+            return;
+        };
+        self.protocol.note_dependent();
+        let deadline = within.map(|within| self.clock.now().after(within));
+        self.queue.push(Message::Step(Event::Ask {
+            ticket,
+            request: request.into(),
+            deadline,
+        }));
+    }
+
+    /// Whether the protocol is still stepped.
+    pub(crate) fn is_running(&self) -> bool {
+        !self.is_poisoned() && !self.has_ended.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_poisoned(&self) -> bool {
+        self.is_poisoned.load(Ordering::Acquire)
+    }
+
+    /// Whether this broker serves a bundle now. Takes no lock.
+    pub(crate) fn is_mine(&self, bundle: &BundleId) -> Mine {
+        if !self.is_running() {
+            return Mine::Unknown;
+        }
+        self.holdings.is_mine(bundle, || self.clock.now())
+    }
+
+    /// Who serves a bundle, if that is known without a step of the protocol. After the end of this
+    /// broker, that is what it knew last.
+    pub(crate) fn owner_now(&self, bundle: &BundleId) -> Option<LookUpResult> {
+        let answer = self.served_at(&self.protocol.read(), bundle)?;
+        Some(look_up_result(answer))
+    }
+
+    /// As [`owner_now`](Self::owner_now), by a key.
+    pub(crate) fn owner_of_key(&self, namespace: &Namespace, key: u32) -> Option<LookUpResult> {
+        let protocol = self.protocol.read();
+        let (bundle, _) = protocol.table().at_key(namespace, key)?;
+        self.served_at(&protocol, bundle).map(look_up_result)
+    }
+
+    /// The same, while the protocol is held.
+    pub(crate) fn served_at(&self, protocol: &Protocol, bundle: &BundleId) -> Option<Answer> {
+        if self.is_poisoned() {
+            return None;
+        }
+        protocol.served_at(bundle, || self.clock.now())
+    }
+
+    /// Completes once the table has what stands at a position.
+    pub(crate) fn refresh(&self, position: Position, completer: Completer<()>) {
+        // No entry is applied while this is held, so that none is missed between check and wait.
+        let protocol = self.protocol.read();
+        if protocol.table().next() > position {
+            drop(protocol);
+            completer.complete(());
+            return;
+        }
+        self.protocol.note_dependent();
+        let refused = self.replies.add_position(position, completer);
+        drop(protocol);
+        drop(refused);
+    }
+
+    /// Whether commands are taken.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_running() && self.protocol.read().is_ready(self.clock.now())
+    }
+
+    /// Completes once commands are taken; abandoned if they never will be.
+    pub(crate) fn ready(&self) -> Pending<()> {
+        // The protocol takes no step while this is held, so that none is missed between check and
+        // wait.
+        let protocol = self.protocol.read();
+        if self.is_running() && protocol.is_ready(self.clock.now()) {
+            return pending::ready(());
+        }
+        self.protocol.note_dependent();
+        self.replies.wait_ready()
+    }
+
+    pub(crate) fn poison(&self) {
+        self.is_poisoned.store(true, Ordering::Release);
+    }
+
+    /// Ends all waits and subscriptions: the protocol is stepped no more.
+    pub(crate) fn end(&self, report: &CloseReport) {
+        self.has_ended.store(true, Ordering::Release);
+        self.replies.close(report);
+        self.listeners.close();
+    }
+}

@@ -1,0 +1,310 @@
+//! Steps the protocol and starts its commands, on one thread at a time.
+
+use super::compaction::{Compaction, LogState};
+use super::core::Core;
+use super::effects::Effects;
+use super::queue::Message;
+use crate::channel::hooks::handler::HookCall;
+use crate::channel::hooks::releases::Releases;
+use crate::channel::load::balancing::BalancerHandle;
+use crate::channel::observe::health::HealthReporter;
+use crate::channel::observe::trace::{self, StateTrace};
+use crate::clock::{Tick, UnixTime};
+use crate::ids::{Epoch, Position};
+use crate::log::{Append, Payload, TailItem};
+use crate::pending::Completer;
+use crate::protocol::{CloseReport, Command, Event, Hook, HookId};
+use crate::state::{Entry, Fact};
+use crate::sync::Mutex;
+use std::mem;
+use std::ops::ControlFlow;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+/// Steps the protocol and starts its commands, on whichever thread has the right to drive.
+#[derive(Debug)]
+pub(crate) struct Driver {
+    pub(crate) core: Arc<Core>,
+    /// Guards what only the driving thread uses; none once the broker has ended, so that no thread
+    /// that is held up keeps the log. The driving thread holds it for its whole batch, and locks
+    /// everything else inside.
+    stepper: Mutex<Option<Stepper>>,
+}
+
+/// What only the driving thread uses.
+#[derive(Debug)]
+struct Stepper {
+    effects: Effects,
+    compaction: Compaction,
+    releases: Releases,
+    health: HealthReporter,
+    /// The balancer, if this broker has one.
+    balancer: Option<Arc<BalancerHandle>>,
+    trace: StateTrace,
+    was_ready: bool,
+    /// The epoch in which this broker acted as leader after the last step.
+    acting_epoch: Option<Epoch>,
+    /// Callers that wait until this broker may get bundles again.
+    drain_ends: Vec<Completer<()>>,
+    /// A reused buffer for the commands of a step.
+    commands: Vec<Command>,
+    end: End,
+}
+
+/// How a broker ended: with a report if it has closed, without one if it was stopped.
+type End = Option<CloseReport>;
+
+impl Driver {
+    pub(crate) fn new(
+        core: Arc<Core>,
+        effects: Effects,
+        compaction: Compaction,
+        releases: Releases,
+        health: HealthReporter,
+        balancer: Option<Arc<BalancerHandle>>,
+    ) -> Self {
+        let stepper = Stepper {
+            effects,
+            compaction,
+            releases,
+            health,
+            balancer,
+            trace: StateTrace::new(core.broker.clone()),
+            was_ready: false,
+            acting_epoch: None,
+            drain_ends: Vec::new(),
+            commands: Vec::new(),
+            end: None,
+        };
+        // The first step registers the broker.
+        core.queue.push(Message::Step(Event::Wake));
+        Self {
+            core,
+            stepper: Mutex::new(Some(stepper)),
+        }
+    }
+
+    /// Handles a batch of the queue. A panic poisons the broker.
+    pub(crate) fn drive(&self, batch: Vec<Message>) {
+        let mut stepper = self.stepper.lock();
+        let Some(stepper) = stepper.as_mut() else {
+            return;
+        };
+        let outcome = catch_unwind(AssertUnwindSafe(|| stepper.run_batch(&self.core, batch)));
+        if !matches!(outcome, Ok(ControlFlow::Continue(_))) {
+            stepper.effects.hooks.extend(stepper.releases.finish());
+        }
+        self.core.queue.push_hooks(&mut stepper.effects.hooks);
+        match outcome {
+            Ok(ControlFlow::Continue(next_timer)) => {
+                return self
+                    .core
+                    .queue
+                    .end_batch(next_timer, stepper.releases.next_due());
+            }
+            Ok(ControlFlow::Break(end)) => stepper.end = end,
+            Err(_) => {
+                self.core.poison();
+                trace::panicked(&self.core.broker);
+            }
+        }
+        // No thread drives after this one. The standby thread does the rest.
+        self.core.queue.close();
+    }
+
+    /// Ends the broker, or the parts of one that could not start: answers all who wait, and closes
+    /// the queues of its threads. One that has closed waits for its last calls of the registry.
+    pub(crate) fn end(&self, wait_for_registry: impl FnOnce()) {
+        self.core.queue.close();
+        let Some(mut stepper) = self.stepper.lock().take() else {
+            return;
+        };
+        stepper.effects.registry_calls = None;
+        if stepper.end.is_some() {
+            wait_for_registry();
+        }
+        self.core.end(&stepper.end.take().unwrap_or_default());
+        if let Some(balancer) = &stepper.balancer {
+            balancer.stop();
+        }
+    }
+}
+
+impl Stepper {
+    /// Handles the events, unless the broker ends. Says when the next timer is due.
+    fn run_batch(
+        &mut self,
+        core: &Arc<Core>,
+        batch: Vec<Message>,
+    ) -> ControlFlow<End, Option<Tick>> {
+        for message in batch {
+            let event = match message {
+                Message::Step(event) => event,
+                Message::ReadFailed(error) => {
+                    trace::read_failed(&error);
+                    core.progress.fail(error);
+                    Event::ReadFailed
+                }
+                Message::EndDrain(completer) => {
+                    self.drain_ends.push(completer);
+                    Event::EndDrain
+                }
+                Message::Idle(id) => self.call_release(id),
+                Message::Stop => return ControlFlow::Break(None),
+            };
+            // The registry answers every few seconds, and before the first entry.
+            if let Event::Registry(_) = event {
+                self.step(core, Event::TimeOfDay(UnixTime::now()))?;
+            }
+            self.step(core, event)?;
+        }
+        while let Some(id) = self.releases.first_due() {
+            let event = self.call_release(id);
+            self.step(core, event)?;
+        }
+        self.step(core, Event::Flush)?;
+        ControlFlow::Continue(self.end_batch(core, core.clock.now()))
+    }
+
+    /// Queues a release that has waited for requests. The returned event restarts its timeout.
+    fn call_release(&mut self, id: HookId) -> Event {
+        let Some(call) = self.releases.take(id) else {
+            return Event::Wake;
+        };
+        self.effects.hooks.push(call);
+        Event::HookRequeued(id)
+    }
+
+    /// Takes a step, starts its commands, and notifies those who wait for what has changed.
+    fn step(&mut self, core: &Arc<Core>, event: Event) -> ControlFlow<End> {
+        trace::of_event(&event, &core.failed_hooks);
+        let entry = entry_of(&event).inspect(|(_, entry)| self.compaction.note(entry));
+        let entry = entry.filter(|_| self.balancer.is_some());
+        let entry = entry.map(|(position, entry)| (position, Arc::clone(entry)));
+        let is_from_registry = matches!(event, Event::Registry(_));
+        let now = core.clock.now();
+        match event {
+            Event::Close { deadline } => self.releases.on_close(deadline.since(now)),
+            Event::HookDone { end: Err(_), .. } => self.health.check_soon(now),
+            _ => {}
+        }
+        let mut protocol = core.protocol.write();
+        let before = protocol.table().next();
+        self.commands.extend(protocol.machine.step(now, event));
+        if is_from_registry {
+            core.outages.watch(now, &protocol);
+        }
+        if let Some((balancer, (position, entry))) = self.balancer.as_ref().zip(entry) {
+            balancer.note_entry(now, &protocol, position, &entry);
+        }
+        let is_ready = protocol.is_ready(now);
+        let acting_epoch = protocol.acting_epoch();
+        let next = protocol.table().next();
+        drop(protocol);
+        if next != before {
+            core.replies.answer_applied(next);
+        }
+        self.start_commands(core)?;
+        if is_ready != mem::replace(&mut self.was_ready, is_ready) {
+            self.releases.open.set_in_doubt(!is_ready);
+        }
+        if trace::EMITS {
+            self.trace.update(&core.protocol.read(), is_ready);
+        }
+        // The clock may have moved on since the step began.
+        if is_ready && core.replies.awaits_ready() && core.is_ready() {
+            core.replies.answer_ready();
+        }
+        if !self.drain_ends.is_empty() && core.protocol.read().is_destination(&core.broker) {
+            for completer in self.drain_ends.drain(..) {
+                completer.complete(());
+            }
+        }
+        if acting_epoch != mem::replace(&mut self.acting_epoch, acting_epoch)
+            && let Some(balancer) = &self.balancer
+        {
+            balancer.wake();
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Starts the commands of a step in order, until the broker closes.
+    fn start_commands(&mut self, core: &Arc<Core>) -> ControlFlow<End> {
+        for command in self.commands.drain(..) {
+            trace::of_command(&command);
+            match command {
+                Command::Append { entry, guard } => {
+                    self.effects.append(core, Append { entry, guard });
+                }
+                Command::Registry(call) => self.effects.call_registry(call),
+                Command::RunHook {
+                    id,
+                    hook: hook @ Hook::Release { .. },
+                } => {
+                    let (bundle, call) = (hook.bundle().clone(), HookCall::Hook(id, hook));
+                    self.effects
+                        .hooks
+                        .extend(self.releases.begin(core, id, &bundle, call));
+                }
+                Command::RunHook { id, hook } => {
+                    if let Hook::Split { bundle, .. } = &hook {
+                        self.releases.open.set_split_cancelled(bundle, false);
+                    }
+                    self.effects.hooks.push(HookCall::Hook(id, hook));
+                }
+                Command::CancelSplit(bundle) => {
+                    self.releases.open.set_split_cancelled(&bundle, true)
+                }
+                Command::StopServing(bundle) => self.releases.open.stop(&bundle),
+                Command::Prepare(call) => self.effects.hooks.push(HookCall::Preparation(call)),
+                Command::Answer { ticket, answer } => core.replies.answer(ticket, answer),
+                Command::Applied(applied) => {
+                    if let Some(Fact::NamespaceEnded(namespace)) = &applied.fact {
+                        core.layouts.forget(namespace);
+                    }
+                    core.listeners.notify(applied.outcome.iter().flatten());
+                }
+                Command::Jumped { changes, .. } => {
+                    core.layouts.clear();
+                    core.listeners.notify(&changes);
+                }
+                Command::Closed(report) => return ControlFlow::Break(Some(report)),
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Compacts the log and reports the broker's health, if it is time. Returns the next timer.
+    fn end_batch(&mut self, core: &Core, now: Tick) -> Option<Tick> {
+        let protocol = core.protocol.read();
+        let table = protocol.table();
+        let state = LogState {
+            epoch: protocol.epoch(),
+            next: table.next(),
+            rows: u64::try_from(table.row_count()).unwrap_or(u64::MAX),
+        };
+        // Background work must learn at once that the lease has run out.
+        let lease = protocol.certain_until().filter(|_| self.was_ready);
+        let wake = protocol.next_wake();
+        if protocol.may_have_unserved() {
+            self.health.check_soon(now);
+        }
+        drop(protocol);
+        self.compaction.check(now, state);
+        [wake, lease, self.health.run(core, now)]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+}
+
+/// The log entry in an event, if it has one.
+fn entry_of(event: &Event) -> Option<(Position, &Arc<Entry>)> {
+    match event {
+        Event::Tail(TailItem::Payload {
+            position,
+            payload: Payload::Entry(entry),
+        }) => Some((*position, entry)),
+        _ => None,
+    }
+}

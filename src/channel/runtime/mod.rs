@@ -1,0 +1,13 @@
+//! The threads and queues that drive the protocol.
+
+pub(super) mod compaction;
+pub(super) mod core;
+pub(super) mod driver;
+pub(super) mod effects;
+pub(super) mod listeners;
+pub(super) mod progress;
+pub(super) mod queue;
+pub(super) mod registry_calls;
+pub(super) mod replies;
+pub(super) mod tail;
+pub(super) mod threads;

@@ -1,0 +1,64 @@
+//! How far a broker has read the log, and when a reader tries again.
+
+use crate::clock::Tick;
+use crate::ids::Position;
+use crate::log::{ReadError, SnapshotError};
+use crate::snapshot;
+use crate::sync::Mutex;
+use crate::sync::atomic::{AtomicU64, Ordering};
+use crate::table::Error;
+use std::time::Duration;
+
+/// How long a reader of the log waits before it checks whether it is to stop, or tries again.
+pub(crate) const STOP_CHECK: Duration = Duration::from_millis(100);
+
+/// How far a broker has read the log, which may be further than its table, and why it reads no
+/// further.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    next: AtomicU64,
+    /// In nanoseconds of the log's clock; 0 before the first time.
+    at_end: AtomicU64,
+    /// Guards the error. Held to copy it.
+    error: Mutex<Option<Error>>,
+}
+
+impl Progress {
+    /// The next position to read.
+    pub(crate) fn next(&self) -> Position {
+        Position::new(self.next.load(Ordering::Acquire))
+    }
+
+    /// When the reader last reached the end of the log.
+    pub(crate) fn at_end(&self) -> Option<Tick> {
+        let nanos = self.at_end.load(Ordering::Acquire);
+        (nanos > 0).then(|| Tick::from_nanos(nanos))
+    }
+
+    /// Why the log can't be read any further.
+    pub(crate) fn error(&self) -> Option<Error> {
+        self.error.lock().clone()
+    }
+
+    pub(crate) fn note_next(&self, next: Position) {
+        self.next.fetch_max(next.get(), Ordering::AcqRel);
+    }
+
+    pub(crate) fn note_end(&self, at: Option<Tick>) {
+        let nanos = at.map_or(0, Tick::nanos);
+        self.at_end.fetch_max(nanos, Ordering::AcqRel);
+    }
+
+    pub(crate) fn fail(&self, error: Error) {
+        *self.error.lock() = Some(error);
+    }
+}
+
+/// Whether the same read may succeed later.
+pub(crate) fn is_passing(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Log(ReadError::Unavailable { .. })
+            | Error::Snapshot(snapshot::Error::Log(SnapshotError::Unavailable { .. }))
+    )
+}

@@ -1,0 +1,370 @@
+//! The events and hooks that wait for a broker, and the choice of the thread that takes them.
+//!
+//! The driver thread takes both in turn: a batch of events, then the hooks that these asked for. So
+//! a hook that returns at once costs no switch of threads. If hooks keep the driver thread busy,
+//! the standby thread takes the events meanwhile.
+
+use crate::channel::hooks::handler::HookCall;
+use crate::clock::{BootClock, Clock, Tick};
+use crate::log::{Payload, TailItem};
+use crate::pending::{Completer, poll_while};
+use crate::protocol::{Event, HookId};
+use crate::state::CHANGES_MAX;
+use crate::sync::thread::{self, ThreadId};
+use crate::sync::{self, Condvar, Mutex, MutexGuard};
+use crate::table::Error;
+use std::collections::VecDeque;
+use std::mem;
+use std::time::Duration;
+
+/// How many events of the log may lie here before its reader waits.
+const LOG_EVENTS_MAX: usize = 1024;
+
+/// So many hooks are a round while a few dozen wait, so that other brokers can go on with these
+/// bundles meanwhile. Of more, as many are a round as can share an entry.
+const SHORT_ROUND: usize = 32;
+
+/// How long a round of hooks may last before the standby thread drives.
+const HOOKS_WAIT: Duration = Duration::from_millis(2);
+
+/// How long the standby thread sleeps if the protocol has no timer.
+const IDLE_WAIT: Duration = Duration::from_secs(3600);
+
+/// What the driving thread handles.
+#[derive(Debug)]
+pub(crate) enum Message {
+    /// An event for the protocol.
+    Step(Event),
+    /// The last request in flight that this release waited for has ended.
+    Idle(HookId),
+    /// The log can't be read any further.
+    ReadFailed(Error),
+    /// A drain of this broker ends. Tells the caller once the broker may get bundles again.
+    EndDrain(Completer<()>),
+    /// The broker stops at once, as if its process had died.
+    Stop,
+}
+
+impl Message {
+    /// How many bundles it is about, at least 1.
+    fn change_count(&self) -> usize {
+        match self {
+            Self::Step(Event::Tail(TailItem::Payload {
+                payload: Payload::Entry(entry),
+                ..
+            })) => entry.changes().len().max(1),
+            _ => 1,
+        }
+    }
+}
+
+/// What a thread has taken out of the queue.
+#[derive(Debug)]
+pub(crate) enum Job {
+    /// Step the protocol, and then call [`Queue::end_batch`]. No other thread drives until then.
+    Drive(Vec<Message>),
+    /// Call these hooks.
+    Hooks(Vec<HookCall>),
+}
+
+/// The events and hooks that no thread has taken out yet.
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    /// Guards what waits and what the two threads do. Held for a moment; nothing else is locked
+    /// inside.
+    state: Mutex<State>,
+    /// Wakes the reader of the log.
+    has_room: Condvar,
+    wakes_driver: Condvar,
+    wakes_standby: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    events: VecDeque<Message>,
+    /// How many of the events are of the log.
+    log_event_count: usize,
+    hooks: VecDeque<HookCall>,
+    /// The thread that drives.
+    driving: Option<ThreadId>,
+    /// When the protocol's next timer is due, as of the last batch.
+    next_timer: Option<Tick>,
+    /// A second timer, in real time.
+    real_timer: Option<Tick>,
+    /// Whether the driver thread calls hooks.
+    is_in_hooks: bool,
+    /// Whether a round of hooks has begun since the standby thread last looked.
+    is_new_round: bool,
+    /// When the standby thread wakes by itself; none unless it sleeps for long.
+    standby_until: Option<Tick>,
+    is_closed: bool,
+}
+
+impl State {
+    /// Whether events wait for a thread.
+    fn needs_driving(&self) -> bool {
+        self.driving.is_none() && !self.events.is_empty()
+    }
+
+    fn has_job(&self) -> bool {
+        self.needs_driving() || !self.hooks.is_empty()
+    }
+
+    /// Whether the standby thread must be woken. If so, it counts as awake.
+    fn must_wake_standby(&mut self) -> bool {
+        let (has_work, timer) = (self.is_in_hooks && self.needs_driving(), self.next_timer);
+        let is_late = |until: &mut Tick| has_work || timer.is_some_and(|timer| timer < *until);
+        self.standby_until.take_if(is_late).is_some()
+    }
+}
+
+impl Queue {
+    /// Adds an event.
+    pub(crate) fn push(&self, event: Message) {
+        let mut state = self.state.lock();
+        if !state.is_closed {
+            state.events.push_back(event);
+            self.unlock_and_wake(state);
+        }
+    }
+
+    /// Adds events of the log. The caller calls [`wake`](Self::wake) once it holds no lock.
+    pub(crate) fn push_from_log(&self, events: &mut Vec<Message>) {
+        let mut state = self.state.lock();
+        if !state.is_closed {
+            state.log_event_count += events.len();
+            state.events.extend(events.drain(..));
+        }
+    }
+
+    /// Wakes the thread that has work, if there is one.
+    pub(crate) fn wake(&self) {
+        self.unlock_and_wake(self.state.lock());
+    }
+
+    /// Whether more events of the log are wanted.
+    pub(crate) fn has_room(&self) -> bool {
+        let state = self.state.lock();
+        state.log_event_count < LOG_EVENTS_MAX && !state.is_closed
+    }
+
+    /// Waits until they are; false if the queue is closed.
+    pub(crate) fn wait_for_room(&self) -> bool {
+        let mut state = self.state.lock();
+        while state.log_event_count >= LOG_EVENTS_MAX && !state.is_closed {
+            self.has_room.wait(&mut state);
+        }
+        !state.is_closed
+    }
+
+    /// Adds hooks, for the thread that drives. They are called after its batch.
+    pub(crate) fn push_hooks(&self, hooks: &mut Vec<HookCall>) {
+        if !hooks.is_empty() {
+            self.state.lock().hooks.extend(hooks.drain(..));
+        }
+    }
+
+    /// Gives the right to drive back, and says when the next timers are due: by the cluster's
+    /// clock, and in real time.
+    pub(crate) fn end_batch(&self, next_timer: Option<Tick>, real_timer: Option<Tick>) {
+        let mut state = self.state.lock();
+        let before = mem::replace(&mut state.real_timer, real_timer);
+        if real_timer.is_some_and(|timer| before.is_none_or(|before| timer < before)) {
+            self.wakes_standby.notify_one();
+        }
+        state.driving = None;
+        state.next_timer = next_timer;
+        self.unlock_and_wake(state);
+    }
+
+    /// Waits for the next job of the driver thread. None once the queue is closed and all hooks
+    /// are called.
+    pub(crate) fn next_job(&self) -> Option<Job> {
+        let mut state = self.state.lock();
+        let was_in_hooks = mem::take(&mut state.is_in_hooks);
+        poll_while(&self.wakes_driver, &mut state, |state| {
+            !state.has_job() && !state.is_closed
+        });
+        if state.needs_driving() && (was_in_hooks || state.hooks.is_empty()) {
+            return Some(Job::Drive(self.begin_batch(state)));
+        }
+        if state.hooks.is_empty() {
+            return None;
+        }
+        let waiting = state.hooks.len();
+        let count = waiting.min(if waiting <= 4 * SHORT_ROUND {
+            SHORT_ROUND
+        } else {
+            CHANGES_MAX
+        });
+        let hooks = state.hooks.drain(..count).collect();
+        (state.is_in_hooks, state.is_new_round) = (true, true);
+        self.unlock_and_wake(state);
+        Some(Job::Hooks(hooks))
+    }
+
+    /// One look of the standby thread. Gives a batch to drive with, as [`Job::Drive`] does; or
+    /// turns a due timer into an event; or sleeps until it is to look again.
+    pub(crate) fn stand_by(&self, now: Tick) -> Option<Vec<Message>> {
+        let mut state = self.state.lock();
+        if state.is_closed {
+            return None;
+        }
+        let real_wait = state.real_timer.map(|timer| timer.since(BootClock.now()));
+        if state.next_timer.take_if(|timer| *timer <= now).is_some()
+            || state
+                .real_timer
+                .take_if(|_| real_wait == Some(Duration::ZERO))
+                .is_some()
+        {
+            drop(state);
+            self.push(Message::Step(Event::Wake));
+        } else if mem::take(&mut state.is_new_round) {
+            // Events do not end this wait: nearly every hook brings one.
+            self.wakes_standby.wait_for(&mut state, HOOKS_WAIT);
+        } else if state.is_in_hooks && state.needs_driving() {
+            return Some(self.begin_batch(state));
+        } else {
+            let until = state.next_timer.unwrap_or(now.after(IDLE_WAIT));
+            let until = until.min(now.after(real_wait.unwrap_or(IDLE_WAIT)));
+            state.standby_until = Some(until);
+            sync::wait_within(&self.wakes_standby, &mut state, until.since(now));
+            state.standby_until = None;
+        }
+        None
+    }
+
+    /// Whether the calling thread drives.
+    pub(crate) fn is_driven_here(&self) -> bool {
+        self.state.lock().driving == Some(thread::current().id())
+    }
+
+    /// Drops all events, and takes no more.
+    pub(crate) fn close(&self) {
+        let mut state = self.state.lock();
+        state.is_closed = true;
+        let _dropped = mem::take(&mut state.events);
+        drop(state);
+        for waiting in [&self.has_room, &self.wakes_driver, &self.wakes_standby] {
+            waiting.notify_all();
+        }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
+    }
+
+    /// Takes the right to drive, and events for about as many changes as can share an entry. So
+    /// hooks keep pace with the log.
+    fn begin_batch(&self, mut state: MutexGuard<'_, State>) -> Vec<Message> {
+        state.driving = Some(thread::current().id());
+        let (mut count, mut changes) = (0, 0);
+        while changes < CHANGES_MAX
+            && let Some(event) = state.events.get(count)
+        {
+            count += 1;
+            changes += event.change_count();
+        }
+        let batch: Vec<_> = state.events.drain(..count).collect();
+        let is_of_log =
+            |event: &&Message| matches!(event, Message::Step(Event::Tail(_) | Event::Jumped(_)));
+        state.log_event_count -= batch.iter().filter(is_of_log).count();
+        drop(state);
+        self.has_room.notify_one();
+        batch
+    }
+
+    fn unlock_and_wake(&self, mut state: MutexGuard<'_, State>) {
+        let has_job = state.has_job();
+        let wakes_standby = state.must_wake_standby();
+        drop(state);
+        if has_job {
+            self.wakes_driver.notify_one();
+        }
+        if wakes_standby {
+            self.wakes_standby.notify_one();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::Preparation;
+
+    fn hooks(count: usize) -> Vec<HookCall> {
+        let bundle = "acme/orders/0x00000000_0xffffffff".parse().unwrap();
+        vec![HookCall::Preparation(Preparation::Cancel { bundle }); count]
+    }
+
+    /// Does the next job of the driver thread; says what it was.
+    fn next(queue: &Queue) -> Option<(&'static str, usize)> {
+        Some(match queue.next_job()? {
+            Job::Drive(events) => {
+                assert!(queue.is_driven_here());
+                queue.end_batch(None, None);
+                ("events", events.len())
+            }
+            Job::Hooks(hooks) => ("hooks", hooks.len()),
+        })
+    }
+
+    #[test]
+    fn events_and_hooks_take_turns() {
+        let queue = Queue::default();
+        (0..=CHANGES_MAX).for_each(|_| queue.push(Message::Stop));
+        queue.push_hooks(&mut hooks(SHORT_ROUND + 1));
+        let turns = [
+            ("hooks", SHORT_ROUND),
+            ("events", CHANGES_MAX),
+            ("hooks", 1),
+            ("events", 1),
+        ];
+        assert_eq!(turns.map(|_| next(&queue)), turns.map(Some));
+    }
+
+    #[test]
+    fn the_standby_thread_drives_once_it_sees_the_same_hooks_again() {
+        let queue = Queue::default();
+        queue.push_hooks(&mut hooks(1));
+        assert_eq!(next(&queue), Some(("hooks", 1)));
+        queue.push(Message::Stop);
+        assert!(queue.stand_by(Tick::ZERO).is_none(), "the hook may return");
+        assert!(matches!(
+            queue.stand_by(Tick::ZERO).as_deref(),
+            Some([Message::Stop])
+        ));
+
+        let due = Tick::from_nanos(5);
+        queue.end_batch(Some(due), None);
+        assert!(queue.stand_by(due).is_none());
+        assert!(matches!(
+            queue.stand_by(due).as_deref(),
+            Some([Message::Step(Event::Wake)])
+        ));
+    }
+
+    #[test]
+    fn the_standby_thread_is_woken_for_an_earlier_timer_only() {
+        let wakes = |timer| {
+            let mut state = State {
+                standby_until: Some(Tick::from_nanos(5)),
+                next_timer: Some(Tick::from_nanos(timer)),
+                events: [Message::Stop].into(),
+                ..State::default()
+            };
+            state.must_wake_standby()
+        };
+        assert_eq!([4, 5, 6].map(wakes), [true, false, false]);
+    }
+
+    #[test]
+    fn a_closed_queue_gives_its_hooks_and_no_event() {
+        let queue = Queue::default();
+        queue.push(Message::Stop);
+        queue.push_hooks(&mut hooks(2));
+        queue.close();
+        queue.push(Message::Stop);
+        assert_eq!([next(&queue), next(&queue)], [Some(("hooks", 2)), None]);
+    }
+}

@@ -1,0 +1,231 @@
+//! Callers that wait for an answer of the broker.
+
+use crate::channel::commands::results::{
+    CommandResult, LookUpResult, command_result, look_up_result,
+};
+use crate::ids::{IdMap, Position};
+use crate::pending::{self, Completer, Pending};
+use crate::protocol::{Answer, CloseReport, Ticket};
+use crate::sync::Mutex;
+use crate::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::mem;
+
+/// Where an answer goes.
+pub(crate) enum ReplyTo {
+    /// To the caller of a command.
+    Command(Completer<CommandResult>),
+    /// To the caller of a lookup.
+    LookUp(Completer<LookUpResult>),
+    /// To a part of the channel. It runs on the thread that drives, and must not block.
+    Internal(Box<dyn FnOnce(Answer) + Send>),
+}
+
+impl ReplyTo {
+    fn send(self, answer: Answer) {
+        match self {
+            Self::Command(completer) => completer.complete(command_result(answer)),
+            Self::LookUp(completer) => completer.complete(look_up_result(answer)),
+            Self::Internal(reply) => reply(answer),
+        }
+    }
+}
+
+/// Callers that wait for an answer: to a request, for a position of the log, for the broker to take
+/// commands, or for the end.
+#[derive(Default)]
+pub(crate) struct Replies {
+    /// Guards who waits. No answer is given while it is held, and nothing else is locked inside.
+    waiting: Mutex<Waiting>,
+    /// Whether a caller waits for the broker to take commands. Each step asks, and spares the lock.
+    awaits_ready: AtomicBool,
+}
+
+#[derive(Default)]
+struct Waiting {
+    ticket_count: u64,
+    /// The broker has ended: no further request gets an answer from the protocol.
+    is_closed: bool,
+    requests: IdMap<Ticket, ReplyTo>,
+    positions: BTreeMap<Position, Vec<Completer<()>>>,
+    /// One result for all callers that wait for the broker to take commands.
+    ready: Option<(Completer<()>, Pending<()>)>,
+    close: Vec<Completer<CloseReport>>,
+}
+
+impl Replies {
+    /// Keeps where the answer to a request goes. After the end it answers at once, and gives no
+    /// ticket.
+    pub(crate) fn add_request(&self, reply_to: ReplyTo) -> Option<Ticket> {
+        let mut waiting = self.waiting.lock();
+        if waiting.is_closed {
+            drop(waiting);
+            reply_to.send(Answer::Closed);
+            return None;
+        }
+        waiting.ticket_count += 1;
+        let ticket = Ticket(waiting.ticket_count);
+        waiting.requests.insert(ticket, reply_to);
+        Some(ticket)
+    }
+
+    /// Answers a request.
+    pub(crate) fn answer(&self, ticket: Ticket, answer: Answer) {
+        let reply_to = self.waiting.lock().requests.remove(&ticket);
+        if let Some(reply_to) = reply_to {
+            reply_to.send(answer);
+        }
+    }
+
+    /// Keeps a caller that waits until `position` is applied. After the end it gives the caller's
+    /// completer back, which says by being dropped that no answer comes.
+    #[must_use = "to be dropped outside all locks"]
+    pub(crate) fn add_position(
+        &self,
+        position: Position,
+        completer: Completer<()>,
+    ) -> Option<Completer<()>> {
+        let mut waiting = self.waiting.lock();
+        if waiting.is_closed {
+            return Some(completer);
+        }
+        waiting
+            .positions
+            .entry(position)
+            .or_default()
+            .push(completer);
+        None
+    }
+
+    /// Answers the callers that wait for a position below `next`.
+    pub(crate) fn answer_applied(&self, next: Position) {
+        let applied = {
+            let mut waiting = self.waiting.lock();
+            if waiting.positions.is_empty() {
+                return;
+            }
+            let later = waiting.positions.split_off(&next);
+            mem::replace(&mut waiting.positions, later)
+        };
+        for completer in applied.into_values().flatten() {
+            completer.complete(());
+        }
+    }
+
+    /// A result that comes once the broker takes commands. After the end it is abandoned.
+    pub(crate) fn wait_ready(&self) -> Pending<()> {
+        let mut waiting = self.waiting.lock();
+        if waiting.is_closed {
+            drop(waiting);
+            let (_, abandoned) = pending::channel();
+            return abandoned;
+        }
+        self.awaits_ready.store(true, Ordering::Release);
+        let (_, ready) = waiting.ready.get_or_insert_with(pending::channel);
+        ready.clone()
+    }
+
+    /// Whether a caller waits for the broker to take commands. Takes no lock.
+    pub(crate) fn awaits_ready(&self) -> bool {
+        self.awaits_ready.load(Ordering::Acquire)
+    }
+
+    /// Answers the callers that wait for the broker to take commands.
+    pub(crate) fn answer_ready(&self) {
+        let ready = {
+            let mut waiting = self.waiting.lock();
+            self.awaits_ready.store(false, Ordering::Release);
+            waiting.ready.take()
+        };
+        if let Some((completer, _)) = ready {
+            completer.complete(());
+        }
+    }
+
+    /// Keeps a caller that waits for the end. After the end it answers at once.
+    pub(crate) fn add_close(&self, completer: Completer<CloseReport>) {
+        let mut waiting = self.waiting.lock();
+        if waiting.is_closed {
+            drop(waiting);
+            completer.complete(CloseReport::default());
+        } else {
+            waiting.close.push(completer);
+        }
+    }
+
+    /// Answers every caller: the broker has ended.
+    pub(crate) fn close(&self, report: &CloseReport) {
+        let closed = Waiting {
+            is_closed: true,
+            ..Waiting::default()
+        };
+        let waiting = mem::replace(&mut *self.waiting.lock(), closed);
+        for reply_to in waiting.requests.into_values() {
+            reply_to.send(Answer::Closed);
+        }
+        for completer in waiting.close {
+            completer.complete(report.clone());
+        }
+    }
+}
+
+impl fmt::Debug for Replies {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Replies")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pending::Abandoned;
+
+    #[test]
+    fn a_position_answers_all_who_wait_for_it_or_an_earlier_one() {
+        let replies = Replies::default();
+        let waits = [3, 5, 7].map(|position| {
+            let (completer, pending) = pending::channel();
+            assert!(
+                replies
+                    .add_position(Position::new(position), completer)
+                    .is_none()
+            );
+            pending
+        });
+        replies.answer_applied(Position::new(6));
+        let answers = waits.each_ref().map(|pending| pending.get());
+        assert_eq!(answers, [Some(Ok(())), Some(Ok(())), None]);
+        replies.close(&CloseReport::default());
+        assert_eq!(waits[2].get(), Some(Err(Abandoned)));
+    }
+
+    #[test]
+    fn all_who_wait_for_readiness_get_one_answer_or_the_end() {
+        let replies = Replies::default();
+        let [first, second] = [replies.wait_ready(), replies.wait_ready()];
+        assert_eq!(first.get(), None);
+        replies.answer_ready();
+        assert_eq!([first.get(), second.get()], [Some(Ok(())); 2]);
+        let next = replies.wait_ready();
+        assert_eq!(next.get(), None, "the broker may be in doubt again");
+        replies.close(&CloseReport::default());
+        let late = replies.wait_ready();
+        assert_eq!([next.get(), late.get()], [Some(Err(Abandoned)); 2]);
+    }
+
+    #[test]
+    fn after_the_end_every_request_is_answered_at_once() {
+        let replies = Replies::default();
+        let (completer, before) = pending::channel();
+        assert!(replies.add_request(ReplyTo::Command(completer)).is_some());
+        replies.close(&CloseReport::default());
+        let (completer, after) = pending::channel();
+        assert_eq!(replies.add_request(ReplyTo::Command(completer)), None);
+        let closed = Some(Ok(command_result(Answer::Closed)));
+        assert_eq!([before.get(), after.get()], [closed.clone(), closed]);
+        let (completer, close) = pending::channel();
+        replies.add_close(completer);
+        assert_eq!(close.get(), Some(Ok(CloseReport::default())));
+    }
+}

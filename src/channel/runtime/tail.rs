@@ -1,0 +1,153 @@
+//! Reads the log for a broker.
+//!
+//! The tail thread does all reading that may wait. Once it has caught up with a log of this
+//! process it sleeps, and the thread that appends passes new entries on ([`Tail::poll_ready`]).
+//!
+//! [`Tail::poll_ready`]: crate::log::Tail::poll_ready
+
+use super::core::Core;
+use super::progress::{STOP_CHECK, is_passing};
+use super::queue::Message;
+use crate::log::{EventLog, TailItem};
+use crate::protocol::Event;
+use crate::sync::mpsc::{Receiver, Sender};
+use crate::sync::{self, Mutex, thread};
+use crate::table::{Error, Feed, FeedItem};
+use std::mem;
+use std::sync::Arc;
+use std::task::{Poll, Wake, Waker};
+
+/// How many items go into the queue at once.
+const BATCH_MAX: usize = 64;
+
+/// What the log wakes when it has grown.
+struct SharedReader {
+    /// Guards the reader; none after the end, so that nothing of the broker keeps the log. Only the
+    /// tail thread waits for it.
+    reader: Mutex<Option<Reader>>,
+    wake_thread: Sender<()>,
+}
+
+struct Reader {
+    core: Arc<Core>,
+    feed: Feed,
+    batch: Vec<Message>,
+    is_at_end: bool,
+    has_caught_up: bool,
+}
+
+/// The tail thread: reads until the broker ends or the log can't be read. A message wakes it.
+pub(crate) fn run(
+    log: Arc<dyn EventLog>,
+    core: &Arc<Core>,
+    (wake_thread, woken): (Sender<()>, Receiver<()>),
+) {
+    let reader = Mutex::new(Some(Reader {
+        core: Arc::clone(core),
+        feed: Feed::gathered(log),
+        batch: Vec::new(),
+        is_at_end: false,
+        has_caught_up: false,
+    }));
+    let shared = Arc::new(SharedReader {
+        reader,
+        wake_thread,
+    });
+    let waker = Waker::from(Arc::clone(&shared));
+    while core.queue.wait_for_room() {
+        let read = shared.reader.lock().as_mut().map(|reader| {
+            let ready = reader.read_ready(&waker);
+            ready.map(|()| reader.read())
+        });
+        core.queue.wake();
+        match read {
+            None | Some(Poll::Pending) => _ = sync::receive_within(&woken, STOP_CHECK),
+            Some(Poll::Ready(Ok(()))) => {}
+            // The feed goes on where it stopped.
+            Some(Poll::Ready(Err(error))) if is_passing(&error) => thread::park_timeout(STOP_CHECK),
+            Some(Poll::Ready(Err(error))) => {
+                core.queue.push(Message::ReadFailed(error));
+                break;
+            }
+        }
+    }
+    let _reader = shared.reader.lock().take();
+}
+
+impl Wake for SharedReader {
+    fn wake(self: Arc<Self>) {
+        let waker = Waker::from(Arc::clone(&self));
+        let done = self.reader.try_lock().and_then(|mut reader| {
+            let reader = reader.as_mut()?;
+            let is_done = reader.core.queue.has_room() && reader.read_ready(&waker).is_pending();
+            is_done.then(|| Arc::clone(&reader.core))
+        });
+        match done {
+            Some(core) => core.queue.wake(),
+            // The receiver is gone only after the end.
+            None => _ = self.wake_thread.send(()),
+        }
+    }
+}
+
+impl Reader {
+    /// Takes what the log has ready. Pending if that was all and is in the queue; otherwise the
+    /// tail thread goes on with [`read`](Self::read).
+    fn read_ready(&mut self, waker: &Waker) -> Poll<()> {
+        while self.batch.len() < BATCH_MAX {
+            match self.feed.poll_ready(waker) {
+                Poll::Ready(Some(item)) => self.add(FeedItem::Tail(item)),
+                Poll::Ready(None) => break,
+                Poll::Pending => {
+                    self.pass_on();
+                    return Poll::Pending;
+                }
+            }
+        }
+        Poll::Ready(())
+    }
+
+    /// Reads a batch into the queue. May wait for the log.
+    fn read(&mut self) -> Result<(), Error> {
+        let result = loop {
+            // Only an empty batch is worth a wait.
+            let next = if self.batch.is_empty() {
+                self.feed.wait(STOP_CHECK)
+            } else {
+                self.feed.poll()
+            };
+            match next {
+                Ok(Some(item)) => self.add(item),
+                end => break end.map(drop),
+            }
+            if self.is_at_end || self.batch.len() >= BATCH_MAX {
+                break Ok(());
+            }
+        };
+        match result {
+            Ok(()) => self.pass_on(),
+            Err(_) => self.core.queue.push_from_log(&mut self.batch),
+        }
+        result
+    }
+
+    fn add(&mut self, item: FeedItem) {
+        self.is_at_end = matches!(item, FeedItem::Tail(TailItem::CaughtUp { .. }));
+        let (next, input) = match item {
+            FeedItem::Tail(item) => (item.next(), Event::Tail(item)),
+            FeedItem::Jump(table) => (table.next(), Event::Jumped(table)),
+        };
+        self.core.progress.note_next(next);
+        // Only the first end of the log is news to the protocol.
+        if !self.is_at_end || !mem::replace(&mut self.has_caught_up, true) {
+            self.batch.push(Message::Step(input));
+        }
+    }
+
+    fn pass_on(&mut self) {
+        if self.is_at_end {
+            self.core.progress.note_end(self.feed.live_at());
+        }
+        self.core.queue.push_from_log(&mut self.batch);
+    }
+}

@@ -1,0 +1,93 @@
+//! Starts the threads of a broker, and ends them.
+
+use super::driver::Driver;
+use super::queue::Job;
+use super::registry_calls;
+use super::tail;
+use crate::channel::hooks::handler::OwnershipHandler;
+use crate::channel::hooks::hook_run;
+use crate::log::EventLog;
+use crate::protocol::RegistryCall;
+use crate::registry::Registry;
+use crate::sync::mpsc::{self, Receiver};
+use crate::sync::thread::{self, JoinHandle};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the end of a broker waits for the registry.
+const REGISTRY_END_WAIT: Duration = Duration::from_secs(2);
+
+/// What the threads of a broker work with.
+pub(crate) struct Threads {
+    pub(crate) log: Arc<dyn EventLog>,
+    pub(crate) registry: Arc<dyn Registry>,
+    pub(crate) registry_calls: Receiver<RegistryCall>,
+    pub(crate) handler: Arc<dyn OwnershipHandler>,
+    /// The balancer's thread, which runs already.
+    pub(crate) balancer: Option<JoinHandle<()>>,
+}
+
+impl Threads {
+    /// Starts them, and gives the standby thread. When that has ended, nothing of the broker holds
+    /// the log. It does not wait for the driver thread: a hook may be what drops the last handle.
+    ///
+    /// # Errors
+    ///
+    /// The operating system's, if it gives no more threads.
+    pub(crate) fn start(self, driver: &Arc<Driver>) -> io::Result<JoinHandle<()>> {
+        let (registry_runs, registry_ended) = mpsc::channel::<()>();
+        let core = Arc::clone(&driver.core);
+        spawn("deedbook-registry", move || {
+            registry_calls::run(&core, &*self.registry, &self.registry_calls);
+            drop((self.registry, registry_runs));
+        })?;
+
+        let (wake_tail, woken) = mpsc::channel();
+        let (core, wake) = (Arc::clone(&driver.core), wake_tail.clone());
+        let tail = spawn("deedbook-tail", move || {
+            tail::run(self.log, &core, (wake, woken))
+        })?;
+
+        let own = Arc::clone(driver);
+        spawn("deedbook-driver", move || drive(&own, &*self.handler))?;
+
+        let driver = Arc::clone(driver);
+        spawn("deedbook-standby", move || {
+            let wait_for_registry = || _ = registry_ended.recv_timeout(REGISTRY_END_WAIT);
+            stand_by(&driver);
+            driver.end(wait_for_registry);
+            let _ = wake_tail.send(());
+            for thread in self.balancer.into_iter().chain([tail]) {
+                let _ = thread.join();
+            }
+            wait_for_registry();
+        })
+    }
+}
+
+/// Starts a thread with a name.
+pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+    thread::Builder::new().name(name.to_owned()).spawn(run)
+}
+
+/// The driver thread: steps the protocol, and calls the hooks in the protocol's order.
+fn drive(driver: &Driver, handler: &dyn OwnershipHandler) {
+    let mut reported_in = 0;
+    while let Some(job) = driver.core.queue.next_job() {
+        match job {
+            Job::Drive(events) => driver.drive(events),
+            Job::Hooks(calls) => hook_run::call_all(&driver.core, handler, calls, &mut reported_in),
+        }
+    }
+}
+
+/// The standby thread: keeps the timers, and drives while a hook holds the driver thread up.
+fn stand_by(driver: &Driver) {
+    let core = &driver.core;
+    while !core.queue.is_closed() {
+        if let Some(events) = core.queue.stand_by(core.clock.now()) {
+            driver.drive(events);
+        }
+    }
+}
