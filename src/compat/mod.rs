@@ -4,3 +4,6 @@
 
 mod channel;
 pub(crate) mod protocol;
+pub(crate) mod renamed;
+#[cfg(feature = "sim")]
+mod sim;

@@ -17,6 +17,9 @@ use crate::storage::{Access, Storage};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+#[allow(deprecated, reason = "its old path")]
+pub use crate::compat::renamed::found_log;
+
 /// The readable part of a damaged log: the newest intact snapshot, and the records after it up to
 /// the first corruption.
 #[derive(Debug)]
@@ -197,22 +200,6 @@ pub fn create_log(
         log,
         writer,
     }))
-}
-
-/// The old name of [`create_log`].
-///
-/// # Errors
-///
-/// As [`create_log`].
-#[deprecated(note = "renamed to `create_log`")]
-#[doc(hidden)]
-pub fn found_log(
-    target: Arc<dyn Storage>,
-    log: LogId,
-    next: Position,
-    epoch: Epoch,
-) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
-    create_log(target, log, next, epoch)
 }
 
 #[derive(Debug)]

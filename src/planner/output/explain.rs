@@ -88,13 +88,6 @@ impl Plan {
         }
     }
 
-    #[deprecated(note = "renamed to `outcome`")]
-    #[doc(hidden)]
-    #[must_use]
-    pub fn fate<'p>(&'p self, bundle: &BundleId, load: &'p ClusterLoad) -> BundleOutcome<'p> {
-        self.outcome(bundle, load)
-    }
-
     /// Returns why a broker gives bundles away; `None` if it gives none.
     #[must_use]
     pub fn cause(&self, broker: &BrokerId) -> Option<Cause<'_>> {

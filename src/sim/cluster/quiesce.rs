@@ -24,17 +24,6 @@ impl SimulatedCluster {
         self.wait_until_quiet(&mut |_| {}).map(|_| ())
     }
 
-    /// The old name of [`quiesce`](Self::quiesce).
-    ///
-    /// # Errors
-    ///
-    /// As there.
-    #[deprecated(note = "renamed to `quiesce`")]
-    #[doc(hidden)]
-    pub fn come_to_rest(&mut self) -> Result<(), Box<Failure>> {
-        self.quiesce()
-    }
-
     /// How long a cluster without faults and workload may take to become quiet: requests end,
     /// orphaned bundles find an owner, and closed brokers start again.
     #[must_use]
@@ -44,14 +33,6 @@ impl SimulatedCluster {
         // The deletion of a namespace may wait for the leader's next check.
         let namespaces = self.config.monitor_interval * 2;
         orphans * 2 + hooks + namespaces + self.config.command_limit + Duration::from_secs(60)
-    }
-
-    /// The old name of [`quiet_limit`](Self::quiet_limit).
-    #[deprecated(note = "renamed to `quiet_limit`")]
-    #[doc(hidden)]
-    #[must_use]
-    pub fn rest_bound(&self) -> Duration {
-        self.quiet_limit()
     }
 
     /// As [`quiesce`](Self::quiesce), after all brokers have started again, except perhaps one

@@ -111,17 +111,6 @@ impl Scenario {
         })
     }
 
-    /// The old name of [`synthetic`](Self::synthetic).
-    ///
-    /// # Errors
-    ///
-    /// As there.
-    #[deprecated(note = "renamed to `synthetic`")]
-    #[doc(hidden)]
-    pub fn described(cluster: &SyntheticCluster) -> Result<Self, Error> {
-        Self::synthetic(cluster)
-    }
-
     fn with(load: LoadModel, owners: BTreeMap<BrokerId, BTreeSet<BundleId>>) -> Self {
         Self {
             seed: 1,
