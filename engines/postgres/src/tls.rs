@@ -27,6 +27,7 @@ enum Level {
 pub(crate) struct Tls {
     level: Option<Level>,
     roots: Option<String>,
+    has_system_roots: bool,
     certificate: Option<String>,
     key: Option<String>,
 }
@@ -45,7 +46,10 @@ impl Tls {
                     "sslmode must be disable, prefer, require, verify-ca or verify-full",
                 ));
             }
-            ("sslrootcert", "system") => _ = self.level.get_or_insert(Level::VerifyFull),
+            ("sslrootcert", "system") => {
+                self.has_system_roots = true;
+                self.level.get_or_insert(Level::VerifyFull);
+            }
             ("sslrootcert", _) => self.roots = Some(value.to_owned()),
             ("sslcert", _) => self.certificate = Some(value.to_owned()),
             ("sslkey", _) => self.key = Some(value.to_owned()),
@@ -96,8 +100,14 @@ impl Tls {
     fn trusted(&self) -> Result<Option<RootCertStore>, Error> {
         let found = match &self.roots {
             Some(path) => certificates(path)?,
-            None if self.level >= Some(Level::VerifyCa) => {
+            None if self.level == Some(Level::VerifyFull) => {
                 rustls_native_certs::load_native_certs().certs
+            }
+            // Anyone can get a certificate from a public authority, so the name must be checked.
+            None if self.has_system_roots || self.level == Some(Level::VerifyCa) => {
+                return Err(Error::address(
+                    "use sslmode=verify-full, or name a PEM file in sslrootcert",
+                ));
             }
             None => return Ok(None),
         };

@@ -102,6 +102,10 @@ fn tls_verifies_what_sslmode_asks_for() {
     );
     assert!(refusal(&url("sslrootcert=absent.pem")).contains("cannot use absent.pem"));
 
+    for weak in ["sslmode=require&sslrootcert=system", "sslmode=verify-ca"] {
+        assert!(refusal(&url(weak)).contains("verify-full"), "{weak}");
+    }
+
     // The same server under a name that is not in its certificate.
     let renamed = |mode| {
         let url = url(&format!("hostaddr=127.0.0.1&sslmode={mode}&{trusted}"));
