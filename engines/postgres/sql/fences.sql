@@ -56,6 +56,8 @@ begin
     if current_setting('synchronous_commit') = 'off' then
         perform set_config('synchronous_commit', 'on', true);
     end if;
+    -- A client that is paused before its COMMIT would block every claim of the namespace.
+    perform set_config('idle_in_transaction_session_timeout', '2s', true);
     perform pg_advisory_xact_lock(deedbook.gate(namespace, -1, 0));
     -- The ranges are disjoint, so at most one begins below this one and reaches into it. Higher
     -- fences come first: a stale claim fails before it disturbs anyone.

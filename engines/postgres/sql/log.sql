@@ -66,8 +66,9 @@ create table deedbook.loads (
 -- Restarts, failovers and restores --------------------------------------------------------------
 
 -- Evidence that no commit was lost. PostgreSQL keeps the row of an unlogged table across a clean
--- restart only: a crash, a standby and a base backup do not have it. Restoring a dump changes its
--- xmin, and copying the database changes the OID.
+-- restart only: a crash, a standby and a base backup do not have it. Restoring a dump changes
+-- `writer`, and copying the database changes `database`. The xmin alone would not do: a new server
+-- that was set up like the old one restores the row under the same transaction ID.
 create unlogged table deedbook.continuity (
     started  timestamptz not null,
     database oid not null,
@@ -82,7 +83,7 @@ end $$;
 create function deedbook.mark_continuity() returns void language sql as $$
     delete from deedbook.continuity;
     insert into deedbook.continuity values (pg_postmaster_start_time(), deedbook.database_oid());
-    update deedbook.continuity set writer = xmin::text;
+    update deedbook.continuity set writer = concat(tableoid, '/', xmin);
 $$;
 select deedbook.mark_continuity();
 
@@ -94,7 +95,7 @@ declare
     since timestamptz;
 begin
     select started into since from deedbook.continuity
-        where writer = xmin::text and database = deedbook.database_oid();
+        where writer = concat(tableoid, '/', xmin) and database = deedbook.database_oid();
     if not found or (not h.recovering and seen > 0 and seen >= h.floor
             and not exists (select from deedbook.records where position = seen)) then
         return 'loss';

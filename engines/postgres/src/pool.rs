@@ -9,6 +9,7 @@ use std::io::ErrorKind;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -35,13 +36,15 @@ struct Open {
 }
 
 /// A pooled connection. It dereferences to a [`tokio_postgres::Client`], and returns to the pool
-/// when it is dropped.
+/// when it is dropped. A transaction that is still open then is rolled back.
 pub struct Connection {
     open: Arc<Open>,
     pub(crate) pool: Arc<Pool>,
     /// False while the state of the connection is unknown.
     pub(crate) is_reusable: bool,
-    _permit: OwnedSemaphorePermit,
+    /// Where to roll back, if the application may leave a transaction open.
+    pub(crate) cleanup: Option<Handle>,
+    permit: Arc<OwnedSemaphorePermit>,
 }
 
 impl Pool {
@@ -61,8 +64,10 @@ impl Pool {
 
     pub(crate) async fn get(self: &Arc<Self>) -> Result<Connection, Error> {
         let failed = |message| Error::refused(&self.address, ErrorKind::TimedOut, message);
-        let permit = Arc::clone(&self.permits).acquire_owned().await;
-        let permit = permit.map_err(|_| failed("the pool is closed"))?;
+        let permit = timeout(self.timeout, Arc::clone(&self.permits).acquire_owned())
+            .await
+            .map_err(|_| failed("timed out: all connections are in use"))?
+            .map_err(|_| failed("the pool is closed"))?;
         let open = match self.take_idle() {
             Some(open) => open,
             None => timeout(self.timeout, self.connect())
@@ -73,7 +78,8 @@ impl Pool {
             open,
             pool: Arc::clone(self),
             is_reusable: true,
-            _permit: permit,
+            cleanup: None,
+            permit: Arc::new(permit),
         })
     }
 
@@ -149,9 +155,27 @@ impl Deref for Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        if self.is_reusable {
-            self.pool.idle.lock().push(Arc::clone(&self.open));
+        if !self.is_reusable {
+            return;
         }
+        let Some(runtime) = self.cleanup.take() else {
+            self.pool.idle.lock().push(Arc::clone(&self.open));
+            return;
+        };
+        // Otherwise the next claim would run inside that transaction, and succeed uncommitted.
+        let mut connection = Self {
+            open: Arc::clone(&self.open),
+            pool: Arc::clone(&self.pool),
+            is_reusable: false,
+            cleanup: None,
+            permit: Arc::clone(&self.permit),
+        };
+        runtime.spawn(async move {
+            // ROLLBACK alone would log a warning each time that no transaction is open. In a failed
+            // transaction BEGIN fails, and the connection is closed.
+            connection.is_reusable = connection.send("begin; rollback").await.is_ok();
+            drop(connection);
+        });
     }
 }
 

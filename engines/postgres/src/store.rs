@@ -114,9 +114,11 @@ impl FencedStore {
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] if no connection can be made.
+    /// [`Error::Refused`] if no connection can be made, or none becomes free in time.
     pub async fn connection(&self) -> Result<Connection, Error> {
-        self.pool.get().await
+        let mut connection = self.pool.get().await?;
+        connection.cleanup = Some(Handle::current());
+        Ok(connection)
     }
 
     fn call(&self, function: &str, bundle: &BundleId, fence: Fence) -> String {

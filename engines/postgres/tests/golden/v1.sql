@@ -74,6 +74,8 @@ begin
     if current_setting('synchronous_commit') = 'off' then
         perform set_config('synchronous_commit', 'on', true);
     end if;
+    -- A client that is paused before its COMMIT would block every claim of the namespace.
+    perform set_config('idle_in_transaction_session_timeout', '2s', true);
     perform pg_advisory_xact_lock("deedbook".gate(namespace, -1, 0));
     -- The ranges are disjoint, so at most one begins below this one and reaches into it. Higher
     -- fences come first: a stale claim fails before it disturbs anyone.
@@ -209,7 +211,7 @@ declare
     since timestamptz;
 begin
     select started into since from "deedbook".continuity
-        where writer = xmin::text and database = "deedbook".database_oid();
+        where writer = concat(tableoid, '/', xmin) and database = "deedbook".database_oid();
     if not found or (not h.recovering and seen > 0 and seen >= h.floor
             and not exists (select from "deedbook".records where position = seen)) then
         return 'loss';
@@ -267,7 +269,7 @@ CREATE FUNCTION deedbook.mark_continuity() RETURNS void
     AS $$
     delete from "deedbook".continuity;
     insert into "deedbook".continuity values (pg_postmaster_start_time(), "deedbook".database_oid());
-    update "deedbook".continuity set writer = xmin::text;
+    update "deedbook".continuity set writer = concat(tableoid, '/', xmin);
 $$;
 CREATE FUNCTION deedbook.publish(wanted bigint, by_epoch bigint, mine bigint, total bigint, OUT why text, OUT at bigint) RETURNS record
     LANGUAGE plpgsql

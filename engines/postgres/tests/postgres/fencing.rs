@@ -1,12 +1,13 @@
 //! The SQL functions `claim` and `guard`, the wrapper around them, and designs that do not work.
 
-use crate::server::{PATIENCE, Postgres, options};
+use crate::server::{PATIENCE, Postgres, eventually, options, until};
 use deedbook::testing::conformance::{FencedStorage, check_storage};
 use deedbook::{BundleId, Channel, Cluster, Fence, Namespace, Route, Served};
 use deedbook_postgres::tokio_postgres::SimpleQueryMessage;
 use deedbook_postgres::{Connection, Error, FencedStore};
 use std::error::Error as StdError;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 use tokio::runtime::Runtime;
 
 const DATA: &str = "create table data (
@@ -243,4 +244,51 @@ fn a_paused_owner_is_terminated_and_its_successor_goes_on() {
         });
     }
     assert_eq!(server.admin("select count(*) from data"), "0");
+}
+
+#[test]
+fn a_transaction_left_open_on_a_pooled_connection_does_not_swallow_a_claim() {
+    let server = Postgres::start();
+    let bundle = "a/b/0x00000000_0xffffffff".parse().unwrap();
+    Runtime::new().unwrap().block_on(async {
+        let store = FencedStore::connect(&server.url(), options().connections(1)).await;
+        let store = store.unwrap();
+        for (fence, abandoned) in [(1, "begin; select 1"), (2, "begin; select 1 / 0; commit")] {
+            let connection = store.connection().await.unwrap();
+            let _ = connection.batch_execute(abandoned).await;
+            drop(connection);
+            store.claim(&bundle, Fence::new(fence)).await.unwrap();
+            let committed = server.admin("select fence from deedbook.fences");
+            assert_eq!(committed, fence.to_string(), "after {abandoned}");
+        }
+    });
+}
+
+#[test]
+fn waiting_for_a_connection_of_a_full_pool_times_out() {
+    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    let options = options().connections(1).timeout(Duration::from_secs(2));
+    let (store, _held) = eventually("a connection is made", || {
+        let store = runtime.block_on(FencedStore::connect(&server.url(), options.clone()));
+        let store = store.ok()?;
+        let held = runtime.block_on(store.connection()).ok()?;
+        Some((store, held))
+    });
+    let second = runtime.spawn(async move { store.connection().await });
+    until("the wait ends", || second.is_finished());
+    let refused = runtime.block_on(second).unwrap().unwrap_err().to_string();
+    assert!(refused.contains("all connections are in use"), "{refused}");
+}
+
+#[test]
+fn a_client_paused_before_the_commit_of_its_claim_does_not_block_the_namespace() {
+    let server = Postgres::start();
+    let design = Design::documented(&server, &server.url());
+    let (paused, other) = (design.connection(), design.connection());
+    let claim = "begin; select deedbook.claim('a/b', 0, 9, 1)";
+    design.run(&paused, claim).unwrap();
+    let claim = "set local lock_timeout = '30s'; select deedbook.claim('a/b', 10, 19, 2)";
+    design.run(&other, claim).unwrap();
+    design.run(&paused, "commit").unwrap_err();
+    assert_eq!(server.admin("select fence from deedbook.fences"), "2");
 }

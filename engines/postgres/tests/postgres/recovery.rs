@@ -64,6 +64,17 @@ fn brokers_survive_the_restore_of_a_dump_into_the_running_server() {
     });
 }
 
+/// Servers that were set up alike assign the same database OID and the same transaction IDs.
+#[test]
+fn the_restore_of_a_dump_into_an_identical_server_ends_all_sessions() {
+    let (original, replacement) = (Postgres::start(), Postgres::start());
+    let registry = original.connect(options()).registry();
+    let session = registry.register(&broker(1)).unwrap();
+    replacement.script(&original.dump());
+    let registry = replacement.connect(options().existing()).registry();
+    assert!(!registry.members().unwrap().is_alive(session));
+}
+
 /// This looks like a clean restart, until a broker shows a position that the server lacks.
 #[test]
 fn brokers_survive_the_restore_of_a_cold_copy() {
