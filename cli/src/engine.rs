@@ -69,8 +69,16 @@ pub(crate) fn without_password(argument: OsString) -> Result<OsString, Error> {
     let (flag, value) = text.split_at(flag.map_or(0, |at| at + 1));
     match Engine::of(Path::new(value)) {
         Ok(Engine::Postgres) => Ok(format!("{flag}{}", postgres::redact(value)?).into()),
+        _ if is_malformed_address(value) => Err(Error::MalformedAddress),
         _ => Ok(argument),
     }
+}
+
+/// Whether a text is meant as a connection string, but would be taken for a directory.
+fn is_malformed_address(text: &str) -> bool {
+    let starts = ["postgres:/", "postgresql:/", "password="];
+    let is_part = |word: &str| starts.iter().any(|start| word.starts_with(start));
+    scheme(text).is_none() && text.split_whitespace().any(is_part)
 }
 
 /// The log at an address; none if the path is a directory.

@@ -314,6 +314,9 @@ pub enum Error {
         /// The scheme.
         scheme: String,
     },
+    /// An argument resembles a connection string. It is not repeated, as it may hold a password.
+    #[error("invalid address; write it as postgres://USER:PASSWORD@HOST/DATABASE")]
+    MalformedAddress,
     /// PostgreSQL cannot be reached, or has no log there.
     #[error(transparent)]
     Postgres(#[from] deedbook_postgres::Error),

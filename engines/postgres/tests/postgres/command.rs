@@ -89,6 +89,22 @@ fn fences_keep_growing_across_copies() {
 }
 
 #[test]
+fn a_mistyped_address_is_an_error_that_does_not_show_its_password() {
+    for address in [
+        format!("host=127.0.0.1 password={PASSWORD}"),
+        format!("postgres:/app:{PASSWORD}@127.0.0.1/db"),
+        format!(" postgres://app:{PASSWORD}@127.0.0.1/db"),
+    ] {
+        let (status, text) = run(&["log", "stat", &address]);
+        assert_eq!(status, Status::Unusable);
+        assert!(
+            text.contains("invalid address") && !text.contains(PASSWORD),
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn an_unknown_scheme_is_an_error_and_creates_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let files = directory.path().join("log").display().to_string();
