@@ -1,28 +1,29 @@
-//! For the tests of embedders: a whole cluster with their hooks, in virtual time and on one thread.
+//! Test your hooks in a simulated cluster, in virtual time and on one thread.
 //!
-//! deedbook itself is tested with this cluster. It has the same protocol, registry, log and table
-//! as in production. Time passes only when the test says so, and all chance is drawn from one seed.
-//! A test adds brokers with its own [`OwnershipHandler`](crate::channel::OwnershipHandler), gives
-//! commands, and causes the faults that production will meet:
+//! deedbook itself is tested with this cluster, which runs the production protocol, registry, log
+//! and table. Time passes only when the test advances it, and all randomness comes from one seed.
+//! A test adds brokers with its own [`OwnershipHandler`](crate::channel::OwnershipHandler), sends
+//! commands, and injects faults:
 //!
-//! | what | how |
+//! | fault | method |
 //! | --- | --- |
-//! | a process dies, or starts again | [`crash`](SimulatedCluster::crash), [`restart`](SimulatedCluster::restart) |
-//! | it leaves in order | [`close`](SimulatedCluster::close), [`close_report`](SimulatedCluster::close_report) |
-//! | it stands still, and goes on as a zombie | [`pause`](SimulatedCluster::pause) |
+//! | a process crashes or restarts | [`crash`](SimulatedCluster::crash), [`restart`](SimulatedCluster::restart) |
+//! | it shuts down gracefully | [`close`](SimulatedCluster::close), [`close_report`](SimulatedCluster::close_report) |
+//! | it is paused, and resumes as a zombie | [`pause`](SimulatedCluster::pause) |
 //! | another process takes its name | [`replace`](SimulatedCluster::replace) |
 //! | it cannot reach the log | [`cut_log`](SimulatedCluster::cut_log) |
 //! | it cannot reach the registry | [`cut_registry`](SimulatedCluster::cut_registry) |
-//! | its appends get lost | [`lose_appends`](SimulatedCluster::lose_appends) |
-//! | its tail is late | [`slow_tail`](SimulatedCluster::slow_tail) |
-//! | its machine sleeps | [`jump_clock`](SimulatedCluster::jump_clock) |
-//! | its hooks are slow | [`set_hooks`](SimulatedCluster::set_hooks), or keep the completion |
-//! | some of these by chance | [`Builder::faults`] |
+//! | its appends are lost | [`lose_appends`](SimulatedCluster::lose_appends) |
+//! | it lags behind the log | [`slow_tail`](SimulatedCluster::slow_tail) |
+//! | its machine is suspended | [`jump_clock`](SimulatedCluster::jump_clock) |
+//! | hooks fail, panic, hang, retry or take minutes | [`break_hooks`](SimulatedCluster::break_hooks) with a [`HookFault`] |
+//! | the application's storage is down | [`cut_storage`](SimulatedCluster::cut_storage) |
+//! | all of these at random | [`Builder::faults`] |
 //!
-//! After each event the cluster checks what deedbook guarantees: two brokers never both say "mine",
-//! fences grow, every request ends, and so on. Once a guarantee is broken, each `advance` fails
-//! with the trace. [`quiesce`](SimulatedCluster::quiesce) ends all faults and checks that the
-//! cluster heals.
+//! After each event the cluster checks deedbook's guarantees: each key has at most one owner,
+//! `release` ends before the next `acquire` begins, fencing tokens grow, keys are served while a
+//! healthy broker can serve them, and so on. After a violation, each `advance` fails with the trace.
+//! [`quiesce`](SimulatedCluster::quiesce) ends all faults and checks that the cluster recovers.
 //!
 //! # Examples
 //!

@@ -4,6 +4,7 @@
 mod async_hooks;
 mod cluster_run;
 mod fast_run;
+mod hook_faults;
 mod sick_brokers;
 mod simulation;
 mod slow_moves;

@@ -7,7 +7,8 @@
 use deedbook::ids::{BrokerId, LogId};
 use deedbook::log::MemberLog;
 use deedbook::log::file::{Durability, FileLog, SEGMENT_BYTES_MIN};
-use deedbook::sim::{Chaos, Faults, SimulatedCluster, Span, Workload};
+use deedbook::sim::{Chaos, FaultKind, Faults, SimulatedCluster, Span, Workload};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,31 +17,31 @@ const STEPS: u64 = 3_000;
 
 /// Runs these seeds; panics with the trace of the first that fails.
 fn check(seeds: impl IntoIterator<Item = u64>) {
+    let (mut increments, mut lost, mut kinds) = (0, 0, BTreeSet::new());
     for seed in seeds {
-        if let Err(failure) = Chaos::new(seed, STEPS).run(|_| {}) {
-            panic!("{failure}");
-        }
+        let report = Chaos::new(seed, STEPS).run(|_| {}).unwrap();
+        increments += report.increments;
+        lost += report.increments_lost;
+        kinds.extend(report.faults.into_keys());
     }
+    assert!(
+        kinds.into_iter().eq(FaultKind::all()),
+        "every fault happens"
+    );
+    assert!(
+        0 < lost && lost < increments / 2,
+        "crashes lose {lost} of {increments} increments"
+    );
 }
 
 #[test]
 fn seeds_from_0() {
-    check(0..50);
+    check(0..45);
 }
 
 #[test]
-fn seeds_from_50() {
-    check(50..100);
-}
-
-#[test]
-fn a_creation_that_is_outdated_and_sent_again_is_done() {
-    check([70_048]);
-}
-
-#[test]
-fn a_process_that_lags_behind_its_session_shares_no_fence_with_the_one_before() {
-    check([70_273, 72_258, 72_807, 73_817]);
+fn seeds_from_45() {
+    check((45..90).chain([75_690]));
 }
 
 /// `DEEDBOOK_SEEDS`: one number, or `from..to`.

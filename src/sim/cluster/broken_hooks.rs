@@ -14,8 +14,6 @@ pub(super) struct BrokenHooks {
     faults: Vec<Injected>,
     /// When a fault last began, or ceased to have an effect.
     changed_at: Tick,
-    /// Whether hooks were ever broken.
-    pub(super) is_used: bool,
     /// Until when storage is unreachable.
     pub(super) storage_cut: Tick,
 }
@@ -41,7 +39,6 @@ impl BrokenHooks {
         let until = fault.duration.map_or(NEVER, |time| now.after(time));
         self.faults.push(Injected { fault, until });
         self.changed_at = now;
-        self.is_used = true;
     }
 
     /// Ends all faults.
@@ -67,14 +64,14 @@ impl BrokenHooks {
         self.faults.is_empty()
     }
 
-    /// The faults that may affect a broker's hooks for a bundle.
+    /// The faults that may affect a broker's hooks for a bundle, or for any bundle.
     pub(super) fn of<'a>(
         &'a self,
         broker: &'a BrokerId,
-        bundle: &'a BundleId,
+        bundle: Option<&'a BundleId>,
     ) -> impl Iterator<Item = &'a HookFault> {
         let faults = self.faults.iter().map(|injected| &injected.fault);
-        faults.filter(|fault| fault.affects(broker, bundle))
+        faults.filter(move |fault| fault.affects(broker, bundle))
     }
 
     /// The newest fault that applies to a hook that is called now.
@@ -86,7 +83,7 @@ impl BrokenHooks {
         kind: HookKind,
     ) -> Option<Held> {
         let found = self.faults.iter().rfind(|Injected { fault, until }| {
-            now < *until && fault.affects_kind(kind) && fault.affects(broker, bundle)
+            now < *until && fault.affects_kind(kind) && fault.affects(broker, Some(bundle))
         })?;
         let behavior = found.fault.behavior;
         let until = match behavior {

@@ -222,7 +222,7 @@ impl Chaos {
         let mut dice = Dice::new(self.seed);
         let kinds = draw_faults(&mut dice);
         let kinds = self.faults.clone().unwrap_or(kinds);
-        let config = draw_config(&mut dice);
+        let mut config = draw_config(&mut dice);
         let ttl = config.session_ttl;
         let faults = Faults {
             kinds,
@@ -240,8 +240,13 @@ impl Chaos {
         let on_disk = dice.below(3) == 0;
         let upgrades = dice.below(4) == 0;
         let compactions = span(ttl / 100, ttl * 3);
+        let workload = draw_workload(&mut dice, ttl);
+        if dice.below(3) == 0 {
+            config.hooks_max = 1 + workload.rows_max / 8;
+            config.prepares_max = 1;
+        }
         let mut builder = SimulatedCluster::builder(self.seed)
-            .workload(draw_workload(&mut dice, ttl))
+            .workload(workload)
             .faults(faults)
             .config(config)
             .delays(delays)
@@ -278,7 +283,7 @@ const fn span(min: Duration, max: Duration) -> Span {
 
 /// Draws half of the kinds, or all, or a single one.
 fn draw_faults(dice: &mut Dice) -> Vec<FaultKind> {
-    let all: Vec<FaultKind> = FaultKind::ALL.to_vec();
+    let all: Vec<FaultKind> = FaultKind::all().collect();
     let share = match dice.below(8) {
         0 => return dice.pick(&all).copied().into_iter().collect(),
         1 | 2 => 1_000,

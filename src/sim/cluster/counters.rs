@@ -21,7 +21,7 @@ use super::running_hook::RunningHook;
 use super::state::SimulatedCluster;
 use super::store::{is_write_through, keys_of};
 use crate::ids::{BundleId, Fence};
-use crate::protocol::HookId;
+use crate::protocol::{self, HookId};
 use std::collections::BTreeMap;
 
 impl SimulatedCluster {
@@ -61,8 +61,12 @@ impl SimulatedCluster {
 
     /// A write-through arrives at storage.
     pub(super) fn on_put(&mut self, put: Put) {
-        let is_stored = self.broken_hooks.storage_cut <= self.now()
-            && self.counter_storage.put(&put.key, put.fence, &put.count);
+        let is_reachable = self.broken_hooks.storage_cut <= self.now();
+        let is_stored = is_reachable && self.counter_storage.put(&put.key, put.fence, &put.count);
+        if is_reachable && !is_stored {
+            let (bundle, fence) = (put.bundle.clone(), put.fence);
+            self.deliver(put.node, protocol::Event::FenceRejected { bundle, fence });
+        }
         if is_stored
             && self.node(put.node).life != Life::Ended
             && let Some(&number) = put.count.last()
@@ -139,7 +143,12 @@ impl SimulatedCluster {
         if keys_of(&bundle).next().is_none() {
             return true;
         }
-        for (holder, held) in self.handovers.holders_of(&bundle) {
+        let caches = self.nodes.iter().enumerate();
+        let open = caches.flat_map(|(index, node)| {
+            let held = node.cache.open.keys().filter(|held| held.overlaps(&bundle));
+            held.map(move |held| (NodeId(index), held.clone()))
+        });
+        for (holder, held) in open.collect::<Vec<_>>() {
             self.excuse_if_dead_or_overdue(holder, &held);
         }
         let mut prepared = self.node(id).cache.prepared.get(&bundle).cloned();
@@ -211,10 +220,7 @@ impl SimulatedCluster {
     pub(super) fn drop_counters(&mut self, id: NodeId) {
         let bundles: Vec<BundleId> = self.node(id).cache.open.keys().cloned().collect();
         for bundle in bundles {
-            if !self.broken_hooks.is_used
-                || self.node(id).closed.is_none()
-                || self.handovers.runs_hook(id, &bundle)
-            {
+            if self.node(id).closed.is_none() || self.handovers.runs_hook(id, &bundle) {
                 self.excuse_unflushed(id, &bundle);
             } else {
                 self.excuse_if_dead_or_overdue(id, &bundle);

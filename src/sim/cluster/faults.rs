@@ -192,7 +192,7 @@ impl Default for Faults {
     /// All kinds, one after 0.5 to 20 seconds, each for up to 30 seconds.
     fn default() -> Self {
         Self {
-            kinds: FaultKind::ALL.to_vec(),
+            kinds: FaultKind::all().collect(),
             every: Span::millis(500, 20_000),
             last: Span::millis(100, 30_000),
         }

@@ -120,10 +120,14 @@ impl HookFault {
         self
     }
 
-    /// Whether it affects any hook of this broker for this bundle.
-    pub(super) fn affects(&self, broker: &BrokerId, bundle: &BundleId) -> bool {
+    /// Whether it affects any hook of this broker for this bundle, or for any bundle.
+    pub(super) fn affects(&self, broker: &BrokerId, bundle: Option<&BundleId>) -> bool {
         self.broker.as_ref().is_none_or(|only| only == broker)
-            && self.keys.as_ref().is_none_or(|keys| keys.overlaps(bundle))
+            && self
+                .keys
+                .as_ref()
+                .zip(bundle)
+                .is_none_or(|(keys, bundle)| keys.overlaps(bundle))
     }
 
     /// Whether it affects hooks of this kind.

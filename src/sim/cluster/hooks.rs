@@ -180,7 +180,7 @@ impl SimulatedCluster {
 
     /// The task of a hook is woken, and has made no progress.
     pub(super) fn wake_hook(&mut self, id: NodeId, hook: HookId) {
-        self.deliver(id, protocol::Event::HookProgress(hook));
+        self.deliver(id, protocol::Event::HookWoken(hook));
     }
 
     fn renew_deadline(&mut self, id: NodeId, hook: HookId) {

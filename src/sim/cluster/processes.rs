@@ -87,6 +87,7 @@ impl SimulatedCluster {
             wakes_at: None,
             was_ready: false,
             is_closing: false,
+            had_no_heir: false,
             closed: None,
             mailbox: Vec::new(),
             memory: BTreeMap::new(),

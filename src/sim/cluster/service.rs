@@ -12,12 +12,15 @@ use crate::clock::Tick;
 use crate::ids::BundleId;
 use crate::protocol::{Action, Config, Request};
 use crate::sim::dice::Span;
-use crate::state::{Entry, Phase, View};
+use crate::state::{Entry, OFFERS_SINCE, Phase, Record, View};
 use crate::table::Applied;
 use std::time::Duration;
 
 /// Longer than any run.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+/// The longest backoff, in retry intervals.
+const BACKOFF_INTERVALS: u32 = 20;
 
 /// For how many retry intervals a cluster with broken hooks is watched at least.
 const WATCHED_INTERVALS: u32 = 50;
@@ -37,15 +40,24 @@ impl SimulatedCluster {
         }
     }
 
-    /// Notes the bundles that a leaving broker frees.
+    /// Notes whether a process is leaving and knows no broker that could take its bundles.
+    pub(super) fn note_members(&mut self, id: NodeId) {
+        let node = self.node_mut(id);
+        let all = || {
+            node.protocol
+                .members()
+                .into_iter()
+                .flat_map(|list| list.sessions().values())
+        };
+        let leaves = node.is_closing || all().any(|own| own.broker == node.broker && own.draining);
+        let has_heir = all().any(|member| node.protocol.is_destination(&member.broker));
+        node.had_no_heir |= leaves && !has_heir;
+    }
+
+    /// Notes the bundles that the last broker frees when it leaves.
     pub(super) fn note_append(&mut self, id: NodeId, entry: &Entry) {
-        let node = self.node(id);
-        let members = node.protocol.members();
-        let has_heir = members.is_some_and(|members| {
-            let mut all = members.sessions().values();
-            all.any(|member| node.protocol.is_destination(&member.broker))
-        });
-        for change in entry.changes().iter().filter(|_| !has_heir) {
+        let had_no_heir = self.node(id).had_no_heir;
+        for change in entry.changes().iter().filter(|_| had_no_heir) {
             if change.next.as_ref().is_some_and(frees) {
                 self.availability.may_free(&change.bundle, change.expected);
             }
@@ -71,9 +83,6 @@ impl SimulatedCluster {
     }
 
     fn count_work(&mut self, bundle: &BundleId, work: Work) {
-        if !self.broken_hooks.is_used {
-            return;
-        }
         let conditions = Conditions {
             now: self.now(),
             calm_since: self.orphans.calm_since(),
@@ -88,7 +97,7 @@ impl SimulatedCluster {
     pub(super) fn sweep_service(&mut self) {
         let now = self.now();
         self.broken_hooks.expire(now);
-        if self.broken_hooks.is_used && self.availability.due <= now {
+        if self.availability.due <= now {
             self.availability.due = now.after(self.config.in_flight_limit);
             let result = self.check_availability(self.orphans.calm_since());
             self.note(result.map(drop));
@@ -106,6 +115,7 @@ impl SimulatedCluster {
             let serves = |node: &&Node| node.is_mine(self.now(), bundle).is_some();
             let waits = is_live
                 && !running.iter().any(serves)
+                && !self.is_tied_by_split(bundle)
                 && running.iter().any(|node| self.is_healthy(node, bundle));
             waits.then(|| self.availability_bound(&running, bundle))
         });
@@ -115,7 +125,7 @@ impl SimulatedCluster {
 
     /// Whether a process may get a bundle, and would acquire it.
     fn is_healthy(&self, node: &Node, bundle: &BundleId) -> bool {
-        let mut faults = self.broken_hooks.of(&node.broker, bundle);
+        let mut faults = self.broken_hooks.of(&node.broker, Some(bundle));
         let mut held_up = node.hooks.values().filter(|hook| hook.held.is_some());
         node.protocol.is_destination(&node.broker)
             && *node.protocol.constraints() == Default::default()
@@ -123,17 +133,42 @@ impl SimulatedCluster {
             && !held_up.any(|hook| hook.bundle.overlaps(bundle))
     }
 
-    /// How long a bundle may be unserved: the time of a failover, one backoff, and for each broker
-    /// with a fault one more backoff and the time that its `release` and `acquire` can waste.
+    /// Whether protocol version 1, which cannot cancel a split, ties a bundle to a broken broker.
+    fn is_tied_by_split(&self, bundle: &BundleId) -> bool {
+        let record = self.table().get(bundle).map(|row| &row.record);
+        let Some(Record::Splitting {
+            source: Some(source),
+            ..
+        }) = record
+        else {
+            return false;
+        };
+        let is_broken = |id| !self.is_healthy(self.node(id), bundle);
+        self.table().facts().rules_version < OFFERS_SINCE
+            && self.running(&source.broker).is_some_and(is_broken)
+    }
+
+    /// How long a bundle may be unserved: the time of a failover, and a visit to each broker with a
+    /// fault and to a healthy one. A visit is a backoff, a `release` and an `acquire`.
     fn availability_bound(&self, running: &[&Node], bundle: &BundleId) -> Duration {
-        let backoff = backoff_max(&self.config);
-        let wasted = running.iter().filter_map(|node| {
-            let faults = self.broken_hooks.of(&node.broker, bundle);
-            let longest = faults.map(|fault| time_wasted(fault.behavior, &self.config));
-            Some(backoff + longest.max()? * 2)
+        let config = &self.config;
+        // With a limit on concurrent hooks, those of all other bundles may come first.
+        let is_limited = config.hooks_max < 2 * self.table().row_count();
+        let turns = (2 * self.table().row_count()).div_ceil(config.hooks_max);
+        let hooks = 2 * u32::try_from(turns).unwrap_or(u32::MAX / 2);
+        let visit = |wasted: Duration| {
+            config.retry_interval * BACKOFF_INTERVALS + (wasted + self.delays.hook.max) * hooks
+        };
+        let broken = running.iter().filter_map(|node| {
+            let faults = self
+                .broken_hooks
+                .of(&node.broker, (!is_limited).then_some(bundle));
+            faults
+                .map(|fault| time_wasted(fault.behavior, config))
+                .max()
         });
-        let retries = backoff + wasted.sum::<Duration>();
-        Orphans::bound(&self.config) + retries.mul_f64(1.0 + self.config.drift)
+        let visits: Duration = broken.chain([Duration::ZERO]).map(visit).sum();
+        Orphans::bound(config) + visits.mul_f64(1.0 + config.drift)
     }
 
     /// Ends all faults but those of hooks, stops the operator and the balancer, and waits until
@@ -159,9 +194,12 @@ impl SimulatedCluster {
             let start = Event::Start(broker.clone());
             self.queue.schedule(Duration::ZERO, start);
         }
-        let watched = self
-            .now()
-            .after(self.config.retry_interval * WATCHED_INTERVALS);
+        let mut watched = self.now().after(self.config.retry_interval * WATCHED_INTERVALS);
+        if self.dice.per_mille(100) {
+            // Long enough for a bundle to hang on every broker in turn.
+            let brokers = u32::try_from(self.brokers.len()).unwrap_or(0);
+            watched = watched.after(self.config.hook_limit * brokers);
+        }
         // Brokers that keep losing their sessions from here on do so by their own fault.
         let settled = self.now().after(self.quiet_limit());
         loop {
@@ -175,17 +213,12 @@ impl SimulatedCluster {
     }
 }
 
-/// The longest wait between two attempts to acquire a bundle.
-fn backoff_max(config: &Config) -> Duration {
-    config.retry_interval * 32
-}
-
 /// How long one broken hook can keep a bundle from being served.
 fn time_wasted(behavior: Behavior, config: &Config) -> Duration {
     match behavior {
         Behavior::Fails | Behavior::Panics => Duration::ZERO,
         Behavior::Hangs => config.hook_limit,
-        Behavior::Retries => config.prepare_limit + config.hook_limit,
+        Behavior::Retries => config.prepare_limit.max(config.hook_limit),
         Behavior::Takes(time) => time,
     }
 }

@@ -111,6 +111,10 @@ impl SimulatedCluster {
     /// Takes a step, which may change whether the process serves the `touched` bundles.
     fn step_by(&mut self, id: NodeId, mut touched: Vec<BundleId>, event: protocol::Event) {
         let command = Command::of(&event);
+        let changes_members = matches!(
+            event,
+            protocol::Event::Registry(_) | protocol::Event::Close { .. }
+        );
         let truth = self.queue.now();
         let node = self.node_mut(id);
         let now = node.clock.local(truth);
@@ -121,6 +125,9 @@ impl SimulatedCluster {
         let machine = &mut node.protocol.machine;
         let mut effects: Vec<_> = machine.step(now, event).collect();
         effects.extend(machine.step(now, protocol::Event::Flush));
+        if changes_members {
+            self.note_members(id);
+        }
         if let Some(command) = command {
             self.outcomes.asked(command, &effects);
         }
@@ -227,9 +234,7 @@ impl SimulatedCluster {
                     let result = check_closed(self.node(id), self.queue.now());
                     self.note(result);
                     let result = self.handovers.check_closed(id, self);
-                    if self.broken_hooks.is_used {
-                        self.note(result);
-                    }
+                    self.note(result);
                     self.node_mut(id).closed = Some(report);
                     self.end_node(id, "has closed");
                 }

@@ -4,7 +4,7 @@
 //! and a snapshot of what survived is published above all lost positions. The checkers remember the
 //! lost history, so its owners and fences still count.
 
-use super::checkers::Overload;
+use super::checkers::{Availability, Overload};
 use super::failure::Failure;
 use super::state::SimulatedCluster;
 use crate::ids::{BrokerId, Epoch, SessionToken};
@@ -58,6 +58,7 @@ impl SimulatedCluster {
         self.history.continue_from(table);
         // What clients asked for may have been assigned in the lost part. They ask again.
         self.overload = Overload::default();
+        self.availability = Availability::default();
         self.registry.leave(session)?;
         self.log_grew();
         Ok(())

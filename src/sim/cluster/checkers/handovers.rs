@@ -139,14 +139,6 @@ impl Handovers {
         }
     }
 
-    /// The processes that hold keys of a bundle, and the bundles that they hold them in.
-    pub(in crate::sim) fn holders_of(&self, bundle: &BundleId) -> Vec<(NodeId, BundleId)> {
-        let all = self.0.iter().flat_map(|(node, holdings)| {
-            overlapping(holdings, bundle).map(|(held, _)| (*node, held.clone()))
-        });
-        all.collect()
-    }
-
     /// Whether the next holder need not wait for this one.
     pub(in crate::sim) fn is_excused(
         &self,
