@@ -3,7 +3,7 @@
 use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::protocol::{Action, Request};
-use deedbook::sim::{Cluster, HookPlan, Span};
+use deedbook::sim::{Cluster, HookFault, HookPlan, Span};
 use deedbook::state::State;
 use std::time::Duration;
 
@@ -147,4 +147,17 @@ fn a_broker_that_cannot_open_an_orphaned_split_passes_it_on() {
     cluster.advance(seconds(30)).unwrap();
     cluster.add_broker(&broker("c"));
     until_owned(&mut cluster, seconds(30), &bundle(0, 1), "c");
+}
+
+#[test]
+fn a_bundle_that_hangs_on_every_broker_is_passed_around_with_backoff() {
+    let (mut cluster, bundle) = (with_broken(&["a", "b"], &[], 1), bundle(0, 1));
+    cluster.break_hooks(HookFault::hangs().lasting(seconds(900)));
+    locate(&mut cluster, "a", &bundle);
+    cluster.advance(seconds(240)).unwrap();
+    let end = cluster.end().get();
+    cluster.advance(seconds(600)).unwrap();
+    let entries = cluster.end().get() - end;
+    assert!(entries <= 60, "{entries} entries in ten minutes");
+    until(&mut cluster, seconds(120), &bundle, State::Owned);
 }

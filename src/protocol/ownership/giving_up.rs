@@ -79,11 +79,7 @@ impl Ownership<'_> {
                 self.output.set(self.view.now, Timer::GiveUp(session));
             }
             Want::Serve if self.view.leaving.hands_over() => self.hand_over(bundle, row),
-            Want::Serve | Want::Take if !is_served => match self.next_to_try(bundle) {
-                // No other broker may have it, so it waits for the hook.
-                None if self.may_take(bundle) => self.reconcile_later(bundle),
-                next => self.pass_on(bundle, row, next),
-            },
+            Want::Serve | Want::Take if !is_served => self.pass_on_overdue(bundle, row),
             // The leader takes what an earlier session holds.
             Want::Nothing | Want::TakeOver(_) | Want::Serve | Want::Take | Want::Divide(_) => {}
         }

@@ -2,6 +2,7 @@
 
 use super::{Ownership, releasing};
 use crate::ids::{BrokerId, BundleId};
+use crate::protocol::bundles::Stage;
 use crate::protocol::failures::Backoff;
 use crate::protocol::timers::Timer;
 use crate::state::{Row, State};
@@ -34,8 +35,30 @@ impl Ownership<'_> {
         }
     }
 
+    /// An overdue hook keeps this broker from serving the bundle. If the bundle has come back while
+    /// that hook still runs, this is another failed attempt: it may hang on every broker.
+    pub(super) fn pass_on_overdue(&mut self, bundle: &BundleId, row: &Row) {
+        let (view, fence) = (self.view, row.fence);
+        let has_just_hung = matches!(self.bundles.stage(bundle),
+            Some(Stage::Acquiring { fence: own, .. }) if *own == fence);
+        let failures = &mut self.bundles.failures;
+        if !has_just_hung && failures.backoff(bundle, fence).is_none() {
+            let error = "an earlier hook of the bundle is overdue".to_owned();
+            failures.on_failed(view, bundle, (fence, view.now), error);
+        }
+        let until = failures.backoff(bundle, fence).map(|backoff| backoff.until);
+        if let Some(until) = until.filter(|until| view.now < *until && self.may_take(bundle)) {
+            return self.output.set(until, Timer::Reconcile(bundle.clone()));
+        }
+        match self.next_to_try(bundle) {
+            // No other broker may have it, so it waits for the hook.
+            None if self.may_take(bundle) => self.reconcile_later(bundle),
+            next => self.pass_on(bundle, row, next),
+        }
+    }
+
     /// The broker that tries the bundle after this one.
-    pub(super) fn next_to_try(&mut self, bundle: &BundleId) -> Option<BrokerId> {
+    fn next_to_try(&mut self, bundle: &BundleId) -> Option<BrokerId> {
         let is_live = self.view.is_live(bundle.namespace());
         let attempts = self
             .bundles
@@ -46,7 +69,7 @@ impl Ownership<'_> {
     }
 
     /// Passes on a bundle that this broker is assigned or owns, but does not serve.
-    pub(super) fn pass_on(&mut self, bundle: &BundleId, row: &Row, next: Option<BrokerId>) {
+    fn pass_on(&mut self, bundle: &BundleId, row: &Row, next: Option<BrokerId>) {
         match row.record.holder() {
             Some(_) => self.append_step(bundle, row, releasing(row, next)),
             None => self.promise(bundle, row, next),

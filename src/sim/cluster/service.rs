@@ -194,7 +194,9 @@ impl SimulatedCluster {
             let start = Event::Start(broker.clone());
             self.queue.schedule(Duration::ZERO, start);
         }
-        let mut watched = self.now().after(self.config.retry_interval * WATCHED_INTERVALS);
+        let mut watched = self
+            .now()
+            .after(self.config.retry_interval * WATCHED_INTERVALS);
         if self.dice.per_mille(100) {
             // Long enough for a bundle to hang on every broker in turn.
             let brokers = u32::try_from(self.brokers.len()).unwrap_or(0);
