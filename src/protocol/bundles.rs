@@ -29,8 +29,6 @@ pub(super) struct Bundles {
     replaced: BTreeSet<BundleId>,
     /// Bundles whose `acquire` waits for a release or for a free slot, and since when.
     pub(super) delayed: IdMap<BundleId, (Fence, Tick)>,
-    /// Bundles that this broker frees in order to assign them to itself with a new fence.
-    renewed: BTreeSet<BundleId>,
 }
 
 /// A try to give a bundle away.
@@ -190,16 +188,6 @@ impl Bundles {
         stages.any(|(bundle, stage)| {
             !matches!(stage, Stage::Acquiring { .. }) && !self.is_overdue(bundle)
         })
-    }
-
-    /// Notes that the broker frees a bundle in order to assign it to itself again.
-    pub(super) fn renew(&mut self, bundle: &BundleId) {
-        self.renewed.insert(bundle.clone());
-    }
-
-    /// Whether the broker has freed the bundle in order to assign it to itself again. True once.
-    pub(super) fn take_renewed(&mut self, bundle: &BundleId) -> bool {
-        !self.renewed.is_empty() && self.renewed.remove(bundle)
     }
 
     /// Starts a hook. The bundle is in `stage` until the hook ends.

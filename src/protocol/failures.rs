@@ -5,6 +5,7 @@
 //! of the others.
 
 use super::output::Output;
+use super::signals::unassigned;
 use super::timers::Timer;
 use super::view::BrokerView;
 use crate::clock::Tick;
@@ -124,7 +125,7 @@ impl Failures {
             [&change.before, &change.after].map(|row| row.as_ref().map(|row| &row.record));
         if let (Some(Record::Assigning { destination }), Some(Record::Assigning { .. })) =
             (before, after)
-            && *destination != view.me
+            && ![&view.me, unassigned()].contains(&destination)
         {
             let failure = self.entry(bundle, view.now);
             failure.attempts = failure.attempts.saturating_add(1);

@@ -1,6 +1,7 @@
 //! What this broker knows as the elected leader.
 
 use super::output::Output;
+use super::signals::unassigned;
 use super::timers::Timer;
 use super::view::BrokerView;
 use crate::clock::Tick;
@@ -85,7 +86,13 @@ impl Leadership {
             && !view.members.has_destination(destination)
         {
             // The broker that promised the bundle did not know that its destination is gone.
-            output.set(view.now.after(view.config.retry_interval), Timer::CleanUp);
+            let later = view.now.after(view.config.retry_interval);
+            let at = if destination == unassigned() {
+                view.now
+            } else {
+                later
+            };
+            output.set(at, Timer::CleanUp);
         }
         let (_, count) = self.first_seen.entry(row.version).or_insert((view.now, 0));
         *count += 1;

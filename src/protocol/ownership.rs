@@ -13,6 +13,7 @@ use super::lane::Purpose;
 use super::output::Output;
 use super::preparations::Preparations;
 use super::session::Addressee;
+use super::signals::unassigned;
 use super::timers::Timer;
 use super::view::BrokerView;
 use crate::clock::Tick;
@@ -119,12 +120,7 @@ impl Ownership<'_> {
             return self.after_failure(bundle, row, backoff);
         }
         match want {
-            Want::Nothing => {
-                if self.bundles.take_renewed(bundle) && row.record == Record::Free {
-                    let destination = self.view.me.clone();
-                    self.append_step(bundle, row, Record::Assigning { destination });
-                }
-            }
+            Want::Nothing => {}
             Want::Take => self.take_promised(bundle, row, since),
             Want::Serve if leaving.hands_over() => self.hand_over(bundle, row),
             // It is handed over in a moment, so the process does not begin to serve it.
@@ -204,10 +200,8 @@ impl Ownership<'_> {
             Addressee::Earlier if view.members.list().is_none() => self.reconcile_later(bundle),
             Addressee::Earlier => {
                 let destination = self.place_elsewhere(bundle);
-                if destination.is_none() {
-                    self.bundles.renew(bundle);
-                }
-                self.promise(bundle, row, destination);
+                let destination = destination.unwrap_or_else(|| unassigned().clone());
+                self.promise(bundle, row, Some(destination));
             }
             // The record of this session may still be ahead. It precedes the session's first
             // entry, so an empty entry shows whether the engine writes such records at all.

@@ -46,6 +46,14 @@ pub fn probe() -> &'static BrokerId {
     NAME.get_or_init(|| BrokerId::new(format!("{TENANT}:probe")).expect("the name is valid"))
 }
 
+/// The destination of a bundle that needs a new fencing token and has no other broker to go to. No
+/// member has this name, so the leader reassigns the bundle. Unlike a free bundle, it is not
+/// forgotten if its broker fails meanwhile.
+pub(super) fn unassigned() -> &'static BrokerId {
+    static NAME: OnceLock<BrokerId> = OnceLock::new();
+    NAME.get_or_init(|| BrokerId::new(format!("{TENANT}:unassigned")).expect("the name is valid"))
+}
+
 /// Whether a namespace is a signal.
 #[must_use]
 pub fn is_signal(namespace: &Namespace) -> bool {

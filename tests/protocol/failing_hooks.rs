@@ -161,3 +161,23 @@ fn a_bundle_that_hangs_on_every_broker_is_passed_around_with_backoff() {
     assert!(entries <= 60, "{entries} entries in ten minutes");
     until(&mut cluster, seconds(120), &bundle, State::Owned);
 }
+
+/// The only broker restarts during `acquire`, so the assignment needs a new fencing token. It
+/// crashes again at each step of getting one.
+#[test]
+fn a_bundle_that_needs_a_new_fence_survives_another_crash() {
+    for changes in 1..=2 {
+        let (mut cluster, bundle) = (with_broken(&["a"], &[], 1), bundle(0, 1));
+        slow_hooks(&mut cluster, "a", 500);
+        locate(&mut cluster, "a", &bundle);
+        until(&mut cluster, seconds(1), &bundle, State::Assigning);
+        cluster.restart(&broker("a"));
+        for _ in 0..changes {
+            let before = row(&cluster, &bundle);
+            let has_changed = |cluster: &Cluster| row(cluster, &bundle) != before;
+            assert!(cluster.advance_until(seconds(2), has_changed).unwrap());
+        }
+        cluster.restart(&broker("a"));
+        until_owned(&mut cluster, seconds(3), &bundle, "a");
+    }
+}

@@ -4,6 +4,7 @@ use super::{Ownership, releasing};
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::bundles::Stage;
 use crate::protocol::failures::Backoff;
+use crate::protocol::signals::unassigned;
 use crate::protocol::timers::Timer;
 use crate::state::{Row, State};
 
@@ -26,8 +27,7 @@ impl Ownership<'_> {
         if next.is_some() || must_go && !is_splitting {
             self.pass_on(bundle, row, next);
         } else if backoff.needs_new_fence && !is_splitting {
-            self.bundles.renew(bundle);
-            self.pass_on(bundle, row, None);
+            self.pass_on(bundle, row, Some(unassigned().clone()));
         } else {
             // The bundle stays assigned here. If it were freed, a crash would end the retries.
             self.bundles.failures.end_backoff(bundle);
