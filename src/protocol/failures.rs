@@ -33,6 +33,8 @@ pub(super) struct Failure {
     /// Set while another broker owns the bundle but may still be opening it: when to conclude that
     /// it has succeeded.
     settles_at: Option<Tick>,
+    /// Whether that broker took long to confirm, which suggests that its hook still runs.
+    was_slow: bool,
 }
 
 /// The wait after a failure on this broker.
@@ -42,6 +44,19 @@ pub(super) struct Backoff {
     pub(super) until: Tick,
     /// Storage has rejected the fencing token, so another attempt needs a new one.
     pub(super) needs_new_fence: bool,
+}
+
+impl Failure {
+    /// The bundle moves on. If another broker owned it and may have failed, that was an attempt.
+    fn resume(&mut self, now: Tick) {
+        if self.settles_at.take().is_some() {
+            self.attempts = self.attempts.saturating_add(1);
+            if !self.was_slow {
+                // It may have been served meanwhile.
+                (self.since, self.error) = (now, None);
+            }
+        }
+    }
 }
 
 impl Failures {
@@ -140,14 +155,21 @@ impl Failures {
             .now
             .since(std::mem::replace(&mut failure.changed_at, view.now));
         match after {
-            Some(Record::Assigning { .. } | Record::Releasing { .. }) => failure.settles_at = None,
+            Some(Record::Assigning { .. } | Record::Releasing { .. }) => failure.resume(view.now),
             Some(record)
                 if record
                     .holder()
                     .is_some_and(|holder| holder.broker == view.me) => {}
-            Some(Record::Owned { .. }) if failure.settles_at.is_some() => {}
-            Some(Record::Owned { .. }) if view.config.may_have_confirmed_early(waited) => {
-                let at = view.now.after(view.config.hook_limit.saturating_mul(2));
+            Some(Record::Owned { .. }) if failure.settles_at.is_some() && failure.was_slow => {}
+            Some(Record::Owned { .. }) if failure.settles_at.is_none() => {
+                // A broker that cannot tell whether an assignment is meant for its session confirms
+                // at once, and may still fail.
+                failure.was_slow = view.config.may_have_confirmed_early(waited);
+                let at = view.now.after(if failure.was_slow {
+                    view.config.hook_limit.saturating_mul(2)
+                } else {
+                    view.config.in_flight_limit
+                });
                 failure.settles_at = Some(at);
                 output.set(at, Timer::Settle(bundle.clone()));
             }
@@ -171,6 +193,7 @@ impl Failures {
             backoff: None,
             changed_at: since,
             settles_at: None,
+            was_slow: false,
         })
     }
 }

@@ -181,3 +181,24 @@ fn a_bundle_that_needs_a_new_fence_survives_another_crash() {
         until_owned(&mut cluster, seconds(3), &bundle, "a");
     }
 }
+
+/// The records of the brokers' sessions are compacted away before they read them, so they confirm
+/// each assignment before they call `acquire`.
+#[test]
+fn brokers_that_confirm_before_they_acquire_back_off_too() {
+    let (mut cluster, bundle) = (with_broken(&["a"], &[], 1), bundle(0, 1));
+    for name in ["b", "c"] {
+        cluster.add_broker(&broker(name));
+        cluster.cut_log(&broker(name), seconds(2));
+    }
+    cluster.advance(seconds(1)).unwrap();
+    cluster.compact_now().unwrap().unwrap();
+    cluster.advance(seconds(9)).unwrap();
+    cluster.break_hooks(HookFault::fails());
+    locate(&mut cluster, "a", &bundle);
+    cluster.advance(seconds(3)).unwrap();
+    assert!(!lines(&cluster, &["log", "Owned by b"]).is_empty());
+    cluster.advance(seconds(117)).unwrap();
+    let attempts = hook_count(&cluster);
+    assert!(attempts <= 20, "{attempts} in two minutes");
+}
