@@ -21,8 +21,8 @@
 //! | all of these at random | [`Builder::faults`] |
 //!
 //! After each event the cluster checks deedbook's guarantees: each key has at most one owner,
-//! `release` ends before the next `acquire` begins, fencing tokens grow, keys are served while a
-//! healthy broker can serve them, and so on. After a violation, each `advance` fails with the trace.
+//! `release` ends before the next `acquire` begins, fencing tokens grow, and keys are served while
+//! a healthy broker can serve them. After a violation, each `advance` fails with the trace.
 //! [`quiesce`](SimulatedCluster::quiesce) ends all faults and checks that the cluster recovers.
 //!
 //! # Examples
