@@ -182,12 +182,14 @@ impl Scrapes {
 fn without_timestamp(line: &str) -> Option<(String, Option<u64>)> {
     let (series, numbers) = line.rsplit_once('}')?;
     let mut numbers = numbers.split_whitespace();
-    let value = numbers.next()?;
+    let value: f64 = numbers.next()?.parse().ok()?;
+    // The parser writes to standard error when it reads an infinity. Like NaN, it is no load.
+    let value = if value.is_finite() { value } else { f64::NAN };
     let time_ms = numbers.next().map(str::parse).transpose().ok()?;
     let is_valid = numbers.next().is_none() && line.len() <= SAMPLE_BYTES_MAX;
     // Java's client library ends the labels with a comma.
     let series = series.strip_suffix(',').unwrap_or(series);
-    is_valid.then(|| (format!("{series}}} {value}\n"), time_ms))
+    is_valid.then(|| (format!("{series}}} {value:e}\n"), time_ms))
 }
 
 fn label<'a>(sample: &'a Sample<'_>, name: &str) -> Option<&'a str> {

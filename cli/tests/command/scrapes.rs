@@ -139,3 +139,19 @@ fn commands_for_brokers_without_a_port_come_with_a_warning() {
         "{said}"
     );
 }
+
+#[test]
+fn an_infinite_sample_is_ignored_like_nan() {
+    let output = |value: &str| {
+        let text = plain()
+            .concat()
+            .replacen("} 90.0", &format!("}} {value}"), 1);
+        let folder = folder(&[("a.prom", text)]);
+        let run = deedbook().current_dir(folder.path()).args(["plan", "."]);
+        run.assert().code(0).get_output().clone()
+    };
+    let expected = output("NaN");
+    for value in ["+Inf", "-Inf", "Infinity"] {
+        assert_eq!(output(value), expected, "{value}");
+    }
+}
