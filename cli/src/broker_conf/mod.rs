@@ -229,6 +229,20 @@ impl BrokerConf {
         }
     }
 
+    /// The default shedder depends on the release, which a file does not name.
+    fn assumed_shedder(&self) -> Option<String> {
+        let key = "loadBalancerLoadSheddingStrategy";
+        let was_needed = self.used.borrow().contains(key);
+        (was_needed && self.get(key).is_none() && !self.is_extensible()).then(|| {
+            format!(
+                "{} has no {key}: assuming AvgShedder, the default of Pulsar 5.0. Releases 2.10 \
+                 to 4.x default to ThresholdShedder; for those, pass the output of `pulsar-admin \
+                 brokers get-runtime-config`",
+                self.path.display()
+            )
+        })
+    }
+
     /// `AvgShedder` works only if it both sheds and places.
     fn mismatch(&self) -> Option<String> {
         let placement = self.class("loadBalancerLoadPlacementStrategy")?;
@@ -251,7 +265,8 @@ impl BrokerConf {
 
     fn warnings(&self) -> Vec<String> {
         let file = self.path.display();
-        let mut warnings = Vec::from_iter(self.mismatch());
+        let mut warnings = Vec::from_iter(self.assumed_shedder());
+        warnings.extend(self.mismatch());
         for name in ["loadBalancerEnabled", "loadBalancerSheddingEnabled"] {
             if self
                 .get(name)

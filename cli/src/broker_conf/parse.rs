@@ -18,7 +18,7 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     if text.len() > BYTES_MAX {
         return Err(format!("it is larger than {} MiB", BYTES_MAX >> 20));
     }
-    let pairs = if first_word(text).starts_with('{') {
+    let pairs = if is_json(text) {
         let json: Value = match Budget::default().json5(text)? {
             Some(json) => json,
             None => serde_json::from_str(text).map_err(|error| explain(&error, text))?,
@@ -43,19 +43,29 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     Ok(plain)
 }
 
-/// The first word that is not in a comment line of any of the formats.
-fn first_word(text: &str) -> &str {
-    let lines = text
-        .lines()
-        .filter_map(|line| line.split_whitespace().next());
-    let mut words = lines.filter(|word| !word.starts_with(['#', '!', '/', '*']));
-    words.next().unwrap_or_default()
+/// The first line that is neither blank nor a comment in any of the formats.
+fn first_line(text: &str) -> &str {
+    let mut lines = text.lines().map(str::trim);
+    let has_content = |line: &&str| !line.is_empty() && !line.starts_with(['#', '!', '/', '*']);
+    lines.find(has_content).unwrap_or_default()
+}
+
+/// Whether the text starts a JSON object, or an array as `docker inspect` prints it.
+fn is_json(text: &str) -> bool {
+    let line = first_line(text);
+    match line.strip_prefix('[').map(str::trim_start) {
+        // Anything else after the bracket is a section header.
+        Some(rest) => rest.is_empty() || rest.starts_with(['{', '"']),
+        None => line.starts_with('{'),
+    }
 }
 
 /// Whether the first line with content starts a YAML document, list or mapping.
 fn is_yaml(text: &str) -> bool {
-    let word = first_word(text);
-    let starts = word == "---" || word == "-" || word.ends_with(':');
+    let line = first_line(text);
+    let word = line.split_whitespace().next().unwrap_or_default();
+    // `helm get values` starts with `USER-SUPPLIED VALUES:` or `COMPUTED VALUES:`.
+    let starts = word == "---" || word == "-" || word.ends_with(':') || line.ends_with(" VALUES:");
     // Properties may use a colon too, and then mix it with `=`, which YAML cannot.
     let assigns = |line: &str| {
         let word = line.split_whitespace().next().unwrap_or_default();

@@ -147,6 +147,11 @@ fn an_excluded_namespace_stays_in_every_form_of_the_settings() {
         format!("services:\n  broker:\n    environment:\n      - {key}=acme/orders # busy\n"),
         format!("broker:\n  configData:\n    PULSAR_PREFIX_{key}: \"acme/orders\" # busy\n"),
         format!("spec:\n  env:\n    - name: {key}\n      value: acme/orders\n"),
+        format!("USER-SUPPLIED VALUES:\nenv:\n- name: {key}\n  value: acme/orders\n"),
+        format!("COMPUTED VALUES:\nbroker:\n  configData:\n    {key}: a/b,\n      acme/orders\n"),
+        format!("[\n    {{\"Config\": {{\"Env\": [\"{key}=acme/orders\"]}}}}\n]\n"),
+        format!("[\"PATH=/bin\",\"{key}=acme/orders\"]\n"),
+        format!("[broker]\n{key}=acme/orders\n"),
     ] {
         let (_folder, path) = conf(&text);
         let plan = plan(&reports, &["--broker-conf", &path]);
@@ -172,5 +177,26 @@ fn avg_shedder_for_only_one_of_shedding_and_placement_is_a_warning() {
         let said = String::from_utf8(run.output().unwrap().stderr).unwrap();
         assert!(said.contains(says.unwrap_or("")), "{said}");
         assert_eq!(said.is_empty(), says.is_none(), "{said}");
+    }
+}
+
+#[test]
+fn a_shedder_that_the_file_leaves_to_the_release_is_a_warning() {
+    let weight = "loadBalancerCPUResourceWeight=1.0";
+    let extensible = "loadManagerClassName=a.ExtensibleLoadManagerImpl";
+    for (text, flags, warns) in [
+        (weight, &[][..], true),
+        (weight, &["--strategy", "threshold"], false),
+        (extensible, &[], false),
+        (&format!("{SHEDDING}.AvgShedder"), &[], false),
+    ] {
+        let (_folder, path) = conf(text);
+        let run = deedbook().args(["plan", &sample("scale-out"), "--broker-conf", &path]);
+        let said = String::from_utf8(run.args(flags).output().unwrap().stderr).unwrap();
+        assert_eq!(
+            said.contains("assuming AvgShedder"),
+            warns,
+            "{text}: {said}"
+        );
     }
 }
