@@ -37,6 +37,8 @@ pub struct Balancer {
     under_way: BTreeMap<BundleId, Transfer>,
     /// The moves in the table when it was last read.
     in_table: BTreeMap<BundleId, Ends>,
+    /// The bundles that fail at one broker after the other. They count for none.
+    pub(super) retried: BTreeSet<BundleId>,
     projection: Projection,
     /// As reported; the context has them projected.
     profiles: Profiles,
@@ -70,6 +72,7 @@ impl Balancer {
             destinations: Vec::new(),
             under_way: BTreeMap::new(),
             in_table: BTreeMap::new(),
+            retried: BTreeSet::new(),
             projection: Projection::default(),
             profiles: Profiles::new(),
             findings: None,
@@ -114,10 +117,10 @@ impl Balancer {
     }
 
     /// Takes in the moves in flight and the avoided brokers. Drops the planned moves to those,
-    /// except a probe.
+    /// except a probe and those of reference mode.
     pub(crate) fn track(&mut self, table: &Table, avoided: BTreeMap<BrokerId, Avoided>) {
-        self.in_table = in_flight::in_table(table, &avoided);
-        if !avoided.is_empty() {
+        self.in_table = in_flight::in_table(table, &avoided, &self.retried);
+        if !avoided.is_empty() && !self.shedder.is_reference() {
             let mut probed = BTreeSet::new();
             self.queue.retain(|transfer| {
                 let found = transfer
@@ -201,7 +204,7 @@ impl Balancer {
             reported.since_unload = gave.map(|ago| ago.saturating_sub(reported.age));
         }
         load.recently_moved.extend(self.moved.keys().cloned());
-        self.in_table = in_flight::in_table(table, &self.context.avoided);
+        self.in_table = in_flight::in_table(table, &self.context.avoided, &self.retried);
         if self.shedder.is_reference() {
             self.keeps_queue = false;
             for (broker, reported) in &mut load.brokers {
@@ -269,8 +272,10 @@ impl Balancer {
         });
         if let Some(placement) = &mut self.placement {
             let mut constraints = constraints.clone();
-            let avoided = self.context.avoided.keys();
-            constraints.drained.extend(avoided.cloned());
+            if !self.shedder.is_reference() {
+                let avoided = self.context.avoided.keys();
+                constraints.drained.extend(avoided.cloned());
+            }
             placement.constrain(constraints);
             placement.observe_profiles(&self.context.profiles);
             placement.observe(corrected);

@@ -46,10 +46,11 @@ impl Slots {
 }
 
 /// Returns the bundles that are offered, being released to a broker, or assigned. Moves to avoided
-/// brokers are not expected to end, and are left out.
+/// brokers and moves of `retried` bundles are not expected to end, and are left out.
 pub(super) fn in_table(
     table: &Table,
     avoided: &BTreeMap<BrokerId, Avoided>,
+    retried: &BTreeSet<BundleId>,
 ) -> BTreeMap<BundleId, Ends> {
     let offers = table.offers();
     let offers = offers.filter_map(|(bundle, offer)| Some((bundle, Offer::destination(offer)?)));
@@ -58,6 +59,7 @@ pub(super) fn in_table(
     let moves = offers.chain(rows);
     let moves = moves.filter(|(_, to)| *to != probe() && !avoided.contains_key(*to));
     moves
+        .filter(|(bundle, _)| !retried.contains(*bundle))
         .map(|(bundle, to)| {
             let (from, to) = (holder(table, bundle).cloned(), Some(to.clone()));
             (bundle.clone(), Ends { from, to })

@@ -203,6 +203,7 @@ impl LeaderBalancer {
             self.next = now.after(SETTLE_TIME.min(self.schedule.interval));
         }
         self.tracked = Some((usable, now));
+        self.balancer.retried = protocol.retried();
         self.balancer.track(protocol.table(), avoided);
     }
 

@@ -18,7 +18,7 @@ const PROBE_CHOICES: usize = 4;
 ///
 /// An [avoided](Context::avoided) broker that is colder than the healthy ones is hidden from the
 /// strategy, which would otherwise choose it in every round. A hotter one takes part, so that it
-/// can shed. Neither receives anything but a probe.
+/// can shed. Neither receives anything but a probe. Reference mode avoids no broker.
 pub(crate) fn plan_round(
     shedder: &mut dyn Shedder,
     load: &ClusterLoad,
@@ -26,7 +26,8 @@ pub(crate) fn plan_round(
     context: &Context,
 ) -> (Plan, Option<Findings>) {
     let mut avoided = context.avoided.keys();
-    let plan = if avoided.any(|broker| load.brokers.contains_key(broker)) {
+    let plan = if !shedder.is_reference() && avoided.any(|broker| load.brokers.contains_key(broker))
+    {
         plan_around_avoided(shedder, load, constraints, context)
     } else {
         shedder.plan_with(load, constraints, context)

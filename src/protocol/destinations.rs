@@ -6,7 +6,7 @@ use super::handovers::Handovers;
 use super::view::BrokerView;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::{ClusterLoad, Constrained, Constraints, Placement};
+use crate::planner::{AvoidReason, ClusterLoad, Constrained, Constraints, Placement};
 use crate::state::{Offer, Row};
 use crate::table::RowChange;
 use siphasher::sip::SipHasher13;
@@ -160,7 +160,7 @@ impl Destinations {
         }
         let placed = placed.or_else(|| self.placement.place(bundle, candidates));
         let placed = placed.filter(|broker| candidates.contains(broker))?;
-        self.handovers.on_probe(view.now, &placed);
+        self.handovers.on_probe(view.now, bundle, &placed);
         self.chosen.push_back((view.now, bundle.clone()));
         Some(placed)
     }
@@ -172,10 +172,34 @@ impl Destinations {
         bundle: &BundleId,
         owner: &BrokerId,
     ) -> Result<(), Refused> {
-        let candidates = view.destinations(Some(owner));
-        let barred = self.placement.barred(bundle, &candidates);
+        self.check_among(bundle, &view.destinations(Some(owner)))
+    }
+
+    /// Whether a handover would probably leave the bundle unserved: all other brokers that may
+    /// have it fail to acquire, and none of them is due for a probe.
+    pub(super) fn would_strand(&self, view: &BrokerView, bundle: &BundleId) -> bool {
+        use AvoidReason::{AcquireFails, AcquireHangs};
+        let cannot_acquire = |broker: &BrokerId| {
+            let avoided = self.handovers.verdict(view.now, broker);
+            avoided.is_some_and(|of| {
+                matches!(of.fault, AcquireFails | AcquireHangs) && !of.is_probe_due()
+            })
+        };
+        let all = view.destinations(Some(&view.me));
+        all.iter().any(cannot_acquire) && {
+            let others: Vec<_> = all
+                .iter()
+                .filter(|of| !cannot_acquire(of))
+                .cloned()
+                .collect();
+            self.check_among(bundle, &others).is_err()
+        }
+    }
+
+    fn check_among(&self, bundle: &BundleId, candidates: &[BrokerId]) -> Result<(), Refused> {
+        let barred = self.placement.barred(bundle, candidates);
         let mut rules = Vec::new();
-        for broker in candidates.iter() {
+        for broker in candidates {
             match self
                 .placement
                 .deny(bundle, broker)

@@ -59,6 +59,9 @@ struct Watch {
     redirects: u32,
     was_prepared: bool,
     is_probe: bool,
+    /// Whether a [broken](Handovers::is_broken) bundle is being passed on. Unless it succeeds, that
+    /// says nothing about the destination: it is not a probe, and does not delay one.
+    is_retry: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,9 +113,22 @@ impl Handovers {
         patience.max(self.config.hook_limit).min(most)
     }
 
-    /// Notes that placement has chosen an avoided broker.
-    pub(super) fn on_probe(&mut self, now: Tick, broker: &BrokerId) {
-        if let Some(standing) = self.brokers.get_mut(broker) {
+    /// Whether a bundle has failed at several brokers since its last successful handover.
+    fn is_broken(&self, bundle: &BundleId) -> bool {
+        self.failed_at.get(bundle) == Some(&None)
+    }
+
+    /// Returns the broken bundles that brokers are passing on.
+    pub(super) fn retried(&self) -> BTreeSet<BundleId> {
+        let is_retried = |of: &&BundleId| self.watched.get(*of).is_some_and(|of| of.is_retry);
+        self.failed_at.keys().filter(is_retried).cloned().collect()
+    }
+
+    /// Notes that placement has chosen a broker, which may be avoided.
+    pub(super) fn on_probe(&mut self, now: Tick, bundle: &BundleId, broker: &BrokerId) {
+        if !self.is_broken(bundle)
+            && let Some(standing) = self.brokers.get_mut(broker)
+        {
             standing.on_probe(now);
         }
     }
@@ -242,15 +258,18 @@ impl Handovers {
         let order = redirected.map_or(row.version, |of| of.order);
         let redirects = redirected.map_or(0, |of| of.redirects.saturating_add(1));
         let same = last.filter(|of| of.to == *to);
+        let is_retry = stage != Stage::Offered
+            && self.is_broken(bundle)
+            && same.as_ref().is_none_or(|of| of.is_retry);
         let is_probe = same.as_ref().map(|of| of.is_probe);
-        let is_probe = is_probe.unwrap_or_else(|| self.verdict(now, to).is_some());
+        let is_probe = is_probe.unwrap_or_else(|| !is_retry && self.verdict(now, to).is_some());
         let standing = self.brokers.get_mut(to)?;
         if stage != Stage::Offered {
             // A new process passes on what was assigned to its predecessor.
             if SessionToken::at(row.version) < standing.session {
                 return None;
             }
-            standing.arriving += 1;
+            standing.arriving += usize::from(!is_retry);
         } else if self.config.cluster_prepares_max == usize::MAX {
             standing.on_offer(now);
         } else {
@@ -266,6 +285,7 @@ impl Handovers {
             redirects,
             was_prepared: same.is_some_and(|of| of.was_prepared),
             is_probe,
+            is_retry,
         };
         Some(self.watched.entry(bundle.clone()).or_insert(watch))
     }
@@ -277,7 +297,7 @@ impl Handovers {
         match watch.stage {
             Stage::Queued => _ = self.queue.remove(&(watch.order, bundle.clone())),
             Stage::Offered => standing.offers -= 1,
-            Stage::Releasing | Stage::Assigned => standing.arriving -= 1,
+            Stage::Releasing | Stage::Assigned => standing.arriving -= usize::from(!watch.is_retry),
             Stage::Unproven => {}
         }
     }
@@ -315,7 +335,7 @@ impl Handovers {
             }
             // A destination confirms at half the limit, whether or not `acquire` has ended.
             Stage::Assigned if is_held && took >= self.config.in_flight_limit / 5 * 2 => {
-                standing.arriving -= 1;
+                standing.arriving -= usize::from(!watch.is_retry);
                 standing.on_late_confirmation(now, now.after(unproven_for(&self.config)));
                 (watch.stage, watch.since) = (Stage::Unproven, now);
                 return;

@@ -284,6 +284,22 @@ fn a_drained_broker_keeps_serving_while_its_only_destination_is_gone() {
     assert_eq!(owner(&cluster, &bundle).as_deref(), Some("d"));
 }
 
+#[test]
+fn a_drained_broker_without_a_destination_serves_again_in_its_next_session() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"]);
+    let (a, bundle) = (broker("a"), bundle(0, 1));
+    hooks.hold("prepare");
+    cluster.ask(&a, drain("a"));
+    cluster.advance(seconds(1)).unwrap();
+    for name in ["b", "c"] {
+        cluster.crash(&broker(name));
+    }
+    cluster.advance(seconds(30)).unwrap();
+    cluster.end_session(&a);
+    cluster.advance(seconds(60)).unwrap();
+    assert!(cluster.is_mine(&a, &bundle).is_some());
+}
+
 /// Only the member list says which broker is drained: an answer of the registry may get lost.
 #[test]
 fn a_request_that_the_registry_did_not_get_is_made_again() {

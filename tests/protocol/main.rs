@@ -12,6 +12,7 @@
 
 mod assign;
 mod avoidance;
+mod avoidance_limits;
 mod balance;
 mod bulk;
 mod closing;

@@ -18,6 +18,7 @@ impl LeaderBalancer {
         reports: Vec<Reported>,
         profiles: Profiles,
     ) -> (LoadView, Constraints) {
+        self.balancer.retried = protocol.retried();
         let brokers = (&*destinations(protocol), protocol.avoided(now));
         let view = self.view_of(now, protocol.table(), brokers, (reports, profiles));
         (view, protocol.constraints().clone())

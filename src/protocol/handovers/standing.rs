@@ -24,7 +24,7 @@ pub(super) struct Standing {
     pub(super) offers: usize,
     /// When it last answered an offer, or got the first of those that are open.
     pub(super) answered_at: Tick,
-    /// The number of bundles that are being released or assigned to it.
+    /// The number of bundles that are being released or assigned to it, except broken ones.
     pub(super) arriving: usize,
     /// The assignments that it has confirmed late, while `acquire` still ran: their number, and
     /// until when it may give one of them up.

@@ -17,7 +17,7 @@ use crate::protocol::startup::Startup;
 use crate::protocol::unserved::{self, UnservedBundle};
 use crate::state::{Row, State};
 use crate::table::{Error, Table};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -179,6 +179,11 @@ impl Protocol {
     #[must_use]
     pub fn avoided(&self, now: Tick) -> BTreeMap<BrokerId, Avoided> {
         self.machine.destinations.handovers.avoided(now)
+    }
+
+    /// The bundles that have failed at several brokers, and are still being passed on.
+    pub(crate) fn retried(&self) -> BTreeSet<BundleId> {
+        self.machine.destinations.handovers.retried()
     }
 
     /// Which broker may have which bundle.

@@ -12,7 +12,7 @@ const BACK_OFF_MAX: u32 = 30;
 impl Ownership<'_> {
     /// Hands an owned bundle over to another broker. What is served is offered first. Bundles of
     /// system namespaces go last. If no other broker may have it, a closing broker frees it, and a
-    /// drained one keeps serving it.
+    /// drained one keeps serving it, also while no other broker can acquire it.
     pub(super) fn hand_over(&mut self, bundle: &BundleId, row: &Row) {
         let view = self.view;
         let is_early = |holder| view.config.is_system(bundle) && view.holds_ordinary(holder);
@@ -23,15 +23,22 @@ impl Ownership<'_> {
             return self.append_step(bundle, row, releasing(row, None));
         }
         let is_served = self.bundles.serves(bundle, row.fence);
-        let may_stay = is_served && !view.leaving.is_closing() && drain::needs_owner(view, bundle);
+        let needs_owner = !view.leaving.is_closing() && drain::needs_owner(view, bundle);
+        let may_stay = is_served && needs_owner;
         let offered = view.table.offer(bundle).and_then(Offer::destination);
-        if !view.has_offers() || view.leaving.hurries() || !is_served {
+        if may_stay && offered.is_none() && self.destinations.would_strand(view, bundle) {
+            self.reconcile_later(bundle);
+        } else if !view.has_offers() || view.leaving.hurries() || !is_served {
             let handovers = &self.destinations.handovers;
             let offered = offered.filter(|broker| {
                 view.is_destination(broker) && handovers.verdict(view.now, broker).is_none()
             });
             match offered.cloned().or_else(|| self.place_elsewhere(bundle)) {
                 None if may_stay => self.reconcile_later(bundle),
+                // A new session has taken the bundle over from the previous one.
+                None if needs_owner && self.bundles.stage(bundle).is_none() => {
+                    self.acquire(bundle, row, view.now);
+                }
                 destination => self.append_step(bundle, row, releasing(row, destination)),
             }
         } else if let Some(offered) = offered {

@@ -1,0 +1,112 @@
+//! The limits of avoidance: broken bundles, reference mode, and drains without a working broker.
+
+use crate::roll_out::round;
+use crate::scene::*;
+use deedbook::balance::{Balancer, ByCount, LeaderBalancer, Reported, Schedule};
+use deedbook::planner::{BrokerLoad, Mode, Resource, Strategy};
+use deedbook::protocol::Request;
+use deedbook::sim::{Cluster, HookFault, HookKind};
+
+const BROKERS: [&str; 3] = ["a", "b", "c"];
+
+fn scene(brokers: &[&str], owners: &[&str]) -> Cluster {
+    own(cluster_with(Cluster::builder(1).rules(2), brokers), owners)
+}
+
+fn held(cluster: &Cluster, name: &str) -> usize {
+    cluster.protocol(&broker(name)).unwrap().held().count()
+}
+
+fn avoids_c(cluster: &Cluster) -> bool {
+    let now = cluster.clock_of(&broker("a")).unwrap();
+    let avoided = cluster.protocol(&broker("a")).unwrap().avoided(now);
+    avoided.contains_key(&broker("c"))
+}
+
+/// Makes `acquire` of a bundle fail on every broker, and moves it.
+fn break_bundle(cluster: &mut Cluster, (index, parts): (usize, u32), to: &str) {
+    let bundle = bundle(index, parts);
+    let fault = HookFault::fails().in_hook(HookKind::Acquire);
+    cluster.break_hooks(fault.for_keys_of(bundle.clone()));
+    ask(cluster, "a", &bundle, transfer(to));
+}
+
+/// Makes a hook of `c` fail for this many seconds, and transfers three bundles to it.
+fn break_c(cluster: &mut Cluster, hook: HookKind, lasting: u64, parts: u32) {
+    let fault = HookFault::fails().in_hook(hook).on_broker(broker("c"));
+    cluster.break_hooks(fault.lasting(seconds(lasting)));
+    for index in 0..3 {
+        ask(cluster, "a", &bundle(index, parts), transfer("c"));
+    }
+    cluster.advance(seconds(2)).unwrap();
+    assert!(avoids_c(cluster));
+}
+
+/// Balances by count for this many minutes, and returns the number of moves.
+fn balance(cluster: &mut Cluster, minutes: usize) -> usize {
+    let mut balancer = LeaderBalancer::from(ByCount::default());
+    let step = |_| {
+        cluster.advance(seconds(5)).unwrap();
+        round(cluster, &mut balancer, Vec::new())
+    };
+    (0..minutes * 12).map(step).sum()
+}
+
+#[test]
+fn broken_bundles_do_not_keep_a_healthy_broker_avoided() {
+    let mut cluster = scene(&BROKERS, &["a", "b"].repeat(12));
+    for index in 0..12 {
+        break_bundle(&mut cluster, (index, 24), "c");
+    }
+    cluster.advance(seconds(2)).unwrap();
+    assert!(avoids_c(&cluster));
+    let moves = balance(&mut cluster, 15);
+    assert_eq!(BROKERS.map(|name| held(&cluster, name)), [4, 4, 4]);
+    assert_eq!((moves, avoids_c(&cluster)), (4, false));
+}
+
+#[test]
+fn broken_bundles_do_not_make_the_others_move() {
+    let mut cluster = scene(&BROKERS, &BROKERS.repeat(6));
+    for index in 0..6 {
+        break_bundle(&mut cluster, (index, 18), BROKERS[(index + 1) % 3]);
+        cluster.advance(seconds(2)).unwrap();
+    }
+    assert_eq!(balance(&mut cluster, 15), 0);
+}
+
+/// No broker is overloaded, so Apache Pulsar would move nothing.
+#[test]
+fn reference_mode_sends_no_probe() {
+    for (mode, moves) in [(Mode::Safe, 1), (Mode::Reference, 0)] {
+        let mut cluster = scene(&BROKERS, &["a"; 4]);
+        break_c(&mut cluster, HookKind::Prepare, 5, 4);
+        cluster.advance(seconds(15)).unwrap();
+        let report = |name| {
+            let held = cluster.protocol(&broker(name)).unwrap().held();
+            let mut load = BrokerLoad::default();
+            load.bundles.extend(held.map(|(of, _)| (of.clone(), None)));
+            load.cpu = Some(Resource::new(load.bundles.len() as f64, 10.0));
+            let (broker, at) = (broker(name), cluster.now());
+            Reported { broker, load, at }
+        };
+        let reports = BROKERS.map(report).into();
+        let shedder = Strategy::Overload.settings(mode).build().unwrap();
+        let balancer = Balancer::new(shedder, Default::default());
+        let mut balancer = LeaderBalancer::new(balancer, Schedule::default());
+        assert_eq!(round(&mut cluster, &mut balancer, reports), moves);
+    }
+}
+
+#[test]
+fn a_drain_risks_one_bundle_on_a_broker_that_cannot_acquire() {
+    let mut cluster = scene(&["a", "c"], &["a"; 8]);
+    break_c(&mut cluster, HookKind::Acquire, 300, 8);
+    let (broker, expected) = (broker("a"), None);
+    cluster.ask(&broker.clone(), Request::Drain { broker, expected });
+    cluster.advance(seconds(290)).unwrap();
+    assert_eq!(held(&cluster, "a"), 7);
+    // The probe is confirmed late, so it counts as a success only after 90 s more.
+    cluster.advance(seconds(150)).unwrap();
+    assert_eq!(held(&cluster, "c"), 8);
+}
