@@ -86,10 +86,11 @@ pub type BrokerCommand<'a> = Command<'a, BrokerId, SessionToken>;
 
 impl BrokerCommand<'_> {
     /// Empties the broker: it gets no more bundles, and gives its own to the brokers that placement
-    /// chooses; a bundle that no broker may take becomes free. Completes when the broker has none
-    /// left; if the time is over before, [`NotEmpty`](crate::channel::CommandError::NotEmpty) lists the
-    /// rest. The broker stays empty until its process ends or [ends the drain](crate::Channel::end_drain):
-    /// it answers lookups and may lead, but owns nothing.
+    /// chooses. It is refused with [`NowhereToGo`](crate::protocol::Refused::NowhereToGo) if no
+    /// other broker may take one of them. Completes when the broker has none left; after a timeout,
+    /// [`NotEmpty`](crate::channel::CommandError::NotEmpty) lists the rest. The broker stays empty
+    /// until its process ends or [ends the drain](crate::Channel::end_drain): it answers lookups
+    /// and may lead, but owns nothing.
     pub fn drain(self) -> Pending<CommandResult> {
         self.submit(|broker, expected| Request::Drain { broker, expected })
     }
