@@ -19,8 +19,10 @@ fn one_seed_prints_the_same_bytes_twice() {
         first == printed(&["--steps", "500", "--trace"]),
         "two runs of one seed differ"
     );
-    let lines = String::from_utf8(first).unwrap().lines().count();
-    assert!(lines > 500, "a line each: {lines}");
+    let summary = printed(&["--steps", "500"]);
+    let trace = first.strip_suffix(summary.as_slice()).unwrap();
+    let trace = String::from_utf8_lossy(trace);
+    assert!(trace.contains(" starts\n") && trace.contains(" log 1 "));
 }
 
 #[test]
