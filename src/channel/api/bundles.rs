@@ -19,7 +19,7 @@ impl<T> Channel<T> {
     /// The result has the new fencing token.
     ///
     /// ```
-    /// use deedbook::channel::Channel;
+    /// use deedbook::channel::{Channel, Cluster};
     /// use deedbook::ids::{BundleId, KeyRange};
     /// use std::time::Duration;
     ///
@@ -98,7 +98,7 @@ impl<T> Channel<T> {
     /// # Examples
     ///
     /// ```
-    /// use deedbook::channel::Channel;
+    /// use deedbook::channel::{Channel, Cluster};
     /// use deedbook::ids::{BundleId, KeyRange};
     /// use deedbook::state::Record;
     /// use std::time::Duration;
@@ -122,7 +122,7 @@ impl<T> Channel<T> {
     /// # Examples
     ///
     /// ```
-    /// use deedbook::channel::Channel;
+    /// use deedbook::channel::{Channel, Cluster};
     /// use deedbook::ids::{BundleId, Cuts, KeyRange};
     /// use std::time::Duration;
     ///

@@ -133,7 +133,7 @@ impl BundleCommand<'_> {
     /// A bundle with three topics, so that two and one can be parted.
     ///
     /// ```
-    /// use deedbook::channel::Channel;
+    /// use deedbook::channel::{Channel, Cluster};
     /// use deedbook::ids::{BundleId, KeyRange};
     /// use deedbook::planner::split::{Config, SplitAlgorithm, SplitStrategy, TopicLoad};
     /// use std::time::Duration;

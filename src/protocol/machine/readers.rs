@@ -35,7 +35,7 @@ use std::time::Duration;
 /// let broker = "broker-1:8080".parse().unwrap();
 /// let (protocol, effects) =
 ///     Protocol::start(broker, Config::default(), Box::new(AtRandom::default()), Tick::ZERO);
-/// assert!(matches!(effects[..], [Command::Register]));
+/// assert!(matches!(effects[..], [Effect::Register]));
 /// assert!(protocol.session().is_none());
 /// ```
 #[derive(Debug)]
