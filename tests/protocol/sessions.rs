@@ -287,6 +287,40 @@ fn a_process_takes_back_at_once_what_its_own_last_session_held() {
     assert!(fence(&own) > before);
 }
 
+/// An assignment belongs to the last session of the broker before it, even if the tail delivers the
+/// record of an earlier session again. Otherwise two processes would use one fencing token.
+#[test]
+fn a_repeated_record_does_not_hide_a_later_process_of_the_name() {
+    let acquires = |is_replaced| {
+        let mut own = ByHand::new(Box::new(AtRandom::new(1)), &[]);
+        let entries = own.ask(1, create_whole());
+        own.read(entries);
+        let request = deedbook::protocol::Request::Bundle {
+            bundle: bundle(0, 1),
+            expected: None,
+            action: assign("a"),
+        };
+        let assignment = Payload::Entry(own.ask(2, request).remove(0));
+        let first = Position::new(own.protocol.session().unwrap().session.get());
+        let joined = Payload::Member(Member::Joined {
+            broker: broker("a"),
+        });
+        let mut read = |position: Option<Position>, payload| {
+            let position = position.unwrap_or(own.protocol.table().next());
+            let item = TailItem::Payload { position, payload };
+            own.protocol.step(Tick::ZERO, Input::Tail(item))
+        };
+        if is_replaced {
+            read(None, joined.clone());
+        }
+        read(Some(first), joined);
+        let mut effects = read(None, assignment).into_iter();
+        effects.any(|effect| matches!(effect, Effect::RunHook { .. }))
+    };
+    assert!(acquires(false));
+    assert!(!acquires(true));
+}
+
 /// Rules that this library does not know stop it for good: its table stays as it was before them,
 /// although members still come and go after them.
 #[test]

@@ -94,9 +94,12 @@ impl Machine {
         if self.view.stopped.is_some() {
             return;
         }
+        let is_repeated = position < self.view.table.next();
         self.view.table.skip(position);
         self.view.session.is_in_log |= matches!(member, Member::Joined { .. });
         match member {
+            // An old record must not replace what newer ones said about this broker's sessions.
+            _ if is_repeated => {}
             Member::Opened => {
                 self.view.gone_below = SessionToken::at(position);
                 self.touch_own();
