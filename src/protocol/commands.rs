@@ -353,7 +353,7 @@ impl<'a> Commands<'a> {
         Ok(Plan::Append(next, goal))
     }
 
-    /// Creates a namespace for a lookup, unless that is under way.
+    /// Creates a namespace for a lookup, unless that is pending.
     pub(super) fn create_on_demand(&mut self, namespace: Namespace, cuts: Option<Cuts>) {
         let subject = Subject::Created(namespace.clone());
         if self.operations.find(&subject).is_none() {
@@ -374,7 +374,7 @@ impl<'a> Commands<'a> {
             .or_else(|_| self.assign_on_demand(bundle))
     }
 
-    /// Assigns a free bundle for a lookup, unless that is under way; placement chooses the broker.
+    /// Assigns a free bundle for a lookup, unless that is pending; placement chooses the broker.
     pub(super) fn assign_on_demand(&mut self, bundle: &BundleId) -> Result<(), Refused> {
         let action = Action::Assign { destination: None };
         self.change_bundle(bundle, None, action).map(|_| ())

@@ -49,7 +49,8 @@ impl<T> Channel<T> {
     /// meanwhile.
     ///
     /// `read` may call the channel. It must not wait for a command or lookup that it has started,
-    /// which cannot complete before `read` returns: such a wait panics.
+    /// which cannot complete before `read` returns: such a wait panics. Waiting for one that was
+    /// started before `read` is not detected, and deadlocks.
     pub fn read<R>(&self, read: impl FnOnce(&Table) -> R) -> R {
         read(self.core().protocol.read().table())
     }

@@ -121,8 +121,8 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     }
 }
 
-/// The room of a table that was full with so many names. In a sparse table lookups meet fewer
-/// wrong names, and for the brokers of a cluster that costs a few KiB.
+/// The new capacity of a table that is full at `count` names. A sparse table has fewer collisions,
+/// and costs only a few KiB for the brokers of a cluster.
 fn room_for(count: usize) -> usize {
     (8 * count).min(2048).max(2 * count)
 }
