@@ -6,7 +6,7 @@
 //! that created the key. Sessions are leases. Each change of the members or the leader is also a
 //! record in the log, in the same order.
 //!
-//! `docs/operations.md` lists the supported versions of etcd and their settings, and describes disk
+//! `docs/etcd.md` lists the supported versions of etcd and their settings, and describes disk
 //! space and backups.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]

@@ -198,16 +198,12 @@ impl Machines {
 
 #[test]
 fn every_recipe_of_the_operations_pages_works_on_three_servers() {
-    let mut all = recipes("operations.md");
+    let mut all = recipes("etcd.md");
     let machines = Machines::start(&all.remove(0));
     let _brokers = ["brokers/", "try/", "deedbook/"].map(|prefix| machines.brokers(prefix));
     machines.run("deedbook log generate data/ownership --bundles 8 --changes 20");
-    all.extend(
-        ["cluster.md", "troubleshooting.md"]
-            .into_iter()
-            .flat_map(recipes),
-    );
-    let restarts = page("upgrading.md");
+    all.extend(recipes("operations.md"));
+    let restarts = page("operations.md");
     let (_, pre_stop) = restarts.split_once("command: [sh, -c, '").unwrap();
     all.push(pre_stop.split_once("']").unwrap().0.to_owned());
     assert!(all.len() >= 12);
