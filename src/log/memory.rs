@@ -281,13 +281,13 @@ impl Tail for MemoryTail {
     fn next(&mut self, limit: Duration) -> Result<Option<TailItem>, ReadError> {
         let log = Arc::clone(&self.log);
         let mut inner = log.inner.lock();
-        match self.read(&inner)? {
-            Some(item) => Ok(Some(item)),
-            None => {
-                log.grew.wait_for(&mut inner, limit);
-                self.read(&inner)
-            }
+        if let Some(item) = self.read(&inner)? {
+            return Ok(Some(item));
         }
+        // A notification may be for an entry that was read already.
+        let is_idle = |inner: &mut Inner| inner.end() <= self.next;
+        log.grew.wait_while_for(&mut inner, is_idle, limit);
+        self.read(&inner)
     }
 
     fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
