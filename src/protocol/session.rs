@@ -20,6 +20,8 @@ pub(super) struct Session {
     pub(super) is_outdated: bool,
     /// Whether the log has told of any session. Some registries write nothing there.
     pub(super) is_in_log: bool,
+    /// The position of the last membership record that was read.
+    pub(super) last_record: Position,
     /// The newest session of this broker that the log tells of.
     named: Option<Named>,
     /// Where the log was read on after the last jump. Below may be sessions of this broker that it

@@ -250,7 +250,9 @@ impl Feed {
                     members.push(TailItem::Payload { position, payload });
                 });
             match replay {
-                Ok(Replay::Jumped | Replay::Read(_)) => {}
+                // Later records may lie below the snapshot, and outdate these.
+                Ok(Replay::Jumped) => members.clear(),
+                Ok(Replay::Read(_)) => {}
                 last => break last,
             }
         };

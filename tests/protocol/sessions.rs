@@ -321,6 +321,27 @@ fn a_repeated_record_does_not_hide_a_later_process_of_the_name() {
     assert!(!acquires(true));
 }
 
+/// `Owned` tells the whole cluster that a bundle is served, and completes the command.
+#[test]
+fn a_broker_that_registered_during_its_initial_replay_acquires_before_it_confirms() {
+    let mut own = ByHand::after_replay(Box::new(AtRandom::new(1)));
+    let entries = own.ask(1, create_whole());
+    own.read(entries);
+    let request = deedbook::protocol::Request::Bundle {
+        bundle: bundle(0, 1),
+        expected: None,
+        action: assign("a"),
+    };
+    let assignment = TailItem::Payload {
+        payload: Payload::Entry(own.ask(2, request).remove(0)),
+        position: own.protocol.table().next(),
+    };
+    let effects = own.protocol.step(Tick::ZERO, Input::Tail(assignment));
+    let has = |is_it: fn(&Effect) -> bool| effects.iter().any(is_it);
+    assert!(has(|effect| matches!(effect, Effect::RunHook { .. })));
+    assert!(!has(|effect| matches!(effect, Effect::Append { .. })));
+}
+
 /// Rules that this library does not know stop it for good: its table stays as it was before them,
 /// although members still come and go after them.
 #[test]

@@ -25,11 +25,23 @@ pub(crate) struct ByHand {
     members: Members,
     /// Where the next record of a member would stand.
     next: Position,
+    /// Whether the record of its session is part of the initial replay.
+    replays_own_record: bool,
 }
 
 impl ByHand {
     /// With other members beside it.
     pub(crate) fn new(placement: Box<dyn Placement>, others: &[&str]) -> Self {
+        Self::start(placement, others, false)
+    }
+
+    /// It has registered before its initial replay ends. So it gets a table first and the record of
+    /// its session afterwards, as from `Feed::gathered`.
+    pub(crate) fn after_replay(placement: Box<dyn Placement>) -> Self {
+        Self::start(placement, &[], true)
+    }
+
+    fn start(placement: Box<dyn Placement>, others: &[&str], replays_own_record: bool) -> Self {
         let broker = BrokerId::new("a").unwrap();
         let (protocol, first) = Protocol::start(broker, Config::default(), placement, NOW);
         let mut own = Self {
@@ -37,6 +49,7 @@ impl ByHand {
             answers: Vec::new(),
             members: Members::default(),
             next: Position::new(1),
+            replays_own_record,
         };
         for name in others {
             own.join(&BrokerId::new(*name).unwrap());
@@ -146,6 +159,11 @@ impl ByHand {
                         result: Ok(session),
                     });
                     effects.extend(self.protocol.step(NOW, registered));
+                    if self.replays_own_record {
+                        let mut table = Table::default();
+                        table.skip(Position::new(session.get()));
+                        effects.extend(self.protocol.step(NOW, Input::Jumped(Box::new(table))));
+                    }
                     Input::Tail(TailItem::Payload {
                         position: Position::new(session.get()),
                         payload: Payload::Member(Member::Joined { broker }),

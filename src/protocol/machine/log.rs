@@ -94,7 +94,9 @@ impl Machine {
         if self.view.stopped.is_some() {
             return;
         }
-        let is_repeated = position < self.view.table.next();
+        // The table cannot tell: after an initial replay, the records come behind it.
+        let is_repeated = position <= self.view.session.last_record;
+        self.view.session.last_record = position.max(self.view.session.last_record);
         self.view.table.skip(position);
         self.view.session.is_in_log |= matches!(member, Member::Joined { .. });
         match member {

@@ -73,12 +73,17 @@ impl SimulatedCluster {
         let mut protocol = Protocol::new(broker.clone(), config, startup, placement, now);
         let effects = protocol.machine.step(now, protocol::Event::Flush).collect();
         let log = self.log.clone();
+        // A channel gathers the existing log into one table; other drivers read entry by entry.
+        let feed = match id.0 % 2 {
+            0 => Feed::new(log.clone(), Position::ZERO.next()),
+            _ => Feed::gathered(log.clone()),
+        };
         self.nodes.push(Node {
             broker: broker.clone(),
             life: Life::Running,
             clock,
             protocol,
-            feed: Feed::new(log.clone(), Position::ZERO.next()),
+            feed,
             log,
             is_older,
             link: Link::default(),
