@@ -141,8 +141,7 @@ fn spread(mut times: Vec<Duration>) -> String {
 
 /// Prints a row of a table: what is measured, on PostgreSQL, and on etcd.
 fn row(what: &str, measure: impl Fn(Engine<'_>) -> String) {
-    let (server, etcd) = (Postgres::start(), Etcd::one());
-    server.set("fsync", "on");
+    let (server, etcd) = (Postgres::durable(), Etcd::durable());
     let on_postgres = |name: &str, ttl| {
         let url = format!("{}?schema={name}", server.url());
         postgres::connect(&url, postgres::options().session_ttl(ttl)).into()
@@ -211,8 +210,10 @@ fn fences_keep_growing_from_etcd_to_postgres_and_back() {
             assert_eq!(status, deedbook_cli::Status::Good);
         }
         let cluster: Cluster = match address.parse::<deedbook_etcd::Address>() {
-            Ok(address) => address.connect(Default::default()).unwrap().into(),
-            Err(_) => server.connect(postgres::options()).into(),
+            Ok(address) => address.connect(servers::patient()).unwrap().into(),
+            Err(_) => server
+                .connect(postgres::options().session_ttl(TIMEOUT))
+                .into(),
         };
         let channel = Channel::join(cluster, broker(0)).start().unwrap();
         assert!(channel.wait_ready(TIMEOUT));

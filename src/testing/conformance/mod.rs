@@ -66,9 +66,15 @@ pub use members_that_drain_or_leave_are_listed_so as whoever_drains_or_leaves_is
 
 /// Makes a test of each promise: `conformance_tests!(subject)`, where `subject()` returns a new
 /// [`Subject`](crate::testing::conformance::Subject) each time.
+///
+/// Most tests never renew their sessions, and three wait for one to expire. If sessions run in real
+/// time, pass a subject with a long TTL first, and one with a short TTL for those three second.
 #[macro_export]
 macro_rules! conformance_tests {
     ($subject:expr) => {
+        $crate::conformance_tests!($subject, $subject);
+    };
+    ($subject:expr, $expiring:expr) => {
         use $crate::testing::conformance as promises;
 
         #[test]
@@ -138,7 +144,7 @@ macro_rules! conformance_tests {
 
         #[test]
         fn a_session_lives_while_it_is_renewed_and_never_again() {
-            promises::a_session_lives_while_it_is_renewed_and_never_again(&$subject());
+            promises::a_session_lives_while_it_is_renewed_and_never_again(&$expiring());
         }
 
         #[test]
@@ -153,7 +159,7 @@ macro_rules! conformance_tests {
 
         #[test]
         fn members_stand_in_the_log() {
-            promises::members_stand_in_the_log(&$subject());
+            promises::members_stand_in_the_log(&$expiring());
         }
 
         #[test]
@@ -163,7 +169,7 @@ macro_rules! conformance_tests {
 
         #[test]
         fn an_outage_longer_than_a_session_loses_nothing() {
-            promises::an_outage_longer_than_a_session_loses_nothing(&$subject());
+            promises::an_outage_longer_than_a_session_loses_nothing(&$expiring());
         }
     };
 }

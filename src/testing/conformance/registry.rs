@@ -17,10 +17,14 @@ fn is_over(subject: &Subject, session: SessionToken) -> bool {
 
 /// Lets every session end except one, which is renewed in time.
 fn outlive_others(subject: &Subject, session: SessionToken) {
-    for _ in 0..3 {
-        (subject.pass)(subject.registry.ttl().mul_f64(0.6));
+    let renew = || {
         let renewed = subject.registry.renew(session);
         kept("a session that is renewed in time lives", renewed);
+    };
+    renew();
+    for _ in 0..3 {
+        (subject.pass)(subject.registry.ttl().mul_f64(0.6));
+        renew();
     }
 }
 

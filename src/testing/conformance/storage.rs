@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 /// How long a write stalls before its commit, unless the successor is done earlier.
-const STALL: Duration = Duration::from_secs(1);
+const STALL: Duration = Duration::from_secs(3);
 
 const MIDDLE: u32 = 1 << 31;
 

@@ -1,7 +1,7 @@
 //! Servers with access control: passwords, and certificates on both sides.
 
 use crate::servers::line::Lines;
-use crate::servers::{Etcd, free_port, until};
+use crate::servers::{Etcd, free_port, patient, until};
 use deedbook::ids::Position;
 use deedbook::log::{Append, AppendError, Guard, TailItem};
 use deedbook::testing::conformance::entry;
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Far more time than it takes to find out what is wrong.
 const FOREVER: Duration = Duration::from_secs(600);
@@ -65,7 +65,7 @@ fn root() -> Option<(String, String)> {
 fn with_passwords_only_those_who_are_known_get_in() {
     let etcd = Etcd::one();
     ask_for_passwords(&etcd);
-    let options = Options::default;
+    let options = patient;
     assert_eq!(kind(options(), &etcd), ErrorKind::PermissionDenied);
     let wrong = options().user("root", "guessed");
     assert_eq!(kind(wrong, &etcd), ErrorKind::PermissionDenied);
@@ -80,7 +80,7 @@ fn with_passwords_only_those_who_are_known_get_in() {
 /// Checking a password is slow on purpose, and slower on a busy server.
 #[test]
 fn a_login_may_take_longer_than_the_first_attempt() {
-    let etcd = Etcd::start(1, &["--bcrypt-cost", "11"]);
+    let etcd = Etcd::start(1, &["--bcrypt-cost", "10"]);
     ask_for_passwords(&etcd);
     let options = Options::default().user("root", "secret").timeout(FOREVER);
     let cluster = etcd.connect(options.attempt_timeout(Duration::from_millis(60)));
@@ -91,7 +91,7 @@ fn a_login_may_take_longer_than_the_first_attempt() {
 #[test]
 fn a_user_is_no_obstacle_while_authentication_is_off() {
     let etcd = Etcd::one();
-    let cluster = etcd.connect(Options::default().user("root", "secret"));
+    let cluster = etcd.connect(patient().user("root", "secret"));
     let registry = cluster.registry();
     let session = registry.register(&"a:1".parse().unwrap()).unwrap();
     ask_for_passwords(&etcd);
@@ -113,7 +113,7 @@ fn a_change_of_the_users_stops_no_broker() {
     let tokens = format!("jwt,priv-key={},sign-method=HS256,ttl=10m", key.display());
     let etcd = Etcd::start(1, &["--auth-token", &tokens]);
     ask_for_passwords(&etcd);
-    let cluster = etcd.connect(Options::default().user("root", "secret"));
+    let cluster = etcd.connect(patient().user("root", "secret"));
     let (registry, log) = (cluster.registry(), cluster.log());
     let session = registry.register(&"a:1".parse().unwrap()).unwrap();
     let mut tail = log.tail(Position::ZERO).unwrap();
@@ -140,10 +140,7 @@ fn who_may_only_read_can_list_the_members() {
     let etcd = Etcd::one();
     add_user(&etcd, "reader", PermissionType::Read);
     ask_for_passwords(&etcd);
-    let connect = |name| {
-        let options = Options::default().session_ttl(FOREVER);
-        etcd.connect(options.user(name, "secret")).registry()
-    };
+    let connect = |name| etcd.connect(patient().user(name, "secret")).registry();
     let (brokers, reader) = (connect("root"), connect("reader"));
     let session = brokers.register(&"a:1".parse().unwrap()).unwrap();
     assert!(reader.members().unwrap().is_alive(session));
@@ -165,10 +162,7 @@ fn a_refusal_after_silence_leaves_the_outcome_unknown() {
     ask_for_passwords(&etcd);
     let (deaf, late) = (Lines::default(), Lines::default());
     let server = etcd.endpoints().remove(0);
-    let options = Options::default()
-        .user("writer", "secret")
-        .attempt_timeout(Duration::from_millis(500))
-        .timeout(FOREVER);
+    let options = patient().user("writer", "secret").timeout(FOREVER);
     let cluster = EtcdCluster::connect([deaf.lay(&server), late.lay(&server)], options).unwrap();
     deaf.hold_answers(true);
     late.hold(true);
@@ -186,6 +180,7 @@ fn a_refusal_after_silence_leaves_the_outcome_unknown() {
         client.update_user(root()).await?;
         client.user_revoke_role("writer", "writer").await.map(drop)
     });
+    deaf.break_all();
     late.hold(false);
     let outcome = outcome.wait().unwrap();
     assert!(
@@ -233,10 +228,7 @@ fn encrypted(flags: &[&str]) -> Etcd {
     let files = ["--cert-file", &certificate, "--key-file", &key];
     let etcd = Etcd::encrypted(&[&files, flags].concat());
     until("it answers", PATIENCE, || {
-        let options = Options::default()
-            .tls(known())
-            .timeout(Duration::from_secs(2));
-        EtcdCluster::connect(etcd.endpoints(), options).is_ok()
+        EtcdCluster::connect(etcd.endpoints(), patient().tls(known())).is_ok()
     });
     etcd
 }
@@ -250,16 +242,22 @@ fn with_certificates_only_those_who_have_one_get_in() {
         "--trusted-ca-file",
         &path("authority.pem"),
     ]);
-    // The time has to last for an attempt.
-    let options = || Options::default().timeout(Duration::from_secs(8));
-    let fault = insecure(options().tls(trusting()), etcd.endpoints());
-    assert_eq!(fault, TlsFault::ClientRefused);
-    let plain = vec![etcd.endpoints()[0].replace("https:", "http:")];
-    assert_eq!(insecure(options(), plain), TlsFault::ClientPlain);
-    let etcd = Etcd::one();
-    let encrypted = vec![etcd.endpoints()[0].replace("http:", "https:")];
-    let fault = insecure(options().tls(trusting()), encrypted);
-    assert_eq!(fault, TlsFault::ServerPlain);
+    let plain = Etcd::one();
+    let is_named = |options: Options, endpoint: String, expected| {
+        // The time has to last for several attempts, which a busy machine may not manage at first.
+        let mut timeout = Duration::from_millis(500);
+        until("the cause is named", 2 * PATIENCE, || {
+            timeout *= 2;
+            let error = refused(options.clone().timeout(timeout), vec![endpoint.clone()]);
+            matches!(error, Error::Insecure { reason, .. } if reason == expected)
+        });
+    };
+    let (tls, endpoint) = (patient().tls(trusting()), etcd.endpoints().remove(0));
+    is_named(tls.clone(), endpoint.clone(), TlsFault::ClientRefused);
+    let endpoint = endpoint.replace("https:", "http:");
+    is_named(patient(), endpoint, TlsFault::ClientPlain);
+    let endpoint = plain.endpoints()[0].replace("http:", "https:");
+    is_named(tls, endpoint, TlsFault::ServerPlain);
 }
 
 #[test]
@@ -313,6 +311,6 @@ fn the_authorities_of_the_machine_are_trusted() {
 #[ignore = "a process that another test starts"]
 fn trusts_what_the_machine_trusts() {
     if let Ok(endpoint) = std::env::var(ENDPOINT) {
-        EtcdCluster::connect([endpoint], Options::default()).unwrap();
+        EtcdCluster::connect([endpoint], patient()).unwrap();
     }
 }

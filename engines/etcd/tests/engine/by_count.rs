@@ -1,12 +1,10 @@
 //! Balancing by count on a real server: by the leader, and by the command.
 
-use crate::servers::{Etcd, until};
-use deedbook::balance::ByCount;
-use deedbook::clock::{BootClock, Clock};
+use crate::servers::{Etcd, patient, until};
+use deedbook::balance::{ByCount, Switch};
 use deedbook::{
     BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, Origin, OwnershipHandler,
 };
-use deedbook_etcd::Options;
 use serde_json::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -41,7 +39,7 @@ impl OwnershipHandler for Hooks {
 }
 
 fn start(etcd: &Etcd, name: &str, hooks: &Hooks, balancer: Option<ByCount>) -> Channel {
-    let cluster = etcd.connect(Options::default().prefix("count/"));
+    let cluster = etcd.connect(patient().prefix("count/"));
     let mut builder = Channel::join(cluster, name.parse().unwrap()).handler(hooks.clone());
     if let Some(balancer) = balancer {
         builder = builder.balance(balancer);
@@ -66,18 +64,22 @@ fn fill(broker: &Channel, parts: u32) {
 #[test]
 fn three_brokers_that_become_five_are_even_after_48_moves() {
     let (etcd, hooks) = (Etcd::one(), Hooks::default());
-    let join = |name| start(&etcd, name, &hooks, Some(ByCount::default()));
+    let mut by_count = ByCount::default();
+    by_count.schedule.interval = Duration::from_secs(1);
+    let join = |name| start(&etcd, name, &hooks, Some(by_count.clone()));
     let old = ["a:1", "b:1", "c:1"].map(join);
+    // A round between the two arrivals would add moves.
+    let switch = |to| old.iter().all(|of| of.switch_balancing(to));
+    assert!(switch(Switch::Off));
+    let all_list = |count| old.iter().all(|of| of.members().sessions().len() == count);
+    until("they know each other", PATIENCE, || all_list(3));
     fill(&old[2], 120);
-    let began = BootClock.now();
-    let new = std::thread::scope(|scope| {
-        let starting = ["d:1", "e:1"].map(|name| scope.spawn(move || join(name)));
-        starting.map(|thread| thread.join().unwrap())
-    });
+    let new = ["d:1", "e:1"].map(join);
+    until("they know the new ones", PATIENCE, || all_list(5));
+    assert!(switch(Switch::On));
     until("each has 24", PATIENCE, || {
         old.iter().chain(&new).all(|of| of.owned().len() == 24)
     });
-    println!("even after {:?}", BootClock.now().since(began));
     assert_eq!(hooks.acquired.load(Ordering::SeqCst), 120 + 48);
 }
 

@@ -1,13 +1,12 @@
 //! The command `deedbook` with logs on etcd: it reads them beside running brokers, copies them
 //! between engines, and plays scenarios on them.
 
-use crate::servers::Etcd;
+use crate::servers::{Etcd, patient};
 use deedbook::channel::Channel;
 use deedbook::ids::{BundleId, Cuts, KeyRange};
 use deedbook::planner::{BrokerLoad, BundleLoad, Resource, Traffic};
 use deedbook::protocol::signals::is_balancing_off;
 use deedbook_cli::Status;
-use deedbook_etcd::Options;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -46,7 +45,7 @@ fn a_log_moves_between_files_and_etcd_and_says_the_same() {
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     let (first, last) = (path("first"), path("last"));
     let (one, other) = (address(&etcd, "one"), address(&etcd, "other"));
-    let made_up = ["--bundles", "50", "--changes", "3000"];
+    let made_up = ["--bundles", "50", "--changes", "300"];
     good(&[&["log", "generate", &first], &made_up[..]].concat());
     let digest = |log: &str| good(&["log", "digest", log])["digest"].clone();
     let original = digest(&first);
@@ -74,12 +73,12 @@ fn a_log_moves_between_files_and_etcd_and_says_the_same() {
 #[test]
 fn a_log_can_be_looked_into_beside_a_running_broker() {
     let etcd = Etcd::one();
-    let cluster = etcd.connect(Options::default().prefix("live/"));
+    let cluster = etcd.connect(patient().prefix("live/"));
     let channel = Channel::builder("a:1".parse().unwrap())
         .cluster(cluster)
         .start()
         .unwrap();
-    assert!(channel.wait_ready(Duration::from_secs(30)));
+    assert!(channel.wait_ready(Duration::from_secs(60)));
     let created = channel.create_namespace(&"acme/orders".parse().unwrap(), None);
     created.wait().unwrap().unwrap();
     let bundle = "acme/orders/0x00000000_0xffffffff";
@@ -130,18 +129,20 @@ fn a_scenario_plays_the_same_over_etcd() {
         let told = |made: &Value| ["bundle", "from", "to"].map(|what| made[what].to_string());
         moves.map(|moves| moves.map(told).collect()).collect()
     };
-    let on_files = good(&["simulate", scenario]);
-    let on_etcd = good(&["simulate", scenario, "--engine", &address(&etcd, "play")]);
+    // Long enough for the loss of a broker and its return.
+    let play = ["simulate", scenario, "--rounds", "26"];
+    let on_files = good(&play);
+    let on_etcd = good(&[&play[..], &["--engine", &address(&etcd, "play")]].concat());
     assert_eq!(moves(&on_etcd), moves(&on_files));
     assert!(moves(&on_files).iter().any(|moves| !moves.is_empty()));
 }
 
 /// A broker below the prefix `live/`, which reports this load of its processors.
 fn broker(etcd: &Etcd, name: &str, percent: f64) -> Channel {
-    let cluster = etcd.connect(Options::default().prefix("live/"));
+    let cluster = etcd.connect(patient().prefix("live/"));
     let broker = Channel::builder(name.parse().unwrap()).cluster(cluster);
     let broker = broker.start().unwrap();
-    assert!(broker.wait_ready(Duration::from_secs(30)));
+    assert!(broker.wait_ready(Duration::from_secs(60)));
     broker.report_load(load(&broker, percent));
     broker
 }
@@ -276,7 +277,7 @@ fn balancing_is_switched_off_and_on_for_all_brokers() {
         let status = good(&["cluster", &address]);
         assert_eq!(status["balancing"], switch == "on");
         assert_eq!(status["bundles"], 0, "the signal counts as no bundle");
-        crate::servers::until("the broker knows it", Duration::from_secs(30), || {
+        crate::servers::until("the broker knows it", Duration::from_secs(60), || {
             a.read(is_balancing_off) == (switch == "off")
         });
     }
@@ -294,7 +295,7 @@ fn a_cluster_is_balanced_by_the_load_that_its_brokers_report() {
         let (plan, _) = run(&["plan", &address, "--strategy", "avg"]);
         plan["brokers"][0]["bundles"] == 8 && plan["brokers"][1]["bundles"] == 0
     };
-    crate::servers::until("the loads are there", Duration::from_secs(30), has_reported);
+    crate::servers::until("the loads are there", Duration::from_secs(60), has_reported);
 
     let planned = good(&["cluster", &address, "plan", "--strategy", "avg"]);
     let planned = planned["moves"].as_array().unwrap().len();

@@ -1,10 +1,10 @@
 //! `deedbook cluster` never claims that keys are served while a hook keeps them from it.
 
-use crate::servers::{Etcd, Running, until};
+use crate::servers::{Etcd, Running, patient, until};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::{BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, OwnershipHandler};
 use deedbook_cli::Status;
-use deedbook_etcd::{EtcdCluster, Options};
+use deedbook_etcd::EtcdCluster;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -36,7 +36,7 @@ struct World(Etcd);
 
 impl World {
     fn join(&self, name: &str, handler: Opens) -> Channel {
-        let cluster = self.0.connect(Options::default());
+        let cluster = self.0.connect(patient());
         let broker = Channel::join(cluster, name.parse().unwrap());
         let broker = broker.handler(handler).start().unwrap();
         assert!(broker.wait_ready(PATIENCE));
@@ -85,15 +85,15 @@ fn a_bundle_whose_acquire_hangs_is_owned_but_not_served() {
             "{said}"
         );
     }
-    let again = ["transfer", BUNDLE, "--to", "a:1", "--within", "1s"];
-    assert_eq!(world.run(&again).1, Status::False);
+    let again = |within| world.run(&["transfer", BUNDLE, "--to", "a:1", "--within", within]);
+    assert_eq!(again("1s").1, Status::False);
 
     acquire.done();
     until("it is served", PATIENCE, || {
         world.run(&[]).0.starts_with("All is well")
     });
     assert!(world.run(&["who", BUNDLE]).0.starts_with("a:1 serves"));
-    assert_eq!(world.run(&again).1, Status::Good);
+    assert_eq!(again("1m").1, Status::Good);
 }
 
 #[test]
@@ -125,11 +125,10 @@ fn a_failing_hook_is_named_with_its_broker_and_its_error() {
     until("it is served", PATIENCE, || {
         world.run(&["who", BUNDLE]).0.starts_with("a:1 serves")
     });
-    let failed = world.status()["failed_hooks"][0].take();
-    assert_eq!(
-        [&failed["broker"], &failed["hook"]],
-        ["broken:1", "acquire"]
-    );
+    until("the failed hook is listed", PATIENCE, || {
+        let failed = world.status()["failed_hooks"][0].take();
+        failed["broker"] == "broken:1" && failed["hook"] == "acquire"
+    });
 }
 
 /// Prints each bundle that it starts to serve.
@@ -152,7 +151,7 @@ fn broker() {
     let (Ok(name), Ok(etcd)) = (env::var("BROKER"), env::var("ETCD")) else {
         return;
     };
-    let cluster = EtcdCluster::connect([etcd], Options::default()).unwrap();
+    let cluster = EtcdCluster::connect([etcd], patient()).unwrap();
     let builder = Channel::join(cluster, name.parse().unwrap());
     let broker = match name.as_str() {
         "broken:1" => builder.handler(Opens(None)).start().unwrap(),

@@ -1,6 +1,6 @@
 //! The command `deedbook` beside brokers that prepare handovers and merge.
 
-use crate::servers::{Etcd, until};
+use crate::servers::{Etcd, patient, until};
 use deedbook::{
     BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, Origin, OwnershipHandler,
 };
@@ -62,7 +62,7 @@ fn not_done(args: &[&str], reason: &str) {
 }
 
 fn options() -> Options {
-    Options::default().prefix("live/")
+    patient().prefix("live/")
 }
 
 /// The broker `a:1`, which owns three quarters of a namespace, and the address of its cluster.

@@ -1,20 +1,21 @@
 //! The promises of every engine, tested for the engine on etcd with real servers.
 
-use crate::servers::{Etcd, pass};
+use crate::servers::{Etcd, pass, patient};
 use deedbook::testing::conformance::Subject;
-use deedbook_etcd::Options;
 use std::rc::Rc;
 use std::time::Duration;
 
-deedbook::conformance_tests!(|| {
+fn subject(ttl_seconds: u64) -> Subject {
     let etcd = Rc::new(Etcd::one());
-    let cluster = etcd.connect(Options::default().session_ttl(Duration::from_secs(4)));
+    let cluster = etcd.connect(patient().session_ttl(Duration::from_secs(ttl_seconds)));
     let same = Rc::clone(&etcd);
     Subject::new(cluster.log(), cluster.registry(), pass)
-        .with_connections(move || same.connect(Options::default()).log())
+        .with_connections(move || same.connect(patient()).log())
         .with_outages(move |time| {
             etcd.kill(0);
             pass(time);
             etcd.run(0);
         })
-});
+}
+
+deedbook::conformance_tests!(|| subject(3_600), || subject(10));

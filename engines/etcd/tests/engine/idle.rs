@@ -1,16 +1,16 @@
 //! What connections and readers cost that do nothing.
 
 use crate::servers::line::Lines;
-use crate::servers::{Etcd, pass, until};
+use crate::servers::{Etcd, pass, patient, until};
 use deedbook::ids::{Cuts, KeyRange, Position};
 use deedbook::log::{Append, EventLog, Guard, Tail, TailItem};
 use deedbook::state::{Body, Entry};
 use deedbook::testing::conformance::entry;
 use deedbook_etcd::{EtcdCluster, Options};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(60);
 
 /// The server must answer questions about the progress of a watch to which nothing comes. Otherwise
 /// the reader takes the server for dead, and opens a watch at another one every 2 s.
@@ -23,13 +23,12 @@ fn an_idle_reader_keeps_its_watch() {
     assert!(matches!(item, Some(TailItem::CaughtUp { .. })), "{item:?}");
     let watches = || etcd.metric("grpc_server_started_total{grpc_method=\"Watch\"");
     until("it watches", LIMIT, || watches() > 0.0);
-    let (before, seen_at) = (watches(), tail.live_at());
-    pass(Duration::from_secs(5));
-    assert_eq!(watches(), before);
-    assert!(
-        tail.live_at() > seen_at,
-        "the reader knows that it is connected"
-    );
+    // A busy server may be late once; one that does not answer is late every time.
+    until("a watch lasts, and the reader knows it", LIMIT, || {
+        let (before, seen_at) = (watches(), tail.live_at());
+        pass(Duration::from_secs(5));
+        watches() == before && tail.live_at() > seen_at
+    });
 }
 
 /// Servers close connections on which clients ping although no request is under way.
@@ -39,20 +38,23 @@ fn nothing_is_sent_on_an_idle_connection() {
     let lines = Lines::default();
     let endpoint = lines.lay(&etcd.endpoints()[0]);
     let cluster = EtcdCluster::connect([endpoint], Options::default()).unwrap();
-    // What follows the last answer.
+    // Acknowledgements may still follow the last answer. Pings would come every 6 s.
     pass(Duration::from_secs(1));
-    let before = lines.asked_bytes();
-    pass(Duration::from_secs(7));
-    assert_eq!(lines.asked_bytes(), before);
+    until("the connection is silent", LIMIT, || {
+        let before = lines.asked_bytes();
+        pass(Duration::from_secs(7));
+        lines.asked_bytes() == before
+    });
     drop(cluster);
 }
 
 /// About 320 KiB.
 fn large(counter: u64) -> Arc<Entry> {
+    static CUTS: LazyLock<Option<Cuts>> = LazyLock::new(|| Cuts::even(KeyRange::FULL, 65_536));
     let author = entry(9, 1).author.clone();
     let body = Body::CreateNamespace {
         namespace: format!("acme/orders-{counter}").parse().unwrap(),
-        cuts: Cuts::even(KeyRange::FULL, 65_536),
+        cuts: CUTS.clone(),
         applied: Position::ZERO,
     };
     Arc::new(Entry {
@@ -84,7 +86,7 @@ fn read(tail: &mut dyn Tail, count: usize) -> Vec<Position> {
 fn a_reader_that_stands_still_holds_few_bytes() {
     const ENTRIES: usize = 300;
     let etcd = Etcd::one();
-    let connect = || etcd.connect(Options::default()).log();
+    let connect = || etcd.connect(patient()).log();
     let (writer, follower, newcomer) = (connect(), connect(), connect());
     let mut following = follower.tail(Position::ZERO).unwrap();
     let item = following.next(LIMIT).unwrap();

@@ -1,17 +1,17 @@
 //! Load reports across connections, as between machines, and the balancer that uses them.
 
-use crate::servers::{Etcd, until};
+use crate::servers::{Etcd, patient, until};
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule};
 use deedbook::channel::Channel;
 use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace};
 use deedbook::planner::avg::{AvgShedder, Config};
 use deedbook::planner::{BrokerLoad, BundleLoad, LoadReport, Resource, Traffic};
-use deedbook_etcd::{EtcdCluster, Options};
+use deedbook_etcd::EtcdCluster;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(60);
 
 fn broker(name: &str) -> BrokerId {
     name.parse().unwrap()
@@ -58,7 +58,7 @@ fn reports(at: &EtcdCluster) -> BTreeMap<BrokerId, BrokerLoad> {
 #[test]
 fn the_newest_report_of_each_broker_is_found_everywhere_until_it_is_old() {
     let etcd = Etcd::one();
-    let connect = || etcd.connect(Options::default());
+    let connect = || etcd.connect(patient());
     let (here, there) = (connect(), connect());
     // These numbers cannot be compressed, so the report takes several keys.
     let any = || RandomState::new().hash_one(0) as f64;
@@ -71,7 +71,7 @@ fn the_newest_report_of_each_broker_is_found_everywhere_until_it_is_old() {
     here.loads().publish(&broker("a:1"), small.clone());
     let newest = |name| reports(&there).get(&broker(name)) == Some(&small);
     until("the newest one is there", LIMIT, || newest("a:1"));
-    let brief = etcd.connect(Options::default().load_ttl(Duration::from_secs(2)));
+    let brief = etcd.connect(patient().load_ttl(Duration::from_secs(2)));
     brief.loads().publish(&broker("a:1"), small.clone());
     let other = BTreeMap::from([(broker("a:10"), small)]);
     until("the old one is gone", LIMIT, || reports(&there) == other);
@@ -80,7 +80,7 @@ fn the_newest_report_of_each_broker_is_found_everywhere_until_it_is_old() {
 #[test]
 fn metrics_and_labels_come_with_a_report() {
     let etcd = Etcd::one();
-    let [here, there] = [(); 2].map(|()| etcd.connect(Options::default()));
+    let [here, there] = [(); 2].map(|()| etcd.connect(patient()));
     let report = LoadReport::new()
         .label("zone", "west")
         .amounts("sessions", bundles(2).into_iter().zip([7.0, 3.0]));
@@ -101,7 +101,7 @@ fn the_leader_balances_brokers_on_other_machines() {
         let mut schedule = Schedule::default();
         schedule.interval = Duration::from_millis(200);
         let channel = Channel::builder(broker(name))
-            .cluster(etcd.connect(Options::default()))
+            .cluster(etcd.connect(patient()))
             .balance(LeaderBalancer::new(balancer, schedule))
             .start()
             .unwrap();

@@ -1,8 +1,8 @@
 //! If an older state of the servers is restored, it is another history. Readers notice that and
 //! stop. An older state at a single server is none.
 
-use crate::servers::Etcd;
 use crate::servers::line::Lines;
+use crate::servers::{Etcd, patient};
 use deedbook::ids::Position;
 use deedbook::log::{Append, EventLog, Guard, ReadError, TailItem};
 use deedbook::testing::conformance::entry;
@@ -22,7 +22,7 @@ fn append(log: &Arc<dyn EventLog>, counter: u64) -> Position {
 #[test]
 fn a_reader_notices_that_an_older_state_was_put_back() {
     let etcd = Etcd::one();
-    let log = etcd.connect(Options::default()).log();
+    let log = etcd.connect(patient()).log();
     append(&log, 1);
     let backup = etcd.copy_state();
     let last = append(&log, 2);
@@ -33,7 +33,7 @@ fn a_reader_notices_that_an_older_state_was_put_back() {
 
     etcd.put_back(&backup);
     // Other entries get the position of the lost one.
-    let again = etcd.connect(Options::default()).log();
+    let again = etcd.connect(patient()).log();
     (3..=6).for_each(|counter| _ = append(&again, counter));
     let stopped = loop {
         match tail.next(patience) {
@@ -54,7 +54,7 @@ fn a_reader_notices_that_an_older_state_was_put_back() {
 #[test]
 fn a_server_that_is_behind_is_not_believed() {
     let etcd = Etcd::one();
-    let log = etcd.connect(Options::default()).log();
+    let log = etcd.connect(patient()).log();
     append(&log, 1);
     let behind = Etcd::behind(&etcd.copy_state());
     let lines = Lines::default();

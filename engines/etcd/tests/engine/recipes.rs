@@ -3,7 +3,7 @@
 //! Only addresses and directories are replaced. Lines that start with `cargo` install the command
 //! or start example brokers; this program stands in for both.
 
-use crate::servers::{Running, free_port, signal, until};
+use crate::servers::{Running, free_port, pass, signal, until};
 use deedbook::ids::{Cuts, KeyRange};
 use deedbook::{Channel, Route};
 use deedbook_etcd::{EtcdCluster, Options};
@@ -106,6 +106,7 @@ impl Machines {
         shell.env_clear().env("PATH", env::var_os("PATH").unwrap());
         shell.env("TESTS", env::current_exe().unwrap());
         shell.env("ETCDCTL_ENDPOINTS", &first);
+        shell.env("ETCDCTL_DIAL_TIMEOUT", "30s");
         for address in ["ADDRESS", "LOG"] {
             shell.env(address, format!("etcd://{first}/brokers/"));
         }
@@ -118,10 +119,23 @@ impl Machines {
         self.shell(recipe).output().unwrap().status.success()
     }
 
+    /// Runs a recipe until it succeeds: on a busy machine a health check fails now and then.
     fn run(&self, recipe: &str) -> String {
-        let output = self.shell(recipe).output().unwrap();
-        assert!(output.status.success(), "{recipe}{output:?}");
-        String::from_utf8(output.stdout).unwrap()
+        let mut printed = Vec::new();
+        until(recipe, PATIENCE, || {
+            let output = self
+                .shell(recipe)
+                .stderr(Stdio::inherit())
+                .output()
+                .unwrap();
+            printed = output.stdout;
+            if !output.status.success() {
+                eprintln!("{recipe}{}", String::from_utf8_lossy(&printed));
+                pass(Duration::from_secs(1));
+            }
+            output.status.success()
+        });
+        String::from_utf8(printed).unwrap()
     }
 
     /// Two brokers below a prefix, which own two bundles.
@@ -131,6 +145,7 @@ impl Machines {
             .map(|[port, _]| format!("http://127.0.0.1:{port}"));
         let brokers = ["broker-1:8080", "broker-3:8080"].map(|name| {
             let options = Options::default().prefix(prefix).wait_for_servers(PATIENCE);
+            let options = options.session_ttl(10 * PATIENCE);
             let cluster = EtcdCluster::connect(&endpoints, options).unwrap();
             let broker = Channel::join(cluster, name.parse().unwrap())
                 .start()
@@ -163,9 +178,13 @@ impl Machines {
         let (look, free) = recipe.split_at(recipe.find("etcdctl compact").unwrap());
         let printed = self.run(look);
         let revision = printed.split_whitespace().last().unwrap();
-        self.run(&free.replace("REVISION", revision));
-        self.run(fill);
-        assert!(!is_full());
+        let (compact, defragment) = free.split_once('\n').unwrap();
+        self.run(&compact.replace("REVISION", revision));
+        // `--physical` waits for one server, so another may be defragmented too early.
+        until("there is room", PATIENCE, || {
+            self.run(defragment);
+            self.succeeds(fill) && !is_full()
+        });
     }
 
     /// Runs a recipe that ends with `top`, until that has shown the cluster.

@@ -1,6 +1,6 @@
 //! What the registry on etcd says of sessions: which rules they know, and how they ended.
 
-use crate::servers::{Etcd, until};
+use crate::servers::{Etcd, patient, until};
 use deedbook::ids::{Holder, Position};
 use deedbook::log::{Member, Payload, SessionEnd, TailItem};
 use deedbook::registry::{Registration, Registry};
@@ -10,7 +10,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn sessions_of(seconds: u64) -> Options {
-    Options::default().session_ttl(Duration::from_secs(seconds))
+    patient().session_ttl(Duration::from_secs(seconds))
 }
 
 fn register(registry: &dyn Registry, name: &str, rules: u32) -> Holder {

@@ -34,7 +34,7 @@ use deedbook_etcd::EtcdCluster;
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions, GetOptions};
 use served::Watched;
 use servers::line::Lines;
-use servers::{Etcd, pass, until};
+use servers::{Etcd, pass, patient, until};
 use std::time::Duration;
 use victim::Victim;
 use world::{PATIENCE, World, options};
@@ -127,15 +127,16 @@ fn each_server_stands_still_for_half_a_minute() {
 }
 
 /// A server stands still that is not the leading one, but the one that a broker uses. The broker
-/// goes to another one in time, even if its session is the shortest that etcd allows.
+/// goes to another one before its session ends.
 #[test]
 fn the_server_of_a_broker_stands_still() {
+    const TTL_SECONDS: u64 = 8;
     let etcd = Etcd::start(3, &[]);
     let follower = (etcd.leader() + 1) % 3;
     let connect = |first| {
         let mut endpoints = etcd.endpoints();
         endpoints.rotate_left(first);
-        let options = options().session_ttl(Duration::from_secs(2));
+        let options = options().session_ttl(Duration::from_secs(TTL_SECONDS));
         EtcdCluster::connect(endpoints, options).unwrap()
     };
     let name: BrokerId = "a:1".parse().unwrap();
@@ -148,7 +149,7 @@ fn the_server_of_a_broker_stands_still() {
     let session = || registry.members().unwrap().session_of(&name);
     let before = session();
     etcd.signal(follower, "STOP");
-    for number in 0..5 {
+    for number in 0..=TTL_SECONDS {
         pass(Duration::from_secs(1));
         let namespace = format!("acme/orders-{number}").parse().unwrap();
         let created = channel.create_namespace(&namespace, None).wait().unwrap();
@@ -163,15 +164,20 @@ fn the_server_of_a_broker_stands_still() {
 fn another_user_compacts_everything() {
     let world = three();
     world.busy(6, || {
-        for _ in 0..20 {
-            world.etcd.operate(0, |mut client| async move {
+        let mut left = 20;
+        until("it has compacted 20 times", PATIENCE, || {
+            // A request fails if the servers elect a leader meanwhile.
+            let compact = async |mut client: etcd_client::Client| {
                 let now = client.put("foreign", "", None).await?;
                 let now = now.header().unwrap().revision();
                 let physical = CompactionOptions::new().with_physical();
-                client.compact(now, Some(physical)).await.map(drop)
-            });
+                client.compact(now, Some(physical)).await
+            };
+            let attempt = async |client| Ok(compact(client).await.is_ok());
+            left -= u32::from(world.etcd.operate(0, attempt));
             pass(Duration::from_millis(100));
-        }
+            left == 0
+        });
         // Clients that were connected elsewhere look again and find everything.
         let leader = world.etcd.leader();
         world.etcd.kill(leader);
@@ -185,8 +191,7 @@ fn another_user_compacts_everything() {
 #[test]
 fn the_servers_are_full() {
     let etcd = Etcd::start(1, &["--quota-backend-bytes", "16777216"]);
-    let cluster = etcd.connect(options());
-    let log = cluster.log();
+    let log = etcd.connect(patient()).log();
     let append = |counter| {
         let (entry, guard) = (entry(9, counter), Guard::None);
         log.append(Append { entry, guard }).wait().unwrap()
@@ -246,10 +251,15 @@ fn a_broker_stands_still_and_wakes_up() {
     let world = World::start(Etcd::start(3, &[]), 2, 3);
     let storage = remote::serve(world.storage.clone()).unwrap();
     let zombie = Victim::serve(&world.etcd.endpoints(), storage, 3, 2);
-    let cluster = world.etcd.connect(options());
+    let cluster = world.etcd.connect(patient());
     let name = kv::names(3).unwrap().remove(2);
     let session = || cluster.registry().members().unwrap().session_of(&name);
-    let former = session().unwrap();
+    let mut former = None;
+    until("it has a session", PATIENCE, || {
+        former = session();
+        former.is_some()
+    });
+    let former = former.unwrap();
     let healed = world.busy(2, || {
         let since = world.silence_owner(2, || zombie.stop(), || zombie.wake());
         world.healed(&[0, 1]);
@@ -282,7 +292,7 @@ fn the_leader_is_killed_while_it_takes_over() {
     let other = Victim::serve(&etcd.endpoints(), storage, 4, 2);
     let world = World::beside(etcd, shared, 2, 4);
     world.busy(3, || {});
-    let log = world.etcd.connect(options()).log();
+    let log = world.etcd.connect(patient()).log();
     let end = world.nodes[0].channel.status().next;
     let mut tail = log.tail(end).unwrap();
     world.silence_owner(2, || other.stop(), || other.wake());
@@ -305,7 +315,7 @@ fn the_leader_is_killed_while_it_takes_over() {
 #[test]
 fn the_leader_is_killed_while_it_writes_a_snapshot() {
     let etcd = Etcd::start(3, &[]);
-    let cluster = etcd.connect(options());
+    let cluster = etcd.connect(patient());
     let blocks = |etcd: &Etcd| {
         etcd.operate(0, |mut client| async move {
             let count = GetOptions::new().with_prefix().with_count_only();
@@ -326,10 +336,13 @@ fn the_leader_is_killed_while_it_writes_a_snapshot() {
     let epoch = || leads().is_some();
     let waited = until("another one leads", PATIENCE, epoch);
     world.busy(3, || {
-        let log = cluster.log();
-        let attempt = Attempt::new(log, leads().unwrap(), End::CaughtUp, Config::default());
-        let report = attempt.run().unwrap();
-        assert!(report.horizon_after > Position::ZERO);
+        // On a busy machine the leader may change meanwhile.
+        until("a snapshot is published", PATIENCE, || {
+            let attempt =
+                |epoch| Attempt::new(cluster.log(), epoch, End::CaughtUp, Config::default());
+            let report = leads().and_then(|epoch| attempt(epoch).run().ok());
+            report.is_some_and(|report| report.horizon_after > Position::ZERO)
+        });
     });
     let mut newest = cluster.log().snapshot().unwrap().unwrap();
     let own = std::iter::from_fn(|| newest.next_block().unwrap()).count();

@@ -3,8 +3,8 @@
 use crate::kv::{self, Fences, Load, Node, Shared};
 use crate::remote::Remote;
 use crate::served::probe;
-use crate::servers::{pass, signal};
-use crate::world::options;
+use crate::servers::{pass, signal, until};
+use crate::world::{PATIENCE, options};
 use deedbook::ids::Position;
 use deedbook_etcd::EtcdCluster;
 use std::io::{BufRead, BufReader, Write};
@@ -86,7 +86,8 @@ fn victim() {
         return;
     };
     let orders: Vec<_> = orders.split(' ').collect();
-    let cluster = EtcdCluster::connect(orders[0].split(','), options()).unwrap();
+    let options = options().wait_for_servers(PATIENCE);
+    let cluster = EtcdCluster::connect(orders[0].split(','), options).unwrap();
     match orders.as_slice() {
         [_] => write_half(&cluster),
         [_, storage, names, number] => {
@@ -112,12 +113,18 @@ fn victim() {
 
 fn write_half(cluster: &EtcdCluster) {
     let registry = cluster.registry();
-    let session = registry.register(&"half:1".parse().unwrap()).unwrap();
-    let epoch = registry
-        .campaign(session)
-        .unwrap()
-        .expect("there is no leader");
-    let mut sink = cluster.log().put_snapshot(Position::new(2), epoch).unwrap();
+    let begin = || {
+        let session = registry.register(&"half:1".parse().unwrap()).ok()?;
+        let epoch = registry.campaign(session).ok()??;
+        cluster.log().put_snapshot(Position::new(2), epoch).ok()
+    };
+    let mut sink = None;
+    // The session is short, and is not renewed.
+    until("a snapshot begins", PATIENCE, || {
+        sink = begin();
+        sink.is_some()
+    });
+    let mut sink = sink.unwrap();
     for _ in 0..20 {
         sink.write_block(&[7; 1_000]).unwrap();
     }

@@ -2,11 +2,13 @@
 
 use crate::kv::{self, Fences, Load, Node, Shared};
 use crate::served::{Pause, Watched, probe};
-use crate::servers::{Etcd, pass, until};
+use crate::servers::{Etcd, pass, patient, until};
 use deedbook::channel::Follower;
 use deedbook::clock::{BootClock, Clock, Tick};
-use deedbook::ids::{BrokerId, EntryId, Position};
-use deedbook::log::{Append, AppendError, AppendRefused, EventLog, Guard, Payload, TailItem};
+use deedbook::ids::{BrokerId, Cuts, EntryId, KeyRange, Position};
+use deedbook::log::{
+    Append, AppendError, AppendRefused, EventLog, Guard, Payload, ReadError, TailItem,
+};
 use deedbook::state::Record;
 use deedbook::table::{Reader, ReaderEvent, Table};
 use deedbook::testing::conformance::entry;
@@ -92,6 +94,7 @@ impl World {
             Node::start(name.clone(), cluster, storage).unwrap()
         });
         let nodes: Vec<_> = nodes.collect();
+        assign_all(&nodes[0]);
         let probed = (nodes.clone(), Arc::clone(&storage), Arc::clone(&is_over));
         let prober = thread::spawn(move || probe(&probed.0, &*probed.1, &probed.2));
         let writers = (1..=WRITERS).map(|writer| {
@@ -137,7 +140,7 @@ impl World {
     /// Silences a broker at a moment at which it owns a bundle, and returns that moment. Bundles
     /// move all the time, and none moves to a silent broker.
     pub(crate) fn silence_owner(&self, index: usize, silence: impl Fn(), undo: impl Fn()) -> Tick {
-        let log = self.etcd.connect(options()).log();
+        let log = self.etcd.connect(patient()).log();
         let (name, mut since) = (&self.names[index], BootClock.now());
         until("it is silenced with a bundle", PATIENCE, || {
             silence();
@@ -172,7 +175,12 @@ impl World {
     /// Waits until one of these brokers owns each bundle, in the view of all nodes.
     pub(crate) fn healed(&self, by: &[usize]) -> Duration {
         let owners: Vec<_> = by.iter().map(|&index| &self.names[index]).collect();
+        let mut shown = BootClock.now();
         until("all bundles have a living owner", PATIENCE, || {
+            if BootClock.now().since(shown) > PATIENCE / 2 {
+                shown = BootClock.now();
+                self.nodes.iter().for_each(show);
+            }
             self.nodes.iter().all(|node| {
                 node.channel.read(|table| {
                     let mut rows = table.rows().map(|(_, row)| &row.record).peekable();
@@ -216,7 +224,7 @@ impl World {
             }
         }
         // A server that wakes up may carry out an old append again if the entry was trimmed.
-        let newest = self.etcd.connect(options()).log().snapshot().unwrap();
+        let newest = self.etcd.connect(patient()).log().snapshot().unwrap();
         let horizon = newest.map_or(Position::ZERO, |snapshot| snapshot.horizon());
         read.entries.retain(|_, found| {
             found.retain(|position| *position >= horizon);
@@ -243,6 +251,29 @@ impl World {
             healed.map_or_else(|| "-".to_owned(), seconds),
         );
     }
+}
+
+/// Prints what a node knows, to explain a failure.
+fn show(node: &Node) {
+    eprintln!("{:?}", node.channel.status());
+    node.channel.read(|table| {
+        table
+            .rows()
+            .for_each(|(bundle, row)| eprintln!("{bundle} {:?}", row.record));
+    });
+}
+
+/// Gives every bundle an owner before the first fault. One that nobody has asked for stays free.
+fn assign_all(node: &Node) {
+    let (channel, namespace) = (&node.channel, "acme/counters".parse().unwrap());
+    until("all bundles are assigned", PATIENCE, || {
+        let created = channel.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 8));
+        let locate = |part: u32| channel.locate_key(&namespace, (part << 29) + 1, PATIENCE / 6);
+        created.wait_result().is_ok()
+            && Vec::from_iter((0..8).map(locate))
+                .into_iter()
+                .all(|of| of.wait_result().is_ok())
+    });
 }
 
 /// Appends one entry after another, and repeats each one until it is acknowledged.
@@ -280,7 +311,11 @@ fn read(log: &dyn EventLog, last_written: &OnceLock<Position>) -> Read {
     let mut tail = log.tail(Position::ZERO).unwrap();
     let (mut next, mut quiet) = (Position::ZERO, 0);
     while quiet < 5 {
-        let Some(item) = tail.next(Duration::from_millis(200)).unwrap() else {
+        let item = match tail.next(Duration::from_millis(200)) {
+            Err(ReadError::Unavailable { .. }) => continue,
+            item => item.unwrap(),
+        };
+        let Some(item) = item else {
             // An entry that was written twice would follow the last acknowledged one.
             quiet += u32::from(last_written.get().is_some_and(|last| next > *last));
             continue;

@@ -12,6 +12,7 @@ fn settings() -> Settings {
     Settings {
         session: HOUR,
         open: Duration::ZERO,
+        close: Duration::from_secs(60),
         ..Settings::of(Program::Current)
     }
 }
@@ -29,7 +30,8 @@ fn a_terminated_leader_hands_over_and_leaves() {
 #[test]
 fn a_broker_ends_although_no_other_one_gets_ready() {
     let mut world = World::start(Settings {
-        close: Duration::from_secs(8),
+        // The unprepared handovers get the last 4 s before the reserve.
+        close: Duration::from_secs(18),
         ..settings()
     });
     for index in [1, 2] {

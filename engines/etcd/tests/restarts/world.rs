@@ -5,12 +5,12 @@ use crate::clients::{Answer, Client, Connections};
 use crate::kv::{Fences, Storage};
 use crate::process::{PATIENCE, Process, Program, Settings};
 use crate::remote;
-use crate::servers::{Etcd, free_port, until};
+use crate::servers::{Etcd, free_port, patient, until};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::registry::GuestRegistry;
 use deedbook::table::{Reader, ReaderEvent};
 use deedbook::{BrokerId, BundleId, Channel, Cluster, Cuts, KeyRange};
-use deedbook_etcd::{EtcdCluster, Options};
+use deedbook_etcd::EtcdCluster;
 use std::sync::Arc;
 
 pub(crate) const BROKERS: usize = 3;
@@ -42,7 +42,7 @@ impl World {
             processes: Vec::new(),
             names: (0..BROKERS).map(name).collect(),
             settings,
-            cluster: etcd.connect(Options::default()),
+            cluster: etcd.connect(patient()),
             bundles: whole.children(&cuts).collect(),
             storage_address: remote::serve(storage.clone()).unwrap().to_string(),
             storage,
@@ -82,7 +82,7 @@ impl World {
     /// Gives commands as a guest. It has a connection of its own for just this time: a connection
     /// that had a session reports expired leases, which would help brokers of release 0.1.0.
     pub(crate) fn operate(&self, commands: impl FnOnce(&Channel)) {
-        let cluster = self.etcd.connect(Options::default());
+        let cluster = self.etcd.connect(patient());
         let registry = Arc::new(GuestRegistry::new(cluster.registry()));
         let cluster = Cluster::on(cluster.log(), registry, Arc::new(BootClock));
         let operator = Channel::join(cluster, "operator:test".parse().unwrap())

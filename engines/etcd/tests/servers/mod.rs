@@ -23,7 +23,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 /// How long a server may take to start.
-const START_MAX: Duration = Duration::from_secs(30);
+const START_MAX: Duration = Duration::from_secs(60);
 
 /// An etcd cluster of one or more servers. Dropping it ends them.
 pub(crate) struct Etcd {
@@ -46,11 +46,17 @@ pub(crate) fn pass(time: Duration) {
     std::thread::sleep(time);
 }
 
+/// Options whose timeouts a busy machine does not reach, and a session that outlasts the test.
+pub(crate) fn patient() -> Options {
+    let options = Options::default().session_ttl(Duration::from_secs(3_600));
+    options.timeout(START_MAX).attempt_timeout(START_MAX / 4)
+}
+
 /// Sends a signal to a process that this test has started.
 pub(crate) fn signal(pid: u32, name: &str) {
-    let sent = Command::new("kill")
-        .args(["-s", name, &pid.to_string()])
-        .status();
+    // The shell's built-in: a minimal system has no program `kill`.
+    let kill = format!("kill -s {name} {pid}");
+    let sent = Command::new("sh").args(["-c", &kill]).status();
     assert!(sent.unwrap().success());
 }
 
@@ -83,6 +89,15 @@ pub(crate) fn until(what: &str, limit: Duration, mut is_so: impl FnMut() -> bool
 impl Etcd {
     pub(crate) fn one() -> Self {
         Self::start(1, &[])
+    }
+
+    /// A single server whose commits wait for a disk, for measurements.
+    pub(crate) fn durable() -> Self {
+        let mut etcd = Self::prepare(1, "http", &[]);
+        etcd.folder = tempfile::tempdir().unwrap();
+        etcd.run(0);
+        etcd.wait_ready();
+        etcd
     }
 
     pub(crate) fn start(count: usize, arguments: &[&str]) -> Self {
@@ -179,7 +194,7 @@ impl Etcd {
         let options = || {
             Options::default()
                 .prefix("ready/")
-                .timeout(Duration::from_secs(1))
+                .timeout(Duration::from_secs(5))
         };
         for endpoint in self.endpoints() {
             until("etcd answers", START_MAX, || {
@@ -242,7 +257,7 @@ impl Etcd {
     }
 
     pub(crate) fn connect(&self, options: Options) -> EtcdCluster {
-        EtcdCluster::connect(self.endpoints(), options).unwrap()
+        EtcdCluster::connect(self.endpoints(), options.wait_for_servers(START_MAX)).unwrap()
     }
 
     /// Writes this many keys without this library, for comparison.

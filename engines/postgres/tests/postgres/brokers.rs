@@ -12,6 +12,9 @@ use std::sync::mpsc::{self, TryRecvError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+/// A session TTL that outlasts every test.
+pub(crate) const LONG: Duration = Duration::from_secs(600);
+
 /// The fences with which each bundle was acquired, in order.
 #[derive(Clone, Default)]
 struct Acquired(Arc<Mutex<BTreeMap<BundleId, Vec<Fence>>>>);

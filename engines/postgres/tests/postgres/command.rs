@@ -1,6 +1,6 @@
 //! The command `deedbook` with `postgres://` addresses.
 
-use crate::brokers::Brokers;
+use crate::brokers::{Brokers, LONG};
 use crate::server::{PASSWORD, Postgres, options, until};
 use deedbook::testing::conformance::broker;
 use deedbook_cli::Status;
@@ -28,7 +28,7 @@ fn an_operator_inspects_and_steers_a_cluster() {
     let server = Postgres::start();
     let url = server.url();
     assert!(run(&["cluster", &url]).1.contains("holds no log"));
-    let brokers = Brokers::start(&url, Duration::from_secs(600));
+    let brokers = Brokers::start(&url, LONG);
     let bundle = brokers.bundles[0].to_string();
     let owner = brokers
         .channels
@@ -61,10 +61,10 @@ fn the_status_of_a_cluster_without_a_live_broker_lists_none() {
 
 #[test]
 fn fences_keep_growing_across_copies() {
-    let (server, ttl) = (Postgres::start(), Duration::from_secs(1));
+    let server = Postgres::start();
     let directory = tempfile::tempdir().unwrap();
     let files = directory.path().join("log").display().to_string();
-    let brokers = Brokers::start(&server.url(), ttl);
+    let brokers = Brokers::start(&server.url(), LONG);
     let highest = brokers.rotate().into_iter().max().unwrap();
     brokers.finish();
 
@@ -80,8 +80,9 @@ fn fences_keep_growing_across_copies() {
             .1
             .contains("already a log")
     );
+    // The takeover from the owners in the copy waits for one TTL.
     assert!(
-        Brokers::start(&url, ttl)
+        Brokers::start(&url, Duration::from_secs(3))
             .settle()
             .iter()
             .all(|fence| *fence > highest)

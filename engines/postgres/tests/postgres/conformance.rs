@@ -4,8 +4,11 @@ use crate::server::{Postgres, Process, connect, options, pass};
 use deedbook::testing::conformance::Subject;
 use std::time::Duration;
 
-fn subject(server: Postgres, pooler: Option<Process>, url: String) -> Subject {
-    let cluster = connect(&url, options().session_ttl(Duration::from_secs(4)));
+fn subject(server: Postgres, pooler: Option<Process>, url: String, ttl_seconds: u64) -> Subject {
+    let cluster = connect(
+        &url,
+        options().session_ttl(Duration::from_secs(ttl_seconds)),
+    );
     Subject::new(cluster.log(), cluster.registry(), pass)
         .with_connections(move || connect(&url, options()).log())
         .with_outages(move |time| {
@@ -17,18 +20,22 @@ fn subject(server: Postgres, pooler: Option<Process>, url: String) -> Subject {
         })
 }
 
+fn direct(ttl_seconds: u64) -> Subject {
+    let server = Postgres::start();
+    let url = server.url();
+    subject(server, None, url, ttl_seconds)
+}
+
+fn pooled(ttl_seconds: u64) -> Subject {
+    let server = Postgres::start();
+    let (pooler, url) = server.pooler();
+    subject(server, Some(pooler), url, ttl_seconds)
+}
+
 mod direct {
-    deedbook::conformance_tests!(|| {
-        let server = super::Postgres::start();
-        let url = server.url();
-        super::subject(server, None, url)
-    });
+    deedbook::conformance_tests!(|| super::direct(3_600), || super::direct(5));
 }
 
 mod pooled {
-    deedbook::conformance_tests!(|| {
-        let server = super::Postgres::start();
-        let (pooler, url) = server.pooler();
-        super::subject(server, Some(pooler), url)
-    });
+    deedbook::conformance_tests!(|| super::pooled(3_600), || super::pooled(5));
 }

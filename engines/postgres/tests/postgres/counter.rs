@@ -46,8 +46,10 @@ fn post(mut connection: TcpStream, name: &str) -> io::Result<String> {
 
 /// Increments one counter at one process, whoever owns it, until the ledger is dropped.
 fn client(ledger: &Weak<Mutex<Ledger>>, name: &str, (index, address): (usize, &str)) {
+    // The faults are aimed at the first counter. The others only have to stay correct.
+    let pace = Duration::from_millis(if name == NAMES[0] { 2 } else { 20 });
     while let Some(ledger) = ledger.upgrade() {
-        let mut pause = Duration::from_millis(40);
+        let mut pause = pace * 20;
         if let Ok(connection) = TcpStream::connect(address) {
             ledger.lock().in_doubt += 1;
             let answer = post(connection, name).unwrap_or_default();
@@ -59,7 +61,7 @@ fn client(ledger: &Weak<Mutex<Ledger>>, name: &str, (index, address): (usize, &s
                 (Some("200"), Some(Ok(value))) => {
                     ledger.acknowledged.push((value, BootClock.now(), index));
                     ledger.in_doubt -= 1;
-                    pause = Duration::from_millis(2);
+                    pause = pace;
                 }
                 (Some("307" | "503"), _) => ledger.in_doubt -= 1,
                 _ => {}
@@ -180,9 +182,14 @@ impl World {
         self.progress();
         let children: Vec<_> = parent.children(&cuts).collect();
         let next = (self.owner() + 1) % 3;
+        children.iter().for_each(|child| self.transfer(child, next));
+        self.progress();
+        let destination = self.addresses[next].parse().unwrap();
         until("a merge succeeds", || {
-            children.iter().for_each(|child| self.transfer(child, next));
-            self.progress();
+            // The balancer may have separated them, or a merge without an answer has succeeded.
+            for child in &children {
+                let _ = self.operator.transfer(child, &destination).wait();
+            }
             let _ = self.operator.merge(&children[0], &children[1]).wait();
             self.bundle() == parent
         });
@@ -254,14 +261,14 @@ impl World {
 
 #[test]
 fn no_increment_is_lost_or_duplicated() {
-    let mut world = World::start(Postgres::start(), 2);
+    let mut world = World::start(Postgres::start(), 3);
     world.suffer();
     assert_eq!(world.violations(), [""; 0]);
 }
 
 #[test]
 fn without_the_guard_increments_are_lost_or_duplicated() {
-    let world = World::start(Postgres::start(), 2);
+    let world = World::start(Postgres::start(), 3);
     world.server.admin(
         "create or replace function deedbook.guard(namespace text, first_key bigint,
          last_key bigint, fence bigint) returns void language sql as ''",

@@ -1,7 +1,7 @@
 //! Faults that lose no commit: errors are clear, and brokers recover without a restart.
 
-use crate::brokers::Brokers;
-use crate::server::{PATIENCE, Postgres, eventually, options, pass, until};
+use crate::brokers::{Brokers, LONG};
+use crate::server::{PATIENCE, Postgres, connect, eventually, options, pass, until, url};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{Holder, Position};
 use deedbook::log::{
@@ -15,8 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
-
-const LONG: Duration = Duration::from_secs(600);
 
 pub(crate) fn append(cluster: &PostgresCluster, counter: u64) -> AppendResult {
     let (entry, guard) = (entry(9, counter), Guard::None);
@@ -105,8 +103,9 @@ fn throttle(server: u16, budget: Arc<AtomicUsize>) -> u16 {
                 let mut buffer = [0; 4096];
                 while let Ok(count @ 1..) = client.read(&mut buffer) {
                     let passed = count.min(budget.load(SeqCst));
-                    server.write_all(&buffer[..passed]).unwrap();
+                    // First, because the test reads the budget as soon as it has the answer.
                     budget.fetch_sub(passed, SeqCst);
+                    server.write_all(&buffer[..passed]).unwrap();
                     until("the client resumes", || {
                         passed == count || budget.load(SeqCst) > 0
                     });
@@ -122,11 +121,8 @@ fn throttle(server: u16, budget: Arc<AtomicUsize>) -> u16 {
 fn a_client_that_is_paused_in_the_middle_of_a_call_blocks_nobody() {
     let server = Postgres::start();
     let budget = Arc::new(AtomicUsize::new(usize::MAX));
-    let url = crate::server::url(&[throttle(server.port, Arc::clone(&budget))]);
-    let (paused, other) = (
-        crate::server::connect(&url, options()),
-        server.connect(options()),
-    );
+    let url = url(&[throttle(server.port, Arc::clone(&budget))]);
+    let (paused, other) = (connect(&url, options()), server.connect(options()));
     append(&paused, 1).unwrap();
     let before = budget.load(SeqCst);
     append(&paused, 2).unwrap();
@@ -189,7 +185,7 @@ fn readers_stop_at_damage_and_at_another_log() {
 #[test]
 fn the_lease_of_a_replaced_session_runs_out() {
     let server = Postgres::start();
-    let ttl = Duration::from_secs(5);
+    let ttl = Duration::from_secs(6);
     let (registry, began) = (
         server.connect(options().session_ttl(ttl)).registry(),
         BootClock.now(),
@@ -204,17 +200,20 @@ fn the_lease_of_a_replaced_session_runs_out() {
     assert!(BootClock.now().since(began) > ttl);
 }
 
-/// A slow machine only lowers the rate.
 #[test]
 fn an_idle_broker_sends_at_most_ten_queries_a_second() {
     let server = Postgres::start();
     let _brokers = Brokers::start(&server.url(), Duration::from_secs(10));
     server.set("log_statement", "all");
-    pass(Duration::from_secs(3));
-    let (began, before) = (BootClock.now(), server.log().matches("statement:").count());
-    pass(Duration::from_secs(5));
-    let queries = server.log().matches("statement:").count() - before;
-    let rate = queries as f64 / 3.0 / BootClock.now().since(began).as_secs_f64();
+    let queries = || server.log().matches("statement:").count();
+    // Polling slows down within 3 s of the last write, which a busy machine may delay.
+    let rate = eventually("the brokers are idle", || {
+        pass(Duration::from_secs(3));
+        let (began, before) = (BootClock.now(), queries());
+        pass(Duration::from_secs(4));
+        let each = (queries() - before) as f64 / 3.0;
+        Some(each / BootClock.now().since(began).as_secs_f64()).filter(|rate| *rate <= 10.0)
+    });
     println!("| idle cluster | {rate:.1} queries a second per broker |");
-    assert!(queries > 0 && rate <= 10.0, "{rate}");
+    assert!(rate > 0.0);
 }

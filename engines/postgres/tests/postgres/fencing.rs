@@ -140,10 +140,13 @@ fn the_suite_fails_the_three_designs_that_look_right() {
             "a slow commit",
         ),
     ] {
-        let design = Design::new(&server, &server.url(), &claim, &format!("begin; {check}"));
-        let failure = catch_unwind(AssertUnwindSafe(|| check_storage(&design))).unwrap_err();
-        let failure = failure.downcast::<String>().unwrap();
-        assert!(failure.contains(fails_at), "{failure}");
+        // On a busy machine the successor may be slower than the slow commit.
+        until(fails_at, || {
+            let design = Design::new(&server, &server.url(), &claim, &format!("begin; {check}"));
+            let failure = catch_unwind(AssertUnwindSafe(|| check_storage(&design))).err();
+            let failure = failure.and_then(|failure| failure.downcast::<String>().ok());
+            failure.is_some_and(|failure| failure.contains(fails_at))
+        });
     }
 }
 

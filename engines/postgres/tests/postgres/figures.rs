@@ -12,12 +12,6 @@ use deedbook_postgres::FencedStore;
 use deedbook_postgres::tokio_postgres::{Client, types::Type};
 use std::time::Duration;
 
-fn durable_server() -> Postgres {
-    let server = Postgres::start();
-    server.set("fsync", "on");
-    server
-}
-
 fn median(mut times: Vec<Duration>) -> Duration {
     times.sort();
     times[times.len() / 2]
@@ -26,7 +20,7 @@ fn median(mut times: Vec<Duration>) -> Duration {
 #[test]
 #[ignore = "figures"]
 fn cost_of_the_guard() {
-    let server = durable_server();
+    let server = Postgres::durable();
     server.script("create table data as select generate_series(1, 1000) id, 0 as value");
     server.script("alter table data add primary key (id)");
     let (_broker, served) = serve("tenant/space");
@@ -45,14 +39,13 @@ fn cost_of_the_guard() {
             .await
             .unwrap();
         store.claim(served.bundle(), served.fence()).await.unwrap();
+        let connection = store.connection().await.unwrap();
         let (mut plain, mut guarded) = (Vec::new(), Vec::new());
         for id in (1..=1_000).cycle().take(5_000) {
             let began = BootClock.now();
-            let connection = store.connection().await.unwrap();
             connection.batch_execute("begin").await.unwrap();
             update(&connection, id).await;
             connection.batch_execute("commit").await.unwrap();
-            drop(connection);
             let between = BootClock.now();
             let transaction = store.begin(&served).await.unwrap();
             update(&transaction, id).await;
@@ -69,7 +62,7 @@ fn cost_of_the_guard() {
 #[test]
 #[ignore = "figures"]
 fn unserved_after_kill_with_sessions_of_one_second() {
-    let mut world = World::start(durable_server(), 1);
+    let mut world = World::start(Postgres::durable(), 1);
     let kill = |round: u64| {
         pass(Duration::from_millis(500 + 37 * round));
         let (owner, killed) = (world.owner(), BootClock.now());
@@ -91,7 +84,7 @@ fn unserved_after_kill_with_sessions_of_one_second() {
 #[test]
 #[ignore = "figures; takes ten minutes"]
 fn sessions_of_one_second_under_load() {
-    let world = World::start(durable_server(), 1);
+    let world = World::start(Postgres::durable(), 1);
     let sessions = || world.operator.members().sessions().clone();
     let (mut seen, mut lost) = (sessions(), 0);
     for _ in 0..600 {

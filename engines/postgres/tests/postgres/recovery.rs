@@ -1,7 +1,7 @@
 //! The server loses acknowledged commits. Fences never repeat, no key has two owners, and the
 //! brokers rejoin by themselves.
 
-use crate::brokers::Brokers;
+use crate::brokers::{Brokers, LONG};
 use crate::server::{PATIENCE, Postgres, connect, options, pass, until, url};
 use deedbook::state::View;
 use deedbook::testing::conformance::broker;
@@ -68,7 +68,7 @@ fn brokers_survive_the_restore_of_a_dump_into_the_running_server() {
 #[test]
 fn the_restore_of_a_dump_into_an_identical_server_ends_all_sessions() {
     let (original, replacement) = (Postgres::start(), Postgres::start());
-    let registry = original.connect(options()).registry();
+    let registry = original.connect(options().session_ttl(LONG)).registry();
     let session = registry.register(&broker(1)).unwrap();
     replacement.script(&original.dump());
     let registry = replacement.connect(options().existing()).registry();

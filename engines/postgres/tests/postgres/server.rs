@@ -124,8 +124,23 @@ impl Postgres {
         server
     }
 
+    /// A server whose commits wait for a disk, for measurements.
+    pub(crate) fn durable() -> Self {
+        let server = Self::at(tempfile::tempdir().unwrap());
+        server.initialize();
+        let settings = "fsync = on\nautovacuum = on\nshared_buffers = 128MB\n";
+        server.write("data/postgresql.auto.conf", settings.as_bytes());
+        server.run();
+        server
+    }
+
+    /// Its files are in memory if possible, so that a busy disk delays no heartbeat.
     pub(crate) fn without_data() -> Self {
-        let home = tempfile::tempdir().unwrap();
+        let home = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+        Self::at(home.unwrap())
+    }
+
+    fn at(home: TempDir) -> Self {
         if home.path().metadata().unwrap().uid() == 0 {
             chown(home.path(), Some(NOBODY), Some(NOBODY)).unwrap();
         }
@@ -170,7 +185,7 @@ impl Postgres {
         fs::create_dir_all(cache).unwrap();
         let lock = File::create(cache.join("initdb.lock")).unwrap();
         lock.lock().unwrap();
-        let template = cache.join(version.replace(|c: char| !c.is_alphanumeric(), "-"));
+        let template = cache.join(version.replace(|c: char| !c.is_alphanumeric(), "_"));
         if template.exists() {
             drop(lock);
             return copy(&template, &self.path("data"));
@@ -189,13 +204,19 @@ impl Postgres {
         fs::write(self.path("data/pg_hba.conf"), access).unwrap();
         let settings = "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\n\
                         password_encryption = 'scram-sha-256'\nshared_buffers = 32MB\n\
-                        dynamic_shared_memory_type = mmap\nfsync = off\nwal_keep_size = 32MB\n";
+                        dynamic_shared_memory_type = mmap\nfsync = off\nwal_keep_size = 32MB\n\
+                        autovacuum = off\n";
         fs::write(self.path("data/postgresql.conf"), settings).unwrap();
         self.run();
         self.admin(&format!(
             "create role app login password '{PASSWORD}'; alter database postgres owner to app;
              grant all on schema public to app"
         ));
+        // Two thirds of the files that each test would copy.
+        for name in ["template0", "template1"] {
+            self.admin(&format!("alter database {name} is_template false"));
+            self.admin(&format!("drop database {name}"));
+        }
         self.stop();
         let staged = tempfile::tempdir_in(cache).unwrap();
         copy(&self.path("data"), &staged.path().join("data"));
