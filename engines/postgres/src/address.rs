@@ -6,7 +6,7 @@ use percent_encoding::percent_decode_str;
 use std::fmt;
 use std::str::FromStr;
 use tokio_postgres::Config;
-use tokio_postgres::config::TargetSessionAttrs;
+use tokio_postgres::config::{Host, TargetSessionAttrs};
 
 /// A PostgreSQL connection URL: `postgres://user:password@host:5432/database?schema=orders`.
 ///
@@ -25,7 +25,8 @@ use tokio_postgres::config::TargetSessionAttrs;
 /// ```
 #[derive(Clone)]
 pub struct Address {
-    pub(crate) config: Config,
+    /// The settings for each host, in the order of the URL.
+    pub(crate) hosts: Vec<Config>,
     pub(crate) tls: Tls,
     /// A quoted identifier.
     pub(crate) schema: String,
@@ -63,7 +64,7 @@ impl FromStr for Address {
                 passed.push(parameter);
             }
         }
-        let url_of = |login: &str, parameters: &[&str]| {
+        let url_of = |login: &str, place: &str, parameters: &[&str]| {
             let at = if login.is_empty() { "" } else { "@" };
             let mark = if parameters.is_empty() { "" } else { "?" };
             format!(
@@ -72,11 +73,20 @@ impl FromStr for Address {
             )
         };
         let user = login.split_once(':').map_or(login, |(user, _)| user);
+        let all = configure(&url_of(login, place, &passed), &tls)?;
+        let names_host = |text: &str| {
+            ["host=", "hostaddr=", "port="]
+                .iter()
+                .any(|name| text.starts_with(name))
+        };
+        passed.retain(|parameter| !names_host(parameter));
+        let database = place.trim_start_matches(|letter| letter != '/');
+        let common = configure(&url_of(login, database, &passed), &tls)?;
         Ok(Self {
-            config: configure(&url_of(login, &passed), &tls)?,
+            hosts: separate(&all, &common)?,
             tls,
             schema: quote(&schema)?,
-            redacted: url_of(user, &shown),
+            redacted: url_of(user, place, &shown),
         })
     }
 }
@@ -89,9 +99,6 @@ fn configure(url: &str, tls: &Tls) -> Result<Config, Error> {
         Error::address(cause.unwrap_or_else(|| "it has an unknown or malformed parameter".into()))
     })?;
     config.ssl_mode(tls.mode());
-    if config.get_hosts().len() > 1 {
-        config.target_session_attrs(TargetSessionAttrs::ReadWrite);
-    }
     if config.get_application_name().is_none() {
         config.application_name("deedbook");
     }
@@ -99,6 +106,42 @@ fn configure(url: &str, tls: &Tls) -> Result<Config, Error> {
         config.password(password);
     }
     Ok(config)
+}
+
+/// Adds each host of `all` to its own copy of `common`, which has none.
+fn separate(all: &Config, common: &Config) -> Result<Vec<Config>, Error> {
+    let (names, addresses, ports) = (all.get_hosts(), all.get_hostaddrs(), all.get_ports());
+    let count = names.len().max(addresses.len());
+    let fits = |length| length == 0 || length == count;
+    if count == 0
+        || !fits(names.len())
+        || !fits(addresses.len())
+        || !(fits(ports.len()) || ports.len() == 1)
+    {
+        return Err(Error::address(
+            "it needs a host, and one port and hostaddr for each host that it names",
+        ));
+    }
+    let of_host = |index| {
+        let mut config = common.clone();
+        match names.get(index) {
+            Some(Host::Tcp(name)) => _ = config.host(name),
+            #[cfg(unix)]
+            Some(Host::Unix(path)) => _ = config.host_path(path),
+            None => {}
+        }
+        if let Some(address) = addresses.get(index) {
+            config.hostaddr(*address);
+        }
+        if let Some(port) = ports.get(index).or(ports.first()) {
+            config.port(*port);
+        }
+        if count > 1 {
+            config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+        }
+        config
+    };
+    Ok((0..count).map(of_host).collect())
 }
 
 /// The name is spliced into function bodies, so only plain identifiers are allowed.

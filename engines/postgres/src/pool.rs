@@ -2,7 +2,7 @@
 
 use crate::address::Address;
 use crate::error::Error;
-use crate::sql::Row;
+use crate::sql::{self, Row};
 use parking_lot::Mutex;
 use std::fmt;
 use std::io::ErrorKind;
@@ -13,11 +13,15 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_postgres::{Client, SimpleQueryMessage};
+use tokio_postgres::config::LoadBalanceHosts;
+use tokio_postgres::{Client, Config, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 /// Starts an implicit transaction at the level that the functions of the schema need.
-pub(crate) const READ_COMMITTED: &str = "set transaction isolation level read committed";
+const READ_COMMITTED: &str = "set transaction isolation level read committed";
+
+/// How long a host may be silent before the next one is tried as well.
+const HEAD_START: Duration = Duration::from_millis(250);
 
 /// Connections to one address, opened on demand on the runtime of the caller.
 pub(crate) struct Pool {
@@ -70,9 +74,7 @@ impl Pool {
             .map_err(|_| failed("the pool is closed"))?;
         let open = match self.take_idle() {
             Some(open) => open,
-            None => timeout(self.timeout, self.connect())
-                .await
-                .map_err(|_| failed("timed out while connecting"))??,
+            None => self.connect().await?,
         };
         Ok(Connection {
             open,
@@ -97,16 +99,48 @@ impl Pool {
         idle.pop()
     }
 
+    /// Tries the hosts in order, and takes the first connection that succeeds. An attempt that
+    /// fails, or is still silent after its head start, lets the next one begin.
     async fn connect(&self) -> Result<Arc<Open>, Error> {
-        let mut config = self.address.config.clone();
-        // A host that does not answer must leave time for the others.
-        let hosts = u32::try_from(config.get_hosts().len().max(1)).unwrap_or(u32::MAX);
-        if config.get_connect_timeout().is_none() {
-            config.connect_timeout(self.timeout / hosts);
+        let mut hosts = self.address.hosts.clone();
+        let is_random = |host: &Config| host.get_load_balance_hosts() == LoadBalanceHosts::Random;
+        if hosts.iter().any(is_random) {
+            hosts.sort_by_cached_key(|_| sql::unique());
         }
-        let connected = config.connect(self.tls.clone()).await;
-        let (client, connection) =
-            connected.map_err(|error| Error::of_connect(&self.address, &error))?;
+        let head_start = HEAD_START.min(self.timeout.div_f64(hosts.len() as f64));
+        let (mut hosts, mut attempts) = (hosts.into_iter(), JoinSet::new());
+        let mut failure: Option<tokio_postgres::Error> = None;
+        let race = async {
+            loop {
+                if let Some(mut host) = hosts.next() {
+                    // A name may have several addresses, which the client tries in turn.
+                    host.connect_timeout(
+                        *host.get_connect_timeout().unwrap_or(&(self.timeout / 2)),
+                    );
+                    let tls = self.tls.clone();
+                    attempts.spawn(async move { host.connect(tls).await });
+                }
+                match timeout(head_start, attempts.join_next()).await {
+                    Ok(Some(Ok(Ok(connected)))) => return Some(connected),
+                    // What a server said explains more than a closed port.
+                    Ok(Some(Ok(Err(error))))
+                        if failure.as_ref().is_none_or(|of| of.code().is_none()) =>
+                    {
+                        failure = Some(error);
+                    }
+                    Ok(None) => return None,
+                    _ => {}
+                }
+            }
+        };
+        let Ok(Some((client, connection))) = timeout(self.timeout, race).await else {
+            let timed_out = Error::refused(
+                &self.address,
+                ErrorKind::TimedOut,
+                "timed out while connecting",
+            );
+            return Err(failure.map_or(timed_out, |error| Error::of_connect(&self.address, &error)));
+        };
         let mut _driver = JoinSet::new();
         // The client reports the error of its connection.
         _driver.spawn(async { drop(connection.await) });

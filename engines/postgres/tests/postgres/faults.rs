@@ -1,7 +1,9 @@
 //! Faults that lose no commit: errors are clear, and brokers recover without a restart.
 
 use crate::brokers::{Brokers, LONG};
-use crate::server::{PATIENCE, Postgres, connect, eventually, options, pass, until, url};
+use crate::server::{
+    PASSWORD, PATIENCE, Postgres, connect, eventually, free_port, options, pass, until, url,
+};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{Holder, Position};
 use deedbook::log::{
@@ -137,6 +139,28 @@ fn a_client_that_is_paused_in_the_middle_of_a_call_blocks_nobody() {
         budget.store(usize::MAX, SeqCst);
         assert!(pending.wait().unwrap().unwrap().position > first);
     }
+}
+
+#[test]
+fn a_silent_host_hides_no_other_one() {
+    let server = Postgres::start();
+    // The kernel accepts its connections, and nothing ever answers.
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let hosts = url(&[silent.local_addr().unwrap().port(), server.port]);
+    append(&connect(&hosts, options()), 1).unwrap();
+
+    // Neither silence nor a closed port hides why the server refuses.
+    let ports = [
+        silent.local_addr().unwrap().port(),
+        server.port,
+        free_port(),
+    ];
+    let (wrong, mut timeout) = (url(&ports).replace(PASSWORD, "wrong"), PATIENCE / 120);
+    until("the cause is named", || {
+        timeout *= 2;
+        let refused = PostgresCluster::connect(&wrong, options().timeout(timeout)).wait_result();
+        refused.unwrap_err().to_string().contains("password")
+    });
 }
 
 #[test]
