@@ -207,8 +207,9 @@ begin
     update deedbook.head set next = h.next;
 end $$;
 
--- A page of records from a position on. A row of kind 'more' ends a page that is not the last one,
--- and one of kind 'trimmed' replaces records that are gone. STABLE, so all of it is one snapshot.
+-- A page of records from a position on. The kind of the last row is 'more' if another page follows,
+-- 'trimmed' if the records are gone, and otherwise 'end', with the position of the next record.
+-- STABLE, so all of it is one snapshot.
 create function deedbook.read(first bigint) returns table (at bigint, what text, who bigint, hex text)
 language plpgsql stable as $$
 declare
@@ -232,6 +233,7 @@ begin
         hex := encode(content, 'hex');
         return next;
     end loop;
+    return query select next, 'end', null::bigint, null from deedbook.head;
 end $$;
 
 -- Deletes a portion of the records below a position, if the snapshot covers them. Returns the

@@ -126,9 +126,6 @@ impl PostgresTail {
 
     fn take(&mut self, rows: &[Row]) -> Result<(), ReadError> {
         self.has_more = false;
-        if rows.is_empty() && self.has_reported {
-            return Ok(());
-        }
         let path = PathBuf::from(self.link.database.pool.address.to_string());
         for row in rows {
             let position = Position::new(row.number(0).unwrap_or(0));
@@ -136,7 +133,15 @@ impl PostgresTail {
                 Some("trimmed") => return Err(ReadError::Trimmed { horizon: position }),
                 Some("more") => {
                     self.has_more = true;
-                    return Ok(());
+                    break;
+                }
+                Some("end") if self.has_reported => break,
+                // After a restore the end lies far beyond the last record, above all lost ones.
+                Some("end") => {
+                    let next = position.max(self.next);
+                    self.items.push_back(TailItem::CaughtUp { next });
+                    (self.has_reported, self.changed_at) = (true, self.live_at);
+                    break;
                 }
                 Some("entry") => {
                     sealed::unseal(&path, position, &row.bytes(3).unwrap_or_default())?
@@ -150,10 +155,8 @@ impl PostgresTail {
             self.link.database.note_read(position);
             self.items
                 .push_back(TailItem::Payload { position, payload });
-            self.next = position.next();
+            (self.next, self.has_reported) = (position.next(), false);
         }
-        self.items.push_back(TailItem::CaughtUp { next: self.next });
-        (self.has_reported, self.changed_at) = (true, self.live_at);
         Ok(())
     }
 }

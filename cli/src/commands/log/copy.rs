@@ -1,6 +1,6 @@
 //! `deedbook log copy`: copies ownership into a new log, between files, PostgreSQL and etcd.
 
-use super::replay::{Replay, replay_all};
+use super::replay::{Replay, replay};
 use crate::engine::{self, is_address};
 use crate::folder::NewFolder;
 use crate::printer::Printer;
@@ -12,7 +12,7 @@ use deedbook::ids::{Epoch, LogId, Position, SessionToken};
 use deedbook::log::file::{FileLog, inspect, repair};
 use deedbook::log::{AppendError, EventLog, Indeterminate, Member};
 use deedbook::storage::FsStorage;
-use deedbook::table::Table;
+use deedbook::table::{ReaderEvent, Table};
 use serde::Serialize;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -49,15 +49,15 @@ struct Output {
 
 impl Copy {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let (_, source) = read(&self.source)?;
+        let (_, source, end) = read(&self.source)?;
         let table = source.table();
-        let next = table.next().max(self.above.unwrap_or_default().next());
+        let next = end.max(self.above.unwrap_or_default().next());
         if is_address(&self.destination) {
             create_shared(&self.destination, next, table)?;
         } else {
             create_files(&self.destination, next, table)?;
         }
-        let (log, copy) = read(&self.destination)?;
+        let (log, copy, _) = read(&self.destination)?;
         let output = Output {
             destination: self.destination.display().to_string(),
             log: log.id().to_string(),
@@ -76,8 +76,9 @@ impl Copy {
     }
 }
 
-/// A log, and its current ownership.
-fn read(place: &Path) -> Result<(Arc<dyn EventLog>, Replay), Error> {
+/// A log, its current ownership, and the position at which it would continue. A log that was
+/// restored from a backup continues far beyond its last record.
+fn read(place: &Path) -> Result<(Arc<dyn EventLog>, Replay, Position), Error> {
     let (log, end) = match engine::open(place)? {
         Some(log) => (log, None),
         None => {
@@ -86,8 +87,14 @@ fn read(place: &Path) -> Result<(Arc<dyn EventLog>, Replay), Error> {
             (log, Some(end))
         }
     };
-    let read = replay_all(Arc::clone(&log), end)?;
-    Ok((log, read))
+    let mut continues_at = Position::ZERO;
+    let read = replay(Arc::clone(&log), end, |event, _| {
+        if let ReaderEvent::CaughtUp { next } = event {
+            continues_at = *next;
+        }
+    })?;
+    let continues_at = continues_at.max(read.table().next());
+    Ok((log, read, continues_at))
 }
 
 fn create_files(destination: &Path, next: Position, table: &Table) -> Result<(), Error> {

@@ -326,6 +326,7 @@ begin
         hex := encode(content, 'hex');
         return next;
     end loop;
+    return query select next, 'end', null::bigint, null from "deedbook".head;
 end $$;
 CREATE FUNCTION deedbook.record_member(what text, who bigint, name text DEFAULT NULL::text) RETURNS bigint
     LANGUAGE sql

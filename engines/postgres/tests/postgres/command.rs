@@ -1,7 +1,8 @@
 //! The command `deedbook` with `postgres://` addresses.
 
 use crate::brokers::{Brokers, LONG};
-use crate::server::{PASSWORD, Postgres, options, until};
+use crate::faults::append;
+use crate::server::{PASSWORD, Postgres, connect, options, until};
 use deedbook::testing::conformance::broker;
 use deedbook_cli::Status;
 use serde_json::Value;
@@ -87,6 +88,24 @@ fn fences_keep_growing_across_copies() {
             .iter()
             .all(|fence| *fence > highest)
     );
+}
+
+#[test]
+fn a_copy_of_a_restored_schema_continues_above_the_fences_that_were_lost() {
+    let (original, restored) = (Postgres::start(), Postgres::start());
+    let brokers = Brokers::start(&original.url(), LONG);
+    let dump = original.dump();
+    let lost = brokers.rotate().into_iter().max().unwrap();
+    brokers.finish();
+    restored.script(&dump);
+
+    // The first copy notices the restore, and the second one finds it noticed.
+    for schema in ["first", "second"] {
+        let url = format!("{}?schema={schema}", restored.url());
+        succeeds(&["log", "copy", &restored.url(), &url]);
+        let next = append(&connect(&url, options()), 1).unwrap().position;
+        assert!(next.get() > lost.get(), "{next} after fence {lost}");
+    }
 }
 
 #[test]
