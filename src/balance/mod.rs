@@ -27,6 +27,8 @@ mod leader;
 mod load_store;
 mod merger;
 mod recent_moves;
+#[doc(hidden)]
+pub mod remote_loads;
 mod round;
 mod schedule;
 mod spending;

@@ -8,6 +8,8 @@
 mod batch;
 pub mod codec;
 mod error;
+#[doc(hidden)]
+pub mod exclusive;
 pub mod file;
 mod member;
 mod memory;

@@ -3,16 +3,17 @@
 use crate::fault::Fault;
 use crate::keys::{Creation, Keys, LAYOUT_VERSION, identify};
 use crate::link::Link;
-use crate::loads::EtcdLoadStore;
+use crate::loads::EtcdLoads;
 use crate::log::EtcdLog;
 use crate::options::Options;
 use crate::registry::EtcdRegistry;
 use crate::tls::TlsFault;
 use deedbook::balance::LoadStore;
+use deedbook::balance::remote_loads::RemoteLoads;
 use deedbook::channel::Cluster;
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::LogId;
-use deedbook::log::EventLog;
+use deedbook::log::{EventLog, MemberLog, exclusive};
 use deedbook::pending::{Abandoned, Pending};
 use deedbook::registry::Registry;
 use etcd_client::{Compare, CompareOp, Txn, TxnOp, TxnOpResponse, TxnResponse};
@@ -43,8 +44,8 @@ const CONNECT_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug)]
 pub struct EtcdCluster {
     log: Arc<EtcdLog>,
-    pub(crate) registry: Arc<EtcdRegistry>,
-    loads: Arc<EtcdLoadStore>,
+    registry: Arc<EtcdRegistry>,
+    loads: Arc<dyn LoadStore>,
 }
 
 /// Why connecting to a cluster failed.
@@ -158,11 +159,11 @@ impl EtcdCluster {
                 let address = address();
                 return Err(Error::NewerFormat { address, version });
             }
-            let loads = EtcdLoadStore::new(opening.clone(), keys.clone(), Arc::new(BootClock));
+            let loads = EtcdLoads::new(opening.clone(), keys.clone());
             Ok(Self {
                 log: Arc::new(EtcdLog::new(opening.clone(), keys.clone(), id)),
                 registry: Arc::new(EtcdRegistry::new(opening.clone(), keys)),
-                loads: Arc::new(loads),
+                loads: Arc::new(RemoteLoads::new(loads, Arc::new(BootClock))),
             })
         })
     }
@@ -183,6 +184,15 @@ impl EtcdCluster {
     #[must_use]
     pub fn loads(&self) -> Arc<dyn LoadStore> {
         self.loads.clone()
+    }
+
+    /// The log for a process that runs a whole cluster. A
+    /// [`LogRegistry`](deedbook::registry::LogRegistry) on it tracks the leases by its own clock.
+    /// The etcd leases only have to outlast the process ([`Options::session_ttl`]).
+    #[must_use]
+    pub fn embedded_log(&self) -> Arc<dyn MemberLog> {
+        let registry = Arc::clone(&self.registry);
+        exclusive::member_log(self.log(), move |member| registry.write(&member))
     }
 }
 

@@ -13,7 +13,6 @@
 
 mod address;
 mod cluster;
-mod embedded;
 mod fault;
 mod keys;
 mod link;

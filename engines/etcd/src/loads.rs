@@ -7,51 +7,26 @@ use crate::fault::Fault;
 use crate::keys::{Keys, whole};
 use crate::link::Link;
 use crate::options::seconds;
-use deedbook::balance::{LoadStore, Reported};
-use deedbook::clock::{Clock, Tick};
+use deedbook::balance::remote_loads::{Fetched, Transport};
 use deedbook::ids::BrokerId;
-use deedbook::planner::{BrokerLoad, LoadReport, Profile, Profiles};
+use deedbook::pending::Pending;
+use deedbook::planner::{BrokerLoad, LoadReport, Profile};
 use etcd_client::{DeleteOptions, GetOptions, KeyValue, PutOptions, Txn, TxnOp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Weak};
-use std::time::Duration;
-use tokio::sync::Notify;
+use std::sync::Arc;
 
 /// The most bytes of a report in a single key.
 const PART_BYTES_MAX: usize = 512 << 10;
 
-/// The load store of a cluster on etcd.
-///
-/// Reports are sent in the background. If several reports of a broker wait, only the newest is
-/// sent. While etcd cannot be reached, readers get the reports that were read last.
-#[derive(Debug)]
-pub(crate) struct EtcdLoadStore {
+/// Writes and reads the load reports of a cluster on etcd.
+#[derive(Clone, Debug)]
+pub(crate) struct EtcdLoads {
     link: Arc<Link>,
     keys: Keys,
-    clock: Arc<dyn Clock>,
-    outbox: Arc<Outbox>,
-    /// Guards the reports that were read last, by broker. Held only while they are replaced.
-    known: Mutex<BTreeMap<BrokerId, Known>>,
-}
-
-/// The reports that wait to be sent.
-#[derive(Debug, Default)]
-struct Outbox {
-    /// Guards the newest report of each broker. Held only while a report is added or taken.
-    reports: Mutex<BTreeMap<BrokerId, LoadReport>>,
-    filled: Notify,
-}
-
-/// A report that was read.
-#[derive(Clone, Debug)]
-struct Known {
-    number: u64,
-    load: BrokerLoad,
-    profile: Arc<Profile>,
-    /// When this process first saw it.
-    at: Tick,
+    /// Guards the lease of each broker's report. Held only to add or take one.
+    leases: Arc<Mutex<BTreeMap<BrokerId, i64>>>,
 }
 
 /// A part of a compressed report.
@@ -113,133 +88,68 @@ fn unpack(packed: &[u8]) -> Option<LoadReport> {
     Some(report)
 }
 
-impl EtcdLoadStore {
-    pub(crate) fn new(link: Arc<Link>, keys: Keys, clock: Arc<dyn Clock>) -> Self {
-        let outbox = Arc::new(Outbox::default());
-        let sender = send(Arc::downgrade(&link), keys.clone(), Arc::downgrade(&outbox));
-        // The sender ends with the store.
-        drop(link.run(sender));
-        Self {
-            link,
-            keys,
-            clock,
-            outbox,
-            known: Mutex::default(),
-        }
-    }
-
-    /// Puts a report together from the keys of a broker. Returns the known report if the keys
-    /// belong to two different ones.
-    fn assemble(parts: &[KeyValue], known: Option<&Known>, now: Tick) -> Option<Known> {
-        let parts: Option<Vec<_>> = parts.iter().map(|kv| Part::read(kv.value())).collect();
-        let parts = parts?;
-        let number = parts.first()?.number;
-        if let Some(known) = known.filter(|known| known.number == number) {
-            return Some(known.clone());
-        }
-        let count = parts.len();
-        let is_whole = |part: &Part<'_>| part.number == number && part.count as usize == count;
-        let whole = parts.iter().all(is_whole);
-        let packed: Vec<u8> = parts.iter().flat_map(|part| part.bytes).copied().collect();
-        let load = whole.then(|| unpack(&packed)).flatten();
-        let read = load.map(|report| Known {
-            number,
-            load: report.load,
-            profile: Arc::new(report.profile),
-            at: now,
-        });
-        read.or_else(|| known.cloned())
+impl EtcdLoads {
+    pub(crate) fn new(link: Arc<Link>, keys: Keys) -> Self {
+        let leases = Arc::default();
+        Self { link, keys, leases }
     }
 }
 
-impl LoadStore for EtcdLoadStore {
-    fn publish(&self, broker: &BrokerId, load: BrokerLoad) {
-        self.publish_report(broker, load.into());
+/// Assembles a report from the keys of a broker. None if it is the known one, or if the keys belong
+/// to two different ones.
+fn assemble(parts: &[KeyValue], known: Option<&u64>) -> Option<(u64, LoadReport)> {
+    let parts = parts.iter().map(|kv| Part::read(kv.value()));
+    let parts: Vec<_> = parts.collect::<Option<_>>()?;
+    let number = parts.first()?.number;
+    let belongs = |part: &Part<'_>| part.number == number && part.count as usize == parts.len();
+    if known == Some(&number) || !parts.iter().all(belongs) {
+        return None;
     }
-
-    fn profiles(&self) -> Profiles {
-        let known = self.known.lock();
-        known
-            .iter()
-            .map(|(broker, of)| (broker.clone(), Arc::clone(&of.profile)))
-            .collect()
-    }
-
-    fn publish_report(&self, broker: &BrokerId, report: LoadReport) {
-        self.outbox.reports.lock().insert(broker.clone(), report);
-        self.outbox.filled.notify_one();
-    }
-
-    fn collect(&self) -> Vec<Reported> {
-        let (link, key) = (Arc::clone(&self.link), self.keys.at("load/"));
-        let found = self.link.run(async move {
-            let all = GetOptions::new().with_prefix();
-            link.list(&key, &all)
-                .await
-                .map(|mut found| found.take_kvs())
-        });
-        let found = found.wait().unwrap_or(Err(Fault::NoAnswer));
-        let mut known = self.known.lock();
-        if let Ok(found) = found {
-            let now = self.clock.now();
-            let owner = |kv: &KeyValue| self.keys.owner_of_load(kv.key());
-            let reports = found.chunk_by(|a, b| owner(a) == owner(b));
-            let reports = reports.filter_map(|parts| {
-                let broker = owner(parts.first()?)?;
-                let report = Self::assemble(parts, known.get(&broker), now)?;
-                Some((broker, report))
-            });
-            *known = reports.collect();
-        }
-        let reports = known.iter().map(|(broker, known)| Reported {
-            broker: broker.clone(),
-            load: known.load.clone(),
-            at: known.at,
-        });
-        reports.collect()
-    }
+    let packed: Vec<u8> = parts.iter().flat_map(|part| part.bytes).copied().collect();
+    Some((number, unpack(&packed)?))
 }
 
-/// Sends the reports in the outbox, until the store is dropped.
-async fn send(link: Weak<Link>, keys: Keys, outbox: Weak<Outbox>) {
-    let mut leases = BTreeMap::new();
-    loop {
-        let Some(filled) = outbox.upgrade() else {
-            return;
-        };
-        let next = filled.reports.lock().pop_first();
-        match (next, link.upgrade()) {
-            (_, None) => return,
-            (Some((broker, load)), Some(link)) => {
-                let lease = leases.entry(broker.clone()).or_default();
-                // If a report cannot be sent, the next one replaces it.
-                if write(&link, &keys, &broker, &load, lease).await.is_err() {
-                    *lease = None;
+impl Transport for EtcdLoads {
+    fn send(&self, reports: BTreeMap<BrokerId, LoadReport>) -> Pending<()> {
+        let Self { link, keys, leases } = self.clone();
+        self.link.run(async move {
+            for (broker, report) in reports {
+                let lease = leases.lock().remove(&broker);
+                if let Ok(lease) = write(&link, &keys, &broker, &report, lease).await {
+                    leases.lock().insert(broker, lease);
                 }
             }
-            (None, Some(link)) => {
-                drop(link);
-                // Wakes regularly to check whether the store still exists.
-                let wait = tokio::time::timeout(LOOK_INTERVAL, filled.filled.notified());
-                let _ = wait.await;
-            }
-        }
+        })
+    }
+
+    fn fetch(&self, known: &BTreeMap<BrokerId, u64>) -> Option<Vec<Fetched>> {
+        let (link, key) = (Arc::clone(&self.link), self.keys.at("load/"));
+        let found = self.link.run(async move {
+            let found = link.list(&key, &GetOptions::new().with_prefix()).await;
+            found.map(|mut found| found.take_kvs())
+        });
+        let found = found.wait().ok()?.ok()?;
+        let owner = |kv: &KeyValue| self.keys.owner_of_load(kv.key());
+        let of_brokers = found.chunk_by(|a, b| owner(a) == owner(b));
+        let reports = of_brokers.filter_map(|parts| {
+            let broker = owner(parts.first()?)?;
+            let report = assemble(parts, known.get(&broker));
+            Some((broker, report))
+        });
+        Some(reports.collect())
     }
 }
 
-/// How often the sender checks whether the store still exists.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-
+/// Writes a report, and returns its lease.
 async fn write(
     link: &Link,
     keys: &Keys,
     broker: &BrokerId,
     load: &LoadReport,
-    lease: &mut Option<i64>,
-) -> Result<(), Fault> {
+    lease: Option<i64>,
+) -> Result<i64, Fault> {
     let packed = pack(load).ok_or(Fault::InvalidRequest)?;
-    let id = renew(link, *lease).await?;
-    *lease = Some(id);
+    let id = renew(link, lease).await?;
     let parts: Vec<_> = packed.chunks(PART_BYTES_MAX).collect();
     let count = u32::try_from(parts.len()).map_err(|_| Fault::InvalidRequest)?;
     let number = RandomState::new().hash_one(broker);
@@ -256,7 +166,8 @@ async fn write(
     // Removes the rest of an earlier, larger report.
     let rest = DeleteOptions::new().with_range(keys.load_end(broker));
     let rest = TxnOp::delete(keys.load(broker, count as usize), Some(rest));
-    link.txn(&Txn::new().and_then([rest])).await.map(drop)
+    link.txn(&Txn::new().and_then([rest])).await?;
+    Ok(id)
 }
 
 /// Renews the lease of the reports, or grants a new one.

@@ -3,13 +3,13 @@
 use crate::address::Address;
 use crate::error::Error;
 use crate::link::{Database, Link, Thread};
-use crate::loads::PostgresLoads;
 use crate::log::PostgresLog;
 use crate::options::Options;
 use crate::pool::Pool;
 use crate::registry::PostgresRegistry;
 use crate::schema;
 use deedbook::balance::LoadStore;
+use deedbook::balance::remote_loads::RemoteLoads;
 use deedbook::channel::Cluster;
 use deedbook::clock::BootClock;
 use deedbook::log::EventLog;
@@ -38,34 +38,36 @@ const CONNECTIONS_MAX: usize = 32;
 pub struct PostgresCluster {
     pub(crate) log: Arc<PostgresLog>,
     pub(crate) registry: Arc<PostgresRegistry>,
-    loads: Arc<PostgresLoads>,
+    loads: Arc<dyn LoadStore>,
 }
 
 impl PostgresCluster {
     /// Connects to the cluster at an [`Address`], and creates its schema on first use. Call
     /// `.result().await` in async code, and `.wait_result()` elsewhere.
     pub fn connect(url: &str, options: Options) -> Pending<Result<Self, Error>> {
-        Self::start(url, options).unwrap_or_else(|error| pending::ready(Err(error)))
+        let started = url
+            .parse()
+            .and_then(|address| Self::start(address, options));
+        started.unwrap_or_else(|error| pending::ready(Err(error)))
     }
 
-    fn start(url: &str, options: Options) -> Result<Pending<Result<Self, Error>>, Error> {
-        let pool = Pool::new(url.parse::<Address>()?, CONNECTIONS_MAX, options.timeout)?;
+    pub(crate) fn start(
+        address: Address,
+        options: Options,
+    ) -> Result<Pending<Result<Self, Error>>, Error> {
+        let pool = Pool::new(address, CONNECTIONS_MAX, options.timeout)?;
         let thread = Arc::new(Thread::start()?);
-        let (completer, pending) = pending::channel();
-        thread.handle.clone().spawn(async move {
-            let opened = schema::open(&pool, &options).await;
-            completer.complete(opened.map(|id| {
-                let database = Arc::new(Database::new(pool, id));
-                let link = Link { database, thread };
-                let log = Arc::new(PostgresLog::new(link.clone()));
-                Self {
-                    registry: Arc::new(PostgresRegistry::new(log.clone(), options.session_ttl)),
-                    loads: Arc::new(PostgresLoads::new(link)),
-                    log,
-                }
-            }));
-        });
-        Ok(pending)
+        Ok(Arc::clone(&thread).run(async move {
+            let id = schema::open(&pool, &options).await?;
+            let database = Arc::new(Database::new(pool, id));
+            let link = Link { database, thread };
+            let log = Arc::new(PostgresLog::new(link.clone()));
+            Ok(Self {
+                registry: Arc::new(PostgresRegistry::new(log.clone(), options.session_ttl)),
+                loads: Arc::new(RemoteLoads::new(link, Arc::new(BootClock))),
+                log,
+            })
+        }))
     }
 
     /// The log. Its calls block the thread, except `append`.

@@ -4,7 +4,7 @@ use crate::error::{Error, code};
 use crate::pool::Pool;
 use crate::sql::{self, Row};
 use deedbook::ids::{LogId, Position};
-use deedbook::pending::Abandoned;
+use deedbook::pending::{self, Abandoned, Pending};
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
@@ -97,6 +97,15 @@ impl Thread {
             handle: runtime.handle().clone(),
             runtime: Some(runtime),
         })
+    }
+
+    pub(crate) fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Pending<T> {
+        let (completer, pending) = pending::channel();
+        self.handle.spawn(async { completer.complete(work.await) });
+        pending
     }
 }
 

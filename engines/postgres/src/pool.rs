@@ -26,7 +26,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 /// Connections to one address, opened on demand on the runtime of the caller.
 pub(crate) struct Pool {
     pub(crate) address: Address,
-    pub(crate) timeout: Duration,
+    timeout: Duration,
     tls: MakeRustlsConnect,
     permits: Arc<Semaphore>,
     /// Guards the unused connections. Held only to add or take one.
@@ -43,11 +43,11 @@ struct Open {
 /// when it is dropped. A transaction that is still open then is rolled back.
 pub struct Connection {
     open: Arc<Open>,
-    pub(crate) pool: Arc<Pool>,
-    /// False while the state of the connection is unknown.
-    pub(crate) is_reusable: bool,
-    /// Where to roll back, if the application may leave a transaction open.
-    pub(crate) cleanup: Option<Handle>,
+    pool: Arc<Pool>,
+    /// False while the state of the connection is unknown. It is then closed, which rolls back.
+    is_reusable: bool,
+    /// Where and how to roll back, if a transaction may be open.
+    pub(crate) cleanup: Option<(Handle, &'static str)>,
     permit: Arc<OwnedSemaphorePermit>,
 }
 
@@ -192,7 +192,7 @@ impl Drop for Connection {
         if !self.is_reusable {
             return;
         }
-        let Some(runtime) = self.cleanup.take() else {
+        let Some((runtime, rollback)) = self.cleanup.take() else {
             self.pool.idle.lock().push(Arc::clone(&self.open));
             return;
         };
@@ -205,9 +205,7 @@ impl Drop for Connection {
             permit: Arc::clone(&self.permit),
         };
         runtime.spawn(async move {
-            // ROLLBACK alone would log a warning each time that no transaction is open. In a failed
-            // transaction BEGIN fails, and the connection is closed.
-            connection.is_reusable = connection.send("begin; rollback").await.is_ok();
+            connection.is_reusable = connection.send(rollback).await.is_ok();
             drop(connection);
         });
     }

@@ -51,11 +51,7 @@ pub struct FencedStore {
 /// named statement.
 #[derive(Debug)]
 #[must_use = "it rolls back unless it is committed"]
-pub struct Transaction {
-    /// None once it has ended.
-    connection: Option<Connection>,
-    runtime: Handle,
-}
+pub struct Transaction(Connection);
 
 impl FencedStore {
     /// Connects to the database at an [`Address`], and creates the schema on first use. The
@@ -94,20 +90,14 @@ impl FencedStore {
     /// up. Other errors if the call fails.
     pub async fn begin<T>(&self, served: &Served<T>) -> Result<Transaction, Error> {
         let (bundle, fence) = (served.bundle(), served.fence());
-        let mut transaction = Transaction {
-            connection: Some(self.pool.get().await?),
-            runtime: Handle::current(),
-        };
+        let mut connection = self.pool.get().await?;
+        connection.cleanup = Some((Handle::current(), "rollback"));
         let begin = format!("begin; {}", self.call("guard", bundle, fence));
-        let begun = transaction.send(&begin).await;
-        if begun
-            .as_ref()
-            .is_err_and(|error| error.has_code(code::FENCED))
-        {
+        let begun = connection.send(&begin).await.map_err(fenced(bundle, fence));
+        if let Err(Error::Fenced { .. }) = begun {
             served.fence_rejected();
         }
-        begun.map_err(fenced(bundle, fence))?;
-        Ok(transaction)
+        begun.map(|_| Transaction(connection))
     }
 
     /// A connection without a guard, for migrations and for reading.
@@ -117,7 +107,9 @@ impl FencedStore {
     /// [`Error::Refused`] if no connection can be made, or none becomes free in time.
     pub async fn connection(&self) -> Result<Connection, Error> {
         let mut connection = self.pool.get().await?;
-        connection.cleanup = Some(Handle::current());
+        // ROLLBACK alone would log a warning each time that no transaction is open. In a failed
+        // transaction BEGIN fails, and the connection is closed.
+        connection.cleanup = Some((Handle::current(), "begin; rollback"));
         Ok(connection)
     }
 
@@ -151,16 +143,9 @@ impl Transaction {
     /// [`Error::Unknown`] if it may have committed: drop what you have cached of its keys.
     pub async fn commit(mut self) -> Result<(), Error> {
         // COMMIT alone reports success when it rolls back a failed transaction.
-        self.send("select; commit").await?;
-        self.connection = None;
+        self.0.send("select; commit").await?;
+        self.0.cleanup = None;
         Ok(())
-    }
-
-    async fn send(&mut self, message: &str) -> Result<(), Error> {
-        match &mut self.connection {
-            Some(connection) => connection.send(message).await.map(drop),
-            None => Ok(()),
-        }
     }
 }
 
@@ -168,21 +153,6 @@ impl Deref for Transaction {
     type Target = Client;
 
     fn deref(&self) -> &Client {
-        let connection = self.connection.as_ref();
-        connection.expect("a transaction ends only when it is consumed")
-    }
-}
-
-impl Drop for Transaction {
-    fn drop(&mut self) {
-        // A connection in an unknown state is closed, which also rolls back.
-        let Some(mut connection) = self.connection.take().filter(|open| open.is_reusable) else {
-            return;
-        };
-        connection.is_reusable = false;
-        self.runtime.spawn(async move {
-            connection.is_reusable = connection.send("rollback").await.is_ok();
-            drop(connection);
-        });
+        &self.0
     }
 }

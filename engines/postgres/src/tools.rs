@@ -2,13 +2,11 @@
 
 use crate::cluster::PostgresCluster;
 use crate::error::Error;
+use crate::registry::PostgresRegistry;
 use crate::sql;
-use deedbook::ids::{Epoch, LogId, Position};
-use deedbook::log::{
-    Append, AppendRefused, AppendResult, Appended, EventLog, Limits, Member, MemberLog, ReadError,
-    SnapshotError, SnapshotSink, SnapshotSource, Tail, TrimError,
-};
-use deedbook::pending::{self, Pending};
+use deedbook::ids::Position;
+use deedbook::log::{AppendError, AppendRefused, Member, MemberLog, exclusive};
+use deedbook::pending;
 use deedbook::registry::{self, Registration, Registry};
 use std::sync::Arc;
 
@@ -19,7 +17,9 @@ impl PostgresCluster {
     pub fn embedded_log(&self, after: Position) -> Result<Option<Arc<dyn MemberLog>>, Error> {
         let function = format!("begin_after({})", sql::number(after.get()));
         let is_unused = self.log.link.call(&function)?.is_true(0);
-        Ok(is_unused.then(|| Arc::new(EmbeddedLog(self.clone())) as _))
+        let registry = Arc::clone(&self.registry);
+        let write = move |member| write_member(&registry, member);
+        Ok(is_unused.then(|| exclusive::member_log(self.log(), write)))
     }
 
     /// Waits one TTL if sessions look dead, so that the next list of members can end them. Only an
@@ -35,69 +35,17 @@ impl PostgresCluster {
     }
 }
 
-/// A log whose appends are complete when they return.
-#[derive(Debug)]
-struct EmbeddedLog(PostgresCluster);
-
-impl EventLog for EmbeddedLog {
-    fn id(&self) -> LogId {
-        self.0.log.id()
-    }
-
-    fn limits(&self) -> Limits {
-        self.0.log.limits()
-    }
-
-    fn append(&self, append: Append) -> Pending<AppendResult> {
-        let answer = self.0.log.append(append);
-        let _ = answer.wait();
-        answer
-    }
-
-    fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
-        self.0.log.tail(from)
-    }
-
-    fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
-        self.0.log.snapshot()
-    }
-
-    fn put_snapshot(
-        &self,
-        horizon: Position,
-        epoch: Epoch,
-    ) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
-        self.0.log.put_snapshot(horizon, epoch)
-    }
-
-    fn trim(&self, horizon: Position) -> Result<(), TrimError> {
-        self.0.log.trim(horizon)
-    }
-}
-
-impl EmbeddedLog {
-    fn write(&self, member: Member) -> AppendResult {
-        let registry = &self.0.registry;
-        let position = match member {
-            Member::Opened => return Err(AppendRefused::ReadOnly.into()),
-            Member::Joined { broker } => Some(registry.join(&broker, Registration::default())?),
-            Member::Draining { session } => registry.mark_draining(session)?,
-            Member::Left { session } => registry.end(session, "null")?,
-            Member::Resigned { epoch } => registry.step_down(epoch)?,
-            Member::Elected { session } => match registry.campaign(session) {
-                Err(registry::Error::Unavailable(error)) => return Err(error),
-                epoch => epoch.ok().flatten().map(|epoch| Position::new(epoch.get())),
-            },
-        };
-        Ok(Appended {
-            position: position.ok_or(AppendRefused::Fenced)?,
-            already: false,
-        })
-    }
-}
-
-impl MemberLog for EmbeddedLog {
-    fn append_member(&self, member: Member) -> Pending<AppendResult> {
-        pending::ready(self.write(member))
-    }
+fn write_member(registry: &PostgresRegistry, member: Member) -> Result<Position, AppendError> {
+    let position = match member {
+        Member::Opened => return Err(AppendRefused::ReadOnly.into()),
+        Member::Joined { broker } => Some(registry.join(&broker, Registration::default())?),
+        Member::Draining { session } => registry.mark_draining(session)?,
+        Member::Left { session } => registry.end(session, "null")?,
+        Member::Resigned { epoch } => registry.step_down(epoch)?,
+        Member::Elected { session } => match registry.campaign(session) {
+            Err(registry::Error::Unavailable(error)) => return Err(error),
+            epoch => epoch.ok().flatten().map(|epoch| Position::new(epoch.get())),
+        },
+    };
+    Ok(position.ok_or(AppendRefused::Fenced)?)
 }

@@ -1,47 +1,48 @@
-//! The log for a process that runs a whole cluster, such as a simulation. It writes the membership
-//! records itself, and can read everything that it has written at once.
+//! A log on a server for a process that runs the whole cluster, such as a simulation or a copy. The
+//! process writes the membership records itself, and reads its own writes without delay.
 
-use crate::EtcdCluster;
-use crate::registry::EtcdRegistry;
-use deedbook::clock::Tick;
-use deedbook::ids::{Epoch, LogId, Position};
-use deedbook::log::{
-    Append, AppendResult, Appended, EventLog, Limits, Member, MemberLog, ReadError, SnapshotError,
-    SnapshotSink, SnapshotSource, Tail, TailItem, TrimError,
+use super::{
+    Append, AppendError, AppendResult, Appended, EventLog, Limits, Member, MemberLog, ReadError,
+    SnapshotError, SnapshotSink, SnapshotSource, Tail, TailItem, TrimError,
 };
-use deedbook::pending::{self, Pending};
+use crate::clock::Tick;
+use crate::ids::{Epoch, LogId, Position};
+use crate::pending::{self, Pending};
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How long etcd may take to send what it has acknowledged.
+/// How long the server may take to deliver what it has acknowledged.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A log whose appends are complete when they return.
-#[derive(Debug)]
-struct EmbeddedLog {
+/// Wraps the log of an engine, given its way to write a membership record.
+pub fn member_log(
     log: Arc<dyn EventLog>,
-    registry: Arc<EtcdRegistry>,
+    write_member: impl Fn(Member) -> Result<Position, AppendError> + Send + Sync + 'static,
+) -> Arc<dyn MemberLog> {
+    Arc::new(ExclusiveLog {
+        log,
+        write_member: Box::new(write_member),
+        written: Arc::default(),
+    })
+}
+
+/// A log whose appends are complete when they return.
+struct ExclusiveLog {
+    log: Arc<dyn EventLog>,
+    write_member: Box<dyn Fn(Member) -> Result<Position, AppendError> + Send + Sync>,
     /// The last position that was written through this log.
     written: Arc<AtomicU64>,
 }
 
-impl EtcdCluster {
-    /// The log for a process that runs a whole cluster. A
-    /// [`LogRegistry`](deedbook::registry::LogRegistry) on it keeps the leases by its own clock.
-    /// The leases of etcd only have to last as long as the process
-    /// ([`Options::session_ttl`](crate::Options::session_ttl)).
-    #[must_use]
-    pub fn embedded_log(&self) -> Arc<dyn MemberLog> {
-        Arc::new(EmbeddedLog {
-            log: self.log(),
-            registry: self.registry.clone(),
-            written: Arc::default(),
-        })
+impl fmt::Debug for ExclusiveLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ExclusiveLog").field(&self.log).finish()
     }
 }
 
-impl EmbeddedLog {
+impl ExclusiveLog {
     /// Waits for the result, and notes its position for readers.
     fn settle(&self, answer: Pending<AppendResult>) -> Pending<AppendResult> {
         if let Ok(Ok(Appended { position, .. })) = answer.wait() {
@@ -51,7 +52,7 @@ impl EmbeddedLog {
     }
 }
 
-impl EventLog for EmbeddedLog {
+impl EventLog for ExclusiveLog {
     fn id(&self) -> LogId {
         self.log.id()
     }
@@ -65,7 +66,7 @@ impl EventLog for EmbeddedLog {
     }
 
     fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
-        Ok(Box::new(EmbeddedTail {
+        Ok(Box::new(ExclusiveTail {
             tail: self.log.tail(from)?,
             next: from,
             written: Arc::clone(&self.written),
@@ -89,9 +90,9 @@ impl EventLog for EmbeddedLog {
     }
 }
 
-impl MemberLog for EmbeddedLog {
+impl MemberLog for ExclusiveLog {
     fn append_member(&self, member: Member) -> Pending<AppendResult> {
-        let written = self.registry.write(&member).map(|position| Appended {
+        let written = (self.write_member)(member).map(|position| Appended {
             position,
             already: false,
         });
@@ -101,13 +102,13 @@ impl MemberLog for EmbeddedLog {
 
 /// A reader that waits for what was written through the log, and for nothing else.
 #[derive(Debug)]
-struct EmbeddedTail {
+struct ExclusiveTail {
     tail: Box<dyn Tail>,
     next: Position,
     written: Arc<AtomicU64>,
 }
 
-impl Tail for EmbeddedTail {
+impl Tail for ExclusiveTail {
     fn poll(&mut self) -> Result<Option<TailItem>, ReadError> {
         self.next(Duration::ZERO)
     }
