@@ -5,11 +5,11 @@
 
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Router, http::StatusCode, http::Uri, routing::post};
-use deedbook::{AsyncHandler, BundleId, Channel, Cuts, Fence, HookError, KeyRange};
-use deedbook::{Namespace, Route, Served, balance::ByCount, ids::key_of};
-use deedbook_postgres::{FencedStore, Options, PostgresCluster, tokio_postgres::types::Type};
+use deedbook::{Channel, Cuts, HookError, KeyRange, Namespace, Route, Served};
+use deedbook::{balance::ByCount, ids::key_of};
+use deedbook_postgres::{FencedStore, Options, tokio_postgres::types::Type};
 use std::{collections::HashMap, env, error::Error, time::Duration};
-use tokio::{net::TcpListener, runtime::Handle, signal::unix, sync::Mutex};
+use tokio::{net::TcpListener, signal::unix, sync::Mutex};
 
 const CREATE: &str = "select pg_advisory_xact_lock(1);
     create table if not exists counters (name text primary key, value bigint not null)";
@@ -20,50 +20,40 @@ const WRITE: &str = "insert into counters values ($1, $2)
 /// The counters of one bundle. It is dropped when the bundle moves away.
 type Cache = Mutex<HashMap<String, i64>>;
 
-#[derive(Clone)]
-struct Counters(FencedStore);
-
-impl AsyncHandler for Counters {
-    type Value = Cache;
-
-    async fn acquire(&self, bundle: &BundleId, fence: Fence) -> Result<Cache, HookError> {
-        self.0.claim(bundle, fence).await?; // earlier owners cannot commit after this
-        Ok(Cache::default())
-    }
+async fn increment(
+    store: FencedStore,
+    bundle: &Served<Cache>,
+    name: &str,
+) -> Result<i64, HookError> {
+    let mut cache = bundle.lock().await;
+    let transaction = store.begin(bundle).await?; // fails if this owner is stale
+    // Taken out until the commit succeeds, because a failed commit may have happened.
+    let value: i64 = 1 + match cache.remove(name) {
+        Some(value) => value,
+        None => {
+            let key = [(&name as _, Type::TEXT)];
+            let row = transaction.query_typed_opt(READ, &key).await?;
+            row.map_or(0, |row| row.get(0))
+        }
+    };
+    let row = [(&name as _, Type::TEXT), (&value as _, Type::INT8)];
+    transaction.execute_typed(WRITE, &row).await?;
+    transaction.commit().await?;
+    cache.insert(name.to_owned(), value);
+    Ok(value)
 }
 
-impl Counters {
-    async fn increment(&self, bundle: &Served<Cache>, name: &str) -> Result<i64, HookError> {
-        let mut cache = bundle.lock().await;
-        let transaction = self.0.begin(bundle).await?; // fails if this owner is stale
-        // Taken out until the commit succeeds, because a failed commit may have happened.
-        let value: i64 = 1 + match cache.remove(name) {
-            Some(value) => value,
-            None => {
-                let key = [(&name as _, Type::TEXT)];
-                let row = transaction.query_typed_opt(READ, &key).await?;
-                row.map_or(0, |row| row.get(0))
-            }
-        };
-        let row = [(&name as _, Type::TEXT), (&value as _, Type::INT8)];
-        transaction.execute_typed(WRITE, &row).await?;
-        transaction.commit().await?;
-        cache.insert(name.to_owned(), value);
-        Ok(value)
-    }
-
-    async fn serve(self, broker: Channel<Cache>, names: Namespace, uri: Uri) -> Response {
-        let (name, timeout) = (uri.path(), Duration::from_secs(2));
-        match broker.route_key_within(&names, key_of(name), timeout).await {
-            Route::Here(bundle) => match self.increment(&bundle, name).await {
-                Ok(value) => format!("{value}\n").into_response(),
-                Err(error) => (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),
-            },
-            Route::Elsewhere { broker } => {
-                Redirect::temporary(&format!("http://{broker}{name}")).into_response()
-            }
-            Route::NotYet { .. } => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+async fn serve(store: FencedStore, broker: Channel<Cache>, names: Namespace, uri: Uri) -> Response {
+    let (name, timeout) = (uri.path(), Duration::from_secs(2));
+    match broker.route_key_within(&names, key_of(name), timeout).await {
+        Route::Here(bundle) => match increment(store, &bundle, name).await {
+            Ok(value) => format!("{value}\n").into_response(),
+            Err(error) => (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),
+        },
+        Route::Elsewhere { broker } => {
+            Redirect::temporary(&format!("http://{broker}{name}")).into_response()
         }
+        Route::NotYet { .. } => StatusCode::SERVICE_UNAVAILABLE.into_response(),
     }
 }
 
@@ -71,22 +61,19 @@ impl Counters {
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let (url, address) = (env::var("DATABASE_URL")?, env::var("BROKER")?);
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
-    let options = Options::default().session_ttl(Duration::from_secs(ttl));
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
 
-    let counters = Counters(FencedStore::connect(&url, options.clone()).await?);
-    counters.0.connection().await?.batch_execute(CREATE).await?;
-    let cluster = PostgresCluster::connect(&url, options).result().await?;
-    let broker = Channel::join(cluster, address.parse()?)
-        .async_handler(counters.clone(), Handle::current())
-        .balance(ByCount::default())
-        .start()?;
+    let options = Options::default().session_ttl(Duration::from_secs(ttl));
+    let store = FencedStore::connect(&url, options).await?;
+    let builder = store.join(address.parse()?).await?;
+    let broker = builder.balance(ByCount::default()).start()?;
     broker.ready().await?;
     let (names, cuts) = ("shop/counters".parse()?, Cuts::even(KeyRange::FULL, 16));
     broker.ensure_namespace(&names, cuts).result().await?;
 
+    store.connection().await?.batch_execute(CREATE).await?;
     let serving = broker.clone();
-    let service = Router::new().fallback(post(|uri| counters.serve(serving, names, uri)));
+    let service = Router::new().fallback(post(|uri| serve(store, serving, names, uri)));
     let server = axum::serve(TcpListener::bind(address).await?, service);
     let closed = async move {
         terminated.recv().await;

@@ -1,11 +1,14 @@
 //! Transactions that only the owner of a bundle can commit.
 
 use crate::address::Address;
+use crate::cluster::PostgresCluster;
 use crate::error::{Error, code};
 use crate::options::Options;
 use crate::pool::{Connection, Pool};
 use crate::{schema, sql};
-use deedbook::{BundleId, Fence, Served};
+use deedbook::channel::Builder;
+use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError, Served};
+use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -13,9 +16,10 @@ use tokio_postgres::Client;
 
 /// A connection pool for your own tables, on which a stale owner cannot commit. Cheap to clone.
 ///
-/// [`claim`](Self::claim) each bundle in the `acquire` hook, before reading it, and write through
-/// [`begin`](Self::begin). The cluster itself may run on any engine. To use another pool or
-/// language, call the SQL functions `claim` and `guard` directly (`docs/fencing.md`).
+/// Write through [`begin`](Self::begin). A broker from [`join`](Self::join) claims its bundles by
+/// itself. With hooks of your own, or a cluster on another engine, [`claim`](Self::claim) each
+/// bundle in `acquire` before reading it. To use another pool or language, call the SQL functions
+/// `claim` and `guard` directly (`docs/fencing.md`).
 ///
 /// # Examples
 ///
@@ -42,6 +46,19 @@ use tokio_postgres::Client;
 #[derive(Clone, Debug)]
 pub struct FencedStore {
     pool: Arc<Pool>,
+    options: Options,
+}
+
+/// Hooks that claim each bundle, and give it an empty value.
+struct Claiming<T>(FencedStore, PhantomData<T>);
+
+impl<T: Default + Send + Sync + 'static> AsyncHandler for Claiming<T> {
+    type Value = T;
+
+    async fn acquire(&self, bundle: &BundleId, fence: Fence) -> Result<T, HookError> {
+        self.0.claim(bundle, fence).await?;
+        Ok(T::default())
+    }
 }
 
 /// A guarded transaction. It dereferences to a [`tokio_postgres::Client`], and rolls back if it is
@@ -64,7 +81,23 @@ impl FencedStore {
         let address: Address = url.parse()?;
         let pool = Pool::new(address, options.connections, options.timeout)?;
         schema::open(&pool, &options).await?;
-        Ok(Self { pool })
+        Ok(Self { pool, options })
+    }
+
+    /// Returns a builder for a broker of the cluster in this store's schema. The broker claims each
+    /// bundle before it serves it, and keeps a `T::default()` with it, such as an empty cache.
+    ///
+    /// # Errors
+    ///
+    /// As [`PostgresCluster::connect`].
+    pub async fn join<T>(&self, broker: BrokerId) -> Result<Builder<T>, Error>
+    where
+        T: Default + Send + Sync + 'static,
+    {
+        let cluster = PostgresCluster::start(self.pool.address.clone(), self.options.clone())?;
+        let builder = Channel::join(cluster.result().await?, broker);
+        let (hooks, runtime) = (Claiming(self.clone(), PhantomData), Handle::current());
+        Ok(builder.async_handler(hooks, move |hook| drop(runtime.spawn(hook))))
     }
 
     /// Makes `fence` the owner of the bundle's keys. When it returns, no earlier owner can commit
