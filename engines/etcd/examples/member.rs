@@ -1,4 +1,4 @@
-//! One broker that serves nothing real, to try `deedbook cluster` on. Start several, each in a
+//! A broker without data, for trying out `deedbook cluster`. Start several, each in a
 //! terminal of its own, and end one with `kill -9`:
 //!
 //! ```sh
@@ -6,7 +6,7 @@
 //! cargo run --release -p deedbook-etcd --example member -- $ADDRESS broker-1:8080 70
 //! ```
 //!
-//! The number is the percentage of its processors that it reports as used.
+//! The number is the CPU usage that it reports, in percent.
 
 use deedbook::channel::Channel;
 use deedbook::ids::{Cuts, KeyRange, Namespace};
@@ -55,7 +55,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .balance(Strategy::Avg)
         .start()?;
     if !broker.wait_ready(LIMIT) {
-        return Err("it does not become ready".into());
+        return Err("timed out waiting for the broker to become ready".into());
     }
     let namespace: Namespace = "acme/orders".parse()?;
     let twelve = Cuts::even(KeyRange::FULL, 12);

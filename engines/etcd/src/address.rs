@@ -1,4 +1,4 @@
-//! The address of a cluster in one line, for commands and settings.
+//! The URL of a cluster, for commands and configuration files.
 
 use crate::options::Options;
 use crate::{Error, EtcdCluster};
@@ -6,8 +6,8 @@ use deedbook::pending::Pending;
 use std::str::FromStr;
 use tokio::runtime::Handle;
 
-/// Servers and prefix in one line: `etcd://10.0.0.1:2379,10.0.0.2:2379/brokers/eu-1/`, or
-/// `etcds://...` for encrypted connections. Without a prefix, the one in the options applies.
+/// The endpoints and key prefix of a cluster: `etcd://10.0.0.1:2379,10.0.0.2:2379/brokers/eu-1/`, or
+/// `etcds://...` for TLS. Without a prefix, the one in the options applies.
 ///
 /// # Examples
 ///
@@ -25,19 +25,19 @@ pub struct Address {
     prefix: Option<String>,
 }
 
-/// The line is not the address of a cluster.
+/// The string is not a valid etcd address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is no address of a cluster; write it as etcd://host:2379,host:2379/prefix/")]
+#[error("invalid etcd address; expected etcd://host:2379,host:2379/prefix/")]
 pub struct NotAnAddress;
 
 impl Address {
-    /// Whether a line looks like an address.
+    /// Returns `true` if the string has the scheme `etcd://` or `etcds://`.
     #[must_use]
     pub fn is_meant(line: &str) -> bool {
         line.starts_with("etcd://") || line.starts_with("etcds://")
     }
 
-    /// The servers.
+    /// The URLs of the servers.
     #[must_use]
     pub fn endpoints(&self) -> &[String] {
         &self.endpoints
@@ -49,7 +49,7 @@ impl Address {
         self.prefix.as_deref()
     }
 
-    /// Connects to the cluster, and blocks the thread meanwhile.
+    /// Connects to the cluster, blocking the current thread.
     ///
     /// # Errors
     ///
@@ -58,7 +58,7 @@ impl Address {
         EtcdCluster::connect(&self.endpoints, self.with_prefix(options))
     }
 
-    /// The same for tasks, as [`EtcdCluster::connect_on`].
+    /// Connects without blocking. See [`EtcdCluster::connect_on`].
     pub fn connect_on(
         &self,
         runtime: Handle,

@@ -27,8 +27,8 @@ use tokio::time::sleep;
 /// The pause between two attempts to connect.
 const CONNECT_PAUSE: Duration = Duration::from_millis(200);
 
-/// A connection to a cluster on many machines. Cheap to clone. The connection ends with its last
-/// clone and the last channel that uses it.
+/// A connection to a cluster on etcd. Cheap to clone. It is closed when the last clone and the last
+/// channel that uses it are dropped.
 ///
 /// # Examples
 ///
@@ -52,38 +52,38 @@ pub struct EtcdCluster {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The list of servers is empty.
-    #[error("no endpoint was given; name each server, as http://10.0.0.1:2379")]
+    /// The list of endpoints is empty.
+    #[error("no etcd endpoint given; list each server, for example http://10.0.0.1:2379")]
     NoEndpoint,
-    /// The operating system provides no thread for the connection.
-    #[error("the system gives no thread for the connection: {kind}")]
+    /// The connection's thread could not be spawned.
+    #[error("cannot spawn the thread of the etcd connection: {kind}")]
     Thread {
-        /// The operating system's kind of error.
+        /// The kind of I/O error.
         kind: ErrorKind,
     },
     /// The runtime of the connection was shut down.
     #[error("the runtime was shut down before etcd answered")]
     RuntimeEnded(#[from] Abandoned),
     /// No server can be reached.
-    #[error("{} is out of reach: {kind}", .address.display())]
+    #[error("cannot connect to {}: {kind}", .address.display())]
     Unreachable {
-        /// Servers and prefix.
+        /// The endpoints and prefix.
         address: PathBuf,
         /// The cause.
         kind: ErrorKind,
     },
-    /// No encrypted connection comes about.
-    #[error("{} cannot be reached safely: {reason}", .address.display())]
+    /// The TLS connection failed.
+    #[error("TLS connection to {} failed: {reason}", .address.display())]
     Insecure {
-        /// Servers and prefix.
+        /// The endpoints and prefix.
         address: PathBuf,
         /// The cause.
         reason: TlsFault,
     },
-    /// There is no cluster below the prefix, and the options do not allow to create one.
+    /// There is no cluster under the prefix, and the options do not allow creating one.
     #[error("{} holds no log", .address.display())]
     NoLog {
-        /// Servers and prefix.
+        /// The endpoints and prefix.
         address: PathBuf,
     },
     /// A newer version of this library created the cluster.
@@ -92,7 +92,7 @@ pub enum Error {
         .address.display()
     )]
     NewerFormat {
-        /// Servers and prefix.
+        /// The endpoints and prefix.
         address: PathBuf,
         /// The version found.
         version: u32,
@@ -100,13 +100,13 @@ pub enum Error {
 }
 
 impl EtcdCluster {
-    /// Connects to the cluster below the prefix in the options, and creates it if it does not
+    /// Connects to the cluster under the prefix in the options, and creates it if it does not
     /// exist. Fails while etcd is down, unless [`Options::wait_for_servers`] is set. Use
     /// [`connect_on`](Self::connect_on) in asynchronous code.
     ///
     /// # Errors
     ///
-    /// [`Error`], also if no server answers in time.
+    /// [`Error`] if no server responds in time, or the prefix holds no usable log.
     pub fn connect<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
@@ -227,7 +227,7 @@ async fn reach(link: &Link, keys: &Keys) -> Result<Option<(Creation, LogId)>, Fa
     }
 }
 
-/// Reads the creation record and the id of the log below the prefix. Creates the log if that is
+/// Reads the creation record and the id of the log under the prefix. Creates the log if that is
 /// allowed.
 ///
 /// Reads first: at its quota etcd refuses each transaction that contains a put, even one that would

@@ -28,7 +28,7 @@ pub(crate) enum Fault {
     /// Since this client logged in, the users of etcd have changed, or authentication was switched
     /// on or off. The server did nothing.
     OldLogin,
-    /// No encrypted connection comes about.
+    /// The TLS connection failed.
     Tls(TlsFault),
     /// The connection broke before there was an answer. If that happens again and again, this may
     /// be the cause.

@@ -1,8 +1,8 @@
-//! deedbook for brokers on many machines: log, sessions, leadership and load reports on etcd.
+//! deedbook on etcd: the ownership log, sessions, leadership and load reports of a cluster.
 //!
 //! [`EtcdCluster::connect`] provides everything that a [`Channel`](deedbook::channel::Channel)
-//! needs; the rest works as on one machine. etcd does the replication, the elections and the
-//! storage. An entry of the log is a key that is written once, and its position is the revision
+//! needs; the rest of the API is the same as with an embedded log. etcd provides replication and
+//! durability. An entry of the log is a key that is written once, and its position is the revision
 //! that created the key. Sessions are leases. Each change of the members or the leader is also a
 //! record in the log, in the same order.
 //!

@@ -354,7 +354,7 @@ mod tests {
         assert_eq!(after(&[broken, None]), Fault::NoAnswer);
     }
 
-    /// How much virtual time a small request takes if the first of two servers stands still.
+    /// How much virtual time a small request takes if the first of two servers hangs.
     async fn time_to_answer(options: Options) -> Duration {
         let servers = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let endpoint = |server: &TcpListener| format!("http://{}", server.local_addr().unwrap());

@@ -54,7 +54,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The prefix of all keys of the cluster. Each cluster on the same etcd needs its own. Default
+    /// The prefix of all keys of the cluster. Each cluster on the same etcd needs its own. Default:
     /// `deedbook/`.
     #[must_use]
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
@@ -62,31 +62,30 @@ impl Options {
         self
     }
 
-    /// The user of etcd. It must have permission to read and write below the prefix. It may be
-    /// given while authentication is off. Default: none.
+    /// The etcd user, which needs read and write permission for the prefix. It may be set while
+    /// authentication is disabled. Default: none.
     #[must_use]
     pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
         self.user = Some((name.into(), password.into()));
         self
     }
 
-    /// The certificates, for endpoints that begin with `https://`. Default: the authorities that
-    /// this machine trusts.
+    /// The TLS settings for `https://` endpoints. Default: the system's root certificates.
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
         self
     }
 
-    /// How long the session of a broker lives without a renewal, in whole seconds. It must be the
-    /// same for all brokers of a cluster. etcd accepts no less than 2 seconds. Default 10 seconds.
+    /// The TTL of a broker's session lease, rounded up to whole seconds, at least 2. Use the same
+    /// value for all brokers of a cluster. Default: 10 seconds.
     #[must_use]
     pub fn session_ttl(mut self, ttl: Duration) -> Self {
         self.session_ttl = Duration::from_secs(seconds(ttl.max(SESSION_TTL_MIN)));
         self
     }
 
-    /// How long etcd keeps a load report. Default 3 minutes, which is also how long the balancer
+    /// How long etcd keeps a load report. Default: 3 minutes, which is also how long the balancer
     /// uses a report.
     #[must_use]
     pub fn load_ttl(mut self, ttl: Duration) -> Self {
@@ -94,7 +93,8 @@ impl Options {
         self
     }
 
-    /// How long to try a request before its outcome counts as unknown. Default 5 seconds.
+    /// The timeout of a request, including retries. After it the outcome is unknown. Default: 5
+    /// seconds.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -102,7 +102,7 @@ impl Options {
     }
 
     /// How long to wait for one server before trying the next, but never more than a quarter of
-    /// [`session_ttl`](Self::session_ttl). Default 1 second.
+    /// [`session_ttl`](Self::session_ttl). Default: 1 second.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;
@@ -118,23 +118,23 @@ impl Options {
         self
     }
 
-    /// Fails if there is no cluster below the prefix, instead of creating one.
+    /// Fails if there is no cluster under the prefix, instead of creating one.
     #[must_use]
     pub fn existing(mut self) -> Self {
         self.may_create = false;
         self
     }
 
-    /// If the log is created here, it only uses positions above this one. For a log that continues
-    /// another one. Default: any.
+    /// If this connection creates the log, all its positions are greater than this one. Use it for
+    /// a log that continues another one. Default: 0.
     #[must_use]
     pub fn begin_after(mut self, position: Position) -> Self {
         self.begins_after = position;
         self
     }
 
-    /// Compacts the history of etcd after each trim. Only for an etcd that serves no other
-    /// applications, which may still need their history. Default: etcd's own compaction does it.
+    /// Compacts the history of etcd after each trim. Use it only on a dedicated etcd: other
+    /// applications may still need their history. Default: rely on etcd's auto-compaction.
     #[must_use]
     pub fn compact_etcd(mut self) -> Self {
         self.compacts_etcd = true;
@@ -145,7 +145,7 @@ impl Options {
     /// connect while authentication is off.
     pub(crate) fn connect_options(&self, endpoint: &str) -> Result<ConnectOptions, Fault> {
         // Servers drop connections with more than one ping in 5 seconds, and those with pings while
-        // no request is under way. There TCP notices that the other side is gone.
+        // no request is in flight. TCP keepalive covers idle connections.
         let options = ConnectOptions::new()
             .with_keep_alive(Duration::from_secs(6), Duration::from_secs(2))
             .with_keep_alive_while_idle(false)

@@ -24,11 +24,11 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// For how many times to live it is kept how a session ended.
+/// For how many session TTLs the cause of a session's end is kept.
 const ENDS_KEPT_TTLS: u32 = 6;
 
-/// After how many times to live the watch for expired leases begins again: its server may have
-/// stopped without a word.
+/// After how many session TTLs the watch for expired leases is restarted: its server may have
+/// failed silently.
 const WATCH_TTLS: u32 = 6;
 
 /// The registry of a cluster on etcd.
@@ -117,7 +117,7 @@ impl EtcdRegistry {
         Compare::mod_revision(self.keys.of(kind, broker), CompareOp::Equal, token)
     }
 
-    /// A new lease for so many times to live of a session.
+    /// Grants a lease that lasts this many session TTLs.
     async fn lease(&self, ttls: u32) -> Result<i64, Fault> {
         let ttl = whole(seconds(self.link.options().session_ttl * ttls));
         let grant = |client: Client| async move { client.lease_client().grant(ttl, None).await };

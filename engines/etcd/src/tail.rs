@@ -28,11 +28,11 @@ const ITEM_BYTES: u32 = 512;
 /// How many records are complete at once while the reader catches up.
 const COMPLETE_MAX: usize = 32;
 
-/// How long a reader may stand still before its watch ends. Otherwise what comes meanwhile would
+/// How long a reader may stall before its watch ends. Otherwise what comes meanwhile would
 /// fill its connection, which others use too.
 const STANDSTILL_MAX: Duration = Duration::from_secs(1);
 
-/// If a watch is silent for this long, the server is asked for a sign of life.
+/// If a watch is silent for this long, the server is asked for a progress notification.
 const SILENCE: Duration = Duration::from_millis(500);
 
 /// After this many requests without an answer another server is used.

@@ -1,4 +1,4 @@
-//! Encrypted connections: which servers to trust, and why one does not come about.
+//! TLS settings, and the causes of failed handshakes.
 
 use etcd_client::{Certificate, Identity, TlsOptions};
 use rustls::pki_types::CertificateDer;
@@ -7,8 +7,8 @@ use std::error::Error;
 use std::fmt;
 use std::io;
 
-/// The certificates for encrypted connections, as the text of PEM files. Without an
-/// [`authority`](Self::authority), the authorities count that this machine trusts.
+/// TLS settings, as the contents of PEM files. Without an [`authority`](Self::authority), the
+/// system's root certificates are trusted.
 #[derive(Clone, Default)]
 pub struct Tls {
     authority: Option<Vec<u8>>,
@@ -16,39 +16,39 @@ pub struct Tls {
     server_name: Option<String>,
 }
 
-/// Why no encrypted connection comes about.
+/// Why a TLS connection failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsFault {
-    /// No trusted authority has signed the certificate of the server.
-    #[error("no trusted authority has signed the server's certificate; name the one that has")]
+    /// The server's certificate is not signed by a trusted certificate authority (CA).
+    #[error("the server's certificate is signed by an unknown CA; provide the CA certificate")]
     UnknownAuthority,
-    /// The certificate of the server is for another name.
-    #[error("the server's certificate is for another name; connect to a name that stands in it")]
+    /// The server's certificate is not valid for the host name.
+    #[error("the server's certificate is not valid for this host name")]
     OtherName,
-    /// The certificate of the server has expired, or is not valid yet.
-    #[error("the server's certificate has expired, or is not valid yet; see the clocks too")]
+    /// The server's certificate has expired, or is not valid yet.
+    #[error("the server's certificate has expired, or is not valid yet; also check the clocks")]
     Expired,
-    /// The certificate of the server is faulty in another way.
-    #[error("the server's certificate is not valid")]
+    /// The server's certificate is invalid for another reason.
+    #[error("the server's certificate is invalid")]
     InvalidCertificate,
-    /// The server asks for a certificate, and does not accept this one or none.
-    #[error("the server does not accept this client's certificate, or asks for one")]
+    /// The server requires a client certificate, and none was given or it was rejected.
+    #[error("the client certificate is missing or was rejected")]
     ClientRefused,
-    /// The server does not encrypt.
-    #[error("the server does not encrypt; connect with http:// or etcd://")]
+    /// The server does not use TLS.
+    #[error("the server does not use TLS; connect with http:// or etcd://")]
     ServerPlain,
-    /// The server closes connections that are not encrypted.
-    #[error("the server closes the connection; if it encrypts, connect with https:// or etcds://")]
+    /// The server closes plaintext connections.
+    #[error("the server closed the connection; if it uses TLS, connect with https:// or etcds://")]
     ClientPlain,
-    /// There are certificates for a connection that is not to be encrypted.
-    #[error("certificates are of no use without encryption; connect with https:// or etcds://")]
+    /// TLS settings were given for a plaintext endpoint.
+    #[error("certificates were given for a plaintext endpoint; connect with https:// or etcds://")]
     Unused,
-    /// The given certificates or the key are no PEM files, or do not belong together.
-    #[error("the given certificates or the key cannot be used; they must be PEM files")]
+    /// The certificates or the key are not valid PEM, or do not match.
+    #[error("invalid certificate or key; they must be matching PEM files")]
     Unreadable,
-    /// No authority was given, and this machine trusts none.
-    #[error("this machine trusts no authority; install ca-certificates, or name an authority")]
+    /// No CA was given, and the system has no root certificates.
+    #[error("no root certificates found; install ca-certificates, or provide a CA certificate")]
     NoAuthority,
 }
 
@@ -85,22 +85,21 @@ impl TlsFault {
 }
 
 impl Tls {
-    /// Trusts servers with a certificate that this authority signed, and no others. Default: those
-    /// that this machine trusts.
+    /// Trusts only server certificates signed by this CA. Default: the system's root certificates.
     #[must_use]
     pub fn authority(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.authority = Some(pem.into());
         self
     }
 
-    /// The certificate to present to servers that ask for one.
+    /// The client certificate and its private key, for mutual TLS.
     #[must_use]
     pub fn identity(mut self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
         self.identity = Some((certificate.into(), key.into()));
         self
     }
 
-    /// The name in the certificates of the servers, if it differs from that of the endpoint.
+    /// The name to verify in the server's certificate. Default: the host of the endpoint.
     #[must_use]
     pub fn server_name(mut self, name: impl Into<String>) -> Self {
         self.server_name = Some(name.into());

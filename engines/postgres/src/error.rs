@@ -75,7 +75,7 @@ pub enum Error {
         version: u64,
     },
     /// The engine's thread could not be started, or has stopped.
-    #[error("the thread of the PostgreSQL engine is not running")]
+    #[error("the PostgreSQL engine's thread is not running")]
     Stopped(#[from] Abandoned),
 }
 

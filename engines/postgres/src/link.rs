@@ -72,7 +72,7 @@ impl Database {
 
     /// The error for an answer that the functions of the schema do not give.
     pub(crate) fn unexpected(&self) -> Error {
-        let message = "unexpected answer; was the schema modified?";
+        let message = "unexpected response; was the schema modified?";
         Error::refused(&self.pool.address, ErrorKind::InvalidData, message)
     }
 }
