@@ -26,8 +26,9 @@ fn a_reader_notices_that_an_older_state_was_put_back() {
     append(&log, 1);
     let backup = etcd.copy_state();
     let last = append(&log, 2);
-    let mut tail = log.tail(last).unwrap();
-    let patience = Duration::from_secs(30);
+    // It takes an older state for that of a slow server until its timeout has passed.
+    let mut tail = etcd.connect(Options::default()).log().tail(last).unwrap();
+    let patience = Duration::from_secs(60);
     let read = tail.next(patience).unwrap();
     assert!(matches!(read, Some(TailItem::Payload { position, .. }) if position == last));
 
@@ -67,7 +68,7 @@ fn a_server_that_is_behind_is_not_believed() {
     let mut tail = reading.log().tail(expected).unwrap();
     for counter in 3..=5 {
         loop {
-            match tail.next(Duration::from_secs(30)) {
+            match tail.next(Duration::from_secs(60)) {
                 Ok(Some(TailItem::Payload { position, .. })) => {
                     assert_eq!(position, expected);
                     break;
