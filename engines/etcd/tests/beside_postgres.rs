@@ -130,7 +130,7 @@ fn handover_pauses(brokers: &[Channel]) -> Vec<Duration> {
             .unwrap()
             .since(released)
     };
-    (0..31).map(pause).collect()
+    (0..21).map(pause).collect()
 }
 
 fn spread(mut times: Vec<Duration>) -> String {

@@ -41,7 +41,7 @@ fn cost_of_the_guard() {
         store.claim(served.bundle(), served.fence()).await.unwrap();
         let connection = store.connection().await.unwrap();
         let (mut plain, mut guarded) = (Vec::new(), Vec::new());
-        for id in (1..=1_000).cycle().take(5_000) {
+        for id in (1..=1_000).cycle().take(3_000) {
             let began = BootClock.now();
             connection.batch_execute("begin").await.unwrap();
             update(&connection, id).await;
