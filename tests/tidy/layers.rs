@@ -33,6 +33,8 @@ pub(crate) fn imports_go_down(source: &Source<'_>) -> Vec<Finding> {
         };
         let advice = match layer(used) {
             _ if used == *own || MOVED_UP.contains(&(*own, named.as_str())) => continue,
+            // An exported macro can only name itself through the crate root.
+            _ if used == "conformance_tests" && own == &"testing" => continue,
             // Old paths re-export from `compat`; nothing else may use it.
             _ if used == "compat" && is_re_export(source, line) => continue,
             Some(used_layer) if used_layer < own_layer => continue,

@@ -6,8 +6,8 @@ use deedbook::pending::Pending;
 use std::str::FromStr;
 use tokio::runtime::Handle;
 
-/// The endpoints and key prefix of a cluster: `etcd://10.0.0.1:2379,10.0.0.2:2379/brokers/eu-1/`, or
-/// `etcds://...` for TLS. Without a prefix, the one in the options applies.
+/// The endpoints and key prefix of a cluster: `etcd://10.0.0.1:2379,10.0.0.2:2379/brokers/eu-1/`,
+/// or `etcds://...` for TLS. Without a prefix, the one in the options applies.
 ///
 /// # Examples
 ///
