@@ -2,20 +2,22 @@
 //! more a compaction takes.
 #![cfg(test)]
 
+use deedbook::clock::ManualClock;
 use deedbook::compactor::{Attempt, Config, End};
-use deedbook::ids::{Epoch, Fence, Holder, Position, SessionToken};
+use deedbook::ids::{Epoch, Fence, Holder, LogId, Position, SessionToken};
 use deedbook::log::file::{Durability, FileLog};
-use deedbook::log::{EventLog, Member, MemberLog};
+use deedbook::log::{EventLog, Member, MemberLog, MemoryLog};
 use deedbook::snapshot::Snapshot;
 use deedbook::state::{Facts, Phase, Record, Row};
 use deedbook::table::Table;
-use deedbook::{Channel, Cluster, Cuts, KeyRange};
+use deedbook::{Channel, Cluster, Cuts, KeyRange, Route};
 use deedbook_bench::compare::corpus::{broker, bundles};
 use deedbook_cli::history::{Shape, write_log};
 use parking_lot::{Mutex, MutexGuard};
 use peak_alloc::PeakAlloc;
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
 #[global_allocator]
 static ALLOCATOR: PeakAlloc = PeakAlloc;
@@ -159,4 +161,34 @@ fn slow_subscribers_share_what_they_have_missed() {
     let each = (ALLOCATOR.current_usage() - before) / SUBSCRIBERS / BUNDLES as usize;
     println!("{each} bytes for each subscriber and bundle");
     assert!(each <= 48, "{each}");
+}
+
+#[test]
+fn a_known_route_allocates_nothing() {
+    let _alone = alone();
+    // The clock stands still, so that the brokers have nothing to do meanwhile.
+    let clock = Arc::new(ManualClock::default());
+    let log = Arc::new(MemoryLog::new(LogId::new(1), clock.clone()));
+    let (limit, name) = (Duration::from_secs(3600), "persistent://acme/orders/eu");
+    let cluster = Cluster::embedded(log, clock, limit);
+    let channels = [0, 1].map(|n| Channel::join(cluster.clone(), broker(n)).start().unwrap());
+    let route = |channel: &Channel| channel.route_within(&name.parse().unwrap(), limit).wait();
+    for channel in &channels {
+        channel.ready().wait().unwrap();
+        let created = channel.ensure_namespace(&"acme/orders".parse().unwrap(), None);
+        created.wait_result().unwrap();
+        while matches!(route(channel), Route::NotYet { .. }) {}
+    }
+    let allocates_nothing = || {
+        let before = ALLOCATOR.current_usage();
+        ALLOCATOR.reset_peak_usage();
+        let routes = channels.each_ref().map(route);
+        assert!(matches!(
+            routes,
+            [Route::Here(_), Route::Elsewhere { .. }] | [Route::Elsewhere { .. }, Route::Here(_)]
+        ));
+        ALLOCATOR.peak_usage() == before
+    };
+    // Other threads may still allocate for a moment, but not during each of these calls.
+    assert!((0..100_000).any(|_| allocates_nothing()));
 }

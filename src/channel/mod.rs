@@ -5,9 +5,9 @@
 //! the threads and queues.
 //!
 //! [`is_mine`](Channel::is_mine), [`route`](Channel::route), reads of the table, and lookups whose
-//! answer is known do not pass through the queue. `is_mine` takes no lock, nor does `route` for
-//! what this broker serves: `Layouts` lead from a key to its bundle, `OpenBundles` from there to
-//! what the embedder opened, and `Holdings` say whether it counts.
+//! answer is known do not pass through the queue. `is_mine` takes no lock, nor does `route` for a
+//! key that some broker serves: `Holdings` lead from the key to its bundle and owner, and
+//! `OpenBundles` from there to what the embedder opened.
 //!
 //! # The way of a command
 //!

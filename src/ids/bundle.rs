@@ -72,6 +72,17 @@ impl BundleId {
     }
 }
 
+/// The parts of a [`BundleId`], to look it up in a shared map without cloning its namespace.
+#[derive(Hash)]
+pub(crate) struct BundleRef<'a>(pub(crate) &'a Namespace, pub(crate) KeyRange);
+
+impl papaya::Equivalent<BundleId> for BundleRef<'_> {
+    #[inline]
+    fn equivalent(&self, bundle: &BundleId) -> bool {
+        self.1 == bundle.range && *self.0 == bundle.namespace
+    }
+}
+
 impl fmt::Display for BundleId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.namespace, self.range)

@@ -76,7 +76,7 @@ fn mix(number: u64) -> u64 {
 /// The order of a range's width in the upper half, and in the lower half its place among the ranges
 /// of about that width.
 #[inline]
-pub(crate) fn place_of(lower: u32, upper: u32) -> u64 {
+fn place_of(lower: u32, upper: u32) -> u64 {
     let width = (upper.wrapping_sub(lower) | 1).ilog2();
     u64::from(width) << 32 | u64::from(lower >> width)
 }

@@ -14,14 +14,17 @@ mod name;
 mod number;
 mod partitions;
 mod range_fences;
+mod thread_copies;
 mod topic;
 
 pub use bundle::BundleId;
+pub(crate) use bundle::BundleRef;
 pub use cuts::Cuts;
 pub use error::Error;
 pub use holder::Holder;
 pub use key_range::KeyRange;
-pub(crate) use map::{IdMap, SharedIdMap, first_repeated, id_hash, place_of, scattered_hash};
+pub(crate) use key_range::count_starting_by;
+pub(crate) use map::{IdMap, SharedIdMap, first_repeated, id_hash, scattered_hash};
 pub use name::{BrokerId, NAME_BYTES_MAX, Namespace};
 pub use number::{EntryId, Epoch, Fence, LogId, Position, SessionToken};
 pub(crate) use partitions::PARTITIONS_MAX;

@@ -71,7 +71,7 @@ impl Topic {
             key.update(part.as_bytes());
         }
         Ok(Self {
-            namespace: namespace.clone(),
+            namespace: Namespace::thread_copy(namespace.as_str())?,
             key: key.finalize(),
         })
     }
@@ -98,14 +98,18 @@ impl FromStr for Topic {
             text: text.to_owned(),
             expected: "domain://tenant/namespace/name",
         };
-        let (_, path) = text.split_once("://").ok_or_else(form)?;
-        let (tenant, rest) = path.split_once('/').ok_or_else(form)?;
-        let (namespace, local) = rest.split_once('/').ok_or_else(form)?;
-        if local.is_empty() {
+        // Searching for a pattern of several bytes takes as long as all the rest.
+        let path = text.strip_prefix(PERSISTENT);
+        let path = path.or_else(|| Some(text.split_once("://")?.1));
+        let path = path.ok_or_else(form)?;
+        let mut slashes = path.bytes().enumerate().filter(|(_, byte)| *byte == b'/');
+        let (end, _) = slashes.nth(1).ok_or_else(form)?;
+        let (namespace, local) = path.split_at(end);
+        if local == "/" {
             return Err(form());
         }
         Ok(Self {
-            namespace: Namespace::new(format!("{tenant}/{namespace}"))?,
+            namespace: Namespace::thread_copy(namespace)?,
             key: key_of(text),
         })
     }

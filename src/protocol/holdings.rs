@@ -1,15 +1,18 @@
-//! What this broker holds, for other threads, which must not wait.
+//! The routing table: who holds each bundle, for threads that must not wait.
 //!
-//! Each step of the protocol publishes what has changed, and readers take no lock. It is small: it
-//! knows only of what the broker's own session holds.
+//! Each step of the protocol publishes what has changed, and readers take no lock. A change of
+//! ownership is a store to an atomic in the bundle's [`Slot`]. A split, a merge or a deletion
+//! replaces the [`Layout`] of its namespace with a copy.
 
 use super::io::{Mine, NotMine};
 use crate::clock::Tick;
-use crate::ids::{BundleId, Fence, Namespace, SessionToken, SharedIdMap};
+use crate::ids::{BrokerId, BundleId, Fence, KeyRange, Namespace, SessionToken, SharedIdMap};
 use crate::sync::atomic::{AtomicU64, Ordering};
-use ranges::{Full, HeldRanges};
+use layout::{Layout, Slot};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-mod ranges;
+mod layout;
 
 /// The bundles that a broker's session holds. Any thread can query it without blocking, even during
 /// a protocol step.
@@ -31,20 +34,39 @@ mod ranges;
 /// ```
 #[derive(Debug, Default)]
 pub struct Holdings {
-    /// The session whose bundles count; 0 without one.
+    /// The broker's session; 0 without one.
     session: AtomicU64,
-    /// Until when that session is certain to live, in nanoseconds of the broker's clock; 0 while
-    /// the broker is certain of nothing.
+    /// When the lease of that session ends, in nanoseconds of the broker's clock; 0 while the
+    /// broker may not act.
     certain_until: AtomicU64,
-    held: SharedIdMap<Namespace, HeldRanges>,
+    layouts: SharedIdMap<Namespace, Layout>,
+    /// The live sessions of other brokers.
+    peers: SharedIdMap<SessionToken, BrokerId>,
 }
 
-/// How far a bundle is that the session holds.
+/// Which session holds a bundle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Holding {
+    /// This broker's session if it holds the bundle, or another one that serves it. Otherwise 0.
+    pub(super) session: SessionToken,
+    /// The stage of the bundle, if this broker holds it.
+    pub(super) hold: Option<Hold>,
+}
+
+/// The stage of a bundle that this broker holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hold {
     Acquiring,
     Served(Fence),
     Releasing,
+}
+
+/// Who serves a key.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Server {
+    /// This broker, in the bundle with this range.
+    Me(KeyRange, Fence),
+    Peer(BrokerId),
 }
 
 impl Holdings {
@@ -53,154 +75,175 @@ impl Holdings {
     /// prove that the lease was still valid during the other reads.
     #[must_use]
     pub fn is_mine(&self, bundle: &BundleId, clock: impl FnOnce() -> Tick) -> Mine {
-        let held = self.get(bundle);
-        // A new session is stored before the time until which it is certain. So a thread that reads
-        // the new time here also reads the new session, and does not count what the old one held.
+        self.check_lease(self.get(bundle), clock)
+    }
+
+    /// Returns who serves a key, if any broker does. It names this broker exactly when
+    /// [`is_mine`](Self::is_mine) says yes.
+    #[inline]
+    pub(crate) fn server_of(
+        &self,
+        namespace: &Namespace,
+        key: u32,
+        clock: impl FnOnce() -> Tick,
+    ) -> Option<Server> {
+        let layouts = self.layouts.pin();
+        let slot = layouts.get(namespace)?.at_key(key)?;
+        let holding = slot.load();
+        if holding.hold.is_none() {
+            let peers = self.peers.pin();
+            return Some(Server::Peer(peers.get(&holding.session)?.thread_copy()));
+        }
+        match self.check_lease(holding, clock) {
+            Mine::Yes { fence } => Some(Server::Me(slot.range, fence)),
+            _ => None,
+        }
+    }
+
+    /// Whether the session serves the bundle, regardless of its lease.
+    pub(super) fn serves(&self, bundle: &BundleId, session: SessionToken) -> bool {
+        let holding = self.get(bundle);
+        holding.session == session && matches!(holding.hold, Some(Hold::Served(_)))
+    }
+
+    fn get(&self, bundle: &BundleId) -> Holding {
+        let layouts = self.layouts.pin();
+        let layout = layouts.get(bundle.namespace());
+        let slot = layout.and_then(|layout| layout.get(bundle.range()));
+        slot.map(Slot::load).unwrap_or_default()
+    }
+
+    #[inline]
+    fn check_lease(&self, holding: Holding, clock: impl FnOnce() -> Tick) -> Mine {
+        // A new session is stored before its lease. So a thread that reads the new lease here also
+        // reads the new session, and does not count what the old one held.
         let certain_until = self.certain_until.load(Ordering::Acquire);
         let session = self.session.load(Ordering::Acquire);
         if clock().nanos() >= certain_until {
             return Mine::Unknown;
         }
-        match held.filter(|(holder, _)| holder.get() == session) {
+        match holding.hold.filter(|_| holding.session.get() == session) {
             None => Mine::No(NotMine::NotHeld),
-            Some((_, Hold::Acquiring)) => Mine::No(NotMine::Acquiring),
-            Some((_, Hold::Releasing)) => Mine::No(NotMine::LettingGo),
-            Some((_, Hold::Served(fence))) => Mine::Yes { fence },
+            Some(Hold::Acquiring) => Mine::No(NotMine::Acquiring),
+            Some(Hold::Releasing) => Mine::No(NotMine::LettingGo),
+            Some(Hold::Served(fence)) => Mine::Yes { fence },
+        }
+    }
+}
+
+/// The only writer of [`Holdings`].
+#[derive(Debug, Default)]
+pub(super) struct Publisher {
+    pub(super) holdings: Arc<Holdings>,
+    /// The bundles that this step has added or, with `None`, removed.
+    reshaped: BTreeMap<Namespace, BTreeMap<KeyRange, Option<Holding>>>,
+}
+
+impl Publisher {
+    /// Publishes who holds a bundle; `None` if it no longer exists. A new bundle becomes visible at
+    /// the [end of the step](Self::end_step).
+    pub(super) fn set(&mut self, bundle: &BundleId, holding: Option<Holding>) {
+        let layouts = self.holdings.layouts.pin();
+        let layout = layouts.get(bundle.namespace());
+        let slot = layout.and_then(|layout| layout.get(bundle.range()));
+        if let Some(slot) = slot {
+            slot.store(holding.unwrap_or_default());
+        }
+        if slot.is_some() != holding.is_some() {
+            let changes = self.reshaped.entry(bundle.namespace().clone());
+            changes.or_default().insert(bundle.range(), holding);
         }
     }
 
-    fn get(&self, bundle: &BundleId) -> Option<(SessionToken, Hold)> {
-        let all = self.held.pin();
-        let ranges = all.get(bundle.namespace())?;
-        Some((ranges.session, ranges.get(bundle.range())?))
-    }
-
-    /// Whether the session serves the bundle, if it lives.
-    pub(super) fn serves(&self, bundle: &BundleId, session: SessionToken) -> bool {
-        let held = self.get(bundle);
-        matches!(held, Some((holder, Hold::Served(_))) if holder == session)
-    }
-
-    /// Publishes how far a bundle is; none if the session does not hold it. One thread at a time
-    /// calls this, and never with an earlier session than before.
-    pub(super) fn set(&self, bundle: &BundleId, now: Option<(SessionToken, Hold)>) {
-        let (all, namespace, range) = (self.held.pin(), bundle.namespace(), bundle.range());
-        let (session, hold) = now.unzip();
-        let ranges = all
-            .get(namespace)
-            .filter(|ranges| session.is_none_or(|session| session == ranges.session));
-        match ranges.map(|ranges| ranges.set(range, hold)) {
-            Some(Ok(true)) => {}
-            Some(Ok(false)) => _ = all.remove(namespace),
-            Some(Err(Full)) | None => {
-                if let Some((session, hold)) = now {
-                    let ranges = HeldRanges::new(session, namespace, (range, hold), ranges);
-                    all.insert(namespace.clone(), ranges);
-                }
-            }
+    /// Publishes the live sessions of other brokers.
+    pub(super) fn set_peers(&mut self, live: &BTreeMap<SessionToken, &BrokerId>) {
+        let peers = self.holdings.peers.pin();
+        peers.retain(|session, _| live.contains_key(session));
+        for (session, broker) in live {
+            peers.get_or_insert_with(*session, || BrokerId::clone(broker));
         }
     }
 
-    /// Publishes the session, and until when it certainly lives.
-    pub(super) fn set_session(&self, session: SessionToken, certain_until: Tick) {
-        if self.session.load(Ordering::Relaxed) != session.get() {
-            self.certain_until.store(0, Ordering::Release);
-            self.session.store(session.get(), Ordering::Release);
+    /// Publishes the added and removed bundles, the broker's session and the end of its lease.
+    pub(super) fn end_step(&mut self, session: SessionToken, certain_until: Tick) {
+        let holdings = &*self.holdings;
+        while let Some((namespace, changes)) = self.reshaped.pop_first() {
+            let layouts = holdings.layouts.pin();
+            match Layout::changed(layouts.get(&namespace), changes) {
+                Some(layout) => layouts.insert(namespace, layout),
+                None => layouts.remove(&namespace),
+            };
         }
-        self.certain_until
-            .store(certain_until.nanos(), Ordering::Release);
+        if holdings.session.load(Ordering::Relaxed) != session.get() {
+            holdings.certain_until.store(0, Ordering::Release);
+            holdings.session.store(session.get(), Ordering::Release);
+        }
+        // Even a store of the same value would take the cache line away from all readers.
+        let until = certain_until.nanos();
+        if holdings.certain_until.load(Ordering::Relaxed) != until {
+            holdings.certain_until.store(until, Ordering::Release);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KeyRange;
-    use std::collections::BTreeMap;
 
-    /// Bundles of two namespaces and several widths, many of which overlap.
-    fn bundles(count: u32) -> Vec<BundleId> {
-        let bundle = |number: u32| {
-            let range = KeyRange::new(number / 2, number / 2 + (1 << (number / 2 % 9))).unwrap();
-            BundleId::new(format!("acme/{}", number % 2).parse().unwrap(), range)
-        };
-        (0..count).map(bundle).collect()
+    const LEASE: Tick = Tick::from_nanos(10);
+
+    fn bundle(lower: u32, upper: u32) -> BundleId {
+        let range = KeyRange::new(lower, upper).unwrap();
+        BundleId::new("acme/orders".parse().unwrap(), range)
+    }
+
+    fn holding(session: u64, hold: Option<Hold>) -> Option<Holding> {
+        let session = SessionToken::new(session);
+        Some(Holding { session, hold })
     }
 
     #[test]
-    fn they_say_what_was_set_last_and_keep_nothing_of_an_empty_namespace() {
-        let (holdings, all, session) = (Holdings::default(), bundles(101), SessionToken::new(1));
-        let mut expected = BTreeMap::new();
-        for step in 0..1000 {
-            let served = Hold::Served(Fence::new(step as u64));
-            let hold = [
-                None,
-                Some(Hold::Acquiring),
-                Some(served),
-                None,
-                Some(Hold::Releasing),
-            ][step % 5];
-            let (bundle, now) = (
-                &all[(step / 10 + step % 7) % 101],
-                hold.map(|hold| (session, hold)),
-            );
-            holdings.set(bundle, now);
-            expected.insert(bundle, now);
-            for bundle in &all {
-                assert_eq!(
-                    holdings.get(bundle),
-                    expected.get(bundle).copied().flatten(),
-                    "step {step}"
-                );
-            }
+    fn keys_follow_a_split_and_an_ended_namespace_leaves_nothing() {
+        let (mut publisher, me) = (Publisher::default(), SessionToken::new(1));
+        let (holdings, peer) = (Arc::clone(&publisher.holdings), "b".parse().unwrap());
+        let server = |key| holdings.server_of(bundle(0, 1).namespace(), key, || Tick::ZERO);
+        let served = |fence| holding(1, Some(Hold::Served(Fence::new(fence))));
+        let here = |bundle: BundleId, fence| Some(Server::Me(bundle.range(), Fence::new(fence)));
+        publisher.set_peers(&BTreeMap::from([(SessionToken::new(2), &peer)]));
+        publisher.set(&bundle(0, 10), served(7));
+        publisher.set(&bundle(10, 20), served(8));
+        publisher.end_step(me, LEASE);
+        assert_eq!(server(9), here(bundle(0, 10), 7));
+
+        publisher.set(&bundle(0, 10), None);
+        assert_eq!(server(9), None);
+        publisher.set(&bundle(0, 5), served(9));
+        publisher.set(&bundle(5, 10), holding(2, None));
+        publisher.end_step(me, LEASE);
+        assert_eq!(server(4), here(bundle(0, 5), 9));
+        assert_eq!(server(5), Some(Server::Peer(peer)));
+        assert_eq!(server(10), here(bundle(10, 20), 8));
+        assert_eq!(server(20), None);
+
+        publisher.set_peers(&BTreeMap::new());
+        assert_eq!(server(5), None);
+        for (lower, upper) in [(0, 5), (5, 10), (10, 20)] {
+            publisher.set(&bundle(lower, upper), None);
         }
-        all.iter().for_each(|bundle| holdings.set(bundle, None));
-        assert!(holdings.held.is_empty());
+        publisher.end_step(me, LEASE);
+        assert!(holdings.layouts.is_empty());
     }
 
-    #[test]
-    fn a_reader_keeps_its_bundle_and_gains_none_while_others_come_and_go() {
-        let (holdings, all, session) = (Holdings::default(), bundles(20_000), SessionToken::new(1));
-        let [served, acquiring] =
-            [Hold::Served(Fence::new(7)), Hold::Acquiring].map(|hold| Some((session, hold)));
-        let (kept, others) = all.split_first().unwrap();
-        holdings.set(kept, served);
-        let coming = std::sync::atomic::AtomicUsize::new(0);
-        std::thread::scope(|scope| {
-            let writer = scope.spawn(|| {
-                for (index, bundle) in others.iter().enumerate() {
-                    coming.store(index, Ordering::Relaxed);
-                    holdings.set(bundle, acquiring);
-                    holdings.set(bundle, None);
-                }
-            });
-            while !writer.is_finished() {
-                assert_eq!(holdings.get(kept), served);
-                let other = holdings.get(&others[coming.load(Ordering::Relaxed)]);
-                assert!(other.is_none() || other == acquiring, "{other:?}");
-            }
-        });
-        assert_eq!(holdings.get(kept), served);
-    }
-
-    /// Between two sessions the map still says what the first one held. That does not count for the
-    /// second one, however certain the broker is of it.
     #[test]
     fn what_an_earlier_session_held_is_not_the_new_ones() {
-        let holdings = Holdings::default();
-        let bundle: BundleId = "acme/orders/0x00000000_0xffffffff".parse().unwrap();
-        let (first, second) = (SessionToken::new(1), SessionToken::new(2));
-        let fence = Fence::new(7);
-        let ask = |at| holdings.is_mine(&bundle, || Tick::from_nanos(at));
-        holdings.set_session(first, Tick::from_nanos(10));
-        holdings.set(&bundle, Some((first, Hold::Served(fence))));
+        let mut publisher = Publisher::default();
+        let (holdings, fence) = (Arc::clone(&publisher.holdings), Fence::new(7));
+        let ask = |at| holdings.is_mine(&bundle(0, 10), || Tick::from_nanos(at));
+        publisher.set(&bundle(0, 10), holding(1, Some(Hold::Served(fence))));
+        publisher.end_step(SessionToken::new(1), LEASE);
         assert_eq!(ask(9), Mine::Yes { fence });
         assert_eq!(ask(10), Mine::Unknown);
-        holdings.set_session(second, Tick::from_nanos(30));
-        assert_eq!(ask(20), Mine::No(NotMine::NotHeld));
-        let other = BundleId::new(bundle.namespace().clone(), KeyRange::new(0, 1).unwrap());
-        holdings.set(&other, Some((second, Hold::Served(fence))));
-        assert!(holdings.serves(&other, second));
+        publisher.end_step(SessionToken::new(2), Tick::from_nanos(30));
         assert_eq!(ask(20), Mine::No(NotMine::NotHeld));
     }
 }

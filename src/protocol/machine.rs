@@ -16,7 +16,7 @@ use super::drain;
 use super::election::Election;
 use super::event::{Command, Event};
 use super::given_away::GivenAway;
-use super::holdings::Holdings;
+use super::holdings::Publisher;
 use super::io::Ticket;
 use super::leadership::Leadership;
 use super::leaving::Phase;
@@ -36,7 +36,6 @@ use crate::ids::{BrokerId, BundleId};
 use crate::log::{Payload, TailItem};
 use crate::planner::Placement;
 use crate::table::RowChange;
-use std::sync::Arc;
 use std::time::Duration;
 use std::vec::Drain;
 
@@ -57,8 +56,8 @@ pub(crate) struct Machine {
     appends: Appends,
     bundles: Bundles,
     preparations: Preparations,
-    /// What it serves, for other threads.
-    holdings: Arc<Holdings>,
+    /// The routing table, for other threads.
+    publisher: Publisher,
     operations: Operations,
     look_ups: WaitingLookUps,
     awaiting_members: AwaitingMembers,
@@ -85,7 +84,7 @@ impl Machine {
             appends: Appends::default(),
             bundles: Bundles::default(),
             preparations: Preparations::default(),
-            holdings: Arc::default(),
+            publisher: Publisher::default(),
             operations: Operations::default(),
             look_ups: WaitingLookUps::default(),
             awaiting_members: AwaitingMembers::default(),
@@ -166,7 +165,7 @@ impl Machine {
         }
         let session = self.view.session.token().unwrap_or_default();
         let certain_until = self.view.certain_until().unwrap_or_default();
-        self.holdings.set_session(session, certain_until);
+        self.publisher.end_step(session, certain_until);
     }
 
     /// Reconciles what was touched, until nothing is left: hooks and appends first, then the
@@ -375,7 +374,7 @@ impl Machine {
             preparations: &mut self.preparations,
             destinations: &mut self.destinations,
             appends: &mut self.appends,
-            holdings: &self.holdings,
+            publisher: &mut self.publisher,
             output: &mut self.output,
         }
     }
@@ -388,7 +387,7 @@ impl Machine {
         Requests {
             look_ups: LookUps {
                 waiting: &mut self.look_ups,
-                holdings: &self.holdings,
+                holdings: &self.publisher.holdings,
                 commands: Commands {
                     view: &self.view,
                     operations: &mut self.operations,

@@ -45,7 +45,7 @@
 //! | part | its job | changes, beside the output |
 //! | --- | --- | --- |
 //! | `Membership` | session and member list | `Session`, `MemberList` |
-//! | `Ownership` | hooks, and this broker's next step with a bundle | `Bundles`, `Preparations`, `Appends`, `Holdings` |
+//! | `Ownership` | hooks, and this broker's next step with a bundle | `Bundles`, `Preparations`, `Appends`, `Publisher` |
 //! | `Requests` over `LookUps` over `Commands` | what is asked, until it is answered | `Operations`, `WaitingLookUps`, `AwaitingMembers`, `Appends` |
 //! | `Election`, `CleanUp` | leading: orphans, old parents of splits, deleted namespaces | `Leadership`, `Appends` |
 //!
@@ -102,6 +102,7 @@ pub use counters::{Counters, HookTimes};
 #[doc(hidden)]
 pub use handovers::Handovers;
 pub use holdings::Holdings;
+pub(crate) use holdings::Server;
 pub use hook::{Hook, HookId, HookResult, Origin, OverdueHook, Preparation};
 pub use io::{Action, CloseReport, Merge, Mine, NotMine, RegistryAnswer, Request, Ticket, Wait};
 pub use machine::Protocol;

@@ -7,7 +7,7 @@ use super::appends::Appends;
 use super::bundles::{Bundles, Stage};
 use super::destinations::Destinations;
 use super::event::Command;
-use super::holdings::{Hold, Holdings};
+use super::holdings::{Hold, Holding, Publisher};
 use super::hook::Hook;
 use super::lane::Purpose;
 use super::output::Output;
@@ -32,7 +32,7 @@ pub(super) struct Ownership<'a> {
     pub(super) preparations: &'a mut Preparations,
     pub(super) destinations: &'a mut Destinations,
     pub(super) appends: &'a mut Appends,
-    pub(super) holdings: &'a Holdings,
+    pub(super) publisher: &'a mut Publisher,
     pub(super) output: &'a mut Output,
 }
 
@@ -55,10 +55,10 @@ enum Want {
 impl Ownership<'_> {
     /// Brings a bundle one step closer to what its row wants: runs a hook, or appends.
     pub(super) fn reconcile(&mut self, bundle: &BundleId) {
-        if !self.view.caught_up {
-            return;
-        }
         let row = self.view.table.get(bundle);
+        if !self.view.caught_up {
+            return self.publish(bundle, row);
+        }
         let want = self.want(row);
         self.preparations
             .cancel_outdated(self.view, self.output, bundle);
@@ -344,23 +344,34 @@ impl Ownership<'_> {
         self.output.set(again, Timer::Reconcile(bundle.clone()));
     }
 
-    /// Publishes whether the bundle is served here.
+    /// Publishes who holds the bundle.
     fn publish(&mut self, bundle: &BundleId, row: Option<&Row>) {
-        let hold = self.view.holder().and_then(|session| {
-            let row = row?;
-            let hold = match &row.record {
-                Record::Assigning { destination } if *destination == session.broker => {
-                    Hold::Acquiring
-                }
-                record if record.holder() != Some(session) => return None,
-                Record::Releasing { .. } => Hold::Releasing,
-                _ if self.view.leaving.stops_serving() => Hold::Releasing,
-                _ if self.bundles.serves(bundle, row.fence) => Hold::Served(row.fence),
-                _ => Hold::Acquiring,
-            };
-            Some((session.session, hold))
-        });
-        self.holdings.set(bundle, hold);
+        let row = row.filter(|row| !matches!(row.record, Record::Deleted));
+        let holding = row.map(|row| self.holding(bundle, row).unwrap_or_default());
+        self.publisher.set(bundle, holding);
+    }
+
+    fn holding(&self, bundle: &BundleId, row: &Row) -> Option<Holding> {
+        let (own, holder) = (self.view.holder(), row.record.holder());
+        let hold = match &row.record {
+            Record::Assigning { destination } if *destination == self.view.me => Hold::Acquiring,
+            Record::Owned { .. } | Record::Splitting { .. } if holder != own => {
+                let session = holder?.session;
+                return Some(Holding {
+                    session,
+                    hold: None,
+                });
+            }
+            _ if holder != own => return None,
+            Record::Releasing { .. } => Hold::Releasing,
+            _ if self.view.leaving.stops_serving() => Hold::Releasing,
+            _ if self.bundles.serves(bundle, row.fence) => Hold::Served(row.fence),
+            _ => Hold::Acquiring,
+        };
+        Some(Holding {
+            session: own?.session,
+            hold: Some(hold),
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use deedbook::balance::{ByCount, Switch};
 use deedbook::channel::StartError;
 use deedbook::planner::{BrokerLoad, Placement, Profiles};
 use deedbook::protocol::{Config, Refused};
-use deedbook::{BrokerId, BundleId, Channel, Cluster, LookUpError, Route};
+use deedbook::{BrokerId, BundleId, Channel, Cluster, Cuts, KeyRange, LookUpError, Route};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
@@ -61,6 +61,44 @@ fn the_default_placement_replaces_one_that_panics_or_calls_the_channel() {
     own.set(a.clone()).unwrap();
     a.place(&whole()).wait_result().unwrap();
     a.close(LIMIT).wait().unwrap();
+}
+
+/// Tells the routes of two keys while its broker is in the middle of a step.
+#[derive(Debug)]
+struct Routes(Arc<OnceLock<Channel>>, mpsc::Sender<[Route; 2]>);
+
+impl Placement for Routes {
+    fn place(&mut self, _: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        let channel = self.0.get().unwrap();
+        let route = |key| {
+            channel
+                .route_key_within(whole().namespace(), key, LIMIT)
+                .wait()
+        };
+        self.1.send([0, u32::MAX].map(route)).unwrap();
+        candidates.first().cloned()
+    }
+}
+
+#[test]
+fn a_known_route_does_not_wait_for_a_step() {
+    let (cluster, own, (sender, routes)) = (Cluster::memory(), Arc::default(), mpsc::channel());
+    let placement = Routes(Arc::clone(&own), sender);
+    let a = start(Channel::join(cluster.clone(), name("a")).placement(placement));
+    own.set(a.clone()).unwrap();
+    let _b = start(Channel::join(cluster, name("b")));
+    while a.members().sessions().len() < 2 {
+        catch_up(&a);
+    }
+    let cuts = Cuts::even(KeyRange::FULL, 3).unwrap();
+    let thirds: Vec<_> = whole().children(&cuts).collect();
+    a.on(&whole()).assign(name("a")).wait_result().unwrap();
+    a.on(&whole()).split(cuts).wait_result().unwrap();
+    a.transfer(&thirds[2], &name("b")).wait_result().unwrap();
+    a.move_away(&thirds[1]).wait_result().unwrap();
+    let [first, last] = routes.try_recv().unwrap();
+    assert!(matches!(first, Route::Here(served) if *served.bundle() == thirds[0]));
+    assert_eq!(last, Route::Elsewhere { broker: name("b") });
 }
 
 /// Fails instead of hanging if `work` deadlocks.

@@ -3,9 +3,9 @@
 
 use super::{explore, explore_some};
 use crate::support::by_hand::ByHand;
-use deedbook::channel::{Channel, Cluster, CommandError, Completion, OwnershipHandler};
+use deedbook::channel::{Channel, Cluster, CommandError, Completion, OwnershipHandler, Route};
 use deedbook::clock::{ManualClock, Tick};
-use deedbook::ids::{BrokerId, BundleId, Epoch, Fence, KeyRange, LogId, Position};
+use deedbook::ids::{BrokerId, BundleId, Cuts, Epoch, Fence, KeyRange, LogId, Position};
 use deedbook::log::{
     Append, AppendResult, EventLog, Limits, MemoryLog, ReadError, Refusal, SnapshotError,
     SnapshotSink, SnapshotSource, Tail, TrimError,
@@ -85,6 +85,42 @@ fn no_former_owner_says_mine_once_the_next_one_does() {
             asker.join().unwrap();
             b.refresh(moved.position).wait().unwrap();
             assert_eq!(fence(&a), None);
+            for channel in [a, b] {
+                channel.close(LIMIT).wait().unwrap();
+            }
+        },
+        SCHEDULES,
+    );
+}
+
+/// A split replaces the layout of the routing table, and the next transfer writes to the new one.
+/// A thread that still reads the old layout must not say "here" once the next owner does.
+#[test]
+fn no_route_outlives_a_split_and_a_transfer() {
+    explore_some(
+        || {
+            let [a, b] = owned(&cluster());
+            let asked = [a.clone(), b.clone()];
+            let here = |channel: &Channel| match channel.route_key(bundle().namespace(), 0) {
+                Route::Here(served) => Some(served.fence()),
+                _ => None,
+            };
+            let asker = thread::spawn(move || {
+                let mut highest = None;
+                for channel in asked.iter().cycle().take(4 * QUESTIONS) {
+                    let fence = here(channel);
+                    assert!(fence.is_none() || fence >= highest, "{fence:?} {highest:?}");
+                    highest = highest.max(fence);
+                    thread::yield_now();
+                }
+            });
+            let cuts = Cuts::even(KeyRange::FULL, 2).unwrap();
+            let first = bundle().children(&cuts).next().unwrap();
+            a.on(&bundle()).split(cuts).wait_result().unwrap();
+            a.transfer(&first, &name("b")).wait_result().unwrap();
+            asker.join().unwrap();
+            let route = a.route_key(first.namespace(), 0);
+            assert_eq!(route, Route::Elsewhere { broker: name("b") });
             for channel in [a, b] {
                 channel.close(LIMIT).wait().unwrap();
             }

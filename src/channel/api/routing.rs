@@ -3,14 +3,13 @@
 use crate::channel::commands::results::LookUpResult;
 use crate::channel::handle::Channel;
 use crate::channel::routing::outages::NotServed;
-use crate::channel::routing::route::Routing;
+use crate::channel::routing::route::{Answer, Routing};
 use crate::channel::routing::router::Route;
 use crate::channel::routing::served::Served;
 use crate::channel::runtime::replies::ReplyTo;
 use crate::ids::{BundleId, Namespace, Topic};
 use crate::pending::{self, Pending};
 use crate::protocol::{Mine, Request};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// # Routing
@@ -41,29 +40,28 @@ impl<T: Send + Sync + 'static> Channel<T> {
 
     /// Like [`route_within`](Self::route_within), for a key.
     pub fn route_key_within(&self, namespace: &Namespace, key: u32, limit: Duration) -> Routing<T> {
-        let router = self.router().clone();
-        let route = router.route(namespace, key);
+        let route = self.route_key(namespace, key);
         let is_worth_a_wait = match &route {
             Route::Here(_) | Route::Elsewhere { .. } => false,
             Route::NotYet { why, retry_after } => match why {
                 NotServed::OwnerDead { .. } => *retry_after <= limit,
-                _ => router.core.is_running(),
+                _ => self.core().is_running(),
             },
         };
         if !is_worth_a_wait {
-            return Routing(pending::ready(route));
+            return Routing(Answer::Known(route));
         }
         let (completer, pending) = pending::channel();
-        let core = Arc::clone(&router.core);
-        let namespace = namespace.clone();
+        let (router, namespace) = (self.router().clone(), namespace.clone());
         let request = Request::Locate {
             namespace: namespace.clone(),
             key,
         };
         // Whatever the answer is, the table has it too.
         let reply = move |_| completer.complete(router.route(&namespace, key));
-        core.submit(request, Some(limit), ReplyTo::Internal(Box::new(reply)));
-        Routing(pending)
+        self.core()
+            .submit(request, Some(limit), ReplyTo::Internal(Box::new(reply)));
+        Routing(Answer::Later(pending))
     }
 }
 
@@ -72,8 +70,8 @@ impl<T> Channel<T> {
     /// Returns where a request for a topic goes, as far as this broker knows now. It never waits,
     /// and assigns nothing.
     ///
-    /// The answer is [`Route::Here`] exactly when [`is_mine`](Self::is_mine) says yes, and takes no
-    /// lock in that case.
+    /// The answer is [`Route::Here`] exactly when [`is_mine`](Self::is_mine) says yes. If any broker
+    /// serves the topic, the call takes no lock and allocates nothing.
     ///
     /// # Examples
     ///

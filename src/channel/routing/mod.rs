@@ -1,6 +1,5 @@
 //! Where a request goes, and the bundles that are open here.
 
-pub(super) mod layouts;
 pub(super) mod open_bundles;
 pub(super) mod outages;
 pub(super) mod route;

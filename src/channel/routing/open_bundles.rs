@@ -2,7 +2,7 @@
 
 use super::served::{BrokerLink, Handle, Opened, RejectFence, Served};
 use crate::channel::hooks::handler::{Completion, OwnershipHandler};
-use crate::ids::{BrokerId, BundleId, Fence, SharedIdMap};
+use crate::ids::{BrokerId, BundleId, BundleRef, Fence, KeyRange, Namespace, SharedIdMap};
 use crate::protocol::Origin;
 use crate::sync::Mutex;
 use std::hash::BuildHasherDefault;
@@ -113,7 +113,13 @@ impl<T> OpenBundles<T> {
 
     /// An open bundle that takes requests. Takes no lock.
     pub(crate) fn find(&self, bundle: &BundleId) -> Option<Served<T>> {
-        self.map.pin().get(bundle)?.find()
+        self.find_in(bundle.namespace(), bundle.range())
+    }
+
+    /// Like [`find`](Self::find), by the parts of the name.
+    #[inline]
+    pub(crate) fn find_in(&self, namespace: &Namespace, range: KeyRange) -> Option<Served<T>> {
+        self.map.pin().get(&BundleRef(namespace, range))?.find()
     }
 
     /// All open bundles that take requests, in order.

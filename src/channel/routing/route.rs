@@ -10,13 +10,22 @@ use std::task::{Context, Poll};
 /// A [`Route`] that may come later: `.await` it on any runtime, or [`wait`](Self::wait) for it on a
 /// thread.
 #[must_use = "a route that is not read is lost"]
-pub struct Routing<T = ()>(pub(crate) Pending<Route<T>>);
+pub struct Routing<T = ()>(pub(crate) Answer<T>);
+
+/// A known route needs no allocation.
+pub(crate) enum Answer<T> {
+    Known(Route<T>),
+    Later(Pending<Route<T>>),
+}
 
 impl<T> Routing<T> {
     /// Waits for the route. An async program awaits it instead.
     #[must_use]
     pub fn wait(&self) -> Route<T> {
-        self.0.wait().unwrap_or_else(|_| Route::closed())
+        match &self.0 {
+            Answer::Known(route) => route.clone(),
+            Answer::Later(pending) => pending.wait().unwrap_or_else(|_| Route::closed()),
+        }
     }
 }
 
@@ -24,13 +33,21 @@ impl<T> Future for Routing<T> {
     type Output = Route<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Route<T>> {
-        let polled = Pin::new(&mut self.0).poll(context);
-        polled.map(|route| route.unwrap_or_else(|_| Route::closed()))
+        match &mut self.0 {
+            Answer::Known(route) => Poll::Ready(route.clone()),
+            Answer::Later(pending) => {
+                let polled = Pin::new(pending).poll(context);
+                polled.map(|route| route.unwrap_or_else(|_| Route::closed()))
+            }
+        }
     }
 }
 
 impl<T> fmt::Debug for Routing<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Routing").field(&self.0).finish()
+        match &self.0 {
+            Answer::Known(route) => f.debug_tuple("Routing").field(route).finish(),
+            Answer::Later(pending) => f.debug_tuple("Routing").field(pending).finish(),
+        }
     }
 }

@@ -1,11 +1,11 @@
-//! Knows where requests go: a route, and how it is found.
+//! The route of a request, and how it is found.
 
 use super::open_bundles::OpenBundles;
 use super::outages::NotServed;
 use super::served::Served;
 use crate::channel::runtime::core::Core;
 use crate::ids::{BrokerId, BundleId, Namespace};
-use crate::protocol::{Answer, Mine};
+use crate::protocol::{Mine, Server};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +81,7 @@ impl<T> Route<T> {
     }
 }
 
-/// Knows where requests go.
+/// Finds routes.
 pub(crate) struct Router<T> {
     pub(crate) core: Arc<Core>,
     pub(crate) open: Arc<OpenBundles<T>>,
@@ -102,9 +102,25 @@ impl<T> Router<T> {
     }
 
     pub(crate) fn route(&self, namespace: &Namespace, key: u32) -> Route<T> {
-        let layouts = &self.core.layouts;
-        let here = layouts.at_key(namespace, key, |bundle| self.serves(bundle));
-        here.map_or_else(|| self.look(namespace, key), Route::Here)
+        let served = self.served(namespace, key);
+        served.unwrap_or_else(|| self.explain(namespace, key))
+    }
+
+    /// The route to the broker that serves a key, if any does. Takes no lock, allocates nothing and
+    /// writes to no memory that all threads share.
+    #[inline]
+    fn served(&self, namespace: &Namespace, key: u32) -> Option<Route<T>> {
+        let core = &*self.core;
+        match core
+            .holdings
+            .server_of(namespace, key, || core.clock.now())?
+        {
+            Server::Me(range, fence) => {
+                let served = self.open.find_in(namespace, range)?;
+                (served.fence() == fence && core.is_running()).then_some(Route::Here(served))
+            }
+            Server::Peer(broker) => (!core.is_poisoned()).then_some(Route::Elsewhere { broker }),
+        }
     }
 
     /// The bundle, if this broker serves it now. Takes no lock.
@@ -114,26 +130,19 @@ impl<T> Router<T> {
         (self.core.is_mine(bundle) == Mine::Yes { fence }).then_some(served)
     }
 
-    /// Looks into the table.
-    fn look(&self, namespace: &Namespace, key: u32) -> Route<T> {
+    /// Finds out from the table why no broker serves a key.
+    #[cold]
+    fn explain(&self, namespace: &Namespace, key: u32) -> Route<T> {
         let core = &self.core;
-        // No change is applied while this is held, so that all that is said belongs together.
+        // No step runs while this is held, so the routing table and the table agree.
         let protocol = core.protocol.read();
-        let found = protocol.table().at_key(namespace, key);
-        if let Some((bundle, _)) = found {
-            if let Some(served) = self.serves(bundle) {
-                core.layouts.note(protocol.table(), bundle, key);
-                return Route::Here(served);
-            }
-            if let Some(Answer::Served { broker, .. }) = core.served_at(&protocol, bundle)
-                && broker != core.broker
-            {
-                return Route::Elsewhere { broker };
-            }
+        if let Some(route) = self.served(namespace, key) {
+            return route;
         }
         if !core.is_running() {
             return Route::closed();
         }
+        let found = protocol.table().at_key(namespace, key);
         let (why, retry_after) = core.outages.reason(core.clock.now(), &protocol, found);
         Route::NotYet { why, retry_after }
     }

@@ -6,7 +6,6 @@ use super::queue::{Message, Queue};
 use super::replies::{Replies, ReplyTo};
 use crate::channel::commands::results::{LookUpResult, look_up_result};
 use crate::channel::hooks::failed_hooks::FailedHooks;
-use crate::channel::routing::layouts::Layouts;
 use crate::channel::routing::outages::Outages;
 use crate::clock::Clock;
 use crate::ids::{BrokerId, BundleId, Namespace, Position};
@@ -26,10 +25,8 @@ pub(crate) struct Core {
     /// `replies`, `listeners`, `outages` and the
     /// balancer's recent moves may be locked inside.
     pub(crate) protocol: ReentrantLock<Protocol>,
-    /// What the broker holds, for callers that must not wait for that lock.
+    /// The routing table, for callers that must not wait for that lock.
     pub(crate) holdings: Arc<Holdings>,
-    /// Which bundle holds a key, likewise.
-    pub(crate) layouts: Layouts,
     pub(crate) clock: Arc<dyn Clock>,
     /// The way in.
     pub(crate) queue: Queue,
@@ -49,7 +46,6 @@ impl Core {
         Self {
             broker: protocol.broker().clone(),
             holdings: protocol.holdings(),
-            layouts: Layouts::default(),
             protocol: ReentrantLock::new(protocol),
             clock,
             queue: Queue::default(),

@@ -14,7 +14,7 @@ use crate::ids::{Epoch, Position};
 use crate::log::{Append, Payload, TailItem};
 use crate::pending::Completer;
 use crate::protocol::{CloseReport, Command, Event, Hook, HookId};
-use crate::state::{Entry, Fact};
+use crate::state::Entry;
 use crate::sync::Mutex;
 use std::mem;
 use std::ops::ControlFlow;
@@ -259,15 +259,9 @@ impl Stepper {
                 Command::Prepare(call) => self.effects.hooks.push(HookCall::Preparation(call)),
                 Command::Answer { ticket, answer } => core.replies.answer(ticket, answer),
                 Command::Applied(applied) => {
-                    if let Some(Fact::NamespaceEnded(namespace)) = &applied.fact {
-                        core.layouts.forget(namespace);
-                    }
                     core.listeners.notify(applied.outcome.iter().flatten());
                 }
-                Command::Jumped { changes, .. } => {
-                    core.layouts.clear();
-                    core.listeners.notify(&changes);
-                }
+                Command::Jumped { changes, .. } => core.listeners.notify(&changes),
                 Command::Closed(report) => return ControlFlow::Break(Some(report)),
             }
         }

@@ -120,6 +120,7 @@ impl Machine {
     pub(super) fn on_caught_up(&mut self) {
         if !self.view.caught_up {
             self.view.caught_up = true;
+            self.publish_peers();
             self.touch_own();
             self.election().follow();
         }
@@ -171,6 +172,7 @@ impl Machine {
 
     /// A broker that reads no more serves nothing: other brokers get its bundles.
     pub(super) fn stop_reading(&mut self) {
+        self.publish_peers();
         self.end_session();
         self.look_ups.touch_all();
     }

@@ -237,13 +237,13 @@ impl Protocol {
     /// Whether the bundle is this broker's at `now`: never "yes" in doubt (invariant I3).
     #[must_use]
     pub fn is_mine(&self, now: Tick, bundle: &BundleId) -> Mine {
-        self.machine.holdings.is_mine(bundle, || now)
+        self.machine.publisher.holdings.is_mine(bundle, || now)
     }
 
     /// The same for other threads, which do not wait for a step of this broker.
     #[must_use]
     pub fn holdings(&self) -> Arc<Holdings> {
-        Arc::clone(&self.machine.holdings)
+        Arc::clone(&self.machine.publisher.holdings)
     }
 
     /// The bundles that the living session holds, in order.
@@ -256,7 +256,12 @@ impl Protocol {
     /// [`is_mine`](Self::is_mine). Changes nothing, so many threads may ask at the same time.
     #[must_use]
     pub fn served_at(&self, bundle: &BundleId, clock: impl FnOnce() -> Tick) -> Option<Answer> {
-        served_at(&self.machine.view, &self.machine.holdings, bundle, clock)
+        served_at(
+            &self.machine.view,
+            &self.machine.publisher.holdings,
+            bundle,
+            clock,
+        )
     }
 
     /// The version of a namespace: that of its bundle that changed last, [`Position::ZERO`] if it

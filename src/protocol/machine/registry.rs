@@ -78,6 +78,7 @@ impl Machine {
         if news.has_departure || self.view.table.holders().any(leaves) {
             self.view.members.last_departure = Some(self.view.now);
         }
+        self.publish_peers();
         self.destinations.on_members(&self.view);
         self.membership().list_members_at_expiry();
         self.touch_offers();
@@ -122,6 +123,17 @@ impl Machine {
             self.plan_clean_up(Duration::ZERO);
         }
         self.requests().begin_waiting();
+    }
+
+    /// Publishes to which sessions requests may be sent. There are none without a current table.
+    pub(super) fn publish_peers(&mut self) {
+        let view = &self.view;
+        let list = view.members.list();
+        let sessions = list.filter(|_| view.caught_up && view.reads());
+        let sessions = sessions.into_iter().flat_map(Members::sessions);
+        let peers = sessions.map(|(session, info)| (*session, &info.broker));
+        let peers = peers.filter(|(_, broker)| **broker != view.me);
+        self.publisher.set_peers(&peers.collect());
     }
 
     /// The leader's first entry has ended: if it counts, the leader acts from the next member list

@@ -1,6 +1,6 @@
 //! Steps of a protocol: a process gets an input, the checkers test the result, and the effects run.
 
-use super::checkers::{Command, check_closed, check_one_owner};
+use super::checkers::{Command, check_closed, check_one_owner, check_routes};
 use super::describe::{CommandText, EventText};
 use super::event::Event;
 use super::node::Life;
@@ -146,6 +146,10 @@ impl SimulatedCluster {
             .iter()
             .any(|effect| matches!(effect, protocol::Command::Jumped { .. }));
         self.run_effects(id, effects);
+        if cfg!(debug_assertions) {
+            let all = jumped || changes_members;
+            check_routes(self.node(id), now, (!all).then_some(&touched));
+        }
         self.update_served(id, &before, jumped, touched);
         self.wake_when_due(id);
     }

@@ -18,6 +18,7 @@ mod overload;
 mod reads;
 mod restraint;
 mod retries;
+mod routes;
 mod violation;
 mod whole;
 
@@ -38,5 +39,6 @@ pub(super) use overload::Overload;
 pub(super) use reads::Reads;
 pub(super) use restraint::Restraint;
 pub(super) use retries::{Conditions, Retries, Work};
+pub(super) use routes::check_routes;
 pub use violation::Violation;
 pub(super) use whole::check_whole;
