@@ -1,8 +1,9 @@
 //! Paths that run once for each entry, lookup or item. Each is prepared so that only the path
 //! itself runs between two lines: `scripts/instructions` counts its instructions.
 
-use crate::compare::Stopwatch;
 use crate::compare::corpus::{self, unguarded};
+use crate::compare::sections::route;
+use crate::compare::{Setting, Stopwatch};
 use deedbook::clock::ManualClock;
 use deedbook::ids::{BundleId, Position};
 use deedbook::log::codec::Dictionary;
@@ -33,7 +34,9 @@ pub struct HotPath {
 type Work = Box<dyn FnMut()>;
 
 /// All paths.
-pub const ALL: [HotPath; 11] = [
+pub const ALL: [HotPath; 13] = [
+    path("here", "a name is routed to this broker", || route(1)),
+    path("away", "a name is routed to another broker", || route(0)),
     path(
         "encode",
         "an entry whose names are known becomes bytes",
@@ -103,6 +106,16 @@ const BUNDLES: usize = 10_000;
 
 /// How many changes the replayed log holds.
 const CHANGES: usize = 30_000;
+
+fn route(asked: usize) -> (usize, Work) {
+    let (brokers, requests) = route::cluster(&Setting::quick());
+    let work = move || {
+        for request in requests.iter().cycle().take(CHANGES) {
+            black_box(route::by_name(&brokers.channels[asked], &request.name));
+        }
+    };
+    (CHANGES, Box::new(work))
+}
 
 fn payloads() -> Vec<Payload> {
     let entries = corpus::entries(&corpus::bundles(BUNDLES), 2, BUNDLES);

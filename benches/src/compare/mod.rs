@@ -5,13 +5,14 @@
 //! write a module in `sections/` with a `pub(super) const SECTION`, and list it in
 //! [`sections::ALL`].
 
+pub(crate) mod brokers;
 mod case;
 pub mod corpus;
 mod figure;
 mod report;
 mod results;
 mod section;
-mod sections;
+pub(crate) mod sections;
 mod stores;
 mod timing;
 

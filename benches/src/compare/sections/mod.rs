@@ -3,16 +3,18 @@
 mod channel;
 mod fold;
 mod growth;
-mod log;
+pub(super) mod log;
 mod planner;
 mod queue;
+pub(crate) mod route;
 mod simulator;
 mod table;
 
 use super::Section;
 
 /// All sections, in the order in which they run.
-pub(super) const ALL: [&Section; 10] = [
+pub(super) const ALL: [&Section; 11] = [
+    &route::SECTION,
     &log::SECTION,
     &fold::REPLAY,
     &fold::SNAPSHOT,

@@ -7,7 +7,7 @@ mod work;
 
 use crate::compare::{Bound, Case, Goal, Section, Setting, Subject};
 use deedbook::log::file::Durability;
-pub(super) use ours::open;
+pub(in crate::compare) use ours::open;
 pub(super) use work::MANY;
 use work::Work;
 

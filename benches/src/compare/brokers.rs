@@ -1,0 +1,189 @@
+//! Two brokers in one process, whose hooks do nothing.
+
+use super::sections::log::open;
+use super::{Figure, Latencies, Setting, Stopwatch, corpus};
+use deedbook::channel::{Channel, Cluster, CommandError, CommandResult};
+use deedbook::clock::BootClock;
+use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, LogId, Namespace};
+use deedbook::log::file::Durability;
+use deedbook::log::{MemberLog, MemoryLog};
+use deedbook::pending::{self, Pending};
+use deedbook::protocol::Refused;
+use deedbook::state::{Row, State};
+use std::collections::VecDeque;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use tempfile::TempDir;
+
+/// Much longer than anything here takes.
+pub(crate) const LIMIT_OF_ALL: Duration = Duration::from_secs(300);
+
+/// The most bundles that one command can create a namespace with.
+const BUNDLES_A_NAMESPACE: usize = 10_000;
+
+/// Where the log lies.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Store {
+    Memory,
+    Files(Durability),
+}
+
+/// A command about a bundle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Assign,
+    Transfer,
+    Unload,
+    Split,
+}
+
+/// Gives commands, with a limit for those in flight; gives the rate and the latencies.
+pub(crate) fn run(
+    mut commands: impl ExactSizeIterator<Item = Pending<CommandResult>>,
+    in_flight: usize,
+) -> Vec<Figure> {
+    let count = commands.len();
+    let mut latencies = Latencies::default();
+    let mut waiting = VecDeque::new();
+    let mut end = |(since, command): (Stopwatch, Pending<CommandResult>)| {
+        command.wait().unwrap().unwrap();
+        latencies.note(since.elapsed());
+    };
+    let watch = Stopwatch::start();
+    // The time of a command begins before it is given.
+    while let (since, Some(command)) = (Stopwatch::start(), commands.next()) {
+        waiting.push_back((since, command));
+        if waiting.len() >= in_flight {
+            end(waiting.pop_front().unwrap());
+        }
+    }
+    waiting.into_iter().for_each(&mut end);
+    let rate = watch.rate("rate", count);
+    [vec![rate], latencies.figures().to_vec()].concat()
+}
+
+/// Two brokers, and free bundles.
+pub(crate) struct Brokers {
+    pub(crate) channels: Vec<Channel>,
+    pub(crate) bundles: Vec<BundleId>,
+    /// Removed at the end.
+    _dir: Option<TempDir>,
+}
+
+fn name(index: usize) -> BrokerId {
+    static NAMES: LazyLock<[BrokerId; 2]> = LazyLock::new(|| [0, 1].map(corpus::broker));
+    NAMES[index].clone()
+}
+
+impl Brokers {
+    pub(crate) fn start(
+        setting: &Setting,
+        store: Store,
+        ttl: Duration,
+        bundles: usize,
+        rules: u32,
+    ) -> Self {
+        let clock = Arc::new(BootClock);
+        let (cluster, dir) = match store {
+            Store::Memory => {
+                let log = MemoryLog::new(LogId::new(1), clock);
+                (cluster(log, ttl), None)
+            }
+            Store::Files(durability) => {
+                let dir = setting.scratch();
+                let log = open(dir.path(), setting, durability);
+                (cluster(log, ttl), Some(dir))
+            }
+        };
+        let start = |index| {
+            let channel = Channel::join(cluster.clone(), name(index)).rules(rules);
+            let channel = channel.start().unwrap();
+            assert!(channel.wait_ready(LIMIT_OF_ALL));
+            channel
+        };
+        let mut brokers = Self {
+            channels: (0..2).map(start).collect(),
+            bundles: Vec::new(),
+            _dir: dir,
+        };
+        while brokers.channels[0].status().rules_version < rules {
+            std::thread::park_timeout(Duration::from_millis(1));
+        }
+        brokers.meet();
+        brokers.create(bundles);
+        brokers
+    }
+
+    /// Waits until the first broker accepts the second as a destination, which it learns from the
+    /// log. Leaves a free bundle behind that is not measured.
+    fn meet(&self) {
+        let namespace = Namespace::new("tenant/first").unwrap();
+        let created = self.channels[0].create_namespace(&namespace, None);
+        created.wait().unwrap().unwrap();
+        let bundle = BundleId::new(namespace, KeyRange::FULL);
+        let assign = || self.command(Operation::Assign, &bundle).wait().unwrap();
+        let unknown = |error| {
+            matches!(
+                error,
+                CommandError::Refused(Refused::NotADestination { .. })
+            )
+        };
+        while assign().is_err_and(unknown) {}
+        let unloaded = self.command(Operation::Unload, &bundle);
+        unloaded.wait().unwrap().unwrap();
+    }
+
+    fn create(&mut self, count: usize) {
+        for first in (0..count).step_by(BUNDLES_A_NAMESPACE) {
+            let parts = (count - first).min(BUNDLES_A_NAMESPACE);
+            let namespace = Namespace::new(format!("tenant/from-{first}")).unwrap();
+            let cuts = Cuts::even(KeyRange::FULL, u32::try_from(parts).unwrap());
+            let created = self.channels[0].create_namespace(&namespace, cuts.clone());
+            created.wait().unwrap().unwrap();
+            let whole = BundleId::new(namespace, KeyRange::FULL);
+            match &cuts {
+                Some(cuts) => self.bundles.extend(whole.children(cuts)),
+                None => self.bundles.push(whole),
+            }
+        }
+    }
+
+    pub(crate) fn give_all_to(&self, index: usize) {
+        let assign = |bundle| self.channels[0].on(bundle).assign(name(index));
+        let _ = run(self.bundles.iter().map(assign), 1024);
+    }
+
+    pub(crate) fn command(
+        &self,
+        operation: Operation,
+        bundle: &BundleId,
+    ) -> Pending<CommandResult> {
+        let command = self.channels[0].on(bundle);
+        match operation {
+            Operation::Assign => command.assign(name(1)),
+            Operation::Transfer => command.transfer(name(0)),
+            Operation::Unload => command.unload(),
+            Operation::Split => command.split(Cuts::even(bundle.range(), 2).unwrap()),
+        }
+    }
+
+    /// Starts a stopwatch at the first change of a row; gives it once each bundle has a new owner.
+    pub(crate) fn all_owned(&self) -> Pending<Stopwatch> {
+        let (completer, pending) = pending::channel();
+        let (mut completer, mut left, mut since) = (Some(completer), self.bundles.len(), None);
+        self.channels[0].listen(move |_, row| {
+            let watch = *since.get_or_insert_with(Stopwatch::start);
+            left -= usize::from(left > 0 && Row::state_of(row) == State::Owned);
+            if left == 0
+                && let Some(completer) = completer.take()
+            {
+                completer.complete(watch);
+            }
+        });
+        pending
+    }
+}
+
+fn cluster(log: impl MemberLog + 'static, ttl: Duration) -> Cluster {
+    Cluster::embedded(Arc::new(log), Arc::new(BootClock), ttl)
+}
