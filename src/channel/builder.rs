@@ -28,11 +28,11 @@ use crate::sync::mpsc;
 use std::fmt;
 use std::sync::Arc;
 
-/// Why a broker could not be started.
+/// An error from starting a broker.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// A field of the [`Config`] has a value that cannot work.
+    /// A field of the [`Config`] is invalid.
     #[error("invalid configuration: `{field}` must be {expected}")]
     Config {
         /// The name of the field.
@@ -40,17 +40,17 @@ pub enum StartError {
         /// The values that are allowed.
         expected: &'static str,
     },
-    /// The operating system gives no more threads.
+    /// A thread could not be spawned.
     #[error("cannot start a thread for {broker}: {source}")]
     Thread {
         /// The broker.
         broker: BrokerId,
-        /// The system's error.
+        /// The error of the operating system.
         source: std::io::Error,
     },
 }
 
-/// Starts a broker. Made by [`Channel::join`].
+/// Configures and starts a broker. Created by [`Channel::join`].
 #[must_use = "nothing runs before it is started"]
 pub struct Builder<T = ()> {
     broker: BrokerId,
@@ -118,13 +118,13 @@ impl Builder {
 }
 
 impl<T> Builder<T> {
-    /// The cluster that the broker joins. Default: one of its own, in memory.
+    /// Sets the cluster to join. Default: a new one in memory.
     pub fn cluster(mut self, cluster: impl Into<Cluster>) -> Self {
         self.cluster = Some(cluster.into());
         self
     }
 
-    /// The hooks that run when ownership changes. Default: [`Ignore`].
+    /// Sets the hooks that run when ownership changes. Default: [`Ignore`].
     pub fn handler(self, handler: impl OwnershipHandler) -> Builder {
         let open = Arc::default();
         let handler = Noting {
@@ -134,9 +134,8 @@ impl<T> Builder<T> {
         self.with_hooks(Arc::new(handler), open)
     }
 
-    /// The hooks that run when ownership changes, as async functions. They run on `runtime`: with
-    /// the feature `tokio` that is a `tokio::runtime::Handle`, else a function that
-    /// [spawns](Spawn) a task.
+    /// Sets async hooks that run when ownership changes. `runtime` is a `tokio::runtime::Handle`
+    /// (feature `tokio`), or a function that [spawns](Spawn) a task.
     ///
     /// # Examples
     ///
@@ -193,10 +192,10 @@ impl<T> Builder<T> {
         }
     }
 
-    /// Chooses the broker for a bundle where a command names none, under the
-    /// [constraints](Config::constraints). It gets the load of all brokers each time that this one
-    /// [reports](Channel::report) its own. Default: [`AtRandom`](crate::planner::AtRandom),
-    /// which goes by no load.
+    /// Sets the placement, which chooses a broker within the [constraints](Config::constraints)
+    /// when a command names none. It receives the load of all brokers whenever this one
+    /// [reports](Channel::report) its own. Default: [`AtRandom`](crate::planner::AtRandom), which
+    /// ignores load.
     ///
     /// The placement runs while the broker's state is locked, so it must not call the channel,
     /// except for [`is_mine`](Channel::is_mine). If it does, or panics, the default is used.
@@ -205,22 +204,22 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Times and limits. Default: [`Config::default`]. The time to live of sessions is always that
-    /// of the registry.
+    /// Sets timeouts and limits. Default: [`Config::default`]. The session TTL always comes from
+    /// the registry.
     pub fn config(mut self, config: Config) -> Self {
         self.config = config;
         self
     }
 
-    /// When this broker compacts the log while it leads. Default: [`Policy::default`].
+    /// Sets when this broker compacts the log while it is the leader. Default: [`Policy::default`].
     pub fn compaction(mut self, policy: Policy) -> Self {
         self.policy = policy;
         self
     }
 
-    /// Balances the cluster while this broker leads, under its [constraints](Config::constraints).
-    /// Takes a [strategy](crate::planner::Strategy) with default settings, or a balancer that is
-    /// set up in detail. Default: off.
+    /// Balances the cluster within the [constraints](Config::constraints) while this broker is the
+    /// leader. Accepts a [strategy](crate::planner::Strategy) with default settings, or a
+    /// configured balancer. Default: off.
     ///
     /// # Examples
     ///
@@ -239,9 +238,9 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Splits this broker's own bundles when they stay too big. Each
-    /// [report](Channel::report) is a round. Reports with the load of single topics let it cut
-    /// between them, which a [leader that splits](LeaderBalancer::splitting) cannot. Default: off.
+    /// Splits this broker's own bundles when they stay oversized. Each [report](Channel::report)
+    /// starts a round. If reports include the load of individual topics, it can cut between them,
+    /// which a [splitting leader](LeaderBalancer::splitting) cannot. Default: off.
     ///
     /// # Examples
     ///
@@ -261,26 +260,28 @@ impl<T> Builder<T> {
         self
     }
 
-    /// The newest version of the rules that this broker tells the others it knows. The leader
-    /// raises the rules once all members know newer ones, and older releases cannot read the log
-    /// from then on. Say 1 for as long as you may want to go back; until then nothing is prepared
-    /// or merged. Default: [`RULES_VERSION`].
+    /// Sets the newest protocol version that this broker announces. The leader raises the cluster's
+    /// version once all members support a newer one, after which older releases cannot read the
+    /// log. Set 1 for as long as you may need to downgrade; that version has no prepared handovers
+    /// and no merges. Default: [`RULES_VERSION`].
     pub const fn rules(mut self, version: u32) -> Self {
         self.startup.rules = version;
         self
     }
 
-    /// Says that every earlier process of this name is gone, as a supervisor knows that has seen it
-    /// exit. The broker takes its bundles back at once, and does not wait for a session. If that is
-    /// wrong, two processes may serve a bundle until the earlier one notices, and only the fence
-    /// protects its data. Default: it waits.
+    /// Declares that every earlier process with this name has exited, for example because a
+    /// supervisor saw it exit. The broker then reclaims its bundles without waiting for the old
+    /// lease to expire.
+    ///
+    /// This is not verified. If it is wrong, two processes may serve a bundle until the earlier one
+    /// notices, and only the fencing token protects the data. Default: the broker waits.
     pub const fn predecessor_is_gone(mut self) -> Self {
         self.startup.replaces_predecessor = true;
         self
     }
 
-    /// Starts the broker. It registers and reads the log to its end;
-    /// [`wait_ready`](Channel::wait_ready) waits until it takes commands.
+    /// Starts the broker, which registers and reads the log in the background.
+    /// [`wait_ready`](Channel::wait_ready) waits until it accepts commands.
     ///
     /// # Errors
     ///

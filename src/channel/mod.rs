@@ -9,7 +9,7 @@
 //! key that some broker serves: `Holdings` lead from the key to its bundle and owner, and
 //! `OpenBundles` from there to what the embedder opened.
 //!
-//! # The way of a command
+//! # The path of a command
 //!
 //! 1. `api`: [`Channel::transfer`] turns its arguments into a request.
 //! 2. `runtime/core.rs`: `Core::submit` keeps the caller in `Replies`, and queues the request.

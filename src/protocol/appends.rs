@@ -1,7 +1,7 @@
 //! What this broker appends: it waits in a lane, is sent, is perhaps acknowledged, and is read.
 //!
 //! A lane sends its next entry when an earlier one was read. So the log's own pace bounds what is
-//! under way, and the slower the log is, the more changes share an entry.
+//! in flight, and the slower the log is, the more changes share an entry.
 
 use super::event::Command;
 use super::lane::{Content, Item, Lane, Purpose};
@@ -14,32 +14,32 @@ use crate::state::{Body, Change, Entry, Record, Rejection, Resolved, Row, resolv
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How many entries each of the three lanes for changes may have under way.
+/// How many entries each of the three lanes for changes may have in flight.
 const SHARED_MAX: usize = 4;
 
-/// How many entries may be under way that cannot be shared.
+/// How many entries may be in flight that cannot be shared.
 const SINGLE_MAX: usize = 32;
 
-/// The most entries that one broker has under way.
+/// The most entries that one broker has in flight.
 pub const ENTRIES_UNDER_WAY_MAX: usize = 3 * SHARED_MAX + SINGLE_MAX;
 
-/// What the living session appends.
+/// What the live session appends.
 #[derive(Debug, Default)]
 pub(super) struct Appends {
     /// The counter of the session's last entry.
     counter: u64,
     lanes: Lanes,
     under_way: BTreeMap<EntryId, UnderWay>,
-    /// The version of each bundle for which this broker's next step is under way: one step for each
+    /// The version of each bundle for which this broker's next step is in flight: one step for each
     /// version.
     steps: IdMap<BundleId, Position>,
-    /// The bundles for which a change of the leader is under way: one each.
+    /// The bundles for which a change of the leader is in flight: one each.
     overridden: IdMap<BundleId, ()>,
-    /// The namespaces whose end is under way.
+    /// The namespaces whose end is in flight.
     ending: IdMap<Namespace, ()>,
     raises_rules: bool,
     has_marker: bool,
-    /// Where namespaces ended while entries about namespaces waited or were under way.
+    /// Where namespaces ended while entries about namespaces waited or were in flight.
     ended: IdMap<Namespace, Position>,
     /// The last position that the table has jumped over.
     jumped: Position,
@@ -108,23 +108,23 @@ pub(super) enum Resolution {
 }
 
 impl Appends {
-    /// Forgets all entries under way, as their session is over. They may still be read.
+    /// Forgets all entries in flight, as their session is over. They may still be read.
     pub(super) fn forget(&mut self) {
         *self = Self::default();
     }
 
-    /// How many changes of the leader are under way.
+    /// How many changes of the leader are in flight.
     pub(super) fn override_count(&self) -> usize {
         self.overridden.len()
     }
 
-    /// Whether a change of the leader is under way for the bundle.
+    /// Whether a change of the leader is in flight for the bundle.
     pub(super) fn overrides(&self, bundle: &BundleId) -> bool {
         self.overridden.contains_key(bundle)
     }
 
-    /// Appends an entry in the name of the living session. The leader's entries are left out if the
-    /// same is under way.
+    /// Appends an entry in the name of the live session. The leader's entries are left out if the
+    /// same is in flight.
     pub(super) fn append(&mut self, body: Body, epoch: Option<Epoch>, purpose: Purpose) {
         let (kind, is_under_way) = match &purpose {
             Purpose::End(name) => (Kind::Single, self.ending.insert(name.clone(), ()).is_some()),
@@ -174,7 +174,7 @@ impl Appends {
         }
     }
 
-    /// The purpose for a step with this version of a bundle; none if one is under way.
+    /// The purpose for a step with this version of a bundle; none if one is in flight.
     pub(super) fn begin_step(&mut self, bundle: &BundleId, row: &Row) -> Option<Purpose> {
         let before = self.steps.insert(bundle.clone(), row.version);
         (before != Some(row.version)).then(|| Purpose::Step(bundle.clone()))
@@ -249,7 +249,7 @@ impl Appends {
         is_same
     }
 
-    /// Sends an entry again, if it is still under way.
+    /// Sends an entry again, if it is still in flight.
     pub(super) fn resend(&self, id: EntryId, output: &mut Output) {
         if let Some(UnderWay { entry, guard, .. }) = self.under_way.get(&id) {
             output.push(Command::Append {
@@ -259,7 +259,7 @@ impl Appends {
         }
     }
 
-    /// Takes the answer to an append. Gives what became of the entry, if the answer says so:
+    /// Takes the answer to an append. Returns what became of the entry, if the answer says so:
     /// mostly that is known only when the entry is read.
     pub(super) fn on_answer(
         &mut self,
@@ -290,7 +290,7 @@ impl Appends {
         }
     }
 
-    /// The table has jumped: gives the entries that it jumped past, and what became of them.
+    /// The table has jumped: returns the entries that it jumped past, and what became of them.
     pub(super) fn on_jump(&mut self, view: &BrokerView) -> Vec<(EntryId, Resolution)> {
         self.jumped = view.table.next().previous();
         let under_way = self.under_way.iter_mut();
@@ -302,7 +302,7 @@ impl Appends {
             .collect()
     }
 
-    /// Ends the wait for an entry. Gives what became of its parts, but for those that only failed
+    /// Ends the wait for an entry. Returns what became of its parts, but for those that only failed
     /// with another one: they are appended again.
     pub(super) fn resolve(
         &mut self,

@@ -38,7 +38,7 @@ impl Arrivals {
         *has_turn
     }
 
-    /// The bundle has arrived, or does not come. Gives the one that gets its turn.
+    /// The bundle has arrived, or does not come. Returns the one that gets its turn.
     pub(super) fn end_turn(&mut self, bundle: &BundleId) -> Option<BundleId> {
         self.bundles.get(bundle).filter(|(_, has_turn)| *has_turn)?;
         let (from, _) = self.bundles.remove(bundle)?;

@@ -30,7 +30,7 @@ impl Ask {
         )
     }
 
-    /// Whether it goes another way once the rules have offers.
+    /// Whether it goes another way once the protocol version has offers.
     pub(super) const fn is_prepared(&self) -> bool {
         match self {
             Self::Request(Request::Bundle { action, .. }) => {

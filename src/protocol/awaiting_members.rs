@@ -1,6 +1,6 @@
 //! Commands that name a broker which this one does not know: it may have joined a moment ago, so
-//! they wait for a new member list before they are refused. And commands that come while the
-//! leader is about to raise the rules: they wait for that, so that they are prepared.
+//! they wait for a new member list before they are refused. And commands that come while the leader
+//! is about to raise the protocol version: they wait for that, so that they are prepared.
 
 use super::ask::Ask;
 use super::io::Ticket;
@@ -68,7 +68,7 @@ impl AwaitingMembers {
             .collect()
     }
 
-    /// Lets a command go. Gives the bundle that it is about, if it is about one.
+    /// Lets a command go. Returns the bundle that it is about, if it is about one.
     pub(super) fn leave(&mut self, ticket: Ticket) -> Option<Option<BundleId>> {
         let waiting = self.0.remove(&ticket)?;
         Some(waiting.request.into_bundle())

@@ -244,7 +244,7 @@ impl Bundles {
         }
     }
 
-    /// A hook has ended: the bundle goes on to its next stage.
+    /// A hook has ended: the bundle continues to its next stage.
     pub(super) fn on_hook_done(
         &mut self,
         view: &BrokerView,

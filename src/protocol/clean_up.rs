@@ -1,5 +1,5 @@
 //! The leader's clean-up round: orphans get an owner, the parents of old splits leave the table,
-//! deleted namespaces end, and the rules are raised.
+//! deleted namespaces end, and the protocol version is raised.
 //!
 //! The leader takes bundles from dead holders only; it never interferes with one that is slow.
 //! Each change names the version that the leader saw. If another
@@ -142,7 +142,7 @@ impl<'a> CleanUp<'a> {
         }
     }
 
-    /// A living session to finish a split; if possible of another broker than the last one, whose
+    /// A live session to finish a split; if possible of another broker than the last one, whose
     /// hook may hang.
     fn new_source(&mut self, bundle: &BundleId, last: Option<&Holder>) -> Option<Holder> {
         let mut place = |without| self.destinations.place(self.view, bundle, without);
@@ -151,7 +151,8 @@ impl<'a> CleanUp<'a> {
         Some(Holder::new(broker, session))
     }
 
-    /// Promises that are not kept or cannot be, and splits without a holder: at most `room`.
+    /// Assignments that are not confirmed or cannot be, and splits without a holder: at most
+    /// `room`.
     fn stuck(&mut self, room: usize) -> Vec<Override<'a>> {
         if room == 0 {
             return Vec::new();
@@ -185,7 +186,7 @@ impl<'a> CleanUp<'a> {
         overrides
     }
 
-    /// What replaces a promise to `destination`; none if the promise remains.
+    /// What replaces an assignment to `destination`; none if the assignment remains.
     fn instead_of(
         &mut self,
         bundle: &BundleId,
@@ -207,7 +208,7 @@ impl<'a> CleanUp<'a> {
         match self.destinations.place(view, bundle, Some(destination)) {
             Some(destination) => Some(Record::Assigning { destination }),
             None if dead => Some(Record::Free),
-            // No other broker may have it, so the promise remains.
+            // No other broker may have it, so the assignment remains.
             None => None,
         }
     }

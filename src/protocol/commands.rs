@@ -28,7 +28,7 @@ pub(super) struct Commands<'a> {
 enum Plan {
     /// Append this record, then follow the goal.
     Append(Record, Goal),
-    /// The change is under way: follow the goal.
+    /// The change is in flight: follow the goal.
     Follow(Goal),
 }
 
@@ -40,7 +40,7 @@ pub(super) fn version_of(view: &BrokerView, namespace: &Namespace) -> Position {
 }
 
 impl<'a> Commands<'a> {
-    /// Begins a command, or joins the same one that is under way.
+    /// Begins a command, or joins the same one that is in flight.
     pub(super) fn begin(&mut self, ticket: Ticket, request: Ask) -> Result<(), Refused> {
         if self.view.leaving.is_closing() {
             return Err(Refused::Leaving);
@@ -245,7 +245,7 @@ impl<'a> Commands<'a> {
         id
     }
 
-    /// Checks a command against the row: what to append, or that the change is under way.
+    /// Checks a command against the row: what to append, or that the change is in flight.
     fn plan(&mut self, bundle: &BundleId, row: &Row, action: Action) -> Result<Plan, Refused> {
         let wrong_state = || Refused::WrongState {
             bundle: bundle.clone(),

@@ -215,7 +215,7 @@ impl Destinations {
         })
     }
 
-    /// Gives back the broker if it may have the bundle.
+    /// Returns the broker if it may have the bundle.
     pub(super) fn check(
         &self,
         view: &BrokerView,

@@ -1,4 +1,4 @@
-//! Draining brokers on request: the drained broker gives its bundles away, and the broker that was
+//! Draining brokers on request: the drained broker hands over its bundles, and the broker that was
 //! asked answers when others serve them.
 //!
 //! The member list says which session is drained. So every broker knows it, whichever leads, and
@@ -127,7 +127,7 @@ fn has_nothing(view: &BrokerView, broker: &BrokerId) -> bool {
         && view.table.destined_to(broker).next().is_none()
 }
 
-/// The bundles that a broker holds or is promised, in order.
+/// The bundles that a broker holds or is assigned, in order.
 pub(super) fn left_at(view: &BrokerView, broker: &BrokerId) -> Vec<BundleId> {
     let held = view.table.holders().filter(|held| held.broker == *broker);
     let held = held.flat_map(|holder| view.table.held_by(holder));

@@ -120,7 +120,7 @@ impl HookRuns {
         }
     }
 
-    /// A wake-up of an async hook counts as a heartbeat, but not for ever: a retry loop is woken
+    /// A wake-up of an async hook counts as a heartbeat, but not forever: a retry loop is woken
     /// too.
     pub(super) fn on_woken(&mut self, config: &Config, now: Tick, id: HookId) {
         let is_young = |run: &Run| {

@@ -1,4 +1,4 @@
-//! What waits to be appended: a few entries are under way, and what comes meanwhile goes together.
+//! What waits to be appended: a few entries are in flight, and what comes meanwhile goes together.
 
 use super::goal::OperationId;
 use crate::ids::{BrokerId, BundleId, Epoch, Namespace, first_repeated};
@@ -21,7 +21,7 @@ pub(super) enum Purpose {
     LeaderStarted,
     /// The leader ends a namespace that is being deleted.
     End(Namespace),
-    /// The leader raises the rules.
+    /// The leader raises the protocol version.
     Rules,
 }
 
@@ -41,7 +41,7 @@ pub(super) enum Content {
     Body(Body),
 }
 
-/// A queue with a limit for its entries under way. Lanes do not wait for each other.
+/// A queue with a limit for its entries in flight. Lanes do not wait for each other.
 #[derive(Debug)]
 pub(super) struct Lane {
     pub(super) waiting: VecDeque<Item>,
@@ -60,7 +60,7 @@ impl Lane {
         }
     }
 
-    /// An entry of so many changes was rejected: smaller ones meet fewer rivals.
+    /// An entry of this many changes was rejected: smaller ones meet fewer rivals.
     pub(super) fn shrink(&mut self, rejected: usize) {
         self.changes_max = self.changes_max.min(rejected.div_ceil(2));
     }

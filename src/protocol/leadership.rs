@@ -34,7 +34,7 @@ pub(super) struct Leadership {
     next_ending: Tick,
     /// The namespaces that are being deleted, and have changed since the last round.
     pub(super) ending: BTreeSet<Namespace>,
-    /// When a round for a promise that gets too old is due, if one is planned.
+    /// When a round for an assignment that gets too old is due, if one is planned.
     next_aging: Tick,
 }
 
@@ -85,7 +85,7 @@ impl Leadership {
             && view.members.list().is_some()
             && !view.members.has_destination(destination)
         {
-            // The broker that promised the bundle did not know that its destination is gone.
+            // The broker that assigned the bundle did not know that its destination is gone.
             let later = view.now.after(view.config.retry_interval);
             let at = if destination == unassigned() {
                 view.now

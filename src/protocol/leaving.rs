@@ -54,7 +54,7 @@ impl Leaving {
         begins
     }
 
-    /// A member list shows the living session as leaving. True if the broker begins to be drained.
+    /// A member list shows the live session as leaving. True if the broker begins to be drained.
     pub(super) fn on_mark(&mut self, session: SessionToken) -> bool {
         self.undone != Some(session) && self.begin_drain()
     }

@@ -1,8 +1,8 @@
 //! Lookups: which broker serves a bundle or a key, now or as soon as that is known.
 //!
 //! A lookup that has to wait is checked again after each change of its bundle's row and of the
-//! members, and when this broker is certain of its session again. It never waits for another
-//! lookup: it begins what it needs itself.
+//! members, and when this broker has a valid lease again. It never waits for another lookup: it
+//! begins what it needs itself.
 
 use super::answer::{Answer, Refused};
 use super::commands::Commands;

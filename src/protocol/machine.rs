@@ -222,7 +222,7 @@ impl Machine {
         }
     }
 
-    /// Marks all bundles that this broker holds, is promised or serves, and all lookups.
+    /// Marks all bundles that this broker holds, is assigned or serves, and all lookups.
     fn touch_own(&mut self) {
         let (table, me) = (&self.view.table, &self.view.me);
         let own = table.holders().filter(|holder| holder.broker == *me);

@@ -1,4 +1,4 @@
-//! The members as the registry lists them, and the lists that are under way.
+//! The members as the registry lists them, and the lists that are in flight.
 
 use super::event::RegistryCall;
 use super::output::Output;
@@ -19,7 +19,7 @@ pub(super) struct MemberList {
     /// How far the table had read when that request was sent.
     answered_at: Position,
     requests: u64,
-    /// When a list last showed that a broker has begun to leave, still gives its bundles away, or
+    /// When a list last showed that a broker has begun to leave, still hands over its bundles, or
     /// is gone.
     pub(super) last_departure: Option<Tick>,
     /// When to ask in turn again. Earlier timers are leftovers of sessions before.
@@ -57,7 +57,7 @@ impl MemberList {
     }
 
     /// Whether the list was asked for after the entry at `position` was read. Then it has every
-    /// living broker that the entry names.
+    /// live broker that the entry names.
     pub(super) fn is_newer_than(&self, position: Position) -> bool {
         position < self.answered_at
     }
@@ -72,7 +72,7 @@ impl MemberList {
         self.requests + 1
     }
 
-    /// Asks for a list; `read_to` is how far the table has read. Gives the request's number.
+    /// Asks for a list; `read_to` is how far the table has read. Returns the request's number.
     pub(super) fn request(&mut self, read_to: Position, output: &mut Output) -> u64 {
         self.requests += 1;
         let request = self.requests;

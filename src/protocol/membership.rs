@@ -112,7 +112,7 @@ impl Membership<'_> {
         }
     }
 
-    /// Lists the members. Gives the request's number.
+    /// Lists the members. Returns the request's number.
     pub(super) fn list_members(&mut self) -> u64 {
         self.members.request(self.read_to, self.output)
     }

@@ -15,7 +15,7 @@
 //! closes the gap: it runs hooks, appends the next entry, and answers the requests whose goal is
 //! reached. So no code says "now answer": the answer follows from the row.
 //!
-//! # The way of one transfer
+//! # A transfer, step by step
 //!
 //! A client asks broker A, the owner, to move a bundle to broker B. Each line names a broker, and
 //! the event of its step. `Ownership::reconcile` is in `ownership.rs`, and so on.
@@ -27,15 +27,15 @@
 //!    bundle; `Ownership::reconcile` runs [`Hook::Release`].
 //! 3. A, `Event::HookDone`: `Bundles::on_hook_done` touches the bundle; `Ownership::reconcile`
 //!    appends the second entry, *Assigning to B*, whose position is B's fence.
-//! 4. B, `Event::Tail`: B reads that it is promised the bundle; `Ownership::reconcile` runs
+//! 4. B, `Event::Tail`: B reads that it is assigned the bundle; `Ownership::reconcile` runs
 //!    [`Hook::Acquire`].
 //! 5. B, `Event::HookDone`: `Ownership::reconcile` appends the third entry, *Owned by B*.
 //! 6. A, `Event::Tail`: `Operations::check_bundle` finds the goal reached, and gives the
 //!    answer. B reads the same, and [`Holdings::is_mine`] says yes.
 //!
-//! Under version 2 of the rules the first entry is an [offer](crate::state::Offer), and A goes on
+//! Under protocol version 2 the first entry is an [offer](crate::state::Offer), and A continues
 //! serving. B reads it and [prepares](Preparation) (`ownership/offers.rs`). When that is done, B
-//! appends *Releasing to B*, and the way goes on with step 2.
+//! appends *Releasing to B*, and the transfer continues with step 2.
 //!
 //! # Parts
 //!

@@ -1,4 +1,4 @@
-//! Commands under way: shared by all who ask for the same, and followed until they are complete.
+//! Commands in flight: shared by all who ask for the same, and followed until they are complete.
 
 use super::answer::Answer;
 use super::given_away::GivenAway;
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 mod serving;
 
-/// The commands under way.
+/// The commands in flight.
 #[derive(Debug, Default)]
 pub(super) struct Operations {
     count: u64,
@@ -98,7 +98,7 @@ impl Operations {
         self.find_goal(bundle, |other| other == goal)
     }
 
-    /// The assignment of the bundle that is under way, to any broker.
+    /// The assignment of the bundle that is in flight, to any broker.
     pub(super) fn assignment_of(&self, bundle: &BundleId) -> Option<OperationId> {
         self.find_goal(bundle, |goal| matches!(goal, Goal::OwnedBy(_)))
     }
@@ -144,7 +144,7 @@ impl Operations {
         }
     }
 
-    /// Lets a request go, and gives what it was about. The operation goes on.
+    /// Lets a request go, and returns what it was about. The operation continues.
     pub(super) fn leave(&mut self, ticket: Ticket) -> Option<Subject> {
         let id = self.by_ticket.remove(&ticket)?;
         let operation = self.all.get_mut(&id)?;
@@ -174,7 +174,7 @@ impl Operations {
         operation.tickets
     }
 
-    /// Ends all operations. Gives the requests that wait, and the bundle of each.
+    /// Ends all operations. Returns the requests that wait, and the bundle of each.
     pub(super) fn drain(&mut self) -> Vec<(Ticket, Option<BundleId>)> {
         let tickets: BTreeSet<Ticket> = self.by_ticket.keys().copied().collect();
         let waiting = tickets
@@ -214,7 +214,7 @@ impl Operations {
         })
     }
 
-    /// The entry of an operation has ended. Gives what the operation is about.
+    /// The entry of an operation has ended. Returns what the operation is about.
     pub(super) fn on_entry(&mut self, id: OperationId, accepted: bool) -> Option<Subject> {
         let operation = self.all.get_mut(&id)?;
         operation.accepted = accepted;

@@ -40,7 +40,7 @@ pub(super) struct Ownership<'a> {
 enum Want {
     /// Nothing: the bundle is not this session's.
     Nothing,
-    /// To take a bundle that is promised to it.
+    /// To take a bundle that is assigned to it.
     Take,
     /// To serve it.
     Serve,
@@ -176,9 +176,9 @@ impl Ownership<'_> {
         }
     }
 
-    /// Takes a bundle that is promised to this broker: acquires it first and confirms that in the
-    /// log afterwards, so that the log names the broker that serves. Passes the promise on if the
-    /// broker leaves, or if an earlier process of its name may use the same fence.
+    /// Takes a bundle that is assigned to this broker: acquires it first and confirms that in the
+    /// log afterwards, so that the log names the broker that serves. Passes the assignment on if
+    /// the broker leaves, or if an earlier process of its name may use the same fence.
     fn take_promised(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
         let view = self.view;
         if view.table.is_ending(bundle.namespace()) {
@@ -251,14 +251,14 @@ impl Ownership<'_> {
         !self.view.leaving.is_leaving() && !self.view.table.is_ending(bundle.namespace())
     }
 
-    /// Says in the log that this broker owns a bundle that was promised to it.
+    /// Says in the log that this broker owns a bundle that was assigned to it.
     fn confirm(&mut self, bundle: &BundleId, row: &Row) {
         if let Some(owner) = self.view.holder().cloned() {
             self.append_step(bundle, row, Record::Owned { owner });
         }
     }
 
-    /// Promises a bundle that no broker holds to another one, or frees it if no other may have it.
+    /// Assigns a bundle that no broker holds to another one, or frees it if no other may have it.
     fn promise(&mut self, bundle: &BundleId, row: &Row, destination: Option<BrokerId>) {
         let next = destination.map_or(Record::Free, |destination| Record::Assigning {
             destination,

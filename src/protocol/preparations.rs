@@ -145,7 +145,7 @@ impl Preparations {
         }
     }
 
-    /// A hook has ended. Gives its cause, if it was one of these.
+    /// A hook has ended. Returns its cause, if it was one of these.
     pub(super) fn on_hook_done(
         &mut self,
         view: &BrokerView,

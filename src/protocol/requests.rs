@@ -80,7 +80,7 @@ impl Requests<'_> {
         }
     }
 
-    /// A member list has come, or the rules were raised: begins the commands that waited.
+    /// A member list has come, or the protocol version was raised: begins the commands that waited.
     pub(super) fn begin_waiting(&mut self) {
         self.wanted.take_up(&mut self.look_ups.commands);
         for (ticket, request) in self.awaiting_members.take(self.look_ups.commands.view) {
@@ -159,7 +159,7 @@ impl Requests<'_> {
         }
     }
 
-    /// The session is over: the commands under way may or may not have happened.
+    /// The session is over: the commands in flight may or may not have happened.
     pub(super) fn on_session_lost(&mut self) {
         let view = self.look_ups.commands.view;
         let last_seen = |bundle| view.table.get(&bundle).cloned();

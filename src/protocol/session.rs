@@ -1,4 +1,4 @@
-//! The sessions of this process: the living one, and those before it.
+//! The sessions of this process: the live one, and those before it.
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Holder, Position, SessionToken};
@@ -16,7 +16,7 @@ pub(super) struct Session {
     past: BTreeSet<SessionToken>,
     /// The member list that says whether another process has this broker's name.
     pub(super) asks_for_name: Option<u64>,
-    /// Whether a new session is to replace the living one.
+    /// Whether a new session is to replace the live one.
     pub(super) is_outdated: bool,
     /// Whether the log has told of any session. Some registries write nothing there.
     pub(super) is_in_log: bool,
@@ -40,20 +40,20 @@ struct Named {
     doubted_until: Option<u64>,
 }
 
-/// To which session of this broker a bundle is promised. A promise names the broker alone.
+/// To which session of this broker a bundle is assigned. An assignment names the broker alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Addressee {
-    /// To the living one.
+    /// To the live one.
     This,
     /// To an earlier one, whose process may still run hooks for it.
     Earlier,
     /// To a later one, or that is in doubt until the next member list. This one may be over.
     PerhapsLater,
-    /// The log has not told of the living one.
+    /// The log has not told of the live one.
     Unknown,
 }
 
-/// The living session.
+/// The live session.
 #[derive(Debug)]
 pub(super) struct Alive {
     pub(super) holder: Holder,
@@ -61,7 +61,7 @@ pub(super) struct Alive {
     pub(super) since: Tick,
     /// When to renew it next. Earlier timers are leftovers of sessions before.
     pub(super) renew_at: Tick,
-    /// Until when it certainly lives, however slow this clock is.
+    /// When its lease ends, however slow this clock is.
     pub(super) valid_until: Tick,
     /// The first member list that was asked for after it began, and so must contain it.
     pub(super) listed_from: u64,
@@ -73,7 +73,7 @@ impl Session {
         self.is_outdated = false;
     }
 
-    /// Ends the living session; false if there is none.
+    /// Ends the live session; false if there is none.
     pub(super) fn end(&mut self) -> bool {
         self.is_outdated = false;
         let ended = self.alive.take();
@@ -94,7 +94,7 @@ impl Session {
         self.alive.as_ref().map(|alive| alive.holder.session)
     }
 
-    /// Until when it certainly lives.
+    /// When its lease ends.
     pub(super) fn certain_until(&self) -> Option<Tick> {
         self.alive.as_ref().map(|alive| alive.valid_until)
     }
@@ -129,24 +129,24 @@ impl Session {
         }
     }
 
-    /// A member list has come, asked for as `request`, that has the living session. Whether it ends
-    /// a doubt.
+    /// A member list has come, asked for as `request`, that has the live session. Whether it ends a
+    /// doubt.
     pub(super) fn on_listed(&mut self, request: u64) -> bool {
         let named = self.named.as_mut();
         let ended = named.and_then(|n| n.doubted_until.take_if(|list| request >= *list));
         ended.is_some()
     }
 
-    /// To which session a promise at `position` was made. The log tells of each session where it
-    /// begins, so a promise is to the last one before it. Processes before `gone_below` are gone:
-    /// the first session after them has their promises.
+    /// To which session an assignment at `position` was made. The log tells of each session where
+    /// it begins, so an assignment is to the last one before it. Processes before `gone_below` are
+    /// gone: the first session after them has their assignments.
     pub(super) fn addressee(&self, position: Position, gone_below: SessionToken) -> Addressee {
         let Some(own) = self.token() else {
             return Addressee::Unknown;
         };
         let promised = SessionToken::at(position);
         let Some(named) = self.named.as_ref().filter(|named| named.token >= own) else {
-            // The record of the session lies below a snapshot, and the promise before it.
+            // The record of the session lies below a snapshot, and the assignment before it.
             let is_earlier = promised < own && own < self.jumped_to;
             return if is_earlier {
                 Addressee::Earlier

@@ -66,7 +66,7 @@ impl BrokerView {
         Some(time.after(self.now.since(then)))
     }
 
-    /// This broker with its living session.
+    /// This broker with its live session.
     pub(super) fn holder(&self) -> Option<&Holder> {
         self.session.alive().map(|alive| &alive.holder)
     }
@@ -93,7 +93,7 @@ impl BrokerView {
         self.is_certain(self.now)
     }
 
-    /// Whether the rules of the log have offers and merges.
+    /// Whether the protocol version of the log has offers and merges.
     pub(super) fn has_offers(&self) -> bool {
         self.table.facts().rules_version >= OFFERS_SINCE
     }
@@ -103,8 +103,9 @@ impl BrokerView {
         self.has_offers() && self.startup.rules >= OFFERS_SINCE
     }
 
-    /// The version to which the leader is to raise the rules: one that all members know. None while
-    /// a dead session holds bundles, as its broker may be an older one that starts again.
+    /// The protocol version that the leader should raise the log to: one that all members know.
+    /// None while a dead session holds bundles, as its broker may be an older one that starts
+    /// again.
     pub(super) fn rules_to_raise(&self) -> Option<u32> {
         let present = self.table.facts().rules_version;
         let list = self
@@ -162,7 +163,7 @@ impl BrokerView {
         brokers
     }
 
-    /// The bundles that the living session holds, in order.
+    /// The bundles that the live session holds, in order.
     pub(super) fn held(&self) -> Vec<(&BundleId, &Row)> {
         let holder = self.holder().into_iter();
         let mut held: Vec<_> = holder

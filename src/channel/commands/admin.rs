@@ -6,7 +6,7 @@ use crate::ids::{BrokerId, Cuts, Namespace, Position, SessionToken};
 use crate::pending::Pending;
 use crate::protocol::Request;
 
-/// A command about one namespace.
+/// A command for one namespace.
 ///
 /// # Examples
 ///
@@ -34,8 +34,7 @@ use crate::protocol::Request;
 pub type NamespaceCommand<'a> = Command<'a, Namespace, Position>;
 
 impl NamespaceCommand<'_> {
-    /// Creates the namespace, divided at `cuts`; all its bundles are free. Completes when it
-    /// exists.
+    /// Creates the namespace with free bundles divided at `cuts`.
     pub fn create(self, cuts: Option<Cuts>) -> Pending<CommandResult> {
         self.submit(|namespace, expected| Request::CreateNamespace {
             namespace,
@@ -44,7 +43,7 @@ impl NamespaceCommand<'_> {
         })
     }
 
-    /// Deletes the namespace and all its bundles. Completes when it is gone.
+    /// Deletes the namespace and all its bundles, and completes when it is gone.
     pub fn delete(self) -> Pending<CommandResult> {
         self.submit(|namespace, expected| Request::DeleteNamespace {
             namespace,
@@ -53,7 +52,7 @@ impl NamespaceCommand<'_> {
     }
 }
 
-/// A command about one broker.
+/// A command for one broker.
 ///
 /// # Examples
 ///
@@ -85,12 +84,13 @@ impl NamespaceCommand<'_> {
 pub type BrokerCommand<'a> = Command<'a, BrokerId, SessionToken>;
 
 impl BrokerCommand<'_> {
-    /// Empties the broker: it gets no more bundles, and gives its own to the brokers that placement
-    /// chooses. It is refused with [`NowhereToGo`](crate::protocol::Refused::NowhereToGo) if no
-    /// other broker may take one of them. Completes when the broker has none left; after a timeout,
-    /// [`NotEmpty`](crate::channel::CommandError::NotEmpty) lists the rest. The broker stays empty
-    /// until its process ends or [ends the drain](crate::Channel::end_drain): it answers lookups
-    /// and may lead, but owns nothing.
+    /// Moves the broker's bundles to the brokers that placement chooses, and keeps new ones away.
+    /// Fails with [`NowhereToGo`](crate::protocol::Refused::NowhereToGo) if no other broker may
+    /// take one of them. Completes when the broker has none left; after a timeout,
+    /// [`NotEmpty`](crate::channel::CommandError::NotEmpty) lists the rest.
+    ///
+    /// The broker stays empty until its process exits or
+    /// [ends the drain](crate::Channel::end_drain). It still answers lookups and may be the leader.
     pub fn drain(self) -> Pending<CommandResult> {
         self.submit(|broker, expected| Request::Drain { broker, expected })
     }

@@ -10,12 +10,12 @@ use crate::sync::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What became of each bundle, in the order of the command.
+/// The result for each bundle, in the order of the command.
 pub type BulkResult = Vec<(BundleId, CommandResult)>;
 
-/// A command about many bundles. Their changes share entries of the log, but each bundle succeeds
-/// or fails by itself. Those beyond [`Config::waiting_max`](crate::protocol::Config::waiting_max)
-/// are refused.
+/// A command for many bundles. Their changes share log entries, but each bundle succeeds or fails
+/// independently. Those beyond [`Config::waiting_max`](crate::protocol::Config::waiting_max) are
+/// refused.
 ///
 /// # Examples
 ///
@@ -62,19 +62,19 @@ impl Drop for Gathered {
 }
 
 impl BulkCommand<'_> {
-    /// How long to wait for completion. Default:
+    /// Sets the timeout. Default:
     /// [`Config::command_limit`](crate::protocol::Config::command_limit).
     pub const fn within(mut self, limit: Duration) -> Self {
         self.within = Some(limit);
         self
     }
 
-    /// Gives free bundles to the brokers that placement chooses.
+    /// Assigns free bundles to the brokers that placement chooses.
     pub fn place(self) -> Pending<BulkResult> {
         self.change(&Action::Assign { destination: None })
     }
 
-    /// Gives free bundles to one broker.
+    /// Assigns free bundles to one broker.
     pub fn assign(self, destination: BrokerId) -> Pending<BulkResult> {
         let destination = Some(destination);
         self.change(&Action::Assign { destination })
@@ -85,7 +85,7 @@ impl BulkCommand<'_> {
         self.change(&Action::Transfer { destination })
     }
 
-    /// Takes bundles from their owners.
+    /// Unloads bundles, which leaves them free.
     pub fn unload(self) -> Pending<BulkResult> {
         self.change(&Action::Unload)
     }

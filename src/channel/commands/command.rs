@@ -10,7 +10,7 @@ use crate::planner::split::{SplitStrategy, TopicLoad};
 use crate::protocol::{Action, Ask, Merge, Request};
 use std::time::Duration;
 
-/// A command about one subject, with the version that it expects and its time limit.
+/// A command with an optional expected version and timeout.
 #[derive(Debug)]
 #[must_use = "nothing is asked before one of the commands is called"]
 pub struct Command<'a, Subject, Seen> {
@@ -30,16 +30,16 @@ impl<'a, Subject, Seen> Command<'a, Subject, Seen> {
         }
     }
 
-    /// Has the command refused unless its subject is as the caller saw it. `seen` is the version of
-    /// a bundle, that is the position of its last change; the [version](crate::Channel::version_of) of a
-    /// namespace, [`Position::ZERO`] for one that is absent; or the session of a broker. Default:
-    /// any.
+    /// Makes the command conditional: it is refused if its subject has changed since the caller saw
+    /// it. For a bundle, `seen` is the position of its last change. For a namespace it is the
+    /// [version](crate::Channel::version_of), or [`Position::ZERO`] if it was absent. For a broker
+    /// it is the session. Default: unconditional.
     pub fn expecting(mut self, seen: Seen) -> Self {
         self.expected = Some(seen);
         self
     }
 
-    /// How long to wait for completion. Default:
+    /// Sets the timeout. Default:
     /// [`Config::command_limit`](crate::protocol::Config::command_limit).
     pub fn within(mut self, limit: Duration) -> Self {
         self.within = Some(limit);
@@ -59,7 +59,7 @@ impl<'a, Subject, Seen> Command<'a, Subject, Seen> {
     }
 }
 
-/// A command about one bundle.
+/// A command for one bundle.
 ///
 /// # Examples
 ///
@@ -75,33 +75,31 @@ impl<'a, Subject, Seen> Command<'a, Subject, Seen> {
 pub type BundleCommand<'a> = Command<'a, BundleId, Position>;
 
 impl BundleCommand<'_> {
-    /// Gives a free bundle to the broker that you name; [`place`](Self::place) leaves the choice to
-    /// placement. Completes when that broker owns it, as with [`transfer`](Self::transfer).
+    /// Assigns a free bundle to a broker, and completes when it serves the bundle. To let
+    /// placement choose, use [`place`](Self::place).
     pub fn assign(self, destination: BrokerId) -> Pending<CommandResult> {
         self.change(Action::Assign {
             destination: Some(destination),
         })
     }
 
-    /// Gives a free bundle to the broker that placement chooses; [`assign`](Self::assign) names the
-    /// broker. Completes when that broker owns it.
+    /// Assigns a free bundle to the broker that placement chooses, and completes when it serves the
+    /// bundle. To choose the broker, use [`assign`](Self::assign).
     pub fn place(self) -> Pending<CommandResult> {
         self.change(Action::Assign { destination: None })
     }
 
-    /// Moves an owned bundle to another broker. Completes when the log says that this broker owns
-    /// the bundle: its `acquire` hook is done then, unless that takes very long.
+    /// Moves an owned bundle to another broker, and completes when that broker serves it.
     ///
-    /// The owner serves until the destination has [prepared](crate::channel::OwnershipHandler::prepare). If
-    /// that fails, the command is [superseded](crate::channel::CommandError::Superseded) and the bundle
-    /// stays. A transfer to the owner itself cancels a transfer, split or merge that has not
-    /// completed.
+    /// The owner keeps serving until the destination has
+    /// [prepared](crate::channel::OwnershipHandler::prepare). If that fails, the command is
+    /// [superseded](crate::channel::CommandError::Superseded) and the bundle stays. A transfer to
+    /// the current owner cancels an unfinished transfer, split or merge.
     pub fn transfer(self, destination: BrokerId) -> Pending<CommandResult> {
         self.change(Action::Transfer { destination })
     }
 
-    /// Moves an owned bundle anywhere else: placement chooses the broker. Completes as
-    /// [`transfer`](Self::transfer) does.
+    /// Like [`transfer`](Self::transfer), to another broker that placement chooses.
     pub fn move_away(self) -> Pending<CommandResult> {
         let (completer, pending) = pending::channel();
         let (bundle, expected) = (self.subject, self.expected);
@@ -172,8 +170,8 @@ impl BundleCommand<'_> {
         }
     }
 
-    /// Makes one bundle of this one and a neighbour that the same broker owns. Completes when that
-    /// broker owns the merged bundle.
+    /// Merges this bundle with an adjacent one of the same owner, and completes when the merged
+    /// bundle is served.
     pub fn merge(self, neighbour: BundleId) -> Pending<CommandResult> {
         let (completer, pending) = pending::channel();
         let merge = Merge {

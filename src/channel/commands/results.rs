@@ -17,7 +17,7 @@ pub struct Completed {
     pub fence: Option<Fence>,
 }
 
-/// How a lookup ended.
+/// The result of a lookup.
 pub type LookUpResult = Result<Owner, LookUpError>;
 
 /// Why a command did not complete.
@@ -78,7 +78,7 @@ pub struct Owner {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LookUpError {
-    /// It can't be answered.
+    /// The lookup was refused.
     #[error("the lookup cannot be answered: {0}")]
     Refused(#[from] Refused),
     /// The bundle could not be assigned because of a conflicting change.

@@ -7,10 +7,10 @@ use std::error::Error;
 use std::future::Future;
 use std::pin::Pin;
 
-/// Why a hook failed: any error, so that `?` works in hooks.
+/// The error of a hook. It is boxed, so that `?` works with any error.
 pub type HookError = Box<dyn Error + Send + Sync>;
 
-/// A hook on its way to a [runtime](Spawn).
+/// A hook to be spawned on a [runtime](Spawn).
 pub type HookTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Hooks as async functions, with a value for each bundle.
@@ -54,7 +54,7 @@ pub type HookTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// }
 /// ```
 pub trait AsyncHandler: Send + Sync + 'static {
-    /// What serves a bundle.
+    /// The application's state for a bundle.
     type Value: Send + Sync + 'static;
 
     /// Start serving a bundle. Claim its keys in storage with the [`Fence`] before reading them. If
@@ -91,13 +91,13 @@ pub trait AsyncHandler: Send + Sync + 'static {
         std::future::ready(Ok(()))
     }
 
-    /// Open, load and warm up a bundle that this broker is going to get. Its keys are served
-    /// meanwhile, as `origin` says: write nothing, and expect what you read to change. It may take
+    /// Open, load and warm up a bundle that this broker is about to receive. Its keys are still
+    /// served from `origin`: write nothing, and expect what you read to change. The timeout is
     /// [`Config::prepare_limit`](crate::protocol::Config::prepare_limit).
     ///
-    /// [`activate`](Self::activate) gets the value. If the bundle does not come, the future or its
-    /// value is dropped. If this fails, the transfer, split or merge does not happen; so a broker
-    /// can refuse one. Default: none, and [`acquire`](Self::acquire) does all the work.
+    /// The value is passed to [`activate`](Self::activate). If the handover is cancelled, the
+    /// future or its value is dropped. An error cancels the transfer, split or merge, so a broker
+    /// can refuse one. Default: returns `None`, and [`acquire`](Self::acquire) does all the work.
     fn prepare(
         &self,
         bundle: &BundleId,
@@ -107,9 +107,10 @@ pub trait AsyncHandler: Send + Sync + 'static {
         std::future::ready(Ok(None))
     }
 
-    /// Begin to serve a [prepared](Self::prepare) bundle, in place of [`acquire`](Self::acquire):
-    /// give storage the fence, and read what the former owner wrote since. No broker serves the
-    /// keys meanwhile. Default: drops the value, which may be outdated, and acquires.
+    /// Start serving a [prepared](Self::prepare) bundle, instead of [`acquire`](Self::acquire):
+    /// claim its keys with the fencing token, and read what the former owner has written since. No
+    /// broker serves the keys during this call. Default: drops the value, which may be stale, and
+    /// calls `acquire`.
     fn activate(
         &self,
         prepared: Self::Value,
@@ -121,13 +122,13 @@ pub trait AsyncHandler: Send + Sync + 'static {
     }
 }
 
-/// A runtime that runs hooks. With the feature `tokio`, a `tokio::runtime::Handle` is one. For any
-/// other runtime, give a function that spawns a task.
+/// A runtime for hooks.
 ///
-/// The function is called on a thread of the channel, where `tokio::spawn` finds no runtime: take
-/// its handle along.
+/// It is implemented for `tokio::runtime::Handle` (feature `tokio`), and for functions that spawn a
+/// task. The function is called on a thread of the channel, outside any runtime, so it must capture
+/// a handle instead of calling `tokio::spawn`.
 pub trait Spawn: Send + Sync + 'static {
-    /// Runs a hook to its end, and returns at once. A hook that is dropped has failed.
+    /// Spawns a hook without blocking. A hook that is dropped has failed.
     fn spawn(&self, hook: HookTask);
 }
 

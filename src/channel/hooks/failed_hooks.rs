@@ -14,11 +14,11 @@ const KEPT: usize = 100;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FailedHook {
-    /// What it was to do: `prepare`, `acquire`, `release` or `split`.
+    /// The hook's name: `prepare`, `acquire`, `release` or `split`.
     pub kind: &'static str,
     /// The bundle.
     pub bundle: BundleId,
-    /// Why it failed, in the embedder's words.
+    /// The application's error message.
     pub reason: String,
     /// How long ago it failed.
     pub ago: Duration,

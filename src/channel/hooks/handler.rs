@@ -43,14 +43,14 @@ pub trait OwnershipHandler: Send + Sync + 'static {
         done.done();
     }
 
-    /// Open, load and warm up a bundle that this broker is going to [acquire](Self::acquire), so
-    /// that acquiring takes no time. Its keys are served meanwhile, as `origin` says: write
-    /// nothing, and expect what you read to change. It may take
+    /// Open, load and warm up a bundle that this broker is about to [acquire](Self::acquire), so
+    /// that acquiring is quick. Its keys are still served from `origin`: write nothing, and expect
+    /// what you read to change. The timeout is
     /// [`Config::prepare_limit`](crate::protocol::Config::prepare_limit).
     ///
-    /// If it fails, the transfer, split or merge does not happen; so a broker can refuse one.
-    /// Otherwise `acquire` or [`cancel`](Self::cancel) follows. Bundles that no broker serves are
-    /// acquired without it. Default: nothing to prepare.
+    /// A failure cancels the transfer, split or merge, so a broker can refuse one. Otherwise
+    /// `acquire` or [`cancel`](Self::cancel) follows. Bundles that no broker serves are acquired
+    /// without this hook. Default: does nothing.
     fn prepare(&self, bundle: &BundleId, origin: &Origin, done: Completion) {
         let _ = (bundle, origin);
         done.done();
@@ -159,7 +159,7 @@ pub struct Completion(Arc<Run<dyn HookReport>>);
 
 /// Gets what a hook reports.
 pub(crate) trait HookReport: Send + Sync + 'static {
-    /// Gets each sign of life.
+    /// Gets each heartbeat.
     fn progress(&self);
 
     /// Gets each wake-up of an async hook.

@@ -44,7 +44,7 @@ impl<H: AsyncHandler, S: Spawn> Tasks<H, S> {
         }
     }
 
-    /// Ends the preparation of a bundle, and gives what it has returned.
+    /// Ends the preparation of a bundle, and returns what it has returned.
     fn take_prepared(&self, bundle: &BundleId) -> Option<H::Value> {
         let prepared = self.prepared.lock().remove(bundle)?;
         prepared.value.lock().take()

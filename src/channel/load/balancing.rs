@@ -27,25 +27,25 @@ use std::time::Duration;
 /// How long the thread sleeps if no round is due.
 const IDLE_WAIT: Duration = Duration::from_secs(3600);
 
-/// The state of balancing by this broker.
+/// The state of a broker's balancer.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Balancing {
     /// Whether it is on.
     pub switch: Switch,
-    /// Whether the strategy has panicked: this broker does not balance any more.
+    /// Whether the strategy has panicked, which stops the balancer.
     pub failed: bool,
-    /// The round that was planned last, with the reason for each decision.
+    /// The last plan, with the reason for each decision.
     pub last: Option<Round>,
-    /// What the strategy found out in that round: scores by name, and room for failures.
+    /// The strategy's findings in that round: named scores, and spare capacity for failures.
     pub findings: Option<Findings>,
-    /// The moves that have begun and not ended.
+    /// The moves in flight.
     pub under_way: Vec<Transfer>,
-    /// How many moves are planned and have not begun.
+    /// How many planned moves have not started.
     pub planned: usize,
-    /// How the moves ended, the oldest first, as far as reports are kept.
+    /// The reports of the most recent moves, oldest first.
     pub reports: Vec<MoveReport>,
-    /// How the splits ended, likewise.
+    /// The reports of the most recent splits, oldest first.
     pub split_reports: Vec<SplitReport>,
     /// How many moves have ended, by outcome.
     pub moves: BTreeMap<&'static str, u64>,
@@ -179,7 +179,7 @@ impl BalancerHandle {
         *self.shown.lock() = Arc::new(now);
     }
 
-    /// Plans a round if one is due. Gives the moves and splits that are to begin.
+    /// Plans a round if one is due. Returns the moves and splits that are to begin.
     fn run_round(&self, core: &Core) -> Vec<BalanceCommand> {
         let now = core.clock.now();
         let input = self.is_due(core, now).then(|| self.input(core));
@@ -303,7 +303,7 @@ pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<Ba
                 balancer.note_end(core, &bundle, answer);
             }
             Ok(BalancerMessage::Show(completer)) => {
-                // A strategy that panics here does so in a copy, and gives no plan.
+                // A strategy that panics here does so in a copy, and returns no plan.
                 let plan = catch_unwind(AssertUnwindSafe(|| balancer.dry_run(core)));
                 let _ = plan.map(|plan| completer.complete(plan));
             }

@@ -104,7 +104,7 @@ impl LoadReports {
         let started = spawn("deedbook-loads", move || {
             read(&core, &*store, &placement, ttl, &asked)
         });
-        // If the system gives no thread, the next report tries again.
+        // If no thread can be spawned, the next report tries again.
         *reader = started.ok().map(|_| sender);
     }
 }

@@ -19,17 +19,17 @@ use std::sync::Arc;
 /// How many reports of splits are kept.
 const REPORTS_KEPT: usize = 1000;
 
-/// The state of splitting by this broker of its own bundles.
+/// The state of the splitter for a broker's own bundles.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Splitting {
-    /// What the last report wanted to split, and why other bundles that are too big stay whole.
+    /// The splits planned for the last report, and why other oversized bundles were not split.
     pub last: SplitPlan,
-    /// The splits that have begun and not ended.
+    /// The splits in flight.
     pub under_way: Vec<SplitOrder>,
     /// How many splits have ended, by outcome.
     pub splits: BTreeMap<&'static str, u64>,
-    /// How the splits ended, the oldest first; the last 1000 are kept.
+    /// The reports of the last 1,000 splits, oldest first.
     pub reports: Vec<SplitReport>,
 }
 

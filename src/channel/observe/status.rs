@@ -13,60 +13,60 @@ use crate::table;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The state of a broker in one value.
+/// A snapshot of a broker's state.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Status {
-    /// Its name.
+    /// The broker's name.
     pub broker: BrokerId,
-    /// Its living session.
+    /// Its current session.
     pub session: Option<SessionToken>,
-    /// Whether it takes commands: its session is certain and it has read the log to its end.
+    /// Whether it accepts commands: it has a valid lease and has caught up with the log.
     pub ready: bool,
-    /// How long the session has lived, as this process knows it.
+    /// The age of the session.
     pub session_age: Option<Duration>,
     /// The leader, as far as this broker knows.
     pub leader: Option<BrokerId>,
-    /// Dead sessions whose bundles this broker, as leader, does not take yet.
+    /// The dead sessions whose takeover this broker, as leader, is waiting to start.
     pub waits: Vec<Wait>,
-    /// The epoch, if it leads.
+    /// The epoch, if it is the leader.
     pub epoch: Option<Epoch>,
-    /// The next position that the table waits for.
+    /// The next position that the table will apply.
     pub next: Position,
-    /// How many positions were read and are not in the table yet.
+    /// How many positions have been read but not applied yet.
     pub unapplied: u64,
-    /// How long ago it last reached the end of the log; none before the first time.
+    /// The time since it last reached the end of the log; `None` before the first time.
     pub lag: Option<Duration>,
     /// How many bundles it holds.
     pub held: usize,
-    /// The bundles whose keys are not served although they have an owner or a destination, the
-    /// longest unserved first: those that this broker is opening or releasing, and those that
-    /// brokers have failed to open.
+    /// The bundles that have an owner or a destination but are not served, the longest unserved
+    /// first: those that this broker is opening or releasing, and those that brokers have failed to
+    /// open.
     pub unserved: Vec<UnservedBundle>,
     /// How many bundles of the whole cluster are in flight, by state.
     pub in_flight: BTreeMap<State, usize>,
-    /// The state of balancing by this broker; none if it has no balancer. While a round is planned,
-    /// this is the state before it.
+    /// The state of its balancer, if it has one. While a round is being planned, this is the state
+    /// before that round.
     pub balancing: Option<Balancing>,
-    /// The brokers that get no bundles because their hooks fail or hang, with the reasons.
+    /// The brokers that receive no bundles because their hooks fail or hang, with the reasons.
     pub avoided: BTreeMap<BrokerId, Avoided>,
-    /// The state of splitting by this broker of its own bundles; none if it has no splitter.
+    /// The state of its splitter, if it has one.
     pub splitting: Option<Splitting>,
-    /// The hooks that failed, with the reasons, the oldest first; the last 100 are kept.
+    /// The last 100 failed hooks, oldest first.
     pub failed_hooks: Vec<FailedHook>,
-    /// The hooks that have shown no sign of life for too long, and still run.
+    /// The hooks that have timed out and are still running.
     pub overdue_hooks: Vec<OverdueHook>,
-    /// For how many bundles the hook `prepare` runs.
+    /// How many `prepare` hooks are running.
     pub preparing: usize,
-    /// The version of the rules that the log follows.
+    /// The protocol version of the log.
     pub rules_version: u32,
-    /// What it has counted since it started.
+    /// Its counters since it started.
     pub counters: Counters,
-    /// Why the log can't be read any further, if so.
+    /// The error that stopped it from reading the log, if any.
     pub read_error: Option<table::Error>,
-    /// Why entries can't be applied any more, if so.
+    /// The error that stopped it from applying entries, if any.
     pub apply_error: Option<table::Error>,
-    /// Whether a step of the protocol has panicked: nothing is certain from then on.
+    /// Whether the protocol has panicked. The broker serves nothing after that.
     pub poisoned: bool,
 }
 

@@ -93,7 +93,7 @@ impl Compaction {
     fn request(&mut self, epoch: Epoch) {
         if self.compactor.is_none() {
             let log = Arc::clone(&self.log);
-            // If the system gives no thread, the log grows until a later check gets one.
+            // If no thread can be spawned, the log grows until a later check gets one.
             self.compactor = Compactor::start(log, compactor::Config::default()).ok();
         }
         let compactor = self.compactor.as_ref();

@@ -36,7 +36,7 @@ pub(crate) struct Core {
     pub(crate) progress: Progress,
     pub(crate) outages: Outages,
     pub(crate) failed_hooks: FailedHooks,
-    /// A step has panicked: nothing is certain from then on.
+    /// A step has panicked: the broker serves nothing from then on.
     is_poisoned: AtomicBool,
     has_ended: AtomicBool,
 }

@@ -19,7 +19,7 @@ pub(crate) struct Effects {
 }
 
 impl Effects {
-    /// Also gives what the registry's thread receives.
+    /// Also returns what the registry's thread receives.
     pub(crate) fn new(log: Arc<dyn EventLog>) -> (Self, Receiver<RegistryCall>) {
         let (sender, calls) = mpsc::channel();
         (

@@ -20,8 +20,8 @@ use std::time::Duration;
 /// How many events of the log may lie here before its reader waits.
 const LOG_EVENTS_MAX: usize = 1024;
 
-/// So many hooks are a round while a few dozen wait, so that other brokers can go on with these
-/// bundles meanwhile. Of more, as many are a round as can share an entry.
+/// The size of a round of hooks while the backlog is small, so that other brokers can continue with
+/// these bundles meanwhile. With a large backlog, a round has as many as can share an entry.
 const SHORT_ROUND: usize = 32;
 
 /// How long a round of hooks may last before the standby thread drives.
@@ -164,7 +164,7 @@ impl Queue {
         }
     }
 
-    /// Gives the right to drive back, and says when the next timers are due: by the cluster's
+    /// Releases the right to drive, and records when the next timers are due: by the cluster's
     /// clock, and in real time.
     pub(crate) fn end_batch(&self, next_timer: Option<Tick>, real_timer: Option<Tick>) {
         let mut state = self.state.lock();
@@ -203,7 +203,7 @@ impl Queue {
         Some(Job::Hooks(hooks))
     }
 
-    /// One look of the standby thread. Gives a batch to drive with, as [`Job::Drive`] does; or
+    /// One look of the standby thread. Returns a batch to drive with, as [`Job::Drive`] does; or
     /// turns a due timer into an event; or sleeps until it is to look again.
     pub(crate) fn stand_by(&self, now: Tick) -> Option<Vec<Message>> {
         let mut state = self.state.lock();

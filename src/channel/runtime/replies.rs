@@ -78,7 +78,7 @@ impl Replies {
         }
     }
 
-    /// Keeps a caller that waits until `position` is applied. After the end it gives the caller's
+    /// Keeps a caller that waits until `position` is applied. After the end it returns the caller's
     /// completer back, which says by being dropped that no answer comes.
     #[must_use = "to be dropped outside all locks"]
     pub(crate) fn add_position(

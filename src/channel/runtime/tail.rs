@@ -63,7 +63,7 @@ pub(crate) fn run(
         match read {
             None | Some(Poll::Pending) => _ = sync::receive_within(&woken, STOP_CHECK),
             Some(Poll::Ready(Ok(()))) => {}
-            // The feed goes on where it stopped.
+            // The feed continues where it stopped.
             Some(Poll::Ready(Err(error))) if is_passing(&error) => thread::park_timeout(STOP_CHECK),
             Some(Poll::Ready(Err(error))) => {
                 core.queue.push(Message::ReadFailed(error));
@@ -92,7 +92,7 @@ impl Wake for SharedReader {
 
 impl Reader {
     /// Takes what the log has ready. Pending if that was all and is in the queue; otherwise the
-    /// tail thread goes on with [`read`](Self::read).
+    /// tail thread continues with [`read`](Self::read).
     fn read_ready(&mut self, waker: &Waker) -> Poll<()> {
         while self.batch.len() < BATCH_MAX {
             match self.feed.poll_ready(waker) {

@@ -29,12 +29,13 @@ pub(crate) struct Threads {
 }
 
 impl Threads {
-    /// Starts them, and gives the standby thread. When that has ended, nothing of the broker holds
-    /// the log. It does not wait for the driver thread: a hook may be what drops the last handle.
+    /// Starts them, and returns the standby thread. When that has ended, nothing of the broker
+    /// holds the log. It does not wait for the driver thread: a hook may be what drops the last
+    /// handle.
     ///
     /// # Errors
     ///
-    /// The operating system's, if it gives no more threads.
+    /// Fails if a thread cannot be spawned.
     pub(crate) fn start(self, driver: &Arc<Driver>) -> io::Result<JoinHandle<()>> {
         let (registry_runs, registry_ended) = mpsc::channel::<()>();
         let core = Arc::clone(&driver.core);

@@ -12,7 +12,7 @@ use crate::state::{Entry, Fact, Rejection};
 use crate::table::{Error, Table};
 use std::time::Duration;
 
-/// While more of its changes are under way, a leader with nothing left over begins no round.
+/// While more of its changes are in flight, a leader with nothing left over begins no round.
 const FEW_OVERRIDES: usize = 100;
 
 impl Machine {
@@ -45,7 +45,7 @@ impl Machine {
         self.on_resolved(entry.id(), resolution);
     }
 
-    /// The rules may have been raised.
+    /// The protocol version may have been raised.
     fn on_rules(&mut self) {
         let (version, known) = (
             self.view.table.facts().rules_version,

@@ -67,7 +67,7 @@ impl Protocol {
             .place_anew(&self.machine.view, bundle)
     }
 
-    /// When the next [`Input::Wake`](crate::protocol::Input::Wake) is due, if nothing else happens before.
+    /// When the next [`Input::Wake`](crate::protocol::Input::Wake) is due.
     #[must_use]
     pub fn next_wake(&self) -> Option<Tick> {
         let timers = &self.machine.output.timers;
@@ -88,13 +88,13 @@ impl Protocol {
         &self.machine.view.me
     }
 
-    /// The living session, as far as the broker knows.
+    /// The broker's current session.
     #[must_use]
     pub fn session(&self) -> Option<Holder> {
         self.machine.view.holder().cloned()
     }
 
-    /// When the living session began, as this process knows it.
+    /// When the current session began, by the broker's clock.
     #[must_use]
     pub fn session_since(&self) -> Option<Tick> {
         self.machine.view.session.since()
@@ -106,7 +106,7 @@ impl Protocol {
         self.machine.view.members.list()
     }
 
-    /// The epoch, if this broker leads.
+    /// The epoch, if this broker is the leader.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
         self.machine
@@ -115,8 +115,8 @@ impl Protocol {
             .map(|leadership| leadership.epoch)
     }
 
-    /// The epoch, if this broker leads and acts: its first entry is in the log, and it has a member
-    /// list that was asked for after that.
+    /// The epoch, if this broker is the active leader: its first entry is in the log, and it has
+    /// listed the members since.
     #[must_use]
     pub fn acting_epoch(&self) -> Option<Epoch> {
         let leadership = self.machine.leadership.as_ref();
@@ -125,7 +125,7 @@ impl Protocol {
             .filter(|_| acts && !self.machine.view.leaving.is_closing())
     }
 
-    /// The dead members that this broker, as leader, waits for before it takes what they hold.
+    /// The dead sessions whose takeover this broker, as leader, is waiting to start.
     #[must_use]
     pub fn waits(&self) -> Vec<Wait> {
         let dead = self
@@ -142,7 +142,7 @@ impl Protocol {
         dead.map(wait).collect()
     }
 
-    /// How long the leader waits, after it saw a session dead, until it takes what that owns.
+    /// How long the leader delays the takeover of a session after seeing it dead.
     #[must_use]
     pub fn takeover_wait(&self, dead: &Holder) -> Duration {
         let view = &self.machine.view;
@@ -150,32 +150,32 @@ impl Protocol {
             .saturating_add(view.config.reclaim_grace)
     }
 
-    /// When this broker last saw that a broker has begun to leave, still gives its bundles away, or
-    /// is gone.
+    /// When this broker last saw a broker start leaving, hand over bundles while leaving, or
+    /// disappear.
     #[must_use]
     pub const fn last_departure(&self) -> Option<Tick> {
         self.machine.view.members.last_departure
     }
 
-    /// The hooks that have shown no sign of life for too long, and still run at `now`.
+    /// The hooks that have timed out and are still running at `now`.
     #[must_use]
     pub fn overdue_hooks(&self, now: Tick) -> Vec<OverdueHook> {
         self.machine.bundles.runs.overdue(now).collect()
     }
 
-    /// For how many bundles the hook `prepare` runs.
+    /// How many `prepare` hooks are running.
     #[must_use]
     pub fn preparing(&self) -> usize {
         self.machine.preparations.running_count()
     }
 
-    /// Whether a broker may get bundles: it is a member, and does not leave.
+    /// Whether a broker may receive bundles: it is a member and is not leaving.
     #[must_use]
     pub fn is_destination(&self, broker: &BrokerId) -> bool {
         self.machine.view.is_destination(broker)
     }
 
-    /// The brokers that get no bundles at `now`, because their hooks fail or hang.
+    /// The brokers that receive no bundles at `now`, because their hooks fail or hang.
     #[must_use]
     pub fn avoided(&self, now: Tick) -> BTreeMap<BrokerId, Avoided> {
         self.machine.destinations.handovers.avoided(now)
@@ -186,14 +186,14 @@ impl Protocol {
         self.machine.destinations.handovers.retried()
     }
 
-    /// Which broker may have which bundle.
+    /// The constraints on placement.
     #[must_use]
     pub const fn constraints(&self) -> &Constraints {
         self.machine.destinations.constraints()
     }
 
-    /// Whether commands are accepted: the session certainly lives at `now`, the log has been read
-    /// to its end, and the broker has not closed.
+    /// Whether commands are accepted: the lease is valid at `now`, and the broker has caught up
+    /// with the log and has not closed.
     #[must_use]
     pub fn is_ready(&self, now: Tick) -> bool {
         self.machine.view.is_certain(now)
@@ -228,32 +228,33 @@ impl Protocol {
         unserved::one(&self.machine.view, &self.machine.bundles, now, bundle)
     }
 
-    /// Why the log can be applied no further, if so.
+    /// The error that stopped the broker from applying entries, if any.
     #[must_use]
     pub const fn stopped(&self) -> Option<&Error> {
         self.machine.view.stopped.as_ref()
     }
 
-    /// Whether the bundle is this broker's at `now`: never "yes" in doubt (invariant I3).
+    /// Whether this broker owns the bundle at `now`. Never "yes" without a valid lease (invariant
+    /// I3).
     #[must_use]
     pub fn is_mine(&self, now: Tick, bundle: &BundleId) -> Mine {
         self.machine.publisher.holdings.is_mine(bundle, || now)
     }
 
-    /// The same for other threads, which do not wait for a step of this broker.
+    /// A handle that answers [`is_mine`](Self::is_mine) on other threads without blocking.
     #[must_use]
     pub fn holdings(&self) -> Arc<Holdings> {
         Arc::clone(&self.machine.publisher.holdings)
     }
 
-    /// The bundles that the living session holds, in order.
+    /// The bundles that the current session holds, in order.
     pub fn held(&self) -> impl Iterator<Item = (&BundleId, &Row)> {
         self.machine.view.held().into_iter()
     }
 
-    /// The broker that serves a bundle, if a lookup would name one at once. `clock` gives the
-    /// broker's time: it names itself only while it is certain of its session, as in
-    /// [`is_mine`](Self::is_mine). Changes nothing, so many threads may ask at the same time.
+    /// The broker that serves a bundle, if a lookup would return one immediately. `clock` returns
+    /// the broker's time: it names itself only with a valid lease, as in
+    /// [`is_mine`](Self::is_mine).
     #[must_use]
     pub fn served_at(&self, bundle: &BundleId, clock: impl FnOnce() -> Tick) -> Option<Answer> {
         served_at(
@@ -264,20 +265,20 @@ impl Protocol {
         )
     }
 
-    /// The version of a namespace: that of its bundle that changed last, [`Position::ZERO`] if it
-    /// is absent.
+    /// The version of a namespace, which is that of its most recently changed bundle, or
+    /// [`Position::ZERO`] if it does not exist.
     #[must_use]
     pub fn version_of(&self, namespace: &Namespace) -> Position {
         version_of(&self.machine.view, namespace)
     }
 
-    /// What this broker has counted since it started.
+    /// The broker's counters since it started.
     #[must_use]
     pub const fn counters(&self) -> &Counters {
         &self.machine.output.counters
     }
 
-    /// How many bundles of the whole cluster are in each state that none should stay in.
+    /// How many bundles of the whole cluster are in each in-flight state.
     #[must_use]
     pub fn in_flight(&self) -> BTreeMap<State, usize> {
         let mut counts = BTreeMap::new();

@@ -107,7 +107,7 @@ impl Machine {
         drain::mark_members(&self.operations, &self.view, &mut self.output);
         if news.changed {
             self.look_ups.touch_all();
-            // What was promised to a broker that is gone need not wait for the next round in turn.
+            // What was assigned to a broker that is gone need not wait for the next round in turn.
             self.plan_clean_up(self.view.config.retry_interval);
         }
         self.membership().register_if_free(request);

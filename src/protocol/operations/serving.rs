@@ -32,7 +32,7 @@ pub(super) struct Wait {
 }
 
 impl Operations {
-    /// Gives the answer once all these bundles are served.
+    /// Answers once all these bundles are served.
     pub(in crate::protocol) fn finish_when_served(
         &mut self,
         output: &mut Output,

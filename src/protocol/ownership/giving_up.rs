@@ -72,7 +72,7 @@ impl Ownership<'_> {
         }
     }
 
-    /// The bundle's hook has shown no sign of life for too long. The broker goes on without it, as
+    /// The bundle's hook has sent no heartbeat for too long. The broker continues without it, as
     /// if it had failed: it does not say "mine" of what it gives up, and the fence stops late
     /// writes. The bundle's next hook here still waits for this one.
     pub(super) fn while_overdue(&mut self, bundle: &BundleId, row: &Row, want: Want) {
@@ -80,7 +80,7 @@ impl Ownership<'_> {
         match want {
             Want::Release(destination) => self.finish_release(bundle, row, destination),
             Want::Divide(_) if self.view.has_offers() => self.call_off(bundle, row),
-            // Version 1 of the rules has no way out of a split but the end of the session.
+            // Protocol version 1 has no way out of a split but the end of the session.
             Want::Divide(_) if !is_served && self.bundles.runs.may_cost_session(bundle) => {
                 let session = self.view.session.token().unwrap_or_default();
                 self.output.set(self.view.now, Timer::GiveUp(session));

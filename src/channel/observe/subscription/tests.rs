@@ -17,7 +17,7 @@ enum Step {
     Set(u32),
     /// A row goes.
     Remove(u32),
-    /// The subscriber takes so many.
+    /// The subscriber takes this many.
     Take(usize),
     /// The subscriber takes what there is of a batch.
     Batch,
