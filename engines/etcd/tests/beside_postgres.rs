@@ -136,11 +136,11 @@ fn handover_pauses(brokers: &[Channel]) -> Vec<Duration> {
 fn spread(mut times: Vec<Duration>) -> String {
     times.sort();
     let [median, longest] = [times.len() / 2, times.len() - 1].map(|at| times[at].as_millis());
-    format!("{median} ms (longest {longest})")
+    format!("{median} ms ({longest} ms)")
 }
 
-/// Prints a row of a table: what is measured, on PostgreSQL, and on etcd.
-fn row(what: &str, measure: impl Fn(Engine<'_>) -> String) {
+/// Prints rows of the table in docs/postgres.md: what is measured, on PostgreSQL, and on etcd.
+fn rows<const N: usize>(what: [&str; N], measure: impl Fn(Engine<'_>) -> [Vec<Duration>; N]) {
     let (server, etcd) = (Postgres::durable(), Etcd::durable());
     let on_postgres = |name: &str, ttl| {
         let url = format!("{}?schema={name}", server.url());
@@ -151,48 +151,54 @@ fn row(what: &str, measure: impl Fn(Engine<'_>) -> String) {
         etcd.connect(options.session_ttl(ttl)).into()
     };
     let engines: [Engine<'_>; 2] = [&on_postgres, &on_etcd];
-    let [postgres, etcd] = engines.map(measure);
-    println!("| {what} | {postgres} | {etcd} |");
+    let [postgres, etcd] = engines.map(|engine| measure(engine).map(spread));
+    for ((what, postgres), etcd) in what.iter().zip(postgres).zip(etcd) {
+        println!("\n| {what} | {postgres} | {etcd} |");
+    }
 }
 
 #[test]
-#[ignore = "figures; takes two minutes"]
-fn figures_of_pauses() {
-    row(
-        "unserved after a crash; sessions of 1 s, on etcd 2 s",
-        |engine| {
-            let unserved = (0..9).map(|round| {
-                let brokers = start(engine, &format!("crash_{round}"), 1);
-                assign(&brokers[2], 100);
-                // Spreads the crashes over the time between two heartbeats.
-                pass(Duration::from_millis(500 + 75 * round));
-                crash(brokers, drop).0
-            });
-            spread(unserved.collect())
-        },
-    );
-    row("pause of a prepared handover", |engine| {
-        spread(handover_pauses(&start(engine, "handover", 10)))
+#[ignore = "figures; takes a minute"]
+fn figures_of_a_crash() {
+    let what = "bundles without an owner after a crash; sessions of 1 s, on etcd 2 s";
+    rows([what], |engine| {
+        let unserved = (0..9).map(|round| {
+            let brokers = start(engine, &format!("crash_{round}"), 1);
+            assign(&brokers[2], 100);
+            // Spreads the crashes over the time between two heartbeats.
+            pass(Duration::from_millis(500 + 75 * round));
+            crash(brokers, drop).0
+        });
+        [unserved.collect()]
+    });
+}
+
+#[test]
+#[ignore = "figures; takes half a minute"]
+fn figures_of_a_handover() {
+    rows(["pause of a prepared handover"], |engine| {
+        [handover_pauses(&start(engine, "handover", 10))]
     });
 }
 
 #[test]
 #[ignore = "figures; takes a minute"]
 fn figures_of_many_bundles() {
-    row(
-        "100,000 bundles assigned; a dead broker's third reassigned",
-        |engine| {
-            let runs = (0..3).map(|round| {
-                // The sessions outlast any load; that of the dead broker is ended for it.
-                let name = format!("bulk_{round}");
-                let (brokers, cluster) = (start(engine, &name, 600), engine(&name, TIMEOUT));
-                let end = |session| cluster.registry().close_session(session).unwrap();
-                (assign(&brokers[2], 100_000), crash(brokers, end).1)
-            });
-            let (assigned, reassigned) = runs.unzip();
-            format!("{}; {}", spread(assigned), spread(reassigned))
-        },
-    );
+    let what = [
+        "100,000 bundles assigned",
+        "a dead broker's third of them reassigned",
+    ];
+    rows(what, |engine| {
+        let runs = (0..3).map(|round| {
+            // The sessions outlast any load; that of the dead broker is ended for it.
+            let name = format!("bulk_{round}");
+            let (brokers, cluster) = (start(engine, &name, 600), engine(&name, TIMEOUT));
+            let end = |session| cluster.registry().close_session(session).unwrap();
+            (assign(&brokers[2], 100_000), crash(brokers, end).1)
+        });
+        let (assigned, reassigned) = runs.unzip();
+        [assigned, reassigned]
+    });
 }
 
 #[test]

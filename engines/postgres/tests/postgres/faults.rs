@@ -238,6 +238,6 @@ fn an_idle_broker_sends_at_most_ten_queries_a_second() {
         let each = (queries() - before) as f64 / 3.0;
         Some(each / BootClock.now().since(began).as_secs_f64()).filter(|rate| *rate <= 10.0)
     });
-    println!("| idle cluster | {rate:.1} queries a second per broker |");
+    println!("\n| queries of an idle broker at default settings | {rate:.1} a second | |");
     assert!(rate > 0.0);
 }

@@ -56,7 +56,8 @@ fn cost_of_the_guard() {
         (median(plain), median(guarded))
     });
     let percent = 100.0 * (guarded.div_duration_f64(plain) - 1.0);
-    println!("| one-row update | {plain:.2?} plain, {guarded:.2?} guarded: {percent:+.0} % |");
+    let what = "cost of the guard in a one-row update transaction";
+    println!("\n| {what} | {percent:.0} % of {plain:.2?} | |");
 }
 
 #[test]
@@ -77,7 +78,9 @@ fn unserved_after_kill_with_sessions_of_one_second() {
     };
     let times: Vec<_> = (0..9).map(kill).collect();
     let (longest, median) = (*times.iter().max().unwrap(), median(times));
-    println!("| clients unserved after kill -9 | {median:.2?}, at most {longest:.2?} |");
+    let what = "clients of the counter example unserved after `kill -9`; sessions of 1 s";
+    let [median, longest] = [median, longest].map(|time| time.as_millis());
+    println!("\n| {what} | {median} ms ({longest} ms) | |");
     assert_eq!(world.violations(), [""; 0]);
 }
 
@@ -95,6 +98,6 @@ fn sessions_of_one_second_under_load() {
     }
     let ledgers = world.ledgers.iter();
     let increments: usize = ledgers.map(|ledger| ledger.lock().acknowledged.len()).sum();
-    println!("| 10 minutes, {increments} increments | {lost} sessions lost |");
+    println!("\n| sessions of 1 s lost in 10 minutes, with {increments} increments | {lost} | |");
     assert_eq!(world.violations(), [""; 0]);
 }
