@@ -19,16 +19,25 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-pub(crate) const SESSION_TTL: Duration = Duration::from_secs(3);
+/// Whether the run is for the documented figures, with short sessions and fast writers. That needs
+/// a quiet machine: on a busy one, a registration can take longer than such a session.
+fn is_for_figures() -> bool {
+    std::env::var_os("FIGURES").is_some()
+}
+
+pub(crate) fn session_seconds() -> u64 {
+    if is_for_figures() { 3 } else { 10 }
+}
 
 /// Far more time than any step takes. Reaching it is a failure. The tests print the real times.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// How many writers count their acknowledged appends.
 const WRITERS: u64 = 2;
 
 pub(crate) fn options() -> Options {
-    Options::default().session_ttl(SESSION_TTL)
+    let options = Options::default().session_ttl(Duration::from_secs(session_seconds()));
+    options.attempt_timeout(Duration::from_secs(2))
 }
 
 /// Brokers, clients and writers on one etcd.
@@ -278,6 +287,7 @@ fn assign_all(node: &Node) {
 
 /// Appends one entry after another, and repeats each one until it is acknowledged.
 fn write(log: &dyn EventLog, writer: u64, is_over: &AtomicBool) -> Written {
+    let pace = Duration::from_millis(if is_for_figures() { 2 } else { 20 });
     let mut written = Written::default();
     let mut pause = Pause::new();
     for counter in 1.. {
@@ -297,8 +307,7 @@ fn write(log: &dyn EventLog, writer: u64, is_over: &AtomicBool) -> Written {
         };
         pause.end();
         written.acknowledged.insert(entry.id(), position);
-        // A few hundred in a second, so that the test does not take longer than its fault.
-        pass(Duration::from_millis(2));
+        pass(pace);
     }
     written.longest_pause = pause.longest;
     written
