@@ -1,6 +1,8 @@
 //! Changes one setting by its key.
 
+use crate::Error;
 use crate::json::reason;
+use deedbook::planner::Settings;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -13,6 +15,20 @@ pub(crate) fn part<T: Serialize>(of: &T, key: &str) -> Option<Value> {
     let all = serde_json::to_value(of).ok()?;
     let part = key.split('.').try_fold(&all, |value, name| value.get(name));
     part.cloned()
+}
+
+/// The settings of a strategy with one of them changed.
+pub(crate) fn set(settings: &Settings, key: &str, text: &str) -> Result<Settings, Error> {
+    let changed = match key {
+        "strategy" => Err(NO_SUCH_SETTING.to_owned()),
+        key => change(settings, key, text),
+    };
+    changed.map_err(|reason| Error::NoSetting {
+        key: key.to_owned(),
+        value: text.to_owned(),
+        strategy: settings.strategy(),
+        reason,
+    })
 }
 
 /// The same value with one part changed, or the reason why it cannot be.

@@ -219,12 +219,7 @@ mod etcd {
     /// The content of the file that a variable names, if it is set.
     fn file(name: &str) -> Result<Option<Vec<u8>>, Error> {
         let path = var(name).ok().filter(|path| !path.is_empty());
-        let read = path.map(|path| {
-            std::fs::read(&path).map_err(|source| Error::Unreadable {
-                path: path.into(),
-                source,
-            })
-        });
-        read.transpose()
+        let read = |path: String| std::fs::read(&path).map_err(Error::reading(path.as_ref()));
+        path.map(read).transpose()
     }
 }

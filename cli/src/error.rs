@@ -1,5 +1,8 @@
 //! Why a command failed.
 
+mod path;
+
+use crate::text::joined;
 use deedbook::channel::{CommandError, StartError};
 use deedbook::ids::{BrokerId, BundleId, Namespace, Position};
 use deedbook::log::file::{CopyError, OpenError};
@@ -14,11 +17,10 @@ use std::path::PathBuf;
 
 /// Names in a sentence.
 fn list<T: Display>(names: &[T]) -> String {
-    if names.is_empty() {
-        return "none".to_owned();
+    match names {
+        [] => "none".to_owned(),
+        names => joined(names, ", "),
     }
-    let names: Vec<String> = names.iter().map(ToString::to_string).collect();
-    names.join(", ")
 }
 
 /// Why a command failed. Each message is one line and says what to do.

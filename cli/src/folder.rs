@@ -60,12 +60,22 @@ impl Drop for NewFolder {
     }
 }
 
-/// The path of an existing folder without links.
-pub(crate) fn resolve(folder: &Path) -> Result<PathBuf, Error> {
-    fs::canonicalize(folder).map_err(|source| Error::Unreadable {
-        path: folder.to_owned(),
-        source,
-    })
+/// Checks that a path is an empty directory, or does not exist.
+pub(crate) fn check_unused(folder: &Path) -> Result<(), Error> {
+    crate::engine::require_directory(folder)?;
+    if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
+        let path = folder.to_owned();
+        return Err(Error::FolderInUse { path });
+    }
+    Ok(())
+}
+
+/// Checks before a long run that a new log can be written into a directory.
+pub(crate) fn check_writable(folder: &Path) -> Result<(), Error> {
+    check_unused(folder)?;
+    let existing = folder.ancestors().find(|above| above.exists());
+    let probe = tempfile::tempfile_in(existing.unwrap_or(Path::new(".")));
+    probe.map(drop).map_err(Error::writing(folder))
 }
 
 /// The path of a folder with an extension added, also for `.`.
@@ -92,8 +102,5 @@ pub(crate) fn sync_parent(folder: &Path) -> Result<(), Error> {
         _ => Path::new("."),
     };
     let synced = File::open(parent).and_then(|parent| parent.sync_all());
-    synced.map_err(|source| Error::Unreadable {
-        path: parent.to_owned(),
-        source,
-    })
+    synced.map_err(Error::reading(parent))
 }

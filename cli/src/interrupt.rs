@@ -1,7 +1,7 @@
 //! Ctrl-C: the first one stops a command at its next safe point, the second one at once.
 
 use std::process;
-use std::sync::OnceLock;
+use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The exit status of a command that was interrupted.
@@ -19,22 +19,15 @@ impl Flag {
 
 /// The flag that Ctrl-C sets, from the first call on.
 pub(crate) fn flag() -> &'static Flag {
-    static FLAG: OnceLock<Flag> = OnceLock::new();
-    let mut is_new = false;
-    let flag = FLAG.get_or_init(|| {
-        is_new = true;
-        Flag(AtomicBool::new(false))
-    });
-    if is_new {
+    static FLAG: Flag = Flag(AtomicBool::new(false));
+    static HANDLER: Once = Once::new();
+    HANDLER.call_once(|| {
         // Without a handler, Ctrl-C ends the process at once, which is acceptable.
         let _ = ctrlc::set_handler(|| {
-            if FLAG
-                .get()
-                .is_none_or(|flag| flag.0.swap(true, Ordering::AcqRel))
-            {
+            if FLAG.0.swap(true, Ordering::AcqRel) {
                 process::exit(INTERRUPTED);
             }
         });
-    }
-    flag
+    });
+    &FLAG
 }

@@ -27,7 +27,7 @@ mod text;
 mod trials;
 mod watch;
 mod web;
-mod writable;
+
 mod written;
 
 pub use commands::import::{LINE_BYTES_MAX, LISTED_MAX};
@@ -38,7 +38,7 @@ pub use scenario::parse_scenario;
 use clap::Parser;
 use clap::error::ErrorKind;
 use commands::Command;
-use printer::{Format, Printer};
+use printer::Printer;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -93,13 +93,9 @@ pub fn run<A: Into<OsString> + Clone>(
         Ok(arguments) => arguments,
         Err(error) => return answer(&error, &args, out, err),
     };
-    let format = if arguments.json {
-        Format::Json
-    } else {
-        Format::Text
-    };
-    let mut printer = Printer::new(format, out);
-    match arguments.command.run(&mut printer, err) {
+    let is_json = arguments.json;
+    let mut printer = Printer { is_json, out, err };
+    match arguments.command.run(&mut printer) {
         Ok(status) => status,
         // The reader closed the output early, as `head` does.
         Err(Error::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => Status::Good,

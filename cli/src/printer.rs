@@ -1,10 +1,10 @@
 //! Prints the output of a command, as text for people or as one JSON object.
 
-use crate::Error;
 use crate::text::harmless;
-use serde::ser::{SerializeMap, SerializeSeq};
+use crate::{Error, Status};
 use serde::{Serialize, Serializer};
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
 
@@ -12,19 +12,13 @@ use std::io::{self, BufWriter, Write};
 /// one is added.
 const SCHEMA: u32 = 1;
 
-/// The form of the output.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
-    /// Text for people.
-    Text,
-    /// One JSON object.
-    Json,
-}
-
 /// Prints output in the form that the user chose.
 pub(crate) struct Printer<'a> {
-    format: Format,
-    out: &'a mut dyn Write,
+    pub(crate) is_json: bool,
+    /// Standard output, for data that has a format of its own.
+    pub(crate) out: &'a mut dyn Write,
+    /// Standard error, for progress and diagnostics.
+    pub(crate) err: &'a mut dyn Write,
 }
 
 /// A JSON object with its version in front.
@@ -35,50 +29,54 @@ struct Versioned<'a, T> {
     output: &'a T,
 }
 
-impl<'a> Printer<'a> {
-    pub(crate) fn new(format: Format, out: &'a mut dyn Write) -> Self {
-        Self { format, out }
+impl<'a, T> Versioned<'a, T> {
+    const fn new(output: &'a T) -> Self {
+        let schema = SCHEMA;
+        Self { schema, output }
     }
+}
 
+impl Printer<'_> {
     /// Prints the output of a command: its `Display` text, or its serialized form.
     pub(crate) fn print<T: Serialize + Display>(&mut self, output: &T) -> Result<(), Error> {
         // The output may be large, so its JSON is not built in memory first.
         let mut out = BufWriter::new(&mut *self.out);
-        let written = match self.format {
-            Format::Text => {
-                let text = output.to_string();
-                let text = harmless(&text);
-                let end = if text.ends_with('\n') { "" } else { "\n" };
-                write!(out, "{text}{end}")
-            }
-            Format::Json => {
-                let schema = SCHEMA;
-                let versioned = Versioned { schema, output };
-                serde_json::to_writer_pretty(&mut out, &versioned)
-                    .map_err(io::Error::from)
-                    .and_then(|()| out.write_all(b"\n"))
-            }
+        let written = if self.is_json {
+            write_json(&mut out, output)
+        } else {
+            let text = output.to_string();
+            let end = if text.ends_with('\n') { "" } else { "\n" };
+            write!(out, "{}{end}", harmless(&text))
         };
         written.and_then(|()| out.flush()).map_err(Error::Write)
     }
 
-    /// Whether the user chose JSON.
-    pub(crate) fn is_json(&self) -> bool {
-        self.format == Format::Json
+    /// Prints the result of a check, and returns its exit status.
+    pub(crate) fn verdict<T>(&mut self, output: &T, passed: bool) -> Result<Status, Error>
+    where
+        T: Serialize + Display,
+    {
+        self.print(output)?;
+        Ok(if passed { Status::Good } else { Status::False })
+    }
+
+    /// Prints the partial result of an interrupted command, and how far it came.
+    pub(crate) fn interrupted<T>(&mut self, output: &T, after: &str) -> Result<Status, Error>
+    where
+        T: Serialize + Display,
+    {
+        self.print(output)?;
+        let _ = writeln!(self.err, "interrupted after {after}");
+        Ok(Status::Interrupted)
     }
 
     /// Prints one of many outputs that come over time: its text, or one line of JSON.
     pub(crate) fn print_line<T: Serialize + Display>(&mut self, output: &T) -> Result<(), Error> {
-        let text = match self.format {
-            Format::Text => harmless(&output.to_string()).into_owned(),
-            Format::Json => {
-                let schema = SCHEMA;
-                let versioned = Versioned { schema, output };
-                let line = serde_json::to_string(&versioned).map_err(io::Error::from);
-                line.map_err(Error::Write)? + "\n"
-            }
-        };
-        self.print_raw(&text)
+        if !self.is_json {
+            return self.print_raw(&harmless(&output.to_string()));
+        }
+        let line = serde_json::to_string(&Versioned::new(output)).map_err(io::Error::from);
+        self.print_raw(&(line.map_err(Error::Write)? + "\n"))
     }
 
     /// Prints text as it is, and at once.
@@ -87,11 +85,6 @@ impl<'a> Printer<'a> {
         written
             .and_then(|()| self.out.flush())
             .map_err(Error::Write)
-    }
-
-    /// The raw output, for data that has a form of its own.
-    pub(crate) fn lines(&mut self) -> &mut dyn Write {
-        &mut *self.out
     }
 
     /// Prints a list of any length, item by item: as lines, or as a JSON list under `key`. An error
@@ -103,33 +96,20 @@ impl<'a> Printer<'a> {
     ) -> Result<(), Error> {
         let mut out = BufWriter::new(&mut self.out);
         let mut failure = None;
-        let items = items.map_while(|item| item.map_err(|error| failure = Some(error)).ok());
-        let written = match self.format {
-            Format::Text => write_lines(&mut out, items),
-            Format::Json => write_object(&mut out, key, items),
+        let mut items = items.map_while(|item| item.map_err(|error| failure = Some(error)).ok());
+        let written = if self.is_json {
+            let list = Items(RefCell::new(items));
+            write_json(&mut out, &BTreeMap::from([(key, list)]))
+        } else {
+            items.try_for_each(|item| out.write_all(harmless(&item.to_string()).as_bytes()))
         };
         written.and_then(|()| out.flush()).map_err(Error::Write)?;
         failure.map_or(Ok(()), Err)
     }
 }
 
-fn write_lines<T: Display>(
-    out: &mut impl Write,
-    mut items: impl Iterator<Item = T>,
-) -> io::Result<()> {
-    items.try_for_each(|item| out.write_all(harmless(&item.to_string()).as_bytes()))
-}
-
-fn write_object<T: Serialize>(
-    out: &mut impl Write,
-    key: &str,
-    items: impl Iterator<Item = T>,
-) -> io::Result<()> {
-    let mut serializer = serde_json::Serializer::pretty(&mut *out);
-    let mut object = serializer.serialize_map(Some(2))?;
-    object.serialize_entry("schema", &SCHEMA)?;
-    object.serialize_entry(key, &Items(RefCell::new(items)))?;
-    SerializeMap::end(object)?;
+fn write_json(out: &mut impl Write, output: &impl Serialize) -> io::Result<()> {
+    serde_json::to_writer_pretty(&mut *out, &Versioned::new(output))?;
     writeln!(out)
 }
 
@@ -138,10 +118,6 @@ struct Items<I>(RefCell<I>);
 
 impl<T: Serialize, I: Iterator<Item = T>> Serialize for Items<I> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut list = serializer.serialize_seq(None)?;
-        for item in self.0.borrow_mut().by_ref() {
-            list.serialize_element(&item)?;
-        }
-        list.end()
+        serializer.collect_seq(self.0.borrow_mut().by_ref())
     }
 }

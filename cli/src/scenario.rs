@@ -152,13 +152,13 @@ struct VariantForm {
     placement: Option<PlacementKind>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RoundsForm {
     #[serde(with = "humantime_serde")]
-    interval: Duration,
-    max: u32,
-    quiet: u32,
+    interval: Option<Duration>,
+    max: Option<u32>,
+    quiet: Option<u32>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -170,21 +170,6 @@ struct BalanceForm {
     moves_per_broker_hour_max: Option<usize>,
     #[serde(with = "humantime_serde")]
     cool_down: Option<Duration>,
-}
-
-impl Default for RoundsForm {
-    fn default() -> Self {
-        let Rounds {
-            interval,
-            max,
-            quiet,
-        } = Rounds::default();
-        Self {
-            interval,
-            max,
-            quiet,
-        }
-    }
 }
 
 const fn one() -> u64 {
@@ -351,10 +336,11 @@ impl File {
         scenario.constraints = self.constraints;
         scenario.events = self.events;
         scenario.splits = self.splits;
+        let usual = Rounds::default();
         scenario.rounds = Rounds {
-            interval: self.rounds.interval,
-            max: self.rounds.max,
-            quiet: self.rounds.quiet,
+            interval: self.rounds.interval.unwrap_or(usual.interval),
+            max: self.rounds.max.unwrap_or(usual.max),
+            quiet: self.rounds.quiet.unwrap_or(usual.quiet),
         };
         scenario.reporting = self.reporting;
         scenario.hand_over = self.hand_over.unwrap_or(scenario.hand_over);

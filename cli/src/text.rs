@@ -4,7 +4,7 @@ mod plot;
 mod table;
 
 pub(crate) use plot::Plot;
-pub(crate) use table::{Column, table};
+pub(crate) use table::Grid;
 
 use clap::Args;
 use std::borrow::Cow;
@@ -21,6 +21,13 @@ pub(crate) struct Details {
     /// Print all details instead of a summary
     #[arg(long = "details")]
     pub(crate) wanted: bool,
+}
+
+impl Details {
+    /// How many of a list's entries to print.
+    pub(crate) fn shown(self, all: usize) -> usize {
+        if self.wanted { all } else { all.min(10) }
+    }
 }
 
 /// The width of the terminal; none if standard output is no terminal.
@@ -42,12 +49,7 @@ pub(crate) fn paragraph(f: &mut Formatter<'_>, label: &str, text: &str) -> fmt::
 
 /// Writes notes, in a summary only the first ones.
 pub(crate) fn notes(f: &mut Formatter<'_>, notes: &[String], details: Details) -> fmt::Result {
-    const NOTES_MAX: usize = 10;
-    let shown = if details.wanted {
-        notes.len()
-    } else {
-        NOTES_MAX
-    };
+    let shown = details.shown(notes.len());
     for note in notes.iter().take(shown) {
         paragraph(f, "note: ", note)?;
     }
@@ -125,9 +127,24 @@ pub(crate) fn time(seconds: u64) -> String {
     }
 }
 
+/// A value, or a dash in its place.
+pub(crate) fn or_dash(value: Option<impl fmt::Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
 /// Points, with one decimal.
 pub(crate) fn points(points: Option<f64>) -> String {
-    points.map_or_else(|| "-".to_owned(), |points| format!("{points:.1}"))
+    or_dash(points.map(|points| format!("{points:.1}")))
+}
+
+/// A share as a percentage, with one decimal.
+pub(crate) fn percent(share: f64) -> String {
+    format!("{:.1} %", share * 100.0)
+}
+
+/// The items, with a separator between them.
+pub(crate) fn joined(items: impl IntoIterator<Item = impl fmt::Display>, by: &str) -> String {
+    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(by)
 }
 
 /// A count with its noun: `1 broker`, `2 brokers`.
@@ -144,33 +161,28 @@ pub(crate) fn rate(rate: f64) -> String {
     }
     let digits = format!("{:.0}", rate.abs());
     let sign = if rate < 0.0 { "-" } else { "" };
-    let groups: Vec<_> = digits
-        .as_bytes()
-        .rchunks(3)
-        .rev()
-        .map(String::from_utf8_lossy)
-        .collect();
-    format!("{sign}{}", groups.join(","))
+    let groups = digits.as_bytes().rchunks(3).rev();
+    sign.to_owned() + &joined(groups.map(String::from_utf8_lossy), ",")
 }
 
 /// A size, in the largest unit that gives at least 1.
 pub(crate) fn bytes(bytes: u64) -> String {
-    let per_second = bytes_per_second(bytes as f64);
-    per_second.trim_end_matches("/s").to_owned()
+    scaled(bytes as f64)
 }
 
 /// A throughput, in the largest unit that gives at least 1.
 pub(crate) fn bytes_per_second(bytes: f64) -> String {
-    const UNITS: [&str; 5] = ["B/s", "KiB/s", "MiB/s", "GiB/s", "TiB/s"];
-    let mut scaled = bytes;
-    let mut units = UNITS.iter().peekable();
-    while let Some(unit) = units.next() {
-        if scaled.abs() < 1023.95 || units.peek().is_none() {
-            return format!("{scaled:.1} {unit}");
+    scaled(bytes) + "/s"
+}
+
+fn scaled(mut bytes: f64) -> String {
+    for unit in ["B", "KiB", "MiB", "GiB"] {
+        if bytes.abs() < 1023.95 {
+            return format!("{bytes:.1} {unit}");
         }
-        scaled /= 1024.0;
+        bytes /= 1024.0;
     }
-    String::new()
+    format!("{bytes:.1} TiB")
 }
 
 #[cfg(test)]

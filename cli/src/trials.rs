@@ -4,7 +4,7 @@ use crate::{Error, interrupt};
 use deedbook::planner::{Mode, PlacementKind, Settings};
 use deedbook::sim::run::FastRun;
 use deedbook::sim::scenario::Scenario;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
@@ -125,11 +125,5 @@ fn play(
 
 /// A progress bar over this many rounds.
 pub(crate) fn progress(rounds: u64) -> ProgressBar {
-    // Hidden unless standard error is a terminal.
-    let style = "{percent} % {wide_bar} {eta} left";
-    let bar = ProgressBar::new(rounds);
-    match ProgressStyle::with_template(style) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
+    crate::watch::progress("{percent} % {wide_bar} {eta} left", rounds)
 }

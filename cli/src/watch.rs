@@ -5,7 +5,13 @@ use crate::interrupt::{self, Flag};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::{self, IsTerminal};
 
-/// A progress bar that also watches for Ctrl-C. It is hidden unless standard error is a terminal.
+/// A progress bar with this template. It is hidden unless standard error is a terminal.
+pub(crate) fn progress(style: &str, length: u64) -> ProgressBar {
+    let style = ProgressStyle::with_template(style);
+    ProgressBar::new(length).with_style(style.expect("the templates are valid"))
+}
+
+/// A progress bar that also watches for Ctrl-C.
 pub(crate) struct Watch {
     bar: ProgressBar,
     interrupted: &'static Flag,
@@ -35,12 +41,8 @@ impl Watch {
     }
 
     fn new(style: &str, length: u64) -> Self {
-        let bar = ProgressBar::new(length);
         Self {
-            bar: match ProgressStyle::with_template(style) {
-                Ok(style) => bar.with_style(style),
-                Err(_) => bar,
-            },
+            bar: progress(style, length),
             interrupted: interrupt::flag(),
         }
     }

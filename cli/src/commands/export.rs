@@ -11,18 +11,11 @@ use serde::Serialize;
 use std::fmt;
 use std::fs::File;
 use std::io::{BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Write a log in the form of another system
-#[derive(Debug, Args)]
-pub(crate) struct Export {
-    #[command(subcommand)]
-    command: ExportCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum ExportCommand {
+pub(crate) enum Export {
     Pulsar(Pulsar),
 }
 
@@ -32,7 +25,7 @@ enum ExportCommand {
 /// the rules of Apache Pulsar and of this library; `deedbook import pulsar` reads them. Without
 /// --out they go to standard output, also with --json.
 #[derive(Debug, Args)]
-struct Pulsar {
+pub(crate) struct Pulsar {
     /// Folder with the log
     dir: PathBuf,
     /// Write the events into this new file, and print a summary
@@ -40,7 +33,7 @@ struct Pulsar {
     out: Option<PathBuf>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Output {
     file: String,
     /// Where reading began: the horizon of a snapshot, or the first position.
@@ -54,81 +47,45 @@ struct Output {
     rejected: u64,
 }
 
-impl Export {
-    pub(crate) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
-        match &self.command {
-            ExportCommand::Pulsar(command) => command.run(printer, err),
-        }
-    }
-}
-
 impl Pulsar {
-    fn run(&self, printer: &mut Printer<'_>, err: &mut dyn Write) -> Result<Status, Error> {
-        let log = Arc::new(FileLog::open_read_only(&self.dir)?);
+    pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
+        let reader = Reader::new(Arc::new(FileLog::open_read_only(&self.dir)?));
         let mut output = Output {
-            file: String::new(),
             from: 1,
-            next: 1,
-            events: 0,
-            removals: 0,
-            forced: 0,
-            rejected: 0,
+            ..Output::default()
         };
-        let reader = Reader::new(log);
         let is_whole = match &self.out {
-            None => output
-                .write(reader, printer.lines())
-                .map_err(with_path(None))?,
+            None => output.write(reader, &mut *printer.out, Error::Write)?,
             Some(path) => {
                 output.file = path.display().to_string();
-                let file = File::create_new(path).map_err(|source| Error::Unwritable {
-                    path: path.clone(),
-                    source,
-                })?;
-                output.write(reader, file).map_err(with_path(Some(path)))?
+                let file = File::create_new(path).map_err(Error::writing(path))?;
+                let is_whole = output.write(reader, file, Error::writing(path))?;
+                printer.print(&output)?;
+                is_whole
             }
         };
-        if self.out.is_some() {
-            printer.print(&output)?;
-        }
         if is_whole {
             return Ok(Status::Good);
         }
-        let _ = writeln!(err, "interrupted after {}", count(output.events, "event"));
+        let events = count(output.events, "event");
+        let _ = writeln!(printer.err, "interrupted after {events}");
         Ok(Status::Interrupted)
-    }
-}
-
-/// Why events cannot be written: the log cannot be read, or the file cannot be written.
-enum Failure {
-    Log(deedbook::table::Error),
-    Write(std::io::Error),
-}
-
-/// Adds the path of the file to a failure; none is standard output.
-fn with_path(path: Option<&Path>) -> impl Fn(Failure) -> Error + '_ {
-    move |failure| match (failure, path) {
-        (Failure::Log(error), _) => Error::Table(error),
-        (Failure::Write(error), None) => Error::Write(error),
-        (Failure::Write(source), Some(path)) => Error::Unwritable {
-            path: path.to_owned(),
-            source,
-        },
     }
 }
 
 impl Output {
     /// Reads the log to its end and writes its events. Returns false after Ctrl-C.
-    fn write(&mut self, mut reader: Reader, to: impl Write) -> Result<bool, Failure> {
+    fn write(
+        &mut self,
+        mut reader: Reader,
+        to: impl Write,
+        failed: impl Fn(std::io::Error) -> Error,
+    ) -> Result<bool, Error> {
         let stop = interrupt::flag();
         let mut to = BufWriter::new(to);
         let mut exporter = Exporter::new();
         let mut is_whole = true;
-        while let Some(event) = reader.poll().map_err(Failure::Log)? {
+        while let Some(event) = reader.poll()? {
             let changes = match event {
                 ReaderEvent::Applied { applied, .. } => applied.outcome.unwrap_or_else(|_| {
                     self.rejected += 1;
@@ -142,14 +99,14 @@ impl Output {
                 ReaderEvent::Member { .. } => continue,
             };
             let written = self.write_events(&mut exporter, &changes, &mut to);
-            written.map_err(Failure::Write)?;
+            written.map_err(&failed)?;
             if stop.is_set() {
                 is_whole = false;
                 break;
             }
         }
         self.next = reader.table().next().get();
-        to.flush().map_err(Failure::Write)?;
+        to.flush().map_err(&failed)?;
         Ok(is_whole)
     }
 

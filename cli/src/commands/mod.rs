@@ -14,14 +14,19 @@ mod tune;
 use crate::printer::Printer;
 use crate::{Error, Status};
 use clap::Subcommand;
-use std::io::Write;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Cluster(cluster::Cluster),
     Completions(completions::Completions),
+    /// Write a log in the format of another system
+    #[command(subcommand)]
     Export(export::Export),
+    /// Replay the ownership log of another system, and show the owners and the dropped events
+    #[command(subcommand)]
     Import(import::Import),
+    /// Inspect, check, compact, copy or repair a log, or generate one
+    #[command(subcommand)]
     Log(log::Log),
     Plan(Box<plan::Plan>),
     Simulate(simulate::Simulate),
@@ -29,21 +34,17 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Runs the command. Data goes to `printer`, progress and diagnostics go to `err`.
-    pub(crate) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
+    /// Runs the command.
+    pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         match self {
-            Self::Cluster(command) => command.run(printer, err),
+            Self::Cluster(command) => command.run(printer),
             Self::Completions(command) => command.run(printer),
-            Self::Export(command) => command.run(printer, err),
-            Self::Import(command) => command.run(printer, err),
-            Self::Log(command) => command.run(printer, err),
-            Self::Plan(command) => command.run(printer, err),
-            Self::Simulate(command) => command.run(printer, err),
-            Self::Tune(command) => command.run(printer, err),
+            Self::Export(export::Export::Pulsar(command)) => command.run(printer),
+            Self::Import(import::Import::Pulsar(command)) => command.run(printer),
+            Self::Log(command) => command.run(printer),
+            Self::Plan(command) => command.run(printer),
+            Self::Simulate(command) => command.run(printer),
+            Self::Tune(command) => command.run(printer),
         }
     }
 }

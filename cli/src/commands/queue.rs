@@ -1,7 +1,7 @@
 //! `deedbook simulate --queue`: how large receiver queues become, and what that costs and saves.
 
 use crate::printer::Printer;
-use crate::text::{Column, count, rate, table};
+use crate::text::{Grid, count, joined, or_dash, rate};
 use crate::{Error, Status};
 use deedbook::receive::MemoryLimit;
 use deedbook::sim::receiver::{self, Outcome, Setup};
@@ -90,12 +90,7 @@ pub(super) fn run(printer: &mut Printer<'_>, seed: u64, seconds: u32) -> Result<
         failed: Vec::new(),
     };
     output.judge();
-    printer.print(&output)?;
-    Ok(if output.failed.is_empty() {
-        Status::Good
-    } else {
-        Status::False
-    })
+    printer.verdict(&output, output.failed.is_empty())
 }
 
 struct Bench {
@@ -269,8 +264,7 @@ fn sizes(size: usize, partitions: &[usize]) -> String {
     if partitions.is_empty() {
         return size.to_string();
     }
-    let partitions: Vec<_> = partitions.iter().map(usize::to_string).collect();
-    format!("{size} ({})", partitions.join(" "))
+    format!("{size} ({})", joined(partitions, " "))
 }
 
 fn mib(bytes: usize) -> String {
@@ -278,23 +272,12 @@ fn mib(bytes: usize) -> String {
 }
 
 impl Run {
-    fn row(&self) -> Vec<String> {
-        let first = match self.offered_per_s {
+    /// The offered rate, or else the name of the run.
+    fn title(&self) -> String {
+        match self.offered_per_s {
             Some(offered) if self.what == RATE => rate(offered.into()),
             _ => self.what.to_owned(),
-        };
-        let published = self.published.as_ref();
-        let published = published.map(|known| sizes(known.size, &known.partition_sizes));
-        vec![
-            self.partitions.to_string(),
-            first,
-            sizes(self.own.size, &self.own.partition_sizes),
-            published.unwrap_or_else(|| "-".to_owned()),
-            rate(self.own.taken_per_s),
-            format!("{:.3}", self.share()),
-            mib(self.own.bytes_max),
-            mib(self.fixed.bytes_max),
-        ]
+        }
     }
 }
 
@@ -318,19 +301,18 @@ impl fmt::Display for Output {
                 &self.memory,
             ),
         ];
+        let known = |of: &Published| sizes(of.size, &of.partition_sizes);
         for (heading, offered, runs) in groups {
-            let columns = [
-                Column::Right("partitions"),
-                Column::Right(offered),
-                Column::Right("size"),
-                Column::Extra("published"),
-                Column::Right("taken/s"),
-                Column::Extra("of fixed"),
-                Column::Right("MiB at most"),
-                Column::Extra("fixed"),
-            ];
-            writeln!(f, "\n{heading}\n")?;
-            f.write_str(&table(&columns, runs.iter().map(Run::row)))?;
+            Grid::of(runs)
+                .number("partitions", |run| run.partitions)
+                .number(offered, Run::title)
+                .number("size", |run| sizes(run.own.size, &run.own.partition_sizes))
+                .extra("published", |of| or_dash(of.published.as_ref().map(known)))
+                .number("taken/s", |run| rate(run.own.taken_per_s))
+                .extra("of fixed", |run| format!("{:.3}", run.share()))
+                .number("MiB at most", |run| mib(run.own.bytes_max))
+                .extra("fixed", |run| mib(run.fixed.bytes_max))
+                .section(f, heading)?;
         }
         if self.failed.is_empty() {
             let percent = THROUGHPUT_MIN * 100.0;

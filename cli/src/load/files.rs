@@ -43,10 +43,7 @@ impl Kind {
 impl Listing {
     /// Lists a folder in the order of its names, where `9` comes before `10`.
     pub(super) fn new(folder: &Path) -> Result<Self, Error> {
-        let unreadable = |source| Error::Unreadable {
-            path: folder.to_owned(),
-            source,
-        };
+        let unreadable = Error::reading(folder);
         let mut listing = Self::default();
         for entry in fs::read_dir(folder).map_err(unreadable)? {
             let entry = entry.map_err(unreadable)?;
@@ -117,20 +114,17 @@ fn parts(name: &str) -> impl Iterator<Item = (&str, usize, &str)> {
 pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     let bytes_max = REPORT_BYTES_MAX;
-    let read = if path == Path::new("-") {
-        io::stdin()
-            .lock()
-            .take(bytes_max + 1)
-            .read_to_end(&mut bytes)
+    let file: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(io::stdin())
     } else {
-        open(path).and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes))
+        Box::new(open(path).map_err(Error::reading(path))?)
     };
-    let path = path.to_owned();
-    match read {
-        Err(source) => Err(Error::Unreadable { path, source }),
-        Ok(_) if bytes.len() as u64 > bytes_max => Err(Error::TooLarge { path, bytes_max }),
-        Ok(_) => Ok(bytes),
+    let read = file.take(bytes_max + 1).read_to_end(&mut bytes);
+    if read.map_err(Error::reading(path))? as u64 > bytes_max {
+        let path = path.to_owned();
+        return Err(Error::TooLarge { path, bytes_max });
     }
+    Ok(bytes)
 }
 
 fn open(path: &Path) -> io::Result<File> {

@@ -81,10 +81,8 @@ pub(crate) fn read_text(path: &Path) -> Result<String, Error> {
 
 /// The same for the content of a file.
 pub(crate) fn as_text(path: &Path, bytes: &[u8]) -> Result<String, Error> {
-    let text = decode(bytes).map_err(|reason| Error::Unreadable {
-        path: path.to_owned(),
-        source: io::Error::other(reason),
-    })?;
+    let text = decode(bytes).map_err(io::Error::other);
+    let text = text.map_err(Error::reading(path))?;
     // A space from a web page looks like any other.
     Ok(text.replace('\u{a0}', " "))
 }
@@ -275,25 +273,21 @@ impl Collector {
 fn unreadable_values(readings: &[Reading]) -> Vec<String> {
     let mut warnings = Vec::new();
     for Reading { notes, .. } in readings {
-        let unread = notes.iter().filter(|note| {
-            matches!(&note.what, Issue::NotANumber { found, .. }
-                if found.contains(|c: char| c.is_ascii_digit()))
+        let unread = notes.iter().filter(|note| match &note.what {
+            Issue::NotANumber { found, .. } => found.contains(|c: char| c.is_ascii_digit()),
+            _ => false,
         });
-        let unread: Vec<_> = unread.collect();
-        let unknown = notes.iter().filter(|note| match &note.what {
+        let before = warnings.len();
+        warnings.extend(unread.map(ToString::to_string));
+        let unknown = notes.iter().find(|note| match &note.what {
             Issue::UnknownLimit { resource } => *resource == "cpu",
             Issue::Missing { field } => field.name.starts_with("cpu"),
             _ => false,
         });
         // An unreadable limit is unknown as well.
-        let unknown = unknown.take(if unread.is_empty() { 1 } else { 0 });
-        warnings.extend(
-            unread
-                .iter()
-                .copied()
-                .chain(unknown)
-                .map(ToString::to_string),
-        );
+        if warnings.len() == before {
+            warnings.extend(unknown.map(ToString::to_string));
+        }
     }
     let rest = warnings.len().saturating_sub(VALUES_MAX);
     if rest > 0 {

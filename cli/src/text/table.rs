@@ -1,8 +1,8 @@
 //! Tables for people, with one row a line for other programs.
 
 use super::{WIDTH_MAX, one_line, terminal_width, wrap};
-use comfy_table::{CellAlignment, ColumnConstraint, LineStyle, Table, Width, presets};
-use std::borrow::Cow;
+use comfy_table::{CellAlignment, ColumnConstraint, LineStyle, Width, presets};
+use std::fmt::{self, Display, Formatter};
 
 /// What stands beside the text of a column: its padding and the gap to the next one.
 const GAP: usize = 3;
@@ -12,7 +12,7 @@ const NO_BREAK: &str = "\u{a0}";
 
 /// The heading of a column, and its alignment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Column<'a> {
+enum Column<'a> {
     /// Names, aligned to the left.
     Name(&'a str),
     /// Text, aligned to the left. A terminal may wrap it between words.
@@ -30,25 +30,93 @@ struct Need {
     most: usize,
 }
 
-/// A table without borders, indented by two.
+/// A table with a row for each item, built column by column. It displays without borders.
 ///
 /// Each row is one line, so that other programs can search for it. A terminal wraps long text
 /// between words. One that is too narrow for the names and numbers gets fewer numbers, or a
 /// paragraph for each row. Names are never broken.
-pub(crate) fn table(columns: &[Column<'_>], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let mut rows = Vec::from_iter(rows);
-    for cell in rows.iter_mut().flatten() {
-        if let Cow::Owned(escaped) = one_line(cell) {
-            *cell = escaped;
+pub(crate) struct Grid<'a, T> {
+    items: Vec<T>,
+    columns: Vec<Column<'a>>,
+    rows: Vec<Vec<String>>,
+}
+
+impl<'a, T: Clone> Grid<'a, T> {
+    pub(crate) fn of(items: impl IntoIterator<Item = T>) -> Self {
+        let items = Vec::from_iter(items);
+        Self {
+            columns: Vec::new(),
+            rows: vec![Vec::new(); items.len()],
+            items,
         }
     }
-    arrange(columns, &rows, terminal_width())
+
+    /// Adds a column of names, which are never wrapped.
+    pub(crate) fn name<C: Display>(self, heading: &'a str, cell: impl Fn(T) -> C) -> Self {
+        self.column(Column::Name(heading), cell)
+    }
+
+    /// Adds a column of text, which a terminal may wrap between words.
+    pub(crate) fn text<C: Display>(self, heading: &'a str, cell: impl Fn(T) -> C) -> Self {
+        self.column(Column::Left(heading), cell)
+    }
+
+    /// Adds a column of numbers, aligned to the right.
+    pub(crate) fn number<C: Display>(self, heading: &'a str, cell: impl Fn(T) -> C) -> Self {
+        self.column(Column::Right(heading), cell)
+    }
+
+    /// Adds a column of numbers that a narrow terminal omits.
+    pub(crate) fn extra<C: Display>(self, heading: &'a str, cell: impl Fn(T) -> C) -> Self {
+        self.column(Column::Extra(heading), cell)
+    }
+
+    fn column<C: Display>(mut self, column: Column<'a>, cell: impl Fn(T) -> C) -> Self {
+        self.columns.push(column);
+        for (row, item) in self.rows.iter_mut().zip(&self.items) {
+            row.push(one_line(&cell(item.clone()).to_string()).into_owned());
+        }
+        self
+    }
+
+    /// Writes the table under a title, or nothing if it has no rows.
+    pub(crate) fn section(&self, f: &mut Formatter<'_>, title: &str) -> fmt::Result {
+        if self.rows.is_empty() {
+            return Ok(());
+        }
+        write!(f, "\n{title}\n\n{self}")
+    }
+
+    /// The table for a page. The first column heads the rows.
+    pub(crate) fn html(&self) -> maud::Markup {
+        maud::html! {
+            div.scroll { table {
+                thead { tr {
+                    th {}
+                    @for column in self.columns.iter().skip(1) {
+                        th scope="col" { (column.heading()) }
+                    }
+                } }
+                tbody {
+                    @for (name, cells) in self.rows.iter().filter_map(|row| row.split_first()) {
+                        tr { th scope="row" { (name) } @for cell in cells { td { (cell) } } }
+                    }
+                }
+            } }
+        }
+    }
+}
+
+impl<T> Display for Grid<'_, T> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(&arrange(&self.columns, &self.rows, terminal_width()))
+    }
 }
 
 fn arrange(columns: &[Column<'_>], rows: &[Vec<String>], terminal: Option<usize>) -> String {
     let mut shown: Vec<usize> = (0..columns.len()).collect();
     let Some(terminal) = terminal else {
-        return grid(columns, rows, &shown, None);
+        return render(columns, rows, &shown, None);
     };
     let needs: Vec<Need> = needs(columns, rows);
     loop {
@@ -59,7 +127,7 @@ fn arrange(columns: &[Column<'_>], rows: &[Vec<String>], terminal: Option<usize>
             .collect();
         let widths = share(&of_shown, terminal.min(WIDTH_MAX));
         if let Some(widths) = widths.or_else(|| share(&of_shown, terminal)) {
-            let table = grid(columns, rows, &shown, Some(&widths));
+            let table = render(columns, rows, &shown, Some(&widths));
             return table + &omitted(columns, &shown);
         }
         let is_extra = |at: &usize| matches!(columns.get(*at), Some(Column::Extra(_)));
@@ -122,14 +190,14 @@ fn share(needs: &[Need], width: usize) -> Option<Vec<usize>> {
 }
 
 /// The shown columns as a table, as wide as it must be or with these widths.
-fn grid(
+fn render(
     columns: &[Column<'_>],
     rows: &[Vec<String>],
     shown: &[usize],
     widths: Option<&[usize]>,
 ) -> String {
     const HEADER: LineStyle = LineStyle::new(' ', '-', ' ', ' ');
-    let mut table = Table::new();
+    let mut table = comfy_table::Table::new();
     table.load_style(presets::NOTHING.header_separator(HEADER));
     let columns: Vec<_> = shown.iter().filter_map(|at| columns.get(*at)).collect();
     table.set_header(columns.iter().map(|column| column.heading()));

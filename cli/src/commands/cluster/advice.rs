@@ -25,15 +25,15 @@ pub(super) fn judge(mut overview: Overview) -> Overview {
     overview
 }
 
-fn problem(rule: &'static str, text: String, advice: impl Into<String>) -> Problem {
-    let advice = advice.into();
+fn problem(rule: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Problem {
+    let (text, advice) = (text.into(), advice.into());
     Problem { rule, text, advice }
 }
 
 /// What is wrong, the worst first.
 fn find_problems(overview: &Overview) -> Vec<Problem> {
     if overview.is_abandoned {
-        let text = "No process has this log open, so nothing is served.".to_owned();
+        let text = "No process has this log open, so nothing is served.";
         let advice = "Start the brokers. What follows is the last state that was recorded.";
         return vec![problem("no_broker", text, advice)];
     }
@@ -42,36 +42,24 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
     if alive.next().is_none() {
         let advice = "Start the brokers. If they are running, they cannot reach the log: see their \
                       `deedbook.registry.failed` events.";
-        problems.push(problem(
-            "no_broker",
-            "No broker is alive.".to_owned(),
-            advice,
-        ));
+        problems.push(problem("no_broker", "No broker is alive.", advice));
     } else if overview.leader.is_none() {
         let advice = "Wait: a leader is elected within seconds. Until then there is no failover \
                       and no balancing.";
-        problems.push(problem("no_leader", "No broker leads.".to_owned(), advice));
+        problems.push(problem("no_leader", "No broker leads.", advice));
     }
     let dead = overview.brokers.iter().filter(|of| of.role == Role::Dead);
     problems.extend(dead.map(|broker| dead_broker(overview, broker)));
     problems.extend(unserved(overview));
-    let stuck = |of: &&InFlight| {
-        let is_prepared = of.state == "splitting" && overview.rules > 1 && of.waits_for.is_some();
-        of.seconds
-            > Some(if is_prepared {
-                PREPARED_SPLIT_MAX
-            } else {
-                IN_FLIGHT_MAX
-            })
+    let is_stuck = |of: &&InFlight| {
+        let limit = match of.state.as_str() {
+            "splitting" if overview.rules > 1 && of.waits_for.is_some() => PREPARED_SPLIT_MAX,
+            _ => IN_FLIGHT_MAX,
+        };
+        of.start.seconds > Some(limit) && overview.hooks.overlapping(&of.bundle).is_none()
     };
-    problems.extend(
-        overview
-            .in_flight
-            .iter()
-            .filter(stuck)
-            .filter(|of| overview.hooks.overlapping(&of.bundle).is_none())
-            .map(|of| stuck_bundle(of, overview.rules)),
-    );
+    let stuck = overview.in_flight.iter().filter(is_stuck);
+    problems.extend(stuck.map(|of| stuck_bundle(of, overview.rules)));
     problems.extend(overview.avoided.iter().map(|(broker, of)| {
         let text = format!("{broker} is avoided and gets no bundles: {}.", of.fault);
         let advice = "Repair what the hook needs. The broker is probed with one bundle at growing \
@@ -90,11 +78,8 @@ fn dead_broker(overview: &Overview, broker: &Broker) -> Problem {
     let is_back = (overview.brokers.iter()).any(|of| of.broker == *name && of.role != Role::Dead);
     if is_back {
         let text = format!("{name} has restarted, and has not taken back its {bundles} yet.");
-        return problem(
-            "restarted",
-            text,
-            "Wait: it does so once its session is confirmed.",
-        );
+        let advice = "Wait: it does so once its session is confirmed.";
+        return problem("restarted", text, advice);
     }
     let advice = match &overview.leader {
         Some(leader) => format!(
@@ -139,7 +124,7 @@ fn failed_hooks(overview: &Overview) -> impl Iterator<Item = Problem> {
 
 fn stuck_bundle(of: &InFlight, rules: u32) -> Problem {
     let bundle = &of.bundle;
-    let time = length(Duration::from_secs(of.seconds.unwrap_or_default()));
+    let time = length(Duration::from_secs(of.start.seconds.unwrap_or_default()));
     let waits_for = of.waits_for.as_ref().map(ToString::to_string);
     let broker = waits_for.unwrap_or_else(|| "a broker".to_owned());
     let (what, advice) = match of.state.as_str() {

@@ -7,13 +7,12 @@ use crate::commands::plan::live::Deciding;
 use crate::printer::Printer;
 use crate::text::count;
 use crate::{Error, Status};
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use deedbook::ids::{BrokerId, BundleId};
 use deedbook::planner::Plan;
 use deedbook::protocol::signals;
 use serde::Serialize;
 use std::fmt;
-use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
@@ -23,15 +22,8 @@ const AT_ONCE_MAX: usize = 10;
 /// How long to wait for a move.
 const MOVE_MAX: Duration = Duration::from_secs(120);
 
-/// Switch balancing on or off, balance now, or say what that would move
-#[derive(Debug, Args)]
-pub(super) struct Balance {
-    #[command(subcommand)]
-    command: BalanceCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum BalanceCommand {
+pub(super) enum Balance {
     /// Let the leader balance again
     On,
     /// Keep all leaders from balancing, until it is switched on again
@@ -61,22 +53,17 @@ struct Output {
 }
 
 impl Balance {
-    pub(super) fn run(
-        &self,
-        address: &Path,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
+    pub(super) fn run(&self, address: &Path, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let guest = Guest::join(address)?;
-        let (deciding, is_real) = match &self.command {
-            BalanceCommand::On => return switch(&guest, Switched::On, printer),
-            BalanceCommand::Off => return switch(&guest, Switched::Off, printer),
-            BalanceCommand::Now(deciding) => (deciding, true),
-            BalanceCommand::DryRun(deciding) => (deciding, false),
+        let (deciding, is_real) = match self {
+            Self::On => return switch(&guest, Switched::On, printer),
+            Self::Off => return switch(&guest, Switched::Off, printer),
+            Self::Now(deciding) => (deciding, true),
+            Self::DryRun(deciding) => (deciding, false),
         };
-        let (strategies, choice) = deciding.strategies(err)?;
+        let (strategies, choice) = deciding.strategies(printer.err)?;
         let seen = read(address, strategies, choice)?;
-        let plan = deciding.plan(seen, err)?.map(|found| found.plan);
+        let plan = deciding.plan(seen, printer.err)?.map(|found| found.plan);
         let moves = wanted(plan.unwrap_or_default());
         let changes = if is_real {
             carry_out(&guest, &moves)
@@ -84,12 +71,12 @@ impl Balance {
             Vec::new()
         };
         let all = changes.iter().all(|one| one.done);
-        printer.print(&Output {
+        let output = Output {
             moves,
             changes,
             address: address.display().to_string(),
-        })?;
-        Ok(if all { Status::Good } else { Status::False })
+        };
+        printer.verdict(&output, all)
     }
 }
 

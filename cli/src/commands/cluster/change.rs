@@ -6,6 +6,7 @@ use super::subject::{self, Subject};
 use super::top::pause;
 use crate::moment::length;
 use crate::printer::Printer;
+use crate::text::joined;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::channel::{CommandError, CommandResult};
@@ -170,13 +171,10 @@ pub(super) fn unload(guest: &Guest, bundle: &BundleId, row: &Row, within: Durati
 impl Split {
     pub(super) fn run(&self, guest: &Guest, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let ask = |bundle: &BundleId, row: &Row, cuts: Cuts| {
-            let parts: Vec<_> = bundle
-                .children(&cuts)
-                .map(|of| of.range().to_string())
-                .collect();
+            let parts = joined(bundle.children(&cuts).map(|of| of.range()), ", ");
             let command = guest.channel.on(bundle).expecting(row.version);
             let answer = command.within(self.bundles.within).split(cuts);
-            let done = format!("it became {}", parts.join(", "));
+            let done = format!("it became {parts}");
             Given::new(bundle, row, None, done, answer)
         };
         self.bundles
@@ -246,8 +244,7 @@ impl Bundles {
         let given: Vec<Given> = given.collect();
         let changes = wait_all(guest, given);
         let all = changes.iter().all(|one| one.done);
-        printer.print(&Outcomes { changes })?;
-        Ok(if all { Status::Good } else { Status::False })
+        printer.verdict(&Outcomes { changes }, all)
     }
 }
 
@@ -368,17 +365,12 @@ pub(super) fn explain(error: &CommandError) -> String {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            bundle,
-            text,
-            seconds,
-            ..
-        } = self;
+        let (bundle, text, seconds) = (&self.bundle, &self.text, self.seconds);
         let verdict = if self.done { "done" } else { "NOT DONE" };
-        let time = if *seconds < 10.0 {
+        let time = if seconds < 10.0 {
             format!("{seconds:.1} s")
         } else {
-            length(Duration::from_secs_f64(*seconds))
+            length(Duration::from_secs_f64(seconds))
         };
         writeln!(f, "{verdict}: {bundle}: {text} ({time}).")
     }

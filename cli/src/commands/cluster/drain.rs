@@ -16,7 +16,6 @@ use deedbook::protocol::signals;
 use humantime::parse_duration;
 use serde::Serialize;
 use std::fmt;
-use std::io::Write;
 use std::time::Duration;
 
 /// How often to say how many bundles are left.
@@ -65,12 +64,7 @@ struct Output {
 }
 
 impl Drain {
-    pub(super) fn run(
-        &self,
-        guest: &Guest,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
+    pub(super) fn run(&self, guest: &Guest, printer: &mut Printer<'_>) -> Result<Status, Error> {
         guest.check_broker(&self.broker)?;
         let interrupted = interrupt::flag();
         let before = self.held(guest).len();
@@ -84,7 +78,12 @@ impl Drain {
             let left = self.held(guest).len();
             if left != said {
                 // A closed standard error does not change the drain.
-                let _ = writeln!(err, "{} left at {}", count(left, "bundle"), self.broker);
+                let _ = writeln!(
+                    printer.err,
+                    "{} left at {}",
+                    count(left, "bundle"),
+                    self.broker
+                );
                 said = left;
             }
             if interrupted.is_set() {
@@ -166,8 +165,7 @@ impl Undrain {
             (false, text)
         };
         let broker = broker.clone();
-        printer.print(&UndrainOutput { broker, done, text })?;
-        Ok(if done { Status::Good } else { Status::False })
+        printer.verdict(&UndrainOutput { broker, done, text }, done)
     }
 
     /// Signals the broker that its drain is over, and waits until it takes part.

@@ -14,6 +14,9 @@ use deedbook::table::RowChange;
 use serde::Serialize;
 use std::fmt;
 
+/// The position of a record, and its time if that is known.
+pub(super) type At = (Position, Option<UnixTime>);
+
 /// A change of the cluster.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Event {
@@ -31,30 +34,30 @@ pub(super) struct Event {
 
 impl Event {
     fn new(
-        (position, time): (Position, Option<UnixTime>),
+        (position, time): At,
         kind: &'static str,
         subject: impl ToString,
-        text: String,
+        text: impl ToString,
     ) -> Self {
         Self {
             position: position.get(),
             time,
             kind,
             subject: subject.to_string(),
-            text,
+            text: text.to_string(),
             why: None,
         }
     }
 
     /// A changed row; none if the event of another row or of the namespace says it already.
     pub(super) fn of_row(
-        at: (Position, Option<UnixTime>),
+        at: At,
         change: &RowChange,
         step: Option<&Step>,
         why: Option<Why>,
     ) -> Option<Self> {
         if let Some(step) = step {
-            let event = Self::new(at, step.name(), &change.bundle, step.to_string());
+            let event = Self::new(at, step.name(), &change.bundle, step);
             return Some(Self { why, ..event });
         }
         change
@@ -71,21 +74,13 @@ impl Event {
                 let text = format!("is owned by {}, fence {}", owner.broker, row.fence);
                 ("owned", text)
             }
-            Record::Releasing {
-                source,
-                destination: Some(to),
-            } => {
-                let text = format!("is being released by {}, for {to}", source.broker);
+            Record::Releasing { source, .. } => {
+                let mut text = format!("is being released by {}", source.broker);
+                text.extend(row.record.destination().map(|to| format!(", for {to}")));
                 ("releasing", text)
             }
-            Record::Releasing { source, .. } => (
-                "releasing",
-                format!("is being released by {}", source.broker),
-            ),
             Record::Splitting { source, cuts } => {
-                let by = source
-                    .as_ref()
-                    .map(|source| format!(" by {}", source.broker));
+                let by = source.as_ref().map(|of| format!(" by {}", of.broker));
                 let parts = cuts.as_slice().len() + 1;
                 let text = format!("is being split in {parts}{}", by.unwrap_or_default());
                 ("splitting", text)
@@ -97,27 +92,13 @@ impl Event {
     }
 
     /// A change beside the rows.
-    pub(super) fn of_fact(
-        at: (Position, Option<UnixTime>),
-        fact: &Fact,
-        rows: usize,
-    ) -> Option<Self> {
+    pub(super) fn of_fact(at: At, fact: &Fact, rows: usize) -> Option<Self> {
         let (kind, namespace, text) = match fact {
             Fact::NamespaceCreated(name) if name == balancing_off() => {
-                return Some(Self::new(
-                    at,
-                    "balancing_off",
-                    "balancing",
-                    "is off".to_owned(),
-                ));
+                return Some(Self::new(at, "balancing_off", "balancing", "is off"));
             }
             Fact::NamespaceMarked(name) if name == balancing_off() => {
-                return Some(Self::new(
-                    at,
-                    "balancing_on",
-                    "balancing",
-                    "is on".to_owned(),
-                ));
+                return Some(Self::new(at, "balancing_on", "balancing", "is on"));
             }
             Fact::NamespaceCreated(name)
             | Fact::NamespaceMarked(name)
@@ -142,14 +123,10 @@ impl Event {
     }
 
     /// A membership record; `broker` is the broker that it is about. None for guests.
-    pub(super) fn of_member(
-        at: (Position, Option<UnixTime>),
-        member: &Member,
-        broker: Option<BrokerId>,
-    ) -> Option<Self> {
+    pub(super) fn of_member(at: At, member: &Member, broker: Option<BrokerId>) -> Option<Self> {
         let (kind, text) = match member {
             Member::Opened => {
-                let text = "was opened: a process has started".to_owned();
+                let text = "was opened: a process has started";
                 return Some(Self::new(at, "opened", "the log", text));
             }
             Member::Joined { .. } => ("joined", "has joined"),
@@ -159,7 +136,7 @@ impl Event {
             Member::Resigned { .. } => ("resigned", "has resigned as leader"),
         };
         let broker = broker.filter(|broker| guest(broker).is_none())?;
-        Some(Self::new(at, kind, broker, text.to_owned()))
+        Some(Self::new(at, kind, broker, text))
     }
 }
 
@@ -169,9 +146,6 @@ impl fmt::Display for Event {
             .time
             .map_or_else(|| format!("@{}", self.position), clock);
         write!(f, "{time}  {} {}", self.subject, self.text)?;
-        match &self.why {
-            Some(why) => writeln!(f, ", as {}", why.text),
-            None => writeln!(f),
-        }
+        super::status::write_reason(f, self.why.as_ref())
     }
 }

@@ -128,13 +128,7 @@ impl fmt::Display for Unserved {
 
 impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            broker,
-            hook,
-            bundle,
-            error,
-            ..
-        } = self;
+        let (broker, hook, bundle, error) = (&self.broker, self.hook, &self.bundle, &self.error);
         let ago = length(Duration::from_secs(self.seconds_ago));
         write!(
             f,

@@ -33,7 +33,6 @@ use connection::Connection;
 use guest::Guest;
 use observer::Observer;
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 /// Inspect and control a running cluster
@@ -63,6 +62,8 @@ enum ClusterCommand {
     Merge(change::Merge),
     Drain(drain::Drain),
     Undrain(drain::Undrain),
+    /// Switch balancing on or off, balance now, or show what that would move
+    #[command(subcommand)]
     Balance(balance::Balance),
     /// Show which bundles should move, by the load that the brokers report, and why the others stay
     ///
@@ -80,11 +81,7 @@ enum ClusterCommand {
 }
 
 impl Cluster {
-    pub(crate) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
+    pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let address: &Path = &self.address;
         let look = || Connection::open(address);
         match self.command.as_ref().unwrap_or(&ClusterCommand::Status) {
@@ -100,15 +97,15 @@ impl Cluster {
             ClusterCommand::Drain(command) => {
                 // From here on, Ctrl-C ends the wait, and the guest leaves in order.
                 interrupt::flag();
-                command.run(&Guest::join(address)?, printer, err)
+                command.run(&Guest::join(address)?, printer)
             }
             ClusterCommand::Undrain(command) => command.run(&Guest::join(address)?, printer),
-            ClusterCommand::Balance(command) => command.run(address, printer, err),
+            ClusterCommand::Balance(command) => command.run(address, printer),
             ClusterCommand::Plan { flags } => {
-                let json = printer.is_json().then(|| "--json".into());
+                let json = printer.is_json.then(|| "--json".into());
                 let command = ["deedbook".into(), "plan".into(), address.into()];
                 let command = command.into_iter().chain(json).chain(flags.iter().cloned());
-                Ok(crate::run(command, printer.lines(), err))
+                Ok(crate::run(command, printer.out, printer.err))
             }
         }
     }

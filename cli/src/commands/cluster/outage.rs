@@ -3,7 +3,6 @@
 use super::overview::Problem;
 use crate::Error;
 use crate::moment::as_stamp;
-use crate::text::one_line;
 use deedbook::clock::UnixTime;
 use serde::Serialize;
 use std::fmt;
@@ -36,7 +35,7 @@ impl Outage {
 
 impl fmt::Display for Outage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [Problem { text, advice, .. }] = &self.problems;
-        writeln!(f, "{}\n\n! {}\n  {advice}", self.verdict, one_line(text))
+        let [problem] = &self.problems;
+        write!(f, "{}\n{problem}", self.verdict)
     }
 }

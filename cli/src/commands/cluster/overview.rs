@@ -130,9 +130,16 @@ pub(super) struct Offered {
     pub(super) merge_with: Option<BundleId>,
     /// The offer in words.
     pub(super) text: String,
+    #[serde(flatten)]
+    pub(super) start: Start,
+}
+
+/// When and why a change began.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Start {
     #[serde(serialize_with = "as_stamp")]
-    pub(super) since: Option<UnixTime>,
-    /// For how long, in seconds.
+    since: Option<UnixTime>,
+    /// How long ago that is, in seconds.
     pub(super) seconds: Option<u64>,
     pub(super) why: Option<Why>,
     pub(super) position: u64,
@@ -147,12 +154,8 @@ pub(super) struct InFlight {
     pub(super) waits_for: Option<BrokerId>,
     pub(super) from: Option<BrokerId>,
     pub(super) to: Option<BrokerId>,
-    #[serde(serialize_with = "as_stamp")]
-    pub(super) since: Option<UnixTime>,
-    /// For how long, in seconds.
-    pub(super) seconds: Option<u64>,
-    pub(super) why: Option<Why>,
-    pub(super) position: u64,
+    #[serde(flatten)]
+    pub(super) start: Start,
 }
 
 /// A change that has ended.
@@ -268,10 +271,7 @@ fn brokers(
         broker: holder.broker.clone(),
         role: Role::Dead,
         session: holder.session.get(),
-        since: story
-            .members
-            .ended(holder.session)
-            .and_then(|at| story.times.at(at)),
+        since: (story.members.ended(holder.session)).and_then(|at| story.times.at(at)),
         bundles: table.held_by(holder).count(),
         unserved: table.held_by(holder).count(),
         rules: None,
@@ -299,11 +299,23 @@ impl Load {
     }
 }
 
+impl Start {
+    fn of(bundle: &BundleId, position: Position, story: &Story, now: UnixTime) -> Self {
+        let since = story.times.at(position);
+        Self {
+            since,
+            seconds: since.map(|since| now.since(since).as_secs()),
+            why: story.moves.begun(bundle).and_then(|of| of.why.clone()),
+            position: position.get(),
+        }
+    }
+}
+
 /// What is being prepared, the longest first.
 fn offers(story: &Story, now: UnixTime) -> Vec<Offered> {
     let describe = |(bundle, offer): (&BundleId, &Offer)| {
         let row = story.table().get(bundle)?;
-        let since = story.times.at(row.version);
+
         Some(Offered {
             bundle: bundle.clone(),
             from: row.record.holder().map(|holder| holder.broker.clone()),
@@ -313,18 +325,12 @@ fn offers(story: &Story, now: UnixTime) -> Vec<Offered> {
                 _ => None,
             },
             text: offer.to_string(),
-            since,
-            seconds: since.map(|since| now.since(since).as_secs()),
-            why: story
-                .moves
-                .begun(bundle)
-                .and_then(|begun| begun.why.clone()),
-            position: row.version.get(),
+            start: Start::of(bundle, row.version, story, now),
         })
     };
     let offers = story.table().offers().filter(|(_, offer)| !is_probe(offer));
     let mut offers: Vec<_> = offers.filter_map(describe).collect();
-    offers.sort_by_key(|offer| offer.position);
+    offers.sort_by_key(|offer| offer.start.position);
     offers
 }
 
@@ -338,10 +344,9 @@ fn in_flight(story: &Story, now: UnixTime) -> Vec<InFlight> {
     rows.sort_by_key(|row| (began(row), row.0.clone()));
     let describe = |(bundle, row): (&BundleId, &Row)| {
         let begun = story.moves.begun(bundle);
-        let position = began(&(bundle, row));
-        let since = story.times.at(position);
+
         let holder = row.record.holder().map(|holder| holder.broker.clone());
-        let to = row.record.destination().cloned();
+
         InFlight {
             bundle: bundle.clone(),
             state: row.record.state().to_string().to_lowercase(),
@@ -350,11 +355,8 @@ fn in_flight(story: &Story, now: UnixTime) -> Vec<InFlight> {
                 _ => holder.clone(),
             },
             from: holder.or_else(|| begun.and_then(|begun| begun.from.clone())),
-            to,
-            since,
-            seconds: since.map(|since| now.since(since).as_secs()),
-            why: begun.and_then(|begun| begun.why.clone()),
-            position: position.get(),
+            to: row.record.destination().cloned(),
+            start: Start::of(bundle, began(&(bundle, row)), story, now),
         }
     };
     rows.into_iter().map(describe).collect()

@@ -3,11 +3,11 @@
 use super::advice::FAILURE_RECENT;
 use super::health::Failed;
 use super::observer::Observer;
-use super::overview::{Broker, InFlight, Load, Moved, Overview, Role};
+use super::overview::{Broker, InFlight, Load, Moved, Overview, Problem, Role, Start};
 use super::why::Why;
 use crate::moment::{clock, length};
 use crate::printer::Printer;
-use crate::text::{Column, bytes_per_second, count, one_line, rate, table};
+use crate::text::{Grid, bytes_per_second, count, one_line, or_dash, rate};
 use crate::{Error, Status as Exit};
 use deedbook::ids::BrokerId;
 use deedbook::state::RULES_VERSION;
@@ -23,27 +23,24 @@ const MOVES_SHOWN: usize = 10;
 /// Prints the state. The exit status is 1 if something is wrong.
 pub(super) fn run(mut observer: Observer, printer: &mut Printer<'_>) -> Result<Exit, Error> {
     let overview = observer.look()?;
-    printer.print(&overview)?;
-    Ok(if overview.problems.is_empty() {
-        Exit::Good
-    } else {
-        Exit::False
-    })
+    printer.verdict(&overview, overview.problems.is_empty())
+}
+
+impl Display for Problem {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (text, advice) = (one_line(&self.text), one_line(&self.advice));
+        writeln!(f, "\n! {text}\n  {advice}")
+    }
 }
 
 impl Display for Overview {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.verdict)?;
         for problem in &self.problems {
-            writeln!(
-                f,
-                "\n! {}\n  {}",
-                one_line(&problem.text),
-                one_line(&problem.advice)
-            )?;
+            write!(f, "{problem}")?;
         }
         if !self.brokers.is_empty() {
-            writeln!(f, "\n{}", brokers(&self.brokers).trim_end())?;
+            write!(f, "\n{}", brokers(&self.brokers))?;
         }
         if !self.balancing {
             let address = one_line(&self.address);
@@ -112,15 +109,9 @@ impl Overview {
             writeln!(f, "\n{} being prepared", count(self.offers.len(), "change"))?;
         }
         for one in self.offers.iter().take(IN_FLIGHT_SHOWN) {
-            write!(
-                f,
-                "  {} of {}, {}",
-                one.bundle,
-                name(one.from.as_ref()),
-                one.text
-            )?;
-            write_age(f, one.seconds, one.position)?;
-            write_reason(f, one.why.as_ref())?;
+            let from = or_dash(one.from.as_ref());
+            write!(f, "  {} of {from}, {}", one.bundle, one.text)?;
+            write_start(f, &one.start)?;
         }
         write_rest(f, self.offers.len())
     }
@@ -134,8 +125,7 @@ impl Overview {
             let InFlight { bundle, state, .. } = one;
             write!(f, "  {bundle} {state}")?;
             write_way(f, one.from.as_ref(), one.to.as_ref())?;
-            write_age(f, one.seconds, one.position)?;
-            write_reason(f, one.why.as_ref())?;
+            write_start(f, &one.start)?;
         }
         write_rest(f, self.in_flight.len())
     }
@@ -159,11 +149,8 @@ impl Overview {
                 many => count(many.len(), "bundle"),
             };
             write!(f, "  {time}  {what}")?;
-            match last.kind {
-                "split" => f.write_str(" split")?,
-                "merged" => f.write_str(" merged")?,
-                "freed" => f.write_str(" freed")?,
-                _ => {}
+            if last.kind != "moved" {
+                write!(f, " {}", last.kind)?;
             }
             write_way(f, last.from.as_ref(), last.to.as_ref())?;
             write_reason(f, last.why.as_ref())?;
@@ -172,11 +159,13 @@ impl Overview {
     }
 }
 
-fn write_age(f: &mut Formatter<'_>, age: Option<u64>, position: u64) -> fmt::Result {
-    match age {
-        Some(_) => write!(f, " for {}", seconds(age)),
-        None => write!(f, " since position {position}"),
+/// Ends the line with the age and the reason of a change.
+fn write_start(f: &mut Formatter<'_>, start: &Start) -> fmt::Result {
+    match start.seconds {
+        Some(_) => write!(f, " for {}", seconds(start.seconds))?,
+        None => write!(f, " since position {}", start.position)?,
     }
+    write_reason(f, start.why.as_ref())
 }
 
 /// Says how many of all were not listed.
@@ -198,7 +187,7 @@ fn write_way(f: &mut Formatter<'_>, from: Option<&BrokerId>, to: Option<&BrokerI
 }
 
 /// Ends the line with the reason, if there is one.
-fn write_reason(f: &mut Formatter<'_>, why: Option<&Why>) -> fmt::Result {
+pub(super) fn write_reason(f: &mut Formatter<'_>, why: Option<&Why>) -> fmt::Result {
     match why {
         Some(why) => writeln!(f, ", as {}", why.text),
         None => writeln!(f),
@@ -212,41 +201,24 @@ impl Moved {
             "freed" => "no broker".to_owned(),
             "split" => "(split)".to_owned(),
             "merged" => "(merged)".to_owned(),
-            _ => name(self.to.as_ref()),
+            _ => or_dash(self.to.as_ref()),
         }
     }
 }
 
-fn brokers(brokers: &[Broker]) -> String {
-    let columns = [
-        Column::Name("broker"),
-        Column::Left("state"),
-        Column::Right("bundles"),
-        Column::Left("load"),
-        Column::Right("messages/s"),
-        Column::Right("traffic"),
-    ];
-    let rows = brokers.iter().map(|of| {
-        let mut row = vec![of.broker.to_string()];
-        row.extend(cells(of));
-        row
-    });
-    table(&columns, rows)
-}
-
-/// What a table says of a broker, after its name.
-pub(super) fn cells(of: &Broker) -> Vec<String> {
-    let load = |shown: fn(&Load) -> String| of.load.as_ref().map_or("-".to_owned(), shown);
-    vec![
-        role(of),
-        of.bundles.to_string(),
-        load(|load| match (load.percent, &load.resource) {
-            (Some(percent), Some(resource)) => format!("{percent:.0} % {resource}"),
-            _ => "-".to_owned(),
-        }),
-        load(|load| rate(load.message_rate)),
-        load(|load| bytes_per_second(load.throughput)),
-    ]
+pub(super) fn brokers(brokers: &[Broker]) -> Grid<'_, &Broker> {
+    let load = |shown: fn(&Load) -> String| move |of: &Broker| or_dash(of.load.as_ref().map(shown));
+    let usage = |load: &Load| match (load.percent, &load.resource) {
+        (Some(percent), Some(resource)) => format!("{percent:.0} % {resource}"),
+        _ => "-".to_owned(),
+    };
+    Grid::of(brokers)
+        .name("broker", |of| &of.broker)
+        .text("state", role)
+        .number("bundles", |of| of.bundles)
+        .text("load", load(usage))
+        .number("messages/s", load(|of| rate(of.message_rate)))
+        .number("traffic", load(|of| bytes_per_second(of.throughput)))
 }
 
 /// What a broker does, and since when.
@@ -274,10 +246,6 @@ pub(super) fn free(number: usize) -> String {
         1 => "1 bundle is free. It gets a broker when a client looks it up.".to_owned(),
         _ => format!("{number} bundles are free. Each gets a broker when a client looks it up."),
     }
-}
-
-pub(super) fn name(broker: Option<&BrokerId>) -> String {
-    broker.map_or_else(|| "-".to_owned(), ToString::to_string)
 }
 
 pub(super) fn seconds(seconds: Option<u64>) -> String {

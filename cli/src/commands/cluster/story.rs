@@ -162,7 +162,7 @@ impl Story {
         events
     }
 
-    fn when(&self, position: Position) -> (Position, Option<UnixTime>) {
+    fn when(&self, position: Position) -> super::event::At {
         (position, self.times.at(position))
     }
 }

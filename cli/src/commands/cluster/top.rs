@@ -24,7 +24,7 @@ const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
 /// Shows the state until Ctrl-C, through any outage of the log. Without a terminal it prints one
 /// state after another.
 pub(super) fn run(mut observer: Observer, printer: &mut Printer<'_>) -> Result<Status, Error> {
-    let is_screen = io::stdout().is_terminal() && !printer.is_json();
+    let is_screen = io::stdout().is_terminal() && !printer.is_json;
     let interrupted = interrupt::flag();
     if is_screen {
         printer.print_raw(ENTER)?;

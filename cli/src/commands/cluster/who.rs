@@ -10,7 +10,7 @@ use crate::commands::offers::{is_probe, offer_of};
 use crate::engine::PATIENCE;
 use crate::moment::{Moment, as_stamp, clock};
 use crate::printer::Printer;
-use crate::text::{Column, table};
+use crate::text::{Grid, or_dash};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::UnixTime;
@@ -85,13 +85,8 @@ impl Who {
                 let mut observer = Observer::start(connection)?;
                 let overview = observer.look()?;
                 let story = observer.story();
-                self.answer(
-                    story.table(),
-                    &story.times,
-                    &story.owned_since,
-                    None,
-                    Some(&overview),
-                )?
+                let (times, owned_since) = (&story.times, &story.owned_since);
+                self.answer(story.table(), times, owned_since, None, Some(&overview))?
             }
         };
         printer.print(&answer)?;
@@ -175,11 +170,8 @@ fn read_until(connection: &Connection, at: UnixTime) -> Result<(Table, Times, Ow
                         return Ok((table, times, owned_since));
                     }
                     if let Some(applied) = table.apply(position, &entry)? {
-                        applied
-                            .outcome
-                            .iter()
-                            .flatten()
-                            .for_each(|change| owned_since.read(change));
+                        let changes = applied.outcome.iter().flatten();
+                        changes.for_each(|change| owned_since.read(change));
                     }
                 }
                 Payload::Member(_) => table.skip(position),
@@ -191,9 +183,9 @@ fn read_until(connection: &Connection, at: UnixTime) -> Result<(Table, Times, Ow
 impl Ownership {
     fn since(&self, history_from: Option<UnixTime>) -> String {
         match (self.since, history_from) {
-            (Some(since), _) => format!("since {}", clock(since)),
-            (None, Some(from)) => format!("since before {}", clock(from)),
-            (None, None) => format!("since position {}", self.position),
+            (Some(since), _) => clock(since),
+            (None, Some(from)) => format!("before {}", clock(from)),
+            (None, None) => format!("position {}", self.position),
         }
     }
 
@@ -232,10 +224,7 @@ impl Ownership {
                 )
             }
             Record::Free => format!("No broker {verb} {bundle}. It is free {since}."),
-            record => {
-                let state = record.to_string();
-                format!("{bundle} is in flight {since}: {state}.")
-            }
+            record => format!("{bundle} is in flight {since}: {record}."),
         }
     }
 }
@@ -250,31 +239,22 @@ impl fmt::Display for Answer {
             None => "serves",
         };
         if let [only] = self.bundles.as_slice() {
-            return writeln!(f, "{}", only.sentence(verb, &only.since(self.history_from)));
+            let since = format!("since {}", only.since(self.history_from));
+            return writeln!(f, "{}", only.sentence(verb, &since));
         }
-        let columns = [
-            Column::Name("bundle"),
-            Column::Left("record"),
-            Column::Left("since"),
-            Column::Right("fence"),
-        ];
-        let row = |of: &Ownership| {
-            let dead = match &of.unserved {
+        let record = |of: &Ownership| {
+            let condition = match &of.unserved {
                 _ if of.dead => " (dead)".to_owned(),
                 Some(unserved) => format!(" ({unserved})"),
                 None => String::new(),
             };
-            vec![
-                of.bundle.to_string(),
-                format!("{}{dead}{}", of.record, of.offer_suffix()),
-                of.since(self.history_from)
-                    .trim_start_matches("since ")
-                    .to_owned(),
-                of.fence
-                    .map_or_else(|| "-".to_owned(), |fence| fence.to_string()),
-            ]
+            format!("{}{condition}{}", of.record, of.offer_suffix())
         };
-        writeln!(f, "{}", self.asked)?;
-        f.write_str(&table(&columns, self.bundles.iter().map(row)))
+        let table = Grid::of(&self.bundles)
+            .name("bundle", |of| &of.bundle)
+            .text("record", record)
+            .text("since", |of| of.since(self.history_from))
+            .number("fence", |of| or_dash(of.fence));
+        write!(f, "{}\n{table}", self.asked)
     }
 }

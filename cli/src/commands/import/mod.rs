@@ -9,9 +9,9 @@ mod source;
 mod text;
 mod write_log;
 
+use crate::folder::check_writable;
 use crate::printer::Printer;
 use crate::text::warn;
-use crate::writable::check_folder;
 use crate::{Error, Status, interrupt};
 use clap::{Args, Subcommand};
 use deedbook::pulsar::ownership::{self, RuleSet};
@@ -20,18 +20,10 @@ pub use lines::LINE_BYTES_MAX;
 use output::Output;
 pub use replay::LISTED_MAX;
 use replay::Replay;
-use std::io::Write;
 use std::path::PathBuf;
 
-/// Replay the ownership log of another system, and show the owners and the dropped events
-#[derive(Debug, Args)]
-pub(crate) struct Import {
-    #[command(subcommand)]
-    command: ImportCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum ImportCommand {
+pub(crate) enum Import {
     Pulsar(Pulsar),
 }
 
@@ -44,7 +36,7 @@ enum ImportCommand {
 /// Exit status 0 if every line was read, no history is missing and no key has two owners; 1 if not;
 /// 2 if the file cannot be read or the log cannot be written.
 #[derive(Debug, Args)]
-struct Pulsar {
+pub(crate) struct Pulsar {
     /// File with the events, in order; - is standard input
     file: PathBuf,
     /// Replay under these rules: native, pulsar-system-topic, pulsar-metadata-store, pip-192,
@@ -72,22 +64,10 @@ pub(crate) fn count_events(bytes: &[u8]) -> std::io::Result<[u64; 3]> {
     Ok([replay.events, replay.accepted, replay.dropped.count()])
 }
 
-impl Import {
-    pub(crate) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
-        match &self.command {
-            ImportCommand::Pulsar(command) => command.run(printer, err),
-        }
-    }
-}
-
 impl Pulsar {
-    fn run(&self, printer: &mut Printer<'_>, err: &mut dyn Write) -> Result<Status, Error> {
+    pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         if let Some(folder) = &self.out {
-            check_folder(folder)?;
+            check_writable(folder)?;
         }
         let stop = interrupt::flag();
         let brokers = if self.ignore_brokers {
@@ -107,7 +87,7 @@ impl Pulsar {
             if self.out.is_some() {
                 return Err(none);
             }
-            warn(err, &none.to_string());
+            warn(printer.err, &none.to_string());
         }
         let is_usable = replay.accepted > 0 && !replay.interrupted;
         if let Some(folder) = self.out.as_ref().filter(|_| is_usable) {
@@ -119,14 +99,9 @@ impl Pulsar {
         }
         let file = self.file.display().to_string();
         let output = Output::new(file, &replay, written, self.list);
-        printer.print(&output)?;
-        Ok(if replay.interrupted {
-            let _ = writeln!(err, "interrupted after line {}", replay.lines);
-            Status::Interrupted
-        } else if output.is_sound() {
-            Status::Good
-        } else {
-            Status::False
-        })
+        if replay.interrupted {
+            return printer.interrupted(&output, &format!("line {}", replay.lines));
+        }
+        printer.verdict(&output, output.is_sound())
     }
 }

@@ -101,11 +101,8 @@ pub(super) struct Bundles<'a>(pub(super) &'a Audit);
 
 impl Serialize for Bundles<'_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(
-            self.0
-                .rows()
-                .map(|(bundle, row)| BundleOutput::new(&bundle, row)),
-        )
+        let rows = self.0.rows();
+        to.collect_seq(rows.map(|(bundle, row)| BundleOutput::new(&bundle, row)))
     }
 }
 
@@ -117,7 +114,11 @@ impl<'a> Output<'a> {
         rows_max: usize,
     ) -> Self {
         let audit = replay.audit();
-        let counted = |(name, count)| Counted { name, count };
+        let counted = |name, &count| Counted { name, count };
+        let reasons = replay.reasons.iter().map(|(name, n)| counted(*name, n));
+        let notes = replay.notes.iter().map(|(of, n)| counted(of.name(), n));
+        let namespaces = audit.namespaces().map(|of| NamespaceOutput::new(audit, of));
+        let compared = replay.comparisons.iter().map(|of| Compared::new(audit, of));
         Self {
             file,
             rules: audit.rules().to_string(),
@@ -128,29 +129,14 @@ impl<'a> Output<'a> {
             removals: replay.removals,
             accepted: replay.accepted,
             dropped: &replay.dropped,
-            reasons: replay
-                .reasons
-                .iter()
-                .map(|(n, c)| counted((*n, *c)))
-                .collect(),
+            reasons: reasons.collect(),
             unreadable: &replay.unreadable,
-            notes: replay
-                .notes
-                .iter()
-                .map(|(n, c)| counted((n.name(), *c)))
-                .collect(),
+            notes: notes.collect(),
             brokers: brokers(audit),
-            namespaces: audit
-                .namespaces()
-                .map(|n| NamespaceOutput::new(audit, n))
-                .collect(),
+            namespaces: namespaces.collect(),
             bundles: Bundles(audit),
             in_flight: in_flight(audit, replay.latest_ms),
-            compared: replay
-                .comparisons
-                .iter()
-                .map(|comparison| Compared::new(audit, comparison))
-                .collect(),
+            compared: compared.collect(),
             log,
             rows_max,
         }

@@ -8,7 +8,7 @@ use crate::interrupt::Flag;
 use crate::json::{Bounded, Budget, reason};
 use crate::messages::{Message, Printed, Printout};
 use deedbook::pulsar::ownership::{Event, Note, ReadError, read};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
 use serde_json::Value;
 use std::cell::Cell;
@@ -38,10 +38,7 @@ struct Source<'a> {
 
 /// Replays the events of a file to its end, or until Ctrl-C.
 pub(super) fn read_file(path: &Path, replay: &mut Replay, stop: &Flag) -> Result<(), Error> {
-    let unreadable = |source| Error::Unreadable {
-        path: path.to_owned(),
-        source,
-    };
+    let unreadable = Error::reading(path);
     let mut source = Source {
         replay,
         stop,
@@ -55,7 +52,7 @@ pub(super) fn read_file(path: &Path, replay: &mut Replay, stop: &Flag) -> Result
     if about.is_dir() {
         return Err(unreadable(io::ErrorKind::IsADirectory.into()));
     }
-    source.bar = progress(about.len());
+    source.bar = crate::watch::progress("{bytes} of {total_bytes} {wide_bar} {msg}", about.len());
     let text = BufReader::with_capacity(1 << 16, source.bar.wrap_read(file));
     let outcome = source.read(text).map_err(unreadable);
     source.bar.finish_and_clear();
@@ -295,15 +292,5 @@ impl<'de, F: FnMut(Value) -> bool> Visitor<'de> for Elements<F> {
             }
         }
         Ok(())
-    }
-}
-
-fn progress(bytes: u64) -> ProgressBar {
-    // Hidden unless standard error is a terminal.
-    let style = "{bytes} of {total_bytes} {wide_bar} {msg}";
-    let bar = ProgressBar::new(bytes);
-    match ProgressStyle::with_template(style) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
     }
 }

@@ -1,7 +1,7 @@
 //! Writes the result of an import as a new log.
 
 use crate::Error;
-use crate::writable::check_folder;
+use crate::folder::check_writable;
 use deedbook::clock::BootClock;
 use deedbook::ids::{BrokerId, Holder, SessionToken};
 use deedbook::log::file::FileLog;
@@ -50,7 +50,7 @@ struct Writer {
 /// Writes a log into an empty folder. Each broker that holds bundles gets a session, which ends
 /// with the import: when the broker opens the log, it takes its bundles over.
 pub(super) fn write_log(folder: &Path, import: &Import) -> Result<Written, Error> {
-    check_folder(folder)?;
+    check_writable(folder)?;
     let log = Arc::new(FileLog::open(folder)?);
     let registry = LogRegistry::new(log.clone(), Arc::new(BootClock), SESSION);
     let name = BrokerId::new(NAME).map_err(|_| Error::NotLeading)?;

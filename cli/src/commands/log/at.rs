@@ -4,11 +4,10 @@ use super::replay::replay;
 use super::{Source, before};
 use crate::commands::offers::record_with_offer;
 use crate::printer::Printer;
-use crate::text::{Column, count, table};
+use crate::text::{Grid, count};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::ids::Position;
-use deedbook::log::file::inspect;
 use deedbook::state::Phase;
 use serde::Serialize;
 use std::fmt;
@@ -16,7 +15,7 @@ use std::sync::Arc;
 
 /// Show ownership as it was after the record at a position
 #[derive(Debug, Args)]
-pub(super) struct At {
+pub(crate) struct At {
     #[command(flatten)]
     source: Source,
     /// Position; `deedbook log dump` lists them
@@ -53,7 +52,7 @@ struct Row {
 
 impl At {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let stat = inspect::stat(&*self.source.storage()?)?;
+        let stat = self.source.folder.stat()?;
         let (position, next) = (self.position, self.position.next());
         if next < stat.rebuilt_from() {
             return Err(Error::TrimmedAway {
@@ -70,30 +69,24 @@ impl At {
         let log = self.source.open_read_only()?.with_snapshots_up_to(next);
         let read = replay(Arc::new(log), Some(next), |_, _| {})?;
         let facts = read.table().facts();
+        let namespaces = facts.namespaces.iter().map(|(name, phase)| Namespace {
+            namespace: name.to_string(),
+            being_deleted: *phase == Phase::BeingDeleted,
+        });
+        let rows = read.table().rows().map(|(bundle, row)| Row {
+            bundle: bundle.to_string(),
+            state: row.record.state().to_string(),
+            record: record_with_offer(read.table(), bundle, row),
+            version: row.version.get(),
+            fence: row.fence.get(),
+        });
         printer.print(&Output {
             position: position.get(),
             from: read.from.get(),
             digest: read.table().digest().to_string(),
             epoch: facts.epoch.get(),
-            namespaces: facts
-                .namespaces
-                .iter()
-                .map(|(namespace, phase)| Namespace {
-                    namespace: namespace.to_string(),
-                    being_deleted: *phase == Phase::BeingDeleted,
-                })
-                .collect(),
-            rows: read
-                .table()
-                .rows()
-                .map(|(bundle, row)| Row {
-                    bundle: bundle.to_string(),
-                    state: row.record.state().to_string(),
-                    record: record_with_offer(read.table(), bundle, row),
-                    version: row.version.get(),
-                    fence: row.fence.get(),
-                })
-                .collect(),
+            namespaces: namespaces.collect(),
+            rows: rows.collect(),
         })?;
         Ok(Status::Good)
     }
@@ -101,25 +94,13 @@ impl At {
 
 impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let columns = [
-            Column::Left("bundle"),
-            Column::Left("record"),
-            Column::Right("since"),
-            Column::Right("fence"),
-        ];
         if !self.rows.is_empty() {
-            f.write_str(&table(
-                &columns,
-                self.rows.iter().map(|row| {
-                    vec![
-                        row.bundle.clone(),
-                        row.record.clone(),
-                        row.version.to_string(),
-                        row.fence.to_string(),
-                    ]
-                }),
-            ))?;
-            writeln!(f)?;
+            let table = Grid::of(&self.rows)
+                .text("bundle", |row| &row.bundle)
+                .text("record", |row| &row.record)
+                .number("since", |row| row.version)
+                .number("fence", |row| row.fence);
+            writeln!(f, "{table}")?;
         }
         for namespace in self.namespaces.iter().filter(|n| n.being_deleted) {
             writeln!(f, "{} is being deleted", namespace.namespace)?;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 /// Copy a log, even while a broker writes to it
 #[derive(Debug, Args)]
-pub(super) struct Backup {
+pub(crate) struct Backup {
     #[command(flatten)]
     folder: Folder,
     /// Folder for the copy, empty or new
@@ -23,7 +23,7 @@ pub(super) struct Backup {
 
 /// Make a new log from a copy, with a new id, so that it is never taken for the original
 #[derive(Debug, Args)]
-pub(super) struct Restore {
+pub(crate) struct Restore {
     #[command(flatten)]
     folder: Folder,
     /// Folder for the new log, empty or new

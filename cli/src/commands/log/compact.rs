@@ -14,7 +14,6 @@ use deedbook::log::file::FileLog;
 use deedbook::registry::{LogRegistry, Registry};
 use serde::Serialize;
 use std::fmt;
-use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ const SESSION: Duration = Duration::from_secs(24 * 3600);
 
 /// Compact a log that no broker has open
 #[derive(Debug, Args)]
-pub(super) struct Compact {
+pub(crate) struct Compact {
     #[command(flatten)]
     source: Source,
 }
@@ -43,21 +42,17 @@ struct Output {
 }
 
 impl Compact {
-    pub(super) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
+    pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         // Opening a missing log for writing would create it.
         drop(self.source.open_read_only()?);
         // With threads, the log would also prepare its next segment, which is not needed here.
         let log = self.source.builder().without_threads().open()?;
         if let Some(cut) = log.cut() {
-            let _ = writeln!(err, "cut a torn write at the end: {}", torn(cut));
+            let _ = writeln!(printer.err, "cut a torn write at the end: {}", torn(cut));
         }
         for path in log.set_aside() {
             let _ = writeln!(
-                err,
+                printer.err,
                 "moved a damaged snapshot to {}",
                 one_line(&path.to_string_lossy())
             );

@@ -24,7 +24,7 @@ use std::sync::Arc;
 /// No broker may write to either log meanwhile. History is not copied: the new log begins with a
 /// snapshot and continues above all positions of the old one.
 #[derive(Debug, Args)]
-pub(super) struct Copy {
+pub(crate) struct Copy {
     /// Directory with the log, or its postgres:// or etcd:// address
     source: PathBuf,
     /// Empty or new directory for the new log, or an address without a log

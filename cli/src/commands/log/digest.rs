@@ -11,7 +11,7 @@ use std::fmt;
 
 /// Rebuild ownership and print its checksum, which is equal for equal ownership
 #[derive(Debug, Args)]
-pub(super) struct Digest {
+pub(crate) struct Digest {
     #[command(flatten)]
     source: Source,
 }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 /// Print every retained record as it was written, accepted or not
 #[derive(Debug, Args)]
-pub(super) struct Dump {
+pub(crate) struct Dump {
     #[command(flatten)]
     folder: Folder,
     /// Begin at this position
@@ -33,7 +33,7 @@ pub(super) struct Dump {
     max: Option<usize>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Record {
     position: u64,
     /// Its file; none for a log on etcd.
@@ -176,14 +176,7 @@ impl Record {
     fn new(position: Position, payload: &Payload) -> Self {
         let empty = Self {
             position: position.get(),
-            file: None,
-            offset: None,
-            kind: "",
-            author: None,
-            counter: None,
-            time: None,
-            epoch: None,
-            says: Vec::new(),
+            ..Self::default()
         };
         match payload {
             Payload::Entry(entry) => Self {

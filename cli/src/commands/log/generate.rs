@@ -9,15 +9,13 @@ use clap::Args;
 use deedbook::log::file::{Durability, FileLog};
 use serde::Serialize;
 use std::fmt;
-use std::fs;
-use std::io::Write;
 use std::path::PathBuf;
 
 /// Generate a log for tests and benchmarks, some of whose changes may be invalid
 ///
 /// The same arguments give the same changes and the same digest. Nothing is synced before the end.
 #[derive(Debug, Args)]
-pub(super) struct Generate {
+pub(crate) struct Generate {
     /// Folder for the log, empty or new
     dir: PathBuf,
     /// Number of bundles at the start
@@ -59,12 +57,8 @@ fn percent(text: &str) -> Result<u8, String> {
 }
 
 impl Generate {
-    pub(super) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
-        self.check_folder()?;
+    pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
+        crate::folder::check_unused(&self.dir)?;
         let log = FileLog::builder(&self.dir).durability(Durability::Never);
         let log = log.open()?;
         let watch = Watch::records(self.changes);
@@ -75,7 +69,11 @@ impl Generate {
         log.close();
         let left = history.left();
         if left > 0 {
-            let _ = writeln!(err, "interrupted: {} not written", count(left, "change"));
+            let _ = writeln!(
+                printer.err,
+                "interrupted: {} not written",
+                count(left, "change")
+            );
         }
         let table = history.table();
         printer.print(&Output {
@@ -102,16 +100,6 @@ impl Generate {
             brokers: self.brokers,
             seed: self.seed,
         }
-    }
-
-    fn check_folder(&self) -> Result<(), Error> {
-        crate::engine::require_directory(&self.dir)?;
-        let is_used = fs::read_dir(&self.dir).is_ok_and(|mut inside| inside.next().is_some());
-        if is_used {
-            let path = self.dir.clone();
-            return Err(Error::FolderInUse { path });
-        }
-        Ok(())
     }
 }
 

@@ -11,7 +11,6 @@ use clap::Args;
 use deedbook::clock::UnixTime;
 use deedbook::ids::BundleId;
 use deedbook::log::EventLog;
-use deedbook::log::file::inspect;
 use deedbook::state::{Body, Entry, Row};
 use deedbook::table::{Applied, ReaderEvent, Table};
 use serde::Serialize;
@@ -20,7 +19,7 @@ use std::sync::Arc;
 
 /// Show every retained change of one bundle, with the reason if it was rejected
 #[derive(Debug, Args)]
-pub(super) struct History {
+pub(crate) struct History {
     #[command(flatten)]
     source: Source,
     /// Bundle, such as acme/orders/0x00000000_0x80000000
@@ -58,10 +57,10 @@ struct Event {
 
 impl History {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let (log, end) = match self.source.open_shared()? {
+        let (log, end) = match self.source.folder.open_shared()? {
             Some(log) => (log, None),
             None => {
-                let stat = inspect::stat(&*self.source.storage()?)?;
+                let stat = self.source.folder.stat()?;
                 let log = oldest(&self.source.open_read_only()?, &stat)?;
                 (Arc::new(log) as Arc<dyn EventLog>, Some(stat.end))
             }

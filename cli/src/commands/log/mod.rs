@@ -24,19 +24,11 @@ use deedbook::ids::Position;
 use deedbook::log::EventLog;
 use deedbook::log::file::{Cut, FileLog, FileLogBuilder, ReadOnlyFileLog, inspect};
 use deedbook::storage::FsStorage;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Inspect, check, compact, copy or repair a log, or generate one
-#[derive(Debug, Args)]
-pub(crate) struct Log {
-    #[command(subcommand)]
-    command: LogCommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum LogCommand {
+pub(crate) enum Log {
     Stat(stat::Stat),
     Dump(dump::Dump),
     History(history::History),
@@ -70,27 +62,23 @@ struct Source {
 }
 
 impl Log {
-    pub(crate) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
+    pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         // From here on, Ctrl-C stops a command only where it leaves no partial result.
         interrupt::flag();
-        match &self.command {
-            LogCommand::Stat(command) => command.run(printer),
-            LogCommand::Dump(command) => command.run(printer),
-            LogCommand::History(command) => command.run(printer),
-            LogCommand::At(command) => command.run(printer),
-            LogCommand::Digest(command) => command.run(printer),
-            LogCommand::Verify(command) => command.run(printer),
-            LogCommand::Compact(command) => command.run(printer, err),
-            LogCommand::Generate(command) => command.run(printer, err),
-            LogCommand::Schema(command) => command.run(printer),
-            LogCommand::Copy(command) => command.run(printer),
-            LogCommand::Backup(command) => command.run(printer),
-            LogCommand::Restore(command) => command.run(printer),
-            LogCommand::Repair(command) => command.run(printer),
+        match self {
+            Self::Stat(command) => command.run(printer),
+            Self::Dump(command) => command.run(printer),
+            Self::History(command) => command.run(printer),
+            Self::At(command) => command.run(printer),
+            Self::Digest(command) => command.run(printer),
+            Self::Verify(command) => command.run(printer),
+            Self::Compact(command) => command.run(printer),
+            Self::Generate(command) => command.run(printer),
+            Self::Schema(command) => command.run(printer),
+            Self::Copy(command) => command.run(printer),
+            Self::Backup(command) => command.run(printer),
+            Self::Restore(command) => command.run(printer),
+            Self::Repair(command) => command.run(printer),
         }
     }
 }
@@ -105,6 +93,10 @@ impl Folder {
         Ok(Arc::new(FsStorage::existing(&self.dir)?))
     }
 
+    fn stat(&self) -> Result<inspect::Stat, Error> {
+        Ok(inspect::stat(&*self.storage()?)?)
+    }
+
     /// The log, if it is on a server.
     fn open_shared(&self) -> Result<Option<Arc<dyn EventLog>>, Error> {
         engine::open(&self.dir)
@@ -112,29 +104,17 @@ impl Folder {
 }
 
 impl Source {
-    fn path(&self) -> &Path {
-        self.folder.path()
-    }
-
-    fn storage(&self) -> Result<Arc<FsStorage>, Error> {
-        self.folder.storage()
-    }
-
-    fn open_shared(&self) -> Result<Option<Arc<dyn EventLog>>, Error> {
-        self.folder.open_shared()
-    }
-
     /// The log, in files or on a server, and its end if that is known in advance.
     fn open(&self) -> Result<(Arc<dyn EventLog>, Option<Position>), Error> {
-        if let Some(log) = self.open_shared()? {
+        if let Some(log) = self.folder.open_shared()? {
             return Ok((log, None));
         }
-        let end = inspect::stat(&*self.storage()?)?.end;
+        let end = self.folder.stat()?.end;
         Ok((Arc::new(self.open_read_only()?), Some(end)))
     }
 
     fn builder(&self) -> FileLogBuilder {
-        let builder = FileLog::builder(self.path());
+        let builder = FileLog::builder(self.folder.path());
         if self.skip_damaged_snapshots {
             builder.without_damaged_snapshots()
         } else {
@@ -149,16 +129,8 @@ impl Source {
 
 /// A torn write at the end of a log, in words.
 fn torn(cut: &Cut) -> String {
-    let Cut {
-        path,
-        offset,
-        bytes,
-        ..
-    } = cut;
-    format!(
-        "{} from byte {offset} on, {bytes} bytes",
-        one_line(&path.to_string_lossy())
-    )
+    let path = one_line(&cut.path.to_string_lossy()).into_owned();
+    format!("{path} from byte {} on, {} bytes", cut.offset, cut.bytes)
 }
 
 /// The positions from the first one to before `end`, in words.

@@ -2,7 +2,7 @@
 
 use super::Folder;
 use super::verify::verify;
-use crate::folder::{NewFolder, beside, rename, resolve, sync_parent};
+use crate::folder::{NewFolder, beside, rename, sync_parent};
 use crate::printer::Printer;
 use crate::text::{count, one_line};
 use crate::watch::Watch;
@@ -20,7 +20,7 @@ use std::path::PathBuf;
 
 /// Show what can be saved of a damaged log; with --apply, replace the log and keep the original
 #[derive(Debug, Args)]
-pub(super) struct Repair {
+pub(crate) struct Repair {
     #[command(flatten)]
     folder: Folder,
     /// Replace the damaged log by one with everything that can be saved
@@ -67,7 +67,7 @@ impl Repair {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let storage = self.folder.storage()?;
         let _lock = self.apply.then(|| storage.lock()).transpose()?;
-        let report = verify(&*storage)?;
+        let report = verify(&*storage, self.folder.path())?;
         let mut output = Output {
             sound: report.is_sound(),
             flaws: flaws(&report),
@@ -75,10 +75,7 @@ impl Repair {
             applied: false,
             original: None,
         };
-        if report.log.is_none() && report.segments.is_empty() && report.flaw.is_none() {
-            let path = self.folder.path().to_owned();
-            return Err(Error::NoLog { path });
-        }
+
         if output.sound {
             printer.print(&output)?;
             return Ok(Status::Good);
@@ -91,12 +88,7 @@ impl Repair {
             output.applied = true;
         }
         output.saved = Some(salvaged.saved);
-        printer.print(&output)?;
-        Ok(if output.applied {
-            Status::Good
-        } else {
-            Status::False
-        })
+        printer.verdict(&output, output.applied)
     }
 
     /// Replaces the damaged log by the new one, and returns the new path of the damaged one.
@@ -105,7 +97,8 @@ impl Repair {
     /// are.
     fn replace(&self, salvaged: &Salvaged) -> Result<PathBuf, Error> {
         // The path may be a link or `.`; the folder itself must be renamed.
-        let dir = &resolve(self.folder.path())?;
+        let dir = self.folder.path();
+        let dir = &dir.canonicalize().map_err(Error::reading(dir))?;
         let repaired = NewFolder::create(&beside(dir, "repaired"))?;
         let next = Position::new(salvaged.saved.goes_on_at);
         let log = salvaged.salvage.log();
@@ -125,13 +118,11 @@ impl Repair {
 
 /// All damage, one line each.
 fn flaws(report: &inspect::Report) -> Vec<String> {
-    let segments = report.segments.iter();
-    let segments = segments.filter_map(|segment| segment.flaw.as_ref().map(ToString::to_string));
-    let snapshots = report.snapshots.iter();
-    let snapshots =
-        snapshots.filter_map(|snapshot| snapshot.flaw.as_ref().map(ToString::to_string));
-    let whole = report.flaw.iter().map(ToString::to_string);
-    let mut flaws: Vec<_> = segments.chain(snapshots).chain(whole).collect();
+    let segments = report.segments.iter().flat_map(|of| &of.flaw);
+    let snapshots = report.snapshots.iter().flat_map(|of| &of.flaw);
+    let mut flaws = Vec::from_iter(segments.map(ToString::to_string));
+    flaws.extend(snapshots.map(ToString::to_string));
+    flaws.extend(report.flaw.iter().map(ToString::to_string));
     flaws.dedup();
     flaws
 }

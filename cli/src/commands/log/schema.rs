@@ -8,7 +8,7 @@ use std::fmt;
 
 /// Print the SQL that creates a cluster's schema on PostgreSQL, for a migration tool
 #[derive(Debug, Args)]
-pub(super) struct Schema {
+pub(crate) struct Schema {
     /// Address of the cluster; only its `schema` parameter matters, and nothing is contacted
     #[arg(default_value = "postgres://")]
     address: String,

@@ -3,7 +3,7 @@
 use super::replay::{Replay, replay_all};
 use super::{Source, file_name, positions, torn};
 use crate::printer::Printer;
-use crate::text::{self, Column, count, table};
+use crate::text::{self, Grid, count};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::ids::{LogId, Position};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// Show segments, snapshots, sizes, the share of obsolete records, and the oldest bundle in flight
 #[derive(Debug, Args)]
-pub(super) struct Stat {
+pub(crate) struct Stat {
     #[command(flatten)]
     source: Source,
 }
@@ -77,11 +77,11 @@ struct InFlight {
 
 impl Stat {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        if let Some(log) = self.source.open_shared()? {
+        if let Some(log) = self.source.folder.open_shared()? {
             printer.print(&Output::of_shared(log)?)?;
             return Ok(Status::Good);
         }
-        let stat = inspect::stat(&*self.source.storage()?)?;
+        let stat = self.source.folder.stat()?;
         let read = replay_all(Arc::new(self.source.open_read_only()?), Some(stat.end))?;
         printer.print(&Output {
             first: stat.first().get(),
@@ -177,32 +177,14 @@ fn oldest_in_flight(table: &Table) -> Option<InFlight> {
     })
 }
 
-impl fmt::Display for Files {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let columns = [
-            Column::Left("file"),
-            Column::Right("position"),
-            Column::Right("size"),
-        ];
-        let files = self.segments.iter().chain(&self.snapshots);
-        f.write_str(&table(
-            &columns,
-            files.map(|file| {
-                vec![
-                    file.file.clone(),
-                    file.position.to_string(),
-                    text::bytes(file.bytes),
-                ]
-            }),
-        ))?;
-        writeln!(f)
-    }
-}
-
 impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(files) = &self.files {
-            write!(f, "{files}")?;
+            let table = Grid::of(files.segments.iter().chain(&files.snapshots))
+                .text("file", |of| &of.file)
+                .number("position", |of| of.position)
+                .number("size", |of| text::bytes(of.bytes));
+            writeln!(f, "{table}")?;
         }
         write!(f, "log {}: {}", self.log, positions(self.first, self.end))?;
         if let Some(files) = &self.files {
@@ -235,10 +217,7 @@ impl fmt::Display for Output {
             self.rules,
             count(self.offers, "change")
         )?;
-        let torn = self
-            .files
-            .as_ref()
-            .and_then(|files| files.torn_end.as_ref());
+        let torn = self.files.as_ref().and_then(|of| of.torn_end.as_ref());
         if let Some(torn) = torn {
             writeln!(
                 f,

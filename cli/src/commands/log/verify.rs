@@ -3,7 +3,7 @@
 use super::replay::replay_all;
 use super::{Folder, file_name, torn};
 use crate::printer::Printer;
-use crate::text::{Column, count, one_line, table};
+use crate::text::{Grid, count, one_line, or_dash};
 use crate::watch::Watch;
 use crate::{Error, Status};
 use clap::Args;
@@ -19,12 +19,12 @@ use std::sync::Arc;
 
 /// Check every byte of every file and rebuild ownership; exit status 1 if anything is damaged
 #[derive(Debug, Args)]
-pub(super) struct Verify {
+pub(crate) struct Verify {
     #[command(flatten)]
     folder: Folder,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Output {
     sound: bool,
     log: Option<String>,
@@ -61,12 +61,7 @@ impl Verify {
             return verify_shared(log, printer);
         }
         let storage = self.folder.storage()?;
-        let report = verify(&*storage)?;
-        if report.log.is_none() && report.segments.is_empty() && report.flaw.is_none() {
-            return Err(Error::NoLog {
-                path: self.folder.path().to_owned(),
-            });
-        }
+        let report = verify(&*storage, self.folder.path())?;
         let rebuilt = match end(&report) {
             Some(end) => rebuild(self.folder.path(), end).map(Some),
             None => Ok(None),
@@ -85,12 +80,7 @@ impl Verify {
             flaw: flaw.or(unreadable),
             digest: rebuilt.ok().flatten(),
         };
-        printer.print(&output)?;
-        Ok(if output.sound {
-            Status::Good
-        } else {
-            Status::False
-        })
+        printer.verdict(&output, output.sound)
     }
 }
 
@@ -102,17 +92,14 @@ fn verify_shared(log: Arc<dyn EventLog>, printer: &mut Printer<'_>) -> Result<St
         Err(Error::Table(flaw)) if !is_unreachable(&flaw) => (Some(flaw.to_string()), None),
         Err(error) => return Err(error),
     };
-    let sound = flaw.is_none();
-    printer.print(&Output {
-        sound,
+    let output = Output {
+        sound: flaw.is_none(),
         log: Some(id),
-        segments: Vec::new(),
-        snapshots: Vec::new(),
-        torn_end: None,
         flaw,
         digest,
-    })?;
-    Ok(if sound { Status::Good } else { Status::False })
+        ..Output::default()
+    };
+    printer.verdict(&output, output.sound)
 }
 
 /// Whether the log cannot be reached, which is no damage.
@@ -124,13 +111,18 @@ fn is_unreachable(flaw: &table::Error) -> bool {
 }
 
 /// Reads every byte of every file.
-pub(super) fn verify(storage: &dyn Storage) -> Result<inspect::Report, Error> {
+pub(super) fn verify(storage: &dyn Storage, path: &Path) -> Result<inspect::Report, Error> {
     let mut verification = inspect::Verification::begin(storage)?;
     let watch = Watch::bytes(verification.bytes());
     while verification.step()? {
         watch.at(verification.bytes_done())?;
     }
-    Ok(verification.finish())
+    let report = verification.finish();
+    if report.log.is_none() && report.segments.is_empty() && report.flaw.is_none() {
+        let path = path.to_owned();
+        return Err(Error::NoLog { path });
+    }
+    Ok(report)
 }
 
 /// The end of the log; none if damage hides it.
@@ -173,53 +165,25 @@ impl Snapshot {
 impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fine = |flaw: &Option<String>| flaw.clone().unwrap_or_else(|| "no damage".to_owned());
-        let columns = [
-            Column::Left("segment"),
-            Column::Right("first"),
-            Column::Right("end"),
-            Column::Right("bytes"),
-            Column::Left(""),
-        ];
+
         if self.segments.is_empty() && self.snapshots.is_empty() {
             return self.write_verdict(f, "the log on the server");
         }
-        f.write_str(&table(
-            &columns,
-            self.segments.iter().map(|segment| {
-                vec![
-                    segment.file.clone(),
-                    segment.first.to_string(),
-                    segment.end.to_string(),
-                    segment.used_bytes.to_string(),
-                    fine(&segment.flaw),
-                ]
-            }),
-        ))?;
+        let segments = Grid::of(&self.segments)
+            .text("segment", |of| &of.file)
+            .number("first", |of| of.first)
+            .number("end", |of| of.end)
+            .number("bytes", |of| of.used_bytes)
+            .text("", |of| fine(&of.flaw));
+        writeln!(f, "{segments}")?;
         if !self.snapshots.is_empty() {
-            let columns = [
-                Column::Right("snapshot"),
-                Column::Right("epoch"),
-                Column::Right("blocks"),
-                Column::Left(""),
-            ];
-            writeln!(f)?;
-            f.write_str(&table(
-                &columns,
-                self.snapshots.iter().map(|snapshot| {
-                    let epoch = snapshot
-                        .epoch
-                        .map_or_else(|| "-".to_owned(), |e| e.to_string());
-                    let blocks = snapshot.blocks.to_string();
-                    vec![
-                        snapshot.horizon.to_string(),
-                        epoch,
-                        blocks,
-                        fine(&snapshot.flaw),
-                    ]
-                }),
-            ))?;
+            let snapshots = Grid::of(&self.snapshots)
+                .number("snapshot", |of| of.horizon)
+                .number("epoch", |of| or_dash(of.epoch))
+                .number("blocks", |of| of.blocks)
+                .text("", |of| fine(&of.flaw));
+            writeln!(f, "{snapshots}")?;
         }
-        writeln!(f)?;
         let files = count(self.segments.len() + self.snapshots.len(), "file");
         self.write_verdict(f, &files)
     }

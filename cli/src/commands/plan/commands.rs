@@ -1,6 +1,5 @@
-//! The output of `plan --commands`: the plan as commands of Apache Pulsar's `pulsar-admin`.
+//! The output of `plan --commands`: the plan as commands of `pulsar-admin` or `deedbook cluster`.
 
-use super::drained::Drained;
 use super::splits::{Planned, Splits};
 use deedbook::ids::{BrokerId, BundleId};
 use deedbook::planner::Plan;
@@ -11,46 +10,56 @@ use std::fmt::{self, Display, Formatter};
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct AdminCommand(String);
 
-/// The commands that carry out a plan, in its order. Splits come last: once a bundle is split, its
-/// name is gone.
-pub(super) fn commands(plan: &Plan, drained: &Drained, splits: &Splits) -> Vec<AdminCommand> {
-    let moves = plan.moves.iter().chain(&drained.moves);
-    let moves = moves.map(|one| AdminCommand::unload(&one.bundle, Some(&one.to)));
-    let unloads = plan.unloads.iter();
-    let unloads = unloads.map(|one| AdminCommand::unload(&one.bundle, None));
-    let splits = splits.planned.iter().map(AdminCommand::split);
-    moves.chain(unloads).chain(splits).collect()
+/// The program that the commands are for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Tool<'a> {
+    PulsarAdmin,
+    /// `deedbook cluster`, with the address.
+    Deedbook(&'a str),
 }
 
-impl AdminCommand {
-    fn unload(bundle: &BundleId, to: Option<&BrokerId>) -> Self {
-        let to = to.map(|broker| ["--destinationBroker".to_owned(), broker.to_string()]);
-        Self::new("unload", bundle, to.into_iter().flatten())
+impl Tool<'_> {
+    /// The commands that carry out a plan, in its order. Splits come last, because a split bundle
+    /// no longer has its name.
+    pub(super) fn commands(self, plan: &Plan, splits: &Splits) -> Vec<AdminCommand> {
+        let moves = plan.moves.iter().map(|one| (&one.bundle, Some(&one.to)));
+        let unloads = plan.unloads.iter().map(|one| (&one.bundle, None));
+        let moves = moves.chain(unloads).map(|(of, to)| self.unload(of, to));
+        let splits = splits.planned.iter().map(|split| self.split(split));
+        moves.chain(splits).collect()
     }
 
-    /// Names the keys, so that the bundle is cut where the plan says, whatever the brokers' own
-    /// algorithm is.
-    fn split(split: &Planned) -> Self {
-        let algorithm = ["--split-algorithm-name", "specified_positions_divide"];
-        let cuts = split.cuts.iter();
-        let cuts = cuts.flat_map(|cut| ["--split-boundaries".to_owned(), cut.to_string()]);
-        let options = algorithm.map(str::to_owned).into_iter().chain(cuts);
-        Self::new("split-bundle", &split.bundle, options)
+    fn unload(self, bundle: &BundleId, to: Option<&BrokerId>) -> AdminCommand {
+        match (self, to.map(BrokerId::as_str)) {
+            (_, None) => self.command("unload", bundle, &[]),
+            (Self::PulsarAdmin, Some(to)) => {
+                self.command("unload", bundle, &["--destinationBroker", to])
+            }
+            (Self::Deedbook(_), Some(to)) => self.command("transfer", bundle, &["--to", to]),
+        }
     }
 
-    fn new(name: &str, bundle: &BundleId, options: impl Iterator<Item = String>) -> Self {
-        let (namespace, range) = (bundle.namespace().as_str(), bundle.range().to_string());
-        let command = ["pulsar-admin", "namespaces", name, namespace];
-        let bundle = ["--bundle", range.as_str()];
-        let options: Vec<_> = options.collect();
-        let words = command.into_iter().chain(bundle);
-        Self::quoted(words.chain(options.iter().map(String::as_str)))
+    /// Names the keys, so that the bundle is cut as planned whatever algorithm the brokers use.
+    fn split(self, split: &Planned) -> AdminCommand {
+        let algorithm = vec!["--split-algorithm-name", "specified_positions_divide"];
+        let (name, mut options, flag) = match self {
+            Self::PulsarAdmin => ("split-bundle", algorithm, "--split-boundaries"),
+            Self::Deedbook(_) => ("split", Vec::new(), "--at"),
+        };
+        let cuts = Vec::from_iter(split.cuts.iter().map(u32::to_string));
+        options.extend(cuts.iter().flat_map(|cut| [flag, cut]));
+        self.command(name, &split.bundle, &options)
     }
 
-    /// A command of these words.
-    pub(super) fn quoted<'a>(words: impl IntoIterator<Item = &'a str>) -> Self {
+    fn command(self, name: &str, bundle: &BundleId, options: &[&str]) -> AdminCommand {
+        let (whole, range) = (bundle.to_string(), bundle.range().to_string());
+        let of = bundle.namespace().as_str();
+        let words: &[&str] = match self {
+            Self::PulsarAdmin => &["pulsar-admin", "namespaces", name, of, "--bundle", &range],
+            Self::Deedbook(address) => &["deedbook", "cluster", address, name, &whole],
+        };
         // Only a zero byte cannot be quoted, and no name has one.
-        Self(shlex::try_join(words).unwrap_or_default())
+        AdminCommand(shlex::try_join([words, options].concat()).unwrap_or_default())
     }
 }
 

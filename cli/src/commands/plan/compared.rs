@@ -1,7 +1,7 @@
 //! The output of `plan --compare`.
 
 use super::verdict::unit;
-use crate::text::{Column, Details, count, paragraph, points, table};
+use crate::text::{Details, Grid, count, joined, or_dash, paragraph, percent, points};
 use deedbook::ids::Namespace;
 use deedbook::planner::{ClusterLoad, DryRunResult, Mode, Strategy};
 use serde::Serialize;
@@ -106,10 +106,8 @@ impl Compared {
             }
             (_, [names @ .., last]) => {
                 let names = names.join(", ");
-                (
-                    format!("{names} and {last} lower the highest score equally"),
-                    None,
-                )
+                let who = format!("{names} and {last} lower the highest score equally");
+                (who, None)
             }
             _ => return,
         };
@@ -124,21 +122,13 @@ impl Compared {
 
 impl From<(DryRunResult, Vec<Namespace>)> for Comparison {
     fn from((result, misplaced): (DryRunResult, Vec<Namespace>)) -> Self {
-        let DryRunResult {
-            settings,
-            rounds,
-            plan,
-            effect,
-        } = result;
+        let (settings, plan, effect) = (result.settings, result.plan, result.effect);
         let quiet = plan.moves.is_empty() && plan.unloads.is_empty();
         let points = |verdict: &deedbook::planner::BrokerVerdict| {
             verdict.score.as_ref().map_or(-1.0, |score| score.points)
         };
-        let hottest = plan
-            .brokers
-            .iter()
-            .max_by(|a, b| points(a.1).total_cmp(&points(b.1)))
-            .filter(|_| quiet);
+        let verdicts = plan.brokers.iter().filter(|_| quiet);
+        let hottest = verdicts.max_by(|a, b| points(a.1).total_cmp(&points(b.1)));
         let stopped = hottest.and_then(|(broker, verdict)| {
             let stopped = verdict.stopped.as_ref()?;
             Some(Stop {
@@ -150,7 +140,7 @@ impl From<(DryRunResult, Vec<Namespace>)> for Comparison {
         Self {
             strategy: settings.strategy(),
             mode: settings.mode(),
-            rounds,
+            rounds: result.rounds,
             moves: plan.moves.len(),
             unloads: plan.unloads.len(),
             messages_share: effect.messages_share,
@@ -172,59 +162,33 @@ impl Display for Compared {
             f,
             "\n{brokers}, {bundles}; the highest score is {hottest:.1} points\n"
         )?;
-        let columns = [
-            Column::Left("strategy"),
-            Column::Right("highest after"),
-            Column::Right("moves"),
-            Column::Right("messages moved"),
-            Column::Right("imbalance left"),
-            Column::Right("rounds"),
-            // The last two are details.
-            Column::Right("bytes moved"),
-            Column::Left("mode"),
-        ];
-        let shown = columns.len() - if self.details.wanted { 0 } else { 2 };
-        let percent = |share: f64| format!("{:.1} %", share * 100.0);
-        let rows = self.compared.iter().map(|of| {
-            let left = of.imbalance_after.filter(|_| self.imbalance_before > 0.0);
-            let left = left.map(|after| percent(after / self.imbalance_before));
-            let row = [
-                of.strategy.to_string(),
-                points(of.hottest_after),
-                (of.moves + of.unloads).to_string(),
-                percent(of.messages_share),
-                left.unwrap_or_else(|| "-".to_owned()),
-                of.rounds.to_string(),
-                percent(of.bytes_share),
-                of.mode.to_string(),
-            ];
-            row.into_iter().take(shown).collect()
-        });
-        let columns = columns.get(..shown).unwrap_or(&columns);
-        f.write_str(&table(columns, rows))?;
+        let left = |of: &Comparison| {
+            let after = of.imbalance_after.filter(|_| self.imbalance_before > 0.0);
+            or_dash(after.map(|after| percent(after / self.imbalance_before)))
+        };
+        let mut table = Grid::of(&self.compared)
+            .text("strategy", |of| of.strategy)
+            .number("highest after", |of| points(of.hottest_after))
+            .number("moves", |of| of.moves + of.unloads)
+            .number("messages moved", |of| percent(of.messages_share))
+            .number("imbalance left", left)
+            .number("rounds", |of| of.rounds);
+        if self.details.wanted {
+            table = table
+                .number("bytes moved", |of| percent(of.bytes_share))
+                .text("mode", |of| of.mode);
+        }
+        table.fmt(f)?;
         for of in self.compared.iter().filter(|of| !of.misplaced.is_empty()) {
-            let names = Vec::from_iter(of.misplaced.iter().map(Namespace::as_str)).join(", ");
-            paragraph(
-                f,
-                "",
-                &format!("{} leaves out of place: {names}", of.strategy),
-            )?;
+            let (strategy, names) = (of.strategy, joined(&of.misplaced, ", "));
+            paragraph(f, "", &format!("{strategy} leaves out of place: {names}"))?;
         }
-        let stopped = self.compared.iter().filter_map(|of| {
-            let stopped = of.stopped.as_ref()?;
-            let broker = stopped.broker.clone();
-            Some(vec![of.strategy.to_string(), broker, stopped.text.clone()])
-        });
-        let rows: Vec<_> = stopped.collect();
-        if !rows.is_empty() {
-            let columns = [
-                Column::Left("strategy"),
-                Column::Name("broker"),
-                Column::Left("reason"),
-            ];
-            writeln!(f, "\nNothing moves\n")?;
-            f.write_str(&table(&columns, rows))?;
-        }
+        let stopped = self.compared.iter();
+        Grid::of(stopped.filter_map(|of| Some((of.strategy, of.stopped.as_ref()?))))
+            .text("strategy", |(strategy, _)| strategy)
+            .name("broker", |(_, stop)| &stop.broker)
+            .text("reason", |(_, stop)| &stop.text)
+            .section(f, "Nothing moves")?;
         if !self.details.wanted {
             f.write_str("\n--details adds the bytes that move and the modes.\n")?;
         }

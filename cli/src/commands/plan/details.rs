@@ -2,35 +2,23 @@
 
 use super::output::BrokerOutput;
 use super::splits::reasons;
-use crate::text::{Column, bytes_per_second, count, paragraph, points, rate, table};
+use crate::text::{
+    Grid, bytes_per_second, count, joined, or_dash, paragraph, percent, points, rate,
+};
 use deedbook::planner::{Amount, Measure, Move, PairVerdict, SearchVerdict, StopReason};
 use std::fmt::{self, Formatter};
 
 /// The pairs that the avg strategy compared.
 pub(super) fn pairs(f: &mut Formatter<'_>, pairs: &[PairVerdict]) -> fmt::Result {
-    if pairs.is_empty() {
-        return Ok(());
-    }
-    let columns = [
-        Column::Name("hot"),
-        Column::Name("cold"),
-        Column::Right("difference"),
-        Column::Extra("low hits"),
-        Column::Extra("high hits"),
-        Column::Right("moves"),
-    ];
-    let rows = pairs.iter().map(|pair| {
-        let amount = pair.amount.as_ref().map(amount);
-        vec![
-            pair.hot.to_string(),
-            pair.cold.to_string(),
-            points(Some(pair.difference)),
-            format!("{} of {}", pair.low.count, pair.low.needed),
-            format!("{} of {}", pair.high.count, pair.high.needed),
-            amount.unwrap_or_else(|| "-".to_owned()),
-        ]
-    });
-    write!(f, "\nPairs\n\n{}", table(&columns, rows))
+    let hits = |count, needed| format!("{count} of {needed}");
+    Grid::of(pairs)
+        .name("hot", |pair| &pair.hot)
+        .name("cold", |pair| &pair.cold)
+        .number("difference", |pair| points(Some(pair.difference)))
+        .extra("low hits", |pair| hits(pair.low.count, pair.low.needed))
+        .extra("high hits", |pair| hits(pair.high.count, pair.high.needed))
+        .number("moves", |pair| or_dash(pair.amount.as_ref().map(amount)))
+        .section(f, "Pairs")
 }
 
 /// What the global strategy found.
@@ -38,17 +26,11 @@ pub(super) fn search(f: &mut Formatter<'_>, search: Option<&SearchVerdict>) -> f
     let Some(search) = search else {
         return Ok(());
     };
-    let SearchVerdict {
-        level,
-        above_before,
-        above_after,
-        ..
-    } = search;
-    let percent = |share: f64| format!("{:.1} %", share * 100.0);
+
     let left = |after: f64| percent(after / search.potential_before);
     let target = format!(
-        "target: {level:.1} points for each broker; too high: {above_before} before the moves, \
-         {above_after} after"
+        "target: {:.1} points for each broker; too high: {} before the moves, {} after",
+        search.level, search.above_before, search.above_after
     );
     let imbalance = format!(
         "imbalance left: {}, for {} of the traffic; with the avg strategy {}, for {}",
@@ -64,50 +46,24 @@ pub(super) fn search(f: &mut Formatter<'_>, search: Option<&SearchVerdict>) -> f
 
 /// The brokers that stand out, for strategies that look at one broker at a time.
 pub(super) fn triggered(f: &mut Formatter<'_>, brokers: &[BrokerOutput]) -> fmt::Result {
-    let triggered = brokers.iter().filter_map(|broker| {
-        let rule = broker.triggered.as_ref()?;
-        let reached = broker.amount.as_ref().map(amount);
-        Some(vec![
-            broker.broker.to_string(),
-            rule.to_string(),
-            reached.unwrap_or_else(|| "-".to_owned()),
-        ])
-    });
-    let rows: Vec<_> = triggered.collect();
-    if rows.is_empty() {
-        return Ok(());
-    }
-    let columns = [
-        Column::Name("broker"),
-        Column::Left("reason"),
-        Column::Right("gives away"),
-    ];
-    f.write_str("\nBrokers that should give load away\n\n")?;
-    f.write_str(&table(&columns, rows))
+    Grid::of(brokers.iter().filter(|of| of.triggered.is_some()))
+        .name("broker", |of| &of.broker)
+        .text("reason", |of| or_dash(of.triggered.as_ref()))
+        .number("gives away", |of| or_dash(of.amount.as_ref().map(amount)))
+        .section(f, "Brokers that should give load away")
 }
 
 /// The rule that stopped each broker.
 pub(super) fn stopped(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::Result {
-    let stopped = brokers.iter().filter_map(|broker| {
-        let rule = broker.stopped.as_ref()?;
-        Some(vec![broker.broker.to_string(), rule.to_string()])
-    });
-    let rows: Vec<_> = stopped.collect();
-    if rows.is_empty() {
-        return Ok(());
-    }
-    let columns = [Column::Name("broker"), Column::Left("reason")];
-    f.write_str("\nNothing moves away from\n\n")?;
-    f.write_str(&table(&columns, rows))
+    Grid::of(brokers.iter().filter(|of| of.stopped.is_some()))
+        .name("broker", |of| &of.broker)
+        .text("reason", |of| or_dash(of.stopped.as_ref()))
+        .section(f, "Nothing moves away from")
 }
 
 /// The bundles that stay on a broker that should give.
 pub(super) fn kept(f: &mut Formatter<'_>, broker: &BrokerOutput) -> fmt::Result {
-    if broker.kept.is_empty() {
-        return Ok(());
-    }
-    writeln!(f, "\nWhat stays on {}\n", broker.broker)?;
-    f.write_str(&reasons("reason", &broker.kept))
+    reasons("reason", &broker.kept).section(f, &format!("What stays on {}", broker.broker))
 }
 
 /// Everything about one broker except its bundles.
@@ -118,7 +74,7 @@ pub(super) fn broker(
     gives: &[Move],
 ) -> fmt::Result {
     let mut line = |label, text: &str| statement(f, label, text);
-    line("broker", &of.broker.to_string())?;
+    line("broker", of.broker.as_str())?;
     let resource = of.resource.as_deref().unwrap_or("no resource in use");
     match of.score {
         Some(score) => line("score", &format!("{score:.1} points ({resource})"))?,
@@ -127,22 +83,17 @@ pub(super) fn broker(
     if !of.unknown_resources.is_empty() {
         line("unknown", &of.unknown_resources.join(", "))?;
     }
-    if let Some(smoothed) = of.smoothed {
-        line(
-            "smoothed",
-            &format!("{smoothed:.1} points with earlier rounds"),
-        )?;
+    if let Some(score) = of.smoothed {
+        let text = format!("{score:.1} points with earlier rounds");
+        line("smoothed", &text)?;
     }
-    line(
-        "after",
-        &format!("{} points after all moves", points(of.score_after)),
-    )?;
-    let bundles = count(of.bundles, "bundle");
-    let (messages, bytes) = (rate(of.message_rate), bytes_per_second(of.throughput));
-    line(
-        "load",
-        &format!("{bundles}, {messages} messages/s, {bytes}"),
-    )?;
+    let after = points(of.score_after);
+    line("after", &format!("{after} points after all moves"))?;
+    let (bundles, rates) = (
+        count(of.bundles, "bundle"),
+        rates(of.message_rate, of.throughput),
+    );
+    line("load", &format!("{bundles}, {rates}"))?;
     for pair in pairs {
         let hits = format!(
             "low hits {} of {}, high hits {} of {}",
@@ -153,11 +104,8 @@ pub(super) fn broker(
         } else {
             ("less", &pair.hot)
         };
-        let difference = pair.difference;
-        line(
-            "pair",
-            &format!("{difference:.1} points {which} than {other}; {hits}"),
-        )?;
+        let text = format!("{:.1} points {which} than {other}; {hits}", pair.difference);
+        line("pair", &text)?;
         if let Some(moved) = &pair.amount {
             line("moves", &amount(moved))?;
         }
@@ -182,23 +130,15 @@ pub(super) fn statement(f: &mut Formatter<'_>, label: &str, text: &str) -> fmt::
     paragraph(f, &format!("  {label:<12}"), text)
 }
 
-/// The load of a bundle.
-pub(super) fn traffic(messages: f64, bytes: f64, topics: u64) -> String {
-    let (messages, bytes) = (rate(messages), bytes_per_second(bytes));
-    format!("{messages} messages/s, {bytes}, {}", count(topics, "topic"))
+/// Messages and bytes per second.
+pub(super) fn rates(messages: f64, bytes: f64) -> String {
+    format!("{} messages/s, {}", rate(messages), bytes_per_second(bytes))
 }
 
 fn amount(amount: &Amount) -> String {
-    let Amount {
-        measure,
-        wanted,
-        reached,
-    } = amount;
-    match measure {
-        Measure::Messages => format!("{} of {} messages/s", rate(*reached), rate(*wanted)),
-        Measure::Bytes => {
-            let reached = bytes_per_second(*reached);
-            format!("{reached} of {}", bytes_per_second(*wanted))
-        }
+    let (reached, wanted) = (amount.reached, amount.wanted);
+    match amount.measure {
+        Measure::Messages => format!("{} of {} messages/s", rate(reached), rate(wanted)),
+        Measure::Bytes => joined([reached, wanted].map(bytes_per_second), " of "),
     }
 }

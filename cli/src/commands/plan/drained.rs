@@ -1,6 +1,8 @@
 //! Where the bundles of drained brokers go.
 
 use super::expected::{ExpectedLoad, Needs, weights};
+use super::output::last_score;
+use super::profiles::Input;
 use super::splits::Staying;
 use deedbook::ids::{BrokerId, BundleId};
 use deedbook::planner::payback::Forecast;
@@ -39,17 +41,13 @@ enum Expected<'a> {
 impl Drained {
     /// Gives the bundles away, the heaviest first, each to the broker that then has the lowest
     /// score. The moves of the plan count as done.
-    pub(super) fn new(
-        load: &ClusterLoad,
-        profiles: &Profiles,
-        constraints: &Constraints,
-        result: &DryRunResult,
-    ) -> Self {
+    pub(super) fn new(input: Input<'_>, result: &DryRunResult) -> Self {
+        let (load, constraints) = (input.load, input.constraints);
         let mut drained = Self::default();
         if constraints.drained.is_empty() {
             return drained;
         }
-        let mut expected = Expected::new(load, profiles, result);
+        let mut expected = Expected::new(load, &input.context.profiles, result);
         let leaving = expected.leaving(load, constraints);
 
         let others = load.brokers.keys();
@@ -112,11 +110,7 @@ impl Drained {
 
     /// The expected score of a broker that gives or gets a bundle; none if it is unknown.
     pub(super) fn score_after(&self, broker: &BrokerId) -> Option<f64> {
-        let after = self.moves.iter().rev().find_map(|one| {
-            let source = (one.from == *broker).then_some(one.from_score_after);
-            source.or_else(|| (one.to == *broker).then_some(one.to_score_after))
-        });
-        after.filter(|score| score.is_finite())
+        last_score(broker, &self.moves).filter(|score| score.is_finite())
     }
 }
 

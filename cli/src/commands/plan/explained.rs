@@ -4,6 +4,7 @@ use super::names::Subject;
 use super::output::{BrokerOutput, score_after};
 use super::splits::Splits;
 use super::{details, text};
+use crate::text::count;
 use deedbook::ids::{BrokerId, BundleId};
 use deedbook::planner::{
     BundleOutcome, ClusterLoad, DryRunResult, Mode, Move, PairVerdict, StopReason, Strategy, Unload,
@@ -84,10 +85,8 @@ impl Explained {
 impl BundleExplanation {
     fn new(bundle: &BundleId, result: &DryRunResult, load: &ClusterLoad) -> Self {
         let outcome = result.plan.outcome(bundle, load);
-        let mut owned = load
-            .brokers
-            .values()
-            .filter_map(|of| of.bundles.get(bundle));
+        let brokers = load.brokers.values();
+        let mut owned = brokers.filter_map(|of| of.bundles.get(bundle));
         let known = owned.next().and_then(Option::as_ref);
         let because = match outcome {
             BundleOutcome::Moves { planned, .. } => {
@@ -147,19 +146,15 @@ impl Display for Explained {
 
 impl Display for Explanation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Self {
-            strategy,
-            mode,
-            rounds,
-            ..
-        } = self;
+        let (strategy, mode, rounds) = (self.strategy, self.mode, self.rounds);
         writeln!(f, "strategy {strategy}, mode {mode}, round {rounds}\n")?;
         if let Some(of) = &self.bundle {
             let mut line = |label, text: &str| details::statement(f, label, text);
             line("bundle", &of.bundle.to_string())?;
             match (of.message_rate, of.throughput, of.topics) {
                 (Some(messages), Some(bytes), Some(topics)) => {
-                    line("load", &details::traffic(messages, bytes, topics))?;
+                    let (rates, topics) = (details::rates(messages, bytes), count(topics, "topic"));
+                    line("load", &format!("{rates}, {topics}"))?;
                 }
                 _ => line("load", "unknown")?,
             }
@@ -175,19 +170,10 @@ impl Display for Explanation {
 impl Display for BrokerExplanation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         details::broker(f, &self.verdict, &self.pairs, &self.gives)?;
-        for (title, moves) in [("gives", &self.gives), ("gets", &self.gets)] {
-            if !moves.is_empty() {
-                writeln!(f, "\nWhat it {title}, in this order\n")?;
-                f.write_str(&text::moves(moves))?;
-            }
-        }
-        if !self.unloads.is_empty() {
-            writeln!(
-                f,
-                "\nWhat it unloads; a placement chooses the destinations\n"
-            )?;
-            f.write_str(&text::unloads(&self.unloads))?;
-        }
+        text::moves(&self.gives).section(f, "What it gives, in this order")?;
+        text::moves(&self.gets).section(f, "What it gets, in this order")?;
+        let title = "What it unloads; a placement chooses the destinations";
+        text::unloads(&self.unloads).section(f, title)?;
         details::kept(f, &self.verdict)
     }
 }

@@ -3,12 +3,12 @@
 use super::names::check_host;
 use crate::Error;
 use crate::broker_conf::BrokerConf;
-use crate::change::{NO_SUCH_SETTING, change};
+use crate::change::{NO_SUCH_SETTING, change, set};
 use crate::constraints::{Names, Unknown, read_constraints};
 use crate::text::warn;
 use clap::{Args, ValueEnum};
 use deedbook::ids::{BrokerId, BundleId, Namespace};
-use deedbook::planner::avg::{Config, Weights};
+use deedbook::planner::avg::Config;
 use deedbook::planner::{ClusterLoad, Constraints, Mode, Settings, Strategy, split};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -148,27 +148,16 @@ impl StrategyFlags {
         let settings = settings.map(|strategy| self.without_set(*strategy, conf));
         let mut settings: Vec<Settings> = settings.collect::<Result<_, _>>()?;
         for (key, value) in &self.set {
-            let mut unknown = None;
-            let mut is_used = false;
+            let (mut unknown, mut is_used) = (None, false);
             for one in &mut settings {
                 match set(one, key, value) {
-                    Ok(changed) => {
-                        *one = changed;
-                        is_used = true;
-                    }
-                    Err(Error::NoSetting { reason, .. }) if reason == NO_SUCH_SETTING => {
-                        unknown = unknown.or(Some(one.strategy()));
-                    }
+                    Ok(changed) => (*one, is_used) = (changed, true),
+                    Err(error) if is_unknown(&error) => unknown = unknown.or(Some(error)),
                     Err(error) => return Err(error),
                 }
             }
-            if let Some(strategy) = unknown.filter(|_| !is_used) {
-                return Err(Error::NoSetting {
-                    key: key.clone(),
-                    value: value.clone(),
-                    strategy,
-                    reason: NO_SUCH_SETTING.to_owned(),
-                });
+            if let Some(error) = unknown.filter(|_| !is_used) {
+                return Err(error);
             }
         }
         Ok(settings)
@@ -195,29 +184,24 @@ impl StrategyFlags {
 
     /// The settings of the avg strategy with these flags. They also decide when the global planner
     /// acts.
-    fn change(&self, config: Config) -> Config {
-        let Weights {
-            cpu,
-            direct_memory,
-            bandwidth_in,
-            bandwidth_out,
-        } = config.weights;
-        Config {
-            low_threshold_points: self.low_threshold.unwrap_or(config.low_threshold_points),
-            high_threshold_points: self.high_threshold.unwrap_or(config.high_threshold_points),
-            low_hits: self.low_hits.unwrap_or(config.low_hits),
-            high_hits: self.high_hits.unwrap_or(config.high_hits),
-            unload_ratio_max: self.max_unload_ratio.unwrap_or(config.unload_ratio_max),
-            message_rate_min: self.min_message_rate.unwrap_or(config.message_rate_min),
-            throughput_min: self.min_throughput.unwrap_or(config.throughput_min),
-            weights: Weights {
-                cpu: self.cpu_weight.unwrap_or(cpu),
-                direct_memory: self.direct_memory_weight.unwrap_or(direct_memory),
-                bandwidth_in: self.bandwidth_in_weight.unwrap_or(bandwidth_in),
-                bandwidth_out: self.bandwidth_out_weight.unwrap_or(bandwidth_out),
-            },
-            ..config
+    fn change(&self, mut config: Config) -> Config {
+        let weights = &mut config.weights;
+        for (flag, setting) in [
+            (self.low_threshold, &mut config.low_threshold_points),
+            (self.high_threshold, &mut config.high_threshold_points),
+            (self.max_unload_ratio, &mut config.unload_ratio_max),
+            (self.min_message_rate, &mut config.message_rate_min),
+            (self.min_throughput, &mut config.throughput_min),
+            (self.cpu_weight, &mut weights.cpu),
+            (self.direct_memory_weight, &mut weights.direct_memory),
+            (self.bandwidth_in_weight, &mut weights.bandwidth_in),
+            (self.bandwidth_out_weight, &mut weights.bandwidth_out),
+        ] {
+            *setting = flag.unwrap_or(*setting);
         }
+        config.low_hits = self.low_hits.unwrap_or(config.low_hits);
+        config.high_hits = self.high_hits.unwrap_or(config.high_hits);
+        config
     }
 
     /// The default settings of the avg strategy with these flags.
@@ -243,31 +227,16 @@ impl StrategyFlags {
                  weights; change other strategies with --set",
             );
         }
-        for settings in settings
-            .iter()
-            .filter(|settings| settings.mode() != self.mode())
-        {
-            let (strategy, mode) = (settings.strategy(), settings.mode());
-            warn(
-                err,
-                &format!("the {strategy} strategy has only the mode {mode}"),
-            );
+        for other in settings.iter().filter(|of| of.mode() != self.mode()) {
+            let (strategy, mode) = (other.strategy(), other.mode());
+            let warning = format!("the {strategy} strategy has only the mode {mode}");
+            warn(err, &warning);
         }
     }
 }
 
-/// The same settings with one of them changed.
-fn set(settings: &Settings, key: &str, text: &str) -> Result<Settings, Error> {
-    let refuse = |reason| Error::NoSetting {
-        key: key.to_owned(),
-        value: text.to_owned(),
-        strategy: settings.strategy(),
-        reason,
-    };
-    if key == "strategy" {
-        return Err(refuse(NO_SUCH_SETTING.to_owned()));
-    }
-    change(settings, key, text).map_err(refuse)
+fn is_unknown(error: &Error) -> bool {
+    matches!(error, Error::NoSetting { reason, .. } if reason == NO_SUCH_SETTING)
 }
 
 impl SplitFlags {

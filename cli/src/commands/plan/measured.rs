@@ -2,7 +2,7 @@
 
 use super::memory;
 use crate::Error;
-use crate::text::{Column, bytes, points, rate, table};
+use crate::text::{Grid, bytes, or_dash, percent, points, rate};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::planner::{ClusterLoad, Constraints, DryRun, Mode, Settings, Strategy};
 use deedbook::sim::RandomLoad;
@@ -137,38 +137,26 @@ impl Measurement {
 
 impl Display for Measured {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let columns = [
-            Column::Left("strategy"),
-            Column::Right("rounds"),
-            Column::Right("moves"),
-            Column::Right("moved"),
-            Column::Right("highest after"),
-            Column::Right("plan ms"),
-            Column::Right("first ms"),
-            Column::Right("peak memory"),
-        ];
-        let rows = self.measured.iter().map(|of| {
-            vec![
-                of.strategy.to_string(),
-                of.rounds.to_string(),
-                rate((of.moves + of.unloads) as f64).replace(".0", ""),
-                format!("{:.1} %", of.messages_share * 100.0),
-                points(of.hottest_after),
-                format!("{:.1}", of.plan_ms),
-                format!("{:.1}", of.first_ms),
-                of.peak_bytes.map_or_else(|| "-".to_owned(), bytes),
-            ]
-        });
+        let whole = |number: f64| rate(number).replace(".0", "");
+        let table = Grid::of(&self.measured)
+            .text("strategy", |of| of.strategy)
+            .number("rounds", |of| of.rounds)
+            .number("moves", |of| whole((of.moves + of.unloads) as f64))
+            .number("moved", |of| percent(of.messages_share))
+            .number("highest after", |of| points(of.hottest_after))
+            .number("plan ms", |of| format!("{:.1}", of.plan_ms))
+            .number("first ms", |of| format!("{:.1}", of.first_ms))
+            .number("peak memory", |of| or_dash(of.peak_bytes.map(bytes)));
         let hottest = self.measured.first().map(|of| of.hottest_before);
         writeln!(
             f,
             "{} brokers, {} bundles, generated from seed {}; the highest score is {} points\n",
-            rate(self.brokers.into()).replace(".0", ""),
-            rate(self.bundles.into()).replace(".0", ""),
+            whole(self.brokers.into()),
+            whole(self.bundles.into()),
             self.seed,
             points(hottest)
         )?;
-        f.write_str(&table(&columns, rows))?;
+        table.fmt(f)?;
         if let Some(load_bytes) = self.load_bytes {
             writeln!(f, "\nThe load itself takes {}", bytes(load_bytes))?;
         }

@@ -29,12 +29,10 @@ use crate::printer::Printer;
 use crate::text::{Details, warn};
 use crate::{Error, Status};
 use clap::Args;
-use commands::commands;
+use commands::Tool;
 use compared::Compared;
 use coverage::Coverage;
-use deedbook::planner::{
-    ClusterLoad, Constraints, Context, DryRunResult, Findings, Profiles, Settings, Strategy, split,
-};
+use deedbook::planner::{Context, DryRunResult, Settings, Strategy, split};
 use deedbook::pulsar::reports::Note;
 use drained::Drained;
 use explained::Explained;
@@ -42,6 +40,7 @@ use flags::{ConstraintFlags, SplitFlags, StrategyFlags};
 use measured::{Measured, Size};
 use names::SubjectName;
 use output::Output;
+use profiles::Input;
 use splits::Splits;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -128,61 +127,45 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
+    pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         self.check()?;
         let mut constraints = self.constraint_flags.constraints()?;
         let conf = self.broker_conf.read()?;
         let strategies = self.strategies(conf.as_ref())?;
         let splits = self.split_flags.config(conf.as_ref())?;
-        self.strategy_flags.warn(&strategies, err);
+        self.strategy_flags.warn(&strategies, printer.err);
         if let Some(conf) = conf {
             constraints = conf.constrain(constraints)?;
-            conf.warn(err);
+            conf.warn(printer.err);
         }
         if let Some(size) = self.generate {
-            let measured = Measured::new(size, self.seed, strategies, &constraints, err)?;
+            let measured = Measured::new(size, self.seed, strategies, &constraints, printer.err)?;
             printer.print(&measured)?;
             return Ok(Status::Good);
         }
-        let (seen, notes) = self.load(strategies, err)?;
+        let (seen, notes) = self.load(strategies, printer.err)?;
         let (load, mut context, strategies) = (seen.load, seen.context, seen.strategies);
         if let Some(path) = &self.profiles {
             context.profiles.extend(profiles::read(path, &load)?);
         }
-        let constraints = self.constraint_flags.resolve(constraints, &load, err)?;
-        let (results, findings) = profiles::dry_runs(&load, &context, &constraints, strategies)?;
-        let profiles = context.profiles;
+        let constraints = self
+            .constraint_flags
+            .resolve(constraints, &load, printer.err)?;
+        let input = Input::new(&load, &context, &constraints);
+        let (results, findings) = input.dry_runs(strategies)?;
+        let Some(first) = results.first() else {
+            return Ok(Status::Good);
+        };
+        let drained = Drained::new(input, first);
+        let gaps = Coverage::new(&load, &constraints, &notes).gaps(&drained);
         if self.commands || self.explain.is_some() || self.is_comparison() {
-            // These outputs have no verdict that could say it.
-            for result in results.iter().take(1) {
-                let drained = Drained::new(&load, &profiles, &constraints, result);
-                let gaps = Coverage::new(&load, &constraints, &notes).gaps(&drained);
-                gaps.iter().for_each(|gap| warn(err, gap));
-            }
-        }
-        if self.commands {
-            let splits = Splits::new(&load, splits)?;
-            self.print_commands(
-                printer,
-                (&load, &profiles),
-                &constraints,
-                &results,
-                &splits,
-                err,
-            )?;
+            // These outputs have no verdict that could mention the gaps.
+            gaps.iter().for_each(|gap| warn(printer.err, gap));
+            self.print_with_drains(printer, input, results, splits)?;
         } else {
-            self.print(
-                printer,
-                (&load, &profiles),
-                &constraints,
-                splits,
-                (results, findings),
-                notes,
-            )?;
+            let (splits, unit) = (Splits::new(&load, splits)?, verdict::unit(&first.settings));
+            let output = Output::new(&load, first.clone(), drained, splits, notes, self.details);
+            printer.print(&output.with_findings(findings).with_verdict(unit, gaps))?;
         }
         Ok(Status::Good)
     }
@@ -213,15 +196,12 @@ impl Plan {
             warn(err, warning);
         }
         let (load, notes) = reports.cluster(self.max_age, &strategies)?;
-        let context = Context::default();
-        Ok((
-            Seen {
-                load,
-                context,
-                strategies,
-            },
-            notes,
-        ))
+        let seen = Seen {
+            load,
+            context: Context::default(),
+            strategies,
+        };
+        Ok((seen, notes))
     }
 
     /// Refuses flags that ask for two things at once.
@@ -247,76 +227,41 @@ impl Plan {
         self.compare || self.strategy.len() > 1
     }
 
-    fn print(
+    /// Prints the outputs that count the moves of a drain as part of the plan.
+    fn print_with_drains(
         &self,
         printer: &mut Printer<'_>,
-        (load, profiles): (&ClusterLoad, &Profiles),
-        constraints: &Constraints,
+        input: Input<'_>,
+        results: Vec<DryRunResult>,
         splits: split::Config,
-        (results, findings): (Vec<DryRunResult>, Option<Findings>),
-        notes: Vec<Note>,
     ) -> Result<(), Error> {
-        let with_drained = |result: DryRunResult| {
-            let drained = Drained::new(load, profiles, constraints, &result);
-            drained.added_to(result, load)
-        };
-        if let Some(name) = &self.explain {
-            let results: Vec<_> = results.into_iter().map(with_drained).collect();
-            let splits = Splits::new(load, splits)?;
-            return printer.print(&Explained::new(&name.find(load)?, &results, splits, load));
-        }
-        if self.is_comparison() {
-            let results = results.into_iter().map(with_drained).collect();
-            let results = profiles::measure(load, profiles, constraints, results);
+        let load = input.load;
+        let results = Vec::from_iter(results.into_iter().map(|of| input.with_drains(of)));
+        if self.is_comparison() && self.explain.is_none() {
+            let results = profiles::measure(input, results);
             return printer.print(&Compared::new(load, results, self.details));
         }
-        for one in results {
-            let splits = Splits::new(load, splits.clone())?;
-            let unit = verdict::unit(&one.settings);
-            let drained = Drained::new(load, profiles, constraints, &one);
-            let gaps = Coverage::new(load, constraints, &notes).gaps(&drained);
-            let output = Output::new(load, one, drained, splits, notes.clone(), self.details);
-            printer.print(
-                &output
-                    .with_findings(findings.clone())
-                    .with_verdict(unit, gaps),
-            )?;
+        let splits = Splits::new(load, splits)?;
+        if let Some(name) = &self.explain {
+            return printer.print(&Explained::new(&name.find(load)?, &results, splits, load));
         }
-        Ok(())
-    }
-
-    fn print_commands(
-        &self,
-        printer: &mut Printer<'_>,
-        (load, profiles): (&ClusterLoad, &Profiles),
-        constraints: &Constraints,
-        results: &[DryRunResult],
-        splits: &Splits,
-        err: &mut dyn Write,
-    ) -> Result<(), Error> {
-        let commands = results.iter().flat_map(|result| {
-            let drained = Drained::new(load, profiles, constraints, result);
-            match self.paths.as_slice() {
-                [address] if is_address(address) => {
-                    live::commands(address, &result.plan, &drained, splits)
-                }
-                _ => commands(&result.plan, &drained, splits),
-            }
-        });
-        let commands: Vec<_> = commands.collect();
-        if let Some(broker) = load.brokers.keys().find(|of| !of.as_str().contains(':'))
-            && !commands.is_empty()
-            && !self.paths.iter().any(|path| is_address(path))
-        {
-            let advice = "--destinationBroker needs host:port; name each scrape HOST:PORT.prom";
-            warn(
-                err,
-                &format!("the input has no port for {broker}, and {advice}"),
-            );
-        }
+        let address = self.paths.iter().find(|path| is_address(path));
+        let address = address.and_then(|address| address.to_str());
+        let tool = address.map_or(Tool::PulsarAdmin, Tool::Deedbook);
+        let commands = results
+            .iter()
+            .flat_map(|of| tool.commands(&of.plan, &splits));
+        let commands = Vec::from_iter(commands);
+        let without_port = load.brokers.keys().find(|of| !of.as_str().contains(':'));
         if commands.is_empty() {
-            // A closed standard error does not change the commands.
-            let _ = writeln!(err, "nothing to do: no bundle moves, and none is split");
+            let _ = writeln!(
+                printer.err,
+                "nothing to do: no bundle moves, and none is split"
+            );
+        } else if let (Some(broker), None) = (without_port, address) {
+            let advice = "--destinationBroker needs host:port; name each scrape HOST:PORT.prom";
+            let warning = format!("the input has no port for {broker}, and {advice}");
+            warn(printer.err, &warning);
         }
         printer.print_list("commands", commands.into_iter().map(Ok))
     }

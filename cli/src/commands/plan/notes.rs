@@ -1,13 +1,11 @@
 //! What was ignored or repaired in load reports.
 
-use crate::text::{Column, Details, table};
+use crate::text::{Details, Grid, joined};
 use deedbook::pulsar::reports::Note;
-
-/// The greatest number of notes in a summary.
-const NOTES_MAX: usize = 10;
+use std::fmt::{self, Formatter};
 
 /// A row for each note, or a few rows for those that say the same of several brokers.
-pub(super) fn notes(notes: &[Note], details: Details) -> String {
+pub(super) fn notes(f: &mut Formatter<'_>, notes: &[Note], details: Details) -> fmt::Result {
     let mut rows: Vec<(Vec<String>, String)> = Vec::new();
     for note in notes {
         let (broker, text) = (note.broker.to_string(), note.what.to_string());
@@ -17,28 +15,22 @@ pub(super) fn notes(notes: &[Note], details: Details) -> String {
             None => rows.push((vec![broker], text)),
         }
     }
-    if rows.is_empty() {
-        return String::new();
+    let shown = details.shown(rows.len());
+    Grid::of(rows.iter().take(shown))
+        .text("broker", |(brokers, _)| first_of(brokers, 2))
+        .text("what was ignored or repaired", |(_, text)| text)
+        .section(f, "Notes on the reports")?;
+    match rows.len() - shown {
+        0 => Ok(()),
+        rest => writeln!(f, "  ... and {rest} more"),
     }
-    let rest = match details.wanted {
-        true => 0,
-        false => rows.len().saturating_sub(NOTES_MAX),
-    };
-    rows.truncate(rows.len() - rest);
-    let columns = [
-        Column::Left("broker"),
-        Column::Left("what was ignored or repaired"),
-    ];
-    let rows = rows.into_iter().map(|(brokers, text)| {
-        let brokers = match brokers.as_slice() {
-            [first, second, _, ..] => format!("{first}, {second} and {} more", brokers.len() - 2),
-            few => few.join(", "),
-        };
-        vec![brokers, text]
-    });
-    let mut text = table(&columns, rows);
-    if rest > 0 {
-        text.push_str(&format!("  ... and {rest} more\n"));
+}
+
+/// At most `max` names, and how many more there are.
+pub(super) fn first_of(names: &[String], max: usize) -> String {
+    let first = joined(names.iter().take(max), ", ");
+    match names.len().saturating_sub(max) {
+        0 => first,
+        rest => format!("{first} and {rest} more"),
     }
-    text
 }

@@ -63,12 +63,7 @@ impl Output {
         notes: Vec<Note>,
         details: Details,
     ) -> Self {
-        let DryRunResult {
-            settings,
-            rounds,
-            plan,
-            ..
-        } = result;
+        let (settings, rounds, plan) = (result.settings, result.rounds, result.plan);
         let brokers = plan.brokers.into_iter().map(|(broker, verdict)| {
             let after = drained
                 .score_after(&broker)
@@ -152,9 +147,13 @@ pub(super) fn score_after(
     if unloads.iter().any(|unload| unload.from == *broker) {
         return None;
     }
-    let after = moves.iter().rev().find_map(|one| {
+    last_score(broker, moves).or_else(|| verdict.score.as_ref().map(|score| score.points))
+}
+
+/// A broker's score after the last move that involves it.
+pub(super) fn last_score(broker: &BrokerId, moves: &[Move]) -> Option<f64> {
+    moves.iter().rev().find_map(|one| {
         let source = (one.from == *broker).then_some(one.from_score_after);
         source.or_else(|| (one.to == *broker).then_some(one.to_score_after))
-    });
-    after.or_else(|| verdict.score.as_ref().map(|score| score.points))
+    })
 }

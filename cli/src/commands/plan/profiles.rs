@@ -1,5 +1,6 @@
 //! Plans with the metrics, labels and move costs of brokers.
 
+use super::drained::Drained;
 use crate::Error;
 use crate::json::{Budget, explain};
 use crate::load::read_text;
@@ -29,31 +30,55 @@ pub(super) fn read(path: &Path, load: &ClusterLoad) -> Result<Profiles, Error> {
     }
 }
 
-/// What each strategy would do, and the findings of the first that has any.
-pub(super) fn dry_runs(
-    load: &ClusterLoad,
-    context: &Context,
-    constraints: &Constraints,
-    strategies: Vec<Settings>,
-) -> Result<(Vec<DryRunResult>, Option<Findings>), Error> {
-    let (mut results, mut findings) = (Vec::new(), None);
-    for settings in strategies {
-        let mut run = DryRun::new(settings)?.with_context(context.clone());
-        while run.round(load, constraints) {}
-        findings = findings.or_else(|| run.findings().cloned());
-        results.push(run.finish(load));
+/// What a plan is made from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Input<'a> {
+    pub(super) load: &'a ClusterLoad,
+    pub(super) context: &'a Context,
+    pub(super) constraints: &'a Constraints,
+}
+
+impl<'a> Input<'a> {
+    pub(super) fn new(
+        load: &'a ClusterLoad,
+        context: &'a Context,
+        constraints: &'a Constraints,
+    ) -> Self {
+        Self {
+            load,
+            context,
+            constraints,
+        }
     }
-    Ok((results, findings))
+
+    /// What each strategy would do, and the findings of the first that has any.
+    pub(super) fn dry_runs(
+        self,
+        strategies: Vec<Settings>,
+    ) -> Result<(Vec<DryRunResult>, Option<Findings>), Error> {
+        let (mut results, mut findings) = (Vec::new(), None);
+        for settings in strategies {
+            let mut run = DryRun::new(settings)?.with_context(self.context.clone());
+            while run.round(self.load, self.constraints) {}
+            findings = findings.or_else(|| run.findings().cloned());
+            results.push(run.finish(self.load));
+        }
+        Ok((results, findings))
+    }
+
+    /// The result with the moves that empty drained brokers.
+    pub(super) fn with_drains(self, result: DryRunResult) -> DryRunResult {
+        Drained::new(self, &result).added_to(result, self.load)
+    }
 }
 
 /// Measures the plans of all strategies alike, by the metrics and by the weights and places of
 /// `payback`. Returns each result with the namespaces that it leaves misplaced.
 pub(super) fn measure(
-    load: &ClusterLoad,
-    profiles: &Profiles,
-    constraints: &Constraints,
+    input: Input<'_>,
     results: Vec<DryRunResult>,
 ) -> Vec<(DryRunResult, Vec<Namespace>)> {
+    let (load, profiles) = (input.load, &input.context.profiles);
     let config = results.iter().find_map(|of| match &of.settings {
         Settings::Payback(config) => Some(config.clone()),
         _ => None,
@@ -61,7 +86,7 @@ pub(super) fn measure(
     let config = config.unwrap_or_default();
     let has_metrics = profiles.values().any(|of| !of.metrics.is_empty());
     let mut staying: Vec<_> = load.brokers.keys().cloned().collect();
-    staying.retain(|of| !constraints.drained.contains(of));
+    staying.retain(|of| !input.constraints.drained.contains(of));
     let figures = |forecast: &Forecast| {
         let scores = load.brokers.keys().filter_map(|of| forecast.score(of));
         scores.fold((0.0, 0.0), |(most, squares), of| {

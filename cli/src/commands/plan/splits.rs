@@ -1,7 +1,7 @@
 //! The bundles that are too big, and where to split them.
 
 use crate::Error;
-use crate::text::{Column, count, table};
+use crate::text::{Grid, count};
 use deedbook::ids::{BrokerId, BundleId};
 use deedbook::planner::ClusterLoad;
 use deedbook::planner::split::{
@@ -46,11 +46,13 @@ impl<R> From<(BundleId, R)> for Staying<R> {
 }
 
 /// A table of what stays, with the reason for each bundle.
-pub(super) fn reasons<R: Display>(heading: &str, staying: &[Staying<R>]) -> String {
-    let columns = [Column::Name("bundle"), Column::Left(heading)];
-    let rows = staying.iter();
-    let rows = rows.map(|one| vec![one.bundle.to_string(), one.reason.to_string()]);
-    table(&columns, rows)
+pub(super) fn reasons<'a, R: Display>(
+    heading: &'a str,
+    staying: &'a [Staying<R>],
+) -> Grid<'a, &'a Staying<R>> {
+    Grid::of(staying)
+        .name("bundle", |of| &of.bundle)
+        .text(heading, |of| &of.reason)
 }
 
 impl Splits {
@@ -102,29 +104,13 @@ fn serialize_keys<S: Serializer>(cuts: &[u32], serializer: S) -> Result<S::Ok, S
 
 impl Display for Splits {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if !self.planned.is_empty() {
-            let rounds = count(self.rounds, "round");
-            writeln!(f, "\nSplits, once this load has lasted {rounds}\n")?;
-            let columns = [
-                Column::Name("bundle"),
-                Column::Name("owner"),
-                Column::Left("at"),
-                Column::Left("why"),
-            ];
-            let rows = self.planned.iter().map(|split| {
-                vec![
-                    split.bundle.to_string(),
-                    split.broker.to_string(),
-                    keys(&split.cuts).join(", "),
-                    split.reason.to_string(),
-                ]
-            });
-            f.write_str(&table(&columns, rows))?;
-        }
-        if self.whole.is_empty() {
-            return Ok(());
-        }
-        f.write_str("\nToo big, but not split\n\n")?;
-        f.write_str(&reasons("why it stays whole", &self.whole))
+        let rounds = count(self.rounds, "round");
+        Grid::of(&self.planned)
+            .name("bundle", |split| &split.bundle)
+            .name("owner", |split| &split.broker)
+            .text("at", |split| keys(&split.cuts).join(", "))
+            .text("why", |split| &split.reason)
+            .section(f, &format!("Splits, once this load has lasted {rounds}"))?;
+        reasons("why it stays whole", &self.whole).section(f, "Too big, but not split")
     }
 }

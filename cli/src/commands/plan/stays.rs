@@ -1,11 +1,13 @@
 //! What stays, and why: grouped by the rule.
 
 use super::alike::merged;
+use super::notes::first_of;
 use super::output::BrokerOutput;
+use super::splits::Staying;
 use super::verdict::by_score;
-use crate::text::{Column, table};
+use crate::text::Grid;
 use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::fmt::{self, Formatter};
 
 /// How many brokers are named for a rule.
 const NAMES_MAX: usize = 3;
@@ -20,7 +22,7 @@ struct Group {
 }
 
 /// A row for each rule, the one of the hottest broker first.
-pub(super) fn stays(brokers: &[&BrokerOutput]) -> String {
+pub(super) fn stays(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::Result {
     let mut hottest: Vec<&BrokerOutput> = brokers.to_vec();
     // The sort is stable: of equally hot brokers the names decide.
     hottest.sort_by(|one, other| by_score(other, one));
@@ -41,48 +43,27 @@ pub(super) fn stays(brokers: &[&BrokerOutput]) -> String {
         }
     };
     for broker in hottest.into_iter().filter(|of| of.bundles > 0) {
-        for kept in &broker.kept {
-            add(
-                (false, kept.reason.rule()),
-                broker,
-                1,
-                kept.reason.to_string(),
-            );
+        for Staying { reason, .. } in &broker.kept {
+            add((false, reason.rule()), broker, 1, reason.to_string());
         }
         // The rules of its bundles say more.
         if let Some(rule) = broker.stopped.as_ref().filter(|_| broker.kept.is_empty()) {
-            add(
-                (true, rule.rule()),
-                broker,
-                broker.bundles,
-                rule.to_string(),
-            );
+            let text = rule.to_string();
+            add((true, rule.rule()), broker, broker.bundles, text);
         }
     }
-    if groups.is_empty() {
-        return String::new();
-    }
-    let columns = [
-        Column::Left("on"),
-        Column::Right("bundles"),
-        Column::Left("why"),
-    ];
-    table(&columns, groups.iter().map(Group::row))
+    Grid::of(&groups)
+        .text("on", |group| first_of(&group.brokers, NAMES_MAX))
+        .number("bundles", |group| group.bundles)
+        .text("why", Group::why)
+        .section(f, "What stays, and why")
 }
 
 impl Group {
-    fn row(&self) -> Vec<String> {
-        let mut names = self.brokers.iter().take(NAMES_MAX).cloned();
-        let mut brokers = names.by_ref().collect::<Vec<_>>().join(", ");
-        if let Some(rest @ 1..) = self.brokers.len().checked_sub(NAMES_MAX) {
-            // Writing to a string cannot fail.
-            let _ = write!(brokers, " and {rest} more");
-        }
-        let why = merged(self.texts.iter().map(String::as_str));
-        let why = why.unwrap_or_else(|| {
+    fn why(&self) -> String {
+        merged(self.texts.iter().map(String::as_str)).unwrap_or_else(|| {
             let first = self.texts.first().map_or("", String::as_str);
             format!("{first} (for example)")
-        });
-        vec![brokers, self.bundles.to_string(), why]
+        })
     }
 }

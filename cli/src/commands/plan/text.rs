@@ -1,12 +1,11 @@
 //! The output of `plan` as text for people.
 
 use super::details;
-use super::drained::Drained;
 use super::notes::notes;
 use super::output::{BrokerOutput, Output};
 use super::splits::reasons;
 use super::stays::stays;
-use crate::text::{Column, bytes_per_second, count, paragraph, points, rate, table};
+use crate::text::{Grid, bytes_per_second, count, or_dash, paragraph, points, rate};
 use deedbook::planner::{Move, StopReason, Unload};
 use std::fmt::{self, Display, Formatter};
 
@@ -16,20 +15,14 @@ impl Display for Output {
         paragraph(f, "", &self.verdict)?;
         f.write_str("\n")?;
         self.headline(f)?;
-        f.write_str("\nScores, in points (100: a resource is fully used)\n\n")?;
-        f.write_str(&scores(&self.brokers))?;
+        scores(&self.brokers).section(f, "Scores, in points (100: a resource is fully used)")?;
         if is_full {
             details::pairs(f, &self.pairs)?;
         }
-        if !self.moves.is_empty() {
-            f.write_str("\nMoves, in this order\n\n")?;
-            f.write_str(&moves(&self.moves))?;
-        }
-        if !self.unloads.is_empty() {
-            f.write_str("\nUnloads; a placement chooses the destinations\n\n")?;
-            f.write_str(&unloads(&self.unloads))?;
-        }
-        self.drained(f)?;
+        moves(&self.moves).section(f, "Moves, in this order")?;
+        unloads(&self.unloads).section(f, "Unloads; a placement chooses the destinations")?;
+        moves(&self.drained.moves).section(f, "Where the bundles of drained brokers go")?;
+        reasons("reason", &self.drained.kept).section(f, "Bundles that stay on drained brokers")?;
         if is_full {
             details::search(f, self.search.as_ref())?;
             details::triggered(f, &self.brokers)?;
@@ -38,24 +31,16 @@ impl Display for Output {
                 .iter()
                 .try_for_each(|of| details::kept(f, of))?;
         } else {
-            section(f, "What stays, and why", &stays(&self.staying()))?;
+            stays(f, &self.staying())?;
         }
         self.findings(f)?;
         self.splits.fmt(f)?;
-        section(f, "Notes on the reports", &notes(&self.notes, self.details))?;
+        notes(f, &self.notes, self.details)?;
         if is_full {
             return Ok(());
         }
         f.write_str("\n--details adds how brokers were compared, and every bundle and note.\n")
     }
-}
-
-/// A table under its title, unless it is empty.
-fn section(f: &mut Formatter<'_>, title: &str, table: &str) -> fmt::Result {
-    if table.is_empty() {
-        return Ok(());
-    }
-    write!(f, "\n{title}\n\n{table}")
 }
 
 impl Output {
@@ -78,19 +63,6 @@ impl Output {
                 writeln!(f, "{moves} once this load has lasted {rounds}")
             }
         }
-    }
-
-    fn drained(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Drained { moves: gone, kept } = &self.drained;
-        if !gone.is_empty() {
-            f.write_str("\nWhere the bundles of drained brokers go\n\n")?;
-            f.write_str(&moves(gone))?;
-        }
-        if kept.is_empty() {
-            return Ok(());
-        }
-        f.write_str("\nBundles that stay on drained brokers\n\n")?;
-        f.write_str(&reasons("reason", kept))
     }
 
     fn findings(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -122,64 +94,30 @@ impl Output {
     }
 }
 
-pub(super) fn moves(moves: &[Move]) -> String {
-    let columns = [
-        Column::Name("bundle"),
-        Column::Name("from"),
-        Column::Name("to"),
-        Column::Extra("messages/s"),
-        Column::Extra("throughput"),
-    ];
-    let rows = moves.iter().map(|moving| {
-        vec![
-            moving.bundle.to_string(),
-            moving.from.to_string(),
-            moving.to.to_string(),
-            rate(moving.load.messages()),
-            bytes_per_second(moving.load.bytes()),
-        ]
-    });
-    table(&columns, rows)
+pub(super) fn moves(moves: &[Move]) -> Grid<'_, &Move> {
+    Grid::of(moves)
+        .name("bundle", |of| &of.bundle)
+        .name("from", |of| &of.from)
+        .name("to", |of| &of.to)
+        .extra("messages/s", |of| rate(of.load.messages()))
+        .extra("throughput", |of| bytes_per_second(of.load.bytes()))
 }
 
-pub(super) fn unloads(unloads: &[Unload]) -> String {
-    let columns = [
-        Column::Name("bundle"),
-        Column::Name("from"),
-        Column::Extra("messages/s"),
-        Column::Extra("throughput"),
-    ];
-    let rows = unloads.iter().map(|leaving| {
-        vec![
-            leaving.bundle.to_string(),
-            leaving.from.to_string(),
-            rate(leaving.load.messages()),
-            bytes_per_second(leaving.load.bytes()),
-        ]
-    });
-    table(&columns, rows)
+pub(super) fn unloads(unloads: &[Unload]) -> Grid<'_, &Unload> {
+    Grid::of(unloads)
+        .name("bundle", |of| &of.bundle)
+        .name("from", |of| &of.from)
+        .extra("messages/s", |of| rate(of.load.messages()))
+        .extra("throughput", |of| bytes_per_second(of.load.bytes()))
 }
 
-fn scores(brokers: &[BrokerOutput]) -> String {
-    let columns = [
-        Column::Name("broker"),
-        Column::Right("score"),
-        Column::Left("resource"),
-        Column::Right("after"),
-        Column::Extra("bundles"),
-        Column::Extra("messages/s"),
-        Column::Extra("throughput"),
-    ];
-    let rows = brokers.iter().map(|broker| {
-        vec![
-            broker.broker.to_string(),
-            points(broker.score),
-            broker.resource.clone().unwrap_or_else(|| "-".to_owned()),
-            points(broker.score_after),
-            broker.bundles.to_string(),
-            rate(broker.message_rate),
-            bytes_per_second(broker.throughput),
-        ]
-    });
-    table(&columns, rows)
+fn scores(brokers: &[BrokerOutput]) -> Grid<'_, &BrokerOutput> {
+    Grid::of(brokers)
+        .name("broker", |of| &of.broker)
+        .number("score", |of| points(of.score))
+        .text("resource", |of| or_dash(of.resource.as_ref()))
+        .number("after", |of| points(of.score_after))
+        .extra("bundles", |of| of.bundles)
+        .extra("messages/s", |of| rate(of.message_rate))
+        .extra("throughput", |of| bytes_per_second(of.throughput))
 }

@@ -109,7 +109,6 @@ impl Flags {
         seed: u64,
         seeds: u64,
         printer: &mut Printer<'_>,
-        err: &mut dyn Write,
     ) -> Result<Status, Error> {
         let stop = interrupt::flag();
         let began = BootClock.now();
@@ -126,7 +125,7 @@ impl Flags {
             match self.play(&chaos, printer)? {
                 Ok(report) => output.add(&report),
                 Err(failure) => {
-                    output.broken = Some(Broken::new(&chaos, *failure, err));
+                    output.broken = Some(Broken::new(&chaos, *failure, printer.err));
                     break;
                 }
             }
@@ -136,7 +135,7 @@ impl Flags {
         }
         printer.print(&output)?;
         let _ = writeln!(
-            err,
+            printer.err,
             "{}",
             speed(output.events, BootClock.now().since(began))
         );
@@ -157,7 +156,7 @@ impl Flags {
             return Ok(chaos.run(|_| {}));
         }
         let mut written = Ok(());
-        let mut lines = io::BufWriter::new(printer.lines());
+        let mut lines = io::BufWriter::new(&mut *printer.out);
         let result = chaos.run(|line| {
             if written.is_ok() {
                 written = writeln!(lines, "{line}");

@@ -1,6 +1,6 @@
 //! The measures of a run, over all rounds and for each round.
 
-use crate::measures::{OVERLOADED, label, shown};
+use crate::measures::OVERLOADED;
 use crate::text::{Plot, one_line, paragraph};
 use deedbook::sim::measures::{History, MEASURES, Measure};
 use serde::Serialize;
@@ -16,7 +16,7 @@ pub(super) struct Figure {
     /// The value of each round; none if the measure makes no sense for a single round.
     rounds: Option<Vec<Option<f64>>>,
     #[serde(skip)]
-    measure: Measure,
+    pub(super) measure: Measure,
 }
 
 impl Figure {
@@ -32,10 +32,6 @@ impl Figure {
             measure,
         });
         figures.collect()
-    }
-
-    pub(super) fn row(&self) -> Vec<String> {
-        vec![label(&self.measure), shown(self.value)]
     }
 }
 

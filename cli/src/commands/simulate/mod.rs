@@ -23,10 +23,7 @@ use deedbook::planner::Settings;
 use deedbook::sim::run::ClusterRun;
 use deedbook::sim::scenario::Scenario;
 use figures::Figure;
-use indicatif::{ProgressBar, ProgressStyle};
 use output::{EndOutput, Output, RoundOutput, TEMPORARY, is_done};
-use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,14 +90,10 @@ pub(crate) struct Simulate {
 }
 
 impl Simulate {
-    pub(crate) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
+    pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         if self.chaos.chaos {
             let seeds = self.seeds.unwrap_or(1);
-            return self.chaos.run(self.seed.unwrap_or(1), seeds, printer, err);
+            return self.chaos.run(self.seed.unwrap_or(1), seeds, printer);
         }
         let Some(path) = &self.scenario else {
             return queue::run(printer, self.seed.unwrap_or(1), self.seconds);
@@ -119,12 +112,12 @@ impl Simulate {
                 rounds: self.rounds,
                 details: self.details,
             };
-            return self.compare.run(&asked, loaded, printer, err);
+            return self.compare.run(&asked, loaded, printer);
         }
         if let Some(conf) = loaded.conf() {
-            conf.warn(err);
+            conf.warn(printer.err);
         }
-        self.play(path, loaded, printer, err)
+        self.play(path, loaded, printer)
     }
 
     /// Plays the scenario once, with real brokers.
@@ -133,23 +126,15 @@ impl Simulate {
         path: &Path,
         loaded: Loaded,
         printer: &mut Printer<'_>,
-        err: &mut dyn Write,
     ) -> Result<Status, Error> {
-        let Loaded {
-            about,
-            scenario,
-            shedder,
-            notes,
-            moments,
-            ..
-        } = loaded;
+        let (scenario, shedder) = (loaded.scenario, loaded.shedder);
         let mut output = Output {
             verdict: String::new(),
             strategy: shedder.strategy(),
             scenario: path.display().to_string(),
-            about,
+            about: loaded.about,
             seed: scenario.seed,
-            notes,
+            notes: loaded.notes,
             rounds: Vec::new(),
             moves: 0,
             splits: 0,
@@ -166,16 +151,10 @@ impl Simulate {
             .clone()
             .unwrap_or_else(|| temporary.path().join("log"));
         let mut play = self.start(scenario, shedder, &folder)?;
-        output.play(&mut play, moments)?;
+        output.play(&mut play, loaded.moments)?;
         output.verdict = output.in_words();
         if output.interrupted {
-            printer.print(&output)?;
-            let _ = writeln!(
-                err,
-                "interrupted after {}",
-                count(output.rounds.len(), "round")
-            );
-            return Ok(Status::Interrupted);
+            return printer.interrupted(&output, &count(output.rounds.len(), "round"));
         }
         let ending = play.finish()?;
         let log = self
@@ -186,12 +165,7 @@ impl Simulate {
         let last = judge.plan(&ending.load, &constraints);
         output.end = Some(EndOutput::new(&last, &ending, log));
         output.verdict = output.in_words();
-        printer.print(&output)?;
-        Ok(if ending.agrees() {
-            Status::Good
-        } else {
-            Status::False
-        })
+        printer.verdict(&output, ending.agrees())
     }
 }
 
@@ -205,7 +179,8 @@ impl Output {
     ) -> Result<(), Error> {
         let mut moments = moments.into_iter().peekable();
         let stop = interrupt::flag();
-        let bar = progress(play.rounds_max());
+        let style = "round {pos} of at most {len} {wide_bar} {msg}, {eta} left";
+        let bar = crate::watch::progress(style, play.rounds_max().into());
         while let Some(round) = play.next_round()? {
             bar.inc(1);
             bar.set_message(count(round.moves.len(), "move"));
@@ -242,28 +217,12 @@ impl Simulate {
             return ClusterRun::start(scenario, shedder.build()?, move |_| log)
                 .map_err(Error::from);
         }
-        engine::require_directory(folder)?;
-        let used = fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some());
-        if used {
-            return Err(Error::FolderInUse {
-                path: folder.to_owned(),
-            });
-        }
+        crate::folder::check_unused(folder)?;
         // The log of a simulation need not survive a power cut, so it is never synced.
         let log = FileLog::builder(folder)
             .durability(Durability::Never)
             .segment_bytes(SEGMENT_BYTES)
             .open()?;
         ClusterRun::start(scenario, shedder.build()?, move |_| Arc::new(log)).map_err(Error::from)
-    }
-}
-
-fn progress(rounds: u32) -> ProgressBar {
-    // Hidden unless standard error is a terminal.
-    let style = "round {pos} of at most {len} {wide_bar} {msg}, {eta} left";
-    let bar = ProgressBar::new(rounds.into());
-    match ProgressStyle::with_template(style) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
     }
 }

@@ -6,7 +6,7 @@ use deedbook::balance::SplitReport;
 use deedbook::ids::BundleId;
 use deedbook::planner::{Plan, Strategy};
 use deedbook::protocol::Answer;
-use deedbook::sim::run::{Compacted, Ending, Round};
+use deedbook::sim::run::{Ending, Round};
 use serde::Serialize;
 
 /// Stands for the folder of a log that is not kept.
@@ -143,13 +143,7 @@ pub(super) fn spread(brokers: &[BrokerOutput]) -> Option<f64> {
 impl RoundOutput {
     pub(super) fn new(round: &Round) -> Self {
         let brokers = brokers(&round.plan);
-        let planned = |bundle: &BundleId| {
-            round
-                .plan
-                .moves
-                .iter()
-                .find(move |planned| planned.bundle == *bundle)
-        };
+        let planned = |bundle: &BundleId| round.plan.moves.iter().find(|of| of.bundle == *bundle);
         let moves = round.moves.iter().map(|made| {
             let load = planned(&made.transfer.bundle)
                 .map(|planned| planned.load)
@@ -177,15 +171,9 @@ impl RoundOutput {
             moves: moves.collect(),
             splits: round.splits.iter().map(SplitOutput::from).collect(),
             compacted: round.compacted.as_ref().map(|compacted| {
-                let Compacted {
-                    bundle,
-                    row,
-                    horizon,
-                } = compacted;
-                format!(
-                    "{bundle} was {} when the log was compacted up to {horizon}",
-                    row.record
-                )
+                let (bundle, horizon) = (&compacted.bundle, compacted.horizon);
+                let record = &compacted.row.record;
+                format!("{bundle} was {record} when the log was compacted up to {horizon}")
             }),
         }
     }

@@ -3,9 +3,12 @@
 use super::figures::{Figure, headline, write_plot};
 use super::output::{BrokerOutput, EndOutput, Output, RoundOutput, TEMPORARY, extremes};
 use crate::measures::{MOVED_OFTEN, is_of_summary, moved_often};
-use crate::text::{Column, Plot, count, notes, one_line, paragraph, points, rate, table, time};
+use crate::measures::{label, shown};
+use crate::text::{Grid, Plot, count, notes, one_line, or_dash, paragraph, points, rate, time};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::iter::repeat;
+use std::num::NonZero;
 
 impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -36,30 +39,15 @@ impl fmt::Display for Output {
 }
 
 impl RoundOutput {
-    fn row(&self) -> Vec<String> {
-        let extremes = extremes(&self.brokers);
-        let done = self.moves.iter().filter(|made| made.done).count();
-        let compacted = self
-            .compacted
-            .iter()
-            .map(|_| "compaction in the middle of a transfer".into());
-        let split = self.splits.iter().filter(|made| made.done).count();
-        let split = (split > 0).then(|| count(split, "split"));
-        let happened = self.events.iter().cloned().chain(split).chain(compacted);
-        let happened: Vec<String> = happened.collect();
-        vec![
-            self.round.to_string(),
-            time(self.at_s),
-            points(extremes.map(|(hottest, _)| hottest)),
-            points(extremes.map(|(_, coldest)| coldest)),
-            points(self.spread),
-            if done == 0 {
-                "-".to_owned()
-            } else {
-                done.to_string()
-            },
-            happened.join("; "),
-        ]
+    /// The events, splits and compaction of the round.
+    fn happened(&self) -> String {
+        let mut happened = self.events.clone();
+        let splits = self.splits.iter().filter(|made| made.done).count();
+        happened.extend((splits > 0).then(|| count(splits, "split")));
+        if self.compacted.is_some() {
+            happened.push("compaction in the middle of a transfer".to_owned());
+        }
+        happened.join("; ")
     }
 }
 
@@ -82,14 +70,12 @@ impl Output {
 
     fn show_measures(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_shown = |of: &&Figure| self.details.wanted || is_of_summary(of.name);
-        let columns = [Column::Left("measure"), Column::Right("of all rounds")];
-        let rows = self.measures.iter().filter(is_shown).map(Figure::row);
-        write!(f, "\nMeasures\n\n{}", table(&columns, rows))?;
-        if self
-            .measures
-            .iter()
-            .any(|of| moved_often(of.name, of.value))
-        {
+        Grid::of(self.measures.iter().filter(is_shown))
+            .text("measure", |of| label(&of.measure))
+            .number("of all rounds", |of| shown(of.value))
+            .section(f, "Measures")?;
+        let is_often = |of: &Figure| moved_often(of.name, of.value);
+        if self.measures.iter().any(is_often) {
             writeln!(f)?;
             paragraph(f, "", MOVED_OFTEN)?;
         }
@@ -97,125 +83,72 @@ impl Output {
     }
 
     fn show_rounds(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let columns = [
-            Column::Right("round"),
-            Column::Right("time"),
-            Column::Right("hottest"),
-            Column::Right("coldest"),
-            Column::Right("spread"),
-            Column::Right("moves"),
-            Column::Left("what happened"),
-        ];
-        let rows = self.rounds.iter().map(RoundOutput::row);
-        write!(f, "\nRounds\n\n{}", table(&columns, rows))
+        let moves = |round: &RoundOutput| round.moves.iter().filter(|made| made.done).count();
+        Grid::of(&self.rounds)
+            .number("round", |of| of.round)
+            .number("time", |of| time(of.at_s))
+            .number("hottest", |of| points(extremes(&of.brokers).unzip().0))
+            .number("coldest", |of| points(extremes(&of.brokers).unzip().1))
+            .number("spread", |of| points(of.spread))
+            .number("moves", |of| or_dash(NonZero::new(moves(of))))
+            .text("what happened", RoundOutput::happened)
+            .section(f, "Rounds")
     }
 
     fn show_moves(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.rounds.iter().all(|round| round.moves.is_empty()) {
+        let rounds = self.rounds.iter();
+        let moves = Vec::from_iter(rounds.flat_map(|of| repeat(of.round).zip(&of.moves)));
+        if moves.is_empty() {
             return writeln!(f, "\nNothing moved.");
         }
-        self.show_reasons(f)?;
-        writeln!(f, "\nMoves\n")?;
-        let columns = [
-            Column::Right("round"),
-            Column::Name("bundle"),
-            Column::Name("from"),
-            Column::Name("to"),
-            Column::Right("msg/s"),
-            Column::Left("outcome"),
-        ];
-        let rows = self
-            .rounds
-            .iter()
-            .flat_map(|round| round.moves.iter().map(move |m| (round, m)));
-        let rows = rows.map(|(round, made)| {
-            vec![
-                round.round.to_string(),
-                made.bundle.clone(),
-                made.from.clone(),
-                made.to.clone().unwrap_or_else(|| "-".to_owned()),
-                rate(made.messages_per_s),
-                made.outcome.clone(),
-            ]
-        });
-        f.write_str(&table(&columns, rows))
-    }
-
-    /// Which broker gave bundles away in which round, and why.
-    fn show_reasons(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\nSheddings\n")?;
-        let columns = [
-            Column::Right("round"),
-            Column::Name("broker"),
-            Column::Right("gives"),
-            Column::Left("because"),
-        ];
-        let rows = self.rounds.iter().flat_map(|round| {
-            let mut given: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
-            for made in &round.moves {
-                let reason = made
-                    .reason
-                    .as_deref()
-                    .unwrap_or("the strategy gives no reason");
-                given.entry(&made.from).or_insert((0, reason)).0 += 1;
-            }
-            given.into_iter().map(|(broker, (bundles, reason))| {
-                let (round, bundles) = (round.round.to_string(), bundles.to_string());
-                vec![round, broker.to_owned(), bundles, reason.to_owned()]
-            })
-        });
-        f.write_str(&table(&columns, rows))
+        let mut sheddings = BTreeMap::new();
+        for (round, made) in &moves {
+            let reason = made.reason.as_deref();
+            let reason = reason.unwrap_or("the strategy gives no reason");
+            sheddings
+                .entry((round, &made.from))
+                .or_insert((0, reason))
+                .0 += 1;
+        }
+        Grid::of(sheddings)
+            .number("round", |((round, _), _)| round)
+            .name("broker", |((_, broker), _)| broker)
+            .number("gives", |(_, (bundles, _))| bundles)
+            .text("because", |(_, (_, reason))| reason)
+            .section(f, "Sheddings")?;
+        Grid::of(moves)
+            .number("round", |(round, _)| round)
+            .name("bundle", |(_, made)| &made.bundle)
+            .name("from", |(_, made)| &made.from)
+            .name("to", |(_, made)| or_dash(made.to.as_ref()))
+            .number("msg/s", |(_, made)| rate(made.messages_per_s))
+            .text("outcome", |(_, made)| &made.outcome)
+            .section(f, "Moves")
     }
 
     fn show_splits(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.rounds.iter().all(|round| round.splits.is_empty()) {
-            return Ok(());
-        }
-        writeln!(f, "\nSplits\n")?;
-        let columns = [
-            Column::Right("round"),
-            Column::Name("bundle"),
-            Column::Name("owner"),
-            Column::Left("at"),
-            Column::Left("why"),
-            Column::Left("outcome"),
-        ];
         let rounds = self.rounds.iter();
-        let rows = rounds.flat_map(|round| round.splits.iter().map(move |made| (round, made)));
-        let rows = rows.map(|(round, made)| {
-            vec![
-                round.round.to_string(),
-                made.bundle.clone(),
-                made.broker.clone(),
-                made.cuts.join(", "),
-                made.reason.clone(),
-                made.outcome.clone(),
-            ]
-        });
-        f.write_str(&table(&columns, rows))
+        Grid::of(rounds.flat_map(|of| repeat(of.round).zip(&of.splits)))
+            .number("round", |(round, _)| round)
+            .name("bundle", |(_, made)| &made.bundle)
+            .name("owner", |(_, made)| &made.broker)
+            .text("at", |(_, made)| made.cuts.join(", "))
+            .text("why", |(_, made)| &made.reason)
+            .text("outcome", |(_, made)| &made.outcome)
+            .section(f, "Splits")
     }
 
     fn show_end(&self, f: &mut fmt::Formatter<'_>, end: &EndOutput) -> fmt::Result {
-        writeln!(f, "\nBrokers\n")?;
-        let columns = [
-            Column::Name("broker"),
-            Column::Right("at first"),
-            Column::Right("at the end"),
-            Column::Right("bundles at first"),
-            Column::Right("bundles at the end"),
-        ];
-        let first: &[BrokerOutput] = self.rounds.first().map_or(&[], |round| &round.brokers);
-        let rows = end.brokers.iter().map(|last| {
-            let first = first.iter().find(|first| first.broker == last.broker);
-            vec![
-                last.broker.clone(),
-                points(first.and_then(|first| first.score)),
-                points(last.score),
-                first.map_or_else(|| "-".to_owned(), |first| first.bundles.to_string()),
-                last.bundles.to_string(),
-            ]
-        });
-        f.write_str(&table(&columns, rows))?;
+        let start: &[BrokerOutput] = self.rounds.first().map_or(&[], |round| &round.brokers);
+        let first = |last: &BrokerOutput| start.iter().find(|of| of.broker == last.broker);
+        let bundles_at_first = |last| or_dash(first(last).map(|of| of.bundles));
+        Grid::of(&end.brokers)
+            .name("broker", |of| &of.broker)
+            .number("at first", |of| points(first(of).and_then(|of| of.score)))
+            .number("at the end", |of| points(of.score))
+            .number("bundles at first", bundles_at_first)
+            .number("bundles at the end", |of| of.bundles)
+            .section(f, "Brokers")?;
         let rejected: u64 = end.rejected.iter().map(|rejected| rejected.count).sum();
         let spread = points(end.spread);
         let splits = match self.splits {
@@ -228,17 +161,9 @@ impl Output {
             count(self.rounds.len(), "round"),
             count(self.moves, "move"),
         )?;
-        writeln!(
-            f,
-            "log: {} ({}, {rejected} rejected)",
-            end.log,
-            count(end.records, "record")
-        )?;
-        if let Some(compacted) = self
-            .rounds
-            .iter()
-            .find_map(|round| round.compacted.as_ref())
-        {
+        let records = count(end.records, "record");
+        writeln!(f, "log: {} ({records}, {rejected} rejected)", end.log)?;
+        if let Some(compacted) = self.rounds.iter().find_map(|of| of.compacted.as_ref()) {
             writeln!(f, "compaction: {compacted}")?;
         }
         if end.agree {

@@ -17,23 +17,18 @@ impl Output {
     }
 
     fn what_moved(&self) -> String {
-        let Self {
-            strategy,
-            moves,
-            splits,
-            ..
-        } = self;
+        let (strategy, moves) = (self.strategy, self.moves);
         let rounds = count(self.rounds.len(), "round");
-        let splits = match splits {
+        let splits = match self.splits {
             0 => String::new(),
-            splits => format!(" and splits {}", count(*splits, "bundle")),
+            splits => format!(" and splits {}", count(splits, "bundle")),
         };
-        if *moves == 0 {
+        if moves == 0 {
             return format!("The {strategy} strategy moves nothing{splits} in {rounds}.");
         }
         let moved = |round: &&RoundOutput| round.moves.iter().any(|made| made.done);
         let sheddings = self.rounds.iter().filter(moved).count();
-        let moves = count(*moves, "bundle");
+        let moves = count(moves, "bundle");
         format!("The {strategy} strategy moves {moves}{splits}, in {sheddings} of {rounds}.")
     }
 

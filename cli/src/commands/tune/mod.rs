@@ -15,7 +15,6 @@ use clap::Args;
 use deedbook::planner::{Mode, Strategy};
 use output::Output;
 use search::Search;
-use std::io::Write;
 use std::path::PathBuf;
 
 /// Search for better settings of a strategy by simulating scenarios
@@ -70,11 +69,7 @@ impl Tune {
         Ok(loaded)
     }
 
-    pub(crate) fn run(
-        &self,
-        printer: &mut Printer<'_>,
-        err: &mut dyn Write,
-    ) -> Result<Status, Error> {
+    pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let loaded = self.load()?;
         let Some(first) = loaded.first() else {
             return Ok(Status::Unusable);
@@ -85,7 +80,7 @@ impl Tune {
             _ => own.clone(),
         };
         if let Some(conf) = first.conf() {
-            conf.warn(err);
+            conf.warn(printer.err);
         }
         let is_of_pulsar = pulsar_class(base.strategy()).is_some();
         let mut search = Search::new(&loaded, base, self.move_price);
@@ -123,16 +118,12 @@ impl Tune {
             output.advise_pulsar(&search, &as_pulsar, first.conf());
         }
         search.hide_progress();
-        printer.print(&output)?;
         if interrupted {
+            printer.print(&output)?;
             let tried = count(candidates.len(), "setting");
-            let _ = writeln!(err, "interrupted: the best of {tried}");
+            let _ = writeln!(printer.err, "interrupted: the best of {tried}");
             return Ok(Status::Interrupted);
         }
-        Ok(if output.holds() {
-            Status::Good
-        } else {
-            Status::False
-        })
+        printer.verdict(&output, output.holds())
     }
 }

@@ -3,7 +3,7 @@
 use super::space::{Choice, Parameter, any, near, parameters};
 use crate::Error;
 use crate::broker_conf::default_placement;
-use crate::change::{change, part};
+use crate::change::{part, set};
 use crate::judge::Outcome;
 use crate::scenario::Loaded;
 use crate::trials::{End, Run, Variant, play_all, progress};
@@ -62,7 +62,7 @@ impl<'a> Search<'a> {
 
     /// The same search with the strategy deciding as it does in Apache Pulsar.
     pub(super) fn as_pulsar(&self) -> Result<Self, Error> {
-        let base = changed(&self.base, "mode", "reference")?;
+        let base = set(&self.base, "mode", "reference")?;
         Ok(Self {
             bar: self.bar.clone(),
             ..Self::new(self.loaded, base, self.move_price)
@@ -135,7 +135,7 @@ impl<'a> Search<'a> {
         changes
             .iter()
             .try_fold(self.base.clone(), |settings, (key, value)| {
-                changed(&settings, key, &value.to_string())
+                set(&settings, key, &value.to_string())
             })
     }
 
@@ -242,13 +242,4 @@ impl<'a> Search<'a> {
     pub(super) fn hide_progress(&self) {
         self.bar.finish_and_clear();
     }
-}
-
-fn changed(settings: &Settings, key: &str, value: &str) -> Result<Settings, Error> {
-    change(settings, key, value).map_err(|reason| Error::NoSetting {
-        key: key.to_owned(),
-        value: value.to_owned(),
-        strategy: settings.strategy(),
-        reason,
-    })
 }

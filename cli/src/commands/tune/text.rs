@@ -2,7 +2,7 @@
 
 use super::output::{HeldBack, Output, settings};
 use crate::measures::{MOVED_OFTEN, label, moved_often, shown};
-use crate::text::{Column, count, one_line, paragraph, table};
+use crate::text::{Grid, count, one_line, paragraph};
 use deedbook::planner::Mode;
 use std::fmt;
 
@@ -61,25 +61,17 @@ impl Output {
             return writeln!(f, "\nStopped before the validation on held-back seeds.");
         }
         let measures = &self.held_back.measures;
-        writeln!(f, "\nOn held-back seeds\n")?;
-        let headings: Vec<String> = measures.iter().map(|of| label(&of.measure)).collect();
-        let columns = headings.iter().map(|heading| Column::Right(heading));
-        let columns: Vec<_> = std::iter::once(Column::Name("settings"))
-            .chain(columns)
-            .collect();
-        let now = measures.iter().map(|of| shown(of.now));
-        let mut rows = vec![std::iter::once("current".to_owned()).chain(now).collect()];
-        if !self.best.is_empty() {
-            let best = measures.iter().map(|of| shown(of.best));
-            rows.push(std::iter::once("best".to_owned()).chain(best).collect());
+        let headings = Vec::from_iter(measures.iter().map(|of| label(&of.measure)));
+        let rows = if self.best.is_empty() { 1 } else { 2 };
+        let rows = Grid::of(["current", "best"].into_iter().take(rows));
+        let mut table = rows.name("settings", |name| name);
+        for (heading, of) in headings.iter().zip(measures) {
+            let value = |name| if name == "best" { of.best } else { of.now };
+            table = table.number(heading, |name| shown(value(name)));
         }
-        f.write_str(&table(&columns, rows))?;
-        let moved_often = |value: fn(&_) -> Option<f64>| {
-            measures
-                .iter()
-                .any(|of| moved_often(of.measure.name, value(of)))
-        };
-        if moved_often(|of| of.now) || moved_often(|of| of.best) {
+        table.section(f, "On held-back seeds")?;
+        let mut values = measures.iter().flat_map(|of| [(of, of.now), (of, of.best)]);
+        if values.any(|(of, value)| moved_often(of.measure.name, value)) {
             writeln!(f)?;
             paragraph(f, "", MOVED_OFTEN)?;
         }
@@ -91,30 +83,18 @@ impl Output {
 
     /// The settings that no others beat in both evenness and moved traffic.
     fn show_curve(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\nTrade-off; the cost is the {}\n", self.objective)?;
-        let columns = [
-            Column::Left(""),
-            Column::Right("deviation"),
-            Column::Right("moved %"),
-            Column::Right("cost"),
-            Column::Left("changed settings"),
-        ];
-        let rows = self.curve.iter().map(|point| {
-            let mark = match (point.is_best, point.is_now) {
+        Grid::of(&self.curve)
+            .text("", |point| match (point.is_best, point.is_now) {
                 (true, true) => "best, current",
                 (true, _) => "best",
                 (_, true) => "current",
                 _ => "",
-            };
-            vec![
-                mark.to_owned(),
-                format!("{:.2}", point.deviation),
-                format!("{:.1}", point.moved),
-                format!("{:.2}", point.cost),
-                settings(&point.changes),
-            ]
-        });
-        f.write_str(&table(&columns, rows))
+            })
+            .number("deviation", |point| format!("{:.2}", point.deviation))
+            .number("moved %", |point| format!("{:.1}", point.moved))
+            .number("cost", |point| format!("{:.2}", point.cost))
+            .text("changed settings", |point| settings(&point.changes))
+            .section(f, &format!("Trade-off; the cost is the {}", self.objective))
     }
 }
 

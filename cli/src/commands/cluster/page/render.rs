@@ -1,12 +1,13 @@
 //! The HTML of the page. Names are text in it, whatever they contain.
 
+use super::Seen;
 use super::picture::picture;
-use super::{Overview, Seen};
 use crate::commands::cluster::health::Unserved;
-use crate::commands::cluster::overview::{Broker, InFlight, Moved, Offered};
-use crate::commands::cluster::status::{self, name, seconds};
+use crate::commands::cluster::overview::{InFlight, Moved, Offered};
+use crate::commands::cluster::status::{self, seconds};
 use crate::commands::cluster::why::Why;
 use crate::moment::clock;
+use crate::text::{Grid, or_dash};
 use crate::web;
 use maud::{Markup, html};
 
@@ -32,24 +33,12 @@ pub(super) fn page(seen: Result<&Seen, &String>) -> String {
 
 /// The part that changes.
 pub(super) fn state(Seen { overview, keys }: &Seen) -> Markup {
-    let Overview {
-        verdict,
-        problems,
-        address,
-        time,
-        brokers,
-        balancing,
-        free,
-        offers,
-        in_flight,
-        hooks,
-        moves,
-        ..
-    } = overview;
+    let (problems, hooks) = (&overview.problems, &overview.hooks);
     html! {
         header {
-            h1 .bad[!problems.is_empty()] { (verdict) }
-            p { (address) @if let Some(time) = time { ", " time { (clock(*time)) } } }
+            h1 .bad[!problems.is_empty()] { (overview.verdict) }
+            p { (overview.address)
+                @if let Some(time) = overview.time { ", " time { (clock(time)) } } }
         }
         @if !keys.strips.is_empty() { (picture(keys, overview)) }
         @for problem in problems {
@@ -57,101 +46,74 @@ pub(super) fn state(Seen { overview, keys }: &Seen) -> Markup {
         }
         section {
             h2 { "Brokers" }
-            (rows(&["", "bundles", "load", "messages/s", "traffic"], brokers.iter().map(broker)))
-            @if !balancing { p { "Balancing is off." } }
-            @if *free > 0 { p { (status::free(*free)) } }
+            (status::brokers(&overview.brokers).html())
+            @if !overview.balancing { p { "Balancing is off." } }
+            @if overview.free > 0 { p { (status::free(overview.free)) } }
             @for failed in overview.earlier_failures() { p { (failed) } }
             p { (overview.rules_in_words()) }
         }
         @if !hooks.unserved.is_empty() {
-            section {
-                h2 { "Not served" }
-                @let listed = hooks.unserved.iter().take(30).map(unserved);
-                (rows(&["broker", "for", "failed attempts", "error"], listed))
-            }
+            section { h2 { "Not served" } (unserved(&hooks.unserved)) }
         }
-        @if !offers.is_empty() {
-            section {
-                h2 { "Being prepared" }
-                (rows(&["owner", "change", "for", "because"], offers.iter().map(offered)))
-            }
+        @if !overview.offers.is_empty() {
+            section { h2 { "Being prepared" } (offers(&overview.offers)) }
         }
         section {
             h2 { "In flight" }
-            @if in_flight.is_empty() { p { "Nothing." } } @else {
-                (rows(&["state", "from", "to", "for", "because"], in_flight.iter().map(flying)))
-            }
+            @if overview.in_flight.is_empty() { p { "Nothing." } }
+            @else { (in_flight(&overview.in_flight)) }
         }
         section {
             h2 { "Last moves" }
-            @if moves.is_empty() { p { "The log retains none." } } @else {
-                (rows(&["at", "from", "to", "because"], moves.iter().take(30).map(moved)))
-            }
+            @if overview.moves.is_empty() { p { "The log retains none." } }
+            @else { (moves(&overview.moves)) }
         }
     }
 }
 
-/// A table whose rows begin with a name.
-fn rows(headings: &[&str], rows: impl Iterator<Item = (String, Vec<String>)>) -> Markup {
-    html! {
-        div.scroll {
-            table {
-                thead { tr { th {} @for heading in headings { th scope="col" { (heading) } } } }
-                tbody {
-                    @for (name, cells) in rows {
-                        tr { th scope="row" { (name) } @for cell in cells { td { (cell) } } }
-                    }
-                }
-            }
-        }
-    }
+fn unserved(all: &[Unserved]) -> Markup {
+    Grid::of(all.iter().take(30))
+        .name("bundle", |of| &of.bundle)
+        .name("broker", |of| &of.broker)
+        .text("for", |of| seconds(Some(of.seconds)))
+        .number("failed attempts", |of| of.failed_attempts)
+        .text("error", |of| match (&of.error_broker, &of.error) {
+            (Some(broker), Some(error)) => format!("{broker}: {error}"),
+            _ => String::new(),
+        })
+        .html()
 }
 
-fn broker(of: &Broker) -> (String, Vec<String>) {
-    (of.broker.to_string(), status::cells(of))
+fn offers(all: &[Offered]) -> Markup {
+    Grid::of(all)
+        .name("bundle", |of| &of.bundle)
+        .name("owner", |of| or_dash(of.from.as_ref()))
+        .text("change", |of| &of.text)
+        .text("for", |of| seconds(of.start.seconds))
+        .text("because", |of| reason(of.start.why.as_ref()))
+        .html()
 }
 
-fn unserved(of: &Unserved) -> (String, Vec<String>) {
-    let error = of.error_broker.as_ref().zip(of.error.as_ref());
-    let cells = vec![
-        of.broker.to_string(),
-        seconds(Some(of.seconds)),
-        of.failed_attempts.to_string(),
-        error.map_or_else(String::new, |(broker, error)| format!("{broker}: {error}")),
-    ];
-    (of.bundle.to_string(), cells)
+fn in_flight(all: &[InFlight]) -> Markup {
+    Grid::of(all)
+        .name("bundle", |of| &of.bundle)
+        .text("state", |of| &of.state)
+        .name("from", |of| or_dash(of.from.as_ref()))
+        .name("to", |of| or_dash(of.to.as_ref()))
+        .text("for", |of| seconds(of.start.seconds))
+        .text("because", |of| reason(of.start.why.as_ref()))
+        .html()
 }
 
-fn offered(of: &Offered) -> (String, Vec<String>) {
-    let cells = vec![
-        name(of.from.as_ref()),
-        of.text.clone(),
-        seconds(of.seconds),
-        reason(of.why.as_ref()),
-    ];
-    (of.bundle.to_string(), cells)
-}
-
-fn flying(of: &InFlight) -> (String, Vec<String>) {
-    let cells = vec![
-        of.state.clone(),
-        name(of.from.as_ref()),
-        name(of.to.as_ref()),
-        seconds(of.seconds),
-        reason(of.why.as_ref()),
-    ];
-    (of.bundle.to_string(), cells)
-}
-
-fn moved(of: &Moved) -> (String, Vec<String>) {
-    let cells = vec![
-        of.time
-            .map_or_else(|| format!("position {}", of.position), clock),
-        name(of.from.as_ref()),
-        of.destination(),
-        reason(of.why.as_ref()),
-    ];
-    (of.bundle.to_string(), cells)
+fn moves(all: &[Moved]) -> Markup {
+    let position = |of: &Moved| format!("position {}", of.position);
+    Grid::of(all.iter().take(30))
+        .name("bundle", |of| &of.bundle)
+        .text("at", |of| of.time.map_or_else(|| position(of), clock))
+        .name("from", |of| or_dash(of.from.as_ref()))
+        .name("to", Moved::destination)
+        .text("because", |of| reason(of.why.as_ref()))
+        .html()
 }
 
 fn reason(why: Option<&Why>) -> String {

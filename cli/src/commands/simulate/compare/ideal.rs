@@ -1,19 +1,12 @@
 //! How far the strategies of a comparison are from the best possible.
 
 use crate::measures::{Range, shown};
+use crate::text::Grid;
 use deedbook::sim::measures::{History, Ideal, Measure};
 use serde::Serialize;
 
 /// What the table says.
 pub(super) const ABOUT: &str = "Beside the ideal, a spread that no assignment of the bundles beats";
-
-/// The headings of the table, after that of the names.
-pub(super) const HEADINGS: [&str; 4] = [
-    "spread (points)",
-    "lost (points)",
-    "even (%)",
-    "even where possible (%)",
-];
 
 /// A strategy, or the ideal itself, over all seeds.
 #[derive(Debug, Serialize)]
@@ -53,18 +46,21 @@ impl IdealRow {
             even_of_possible: range(runs, |run, ideal| ideal.even_of_possible(run)),
         }
     }
+}
 
-    /// The medians, in the order of the headings.
-    pub(super) fn cells(&self) -> [String; 4] {
-        [&self.spread, &self.lost, &self.even, &self.even_of_possible].map(|of| shown(of.median))
-    }
+/// The medians of each row.
+pub(super) fn table(rows: &[IdealRow]) -> Grid<'_, &IdealRow> {
+    let median = |of: &Range| shown(of.median);
+    Grid::of(rows)
+        .name("", |of| &of.name)
+        .number("spread (points)", |of| median(&of.spread))
+        .number("lost (points)", |of| median(&of.lost))
+        .number("even (%)", |of| median(&of.even))
+        .number("even where possible (%)", |of| median(&of.even_of_possible))
 }
 
 /// Leaves out runs with nothing to measure: one that can never be even says nothing of a strategy.
 fn range(runs: &[(&History, &Ideal)], of: impl Fn(&History, &Ideal) -> Option<f64>) -> Range {
-    Range::new(
-        runs.iter()
-            .map(|(run, ideal)| of(run, ideal))
-            .filter(Option::is_some),
-    )
+    let values = runs.iter().map(|(run, ideal)| of(run, ideal));
+    Range::new(values.filter(Option::is_some))
 }

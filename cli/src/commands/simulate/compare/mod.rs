@@ -12,19 +12,19 @@ mod verdict;
 use crate::broker_conf::BrokerConf;
 use crate::printer::Printer;
 use crate::scenario::{Loaded, is_open};
-use crate::text::{Details, count};
+use crate::text::{Details, count, joined};
 use crate::trials::{End, Run, Variant, play_all, progress};
 use crate::{Error, Status};
 use clap::Args;
 use comparable::Comparable;
-use deedbook::planner::{self, Mode, PlacementKind, Strategy};
+use deedbook::planner::{Mode, PlacementKind, Strategy};
 use deedbook::sim::FastRun;
 use deedbook::sim::measures::{Ideal, MEASURES, Measure};
 use ideal::IdealRow;
 use output::{Compared, EventOutput, VariantOutput};
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use verdict::judge;
 
 /// What to compare.
@@ -73,14 +73,13 @@ impl Compare {
         asked: &Asked<'_>,
         loaded: Loaded,
         printer: &mut Printer<'_>,
-        err: &mut dyn Write,
     ) -> Result<Status, Error> {
         if let Some(report) = &self.report {
             report::check(report, asked.path)?;
         }
         let variants = self.variants(&loaded)?;
         if let Some(conf) = loaded.conf() {
-            conf.warn(err);
+            conf.warn(printer.err);
         }
         let first = loaded.scenario.seed;
         let seeds = (first..).take(asked.seeds as usize);
@@ -119,13 +118,12 @@ impl Compare {
                 Some((variants.get(run.variant)?.name.as_str(), history))
             });
             let page = page::render(&output, &loaded.text, &shown.collect::<Vec<_>>());
-            report::write(report, &page)?;
+            std::fs::write(report, page).map_err(Error::writing(report))?;
+        }
+        if ended < wanted {
+            return printer.interrupted(&output, &format!("{ended} of {}", count(wanted, "run")));
         }
         printer.print(&output)?;
-        if ended < wanted {
-            let _ = writeln!(err, "interrupted after {ended} of {}", count(wanted, "run"));
-            return Ok(Status::Interrupted);
-        }
         Ok(Status::Good)
     }
 
@@ -215,29 +213,21 @@ impl Compare {
             // Quoting fails only for a zero byte, which no path has.
             shlex::try_quote(&path).unwrap_or_default().into_owned()
         };
-        let strategy: Vec<_> = self.strategy.iter().map(|of| of.text.as_str()).collect();
-        let placement: Vec<_> = self.placement.iter().map(ToString::to_string).collect();
-        let measure: Vec<_> = self.measure.iter().map(|measure| measure.name).collect();
         let flags = [
-            (
-                "broker-conf",
-                conf.map_or_else(String::new, |conf| quoted(conf.path())),
-            ),
+            ("broker-conf", joined(conf.map(|of| quoted(of.path())), "")),
             ("seed", seed.to_string()),
             ("seeds", asked.seeds.to_string()),
+            ("rounds", joined(asked.rounds, "")),
             (
-                "rounds",
-                asked
-                    .rounds
-                    .map_or_else(String::new, |rounds| rounds.to_string()),
+                "strategy",
+                joined(self.strategy.iter().map(|of| &of.text), ","),
             ),
-            ("strategy", strategy.join(",")),
-            ("placement", placement.join(",")),
-            ("measure", measure.join(",")),
+            ("placement", joined(&self.placement, ",")),
             (
-                "report",
-                self.report.as_deref().map_or_else(String::new, quoted),
+                "measure",
+                joined(self.measure.iter().map(|of| of.name), ","),
             ),
+            ("report", joined(self.report.as_deref().map(quoted), "")),
         ];
         let mut command = format!("deedbook simulate {}", quoted(asked.path));
         for (flag, value) in flags.iter().filter(|(_, value)| !value.is_empty()) {
@@ -299,10 +289,7 @@ fn strategy_arg(text: &str) -> Result<StrategyArg, String> {
     };
     let named = match name {
         "all" => Strategy::all().collect(),
-        name => vec![
-            name.parse()
-                .map_err(|error: planner::Error| error.to_string())?,
-        ],
+        name => vec![Strategy::from_str(name).map_err(|error| error.to_string())?],
     };
     Ok(StrategyArg {
         text: text.to_owned(),

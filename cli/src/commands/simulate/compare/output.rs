@@ -4,7 +4,7 @@ use super::ideal::{self, IdealRow};
 use super::merits::Merits;
 use crate::commands::simulate::figures::{headline, over_time, write_plot};
 use crate::measures::{MOVED_OFTEN, Range, is_of_summary, label, moved_often, shown};
-use crate::text::{Column, Details, Plot, notes, one_line, paragraph, table, time};
+use crate::text::{Details, Grid, Plot, notes, one_line, paragraph, time};
 use crate::trials::Variant;
 use deedbook::sim::measures::{History, MEASURES, Measure};
 use serde::Serialize;
@@ -157,50 +157,29 @@ impl Compared {
 
     /// A row for each strategy.
     fn show_summary(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let chosen = || {
-            let measures = self.measures.iter().enumerate();
-            measures.filter(|(_, measure)| self.is_shown(measure))
-        };
-        let headings: Vec<String> = chosen().map(|(_, measure)| label(measure)).collect();
-        let columns = headings.iter().map(|heading| Column::Right(heading));
-        let columns = std::iter::once(Column::Name("strategy")).chain(columns);
-        let columns: Vec<Column<'_>> = columns.collect();
-        let rows = self.variants.iter().map(|variant| {
-            let figures = chosen().filter_map(|(index, _)| variant.measures.get(index));
-            let cells = figures.map(|figure| shown(figure.all.median));
-            std::iter::once(variant.name.clone()).chain(cells).collect()
-        });
-        f.write_str(&table(&columns, rows))
-    }
-
-    fn show_ideal(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\n{}\n", ideal::ABOUT)?;
-        let columns = std::iter::once(Column::Name("")).chain(ideal::HEADINGS.map(Column::Right));
-        let rows = self.ideal.iter().map(|row| {
-            std::iter::once(row.name.clone())
-                .chain(row.cells())
-                .collect()
-        });
-        f.write_str(&table(&columns.collect::<Vec<_>>(), rows))
+        let headings = Vec::from_iter(self.measures.iter().map(label));
+        let mut table = Grid::of(&self.variants).name("strategy", |of| &of.name);
+        for (index, (measure, heading)) in self.measures.iter().zip(&headings).enumerate() {
+            if self.is_shown(measure) {
+                let median = |of: &VariantOutput| of.measures.get(index)?.all.median;
+                table = table.number(heading, |of| shown(median(of)));
+            }
+        }
+        write!(f, "{table}")
     }
 
     /// A row for each measure.
     fn show_all(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = self.variants.iter().map(|variant| variant.name.as_str());
-        let columns = names.map(Column::Right);
-        let columns = std::iter::once(Column::Name("")).chain(columns);
-        let columns: Vec<Column<'_>> = columns.collect();
-        let rows = self.measures.iter().enumerate().map(|(index, measure)| {
-            let figures = self.variants.iter();
-            let figures = figures.map(|variant| variant.measures.get(index));
-            let cells = figures.map(|figure| match figure.map(|of| of.all.cell()) {
-                Some((median, Some(spread))) => format!("{median} {spread}"),
-                Some((median, None)) => median,
-                None => String::new(),
+        let mut table = Grid::of(self.measures.iter().enumerate()).name("", |(_, of)| label(of));
+        for variant in &self.variants {
+            table = table.number(&variant.name, |(index, _)| {
+                match variant.measures.get(index).map(|of| of.all.cell()) {
+                    Some((median, Some(range))) => format!("{median} {range}"),
+                    cell => cell.unwrap_or_default().0,
+                }
             });
-            std::iter::once(label(measure)).chain(cells).collect()
-        });
-        f.write_str(&table(&columns, rows))
+        }
+        write!(f, "{table}")
     }
 }
 
@@ -226,7 +205,7 @@ impl fmt::Display for Compared {
             writeln!(f)?;
             paragraph(f, "", MOVED_OFTEN)?;
         }
-        self.show_ideal(f)?;
+        ideal::table(&self.ideal).section(f, ideal::ABOUT)?;
         if !self.details.wanted {
             writeln!(
                 f,

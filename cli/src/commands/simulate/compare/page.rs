@@ -38,7 +38,7 @@ pub(super) fn render(output: &Compared, scenario: &str, runs: &[(&str, &History)
         main {
             (load(output, plots.highest()))
             (measures(output))
-            (beside_ideal(output))
+            section { h2 { "The ideal" } p { (ideal::ABOUT) "." } (ideal::table(&output.ideal).html()) }
             section {
                 h2 { "Repeat" }
                 pre { code { (output.command) } }
@@ -112,28 +112,6 @@ fn measures(output: &Compared) -> Markup {
                 details {
                     summary { (rest.len()) " more measures" }
                     (rows(output, &rest))
-                }
-            }
-        }
-    }
-}
-
-fn beside_ideal(output: &Compared) -> Markup {
-    html! {
-        section {
-            h2 { "The ideal" }
-            p { (ideal::ABOUT) "." }
-            div.scroll {
-                table {
-                    thead { tr { th {} @for of in ideal::HEADINGS { th scope="col" { (of) } } } }
-                    tbody {
-                        @for row in &output.ideal {
-                            tr {
-                                th scope="row" { (row.name) }
-                                @for cell in row.cells() { td { (cell) } }
-                            }
-                        }
-                    }
                 }
             }
         }

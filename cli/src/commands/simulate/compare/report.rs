@@ -20,10 +20,7 @@ pub(super) fn check(path: &Path, scenario: &Path) -> Result<(), Error> {
     {
         return Err(Error::ReportIsScenario { path: path_buf() });
     }
-    let unwritable = |source| Error::Unwritable {
-        path: path_buf(),
-        source,
-    };
+    let unwritable = Error::writing(path);
     if path.is_file() && !is_page(path).map_err(unwritable)? {
         return Err(Error::ReportIsNoPage { path: path_buf() });
     }
@@ -43,11 +40,4 @@ fn is_page(path: &Path) -> io::Result<bool> {
     let length = BEGINNING.len() as u64;
     File::open(path)?.take(length).read_to_end(&mut beginning)?;
     Ok(beginning.is_empty() || beginning.eq_ignore_ascii_case(BEGINNING))
-}
-
-pub(super) fn write(path: &Path, page: &str) -> Result<(), Error> {
-    fs::write(path, page).map_err(|source| Error::Unwritable {
-        path: path.to_owned(),
-        source,
-    })
 }
