@@ -8,5 +8,7 @@ s/make room and append again/free some space and append again/
 s/make room, or ask for more/free some space, or raise the quota/
 s/bring back what was moved\( or removed\)\?"/restore the moved or deleted file"/
 s/" is no namespace; expected/" is not a valid namespace; expected/
-s/^ ------ -\{85\}$/&---------/
+s/the key is no bundle/the key is not a bundle name/
+s/in state Owned names a broker/in state Owned must name a broker/
+s/^ ------ -\{85\}$/&-----------------/
 s/^ --------------- -\{117\}$/&---------/

@@ -176,16 +176,18 @@ mod etcd {
         use deedbook_etcd::Error as Cause;
         match error {
             Cause::NoLog { .. } => Some(
-                "brokers begin one there: compare the prefix, the part behind the last host, with theirs",
+                "brokers create it: check that the prefix, the part after the last host, matches \
+                 theirs",
             ),
             Cause::Unreachable { kind, .. } => match kind {
                 ErrorKind::PermissionDenied => Some(
-                    "name a user who may read below the prefix, in ETCDCTL_USER and ETCDCTL_PASSWORD",
+                    "set ETCDCTL_USER and ETCDCTL_PASSWORD to a user with read permission on the \
+                     prefix",
                 ),
                 ErrorKind::ConnectionRefused => Some("start etcd there, or correct the address"),
-                ErrorKind::TimedOut => Some(
-                    "see whether etcd is healthy (etcdctl endpoint health), and whether the address is right",
-                ),
+                ErrorKind::TimedOut => {
+                    Some("check the address, and that etcd is healthy (etcdctl endpoint health)")
+                }
                 _ => None,
             },
             _ => None,

@@ -37,7 +37,8 @@ pub enum Error {
     },
     /// A strategy chooses no destinations, and there is no placement to choose them.
     #[error(
-        "the {strategy} strategy in mode reference chooses no destinations; name a placement with --placement"
+        "the {strategy} strategy in mode reference chooses no destinations; choose a placement \
+         with --placement"
     )]
     NobodyPlaces {
         /// Which one.
@@ -48,7 +49,7 @@ pub enum Error {
         "there is no load report in {}; {}",
         path.display(),
         match folder {
-            Some(folder) => format!("name one of the folders in it, such as {}", folder.display()),
+            Some(folder) => format!("pass one of its subdirectories, such as {}", folder.display()),
             None => "save the load report of each broker there, one file for each".to_owned(),
         }
     )]
@@ -59,7 +60,7 @@ pub enum Error {
         folder: Option<PathBuf>,
     },
     /// The folder has more reports than a cluster can have brokers.
-    #[error("there are {count} reports in {}; at most {max} make a cluster", path.display())]
+    #[error("there are {count} reports in {}; a cluster may have at most {max} brokers", path.display())]
     TooManyReports {
         /// The folder.
         path: PathBuf,
@@ -93,7 +94,7 @@ pub enum Error {
     },
     /// Of the two topics with the load of a cluster one is missing.
     #[error(
-        "the load of the {what} is missing; save its topic too and name both files: pulsar-client \
+        "the load of the {what} is missing; save its topic too and pass both files: pulsar-client \
          consume {topic} --subscription-name deedbook --num-messages 0 (docs/pulsar.md)"
     )]
     TopicMissing {
@@ -193,14 +194,14 @@ pub enum Error {
         reason: String,
     },
     /// The file for the page of a comparison is the scenario itself.
-    #[error("--report would replace the scenario {}; name another file", path.display())]
+    #[error("--report would replace the scenario {}; choose another file", path.display())]
     ReportIsScenario {
         /// The file.
         path: PathBuf,
     },
     /// The file for the page of a comparison has something else in it.
     #[error(
-        "--report would replace {}, which is no HTML page; name another file",
+        "--report would replace {}, which is not an HTML page; choose another file",
         path.display()
     )]
     ReportIsNoPage {
@@ -208,13 +209,13 @@ pub enum Error {
         path: PathBuf,
     },
     /// The folder for a new log is not empty.
-    #[error("{} is not empty; name an empty folder or a new one", path.display())]
+    #[error("{} is not empty; choose an empty or new directory", path.display())]
     FolderInUse {
         /// The folder.
         path: PathBuf,
     },
     /// The folder for a temporary log cannot be created.
-    #[error("cannot create a temporary folder: {0}; name a folder with --log")]
+    #[error("cannot create a temporary directory: {0}; choose one with --log")]
     Temporary(#[source] io::Error),
     /// A simulation failed.
     #[error(transparent)]
@@ -294,7 +295,7 @@ pub enum Error {
     },
     /// A command that needs the files of a log was given an address.
     #[error(
-        "{} is no folder, and this command needs the files of a log; copy the log into a folder first",
+        "{} is not a directory, and this command needs log files; copy the log to a directory first",
         address.display()
     )]
     OnlyFiles {
@@ -303,7 +304,7 @@ pub enum Error {
     },
     /// This build has no support for etcd.
     #[error(
-        "{} needs support for etcd; install the command with the feature `etcd`",
+        "{} needs etcd support; install the command with the feature `etcd`",
         address.display()
     )]
     NoEngine {
@@ -311,7 +312,7 @@ pub enum Error {
         address: PathBuf,
     },
     /// No engine handles addresses of this kind.
-    #[error("unknown scheme {scheme}://; name a directory, postgres://, etcd:// or etcds://")]
+    #[error("unknown scheme {scheme}://; expected a directory, postgres://, etcd:// or etcds://")]
     UnknownScheme {
         /// The scheme.
         scheme: String,
@@ -323,15 +324,15 @@ pub enum Error {
     #[error(transparent)]
     Postgres(#[from] deedbook_postgres::Error),
     /// The address for a new log has one already.
-    #[error("there is already a log at {}; name another prefix or schema", address.display())]
+    #[error("there is already a log at {}; choose another prefix or schema", address.display())]
     AddressInUse {
         /// The address.
         address: PathBuf,
     },
     /// A command that changes a cluster was given a folder.
     #[error(
-        "{} is a folder, which is for looking only: its brokers are in one process, which has it for itself; \
-         name a cluster on PostgreSQL or etcd",
+        "{} is a log directory, which can only be inspected, because one process owns it; \
+         commands need a cluster on PostgreSQL or etcd",
         address.display()
     )]
     OnlyLook {
@@ -348,15 +349,15 @@ pub enum Error {
     },
     /// The page of a cluster is for this machine only.
     #[error(
-        "{address} can be reached from other machines, and the page has no password; listen at \
-         127.0.0.1, and go through ssh -L from elsewhere"
+        "{address} is reachable from other machines, and the page has no authentication; listen \
+         on 127.0.0.1, and use ssh -L for remote access"
     )]
     NotLocal {
         /// The address.
         address: SocketAddr,
     },
     /// Nothing can be served at an address.
-    #[error("cannot listen at {address}: {reason}; choose another port with --listen")]
+    #[error("cannot listen on {address}: {reason}; choose another port with --listen")]
     NoPort {
         /// The address.
         address: SocketAddr,
@@ -373,7 +374,7 @@ pub enum Error {
         address: PathBuf,
     },
     /// No living broker has this name.
-    #[error("no broker {name} is alive; there are: {}", list(known))]
+    #[error("no broker {name} is alive; live brokers: {}", list(known))]
     NoMember {
         /// The name.
         name: BrokerId,
@@ -381,7 +382,7 @@ pub enum Error {
         known: Vec<BrokerId>,
     },
     /// There is no such namespace.
-    #[error("there is no namespace {namespace}; there are: {}", list(known))]
+    #[error("there is no namespace {namespace}; known namespaces: {}", list(known))]
     NoNamespace {
         /// The name.
         namespace: Namespace,
@@ -389,7 +390,7 @@ pub enum Error {
         known: Vec<Namespace>,
     },
     /// A command about one bundle was given a name that stands for several.
-    #[error("{name} stands for several bundles; name one: {}", list(bundles))]
+    #[error("{name} matches several bundles; choose one: {}", list(bundles))]
     SeveralBundles {
         /// The name.
         name: String,
@@ -406,10 +407,10 @@ pub enum Error {
     },
     /// The log does not tell of this time.
     #[error(
-        "the log does not tell of {at}{}",
+        "the log has no history for {at}{}",
         match from {
-            Some(from) => format!("; it tells of what was written from {from} on"),
-            None => ": its entries have no time, as brokers of release 0.1.0 write them; \
+            Some(from) => format!("; its history starts at {from}"),
+            None => ": brokers of release 0.1.0 write no timestamps; \
                      see `deedbook log history`".to_owned(),
         }
     )]
@@ -420,7 +421,7 @@ pub enum Error {
         from: Option<String>,
     },
     /// A user gives too many commands at once.
-    #[error("{user} gives {max} commands at once already; wait for one of them")]
+    #[error("{user} already has {max} commands running; wait for one to finish")]
     TooManyOperators {
         /// The user.
         user: String,
@@ -434,10 +435,10 @@ pub enum Error {
     #[error(transparent)]
     Command(#[from] CommandError),
     /// A wait ended because the connection did.
-    #[error("the connection to the cluster ended; look at its status, and try again")]
+    #[error("the connection to the cluster was closed; check its status, and try again")]
     Disconnected(#[from] Abandoned),
     /// A log on etcd does not answer.
-    #[error("the log does not answer; check that its servers run")]
+    #[error("the log is not responding; check that its servers are running")]
     Silent,
     /// An address is invalid.
     #[cfg(feature = "etcd")]
@@ -466,7 +467,10 @@ pub enum Error {
         path: PathBuf,
     },
     /// The rules accept none of the events.
-    #[error("the rules {rules} accept none of these events; docs/pulsar.md says which --rules fit")]
+    #[error(
+        "the rules {rules} accept none of these events; see docs/pulsar.md for how to choose \
+        --rules"
+    )]
     NothingAccepted {
         /// The rules.
         rules: deedbook::pulsar::ownership::RuleSet,
@@ -475,7 +479,7 @@ pub enum Error {
     #[error("no log was written: {0}")]
     MissingHistory(String),
     /// The imported events cannot become a log.
-    #[error("these events cannot become a log: {0}; run without --out to see all problems")]
+    #[error("cannot create a log from these events: {0}; run without --out to see all problems")]
     Founding(#[from] deedbook::pulsar::ownership::ImportError),
     /// An entry of a new log was rejected.
     #[error("an entry of the new log was rejected: {0}")]

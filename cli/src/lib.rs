@@ -65,7 +65,7 @@ impl From<Status> for ExitCode {
     }
 }
 
-/// Plans, simulates and inspects which broker owns which bundle
+/// Plans, simulates and inspects bundle ownership
 #[derive(Debug, Parser)]
 #[command(name = "deedbook", version, max_term_width = 100)]
 struct Arguments {

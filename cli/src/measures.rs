@@ -13,7 +13,7 @@ pub(crate) const MOVED_OFTEN: &str =
 
 /// What more than 100 points mean.
 pub(crate) const OVERLOADED: &str =
-    "More than 100 points: a broker has more to do than its machine can, and would fall behind.";
+    "More than 100 points: a broker is overloaded and would fall behind.";
 
 /// Whether a measure belongs to a summary.
 pub(crate) fn is_of_summary(name: &str) -> bool {

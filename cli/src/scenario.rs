@@ -409,7 +409,7 @@ fn recorded(folder: &Path, every: Duration, others: &[&Path]) -> Result<Recordin
     if let [first, .., last] = folders.as_slice() {
         let (first, last) = (first.display(), last.display());
         notes.push(format!(
-            "one folder for each moment, from {first} to {last}"
+            "one directory for each point in time, from {first} to {last}"
         ));
     }
     let mut moments = Vec::new();

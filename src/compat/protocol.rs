@@ -15,13 +15,12 @@ use crate::state::{Entry, RULES_VERSION};
 use crate::table::{Applied, RowChange, Table};
 use std::sync::Arc;
 
-/// What happens to a broker.
+/// An input of the protocol.
 #[derive(Debug)]
 pub enum Input {
-    /// The log's tail gave an item.
+    /// An item was read from the log.
     Tail(TailItem),
-    /// The tail fell behind what the log retains. This is the table of the snapshot from which it
-    /// goes on.
+    /// The tail fell behind what the log retains. It continues from the snapshot with this table.
     Jumped(Box<Table>),
     /// The log cannot be read any further.
     ReadFailed,
@@ -34,13 +33,13 @@ pub enum Input {
     },
     /// The registry answered.
     Registry(RegistryAnswer),
-    /// A client asks.
+    /// A client sent a request.
     Ask {
-        /// Comes back with the answer.
+        /// Returned with the answer.
         ticket: Ticket,
-        /// What is asked.
+        /// The request.
         request: Request,
-        /// Until when the client waits; none means the configured limit.
+        /// The deadline; `None` uses the configured timeout.
         deadline: Option<Tick>,
     },
     /// A hook ended.
@@ -52,11 +51,11 @@ pub enum Input {
     },
     /// The load that all brokers report, for placement.
     Load(Box<ClusterLoad>),
-    /// These constraints replace those before.
+    /// Replaces the constraints.
     Constrain(Box<Constraints>),
     /// The broker hands over what it owns and closes, by the deadline.
     Close {
-        /// When it must have closed, whatever is left.
+        /// The deadline for closing, even if bundles remain.
         deadline: Tick,
     },
     /// Time passed.
@@ -79,7 +78,7 @@ pub enum Effect {
     Renew(SessionToken),
     /// List the members; answer with [`RegistryAnswer::Members`].
     ListMembers {
-        /// Comes back with the answer.
+        /// Returned with the answer.
         request: u64,
     },
     /// Run for leader; answer with [`RegistryAnswer::Campaigned`].
@@ -92,25 +91,25 @@ pub enum Effect {
     Leave(SessionToken),
     /// Run a hook; answer with [`Input::HookDone`] when it has ended.
     RunHook {
-        /// Names the run.
+        /// Identifies this call of the hook.
         id: HookId,
         /// The hook.
         hook: Hook,
     },
-    /// Give an answer.
+    /// Answer a request.
     Answer {
         /// The request.
         ticket: Ticket,
         /// The answer.
         answer: Answer,
     },
-    /// An entry was read, and changed the table or did not: for listeners, in log order.
+    /// An entry was accepted or rejected. Pass these to listeners, in log order.
     Applied(Applied),
     /// The table jumped to a snapshot.
     Jumped {
         /// The next position to read.
         horizon: Position,
-        /// What changed on the way: each net change once.
+        /// The net change of each bundle.
         changes: Vec<RowChange>,
     },
     /// The broker has closed.

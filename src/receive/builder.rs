@@ -1,4 +1,4 @@
-//! Sets up a queue.
+//! Returns a builder for a queue.
 
 use super::account::QueueAccount;
 use super::batch::Batch;
@@ -25,7 +25,7 @@ pub struct QueueBuilder<T> {
 }
 
 impl<T> Queue<T> {
-    /// Sets up a queue.
+    /// Returns a builder for a queue.
     pub fn builder() -> QueueBuilder<T> {
         QueueBuilder::new()
     }

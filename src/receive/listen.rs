@@ -41,7 +41,7 @@ impl<T: Send + 'static> Queue<T> {
     ///
     /// # Examples
     ///
-    /// A queue that several others feed. Items for which it has no room stay in their own queues:
+    /// A queue that several others feed. Items for which it has no space stay in their own queues:
     ///
     /// ```
     /// use deedbook::receive::Queue;

@@ -118,8 +118,8 @@ impl BrokerConf {
             Some("TransferShedder") => Strategy::Transfer,
             Some(other) => {
                 let reason = format!(
-                    "loadBalancerLoadSheddingStrategy is {other}, which is unknown here; name one \
-                     with --strategy"
+                    "loadBalancerLoadSheddingStrategy is {other}, which is not supported; choose \
+                     one with --strategy"
                 );
                 return Err(self.refuse(reason));
             }
@@ -272,7 +272,9 @@ impl BrokerConf {
                 .get(name)
                 .is_some_and(|value| value.eq_ignore_ascii_case("false"))
             {
-                warnings.push(format!("{file} has {name}=false: the brokers shed nothing"));
+                warnings.push(format!(
+                    "{file} has {name}=false: load shedding is disabled"
+                ));
             }
         }
         let used = self.used.borrow();

@@ -7,9 +7,9 @@ use clap_complete::{Shell, generate};
 use serde::Serialize;
 use std::fmt;
 
-/// Print the script with which a shell completes commands and flags
+/// Print a shell completion script
 ///
-/// docs/cli.md has the line for each shell that loads it.
+/// See docs/cli.md for how to load it in each shell.
 #[derive(Debug, Args)]
 pub(crate) struct Completions {
     shell: Shell,

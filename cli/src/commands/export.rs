@@ -19,14 +19,14 @@ pub(crate) enum Export {
     Pulsar(Pulsar),
 }
 
-/// Write a log as ownership events of Apache Pulsar, one line of JSON each
+/// Write a log as Apache Pulsar ownership events, one JSON object per line
 ///
-/// Begins with the newest snapshot, if there is one, and omits rejected changes. The events pass
-/// the rules of Apache Pulsar and of this library; `deedbook import pulsar` reads them. Without
-/// --out they go to standard output, also with --json.
+/// Starts from the newest snapshot, if there is one, and omits rejected changes. The events are
+/// valid under both Apache Pulsar's rules and deedbook's; `deedbook import pulsar` reads them.
+/// Without --out they go to standard output, also with --json.
 #[derive(Debug, Args)]
 pub(crate) struct Pulsar {
-    /// Folder with the log
+    /// Log directory
     dir: PathBuf,
     /// Write the events into this new file, and print a summary
     #[arg(long, value_name = "FILE")]
@@ -133,7 +133,7 @@ impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "{}: {} ({}, {} by force) from position {} to before {}; {} rejected and omitted",
+            "{}: {} ({}, {} forced) from position {} to before {}; {} rejected and omitted",
             one_line(&self.file),
             count(self.events, "event"),
             count(self.removals, "removal"),

@@ -27,7 +27,7 @@ pub(super) fn is_probe(offer: &Offer) -> bool {
 /// An offer or a probe in words.
 pub(super) fn in_words(offer: &Offer) -> String {
     match is_probe(offer) {
-        true => "probed: its owner is to confirm that it serves it".to_owned(),
+        true => "probed: waiting for its owner to confirm that it serves it".to_owned(),
         false => offer.to_string(),
     }
 }
@@ -113,7 +113,7 @@ impl fmt::Display for Step {
         match self {
             Self::Offered(offer) => write!(f, "is {}", in_words(offer)),
             Self::ProbeEnded => f.write_str("is no longer probed"),
-            Self::CalledOff => f.write_str("stays as it was: the change is called off"),
+            Self::CalledOff => f.write_str("is unchanged: the change was cancelled"),
             Self::Merged { into } => write!(f, "was merged into {into}"),
         }
     }

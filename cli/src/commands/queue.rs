@@ -38,7 +38,7 @@ struct Output {
     size_max: usize,
     /// At several rates, one queue and three partitions.
     rates: Vec<Run>,
-    /// With more than is taken.
+    /// With a backlog.
     backlog: Vec<Run>,
     /// Under a memory limit.
     memory: Vec<Run>,
@@ -290,13 +290,13 @@ impl fmt::Display for Output {
         )?;
         let groups = [
             (
-                "At several rates, 128 bytes a message",
+                "At several rates, 128 bytes per message",
                 "offered/s",
                 &self.rates,
             ),
-            ("With more than is taken", "", &self.backlog),
+            ("With a backlog", "", &self.backlog),
             (
-                "Under a limit of 64 MiB, 128 bytes and 5 MB a message",
+                "Under a limit of 64 MiB, 128 bytes and 5 MB per message",
                 "",
                 &self.memory,
             ),
@@ -308,9 +308,9 @@ impl fmt::Display for Output {
                 .number(offered, Run::title)
                 .number("size", |run| sizes(run.own.size, &run.own.partition_sizes))
                 .extra("published", |of| or_dash(of.published.as_ref().map(known)))
-                .number("taken/s", |run| rate(run.own.taken_per_s))
+                .number("consumed/s", |run| rate(run.own.taken_per_s))
                 .extra("of fixed", |run| format!("{:.3}", run.share()))
-                .number("MiB at most", |run| mib(run.own.bytes_max))
+                .number("peak MiB", |run| mib(run.own.bytes_max))
                 .extra("fixed", |run| mib(run.fixed.bytes_max))
                 .section(f, heading)?;
         }
@@ -322,7 +322,7 @@ impl fmt::Display for Output {
                  at least {percent} % of the throughput of a fixed queue"
             )
         } else {
-            writeln!(f, "\nDOES NOT HOLD: {}", self.failed.join("; "))
+            writeln!(f, "\nCHECK FAILED: {}", self.failed.join("; "))
         }
     }
 }

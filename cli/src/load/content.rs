@@ -103,7 +103,7 @@ fn reason(error: &ReadError<serde_json::Error>, text: &str) -> String {
     match error {
         ReadError::Format(error) => explain(error, text),
         ReadError::Report(ReportError::NoBundles) => {
-            format!("{error}; docs/pulsar.md says how to save both topics")
+            format!("{error}; see docs/pulsar.md for how to save both topics")
         }
         other => other.to_string(),
     }
@@ -133,8 +133,8 @@ fn add_messages(messages: Vec<Message>, topics: &mut LoadTopics) -> Result<(), S
 fn message_reason(error: &ReadError<serde_json::Error>) -> String {
     match error {
         ReadError::Report(ReportError::NoReport) => {
-            "it comes from neither of the topics with load; `deedbook import pulsar` reads that \
-             with the owners"
+            "it is not from one of the two load topics; for the ownership topic, use `deedbook \
+             import pulsar`"
                 .to_owned()
         }
         other => reason(other, ""),

@@ -79,7 +79,7 @@ pub(crate) fn moments(folder: &Path) -> Result<(Vec<PathBuf>, Option<String>), E
             rest => format!(" and {} beside it", count(rest, "file")),
         };
         format!(
-            "{}{rest} not read: the folders have the reports",
+            "{}{rest} not read: the reports are in the subdirectories",
             file.display()
         )
     });
@@ -130,7 +130,7 @@ pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
 fn open(path: &Path) -> io::Result<File> {
     // Opening a pipe would wait for its writer.
     if !fs::metadata(path)?.is_file() {
-        return Err(io::Error::other("it is no regular file"));
+        return Err(io::Error::other("it is not a regular file"));
     }
     File::open(path)
 }

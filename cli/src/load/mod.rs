@@ -166,7 +166,7 @@ impl Collector {
             });
         }
         for folder in folders {
-            self.skip(&folder, "it is a folder; name it as well to include it");
+            self.skip(&folder, "it is a directory; pass it too to include it");
         }
         Ok(())
     }
@@ -226,7 +226,7 @@ impl Collector {
         let missing = [(without_load, "itself"), (without_bundles, "its bundles")];
         for (brokers, what) in missing {
             self.warnings.extend(brokers.iter().map(|broker| {
-                format!("{broker} has published no load of {what}; save the topic for longer")
+                format!("{broker} has published no load for {what}; save the topic for longer")
             }));
         }
         self.warnings.extend(withdrawn.iter().map(|broker| {

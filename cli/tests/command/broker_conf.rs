@@ -61,7 +61,7 @@ fn unknown_and_unused_keys_are_told() {
         .assert()
         .code(0)
         .stderr_eq(format!(
-            "warning: {path} has loadBalancerSheddingEnabled=false: the brokers shed nothing\n\
+            "warning: {path} has loadBalancerSheddingEnabled=false: load shedding is disabled\n\
              warning: {path}: Apache Pulsar has no key loadBalancerAvgShederLowThreshold; \
              did you mean loadBalancerAvgShedderLowThreshold?\n\
              warning: {path}: these settings have no effect on this command: \
@@ -82,7 +82,7 @@ fn an_unusable_file_is_an_error_that_names_the_key() {
         ),
         (
             "loadBalancerLoadSheddingStrategy=com.acme.Mine\n",
-            "loadBalancerLoadSheddingStrategy is Mine, which is unknown here; name one with \
+            "loadBalancerLoadSheddingStrategy is Mine, which is not supported; choose one with \
              --strategy",
         ),
     ] {

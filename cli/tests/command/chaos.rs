@@ -47,5 +47,5 @@ fn only_the_chosen_faults_happen() {
     let unknown = deedbook().args(CHAOS).args(["--faults", "flood"]);
     let told = unknown.assert().code(2).get_output().stderr.clone();
     let told = String::from_utf8(told).unwrap();
-    assert!(told.contains("the faults are crash, death"), "{told}");
+    assert!(told.contains("expected one of crash, death"), "{told}");
 }

@@ -287,7 +287,7 @@ fn history_says_who_served_a_key_at_a_time() {
     );
     let early = text(&dir, &["who", LOWER, "--at", "2025-06-01 13:59"], 2);
     assert!(
-        early.contains("it tells of what was written from 2025-06-01 14:00:00 on"),
+        early.contains("its history starts at 2025-06-01 14:00:00"),
         "{early}"
     );
 }
@@ -328,17 +328,17 @@ fn names_that_do_not_exist_are_errors_that_list_others() {
     let (day, ..) = afternoon();
     let dir = day.dir();
     let said = text(&dir, &["who", "t/m"], 2);
-    assert_eq!(said, "error: there is no namespace t/m; there are: t/n\n");
-    let said = text(&dir, &["transfer", LOWER, "--to", "a:1"], 2);
-    assert!(
-        said.contains("is a folder, which is for looking only"),
-        "{said}"
+    assert_eq!(
+        said,
+        "error: there is no namespace t/m; known namespaces: t/n\n"
     );
+    let said = text(&dir, &["transfer", LOWER, "--to", "a:1"], 2);
+    assert!(said.contains("which can only be inspected"), "{said}");
     let empty = tempfile::tempdir().unwrap();
     let said = text(empty.path().to_str().unwrap(), &["status"], 2);
     assert!(said.contains("holds no log"), "{said}");
     let said = text(&dir, &["page", "--listen", "0.0.0.0:0"], 2);
-    assert!(said.contains("the page has no password"), "{said}");
+    assert!(said.contains("the page has no authentication"), "{said}");
 }
 
 /// Reads what was written before, and then what is written while it runs.
@@ -365,7 +365,7 @@ fn a_watch_prints_changes_as_they_come() {
     let mut next = || lines.next().unwrap().unwrap();
     let first = next();
     let expected = format!(
-        "2025-06-01 14:05:00  {LOWER} is being released by a:1, for b:1, as the leader balances"
+        "2025-06-01 14:05:00  {LOWER} is being released by a:1, for b:1, as the leader rebalanced"
     );
     assert_eq!(first, expected);
     assert_eq!(
@@ -380,7 +380,7 @@ fn a_watch_prints_changes_as_they_come() {
     release(&mut day, &b);
     let live = next();
     assert!(
-        live.contains("is being released by b:1, as b:1 was asked for it"),
+        live.contains("is being released by b:1, as b:1 received a command"),
         "{live}"
     );
     day.member(Member::Left { session: a.session });

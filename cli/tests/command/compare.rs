@@ -97,7 +97,7 @@ fn a_name_with_a_space_can_be_pasted_into_a_shell() {
 fn an_impossible_comparison_is_an_error_of_one_line() {
     for (flags, expected) in [
         (&["--strategy", "fastest"][..], "no such strategy"),
-        (&["--strategy", "avg:quick"], "there is no mode quick"),
+        (&["--strategy", "avg:quick"], "unknown mode quick"),
         (&["--strategy", "uniform:reference"], "--placement"),
         (&["--placement", "dice"], "dice"),
         (
@@ -273,7 +273,7 @@ fn a_page_never_replaces_its_scenario() {
         .assert()
         .code(2)
         .stderr_eq(
-            "error: --report would replace the scenario ./scenario.toml; name another file\n",
+            "error: --report would replace the scenario ./scenario.toml; choose another file\n",
         );
     assert_eq!(std::fs::read(&scenario).unwrap(), text);
 }
@@ -295,7 +295,8 @@ fn a_page_replaces_only_a_page() {
             .args(flags)
             .assert()
     };
-    let expected = "error: --report would replace [..], which is no HTML page; name another file\n";
+    let expected = "error: --report would replace [..], which is not an HTML page; choose another \
+        file\n";
     write(&notes).code(2).stdout_eq("").stderr_eq(expected);
     assert_eq!(fs::read(&notes).unwrap(), b"mine");
     write(&page).code(0);

@@ -44,10 +44,7 @@ fn each_bundle_goes_where_the_score_stays_lowest() {
         "{found}"
     );
     let shown = text(&[&["plan", path(&cluster)][..], &DRAIN].concat());
-    assert!(
-        shown.contains("\nWhere the bundles of drained brokers go\n"),
-        "{shown}"
-    );
+    assert!(shown.contains("\nMoves from drained brokers\n"), "{shown}");
     assert!(!shown.contains("is being drained"), "{shown}");
     let unload = "pulsar-admin namespaces unload acme/b1 --bundle";
     let expected = [

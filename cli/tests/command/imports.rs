@@ -177,7 +177,7 @@ fn with_two_owners_no_log_is_created() {
         .assert()
         .code(2)
         .stdout_eq("")
-        .stderr_eq("error: these events cannot become a log: [..] hold the same keys; [..]\n");
+        .stderr_eq("error: cannot create a log from these events: [..] hold the same keys; [..]\n");
     assert!(!Path::new(&log).exists());
     // The native rules keep the parent from coming back.
     let output = import(&events("revived"), &["--rules", "native", "--out", &log], 1);
@@ -200,7 +200,7 @@ fn unusable_arguments_are_an_error_of_one_line() {
         ),
         (
             vec!["import", "pulsar", "README.md", "--out", used],
-            "[..] is not empty; name an empty folder or a new one",
+            "[..] is not empty; choose an empty or new directory",
         ),
         (
             vec!["import", "pulsar", "README.md", "--out", "README.md/log"],

@@ -152,7 +152,7 @@ fn every_file_that_is_not_read_is_named() {
     let expected = "\
 warning: ./README.md was not read: line 1: unexpected `Saved on Monday.`
 warning: ./broker-2.json.bak was not read: it is a backup copy
-warning: ./eu was not read: it is a folder; name it as well to include it
+warning: ./eu was not read: it is a directory; pass it too to include it
 ";
     assert_eq!(warnings, expected);
     let run = deedbook().current_dir(folder.path()).args(["plan", "."]);
@@ -180,7 +180,7 @@ fn a_simulation_names_first_what_it_did_not_read() {
         .assert();
     let output: Value = serde_json::from_slice(&run.get_output().stdout).unwrap();
     let expected = json!([
-        "one folder for each moment, from ./1 to ./2",
+        "one directory for each point in time, from ./1 to ./2",
         "./1/2.json.bak was not read: it is a backup copy",
         "./2/2.json.bak was not read: it is a backup copy",
         "broker-1:8080: the field \"odd\" is unknown; ignored",
@@ -294,6 +294,6 @@ fn a_folder_with_nothing_but_folders_names_one_of_them() {
         .assert()
         .code(2)
         .stderr_eq(
-            "error: there is no load report in .; name one of the folders in it, such as ./eu\n",
+            "error: there is no load report in .; pass one of its subdirectories, such as ./eu\n",
         );
 }

@@ -157,7 +157,7 @@ fn the_newest_message_counts_and_what_is_missing_is_told() {
     let text = consumed(&brokers, "") + &consumed(&bundles[..1], "");
     let (plan, said) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);
     assert_eq!(plan["brokers"].as_array().unwrap().len(), 2);
-    let expected = "warning: broker-2:8080 has published no load of its bundles; save the topic \
+    let expected = "warning: broker-2:8080 has published no load for its bundles; save the topic \
                     for longer\n";
     assert_eq!(said, expected);
 }
@@ -165,15 +165,15 @@ fn the_newest_message_counts_and_what_is_missing_is_told() {
 #[test]
 fn one_topic_alone_is_an_error_that_names_the_other() {
     let [brokers, bundles] = messages();
-    let of_bundles = "error: the load of the bundles is missing; save its topic too and name both \
-                      files: pulsar-client consume \
+    let of_bundles = "error: the load of the bundles is missing; save its topic too and pass both \
+        files: pulsar-client consume \
                       non-persistent://pulsar/system/loadbalancer-top-bundles-load-data [..]\n";
-    let of_brokers = "error: the load of the brokers is missing; save its topic too and name both \
-                      files: pulsar-client consume \
+    let of_brokers = "error: the load of the brokers is missing; save its topic too and pass both \
+        files: pulsar-client consume \
                       non-persistent://pulsar/system/loadbalancer-broker-load-data [..]\n";
     let empty = "error: load.txt is not a load report: it has no message; [..]\n";
-    let owners = "error: load.txt is not a load report: message 1: it comes from neither of the \
-                  topics with load; `deedbook import pulsar` reads that with the owners[..]\n";
+    let owners = "error: load.txt is not a load report: message 1: it is not from one of the two \
+        load topics; for the ownership topic, use `deedbook import pulsar`[..]\n";
     let dumped = "error: load.txt is not a load report: its messages have no keys, which name the \
                   brokers; `pulsar-client consume` prints them[..]\n";
     let owner = (KEY.to_owned(), json!({"state": "Owned", "dstBroker": KEY}));

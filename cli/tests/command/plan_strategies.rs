@@ -286,5 +286,5 @@ fn ignored_flags_cause_warnings() {
     let run = deedbook().args(["plan", &sample("scale-out")]).args(flags);
     run.assert()
         .code(0)
-        .stderr_eq("warning: the global strategy has only the mode safe\n");
+        .stderr_eq("warning: the global strategy supports only mode safe\n");
 }

@@ -42,7 +42,8 @@ fn an_open_destination_has_no_score() {
     let found = plan(&sample("scale-out"), &flags);
     let bundles = found["unloads"].as_array().unwrap().len();
     let expected = format!(
-        "broker-1:8080 is at 90 % (cpu): {bundles} bundles move, and a placement chooses where to. \
+        "broker-1:8080 is at 90 % (cpu): {bundles} bundles move, and placement chooses the \
+         destinations. \
          1 bundle is too big and should be split."
     );
     assert_eq!(found["verdict"], expected);
@@ -51,14 +52,14 @@ fn an_open_destination_has_no_score() {
 #[test]
 fn if_nothing_moves_the_verdict_says_why() {
     let even = cluster(&[(50.0, BUSY), (40.0, &[])]);
-    let expected = "Nothing moves. The hottest broker, broker-1:8080 at 50 % (cpu), gives nothing \
-                    away: difference of 10.0 points is below the threshold of 15.";
+    let expected = "Nothing moves. The hottest broker, broker-1:8080 at 50 % (cpu), sheds \
+        nothing: difference of 10.0 points is below the threshold of 15.";
     assert_eq!(verdict(&even, &[]), expected);
     let unknown = cluster(&[(50.0, BUSY)]);
     let path = unknown.path().join("1.json");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, text.replace("\"cpu\"", "\"other\"")).unwrap();
-    let expected = "Nothing moves. No report says how loaded its broker is.";
+    let expected = "Nothing moves. No report has a usable resource usage.";
     assert_eq!(verdict(&unknown, &[]), expected);
 }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 /// Who owns what after a replay of ownership events under one set of rules.
 ///
-/// It needs memory for the current bundles, however many events it replays.
+/// Its memory use depends on the number of current bundles, not on the number of events.
 ///
 /// # Examples
 ///
@@ -42,7 +42,7 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// An empty audit under these rules.
+    /// Creates an empty audit with these rules.
     #[must_use]
     pub fn new(rules: RuleSet) -> Self {
         Self {
@@ -53,8 +53,8 @@ impl Audit {
         }
     }
 
-    /// Whether terms about brokers are checked. Default: they are. The native rules always check
-    /// them.
+    /// Sets whether the conditions on brokers are checked. Default: checked. The native rules
+    /// always check them.
     #[must_use]
     pub fn with_brokers(mut self, brokers: BrokerTerms) -> Self {
         self.brokers = brokers;
@@ -71,7 +71,7 @@ impl Audit {
     ///
     /// # Errors
     ///
-    /// [`Dropped`] says why the event changes nothing.
+    /// [`Dropped`], with the reason, if the event is not applied.
     pub fn apply(&mut self, number: u64, event: &Event) -> Result<(), Dropped> {
         let (namespace, range) = (event.bundle.namespace(), event.bundle.range());
         let none = BTreeMap::new();
@@ -122,7 +122,7 @@ impl Audit {
         self.row_count
     }
 
-    /// A bundle; none if it does not exist.
+    /// Returns a bundle's row, or `None` if it does not exist.
     #[must_use]
     pub fn get(&self, bundle: &BundleId) -> Option<&AuditRow> {
         self.rows.get(bundle.namespace())?.get(&bundle.range())

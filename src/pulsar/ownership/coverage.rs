@@ -12,7 +12,7 @@ pub struct Coverage {
     /// Keys that two bundles hold.
     pub overlaps: Vec<Overlap>,
     /// Keys that no bundle holds. Apache Pulsar writes the first record of a bundle when a client
-    /// first looks it up, so a gap need not mean a loss.
+    /// first looks it up, so a gap does not imply data loss.
     pub gaps: Vec<KeyRange>,
 }
 

@@ -1,9 +1,9 @@
-//! Why an event changes nothing.
+//! Why an event is dropped.
 
 use crate::pulsar::rules::Violation;
 use crate::state::{Rejection, State};
 
-/// Why an event changes nothing.
+/// Why an event is dropped.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Dropped {
@@ -13,12 +13,12 @@ pub enum Dropped {
     /// The native rules reject it.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// The native rules have no such record.
+    /// The record has no equivalent under the native rules.
     #[error(transparent)]
     NotNative(#[from] NotNative),
 }
 
-/// Why the native rules have no record like this one.
+/// Why a record has no equivalent under the native rules.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotNative {
@@ -31,10 +31,10 @@ pub enum NotNative {
         role: &'static str,
     },
     /// A split does not name its children.
-    #[error("Splitting names its children, which partition the bundle")]
+    #[error("Splitting must name children that partition the bundle")]
     NoChildren,
     /// A bundle is released to the broker that owns it.
-    #[error("Releasing names another destination than its source")]
+    #[error("Releasing must name a destination other than its source")]
     ToItself,
 }
 

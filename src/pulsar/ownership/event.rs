@@ -19,36 +19,37 @@ const STORE_PATH: &str = "/service_unit_state/";
 pub struct Event {
     /// The bundle.
     pub bundle: BundleId,
-    /// The new record; none removes the bundle.
+    /// The new record; `None` removes the bundle.
     pub observed: Option<Observed>,
 }
 
-/// What an event says about its bundle.
+/// The content of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
     /// What the rules check.
     pub record: PulsarRecord,
     /// The children that a split names, by range, each with its future broker if it has one.
     pub children: BTreeMap<KeyRange, Option<Box<str>>>,
-    /// When the broker wrote it, by its own clock, in milliseconds since 1970; 0 if unknown.
+    /// When the broker wrote it, by its own clock, in milliseconds since the Unix epoch; 0 if
+    /// unknown.
     pub timestamp_ms: i64,
 }
 
-/// What was read although it is not in the current form.
+/// A deviation from the current format that was accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Note {
     /// The bundle's range has another spelling: upper-case digits, or not eight of them.
     Respelt,
-    /// The state has a name of an old draft.
+    /// The state has its name from an old draft.
     OldStateName,
-    /// The destination stands in the old field `broker`.
+    /// The destination is in the old field `broker`.
     OldFieldName,
     /// The version is missing and counts as 0.
     NoVersion,
 }
 
 impl Note {
-    /// All of them.
+    /// All notes.
     pub const ALL: [Self; 4] = [
         Self::Respelt,
         Self::OldStateName,
@@ -71,20 +72,20 @@ impl Note {
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Respelt => "a range is not spelled as usual",
-            Self::OldStateName => "a state has a name of an old draft",
-            Self::OldFieldName => "the destination stands in the old field `broker`",
+            Self::Respelt => "a range is not in canonical form",
+            Self::OldStateName => "a state has its name from an old draft",
+            Self::OldFieldName => "the destination is in the old field `broker`",
             Self::NoVersion => "the version is missing and counts as 0",
         })
     }
 }
 
-/// Why a text is no ownership event.
+/// Why a text is not a valid ownership event.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EventError {
-    /// The key is no name of a bundle.
-    #[error("the key is no bundle: {0}")]
+    /// The key is not a bundle name.
+    #[error("the key is not a bundle name: {0}")]
     BadKey(#[source] ids::Error),
     /// The value is missing; a removal has the value `null`.
     #[error("there is no `value`; a removal has the value null")]
@@ -96,13 +97,13 @@ pub enum EventError {
         name: String,
     },
     /// A record that is not free names no broker. Brokers never write that.
-    #[error("a record in state {state} names a broker")]
+    #[error("a record in state {state} must name a broker")]
     NobodyNamed {
         /// Its state.
         state: State,
     },
-    /// A child of a split is no range.
-    #[error("a child of a split is no range: {0}")]
+    /// A child of a split is not a key range.
+    #[error("a child of a split is not a key range: {0}")]
     BadChild(#[source] ids::Error),
 }
 
@@ -110,7 +111,7 @@ pub enum EventError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError<E> {
-    /// The text is broken, or does not have the form of an event.
+    /// The text is malformed, or is not an event.
     #[error("{0}")]
     Format(E),
     /// The text has the form of an event, but its content is invalid.
@@ -170,13 +171,13 @@ fn whole_number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Er
     })
 }
 
-/// Reads one event, with notes on what is not in the current form.
+/// Reads one event, with notes on deviations from the current format.
 ///
 /// Unknown fields are ignored. The key may be the path of a record in the metadata store.
 ///
 /// # Errors
 ///
-/// [`ReadError`] if it is no event.
+/// [`ReadError`] if the input is not a valid event.
 pub fn read<'de, D: Deserializer<'de>>(from: D) -> Result<(Event, Vec<Note>), ReadError<D::Error>> {
     let wire = Wire::deserialize(from).map_err(ReadError::Format)?;
     let mut notes = Vec::new();

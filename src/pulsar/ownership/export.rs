@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 /// Turns the changes of a table into events that the current rules of Apache Pulsar accept.
 ///
 /// - A record repeats the brokers of the record before it where those rules demand it.
-/// - What those rules forbid, such as a takeover by a newer session, is written with force.
+/// - What those rules forbid, such as a takeover by a newer session, is written as a forced record.
 /// - The children of a split come before the removal of their parent, each with its own event.
-/// - The parts of a merge are deleted before the merged bundle comes. Offers are left out.
-/// - A split whose broker has died names that broker all the same, since a record must name one.
+/// - The parts of a merge are deleted before the merged bundle is created. Offers are omitted.
+/// - A split whose broker has died still names that broker, since a record must name one.
 /// - Versions count a bundle's events from 1. Times are 0, because the log has none.
 ///
-/// It needs memory for the current bundles.
+/// Its memory use depends on the number of current bundles.
 #[derive(Clone, Debug, Default)]
 pub struct Exporter {
     /// The last record written for each bundle.
@@ -24,7 +24,7 @@ pub struct Exporter {
 }
 
 impl Exporter {
-    /// An exporter that has written nothing.
+    /// Creates an exporter.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The first entries of a new log: namespaces and owners as an [`Audit`] found them.
 ///
-/// - A bundle in flight keeps its state, so that brokers finish what was begun.
+/// - A bundle in flight keeps its state, so that brokers complete the change.
 /// - Keys without a bundle get a free one, since a namespace has no gaps.
 /// - A split that does not name its children is dropped: its owner keeps the bundle.
 #[derive(Clone, Debug)]
@@ -117,7 +117,7 @@ impl Import {
         &self.filled
     }
 
-    /// The brokers that hold bundles. Each needs a session in the new log, to own them by.
+    /// The brokers that hold bundles. Each needs a session in the new log.
     #[must_use]
     pub fn holders(&self) -> BTreeSet<BrokerId> {
         let records = self.namespaces.values().flat_map(BTreeMap::values);
@@ -125,8 +125,9 @@ impl Import {
         holders.map(|holder| holder.broker.clone()).collect()
     }
 
-    /// The next entries to append, each with the broker whose session must sign it; with none, any
-    /// session may. Append them, apply them to `table`, and call this again until it gives nothing.
+    /// The next entries to append, each with the broker whose session must write it, or `None` if
+    /// any session may. Append them, apply them to `table`, and call this again until it returns no
+    /// entries.
     ///
     /// `sessions` are those of [`Self::holders`]. A bundle whose holder has none stays assigned.
     pub fn entries(

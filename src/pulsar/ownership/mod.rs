@@ -1,7 +1,7 @@
 //! Ownership logs of Apache Pulsar: read, replayed under a choice of rules, and written.
 //!
 //! - [`read`] reads an [`Event`] from any self-describing format.
-//! - An [`Audit`] replays events under a [`RuleSet`] and says which were dropped and who owns what.
+//! - An [`Audit`] replays events under a [`RuleSet`] and reports the dropped events and the owners.
 //! - An [`Import`] turns an audit into the first entries of a new log.
 //! - An [`Exporter`] writes a log of this library as events.
 

@@ -18,13 +18,13 @@ pub enum RuleSet {
     PulsarMetadataStore,
     /// The first rules that were released.
     Pip192,
-    /// The second draft of those.
+    /// The second draft of PIP-192.
     Pip192SecondDraft,
-    /// The first draft of those.
+    /// The first draft of PIP-192.
     Pip192FirstDraft,
 }
 
-/// A name that no rule set has.
+/// The error for an unknown rule set name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is no rule set {name:?}; the rule sets are {known}", known = RuleSet::names())]
 pub struct UnknownRuleSet {
@@ -33,7 +33,7 @@ pub struct UnknownRuleSet {
 }
 
 impl RuleSet {
-    /// All of them, the newest first.
+    /// All rule sets, newest first.
     pub const ALL: [Self; 6] = [
         Self::Native,
         Self::PulsarSystemTopic,
@@ -56,7 +56,7 @@ impl RuleSet {
         }
     }
 
-    /// The rules as data; none for the native ones, which stand in
+    /// The rules as data, or `None` for the native rules, which are in
     /// [`state::rules`](crate::state::rules).
     #[must_use]
     pub const fn rules(self) -> Option<&'static Rules> {

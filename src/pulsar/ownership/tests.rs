@@ -76,24 +76,24 @@ fn an_invalid_event_is_an_error_with_its_reason() {
     for (value, reason) in [
         (
             json!({"key": "acme/0x0_0x1", "value": owned}),
-            "the key is no bundle",
+            "the key is not a bundle name",
         ),
         (
             json!({"key": "no slash", "value": owned}),
-            "the key is no bundle",
+            "the key is not a bundle name",
         ),
         (
             json!({"key": "a/b/0x2_0x1", "value": owned}),
-            "the key is no bundle",
+            "the key is not a bundle name",
         ),
         (
             json!({"key": "a/b/0x123456789_0x1", "value": owned}),
-            "the key is no bundle",
+            "the key is not a bundle name",
         ),
         // Names with a cluster in them went out of use with namespaces of three parts.
         (
             json!({"key": "a/c/b/0x0_0x1", "value": owned}),
-            "the key is no bundle",
+            "the key is not a bundle name",
         ),
         (
             json!({"key": KEY, "value": {"state": "Lost", "dstBroker": "a"}}),
@@ -113,7 +113,7 @@ fn an_invalid_event_is_an_error_with_its_reason() {
         (
             json!({"key": KEY, "value": {"state": "Splitting", "sourceBroker": "a",
                 "splitServiceUnitToDestBroker": {"half": null}}}),
-            "a child of a split is no range",
+            "a child of a split is not a key range",
         ),
     ] {
         let text = error_text(value.clone());

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
-/// The most brokers that a cluster may have.
+/// The maximum number of brokers in a cluster.
 pub const BROKERS_MAX: usize = 10_000;
 
 /// The most bundles whose load is kept while the load of a cluster is read.
@@ -28,10 +28,10 @@ pub struct ClusterReports {
 
 /// Combines the reports of a cluster's brokers.
 ///
-/// Of several reports of one broker the newest counts. If several brokers claim one bundle, the
-/// newest report has it; of equally old ones, the report of the broker whose name sorts first. With
-/// `age_max`, reports that are older than the newest by more than that are ignored. The order of
-/// the readings makes no difference.
+/// Only the newest report of each broker is used. If several brokers claim a bundle, the newest
+/// report wins, and ties go to the broker whose name sorts first. With `age_max`, reports that are
+/// older than the newest by more than that are ignored. The order of the readings makes no
+/// difference.
 ///
 /// # Errors
 ///

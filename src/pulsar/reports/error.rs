@@ -2,7 +2,7 @@
 
 use crate::ids;
 
-/// Why a text is no usable load report, or why reports make no cluster.
+/// Why a load report is unusable, or why reports cannot be combined into a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -15,7 +15,7 @@ pub enum Error {
     /// It has no bundles: the load data of Apache Pulsar's extensible load manager.
     #[error(
         "it has no bundles, like all load data of Apache Pulsar's extensible load manager, which \
-         publishes that of bundles in a topic of its own"
+         publishes bundle load in a separate topic"
     )]
     NoBundles,
     /// It does not name its broker.
@@ -56,7 +56,7 @@ pub enum Error {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError<E> {
-    /// The text is broken, or does not have the form of a report.
+    /// The text is malformed, or is not a report.
     #[error("{0}")]
     Format(E),
     /// The text has the form of a report, but its content is unusable.

@@ -14,19 +14,20 @@ use std::collections::BTreeMap;
 pub struct LoadReport {
     /// The broker.
     pub broker: BrokerId,
-    /// When the report was made, in milliseconds since 1970; 0 if unknown.
+    /// When the report was created, in milliseconds since the Unix epoch; 0 if unknown.
     pub updated_ms: u64,
-    /// How much of its machine is used.
+    /// Its resource usage.
     pub resources: Resources,
     /// The messages and bytes of all its bundles together.
     pub traffic: Traffic,
-    /// The bundles that it owns, each with its load; none where the load is unknown.
+    /// The bundles that it owns, each with its load, or `None` if the load is unknown.
     pub bundles: BTreeMap<BundleId, Option<BundleStats>>,
 }
 
-/// How much of a machine is used.
+/// The resource usage of a machine.
 ///
-/// A resource is none if its limit is unknown, such as the speed of a network card in a container.
+/// A resource is `None` if its limit is unknown, such as the speed of a network card in a
+/// container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, PartialOrd)]
 pub struct Resources {
     /// Percent of one core: 800 are eight cores.
@@ -49,8 +50,8 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// A usage and its limit. None unless both are finite, the usage is not negative, the limit is
-    /// above 0, and the percentage is finite.
+    /// Creates a usage. Returns `None` unless both are finite, the usage is not negative, the limit
+    /// is above 0, and the percentage is finite.
     ///
     /// # Examples
     ///
@@ -74,13 +75,13 @@ impl Usage {
         self.usage
     }
 
-    /// How much there is.
+    /// The capacity.
     #[must_use]
     pub const fn limit(self) -> f64 {
         self.limit
     }
 
-    /// The usage in percent of the limit; a report may say more than 100.
+    /// The usage in percent of the limit; it can exceed 100.
     #[must_use]
     pub fn percent(self) -> f64 {
         self.usage * 100.0 / self.limit

@@ -3,11 +3,11 @@
 //! [`read`] reads one report, `LocalBrokerData` or the older `LoadReport`, from any self-describing
 //! format. Brokers with the extensible load manager publish their load in two topics;
 //! [`LoadTopics`] turns their messages into such reports. [`merge`] combines the reports of a
-//! cluster. From there [`ClusterLoad`](crate::planner::ClusterLoad) takes its load.
+//! cluster. The result converts into a [`ClusterLoad`](crate::planner::ClusterLoad).
 //!
 //! Reports of real brokers lack fields, have unknown ones, hold `"NaN"` as text and name bundles
 //! that have moved away. None of that is an error, and none of it is ignored silently: a [`Note`]
-//! says what was left out or repaired. All numbers that come out are finite and not negative.
+//! records what was omitted or repaired. All resulting numbers are finite and not negative.
 
 mod cluster;
 mod error;

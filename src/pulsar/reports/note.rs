@@ -14,18 +14,18 @@ pub struct Note {
     pub what: Issue,
 }
 
-/// A number of a report: its name there, and the bundle if it is one of a bundle's numbers.
+/// A numeric field of a report, and the bundle that it belongs to, if any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
     /// The name in the report; `cpu.limit` is the limit within `cpu`.
     pub name: &'static str,
-    /// The bundle that it belongs to; none for a number of the whole broker.
+    /// The bundle that it belongs to; `None` for a field of the whole broker.
     pub bundle: Option<BundleId>,
 }
 
 /// What was wrong in a report, and so was ignored or repaired.
 ///
-/// Texts from the report are cut after 100 characters, with a mark.
+/// Texts from the report are truncated to 100 characters, with an ellipsis.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Issue {
@@ -34,7 +34,7 @@ pub enum Issue {
         /// Which one.
         field: Field,
     },
-    /// A number is written as text; it counts all the same.
+    /// A number is written as text; it is used anyway.
     NumberAsText {
         /// Which one.
         field: Field,
@@ -53,12 +53,12 @@ pub enum Issue {
         /// The value in the report.
         found: f64,
     },
-    /// A total of the broker is unknown; the sum over its bundles counts.
+    /// A total of the broker is unknown; the sum over its bundles is used.
     Summed {
         /// Which one.
         field: Field,
     },
-    /// A total of the broker is less than the sum over its bundles; the sum counts.
+    /// A total of the broker is less than the sum over its bundles; the sum is used.
     BelowSum {
         /// Which one.
         field: Field,
@@ -72,7 +72,7 @@ pub enum Issue {
     },
     /// The report has no time; it counts as the oldest.
     NoTime,
-    /// A field is in no known form of report; it was ignored.
+    /// A field is unknown; it was ignored.
     UnknownField {
         /// Its name.
         name: String,
@@ -91,7 +91,7 @@ pub enum Issue {
         /// The bundle that it names.
         bundle: BundleId,
     },
-    /// A text is no name of a bundle; it was ignored.
+    /// A bundle name is invalid; it was ignored.
     BadBundle {
         /// The text in the report.
         found: String,
@@ -115,7 +115,7 @@ pub enum Issue {
         /// Which one.
         bundle: BundleId,
     },
-    /// The broker has published the load of its busiest bundles alone.
+    /// The broker has published the load of only its busiest bundles.
     BusiestOnly {
         /// How many bundles it has published.
         published: usize,
@@ -127,7 +127,7 @@ pub enum Issue {
         /// How many it has.
         count: u64,
     },
-    /// Another report that counts has the same bundle; it was ignored in this one.
+    /// A report with higher priority has the same bundle; it was ignored in this one.
     ClaimedBy {
         /// Which one.
         bundle: BundleId,

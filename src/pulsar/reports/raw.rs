@@ -9,7 +9,7 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 use std::marker::PhantomData;
 
-/// The most bundles that are read from one report. A namespace has thousands at the most.
+/// The maximum number of bundles in one report.
 pub const REPORT_BUNDLES_MAX: usize = 100_000;
 
 /// How many unknown fields are kept by name.

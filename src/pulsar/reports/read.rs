@@ -30,13 +30,12 @@ pub struct Reading {
 /// Reads one load report, `LocalBrokerData` or `LoadReport`, from any self-describing format.
 ///
 /// The broker's name is `name`, or else the host and port of `webServiceUrl` or `webServiceUrlTls`.
-/// An unknown number counts neither as 0 nor as a lot: a resource without a limit above 0 is left
-/// out, the load of a bundle without a rate is unknown, and a missing total is the sum over the
-/// bundles.
+/// Unknown numbers are never guessed: a resource without a limit above 0 is omitted, the load of a
+/// bundle without a rate is unknown, and a missing total is the sum over the bundles.
 ///
 /// # Errors
 ///
-/// [`ReadError::Format`] if the text is broken or does not have the form of a report;
+/// [`ReadError::Format`] if the text is malformed or is not a report;
 /// [`ReadError::Report`] if it has none of a report's fields, does not name its broker, or has more
 /// than [`REPORT_BUNDLES_MAX`] bundles.
 ///

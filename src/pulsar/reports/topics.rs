@@ -19,9 +19,9 @@ const OWN_MAX: u64 = 3;
 
 /// The load of a cluster whose brokers use Apache Pulsar's extensible load manager.
 ///
-/// Such brokers publish no load report. They write to two topics instead: to one what their machine
-/// uses, to the other the load of their busiest bundles. The key of each message names the broker,
-/// and the newest message counts.
+/// Such brokers publish no load report. They write to two topics instead: their resource usage to
+/// one, and the load of their busiest bundles to the other. The key of each message names the
+/// broker, and the newest message counts.
 ///
 /// # Examples
 ///
@@ -79,7 +79,7 @@ pub struct PublishedLoad {
     pub without_load: Vec<BrokerId>,
     /// Brokers that have bundles, but did not publish their load.
     pub without_bundles: Vec<BrokerId>,
-    /// Brokers that took back all that they had published: they have left, or publish it anew soon.
+    /// Brokers that withdrew their load: they have left, or will publish it again soon.
     pub withdrawn: Vec<BrokerId>,
 }
 
@@ -114,8 +114,8 @@ impl LoadTopics {
         Ok(())
     }
 
-    /// Reads a message without content. With it a broker takes back what it published last, as it
-    /// does before it leaves.
+    /// Reads a message without content. It withdraws what the broker published last, as brokers do
+    /// before they leave.
     ///
     /// # Errors
     ///
@@ -140,7 +140,7 @@ impl LoadTopics {
         self.brokers.is_empty()
     }
 
-    /// Puts both topics together.
+    /// Combines both topics.
     ///
     /// # Errors
     ///

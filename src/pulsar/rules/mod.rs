@@ -1,8 +1,8 @@
 //! The rules by which Apache Pulsar's brokers accept or drop ownership records, as data.
 //!
 //! A [`PulsarRecord`] names up to two brokers in any state and counts its own versions.
-//! [`Rules::judge`] decides one record at a time. The rules by which this library judges its own
-//! log stand in [`state::rules`](crate::state::rules). Pure: no I/O, no clock.
+//! [`Rules::judge`] decides one record at a time. The rules by which this library validates its own
+//! log are in [`state::rules`](crate::state::rules). Pure: no I/O, no clock.
 
 mod record;
 mod tables;

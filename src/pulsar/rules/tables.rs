@@ -6,7 +6,7 @@ use std::fmt;
 /// A rule set of one design or release of Apache Pulsar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// Its name, for people.
+    /// Its display name.
     pub name: &'static str,
     /// The state that a missing record counts as.
     pub missing: State,
@@ -167,7 +167,7 @@ pub const PIP_192: Rules = Rules {
     ],
 };
 
-/// The second draft of PIP-192: five states, and no terms about brokers.
+/// The second draft of PIP-192: five states, and no conditions on brokers.
 pub const PIP_192_SECOND_DRAFT: Rules = Rules {
     name: "PIP-192, second draft",
     missing: Free,
@@ -189,7 +189,7 @@ pub const PIP_192_SECOND_DRAFT: Rules = Rules {
     ],
 };
 
-/// The first draft of PIP-192: five states, and no terms about brokers.
+/// The first draft of PIP-192: five states, and no conditions on brokers.
 pub const PIP_192_FIRST_DRAFT: Rules = Rules {
     name: "PIP-192, first draft",
     missing: Free,

@@ -4,13 +4,13 @@ use super::record::{PulsarRecord, is_blank};
 use super::tables::{Rules, Term, Versions};
 use crate::state::State;
 
-/// Whether the terms about brokers are checked. Apache Pulsar has a setting for it.
+/// Whether the conditions on brokers are checked. Apache Pulsar has a setting for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum BrokerTerms {
-    /// Every term is checked.
+    /// Every condition is checked.
     #[default]
     Checked,
-    /// No term is checked.
+    /// No condition is checked.
     Unchecked,
 }
 
@@ -42,7 +42,7 @@ pub enum Violation {
         /// The state of the new record.
         to: State,
     },
-    /// The brokers of the new record break a term of the transition.
+    /// The brokers of the new record violate a condition of the transition.
     #[error("{from} becomes {to} only if {term}")]
     TermBroken {
         /// The current state.
@@ -72,10 +72,10 @@ impl Violation {
 }
 
 impl Rules {
-    /// Judges a new record, or a removal, against the current record.
+    /// Validates a new record, or a removal, against the current record.
     ///
     /// A removal is always accepted. For a record the version decides first, then force, then the
-    /// table of transitions, then the terms.
+    /// transition table, then the conditions.
     ///
     /// # Errors
     ///

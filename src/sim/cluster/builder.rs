@@ -58,7 +58,7 @@ pub struct Builder {
 }
 
 impl SimulatedCluster {
-    /// Begins to build a cluster. The same seed and the same calls give the same run.
+    /// Returns a builder. The same seed and the same calls always produce the same run.
     pub fn builder(seed: u64) -> Builder {
         Builder {
             seed,
@@ -103,10 +103,9 @@ impl Builder {
         self
     }
 
-    /// Adds a broker with an embedder's hooks. `make` makes new hooks for each process of this
-    /// broker. What they complete counts after the time that hooks take. They must complete where
-    /// they are called, or where the test completes them, and not on threads of their own: only
-    /// then does a run repeat.
+    /// Adds a broker with your own hooks. `make` creates a new handler for each process of this
+    /// broker. A completion takes effect after the simulated hook delay. Complete hooks where they
+    /// are called or from the test, never from other threads, or the run is not reproducible.
     pub fn handled_by<H: OwnershipHandler>(
         self,
         broker: BrokerId,
@@ -126,8 +125,8 @@ impl Builder {
         self
     }
 
-    /// As [`handled_by`](Self::handled_by), for async hooks. There is no runtime: a hook that waits
-    /// for anything when it is called has failed.
+    /// Like [`handled_by`](Self::handled_by), for async hooks. There is no runtime, so a hook fails
+    /// unless it completes on its first poll.
     pub fn handled_async_by<H: AsyncHandler>(
         self,
         broker: BrokerId,
@@ -136,7 +135,7 @@ impl Builder {
         self.handled_by(broker, move || polled_once(make()))
     }
 
-    /// Sets the times and limits of all brokers. Default: [`Config::default`].
+    /// Sets the timeouts and limits of all brokers. Default: [`Config::default`].
     pub fn config(mut self, config: Config) -> Self {
         self.config = config;
         self
@@ -148,22 +147,22 @@ impl Builder {
         self
     }
 
-    /// Lets the engine slow down under load: it takes so long for each entry, and a hundredth of
-    /// that for each change in it. Appends and calls of the registry wait for those before them,
-    /// and may time out. Default: none waits.
+    /// Makes the engine slow down under load: each entry takes `time`, plus a hundredth of that for
+    /// each change in it. Appends and registry calls queue behind earlier ones, and may time out.
+    /// Default: no queueing.
     pub const fn time_per_entry(mut self, time: Duration) -> Self {
         self.engine.per_entry = time;
         self
     }
 
-    /// Sets whether the log checks sessions and epochs. Default: it does.
+    /// Sets whether the log checks sessions and epochs. Default: [`Guards::Checked`].
     pub fn guards(mut self, guards: Guards) -> Self {
         self.guards = guards;
         self
     }
 
-    /// Sets the log, which is made with the cluster's clock and must be empty. Default: one in
-    /// memory.
+    /// Sets the log. `make` receives the cluster's clock and must return an empty log. Default: an
+    /// in-memory log.
     pub fn log(
         mut self,
         make: impl FnOnce(Arc<dyn Clock>) -> Arc<dyn MemberLog> + 'static,
@@ -172,8 +171,8 @@ impl Builder {
         self
     }
 
-    /// Puts the log into files on a disk that can fail, and all brokers into one process with it,
-    /// as embedded brokers are. Replaces [`log`](Self::log).
+    /// Stores the log in files on a simulated disk that can fail, and runs all brokers in the log's
+    /// process. Overrides [`log`](Self::log).
     pub fn on_disk(mut self) -> Self {
         self.on_disk = true;
         self
@@ -185,7 +184,7 @@ impl Builder {
         self
     }
 
-    /// Sets which faults strike by chance. Default: none.
+    /// Sets the faults to inject at random. Default: none.
     pub fn faults(mut self, faults: Faults) -> Self {
         self.faults = Some(faults);
         self
@@ -197,22 +196,22 @@ impl Builder {
         self
     }
 
-    /// Starts all brokers in an older version, which does not know the newest rules, and upgrades
-    /// one after each such time. Default: all run this version.
+    /// Simulates a rolling upgrade: all brokers start with an older protocol version, and one is
+    /// upgraded after each interval. Default: no upgrade.
     pub fn upgrade(mut self, every: Span) -> Self {
         self.upgrade = Some(every);
         self.rules(RULES_VERSION)
     }
 
-    /// Sets the [rules](crate::channel::Builder::rules) that brokers announce. From version 2 on
-    /// they prepare and merge. Default: 1.
+    /// Sets the [protocol version](crate::channel::Builder::rules) that brokers announce. Version 2
+    /// enables prepared handovers and merges. Default: 1.
     pub const fn rules(mut self, version: u32) -> Self {
         self.rules = version;
         self
     }
 
-    /// Tells each process that its [predecessor is
-    /// gone](crate::channel::Builder::predecessor_is_gone), if that is so. Default: none is told.
+    /// Sets [`predecessor_is_gone`](crate::channel::Builder::predecessor_is_gone) for each process
+    /// whose predecessor has exited. Default: never set.
     pub const fn supervised(mut self) -> Self {
         self.is_supervised = true;
         self
@@ -230,7 +229,7 @@ impl Builder {
         self.rules(RULES_VERSION)
     }
 
-    /// Sets the command that repeats this run, to be shown with a failure.
+    /// Sets the command that reproduces this run, which is shown on failure.
     pub fn repeat_with(mut self, command: impl Into<String>) -> Self {
         self.repeat = Some(command.into());
         self

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// The most runs that are made to find a shorter one that fails.
 const TRIES_MAX: u32 = 60;
 
-/// A run of a cluster that tries to break every promise.
+/// A seeded run of a cluster under random faults, which checks every guarantee.
 ///
 /// # Examples
 ///
@@ -39,17 +39,17 @@ pub struct Chaos {
     faults: Option<Vec<FaultKind>>,
 }
 
-/// The result of a run that broke no promise.
+/// The result of a run in which every guarantee held.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChaosReport {
-    /// How many events there were while faults struck.
+    /// The number of events while faults were injected.
     pub steps: u64,
-    /// How many events there were in all, until the cluster was quiet.
+    /// The total number of events, until the cluster was quiescent.
     pub events: u64,
-    /// How long faults struck, in virtual time.
+    /// How long faults were injected, in virtual time.
     pub trouble: Duration,
-    /// How long the cluster then took to become quiet, in virtual time.
+    /// How long the cluster then took to recover, in virtual time.
     pub rest: Duration,
     /// How many brokers there were.
     pub brokers: usize,
@@ -57,13 +57,13 @@ pub struct ChaosReport {
     pub bundles: usize,
     /// How many entries were written to the log.
     pub entries: u64,
-    /// How often each kind of fault struck.
+    /// How often each kind of fault was injected.
     pub faults: BTreeMap<FaultKind, u64>,
-    /// How many writes of clients storage took.
+    /// The number of client writes that storage accepted.
     pub written: u64,
-    /// How many writes of former owners it refused.
+    /// The number of writes from former owners that storage rejected.
     pub refused: u64,
-    /// How many reads of clients were compared with the writes.
+    /// The number of client reads that were checked for linearizability.
     pub reads: u64,
     /// How many increments of counters were acknowledged.
     pub increments: u64,
@@ -75,8 +75,8 @@ pub struct ChaosReport {
 }
 
 impl Chaos {
-    /// The run of a seed: faults strike during `steps` events, and then the cluster must become
-    /// quiet.
+    /// Creates the run for a seed: faults are injected for `steps` events, and then the cluster
+    /// must recover.
     #[must_use]
     pub const fn new(seed: u64, steps: u64) -> Self {
         Self {
@@ -86,7 +86,7 @@ impl Chaos {
         }
     }
 
-    /// Sets the faults that may strike. Default: drawn from the seed.
+    /// Sets the kinds of faults to inject. Default: chosen by the seed.
     #[must_use]
     pub fn with_faults(mut self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
         self.faults = Some(kinds.into_iter().collect());
@@ -99,20 +99,20 @@ impl Chaos {
         self.seed
     }
 
-    /// How many events there are while faults strike.
+    /// The number of events during which faults are injected.
     #[must_use]
     pub const fn steps(&self) -> u64 {
         self.steps
     }
 
-    /// The faults that may strike.
+    /// The kinds of faults to inject.
     #[must_use]
     pub fn faults(&self) -> Vec<FaultKind> {
         let drawn = || draw_faults(&mut Dice::new(self.seed));
         self.faults.clone().unwrap_or_else(drawn)
     }
 
-    /// The command that repeats this run.
+    /// The command that reproduces this run.
     #[must_use]
     pub fn command(&self) -> String {
         let (seed, steps) = (self.seed, self.steps);
@@ -130,11 +130,11 @@ impl Chaos {
         command
     }
 
-    /// Runs it, and gives each line of the trace to `hear`.
+    /// Runs the cluster, and passes each line of the trace to `hear`.
     ///
     /// # Errors
     ///
-    /// [`Failure`] with the first promise that was broken.
+    /// [`Failure`] with the first guarantee that was violated.
     pub fn run(&self, mut hear: impl FnMut(&str)) -> Result<ChaosReport, Box<Failure>> {
         let mut cluster = self.builder().build()?;
         let (steps, mut told) = (self.steps, 0);
@@ -170,8 +170,8 @@ impl Chaos {
         })
     }
 
-    /// The shortest failing run that it can find, and its failure: first with fewer kinds of
-    /// faults, then with fewer events. None if this run does not fail.
+    /// Searches for a shorter failing run, first with fewer kinds of faults and then with fewer
+    /// events. Returns `None` if this run does not fail.
     #[must_use]
     pub fn shrink(&self) -> Option<(Self, Box<Failure>)> {
         self.shrink_by(|run| run.run(|_| {}).err())

@@ -12,7 +12,7 @@ use crate::state::Record;
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// Whether a broker takes commands.
+    /// Whether a broker accepts commands.
     #[must_use]
     pub fn is_ready(&self, broker: &BrokerId) -> bool {
         self.running(broker).is_some_and(|id| {
@@ -21,8 +21,8 @@ impl SimulatedCluster {
         })
     }
 
-    /// Lets time pass until every running broker takes commands and knows all others, but no longer
-    /// than `limit`; says whether they do.
+    /// Advances time until every running broker accepts commands and knows all others. Returns
+    /// `false` if the timeout `limit` elapses first.
     ///
     /// # Errors
     ///
@@ -39,8 +39,8 @@ impl SimulatedCluster {
         })
     }
 
-    /// Gives a broker a command and lets time pass until it has ended. The result is that of
-    /// [`channel`](crate::channel).
+    /// Sends a command to a broker, and advances time until it completes. The result is the same as
+    /// from a [`channel`](crate::channel).
     ///
     /// # Errors
     ///
@@ -58,8 +58,8 @@ impl SimulatedCluster {
         })
     }
 
-    /// Asks a broker for the owner of a bundle or a key, and lets time pass until it answers. The
-    /// result is that of [`channel`](crate::channel).
+    /// Looks up the owner of a bundle or key at a broker, and advances time until it answers. The
+    /// result is the same as from a [`channel`](crate::channel).
     ///
     /// # Errors
     ///
@@ -89,7 +89,7 @@ impl SimulatedCluster {
         Ok(self.outcome(ticket).cloned())
     }
 
-    /// The owner of a bundle, by the whole log.
+    /// The owner of a bundle according to the whole log.
     #[must_use]
     pub fn owner(&self, bundle: &BundleId) -> Option<&BrokerId> {
         match &self.table().get(bundle)?.record {
@@ -98,8 +98,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// The answer of a broker's [`is_mine`](crate::channel::Channel::is_mine) now; none if the
-    /// broker does not run.
+    /// The current result of a broker's [`is_mine`](crate::channel::Channel::is_mine), or `None` if
+    /// the broker is not running.
     #[must_use]
     pub fn mine(&self, broker: &BrokerId, bundle: &BundleId) -> Option<Mine> {
         let node = self.node(self.running(broker)?);

@@ -22,11 +22,12 @@ const STEP: Span = Span::millis(1, 200);
 const STEP_ITEMS: usize = 16;
 
 impl SimulatedCluster {
-    /// Compacts the log in the leader's name, in no virtual time; none if there is no leader.
+    /// Compacts the log on behalf of the leader, without advancing time. Returns `None` if there is
+    /// no leader.
     ///
     /// # Errors
     ///
-    /// [`Error`] if the log is not compacted.
+    /// [`Error`] if the compaction fails.
     pub fn compact_now(&mut self) -> Option<Result<Report, Error>> {
         let attempt = self.begin_attempt(self.leader()?)?;
         let result = attempt.run();

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// Starts a broker, for the first time or again, unless it runs.
+    /// Starts or restarts a broker, unless it is running.
     pub fn add_broker(&mut self, broker: &BrokerId) {
         let process = self.brokers.get(broker);
         if process.is_none_or(|id| self.node(*id).life == Life::Ended) {
@@ -35,21 +35,21 @@ impl SimulatedCluster {
         self.start_node(broker);
     }
 
-    /// Stops a broker for a while; it does not notice. Its process then goes on.
+    /// Pauses a broker for a while, without it noticing.
     pub fn pause(&mut self, broker: &BrokerId, time: Duration) {
         if let Some(id) = self.running(broker) {
             self.pause_node(id, time);
         }
     }
 
-    /// Starts a second process of a broker, while the first one, if it runs, stands still for a
-    /// while. The first one is then a zombie: its session is over.
+    /// Starts a second process with a broker's name, and pauses the first one for a while. The
+    /// first one resumes as a zombie whose session has ended.
     pub fn replace(&mut self, broker: &BrokerId, time: Duration) {
         self.pause(broker, time);
         self.start_node(broker);
     }
 
-    /// Asks a broker to hand over its bundles and to end, at the latest after `limit`.
+    /// Shuts a broker down gracefully, with the timeout `limit`.
     pub fn close(&mut self, broker: &BrokerId, limit: Duration) {
         if let Some(id) = self.running(broker) {
             let deadline = self.node(id).clock.local(self.now()).after(limit);
@@ -58,7 +58,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Gives a broker the constraints that hold from now on.
+    /// Replaces a broker's constraints.
     pub fn constrain(&mut self, broker: &BrokerId, constraints: Constraints) {
         if let Some(id) = self.running(broker) {
             self.deliver(id, protocol::Event::Constrain(Box::new(constraints)));
@@ -73,8 +73,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Cuts a broker off from the log for a while: it reads nothing, and its appends do not arrive.
-    /// Messages that are on their way still arrive.
+    /// Partitions a broker from the log for a while: it reads nothing, and its appends are lost.
+    /// Messages in flight still arrive.
     pub fn cut_log(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
         if let Some(id) = self.running(broker) {
@@ -82,9 +82,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Moves a broker's clock forward, as if its machine had slept. All deadlines of the broker
-    /// come nearer. Until every lease from before is over, two brokers may say "mine": that rests
-    /// on clocks, and is not checked meanwhile.
+    /// Moves a broker's clock forward, as if its machine had been suspended. Exclusive ownership
+    /// depends on clocks, so it is not checked until all earlier leases have expired.
     pub fn jump_clock(&mut self, broker: &BrokerId, by: Duration) {
         if let Some(id) = self.running(broker) {
             self.trace_node(id, format_args!("its clock jumps by {by:?}"));
@@ -110,7 +109,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Delays a broker's tail for a while.
+    /// Delays the delivery of log entries to a broker for a while.
     pub fn slow_tail(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
         if let Some(id) = self.running(broker) {
@@ -118,7 +117,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Lets a broker's tail repeat entries for a while, at once or after others.
+    /// Delivers duplicate log entries to a broker for a while, immediately or out of order.
     pub fn repeat_tail(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
         if let Some(id) = self.running(broker) {
@@ -126,7 +125,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Ends a broker's session before its time. The broker finds out by itself.
+    /// Expires a broker's session early, without notifying the broker.
     pub fn end_session(&mut self, broker: &BrokerId) {
         if let Some(session) = self.members().session_of(broker) {
             // If this cannot be written now, the session ends by itself later.
@@ -145,7 +144,7 @@ impl SimulatedCluster {
         self.hook_plans.insert(broker.clone(), plan);
     }
 
-    /// Appends an entry of an author that is no broker of this cluster.
+    /// Appends an entry from an author that is not a broker of this cluster.
     pub fn append(&mut self, entry: Entry) -> AppendResult {
         let append = Append {
             entry: Arc::new(entry),
@@ -156,8 +155,8 @@ impl SimulatedCluster {
         result
     }
 
-    /// Ends all faults, now and from here on. Crashed brokers start again when they were to, and
-    /// paused ones go on.
+    /// Ends all faults and injects no new ones. Crashed brokers restart as scheduled, and paused
+    /// ones resume.
     pub fn end_faults(&mut self) {
         self.end_cluster_faults();
         self.repair_hooks();

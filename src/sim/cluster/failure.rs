@@ -5,7 +5,7 @@ use crate::clock::Tick;
 use std::fmt;
 use std::time::Duration;
 
-/// A run that broke an invariant.
+/// A run that violated an invariant.
 #[derive(Clone)]
 pub struct Failure {
     /// The seed of the run.
@@ -16,7 +16,7 @@ pub struct Failure {
     pub at: Tick,
     /// The invariant that does not hold.
     pub violation: Violation,
-    /// The command that repeats the run, if the builder got one.
+    /// The command that reproduces the run, if one was set on the builder.
     pub repeat: Option<String>,
     /// The last lines of the trace.
     pub trace: Vec<String>,
@@ -34,7 +34,7 @@ impl fmt::Display for Failure {
             self.seed, self.step, self.violation
         )?;
         match &self.repeat {
-            Some(repeat) => write!(f, "\nto see it again: {repeat}"),
+            Some(repeat) => write!(f, "\nto reproduce: {repeat}"),
             None => Ok(()),
         }
     }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// How often each kind of fault has struck.
+    /// How often each kind of fault has been injected.
     #[must_use]
     pub fn fault_counts(&self) -> &BTreeMap<FaultKind, u64> {
         &self.fault_counts

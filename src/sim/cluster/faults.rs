@@ -33,15 +33,15 @@ pub enum FaultKind {
     Crash,
     /// A broker dies and returns after others had time to take over. The last broker does not die.
     Death,
-    /// A broker stands still, perhaps for longer than its session.
+    /// A broker is paused, possibly for longer than its session.
     Pause,
-    /// A broker stands still, and another process takes its name.
+    /// A broker is paused, and another process starts with its name.
     Replace,
     /// Appends and their answers get lost, or are refused.
     LostAppends,
-    /// A broker's tail is late.
+    /// Log entries reach a broker late.
     SlowTail,
-    /// A broker's tail repeats entries.
+    /// Log entries reach a broker more than once.
     RepeatedTail,
     /// One broker cannot reach the log.
     CutLog,
@@ -53,22 +53,22 @@ pub enum FaultKind {
     EndedSession,
     /// The leader's session ends. It notices late, while its appends still arrive.
     TwoLeaders,
-    /// A clock jumps forward by more than clocks may drift apart.
+    /// A clock jumps forward by more than the allowed drift.
     ClockJump,
     /// Hooks are slow and fail.
     BadHooks,
     /// Hooks never end, until their process is killed.
     StuckHooks,
-    /// A broker's load reports are late: the leader knows an old load.
+    /// A broker's load reports are delayed, so the leader sees outdated load.
     LateReports,
-    /// A broker reports an old load again and again, as if it were new.
+    /// A broker keeps reporting an old load as if it were current.
     StaleReports,
     /// A broker's load is unknown.
     LostReports,
     /// A broker reports the bundles of others, and impossible loads.
     WrongReports,
-    /// The process with the log and all brokers ends. This fault and the next three strike only if
-    /// the log lies [on a disk](super::Builder::on_disk).
+    /// The process that hosts the log and all brokers is killed. This fault and the next three need
+    /// a log [on a disk](super::Builder::on_disk).
     KilledHost,
     /// The power fails, and any part of what was not synced is lost.
     PowerCut,
@@ -131,7 +131,7 @@ impl FaultKind {
         ])
     }
 
-    /// Whether it strikes the disk of the log, or the machine with that disk.
+    /// Whether it affects the log's disk, or the machine with that disk.
     #[must_use]
     pub const fn is_of_disk(self) -> bool {
         matches!(
@@ -177,12 +177,12 @@ impl FaultKind {
     }
 }
 
-/// The faults that strike by chance.
+/// The faults to inject at random.
 #[derive(Clone, Debug)]
 pub struct Faults {
-    /// The kinds that may strike.
+    /// The kinds to inject.
     pub kinds: Vec<FaultKind>,
-    /// The time from one fault to the next. Earlier faults may still last.
+    /// The interval between faults. Faults may overlap.
     pub every: Span,
     /// How long a fault lasts.
     pub last: Span,

@@ -16,7 +16,7 @@ use std::time::Duration;
 pub struct HookPlan {
     /// How long one takes.
     pub takes: Span,
-    /// How many of a thousand fail.
+    /// The failure rate, per thousand calls.
     pub failing_per_mille: u64,
 }
 

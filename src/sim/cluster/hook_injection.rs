@@ -12,7 +12,7 @@ use crate::protocol::HookId;
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// Makes hooks fail, panic, hang, retry or take long, from now on. If several faults apply to a
+    /// Makes hooks fail, panic, hang, retry or run slowly from now on. If several faults apply to a
     /// hook, the newest one wins.
     pub fn break_hooks(&mut self, fault: HookFault) {
         let now = self.now();

@@ -11,13 +11,13 @@ use crate::table::Table;
 use std::sync::Arc;
 
 impl SimulatedCluster {
-    /// The ownership table, by the whole log.
+    /// The ownership table according to the whole log.
     #[must_use]
     pub fn table(&self) -> &Table {
         &self.history.table
     }
 
-    /// The members, by the whole log.
+    /// The members according to the whole log.
     #[must_use]
     pub fn members(&self) -> &Members {
         &self.history.members
@@ -35,13 +35,13 @@ impl SimulatedCluster {
         self.history.table.next()
     }
 
-    /// The protocol of a broker, if it runs.
+    /// The protocol state of a broker, if it is running.
     #[must_use]
     pub fn protocol(&self, broker: &BrokerId) -> Option<&Protocol> {
         self.running(broker).map(|id| &self.node(id).protocol)
     }
 
-    /// The time by the clock of a running broker.
+    /// The time on the clock of a running broker.
     #[must_use]
     pub fn clock_of(&self, broker: &BrokerId) -> Option<Tick> {
         Some(self.node(self.running(broker)?).clock.local(self.now()))
@@ -55,7 +55,7 @@ impl SimulatedCluster {
             .map(|(broker, _)| broker)
     }
 
-    /// The fence with which a broker says "mine" now; none if it does not.
+    /// The fencing token with which a broker currently serves a bundle, or `None` if it does not.
     #[must_use]
     pub fn is_mine(&self, broker: &BrokerId, bundle: &BundleId) -> Option<Fence> {
         let id = self.running(broker)?;
@@ -73,7 +73,8 @@ impl SimulatedCluster {
         running.map(|node| node.serves.len()).sum()
     }
 
-    /// How the broker's last process closed; none if it did not close in order.
+    /// The report of the broker's last graceful shutdown, or `None` if its last process did not
+    /// close gracefully.
     #[must_use]
     pub fn close_report(&self, broker: &BrokerId) -> Option<&CloseReport> {
         let id = self.brokers.get(broker)?;
@@ -92,7 +93,8 @@ impl SimulatedCluster {
         self.event_count
     }
 
-    /// How many writes storage took, and how many of former owners it refused.
+    /// The number of writes that storage accepted, and of writes from former owners that it
+    /// rejected.
     #[must_use]
     pub fn writes(&self) -> (u64, u64) {
         (self.store.written, self.store.refused)

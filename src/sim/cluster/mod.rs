@@ -1,8 +1,9 @@
 //! A whole cluster in virtual time, on one thread and from one seed.
 //!
-//! The protocol, the registry, the log and the table are the product's own code. Time, the network,
-//! storage, hooks, clients, the operator and the faults are simulated. All chance is drawn from the
-//! seed, so a run repeats exactly. After each event the [checkers](Violation) test the invariants.
+//! The protocol, the registry, the log and the table are the production code. Time, the network,
+//! storage, hooks, clients, the operator and the faults are simulated. All randomness comes from
+//! the seed, so runs are reproducible. After each event the [checkers](Violation) test the
+//! invariants.
 //!
 //! | files | what they hold |
 //! | --- | --- |

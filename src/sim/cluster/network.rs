@@ -4,7 +4,7 @@ use crate::clock::Tick;
 use crate::sim::dice::{Dice, Span};
 use std::time::Duration;
 
-/// How long messages and hooks take while nothing is wrong.
+/// The latency of messages and hooks without faults.
 #[derive(Clone, Debug)]
 pub struct Delays {
     /// An append on its way to the log, and its answer on the way back. Default: 1 to 10 ms.
@@ -15,7 +15,7 @@ pub struct Delays {
     pub registry: Span,
     /// A hook. Default: 1 to 200 ms.
     pub hook: Span,
-    /// The time after which a request without answer counts as lost. Default: 2 s.
+    /// The timeout after which a request is considered lost. Default: 2 s.
     pub time_out: Duration,
 }
 
@@ -54,14 +54,14 @@ impl Engine {
     }
 }
 
-/// Whether the log refuses appends whose session or epoch is over. The table must be right without
-/// that, as not every engine checks them.
+/// Whether the log refuses appends whose session or epoch has ended. The table must be correct
+/// either way, because not every engine checks them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Guards {
     /// The log checks them.
     #[default]
     Checked,
-    /// The log takes every append.
+    /// The log accepts every append.
     Ignored,
 }
 

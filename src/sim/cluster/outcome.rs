@@ -7,6 +7,6 @@ use crate::protocol::Answer;
 pub enum Outcome {
     /// The broker answered.
     Answered(Answer),
-    /// The broker did not run, or ended before it answered.
+    /// The broker was not running, or exited before it answered.
     Lost,
 }

@@ -11,21 +11,22 @@ use crate::state::{Phase, State};
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// Ends the faults and the workload, waits until the cluster is quiet, and checks that it is:
-    /// each bundle is free or owned by a live broker, no bundle is in flight, no request waits,
-    /// there is a leader, hooks agree with the table, and no counter has lost an increment.
+    /// Ends the faults and the workload, waits until the cluster is quiescent, and checks its
+    /// state: each bundle is free or owned by a live broker, no bundle is in flight, no request is
+    /// pending, there is a leader, hooks agree with the table, and no counter has lost an
+    /// increment.
     ///
     /// # Errors
     ///
-    /// [`Failure`] if it is not quiet within [`quiet_limit`](Self::quiet_limit).
+    /// [`Failure`] if it is not quiescent within [`quiet_limit`](Self::quiet_limit).
     pub fn quiesce(&mut self) -> Result<(), Box<Failure>> {
         self.end_workload();
         self.end_faults();
         self.wait_until_quiet(&mut |_| {}).map(|_| ())
     }
 
-    /// How long a cluster without faults and workload may take to become quiet: requests end,
-    /// orphaned bundles find an owner, and closed brokers start again.
+    /// The time within which a cluster without faults and workload must become quiescent: requests
+    /// complete, orphaned bundles get an owner, and closed brokers restart.
     #[must_use]
     pub fn quiet_limit(&self) -> Duration {
         let orphans = Orphans::bound(&self.config);

@@ -8,12 +8,12 @@ use crate::protocol::{Merge, Request, Ticket};
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// Sends a request to a broker, which has its configured time to answer.
+    /// Sends a request to a broker, with the configured timeout.
     pub fn ask(&mut self, broker: &BrokerId, request: Request) -> Ticket {
         self.ask_within(broker, request, None)
     }
 
-    /// Sends a request to a broker, which has `limit` to answer, or its configured time.
+    /// Sends a request to a broker, with the timeout `limit`, or else the configured one.
     pub fn ask_within(
         &mut self,
         broker: &BrokerId,
@@ -26,7 +26,7 @@ impl SimulatedCluster {
         ticket
     }
 
-    /// Sends a request to merge to a broker, which has its configured time to answer.
+    /// Sends a merge request to a broker, with the configured timeout.
     pub fn ask_merge(&mut self, broker: &BrokerId, merge: Merge) -> Ticket {
         let ticket = self.next_ticket();
         self.requests.insert(ticket, Asked::default());
@@ -55,7 +55,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// How a request ended; none while it waits for its answer.
+    /// The outcome of a request, or `None` while it is pending.
     #[must_use]
     pub fn outcome(&self, ticket: Ticket) -> Option<&Outcome> {
         self.requests.get(&ticket)?.outcome.as_ref()

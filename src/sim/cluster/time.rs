@@ -6,7 +6,7 @@ use super::state::SimulatedCluster;
 use crate::clock::Tick;
 use std::time::Duration;
 
-/// The most events at one moment. More mean that brokers keep each other busy without end.
+/// The most events at one moment. More mean that the brokers are in a livelock.
 const EVENTS_AT_ONCE_MAX: u64 = 1_000_000;
 
 impl SimulatedCluster {
@@ -16,17 +16,18 @@ impl SimulatedCluster {
         self.queue.now()
     }
 
-    /// Lets time pass and processes every event that is due in it.
+    /// Advances time, and processes every event that becomes due.
     ///
     /// # Errors
     ///
-    /// [`Failure`] as soon as an invariant does not hold, and from then on each time.
+    /// [`Failure`] as soon as an invariant is violated, and from every later call.
     pub fn advance(&mut self, time: Duration) -> Result<(), Box<Failure>> {
         let until = self.now().after(time);
         self.run(until, |_| false).map(|_| ())
     }
 
-    /// Lets time pass until `done` holds, but no longer than `limit`; says whether it holds.
+    /// Advances time until `done` returns `true`. Returns `false` if the timeout `limit` elapses
+    /// first.
     ///
     /// # Errors
     ///

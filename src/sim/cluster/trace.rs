@@ -49,7 +49,7 @@ impl Trace {
         self.count
     }
 
-    /// A hash of all lines there were: equal for equal runs.
+    /// A hash of all lines so far. Equal runs have equal hashes.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hasher.finish()

@@ -10,14 +10,14 @@ use crate::table::Table;
 /// Which broker splits the bundles that stay too big.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SplitBy {
-    /// The leader, by the reports of all brokers.
+    /// The leader, based on the reports of all brokers.
     #[default]
     Leader,
-    /// Each broker its own bundles, between their topics.
+    /// Each broker splits its own bundles, at topic boundaries.
     Owners,
 }
 
-/// What keeps a cluster busy, and how often.
+/// The simulated operator, clients and balancing of a cluster.
 ///
 /// The operator creates and deletes namespaces, assigns, moves, unloads, splits and looks up
 /// bundles, and closes brokers.
@@ -25,24 +25,24 @@ pub enum SplitBy {
 pub struct Workload {
     /// The namespaces that are created and deleted.
     pub namespaces: Vec<Namespace>,
-    /// The time from one command of the operator to the next.
+    /// The interval between operator commands.
     pub every: Span,
-    /// The time from one request of a client to the next.
+    /// The interval between client requests.
     pub clients_every: Span,
-    /// The time from one round of balancing to the next.
+    /// The interval between balancing rounds.
     pub balance_every: Span,
     /// Which broker splits the bundles that stay too big.
     pub split_by: SplitBy,
-    /// The most bundles that a namespace is created with.
+    /// The maximum number of bundles in a new namespace.
     pub bundles_max: u32,
     /// The number of bundles at which splits stop.
     pub rows_max: usize,
-    /// How many of a thousand commands close or drain a broker.
+    /// How many commands per thousand close or drain a broker.
     pub closing_per_mille: u64,
 }
 
 impl Workload {
-    /// A workload on this many namespaces, with about ten commands a second.
+    /// Creates a workload on this many namespaces, with about ten commands per second.
     #[must_use]
     pub fn new(namespaces: u32) -> Self {
         let name = |number| Namespace::new(format!("tenant/n{number}")).ok();

@@ -56,14 +56,14 @@ fn bundle() -> BundleId {
     }
 }
 
-/// A limit that every engine keeps.
+/// A limit that every engine enforces.
 #[derive(Clone, Debug)]
 pub struct AtLimit {
     /// Why the engine refuses the entry beyond the limit.
     pub refusal: AppendRefused,
     /// The smallest entry that is refused.
     pub beyond: Arc<Entry>,
-    /// The largest entry that is taken.
+    /// The largest entry that is accepted.
     pub within: Arc<Entry>,
 }
 

@@ -37,7 +37,7 @@ pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
     assert!(subject.must_append(9, 21) > last);
 }
 
-/// An entry whose id is known is not appended again; the answer is its first position.
+/// Appends are idempotent: a repeated entry is not appended again, and gets its first position.
 pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
     let positions: Vec<_> = (1..=10).map(|n| subject.must_append(9, n)).collect();
     for (counter, &position) in (1..).zip(&positions) {
@@ -53,7 +53,7 @@ pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
     assert_eq!(found, positions);
 }
 
-/// A batch has one result for each entry, in its order, and each entry counts on its own.
+/// A batch has one result for each entry, in order, and its entries succeed or fail independently.
 pub fn a_batch_says_what_became_of_each_entry(subject: &Subject) {
     subject.must_append(9, 3);
     let append = |counter| Append {
@@ -104,7 +104,7 @@ pub fn a_reader_that_waits_is_woken(subject: &Subject) {
     }
 }
 
-/// An engine that checks guards refuses an entry whose session or epoch is over. An entry that is
+/// An engine that checks guards refuses an entry whose session or epoch has ended. An entry that is
 /// already in the log stays there, and its append is acknowledged again.
 pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     if !subject.log.limits().guards {
@@ -160,7 +160,8 @@ pub fn every_reader_sees_the_same(subject: &Subject) {
     }
 }
 
-/// A tail says once after the last payload that it has caught up, and again after later payloads.
+/// A tail reports once that it has caught up after the last payload, and again after later
+/// payloads.
 pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
     let first = subject.must_append(9, 1);
     let mut tail = kept("a log can be read", subject.log.tail(first));
@@ -182,8 +183,8 @@ pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
     assert_eq!(next(Duration::ZERO), None);
 }
 
-/// Each limit is exact: an entry beyond it is refused and leaves nothing, and the largest one below
-/// it is taken.
+/// Each limit is exact: an entry beyond it is refused without a trace, and the largest one within
+/// it is accepted.
 pub fn what_is_too_large_is_refused_and_the_largest_is_taken(subject: &Subject) {
     assert_eq!(subject.log.limits().entry_bytes_max, ENTRY_BYTES_MAX);
     let mut taken = Vec::new();
@@ -198,7 +199,7 @@ pub fn what_is_too_large_is_refused_and_the_largest_is_taken(subject: &Subject) 
     }
 }
 
-/// The blocks of a snapshot come back as they were written, whatever they hold.
+/// The blocks of a snapshot are read back unchanged, whatever they contain.
 pub fn a_snapshot_is_read_as_it_was_written(subject: &Subject) {
     assert_eq!(newest(subject), None);
     let (_, epoch) = subject.lead(&broker(0));
@@ -213,7 +214,7 @@ pub fn a_snapshot_is_read_as_it_was_written(subject: &Subject) {
     assert_eq!(newest(subject), Some((horizon, written)));
 }
 
-/// A snapshot is not visible before it is committed, and never if it is not.
+/// A snapshot is not visible unless it has been committed.
 pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
     let first = subject.must_append(9, 1).next();
@@ -239,7 +240,8 @@ pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject)
     );
 }
 
-/// A horizon only moves forward, only in the leader's name, and not beyond the end.
+/// The horizon only moves forward, only with the leader's epoch, and never beyond the end of the
+/// log.
 pub fn the_horizon_only_moves_forward(subject: &Subject) {
     let (leader, epoch) = subject.lead(&broker(0));
     let positions: Vec<_> = (1..=4).map(|n| subject.must_append(9, n)).collect();
@@ -272,8 +274,8 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
     assert_eq!(newest(subject).map(|(horizon, _)| horizon), Some(*three));
 }
 
-/// Nothing above the horizon is trimmed. A reader that asks for trimmed positions, at once or
-/// later, is told where the log begins; no reader gets only a part without being told.
+/// Nothing above the horizon is trimmed. A reader that asks for trimmed positions, initially or
+/// later, gets an error with the first retained position. No reader silently skips entries.
 pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
     let positions: Vec<_> = (1..=40).map(|n| subject.must_append(9, n)).collect();

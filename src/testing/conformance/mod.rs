@@ -1,10 +1,10 @@
-//! The promises of every engine, as tests that any engine can run.
+//! The contract of an engine, as tests that any engine can run.
 //!
 //! An engine is an [`EventLog`](crate::log::EventLog) with a
-//! [`Registry`](crate::registry::Registry). Each function here tests one promise of these traits on
-//! a [`Subject`], and panics if it is broken. [`conformance_tests!`](crate::conformance_tests)
-//! makes a test of each. The functions need nothing beyond the traits and what the engine says in
-//! its [`Limits`](crate::log::Limits).
+//! [`Registry`](crate::registry::Registry). Each function here tests one guarantee of these traits
+//! on a [`Subject`], and panics if it is violated. [`conformance_tests!`](crate::conformance_tests)
+//! generates a test for each. The functions rely only on the traits and on the engine's
+//! [`Limits`](crate::log::Limits).
 //!
 //! To test that the storage of your own data fences stale owners, use [`check_storage`].
 //!

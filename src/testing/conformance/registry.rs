@@ -47,7 +47,7 @@ pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
     assert!(members(subject).is_alive(second));
 }
 
-/// A session lives for the promised time after each renewal. Once it is over it never comes back.
+/// A session lives for its TTL after each renewal, and is never revived once it has ended.
 pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     let ttl = subject.registry.ttl();
     assert!(ttl >= subject.log.limits().session_ttl_min);
@@ -118,8 +118,8 @@ pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
     assert_eq!(draining(kept("a guest can join", guest)), Some(true));
 }
 
-/// If the engine says that members come and go in the log's order, the payloads of the log give the
-/// members that are listed, and tokens and epochs are positions of the log.
+/// If the engine declares that it records membership in the log, the log's payloads yield the
+/// listed members, and tokens and epochs are log positions.
 pub fn members_stand_in_the_log(subject: &Subject) {
     if !subject.log.limits().members_in_order {
         return;

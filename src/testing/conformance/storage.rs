@@ -22,7 +22,7 @@ pub trait FencedStorage: Sync {
     ///
     /// # Errors
     ///
-    /// If a higher fence has claimed any of its keys.
+    /// Fails if a higher fencing token has claimed any of its keys.
     fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Box<dyn Error>>;
 
     /// The committed value of a key, if it has one.
@@ -33,7 +33,7 @@ pub trait FencedStorage: Sync {
     ///
     /// # Errors
     ///
-    /// If the fence is stale.
+    /// Fails if the fencing token is stale.
     fn write(
         &self,
         bundle: &BundleId,
@@ -49,7 +49,7 @@ pub trait FencedStorage: Sync {
 ///
 /// # Panics
 ///
-/// With the rule that the storage breaks.
+/// Panics with the rule that the storage violates.
 pub fn check_storage(storage: &dyn FencedStorage) {
     let case = |name| Case {
         storage,

@@ -34,7 +34,7 @@ impl fmt::Debug for Subject {
 }
 
 impl Subject {
-    /// A cluster to test; `pass` lets this time go by for its sessions.
+    /// Creates a subject. `pass` advances the time of its sessions by the given duration.
     #[must_use]
     pub fn new(
         log: Arc<dyn EventLog>,
@@ -51,14 +51,16 @@ impl Subject {
         }
     }
 
-    /// How to open another connection to the same log. Default: all writers share the first one.
+    /// Sets how to open another connection to the same log. Default: all writers share the first
+    /// one.
     #[must_use]
     pub fn with_connections(mut self, connect: impl Fn() -> Arc<dyn EventLog> + 'static) -> Self {
         self.connect = Box::new(connect);
         self
     }
 
-    /// How to stop the server for this long, and start it again. Default: only the time passes.
+    /// Sets how to stop the server for a duration and start it again. Default: time passes without
+    /// an outage.
     #[must_use]
     pub fn with_outages(mut self, outage: impl Fn(Duration) + 'static) -> Self {
         self.outage = Rc::new(outage);

@@ -62,8 +62,8 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
     problems.extend(stuck.map(|of| stuck_bundle(of, overview.rules)));
     problems.extend(overview.avoided.iter().map(|(broker, of)| {
         let text = format!("{broker} is avoided and gets no bundles: {}.", of.fault);
-        let advice = "Repair what the hook needs. The broker is probed with one bundle at growing \
-                      intervals and used again once that succeeds, or at once after a restart.";
+        let advice = "Fix the cause of the hook failure. The broker is probed with one bundle, \
+            with backoff, and is used again once a probe succeeds or it restarts.";
         problem("avoided", text, advice)
     }));
     problems.extend(failed_hooks(overview));
@@ -78,7 +78,7 @@ fn dead_broker(overview: &Overview, broker: &Broker) -> Problem {
     let is_back = (overview.brokers.iter()).any(|of| of.broker == *name && of.role != Role::Dead);
     if is_back {
         let text = format!("{name} has restarted, and has not taken back its {bundles} yet.");
-        let advice = "Wait: it does so once its session is confirmed.";
+        let advice = "Wait: it takes them back once its session is confirmed.";
         return problem("restarted", text, advice);
     }
     let advice = match &overview.leader {
@@ -131,28 +131,29 @@ fn stuck_bundle(of: &InFlight, rules: u32) -> Problem {
         "assigning" => (
             format!("{broker} has not accepted it"),
             format!(
-                "See what its hook `acquire` waits for, and whether {broker} can write to the log. \
-                 The leader gives the bundle to another broker after 30 s, if one may have it."
+                "Check what its `acquire` hook is waiting for, and whether {broker} can write to \
+                 the log. \
+                 The leader gives the bundle to another broker after 30 s, if one is eligible."
             ),
         ),
         "splitting" if rules > 1 => (
             format!("{broker} has not finished its split or prepare hook"),
             format!(
-                "See what the hook waits for. {broker} cancels the split after 60 s without \
+                "Check what the hook is waiting for. {broker} cancels the split after 60 s without \
                  progress in `split`, or after 1 h of `prepare`."
             ),
         ),
         "splitting" => (
             format!("{broker} has not finished its split hook"),
             format!(
-                "See what the hook waits for. Protocol version 1 cannot cancel a split: if \
+                "Check what the hook is waiting for. Protocol version 1 cannot cancel a split: if \
                  the hook never returns, restart {broker}."
             ),
         ),
         _ => (
             format!("{broker} has not finished its release hook"),
             format!(
-                "See what the hook waits for. After 60 s without progress {broker} hands \
+                "Check what the hook is waiting for. After 60 s without progress {broker} hands \
                  this bundle over, and keeps its others."
             ),
         ),
@@ -171,11 +172,8 @@ fn no_report(overview: &Overview) -> Option<Problem> {
         1 => String::new(),
         many => format!(" and {}", count(many - 1, "other broker")),
     };
-    let text = format!(
-        "{}{others} reported no load in the last minutes.",
-        first.broker
-    );
-    let advice = "Balancing leaves them alone. Call `report_load` once a minute.";
+    let text = format!("{}{others} reported no load recently.", first.broker);
+    let advice = "Balancing skips them. Call `Channel::report` once a minute.";
     Some(problem("no_load_report", text, advice))
 }
 
@@ -190,7 +188,7 @@ fn hot(overview: &Overview) -> Option<Problem> {
     }
     let text = format!("{} uses {percent:.0} % of its {resource}.", hottest.broker);
     let advice = format!(
-        "`deedbook cluster {} plan` says what should move.",
+        "`deedbook cluster {} plan` shows what should move.",
         overview.address
     );
     Some(problem("hot", text, advice))

@@ -24,13 +24,13 @@ const MOVE_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Balance {
-    /// Let the leader balance again
+    /// Resume balancing
     On,
-    /// Keep all leaders from balancing, until it is switched on again
+    /// Pause balancing, on the current and all future leaders
     Off,
-    /// Move what the strategy wants to move, and wait for the outcome
+    /// Run one balancing round now, and wait for its moves
     Now(Box<Deciding>),
-    /// Say what would move, and move nothing
+    /// Show what would move, without moving anything
     DryRun(Box<Deciding>),
 }
 
@@ -114,7 +114,7 @@ impl fmt::Display for SwitchOutput {
         f.write_str(match self.balancing {
             Switched::On => "Balancing is on: the leader plans its next round within a minute.\n",
             Switched::Off => {
-                "Balancing is off: no leader begins a round. Moves that have begun still end.\n"
+                "Balancing is off: no new rounds start. Moves in flight still complete.\n"
             }
         })
     }
@@ -156,7 +156,7 @@ impl fmt::Display for Output {
         if self.moves.is_empty() {
             return writeln!(
                 f,
-                "Nothing should move. `deedbook cluster {} plan` says why.",
+                "Nothing should move. `deedbook cluster {} plan` shows why.",
                 self.address
             );
         }

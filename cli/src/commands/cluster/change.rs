@@ -27,10 +27,10 @@ const REPORT_DELAY: Duration = Duration::from_secs(1);
 /// The bundles to change.
 #[derive(Debug, Args)]
 pub(super) struct Bundles {
-    /// Bundles, each by its name, a topic or a key in it
+    /// Bundles, each given by its name, or by a topic or key in it
     #[arg(value_name = "BUNDLE|TOPIC|KEY", required = true)]
     bundles: Vec<Subject>,
-    /// How long to wait for the outcome
+    /// Timeout for the change
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     within: Duration,
 }
@@ -45,7 +45,7 @@ pub(super) struct Transfer {
     to: BrokerId,
 }
 
-/// Take bundles from their owners, and wait until they are free; the next lookup assigns them
+/// Unload bundles from their owners, and wait until they are free; the next lookup assigns them
 #[derive(Debug, Args)]
 pub(super) struct Unload {
     #[command(flatten)]
@@ -65,15 +65,15 @@ pub(super) struct Split {
     at: Vec<u32>,
 }
 
-/// Merge two neighbouring bundles of one broker, and wait until it owns the result
+/// Merge two adjacent bundles of one broker, and wait until it owns the result
 #[derive(Debug, Args)]
 pub(super) struct Merge {
-    /// Bundle, by its name, a topic or a key in it
+    /// Bundle, given by its name, or by a topic or key in it
     #[arg(value_name = "BUNDLE|TOPIC|KEY")]
     bundle: Subject,
-    /// Bundle right before or after it, named likewise
+    /// Adjacent bundle, given in the same way
     neighbour: Subject,
-    /// How long to wait for the outcome
+    /// Timeout for the change
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     within: Duration,
 }
@@ -164,7 +164,7 @@ impl Unload {
 pub(super) fn unload(guest: &Guest, bundle: &BundleId, row: &Row, within: Duration) -> Given {
     let command = guest.channel.on(bundle).expecting(row.version);
     let answer = command.within(within).unload();
-    let done = "it is free, and gets a broker when a client looks it up".to_owned();
+    let done = "it is free until the next lookup assigns it".to_owned();
     Given::new(bundle, row, None, done, answer)
 }
 
@@ -316,8 +316,8 @@ impl Given {
                 (true, error.to_string())
             }
             Err(CommandError::Superseded { row: Some(row) }) if is_kept(row) => {
-                let text = "it was called off, and the owner keeps it: a hook failed, a \
-                            broker left, or another command came";
+                let text = "it was cancelled, and the owner keeps it: a hook failed, a broker \
+                    left, or another command superseded it";
                 (false, text.to_owned())
             }
             Err(
@@ -347,7 +347,7 @@ impl Given {
 pub(super) fn explain(error: &CommandError) -> String {
     let now = |row: &Option<Row>| match row {
         Some(row) => format!("It is now {}", row.record),
-        None => "It is gone".to_owned(),
+        None => "It no longer exists".to_owned(),
     };
     match error {
         CommandError::Conflict { row, .. } | CommandError::Superseded { row } => {

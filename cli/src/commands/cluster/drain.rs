@@ -21,24 +21,24 @@ use std::time::Duration;
 /// How often to say how many bundles are left.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Empty a broker before a restart: it gets no more bundles, and gives its own to others
+/// Drain a broker before a restart: move its bundles away and assign it no new ones
 ///
 /// It stays empty until its process ends, or until `undrain`.
 #[derive(Debug, Args)]
 pub(super) struct Drain {
-    /// Broker to empty
+    /// Broker to drain
     broker: BrokerId,
-    /// How long to wait until it is empty; the drain goes on after that
+    /// Timeout for waiting; the drain continues after it
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
     within: Duration,
 }
 
-/// Let a drained broker have bundles again
+/// Make a drained broker eligible for bundles again
 #[derive(Debug, Args)]
 pub(super) struct Undrain {
     /// Broker that was drained
     broker: BrokerId,
-    /// How long to wait until it takes part again
+    /// Timeout for the broker to become eligible
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     within: Duration,
 }
@@ -96,12 +96,13 @@ impl Drain {
         let empty = answer.is_ok();
         let text = match &answer {
             Ok(_) => format!(
-                "{} is empty: it gave away {}. It gets no more until its process ends or `undrain`.",
+                "{} is empty: it handed over {}. It stays empty until it restarts or you run \
+                 `undrain`.",
                 self.broker,
                 count(given, "bundle")
             ),
             Err(CommandError::NotEmpty { .. }) => format!(
-                "{} still has {}. It goes on giving them away.",
+                "{} still has {}. The drain continues.",
                 self.broker,
                 count(left.len(), "bundle")
             ),
@@ -156,11 +157,11 @@ impl Undrain {
         let (done, text) = if takes_part() {
             (true, format!("{broker} is not drained."))
         } else if self.give_signal(guest, takes_part)? {
-            (true, format!("{broker} may get bundles again."))
+            (true, format!("{broker} is eligible for bundles again."))
         } else {
             let text = format!(
-                "{broker} is still drained: brokers of release 0.1.0 stay so until their process \
-                 ends. Restart it."
+                "{broker} is still drained: brokers of release 0.1.0 do not support `undrain`. \
+                 Restart it."
             );
             (false, text)
         };

@@ -82,7 +82,10 @@ impl Event {
             Record::Splitting { source, cuts } => {
                 let by = source.as_ref().map(|of| format!(" by {}", of.broker));
                 let parts = cuts.as_slice().len() + 1;
-                let text = format!("is being split in {parts}{}", by.unwrap_or_default());
+                let text = format!(
+                    "is being split into {parts} parts{}",
+                    by.unwrap_or_default()
+                );
                 ("splitting", text)
             }
             Record::Deleted => ("split", "was split".to_owned()),
@@ -114,8 +117,8 @@ impl Event {
             Fact::NamespaceMarked(name) => ("deleting", name, "is being deleted".to_owned()),
             Fact::NamespaceEnded(name) => ("deleted", name, "was deleted".to_owned()),
             Fact::RulesRaised(version) => {
-                let text = format!("are raised to version {version}");
-                return Some(Self::new(at, "rules_raised", "the rules", text));
+                let text = format!("was raised to version {version}");
+                return Some(Self::new(at, "rules_raised", "the protocol", text));
             }
             Fact::LeaderStarted(_) => return None,
         };

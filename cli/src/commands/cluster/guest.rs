@@ -87,7 +87,7 @@ fn explain(error: registry::Error) -> Error {
     }
     Error::NoCluster {
         reason: error.to_string(),
-        advice: "a command needs a user who may also write: to the schema on PostgreSQL, or below \
+        advice: "commands need write permission: on the schema on PostgreSQL, or below \
                  the prefix on etcd, in ETCDCTL_USER and ETCDCTL_PASSWORD",
     }
 }

@@ -25,7 +25,9 @@ impl Outage {
             problems: [Problem {
                 rule: "unreachable",
                 text: error.to_string(),
-                advice: "Check that etcd is healthy. This command keeps retrying.".to_owned(),
+                advice: "Check that the log's servers are healthy. This command keeps \
+                    retrying."
+                    .to_owned(),
             }],
             address: address.display().to_string(),
             time: Some(UnixTime::now()),

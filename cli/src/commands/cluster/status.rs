@@ -243,8 +243,8 @@ fn role(of: &Broker) -> String {
 /// How many bundles are free, in a sentence.
 pub(super) fn free(number: usize) -> String {
     match number {
-        1 => "1 bundle is free. It gets a broker when a client looks it up.".to_owned(),
-        _ => format!("{number} bundles are free. Each gets a broker when a client looks it up."),
+        1 => "1 bundle is free. It is assigned at the next lookup.".to_owned(),
+        _ => format!("{number} bundles are free. Each is assigned at its next lookup."),
     }
 }
 

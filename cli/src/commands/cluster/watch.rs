@@ -13,10 +13,10 @@ use std::time::Duration;
 /// How often to look for Ctrl-C.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Print changes as they come, one a line, until Ctrl-C
+/// Print changes as they happen, one per line, until Ctrl-C
 #[derive(Debug, Args)]
 pub(super) struct Watch {
-    /// Begin with the changes since this time, as far as the log retains them
+    /// Start with the retained changes since this time
     #[arg(long, value_name = "TIME")]
     since: Option<Moment>,
 }

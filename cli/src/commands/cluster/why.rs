@@ -32,7 +32,7 @@ impl Why {
             (Some(before), Some(_)) if entry.epoch.is_some() => {
                 match (before.holder(), before.destination()) {
                     (Some(holder), _) => because("died", format!("{} died", holder.broker)),
-                    (None, Some(to)) => because("not_taken", format!("{to} did not take it")),
+                    (None, Some(to)) => because("not_taken", format!("{to} did not accept it")),
                     (None, None) => None,
                 }
             }
@@ -62,9 +62,9 @@ impl Why {
                 } else if entry.author == *owner && members.is_leaving(owner.session) {
                     because("leaving", format!("{author} is leaving"))
                 } else if members.leads(&entry.author) {
-                    because("leader", "the leader balances".to_owned())
+                    because("leader", "the leader rebalanced".to_owned())
                 } else {
-                    because("asked", format!("{author} was asked for it"))
+                    because("asked", format!("{author} received a command"))
                 }
             }
             _ => None,

@@ -74,8 +74,8 @@ impl Starts {
         } = in_flight.or(self.late.as_ref())?;
         Some(format!(
             "the export lacks the compacted part of the topic: {bundle} first appears at version \
-             {version} (line {line}), and bundles that did not change lately are missing. Read the \
-             topic with readCompacted, as docs/pulsar.md shows"
+             {version} (line {line}), and bundles that did not change recently are missing. Read \
+             the topic with readCompacted, as docs/pulsar.md shows"
         ))
     }
 }

@@ -57,7 +57,8 @@ impl<R: Read> Read for Unpacked<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.unpacked > UNPACKED_FREELY.max(self.packed.get().saturating_mul(RATIO_MAX)) {
             return Err(io::Error::other(format!(
-                "it expands to more than {RATIO_MAX} times its size; unpack it first if that is right"
+                "it expands to more than {RATIO_MAX} times its size; if that is expected, \
+                 decompress it first"
             )));
         }
         let read = self.decoder.read(buffer)?;

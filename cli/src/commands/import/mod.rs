@@ -27,7 +27,7 @@ pub(crate) enum Import {
     Pulsar(Pulsar),
 }
 
-/// Replay ownership events of Apache Pulsar under a set of rules
+/// Replay Apache Pulsar ownership events under a rule set
 ///
 /// Each line of the file is an event: {"key": BUNDLE, "value": RECORD}, with the record as brokers
 /// publish it, or null for a removal. docs/pulsar.md shows how to get such a file, and explains the
@@ -46,7 +46,7 @@ pub(crate) struct Pulsar {
     /// Show what these rules would decide differently; may be repeated
     #[arg(long, value_name = "SET")]
     compare: Vec<RuleSet>,
-    /// Skip the rules about the brokers in a record, as a setting of Apache Pulsar does
+    /// Skip the checks of the brokers named in a record, as Apache Pulsar can be configured to do
     #[arg(long)]
     ignore_brokers: bool,
     /// Write the result as a new log into this directory, which must be empty or new

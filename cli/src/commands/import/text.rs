@@ -38,7 +38,7 @@ impl Output<'_> {
         self.section(f, "Brokers", &self.brokers, 0, |rows| {
             rows.name("broker", |of| of.broker)
                 .number("holds", |of| of.holds)
-                .number("to own next", |of| of.to_come)
+                .number("incoming", |of| of.to_come)
         })?;
         self.section(f, "Bundles", self.bundles.0.rows(), 0, |rows| {
             rows.name("bundle", |(bundle, _)| bundle)
@@ -60,8 +60,8 @@ impl Output<'_> {
         let overlaps = namespaces().flat_map(|of| repeat(&of.namespace).zip(&of.overlaps));
         self.section(f, "Keys with two owners", overlaps, 0, |rows| {
             rows.text("namespace", |(name, _)| name)
-                .text("one", |(_, [first, _])| first)
-                .text("other", |(_, [_, second])| second)
+                .text("first", |(_, [first, _])| first)
+                .text("second", |(_, [_, second])| second)
         })?;
         let gaps = namespaces().flat_map(|of| repeat(&of.namespace).zip(&of.gaps));
         self.section(f, "Keys that no bundle holds", gaps, 0, |rows| {

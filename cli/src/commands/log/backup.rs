@@ -17,16 +17,16 @@ use std::path::{Path, PathBuf};
 pub(crate) struct Backup {
     #[command(flatten)]
     folder: Folder,
-    /// Folder for the copy, empty or new
+    /// Directory for the copy, empty or new
     target: PathBuf,
 }
 
-/// Make a new log from a copy, with a new id, so that it is never taken for the original
+/// Create a new log from a backup, with a new id so that it is never mistaken for the original
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
     folder: Folder,
-    /// Folder for the new log, empty or new
+    /// Directory for the new log, empty or new
     target: PathBuf,
 }
 

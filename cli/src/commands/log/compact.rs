@@ -48,7 +48,11 @@ impl Compact {
         // With threads, the log would also prepare its next segment, which is not needed here.
         let log = self.source.builder().without_threads().open()?;
         if let Some(cut) = log.cut() {
-            let _ = writeln!(printer.err, "cut a torn write at the end: {}", torn(cut));
+            let _ = writeln!(
+                printer.err,
+                "truncated a torn write at the end: {}",
+                torn(cut)
+            );
         }
         for path in log.set_aside() {
             let _ = writeln!(

@@ -25,7 +25,7 @@ use std::sync::Arc;
 pub(crate) struct Dump {
     #[command(flatten)]
     folder: Folder,
-    /// Begin at this position
+    /// Start at this position
     #[arg(long, value_name = "POSITION")]
     from: Option<Position>,
     /// Print at most this many records

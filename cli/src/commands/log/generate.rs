@@ -16,7 +16,7 @@ use std::path::PathBuf;
 /// The same arguments give the same changes and the same digest. Nothing is synced before the end.
 #[derive(Debug, Args)]
 pub(crate) struct Generate {
-    /// Folder for the log, empty or new
+    /// Directory for the log, empty or new
     dir: PathBuf,
     /// Number of bundles at the start
     #[arg(long, value_name = "N", default_value_t = 1_000,
@@ -32,7 +32,7 @@ pub(crate) struct Generate {
     #[arg(long, value_name = "N", default_value_t = 100,
         value_parser = clap::value_parser!(u32).range(2..=100_000))]
     brokers: u32,
-    /// Seed; equal seeds give equal changes
+    /// Random seed
     #[arg(long, value_name = "N", default_value_t = 0)]
     seed: u64,
 }

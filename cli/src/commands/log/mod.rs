@@ -56,7 +56,7 @@ struct Folder {
 struct Source {
     #[command(flatten)]
     folder: Folder,
-    /// Skip damaged snapshots: use the newest sound one and the entries after it
+    /// Skip damaged snapshots: use the newest intact one and the entries after it
     #[arg(long)]
     skip_damaged_snapshots: bool,
 }

@@ -18,12 +18,13 @@ use serde::Serialize;
 use std::fmt;
 use std::path::PathBuf;
 
-/// Show what can be saved of a damaged log; with --apply, replace the log and keep the original
+/// Show what can be recovered from a damaged log; with --apply, replace the log and keep the
+/// original
 #[derive(Debug, Args)]
 pub(crate) struct Repair {
     #[command(flatten)]
     folder: Folder,
-    /// Replace the damaged log by one with everything that can be saved
+    /// Replace the damaged log with everything that can be recovered
     #[arg(long)]
     apply: bool,
 }
@@ -179,7 +180,7 @@ impl fmt::Display for Output {
         }
         self.flaws
             .iter()
-            .try_for_each(|flaw| writeln!(f, "flaw: {}", one_line(flaw)))?;
+            .try_for_each(|flaw| writeln!(f, "damage: {}", one_line(flaw)))?;
         if let Some(saved) = &self.saved {
             let base = match saved.snapshot {
                 0 => "from the beginning".to_owned(),
@@ -187,14 +188,14 @@ impl fmt::Display for Output {
             };
             writeln!(
                 f,
-                "can be saved: {} with {} {base}; ownership {}",
+                "recoverable: {} with {} {base}; ownership {}",
                 count(saved.rows, "bundle"),
                 count(saved.records, "record"),
                 saved.digest,
             )?;
             match saved.lost_from {
                 Some(first) => writeln!(f, "LOST: every record from position {first} on")?,
-                None => writeln!(f, "lost: nothing but history")?,
+                None => writeln!(f, "lost: only history")?,
             }
             writeln!(
                 f,

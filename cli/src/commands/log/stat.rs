@@ -213,7 +213,7 @@ impl fmt::Display for Output {
         )?;
         writeln!(
             f,
-            "version {} of the rules; {} being prepared",
+            "protocol version {}; {} being prepared",
             self.rules,
             count(self.offers, "change")
         )?;
@@ -221,7 +221,7 @@ impl fmt::Display for Output {
         if let Some(torn) = torn {
             writeln!(
                 f,
-                "torn write at the end, cut when a broker opens the log: {torn}"
+                "torn write at the end, truncated when a broker opens the log: {torn}"
             )?;
         }
         match &self.oldest_in_flight {

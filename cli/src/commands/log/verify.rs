@@ -30,7 +30,7 @@ struct Output {
     log: Option<String>,
     segments: Vec<Segment>,
     snapshots: Vec<Snapshot>,
-    /// A torn write at the end, cut when a broker opens the log. This is no damage.
+    /// A torn write at the end, truncated when a broker opens the log. This is no damage.
     torn_end: Option<String>,
     /// The damage of the log as a whole.
     flaw: Option<String>,
@@ -194,11 +194,11 @@ impl Output {
         if let Some(torn) = &self.torn_end {
             writeln!(
                 f,
-                "torn write at the end, cut when a broker opens the log: {torn}"
+                "torn write at the end, truncated when a broker opens the log: {torn}"
             )?;
         }
         if let Some(flaw) = &self.flaw {
-            writeln!(f, "flaw: {}", one_line(flaw))?;
+            writeln!(f, "damage: {}", one_line(flaw))?;
         }
         if let Some(digest) = &self.digest {
             writeln!(f, "ownership: {digest}")?;

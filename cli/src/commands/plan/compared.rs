@@ -181,7 +181,11 @@ impl Display for Compared {
         table.fmt(f)?;
         for of in self.compared.iter().filter(|of| !of.misplaced.is_empty()) {
             let (strategy, names) = (of.strategy, joined(&of.misplaced, ", "));
-            paragraph(f, "", &format!("{strategy} leaves out of place: {names}"))?;
+            paragraph(
+                f,
+                "",
+                &format!("{strategy} leaves placement rules violated for: {names}"),
+            )?;
         }
         let stopped = self.compared.iter();
         Grid::of(stopped.filter_map(|of| Some((of.strategy, of.stopped.as_ref()?))))

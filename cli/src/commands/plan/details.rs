@@ -49,8 +49,8 @@ pub(super) fn triggered(f: &mut Formatter<'_>, brokers: &[BrokerOutput]) -> fmt:
     Grid::of(brokers.iter().filter(|of| of.triggered.is_some()))
         .name("broker", |of| &of.broker)
         .text("reason", |of| or_dash(of.triggered.as_ref()))
-        .number("gives away", |of| or_dash(of.amount.as_ref().map(amount)))
-        .section(f, "Brokers that should give load away")
+        .number("sheds", |of| or_dash(of.amount.as_ref().map(amount)))
+        .section(f, "Brokers that should shed load")
 }
 
 /// The rule that stopped each broker.
@@ -118,10 +118,10 @@ pub(super) fn broker(
     }
     match &of.stopped {
         Some(StopReason::Drained) if !gives.is_empty() => {
-            line("result", "is drained, and gives its bundles")
+            line("result", "is drained, and its bundles move")
         }
-        Some(rule) => line("result", &format!("gives nothing away: {rule}")),
-        None => line("result", "gives load away"),
+        Some(rule) => line("result", &format!("sheds nothing: {rule}")),
+        None => line("result", "sheds load"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Where the bundles of drained brokers go.
+//! Moves from drained brokers.
 
 use super::expected::{ExpectedLoad, Needs, weights};
 use super::output::last_score;

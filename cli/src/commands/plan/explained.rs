@@ -170,9 +170,9 @@ impl Display for Explanation {
 impl Display for BrokerExplanation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         details::broker(f, &self.verdict, &self.pairs, &self.gives)?;
-        text::moves(&self.gives).section(f, "What it gives, in this order")?;
-        text::moves(&self.gets).section(f, "What it gets, in this order")?;
-        let title = "What it unloads; a placement chooses the destinations";
+        text::moves(&self.gives).section(f, "Bundles that it sheds, in this order")?;
+        text::moves(&self.gets).section(f, "Bundles that it receives, in this order")?;
+        let title = "What it unloads; placement chooses the destinations";
         text::unloads(&self.unloads).section(f, title)?;
         details::kept(f, &self.verdict)
     }

@@ -19,7 +19,8 @@ const HITS_MAX: i64 = 1_000;
 /// The settings of a strategy.
 #[derive(Debug, Args)]
 pub(super) struct StrategyFlags {
-    /// Decide safely, or exactly like Apache Pulsar (reference)
+    /// Make only moves that reduce the imbalance (safe), or decide exactly as Apache Pulsar does
+    /// (reference)
     #[arg(long, value_enum, default_value_t = ModeName::Safe)]
     mode: ModeName,
 
@@ -31,15 +32,15 @@ pub(super) struct StrategyFlags {
     #[arg(long, value_name = "POINTS", value_parser = number)]
     high_threshold: Option<f64>,
 
-    /// Number of low hits in a row after which bundles move [default: 8]
+    /// Number of consecutive low hits after which bundles move [default: 8]
     #[arg(long, value_name = "ROUNDS", value_parser = hits())]
     low_hits: Option<u32>,
 
-    /// Number of high hits in a row after which bundles move [default: 2]
+    /// Number of consecutive high hits after which bundles move [default: 2]
     #[arg(long, value_name = "ROUNDS", value_parser = hits())]
     high_hits: Option<u32>,
 
-    /// Greatest share of a pair's difference in traffic to move; 0.5 makes both equal
+    /// Maximum share of a pair's difference in traffic to move; 0.5 makes both equal
     /// [default: 0.5]
     #[arg(long, value_name = "SHARE", value_parser = number)]
     max_unload_ratio: Option<f64>,
@@ -77,7 +78,7 @@ pub(super) struct StrategyFlags {
 /// The settings of splits.
 #[derive(Debug, Args)]
 pub(super) struct SplitFlags {
-    /// Change a setting of splits, such as topics_max=500; docs/planner.md lists them; may be
+    /// Change a split setting, such as topics_max=500; docs/planner.md lists them; may be
     /// repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = assignment)]
     set_split: Vec<(String, String)>,
@@ -97,7 +98,7 @@ pub(super) struct ConstraintFlags {
     #[arg(long, value_name = "TENANT/NAMESPACE")]
     exclude_namespace: Vec<Namespace>,
 
-    /// Drain this broker: say where its bundles go, and move nothing else to or from it; may be
+    /// Drain this broker: show where its bundles go, and move nothing to it; may be
     /// repeated
     #[arg(long, value_name = "BROKER")]
     drain: Vec<BrokerId>,
@@ -229,7 +230,7 @@ impl StrategyFlags {
         }
         for other in settings.iter().filter(|of| of.mode() != self.mode()) {
             let (strategy, mode) = (other.strategy(), other.mode());
-            let warning = format!("the {strategy} strategy has only the mode {mode}");
+            let warning = format!("the {strategy} strategy supports only mode {mode}");
             warn(err, &warning);
         }
     }

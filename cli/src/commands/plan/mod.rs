@@ -48,12 +48,12 @@ use std::time::Duration;
 
 /// Show which bundles should move, and why the others stay
 ///
-/// Reads the load reports of the brokers and gives them to a strategy round after round, as if the
+/// Reads the brokers' load reports and feeds them to a strategy round after round, as if the
 /// load stayed the same, until bundles move or it is clear that none will. The avg strategy scores
-/// each broker by its fullest resource, pairs the highest score with the lowest, the second highest
-/// with the second lowest and so on, and balances a pair that differs by enough for long enough.
-/// docs/planner.md describes the other strategies. Bundles that are too big for any broker are
-/// listed with the keys at which to split them.
+/// each broker by its most utilised resource, pairs the highest score with the lowest, the second
+/// highest with the second lowest and so on, and balances a pair that differs by enough for long
+/// enough. docs/planner.md describes the other strategies. Bundles that are too big for any broker
+/// are listed with the keys at which to split them.
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
 pub(crate) struct Plan {
@@ -72,16 +72,16 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "FILE", conflicts_with = "generate")]
     profiles: Option<PathBuf>,
 
-    /// Say which strategy would do best, with a line for each
+    /// Compare all strategies, with one line for each
     #[arg(long)]
     compare: bool,
 
-    /// Explain everything about one bundle or broker, and show nothing else; takes a broker's URL
-    /// and, for the bundle of a topic, the topic too
+    /// Explain the decision for one bundle or broker; also accepts a broker's URL or a topic
     #[arg(long, value_name = "BUNDLE|BROKER|TOPIC")]
     explain: Option<SubjectName>,
 
-    /// Print the commands of pulsar-admin that carry out the plan, one a line, and nothing else
+    /// Print only the commands that carry out the plan, one per line: pulsar-admin, or deedbook
+    /// cluster for an address
     #[arg(long, conflicts_with = "generate")]
     commands: bool,
 
@@ -98,7 +98,7 @@ pub(crate) struct Plan {
     )]
     generate: Option<Size>,
 
-    /// Seed for --generate; equal seeds give equal clusters
+    /// Random seed for --generate
     #[arg(
         long,
         value_name = "NUMBER",
@@ -210,7 +210,7 @@ impl Plan {
         if self.commands && self.is_comparison() {
             return refuse(
                 "--commands",
-                "prints a single plan; choose its strategy by --strategy",
+                "prints a single plan; choose its strategy with --strategy",
             );
         }
         if self.commands && self.explain.is_some() {

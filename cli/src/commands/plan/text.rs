@@ -20,8 +20,8 @@ impl Display for Output {
             details::pairs(f, &self.pairs)?;
         }
         moves(&self.moves).section(f, "Moves, in this order")?;
-        unloads(&self.unloads).section(f, "Unloads; a placement chooses the destinations")?;
-        moves(&self.drained.moves).section(f, "Where the bundles of drained brokers go")?;
+        unloads(&self.unloads).section(f, "Unloads; placement chooses the destinations")?;
+        moves(&self.drained.moves).section(f, "Moves from drained brokers")?;
         reasons("reason", &self.drained.kept).section(f, "Bundles that stay on drained brokers")?;
         if is_full {
             details::search(f, self.search.as_ref())?;
@@ -55,7 +55,7 @@ impl Output {
         )?;
         match self.moves.len() + self.unloads.len() {
             0 if !self.drained.moves.is_empty() => {
-                writeln!(f, "only drained brokers give bundles away")
+                writeln!(f, "only the bundles of drained brokers move")
             }
             0 => writeln!(f, "nothing moves, however long this load lasts"),
             moves => {
@@ -74,7 +74,7 @@ impl Output {
             if findings.yielded.contains(of) {
                 format!("{of} stays spread unevenly: an even spread would overload a broker.")
             } else {
-                format!("{of} still breaks a rule of its places.")
+                format!("{of} still violates a placement rule.")
             }
         });
         room.chain(misplaced).try_for_each(|sentence| {

@@ -76,7 +76,7 @@ impl Output {
             let text = if all_drained {
                 "All brokers are drained."
             } else {
-                "No report says how loaded its broker is."
+                "No report has a usable resource usage."
             };
             return text.to_owned();
         };
@@ -97,7 +97,7 @@ impl Output {
         };
         match &hottest.stopped {
             Some(rule) => {
-                format!("{who}, {broker} at {score}, gives nothing away: {rule}.")
+                format!("{who}, {broker} at {score}, sheds nothing: {rule}.")
             }
             None => format!("{who} is {broker} at {score}."),
         }
@@ -125,7 +125,7 @@ impl Output {
             many => format!("{many} brokers are hot, the hottest is {broker} at {score}"),
         };
         if !self.unloads.is_empty() {
-            return format!("{who}: {bundles}, and a placement chooses where to.");
+            return format!("{who}: {bundles}, and placement chooses the destinations.");
         }
         let mut others = self.brokers.iter();
         let target = others.find(|of| targets.contains(&of.broker));

@@ -43,7 +43,7 @@ fn parse_kinds(text: &str) -> Result<Kinds, String> {
         kind.ok_or_else(|| {
             let known: Vec<&str> = FaultKind::all().map(FaultKind::name).collect();
             format!(
-                "there is no fault {name:?}; the faults are {}",
+                "unknown fault {name:?}; expected one of {}",
                 known.join(", ")
             )
         })
@@ -170,7 +170,7 @@ impl Flags {
 /// The speed in real time, which differs from run to run.
 fn speed(events: u64, took: Duration) -> String {
     let per_second = events as f64 / took.as_secs_f64().max(0.001);
-    format!("{events} events in {took:.1?}, {per_second:.0} a second")
+    format!("{events} events in {took:.1?}, {per_second:.0} per second")
 }
 
 impl Output {
@@ -238,7 +238,7 @@ impl fmt::Display for Output {
         writeln!(f, "  events   {}, entries {}", self.events, self.entries)?;
         writeln!(
             f,
-            "  clients  {} writes, {} of former owners refused, {} reads checked",
+            "  clients  {} writes, {} from former owners rejected, {} reads checked",
             self.written, self.refused, self.reads
         )?;
         writeln!(

@@ -37,7 +37,7 @@ const COMPARED: [&str; 5] = ["seeds", "strategy", "placement", "measure", "repor
 /// The size of the log's segments. It is small, since a simulation writes little.
 const SEGMENT_BYTES: u64 = 1 << 20;
 
-/// Play a scenario in virtual time, and show loads and moves round by round
+/// Run a scenario in virtual time, and show loads and moves round by round
 ///
 /// The brokers and the log on disk are real; time, network and load are simulated. The log is
 /// compacted in the middle of the first transfer. At the end, ownership is rebuilt twice: from the
@@ -46,24 +46,24 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 /// Exit status 0 if both agree, 1 if not, 2 if the scenario or the log cannot be used.
 #[derive(Debug, Args)]
 pub(crate) struct Simulate {
-    /// Scenario: a TOML file (see scenarios/ and docs/scenarios.md), or a folder of load reports
+    /// Scenario: a TOML file (see scenarios/ and docs/scenarios.md), or a directory of load reports
     #[arg(required_unless_present_any = ["queue", "chaos"])]
     scenario: Option<PathBuf>,
-    /// Write the log into this folder, which must be empty or new [default: a temporary one]
+    /// Write the log to this directory, which must be empty or new [default: a temporary one]
     #[arg(long, value_name = "DIR", conflicts_with_all = COMPARED)]
     log: Option<PathBuf>,
-    /// Write the log to etcd instead of files, such as etcd://host:2379/prefix/, without a log
-    /// there
+    /// Write the log to a server instead of files, such as etcd://host:2379/prefix/; the address
+    /// must not have a log yet
     #[arg(long, value_name = "ADDRESS", conflicts_with = "log", conflicts_with_all = COMPARED)]
     engine: Option<PathBuf>,
-    /// Seed for everything random [default: the scenario's]
+    /// Random seed [default: the scenario's]
     #[arg(long)]
     seed: Option<u64>,
     /// Stop after this many rounds [default: the scenario's]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
-    /// Number of seeds, from --seed on: to compare strategies [default: 5], or with --chaos, until
-    /// one fails [default: 1]
+    /// Number of seeds, starting at --seed: to compare strategies [default: 5], or with --chaos,
+    /// until one fails [default: 1]
     #[arg(long, value_name = "N", conflicts_with = "queue",
           value_parser = clap::value_parser!(u64).range(1..=SEEDS_MAX))]
     seeds: Option<u64>,

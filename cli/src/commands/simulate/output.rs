@@ -114,7 +114,7 @@ fn outcome(answer: &Answer) -> String {
         Answer::Conflict { rejection, .. } => format!("conflict: {rejection}"),
         Answer::Superseded { .. } => "superseded".to_owned(),
         Answer::Refused(refused) => format!("refused: {refused}"),
-        Answer::TimedOut { .. } => "not known in time".to_owned(),
+        Answer::TimedOut { .. } => "timed out".to_owned(),
         _ => "unknown".to_owned(),
     }
 }

@@ -113,7 +113,7 @@ impl Output {
         Grid::of(sheddings)
             .number("round", |((round, _), _)| round)
             .name("broker", |((_, broker), _)| broker)
-            .number("gives", |(_, (bundles, _))| bundles)
+            .number("bundles", |(_, (bundles, _))| bundles)
             .text("because", |(_, (_, reason))| reason)
             .section(f, "Sheddings")?;
         Grid::of(moves)

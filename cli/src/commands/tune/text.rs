@@ -47,7 +47,7 @@ impl fmt::Display for Output {
         if is_short {
             writeln!(
                 f,
-                "\n--details adds the trade-off between evenness and moved traffic."
+                "\n--details adds the trade-off between balance and moved traffic."
             )?;
         }
         Ok(())
@@ -110,7 +110,7 @@ impl fmt::Display for HeldBack {
         if error < 1e-9 {
             return writeln!(
                 f,
-                "Nothing here is random: the best settings gain {gain:.2} with every seed."
+                "The scenario is deterministic: the best settings gain {gain:.2} with every seed."
             );
         }
         let (runs, better) = (count(self.runs, "run"), self.better);

@@ -75,7 +75,7 @@ fn an_offer_is_shown_and_is_no_new_ownership() {
     }
     assert_has(
         &log(&["stat", &dir]),
-        "version 2 of the rules; 1 change being prepared",
+        "protocol version 2; 1 change being prepared",
     );
     for said in [log(&["dump", &dir]), log(&["history", &dir, LOWER])] {
         assert_eq!(said.matches("is offered to a:1").count(), 1, "{said}");
@@ -93,7 +93,7 @@ fn a_prepared_move_has_the_reason_of_its_offer_but_not_its_time() {
     let ready = day.change(1800, &a, None, LOWER, (offered, ready));
     day.give(1801, (&b, None), LOWER, ready, &a);
     let status = cluster(&day.dir(), &[], 0);
-    assert_eq!(status["moves"][0]["why"]["text"], "b:1 was asked for it");
+    assert_eq!(status["moves"][0]["why"]["text"], "b:1 received a command");
     assert_eq!(status["moves"][0]["seconds"], 2);
 }
 
@@ -119,7 +119,9 @@ fn what_is_called_off_leaves_ownership_and_moves_as_they_were() {
     }
     assert_eq!(seen(), before);
     assert_eq!(
-        log(&["history", &dir, LOWER]).matches("called off").count(),
+        log(&["history", &dir, LOWER])
+            .matches("was cancelled")
+            .count(),
         2
     );
 }

@@ -11,7 +11,7 @@ use crate::state::Row;
 use crate::table::{self, Digest};
 use std::time::Duration;
 
-/// An invariant that does not hold. The numbers are those of the architecture page.
+/// A violated invariant. I1 to I12 refer to ARCHITECTURE.md.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Violation {
@@ -39,7 +39,8 @@ pub enum Violation {
     },
     /// Two changes of one version were both accepted.
     #[error(
-        "I2 first valid wins: {bundle} of version {version} was changed twice, at last at {position}"
+        "I2 first valid wins: {bundle} of version {version} was changed twice, the second time at \
+         {position}"
     )]
     ChangedTwice {
         /// The bundle.
@@ -50,16 +51,19 @@ pub enum Violation {
         position: Position,
     },
     /// A reader accepted an entry that others reject, or the other way round.
-    #[error("I2 first valid wins: {broker} judged the entry at {position} unlike the others")]
+    #[error(
+        "I2 first valid wins: {broker} disagrees with the others about the entry at {position}"
+    )]
     JudgedOtherwise {
         /// The reader.
         broker: BrokerId,
         /// The position of the entry.
         position: Position,
     },
-    /// Two brokers say "mine" for the same keys.
+    /// Two brokers claim to own the same keys.
     #[error(
-        "I3 one owner: {first} says mine for {bundle} (fence {fence}), {second} for {other} (fence {other_fence})"
+        "I3 one owner: {first} claims {bundle} (fence {fence}), {second} for {other} (fence \
+         {other_fence})"
     )]
     TwoOwners {
         /// One broker.
@@ -75,15 +79,15 @@ pub enum Violation {
         /// Its fence.
         other_fence: Fence,
     },
-    /// A broker that has closed says "mine".
-    #[error("I3 one owner: {broker} has closed, and says mine for {bundle}")]
+    /// A closed broker claims to own a bundle.
+    #[error("I3 one owner: {broker} has closed, and claims {bundle}")]
     ClosedOwner {
         /// The broker.
         broker: BrokerId,
         /// The bundle.
         bundle: BundleId,
     },
-    /// An owner got a fence that is not higher than the one before.
+    /// An owner's fencing token is not higher than that of the previous owner.
     #[error(
         "I4 fences grow: {holder} got {bundle} with fence {fence}, after {before} had {earlier}"
     )]
@@ -96,10 +100,10 @@ pub enum Violation {
         fence: Fence,
         /// The owner before.
         before: Holder,
-        /// The fence of that owner.
+        /// The fencing token of that owner.
         earlier: Fence,
     },
-    /// Storage refused the present owner.
+    /// Storage rejected the current owner.
     #[error(
         "I4 fences grow: storage refused {broker}, the owner of {bundle} (fence {fence}), for {highest}"
     )]
@@ -110,7 +114,7 @@ pub enum Violation {
         bundle: BundleId,
         /// Its fence.
         fence: Fence,
-        /// The highest fence that storage has seen.
+        /// The highest fencing token that storage has seen.
         highest: Fence,
     },
     /// A client read a value that no order of the writes explains.
@@ -122,7 +126,7 @@ pub enum Violation {
         key: u32,
         /// The number of the write that was read; zero for the value before the first write.
         value: u64,
-        /// Why it cannot be.
+        /// Why the value is impossible.
         why: &'static str,
     },
     /// The bundles of a namespace leave a gap or overlap.
@@ -133,14 +137,14 @@ pub enum Violation {
         /// The gap or the overlap.
         error: table::Error,
     },
-    /// A request waits longer than it may.
-    #[error("I6 every request ends: ticket {} at {broker} was to end by {due:?}", .ticket.0)]
+    /// A request has exceeded its deadline.
+    #[error("I6 every request ends: ticket {} at {broker} had to complete by {due:?}", .ticket.0)]
     StillWaiting {
         /// The request.
         ticket: Ticket,
         /// The broker that was asked.
         broker: BrokerId,
-        /// When it had to end.
+        /// Its deadline.
         due: Tick,
     },
     /// A request was answered twice, or was never made.
@@ -151,7 +155,7 @@ pub enum Violation {
         /// The broker that answered.
         broker: BrokerId,
     },
-    /// The answer to a command is not true.
+    /// The reported result of a command is wrong.
     #[error(
         "outcomes: {broker} answered ticket {} with {answer}, and {what}", .ticket.0
     )]
@@ -160,12 +164,12 @@ pub enum Violation {
         ticket: Ticket,
         /// The broker that answered.
         broker: BrokerId,
-        /// The answer, [in a word](crate::protocol::Answer::outcome).
+        /// The reported [outcome](crate::protocol::Answer::outcome).
         answer: &'static str,
-        /// What is true instead.
+        /// What actually happened.
         what: &'static str,
     },
-    /// A lookup in a quiet cluster ended without an owner.
+    /// A lookup in a quiescent cluster found no owner.
     #[error("I6 every request ends: {broker} was asked for {bundle} and said {answer:?}")]
     NotServed {
         /// The broker that was asked.
@@ -219,7 +223,8 @@ pub enum Violation {
     },
     /// A bundle was not served for too long, although a healthy broker could serve it.
     #[error(
-        "availability: {bundle} is unserved for {waited:?} beside a healthy broker; the bound is {allowed:?}"
+        "availability: {bundle} is unserved for {waited:?} despite a healthy broker; the bound is \
+         {allowed:?}"
     )]
     Unavailable {
         /// The bundle.
@@ -241,7 +246,7 @@ pub enum Violation {
         /// In what time.
         within: Duration,
     },
-    /// A broker did not take up an assignment that ended because of its session.
+    /// A broker did not retry an assignment that failed because of its session.
     #[error("{bundle} is still free, although a client asked {broker} for it")]
     LeftFree {
         /// The broker.
@@ -259,7 +264,7 @@ pub enum Violation {
         /// What is wrong.
         wrong: &'static str,
     },
-    /// The hooks have acquired other bundles than the table says.
+    /// The bundles that the hooks have acquired differ from those in the table.
     #[error(
         "I7 replay is live: {broker} at rest has acquired {acquired:?} of {bundle}, its row says {row:?}"
     )]
@@ -274,7 +279,10 @@ pub enum Violation {
         row: Option<Fence>,
     },
     /// An entry of a former leader was accepted.
-    #[error("I2 first valid wins: at {position} the word of epoch {epoch} counts, after {newest}")]
+    #[error(
+        "I2 first valid wins: at {position} an entry of epoch {epoch} was accepted after \
+        epoch {newest}"
+    )]
     FormerLeader {
         /// The position of the entry.
         position: Position,
@@ -291,8 +299,8 @@ pub enum Violation {
         /// The end of the log after it.
         end: Position,
     },
-    /// The log refused the entries with which an older version would have begun it.
-    #[error("the log could not be begun")]
+    /// The log refused the initial entries of an older release.
+    #[error("the log could not be initialised")]
     NotFounded,
     /// The log could not be opened again.
     #[error("I8 acknowledged is durable: the log could not be opened again: {0}")]
@@ -308,7 +316,7 @@ pub enum Violation {
         first: Position,
     },
     /// A bundle has had no live owner for too long.
-    #[error("I11 orphans heal: {bundle} has been {row:?} for {waited:?}, allowed are {allowed:?}")]
+    #[error("I11 orphans heal: {bundle} has been {row:?} for {waited:?}; the limit is {allowed:?}")]
     OrphanLeft {
         /// The bundle.
         bundle: BundleId,
@@ -316,10 +324,10 @@ pub enum Violation {
         row: Row,
         /// How long it has had no live owner.
         waited: Duration,
-        /// How long it may have none.
+        /// The limit.
         allowed: Duration,
     },
-    /// A bundle did not find its place within the limit after the faults had ended.
+    /// A bundle did not settle in time after the faults had ended.
     #[error("liveness: {bundle} is still {row:?}")]
     NotAtRest {
         /// The bundle.
@@ -331,12 +339,10 @@ pub enum Violation {
     #[error("liveness: {0} is still being deleted")]
     NotDeleted(Namespace),
     /// There is no leader after the faults have ended.
-    #[error("liveness: brokers live, and none of them leads")]
+    #[error("liveness: brokers are alive, but there is no leader")]
     NobodyLeads,
     /// A broker sends too many requests to the registry.
-    #[error(
-        "{broker} made {count} requests to the registry in {window:?}, at most {max} are its due"
-    )]
+    #[error("{broker} made {count} requests to the registry in {window:?}, the limit is {max}")]
     Flood {
         /// The broker.
         broker: BrokerId,
@@ -359,8 +365,8 @@ pub enum Violation {
     /// A table could not be built, or could not take an entry.
     #[error("{0}")]
     Table(#[from] table::Error),
-    /// Brokers cause events without end while no time passes.
-    #[error("{events} events at one moment: brokers keep each other busy without end")]
+    /// A livelock: brokers keep causing events while no time passes.
+    #[error("{events} events at one moment: the brokers are in a livelock")]
     TimeStandsStill {
         /// How many events.
         events: u64,

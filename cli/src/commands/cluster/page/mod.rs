@@ -89,7 +89,7 @@ impl Site {
     fn answer(&mut self, request: Request) -> io::Result<()> {
         let (code, kind, content) = match request.method() {
             _ if !is_for_this_machine(&request) => {
-                let text = "This page is for browsers on its own machine.";
+                let text = "This page can only be opened from localhost.";
                 (403, "text/plain", text.to_owned())
             }
             Method::Get | Method::Head => self.find(request.url()),
@@ -126,7 +126,7 @@ impl Site {
             },
             "/page.css" => (200, "text/css", render::STYLE.concat()),
             "/page.js" => (200, "text/javascript", render::SCRIPT.to_owned()),
-            _ => (404, "text/plain", "There is no such page.".to_owned()),
+            _ => (404, "text/plain", "Not found.".to_owned()),
         }
     }
 

@@ -14,8 +14,8 @@ async function refresh() {
     seen = new Date();
     silence.hidden = true;
   } catch (error) {
-    const reason = error instanceof TypeError ? "the command has ended" : error.message;
-    silence.textContent = `This is from ${seen.toLocaleTimeString()}: ${reason}`;
+    const reason = error instanceof TypeError ? "the command has exited" : error.message;
+    silence.textContent = `Last updated at ${seen.toLocaleTimeString()}: ${reason}`;
     silence.hidden = false;
   }
 }

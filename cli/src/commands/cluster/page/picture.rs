@@ -57,7 +57,7 @@ pub(super) fn picture(keys: &KeySpace, overview: &Overview) -> Markup {
                 }
             }
             @if keys.omitted > 0 {
-                p { "Not shown: " (count(keys.omitted, "namespace")) " in no worse condition." }
+                p { "Not shown: " (count(keys.omitted, "namespace")) " with no more urgent state." }
             }
         }
     }
@@ -125,7 +125,7 @@ fn describe(of: &Segment) -> String {
     text.extend(of.holder.iter().map(|holder| format!("\nowner: {holder}")));
     text.extend(of.next.iter().map(|next| format!("\nnext owner: {next}")));
     if of.bundles > 1 {
-        text += &format!("\nstands for {} narrow bundles", of.bundles);
+        text += &format!("\nrepresents {} narrow bundles", of.bundles);
     }
     text
 }

@@ -54,7 +54,7 @@ impl Comparable {
             return Err(Error::Interrupted);
         }
         let left = left.into_iter().filter_map(|variant| variants.get(variant));
-        notes.extend(left.map(|left| format!("{} was not played and is omitted", left.name)));
+        notes.extend(left.map(|left| format!("{} did not run and is omitted", left.name)));
         let mut seeds: Vec<u64> = whole.iter().map(|run| run.seed).collect();
         seeds.dedup();
         seeds.retain(|&seed| kept.iter().all(|&variant| has(seed, variant)));
@@ -145,7 +145,7 @@ mod tests {
         let runs = vec![played(7, 0, 9, End::Whole), played(7, 1, 3, End::Cut)];
         let kept = Comparable::new(&variants(), runs).unwrap();
         assert_eq!((kept.variants.len(), kept.seeds.len()), (1, 1));
-        assert_eq!(kept.notes, ["global was not played and is omitted"]);
+        assert_eq!(kept.notes, ["global did not run and is omitted"]);
         let nothing = Comparable::new(&variants(), Vec::new());
         assert!(matches!(nothing, Err(Error::Interrupted)));
     }

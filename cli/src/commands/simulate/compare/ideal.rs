@@ -6,7 +6,7 @@ use deedbook::sim::measures::{History, Ideal, Measure};
 use serde::Serialize;
 
 /// What the table says.
-pub(super) const ABOUT: &str = "Beside the ideal, a spread that no assignment of the bundles beats";
+pub(super) const ABOUT: &str = "Compared with the ideal, the lowest spread of any assignment";
 
 /// A strategy, or the ideal itself, over all seeds.
 #[derive(Debug, Serialize)]

@@ -40,7 +40,7 @@ pub(super) struct Compare {
     /// Show only these measures, such as spread,moves [default: five; --details shows all]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = measure)]
     measure: Vec<Measure>,
-    /// Write an HTML page with plots into this file; it needs no network
+    /// Write a self-contained HTML page with plots to this file
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 }
@@ -282,9 +282,7 @@ fn strategy_arg(text: &str) -> Result<StrategyArg, String> {
         Some((name, "safe")) => (name, Some(Mode::Safe)),
         Some((name, "reference")) => (name, Some(Mode::Reference)),
         Some((_, mode)) => {
-            return Err(format!(
-                "there is no mode {mode}; the modes are safe and reference"
-            ));
+            return Err(format!("unknown mode {mode}; expected safe or reference"));
         }
     };
     let named = match name {

@@ -151,7 +151,8 @@ impl Compared {
             let text = format!("{text} (round {round}, {})", time(event.at_s));
             plot.add_event(round.saturating_sub(1) as usize, text);
         }
-        let heading = "From the hottest to the coldest broker in each round; the most";
+        let heading =
+            "Spread between the hottest and the coldest broker in each round; the maximum";
         write_plot(f, heading, &plot)
     }
 
@@ -190,12 +191,12 @@ impl fmt::Display for Compared {
         notes(f, &self.notes, self.details)?;
         self.show_plot(f)?;
         let seeds = match self.seeds.as_slice() {
-            [seed] => format!("with the seed {seed}"),
-            [first, .., last] => format!("median of the seeds {first} to {last}"),
+            [seed] => format!("with seed {seed}"),
+            [first, .., last] => format!("median of seeds {first} to {last}"),
             [] => String::new(),
         };
         if self.details.wanted {
-            writeln!(f, "\nMeasures, {seeds} (least to greatest)\n")?;
+            writeln!(f, "\nMeasures, {seeds} (minimum to maximum)\n")?;
             self.show_all(f)?;
         } else {
             writeln!(f, "\nMeasures, {seeds}\n")?;

@@ -94,7 +94,7 @@ function chart(variant, width) {
 function describe(mark) {
   const bundles = mark.bundles === 1 ? "1 bundle" : `${mark.bundles} bundles`;
   const wrong = mark.wrong > 0 ? `\nThat made ${mark.to} hotter than ${mark.from} had been.` : "";
-  return `Round ${mark.round}, ${time(mark.at)}: ${bundles} with ${mark.share} % of all traffic from ${mark.from} to ${mark.to}, because ${mark.because || "the strategy wants it so"}.${wrong}`;
+  return `Round ${mark.round}, ${time(mark.at)}: ${bundles} with ${mark.share} % of all traffic from ${mark.from} to ${mark.to}, because ${mark.because || "the strategy gives no reason"}.${wrong}`;
 }
 
 // What the line next to the pointer is.

@@ -102,7 +102,7 @@ fn measures(output: &Compared) -> Markup {
             h2 { "Measures" }
             p {
                 @if output.seeds.len() > 1 {
-                    "The median over all seeds, with the least and the greatest. "
+                    "The median over all seeds, with the minimum and the maximum. "
                 }
                 @if output.variants.len() > 1 { "The best value of each row is bold." }
             }
