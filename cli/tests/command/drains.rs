@@ -130,6 +130,31 @@ fn a_broker_without_its_port_is_refused_with_the_full_name() {
     );
 }
 
+#[test]
+fn a_mistyped_broker_is_refused_with_the_nearest_name() {
+    for typo in [
+        "brocker-2:8080",
+        "borker-2:8080",
+        "broker2:8080",
+        "Broker-2:8080",
+    ] {
+        let run = deedbook().args(["plan", &sample("scale-out"), "--drain", typo]);
+        run.assert().code(2).stdout_eq("").stderr_eq(format!(
+            "error: no report has {typo}; --drain takes the full name, such as broker-2:8080\n"
+        ));
+    }
+}
+
+/// A broker that has already stopped has no report, and a restart script may still name it.
+#[test]
+fn a_broker_that_may_be_down_causes_only_a_warning() {
+    for name in ["broker-12:8080", "broker-c:8080", "standby-1:8080"] {
+        let run = deedbook().args(["plan", &sample("scale-out"), "--drain", name]);
+        let warning = format!("warning: no report has {name} (--drain)\n");
+        run.assert().code(0).stderr_eq(warning);
+    }
+}
+
 /// What a drained broker gives counts in comparisons and explanations as well.
 #[test]
 fn a_drained_broker_is_compared_and_explained() {

@@ -279,8 +279,8 @@ impl ConstraintFlags {
     ///
     /// # Errors
     ///
-    /// [`Error::NoSuchBroker`] for an incomplete name after `--drain`, with the names that may be
-    /// meant.
+    /// [`Error::NoSuchBroker`] for an incomplete or mistyped name after `--drain`, with the names
+    /// that may be meant.
     pub(super) fn resolve(
         &self,
         constraints: Constraints,

@@ -4,6 +4,7 @@ use crate::Error;
 use crate::constraints::host;
 use deedbook::ids::{BrokerId, BundleId, Error as NameError, Topic};
 use deedbook::planner::ClusterLoad;
+
 use std::str::FromStr;
 
 /// The name of what a plan is to explain.
@@ -94,9 +95,20 @@ fn broker_at<'a>(address: &'a BrokerId, load: &'a ClusterLoad) -> Option<&'a Bro
     on_host.next().filter(|_| on_host.next().is_none())
 }
 
-/// Refuses the name of an unknown broker if it may stand for reported ones: those of the same host,
-/// whatever the port, or of a host that begins with it, as `broker-1` begins
-/// `broker-1.example.net:8080`.
+/// Whether a name is one edit away from a known one, in the part that brokers have in common.
+/// Numbers and single letters tell brokers apart, so `broker-9` may be a broker that is down.
+fn is_typo(name: &BrokerId, known: &BrokerId) -> bool {
+    let stem = |name: &BrokerId| {
+        let words = name.as_str().split(|c: char| !c.is_alphabetic());
+        let signs = name.as_str().matches(|c: char| !c.is_alphanumeric());
+        String::from_iter(words.filter(|word| word.len() > 1).chain(signs))
+    };
+    strsim::damerau_levenshtein(name.as_str(), known.as_str()) == 1 && stem(name) != stem(known)
+}
+
+/// Refuses the name of an unknown broker if it probably means a reported one: it has the same host
+/// with another port, is the start of its host, as `broker-1` is of `broker-1.example.net:8080`, or
+/// is a typo of its name.
 ///
 /// # Errors
 ///
@@ -110,7 +122,8 @@ pub(super) fn check_host(
         let rest = broker.as_str().strip_prefix(host(name));
         rest.is_some_and(|rest| rest.starts_with([':', '.']))
     };
-    let fitting: Vec<_> = load.brokers.keys().filter(fits).cloned().collect();
+    let meant = |broker: &&BrokerId| fits(broker) || is_typo(name, broker);
+    let fitting: Vec<_> = load.brokers.keys().filter(meant).cloned().collect();
     if fitting.is_empty() {
         return Ok(());
     }
