@@ -120,6 +120,16 @@ mod tests {
     }
 
     #[test]
+    fn a_backslash_at_the_end_of_a_value_keeps_the_next_key() {
+        for text in ["dir    C:\\data\\\nb    1\n", "dir=C:\\\\data\\\\\nb=1\n"] {
+            let keys = parse(text).unwrap();
+            assert!(keys["dir"].ends_with('\\'), "{text}");
+            assert_eq!(keys["b"], "1", "{text}");
+        }
+        assert_eq!(parse("a    = x,\\\n    y").unwrap()["a"], "x,y");
+    }
+
+    #[test]
     fn broken_and_ambiguous_files_are_refused() {
         for (text, says) in [
             ("{\"a\"", "it is incomplete: it ends in line 1"),

@@ -14,7 +14,7 @@ pub(super) fn properties(text: &str) -> Vec<Pair> {
             continue;
         }
         let mut whole = line.strip_prefix("export ").unwrap_or(line).to_owned();
-        while whole.ends_with('\\')
+        while is_continued(&whole)
             && let Some(next) = lines.next()
         {
             whole.pop();
@@ -29,4 +29,14 @@ pub(super) fn properties(text: &str) -> Vec<Pair> {
         pairs.push((unquoted(key), unquoted(value)));
     }
     pairs
+}
+
+/// Whether a line ends with an unescaped backslash. `pulsar-admin` separates key and value by four
+/// spaces and prints the value verbatim, so its lines never continue.
+fn is_continued(line: &str) -> bool {
+    let backslashes = line.len() - line.trim_end_matches('\\').len();
+    let is_printed = line.split_once("    ").is_some_and(|(key, value)| {
+        !key.contains(['=', ':', ' ']) && !value.trim_start().starts_with(['=', ':'])
+    });
+    backslashes % 2 == 1 && !is_printed
 }
