@@ -190,7 +190,7 @@ impl Storage for FsStorage {
             locked = file.try_lock();
         }
         match locked {
-            Ok(()) => Ok(Box::new(FsLock { _file: file })),
+            Ok(()) => Ok(Box::new(FsLock(file))),
             Err(fs::TryLockError::WouldBlock) => Err(Error::Locked {
                 path: self.dir.clone(),
             }),
@@ -199,13 +199,18 @@ impl Storage for FsStorage {
     }
 }
 
-/// Closing the file releases the lock, and so does the end of the process.
+/// Dropping it releases the lock, and so does the end of the process.
 #[derive(Debug)]
-struct FsLock {
-    _file: fs::File,
-}
+struct FsLock(fs::File);
 
 impl Lock for FsLock {}
+
+impl Drop for FsLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that is being spawned shares the file until it executes.
+        let _ = self.0.unlock();
+    }
+}
 
 #[derive(Debug)]
 struct FsFile {
@@ -387,5 +392,17 @@ mod tests {
         let path = PathBuf::from("/dev/full");
         let file = FsFile::new(file, path);
         assert!(matches!(file.write_at(0, b"x"), Err(Error::Full { .. })));
+    }
+
+    #[test]
+    fn a_dropped_lock_is_free_while_a_child_still_shares_its_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = FsStorage::existing(dir.path()).unwrap();
+        let inherited = fs::File::create(dir.path().join(LOCK)).unwrap();
+        inherited.lock().unwrap();
+        let lock = FsLock(inherited.try_clone().unwrap());
+        assert!(storage.is_locked().unwrap());
+        drop(lock);
+        assert!(!storage.is_locked().unwrap());
     }
 }
