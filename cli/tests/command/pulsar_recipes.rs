@@ -4,7 +4,7 @@ use crate::load_reports::{folder, reports};
 use crate::load_topics::{consumed, messages};
 use crate::{root, scrapes};
 use serde_json::Value;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::process::Command;
 use std::{env, fs};
 
@@ -72,7 +72,7 @@ fn cluster() -> tempfile::TempDir {
     });
     let printed = SETTINGS.map(|(key, value)| format!("{key}    {value}\n"));
     let folder = folder(&[
-        ("bin/tools", TOOLS.to_owned()),
+        ("bin/tools.sh", TOOLS.to_owned()),
         ("python/pulsar.py", CLIENT.to_owned()),
         ("cluster/broker-1:8080.json", hot),
         ("cluster/broker-2:8080.json", idle),
@@ -88,7 +88,14 @@ fn cluster() -> tempfile::TempDir {
         ),
     ]);
     let bin = folder.path().join("bin");
-    fs::set_permissions(bin.join("tools"), fs::Permissions::from_mode(0o755)).unwrap();
+    // A file that this process wrote may still be open in a child that another test is spawning,
+    // and could then not be executed. So another process writes the executable.
+    let mut install = Command::new("install");
+    let installed = install
+        .args(["tools.sh", "tools"])
+        .current_dir(&bin)
+        .status();
+    assert!(installed.unwrap().success());
     for tool in ["pulsar-admin", "pulsar-client", "pulsar", "curl"] {
         symlink("tools", bin.join(tool)).unwrap();
     }

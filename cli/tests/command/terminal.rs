@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 
 /// Both ends of a terminal with this many columns.
 fn terminal(columns: u16) -> (File, File) {
-    let shown = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+    let shown = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
     grantpt(&shown).unwrap();
     unlockpt(&shown).unwrap();
     let size = Winsize {
@@ -32,12 +32,15 @@ fn terminal(columns: u16) -> (File, File) {
 fn deedbook(args: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_deedbook"));
     command.args(args.split(' ')).current_dir(root());
+    // A dumb terminal gets no progress bar, and the tests would wait for it forever.
+    command.env("TERM", "xterm");
     command
 }
 
-/// Whether the first percent is done, which is more than one batch.
+/// Whether a progress bar has shown at least 1 %.
 fn is_under_way(shown: &str) -> bool {
-    let mut percents = shown.split(" % ").filter_map(|part| {
+    // What follows the last percent sign may be cut anywhere.
+    let mut percents = shown.rsplit(" % ").skip(1).filter_map(|part| {
         let digits = part.rsplit(|char: char| !char.is_ascii_digit()).next()?;
         digits.parse::<u32>().ok()
     });
@@ -100,7 +103,8 @@ fn a_cluster_that_is_interrupted_keeps_the_rounds_that_were_played() {
 
 #[test]
 fn a_search_that_is_interrupted_keeps_the_settings_that_were_tried() {
-    let args = "tune scenarios/six-brokers.toml --tries 20000";
+    // The bar rounds to 1 % after 40 settings, which is more than the first batch of 32.
+    let args = "tune scenarios/six-brokers.toml --tries 8000 --seeds 1";
     let (_, found) = interrupted(args, is_under_way);
     assert!(found["tried"].as_u64() > Some(0));
     assert_eq!(found["held_back"]["runs"], 0, "the check was not run");

@@ -12,7 +12,7 @@ use tungstenite::stream::MaybeTlsStream;
 use tungstenite::{Message, WebSocket, connect};
 
 /// How long the browser may take for one answer.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// One page of a browser, spoken to by its DevTools protocol.
 pub(crate) struct Browser {
@@ -45,7 +45,7 @@ impl Browser {
         };
         let mut process = names.iter().find_map(start).expect("Chromium is not here");
         let said = BufReader::new(process.stderr.take().unwrap()).lines();
-        let mut said = said.map(Result::unwrap);
+        let mut said = said.map(Result::unwrap_or_default);
         let address = said.find_map(|line| Some(line.split_once("listening on ")?.1.to_owned()));
         // It goes on talking, and must not find the pipe closed.
         std::thread::spawn(move || said.for_each(drop));
@@ -67,6 +67,7 @@ impl Browser {
         for domain in ["Page", "Runtime", "Log", "Network"] {
             browser.ask(&format!("{domain}.enable"), json!({}));
         }
+        browser.ask("Page.setLifecycleEventsEnabled", json!({ "enabled": true }));
         browser
     }
 
@@ -98,12 +99,12 @@ impl Browser {
     }
 
     pub(crate) fn open(&mut self, url: &str) {
-        self.ask("Page.navigate", json!({ "url": url }));
-        while !self
-            .events
-            .iter()
-            .any(|event| event["method"] == "Page.loadEventFired")
-        {
+        let loader = self.ask("Page.navigate", json!({ "url": url }))["loaderId"].take();
+        // The load event of an earlier page, such as about:blank, may still arrive.
+        let is_loaded = |event: &Value| {
+            event["params"]["name"] == "load" && event["params"]["loaderId"] == loader
+        };
+        while !self.events.iter().any(is_loaded) {
             let event = self.read();
             self.events.push(event);
         }

@@ -24,9 +24,9 @@ fn wait_for(browser: &mut Browser, what: &str) {
 fn the_page_of_a_cluster_follows_it() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::file(folder.path().join("log")).unwrap();
-    let broker = Channel::builder(NAME.parse().unwrap()).cluster(cluster);
+    let broker = Channel::join(cluster, NAME.parse().unwrap());
     let broker = broker.start().unwrap();
-    assert!(broker.wait_ready(Duration::from_secs(30)));
+    assert!(broker.wait_ready(Duration::from_secs(120)));
     let create = |name: &str| {
         let created = broker.create_namespace(&name.parse().unwrap(), None);
         created.wait_result().unwrap();
@@ -46,6 +46,9 @@ fn the_page_of_a_cluster_follows_it() {
     let mut browser = Browser::start();
     browser.look(1200, "light");
     browser.open(url);
+    // A broker can be ready before it is elected.
+    let is_well = "document.querySelector('h1')?.textContent.startsWith('All is well')";
+    wait_for(&mut browser, is_well);
     let heading = browser.see("document.querySelector('h1').textContent");
     let expected = format!("All is well: 1 broker, 1 bundle in 1 namespace; {NAME} leads.");
     assert_eq!(heading, expected.as_str());

@@ -77,9 +77,7 @@ fn the_strips_are_explained(browser: &mut Browser) {
     assert_eq!(browser.see(drawn), json!([&names[..]; 3].concat()));
     let scales = "document.querySelectorAll('.plot .strips .scale').length";
     assert_eq!(browser.see(scales), 3);
-    browser
-        .events
-        .retain(|event| event["method"] != "Page.loadEventFired");
+
     let page = browser.see("location.href");
     browser.open(page.as_str().unwrap());
 }

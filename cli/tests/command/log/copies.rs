@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 fn records(dir: &str) -> Vec<inspect::StoredRecord> {
     let storage = Arc::new(FsStorage::existing(dir).unwrap());
@@ -103,35 +102,26 @@ fn a_backup_during_writes_is_complete() {
     let copies: Vec<_> = (0..4)
         .map(|index| fixture.place(&format!("copy-{index}")))
         .collect();
-    let done = AtomicBool::new(false);
+
     let reader = FileLog::open_read_only(&dir).unwrap();
-    std::thread::scope(|scope| {
-        let writer = scope.spawn(|| {
-            let mut round = 0;
-            while !done.load(Ordering::Acquire) {
+    for copy in &copies {
+        let stat = inspect::stat(&FsStorage::existing(&dir).unwrap()).unwrap();
+        // The writer's work is bounded: an endless one could outrun every attempt of a starved
+        // copy.
+        let copied = std::thread::scope(|scope| {
+            let backup = scope.spawn(|| json(&["log", "backup", &dir, copy], 0));
+            for _ in 0..40 {
                 version = fixture.transfer('a', version);
                 version = fixture.transfer('b', version);
-                round += 1;
-                if round % 40 == 0 {
-                    fixture.compact();
-                }
             }
+            fixture.compact();
+            backup.join().unwrap()
         });
-        for copy in &copies {
-            let end = inspect::stat(&FsStorage::existing(&dir).unwrap())
-                .unwrap()
-                .end;
-            let copied = json(&["log", "backup", &dir, copy], 0);
-            assert!(copied["end"].as_u64() >= Some(end.get()));
-            let verified = json(&["log", "verify", copy], 0);
-            assert_eq!(
-                (&verified["sound"], &verified["torn_end"]),
-                (&true.into(), &serde_json::Value::Null)
-            );
-        }
-        done.store(true, Ordering::Release);
-        writer.join().unwrap();
-    });
+        assert!(copied["end"].as_u64() >= Some(stat.end.get()));
+        let verified = json(&["log", "verify", copy], 0);
+        assert_eq!(verified["sound"], true);
+        assert!(verified["torn_end"].is_null());
+    }
     let newest = payloads(copies.last().unwrap());
     let first = newest[0].0;
     let mut tail = reader.tail(first);

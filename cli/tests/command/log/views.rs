@@ -192,10 +192,11 @@ fn ctrl_c_leaves_no_partial_result() {
         while !std::path::Path::new(&begun).exists() && child.try_wait().unwrap().is_none() {
             std::thread::yield_now();
         }
-        let kill = Command::new("kill")
-            .args(["-INT", &child.id().to_string()])
-            .status();
-        assert!(kill.is_ok());
+        // The id of a process that was waited for may belong to another one by now.
+        if child.try_wait().unwrap().is_none() {
+            let id = child.id().to_string();
+            Command::new("kill").args(["-INT", &id]).status().unwrap();
+        }
         let status = child.wait().unwrap();
         let is_done = status.success();
         // A compaction may not have begun yet.
