@@ -2,7 +2,7 @@
 
 mod path;
 
-use crate::text::joined;
+use crate::text::list;
 use deedbook::channel::{CommandError, StartError};
 use deedbook::ids::{BrokerId, BundleId, Namespace, Position};
 use deedbook::log::file::{CopyError, OpenError};
@@ -10,18 +10,10 @@ use deedbook::log::{AppendError, ReadError, SnapshotError};
 use deedbook::pending::Abandoned;
 use deedbook::pulsar::reports;
 use deedbook::{compactor, planner, registry, sim, snapshot, storage, table};
-use std::fmt::Display;
+
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-
-/// Names in a sentence.
-fn list<T: Display>(names: &[T]) -> String {
-    match names {
-        [] => "none".to_owned(),
-        names => joined(names, ", "),
-    }
-}
 
 /// Why a command failed. Each message is one line and says what to do.
 #[derive(Debug, thiserror::Error)]

@@ -147,6 +147,14 @@ pub(crate) fn joined(items: impl IntoIterator<Item = impl fmt::Display>, by: &st
     Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(by)
 }
 
+/// Names for a sentence, or `none`.
+pub(crate) fn list(names: &[impl fmt::Display]) -> String {
+    match names {
+        [] => "none".to_owned(),
+        names => joined(names, ", "),
+    }
+}
+
 /// A count with its noun: `1 broker`, `2 brokers`.
 pub(crate) fn count(count: impl TryInto<u64>, thing: &str) -> String {
     let count = count.try_into().unwrap_or(u64::MAX);

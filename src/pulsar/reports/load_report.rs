@@ -2,7 +2,8 @@
 
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::Traffic;
-use serde::ser::{Serialize, SerializeMap, SerializeStruct, Serializer};
+use serde::Serialize;
+use serde::ser::{SerializeStruct, Serializer};
 use std::collections::BTreeMap;
 
 /// The load that one broker reports.
@@ -43,7 +44,7 @@ pub struct Resources {
 }
 
 /// How much of a resource is used, and its limit, in the same unit.
-#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd, Serialize)]
 pub struct Usage {
     usage: f64,
     limit: f64,
@@ -103,36 +104,22 @@ pub struct BundleStats {
 
 impl Serialize for LoadReport {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Resources {
-            cpu,
-            memory,
-            direct_memory,
-            bandwidth_in,
-            bandwidth_out,
-        } = &self.resources;
+        let (resources, bundles) = (&self.resources, self.bundles.iter());
+        let stats = BTreeMap::from_iter(bundles.filter_map(|(id, of)| Some((id, of.as_ref()?))));
         let mut fields = serializer.serialize_struct("LoadReport", 13)?;
         fields.serialize_field("name", &self.broker)?;
         fields.serialize_field("lastUpdate", &self.updated_ms)?;
-        fields.serialize_field("cpu", cpu)?;
-        fields.serialize_field("memory", memory)?;
-        fields.serialize_field("directMemory", direct_memory)?;
-        fields.serialize_field("bandwidthIn", bandwidth_in)?;
-        fields.serialize_field("bandwidthOut", bandwidth_out)?;
+        fields.serialize_field("cpu", &resources.cpu)?;
+        fields.serialize_field("memory", &resources.memory)?;
+        fields.serialize_field("directMemory", &resources.direct_memory)?;
+        fields.serialize_field("bandwidthIn", &resources.bandwidth_in)?;
+        fields.serialize_field("bandwidthOut", &resources.bandwidth_out)?;
         fields.serialize_field("msgRateIn", &self.traffic.message_rate_in)?;
         fields.serialize_field("msgRateOut", &self.traffic.message_rate_out)?;
         fields.serialize_field("msgThroughputIn", &self.traffic.throughput_in)?;
         fields.serialize_field("msgThroughputOut", &self.traffic.throughput_out)?;
-        fields.serialize_field("bundles", &Names(&self.bundles))?;
-        fields.serialize_field("lastStats", &Stats(&self.bundles))?;
-        fields.end()
-    }
-}
-
-impl Serialize for Usage {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut fields = serializer.serialize_struct("Usage", 2)?;
-        fields.serialize_field("usage", &self.usage)?;
-        fields.serialize_field("limit", &self.limit)?;
+        fields.serialize_field("bundles", &Vec::from_iter(self.bundles.keys()))?;
+        fields.serialize_field("lastStats", &stats)?;
         fields.end()
     }
 }
@@ -148,32 +135,5 @@ impl Serialize for BundleStats {
         fields.serialize_field("producerCount", &self.producers)?;
         fields.serialize_field("consumerCount", &self.consumers)?;
         fields.end()
-    }
-}
-
-type Bundles = BTreeMap<BundleId, Option<BundleStats>>;
-
-/// The owned bundles as a list of names.
-struct Names<'a>(&'a Bundles);
-
-impl Serialize for Names<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.keys())
-    }
-}
-
-/// The bundles with known load, each with its load.
-struct Stats<'a>(&'a Bundles);
-
-impl Serialize for Stats<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let count = self.0.values().flatten().count();
-        let mut map = serializer.serialize_map(Some(count))?;
-        for (bundle, stats) in self.0 {
-            if let Some(stats) = stats {
-                map.serialize_entry(bundle, stats)?;
-            }
-        }
-        map.end()
     }
 }

@@ -26,20 +26,23 @@ pub struct Field {
 /// What was wrong in a report, and so was ignored or repaired.
 ///
 /// Texts from the report are truncated to 100 characters, with an ellipsis.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Issue {
     /// A number is missing.
+    #[error("{field} is missing")]
     Missing {
         /// Which one.
         field: Field,
     },
     /// A number is written as text; it is used anyway.
+    #[error("{field} is a number written as text")]
     NumberAsText {
         /// Which one.
         field: Field,
     },
     /// A value is not a number, or is impossibly large; it counts as unknown.
+    #[error("{field} is {found}, {}; ignored", why_no_number(found))]
     NotANumber {
         /// Which one.
         field: Field,
@@ -47,6 +50,7 @@ pub enum Issue {
         found: String,
     },
     /// A number is negative; it counts as unknown.
+    #[error("{field} is {found}, less than 0; ignored")]
     Negative {
         /// Which one.
         field: Field,
@@ -54,11 +58,13 @@ pub enum Issue {
         found: f64,
     },
     /// A total of the broker is unknown; the sum over its bundles is used.
+    #[error("{field} is unknown; the sum over the bundles counts")]
     Summed {
         /// Which one.
         field: Field,
     },
     /// A total of the broker is less than the sum over its bundles; the sum is used.
+    #[error("{field} is {found}, less than the sum over the bundles, which counts")]
     BelowSum {
         /// Which one.
         field: Field,
@@ -66,25 +72,31 @@ pub enum Issue {
         found: f64,
     },
     /// A resource has no known limit; it does not count.
+    #[error("the limit of {resource} is unknown; {resource} does not count")]
     UnknownLimit {
         /// Its name in the report.
         resource: &'static str,
     },
     /// The report has no time; it counts as the oldest.
+    #[error("the report has no time; it counts as the oldest")]
     NoTime,
     /// A field is unknown; it was ignored.
+    #[error("the field {name:?} is unknown; ignored")]
     UnknownField {
         /// Its name.
         name: String,
     },
     /// More unknown fields, beyond those with a note of their own.
+    #[error("{count} more fields are unknown; ignored")]
     MoreUnknownFields {
         /// How many.
         count: usize,
     },
     /// The list of owned bundles is missing; bundles with load count as owned.
+    #[error("the list of owned bundles is missing; every bundle with load counts as owned")]
     NoBundleList,
     /// A bundle's name is not in the canonical spelling.
+    #[error("{found:?} was read as {bundle}")]
     Respelled {
         /// The text in the report.
         found: String,
@@ -92,6 +104,7 @@ pub enum Issue {
         bundle: BundleId,
     },
     /// A bundle name is invalid; it was ignored.
+    #[error("{found:?} ignored: {reason}")]
     BadBundle {
         /// The text in the report.
         found: String,
@@ -99,6 +112,7 @@ pub enum Issue {
         reason: ids::Error,
     },
     /// A bundle has load twice; this load was ignored.
+    #[error("{bundle} has load twice; the load of {found:?} is ignored")]
     RepeatedBundle {
         /// The text in the report.
         found: String,
@@ -106,16 +120,22 @@ pub enum Issue {
         bundle: BundleId,
     },
     /// A bundle has load, but the broker does not own it; it was ignored.
+    #[error("{bundle} has load, but the broker no longer owns it; ignored")]
     NotOwned {
         /// Which one.
         bundle: BundleId,
     },
     /// The broker owns a bundle whose load is unknown.
+    #[error("the load of {bundle} is unknown; it cannot be moved")]
     NoData {
         /// Which one.
         bundle: BundleId,
     },
     /// The broker has published the load of only its busiest bundles.
+    #[error(
+        "it publishes the load of {published} of its {count} bundles, the busiest ones; the \
+         others stay where they are"
+    )]
     BusiestOnly {
         /// How many bundles it has published.
         published: usize,
@@ -123,11 +143,13 @@ pub enum Issue {
         count: u64,
     },
     /// The broker has bundles, but has not published their load.
+    #[error("the load of its {count} bundles is unknown; they stay where they are")]
     BundlesUnknown {
         /// How many it has.
         count: u64,
     },
     /// A report with higher priority has the same bundle; it was ignored in this one.
+    #[error("{bundle} is also in the report of {broker}, which counts; ignored here")]
     ClaimedBy {
         /// Which one.
         bundle: BundleId,
@@ -135,11 +157,20 @@ pub enum Issue {
         broker: BrokerId,
     },
     /// Another report of the same broker is as new or newer; this one was ignored.
+    #[error(
+        "another report of this broker counts; this one, {} s older, is ignored",
+        age.as_secs_f64()
+    )]
     Superseded {
         /// How much older it is than the one that counts.
         age: Duration,
     },
     /// The report is too old; it was ignored with all its bundles.
+    #[error(
+        "the report is {} s older than the newest one, more than {} s; ignored",
+        age.as_secs_f64(),
+        max.as_secs_f64()
+    )]
     Stale {
         /// How much older it is than the newest of the cluster.
         age: Duration,
@@ -218,96 +249,7 @@ impl Serialize for Note {
     }
 }
 
-impl fmt::Display for Issue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing { field } => write!(f, "{field} is missing"),
-            Self::NumberAsText { field } => write!(f, "{field} is a number written as text"),
-            Self::NotANumber { field, found } => {
-                write!(f, "{field} is {found}, {}; ignored", why_no_number(found))
-            }
-            Self::Negative { field, found } => {
-                write!(f, "{field} is {found}, less than 0; ignored")
-            }
-            Self::Summed { field } => {
-                write!(f, "{field} is unknown; the sum over the bundles counts")
-            }
-            Self::BelowSum { field, found } => write!(
-                f,
-                "{field} is {found}, less than the sum over the bundles, which counts"
-            ),
-            Self::UnknownLimit { resource } => {
-                write!(
-                    f,
-                    "the limit of {resource} is unknown; {resource} does not count"
-                )
-            }
-            Self::NoTime => f.write_str("the report has no time; it counts as the oldest"),
-            Self::UnknownField { name } => write!(f, "the field {name:?} is unknown; ignored"),
-            Self::MoreUnknownFields { count } => {
-                write!(f, "{count} more fields are unknown; ignored")
-            }
-            Self::NoBundleList => f.write_str(
-                "the list of owned bundles is missing; every bundle with load counts as owned",
-            ),
-            Self::Respelled { found, bundle } => write!(f, "{found:?} was read as {bundle}"),
-            Self::BadBundle { found, reason } => write!(f, "{found:?} ignored: {reason}"),
-            Self::Superseded { age } => write!(
-                f,
-                "another report of this broker counts; this one, {} s older, is ignored",
-                age.as_secs_f64()
-            ),
-            Self::Stale { age, max } => write!(
-                f,
-                "the report is {} s older than the newest one, more than {} s; ignored",
-                age.as_secs_f64(),
-                max.as_secs_f64()
-            ),
-            of_bundles => of_bundles.write_about_bundles(f),
-        }
-    }
-}
-
-impl Issue {
-    /// Writes what is wrong with the load of bundles.
-    fn write_about_bundles(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::RepeatedBundle { found, bundle } => {
-                write!(
-                    f,
-                    "{bundle} has load twice; the load of {found:?} is ignored"
-                )
-            }
-            Self::NotOwned { bundle } => {
-                write!(
-                    f,
-                    "{bundle} has load, but the broker no longer owns it; ignored"
-                )
-            }
-            Self::NoData { bundle } => {
-                write!(f, "the load of {bundle} is unknown; it cannot be moved")
-            }
-            Self::BusiestOnly { published, count } => write!(
-                f,
-                "it publishes the load of {published} of its {count} bundles, the busiest ones; the \
-                 others stay where they are"
-            ),
-            Self::BundlesUnknown { count } => write!(
-                f,
-                "the load of its {count} bundles is unknown; they stay where they are"
-            ),
-            Self::ClaimedBy { bundle, broker } => {
-                write!(
-                    f,
-                    "{bundle} is also in the report of {broker}, which counts; ignored here"
-                )
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
-/// A number that is no usable one is larger than any plausible number.
+/// Why a value is unusable: if it parses as a number, it is implausibly large.
 fn why_no_number(found: &str) -> &'static str {
     if found.parse().is_ok_and(f64::is_finite) {
         "too large"

@@ -149,6 +149,6 @@ impl fmt::Display for Event {
             .time
             .map_or_else(|| format!("@{}", self.position), clock);
         write!(f, "{time}  {} {}", self.subject, self.text)?;
-        super::status::write_reason(f, self.why.as_ref())
+        super::why::write_reason(f, self.why.as_ref())
     }
 }

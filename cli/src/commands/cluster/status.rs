@@ -4,7 +4,7 @@ use super::advice::FAILURE_RECENT;
 use super::health::Failed;
 use super::observer::Observer;
 use super::overview::{Broker, InFlight, Load, Moved, Overview, Problem, Role, Start};
-use super::why::Why;
+use super::why::write_reason;
 use crate::moment::{clock, length};
 use crate::printer::Printer;
 use crate::text::{Grid, bytes_per_second, count, one_line, or_dash, rate};
@@ -183,14 +183,6 @@ fn write_way(f: &mut Formatter<'_>, from: Option<&BrokerId>, to: Option<&BrokerI
     match to {
         Some(to) => write!(f, " to {to}"),
         None => Ok(()),
-    }
-}
-
-/// Ends the line with the reason, if there is one.
-pub(super) fn write_reason(f: &mut Formatter<'_>, why: Option<&Why>) -> fmt::Result {
-    match why {
-        Some(why) => writeln!(f, ", as {}", why.text),
-        None => writeln!(f),
     }
 }
 

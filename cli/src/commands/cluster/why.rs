@@ -5,6 +5,7 @@ use crate::commands::offers::Step;
 use deedbook::state::{Entry, Phase, Record, View};
 use deedbook::table::{RowChange, Table};
 use serde::Serialize;
+use std::fmt;
 
 /// Why a bundle changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -13,6 +14,14 @@ pub(super) struct Why {
     pub(super) rule: &'static str,
     /// The reason in words.
     pub(super) text: String,
+}
+
+/// Ends a line with the reason, if there is one.
+pub(super) fn write_reason(f: &mut fmt::Formatter<'_>, why: Option<&Why>) -> fmt::Result {
+    match why {
+        Some(why) => writeln!(f, ", as {}", why.text),
+        None => writeln!(f),
+    }
 }
 
 impl Why {

@@ -1,7 +1,7 @@
 //! Moves from drained brokers.
 
 use super::expected::{ExpectedLoad, Needs, weights};
-use super::output::last_score;
+
 use super::profiles::Input;
 use super::splits::Staying;
 use deedbook::ids::{BrokerId, BundleId};
@@ -88,9 +88,9 @@ impl Drained {
         drained
     }
 
-    /// The result with these moves, and with what stays on drained brokers.
-    pub(super) fn added_to(self, mut result: DryRunResult, load: &ClusterLoad) -> DryRunResult {
-        let Self { moves, kept } = self;
+    /// The result with the moves of the drains, and with the bundles that stay on drained brokers.
+    pub(super) fn added_to(input: Input<'_>, mut result: DryRunResult) -> DryRunResult {
+        let (Self { moves, kept }, load) = (Self::new(input, &result), input.load);
         for Staying { bundle, reason } in kept {
             let owns = |broker: &BrokerId| {
                 let of = load.brokers.get(broker);
@@ -112,6 +112,14 @@ impl Drained {
     pub(super) fn score_after(&self, broker: &BrokerId) -> Option<f64> {
         last_score(broker, &self.moves).filter(|score| score.is_finite())
     }
+}
+
+/// A broker's score after the last move that involves it.
+pub(super) fn last_score(broker: &BrokerId, moves: &[Move]) -> Option<f64> {
+    moves.iter().rev().find_map(|one| {
+        let source = (one.from == *broker).then_some(one.from_score_after);
+        source.or_else(|| (one.to == *broker).then_some(one.to_score_after))
+    })
 }
 
 impl<'a> Expected<'a> {

@@ -46,6 +46,6 @@ impl Deciding {
         let constraints = self.constraint_flags.resolve(constraints, load, err)?;
         let input = Input::new(load, context, &constraints);
         let result = input.dry_runs(seen.strategies)?.0.pop();
-        Ok(result.map(|result| input.with_drains(result)))
+        Ok(result.map(|result| super::drained::Drained::added_to(input, result)))
     }
 }

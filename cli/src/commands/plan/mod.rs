@@ -236,7 +236,7 @@ impl Plan {
         splits: split::Config,
     ) -> Result<(), Error> {
         let load = input.load;
-        let results = Vec::from_iter(results.into_iter().map(|of| input.with_drains(of)));
+        let results = Vec::from_iter(results.into_iter().map(|of| Drained::added_to(input, of)));
         if self.is_comparison() && self.explain.is_none() {
             let results = profiles::measure(input, results);
             return printer.print(&Compared::new(load, results, self.details));
@@ -282,8 +282,8 @@ impl Plan {
 mod tests {
     use super::*;
     use clap::Parser;
-    use deedbook::planner::Mode;
     use deedbook::planner::avg::{Config, Weights};
+    use deedbook::planner::{Constraints, Mode};
 
     #[derive(Parser)]
     struct Only {

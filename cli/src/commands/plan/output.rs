@@ -1,6 +1,6 @@
 //! The output of `plan`.
 
-use super::drained::Drained;
+use super::drained::{Drained, last_score};
 use super::splits::{Splits, Staying};
 use crate::text::Details;
 use deedbook::ids::BrokerId;
@@ -148,12 +148,4 @@ pub(super) fn score_after(
         return None;
     }
     last_score(broker, moves).or_else(|| verdict.score.as_ref().map(|score| score.points))
-}
-
-/// A broker's score after the last move that involves it.
-pub(super) fn last_score(broker: &BrokerId, moves: &[Move]) -> Option<f64> {
-    moves.iter().rev().find_map(|one| {
-        let source = (one.from == *broker).then_some(one.from_score_after);
-        source.or_else(|| (one.to == *broker).then_some(one.to_score_after))
-    })
 }

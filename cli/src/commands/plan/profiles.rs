@@ -1,6 +1,5 @@
 //! Plans with the metrics, labels and move costs of brokers.
 
-use super::drained::Drained;
 use crate::Error;
 use crate::json::{Budget, explain};
 use crate::load::read_text;
@@ -64,11 +63,6 @@ impl<'a> Input<'a> {
             results.push(run.finish(self.load));
         }
         Ok((results, findings))
-    }
-
-    /// The result with the moves that empty drained brokers.
-    pub(super) fn with_drains(self, result: DryRunResult) -> DryRunResult {
-        Drained::new(self, &result).added_to(result, self.load)
     }
 }
 

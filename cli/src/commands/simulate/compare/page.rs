@@ -38,7 +38,11 @@ pub(super) fn render(output: &Compared, scenario: &str, runs: &[(&str, &History)
         main {
             (load(output, plots.highest()))
             (measures(output))
-            section { h2 { "The ideal" } p { (ideal::ABOUT) "." } (ideal::table(&output.ideal).html()) }
+            section {
+                h2 { "The ideal" }
+                p { (ideal::ABOUT) "." }
+                (ideal::table(&output.ideal).html())
+            }
             section {
                 h2 { "Repeat" }
                 pre { code { (output.command) } }
