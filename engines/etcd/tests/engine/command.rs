@@ -330,7 +330,7 @@ fn an_address_without_a_cluster_is_an_error_that_says_what_to_do() {
     };
     let none = said(&address(&etcd, "none"));
     assert!(
-        none.contains("holds no log; brokers begin one there: compare the prefix"),
+        none.contains("holds no log; brokers create it: check that the prefix"),
         "{none}"
     );
     let server = address(&etcd, "none");

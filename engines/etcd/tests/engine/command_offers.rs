@@ -126,7 +126,7 @@ fn an_offer_is_seen_and_copied_until_its_preparation_fails() {
         scope.spawn(|| {
             not_done(
                 &["cluster", &address, "transfer", KEYS[0], "--to", "b:1"],
-                "called off",
+                "was cancelled",
             )
         });
         let preparation = preparations.recv_timeout(PATIENCE).unwrap();

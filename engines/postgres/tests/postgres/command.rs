@@ -42,7 +42,7 @@ fn an_operator_inspects_and_steers_a_cluster() {
     assert!(succeeds(&["log", "history", &url, &bundle]).contains(&next));
     succeeds(&["log", "verify", &url]);
     succeeds(&["log", "stat", &url]);
-    assert!(run(&["log", "repair", &url]).1.contains("needs the files"));
+    assert!(run(&["log", "repair", &url]).1.contains("needs log files"));
     assert_eq!(
         run(&["cluster", "--no-such-flag", &url, &url]).0,
         Status::Unusable
