@@ -101,7 +101,7 @@ fn an_invalid_event_is_an_error_with_its_reason() {
         ),
         (
             json!({"key": KEY, "value": {"state": "Owned"}}),
-            "a record in state Owned names a broker",
+            "a record in state Owned must name a broker",
         ),
         (
             json!({"key": KEY, "value": {"dstBroker": "a"}}),
