@@ -8,7 +8,7 @@ use crate::support::files::{
 };
 use deedbook::clock::ManualClock;
 use deedbook::ids::{Epoch, Position};
-use deedbook::log::file::{Durability, FileLog, OpenError};
+use deedbook::log::file::{Durability, FileLog, OpenError, SEGMENT_BYTES_MIN};
 use deedbook::log::{AppendError, Doubt, EventLog, Member, Payload, Refusal};
 use deedbook::state::{Body, Change, Entry};
 use deedbook::storage::{MemoryStorage, Unsynced};
@@ -25,6 +25,7 @@ const FIRST: &str = "00000000000000000001.log";
 #[derive(Clone, Copy, Debug)]
 struct Plan {
     durability: Durability,
+    first_segment_bytes: u64,
     segment_bytes: u64,
     entry: fn(u64, u64) -> Arc<Entry>,
     count: u64,
@@ -33,6 +34,7 @@ struct Plan {
 /// Several entries in a sector, and several in a segment.
 const NARROW: Plan = Plan {
     durability: Durability::Always,
+    first_segment_bytes: files::SEGMENT_BYTES,
     segment_bytes: files::SEGMENT_BYTES,
     entry,
     count: 30,
@@ -41,9 +43,17 @@ const NARROW: Plan = Plan {
 /// Several sectors in an entry, and several entries in a segment.
 const WIDE: Plan = Plan {
     durability: Durability::Always,
+    first_segment_bytes: 4 << 10,
     segment_bytes: 4 << 10,
     entry: wide_entry,
     count: 10,
+};
+
+/// Segments of 128, 512 and then 640 bytes.
+const GROWING: Plan = Plan {
+    first_segment_bytes: SEGMENT_BYTES_MIN,
+    segment_bytes: 640,
+    ..NARROW
 };
 
 impl Plan {
@@ -51,6 +61,7 @@ impl Plan {
         files::builder(storage)
             .durability(self.durability)
             .segment_bytes(self.segment_bytes)
+            .first_segment_bytes(self.first_segment_bytes)
             .open()
     }
 
@@ -185,7 +196,7 @@ fn stop_everywhere(plan: Plan, stop: impl Fn(&MemoryStorage, u64) -> MemoryStora
 
 #[test]
 fn a_crash_before_any_operation_loses_nothing_acknowledged() {
-    for plan in [NARROW, WIDE] {
+    for plan in [NARROW, WIDE, GROWING] {
         stop_everywhere(plan, |storage, choice| storage.crash(keeps(choice)));
     }
 }

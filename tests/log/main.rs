@@ -13,6 +13,7 @@ mod followers;
 mod format_page;
 mod golden;
 mod golden_files;
+mod growth;
 mod killed;
 mod logs;
 mod one_fold_in_files;

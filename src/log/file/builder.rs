@@ -13,7 +13,7 @@ use super::read_only::ReadOnlyFileLog;
 use super::recovery::{self, End};
 use super::shared::{Parts, Shared};
 use super::snapshot::{SnapshotReader, Snapshots};
-use super::spare::{Spare, TakeError};
+use super::spare::{Sizes, Spare, TakeError};
 use super::writer::{ActiveSegment, Setting, Writer};
 use crate::clock::{BootClock, Clock};
 use crate::ids::{LogId, Position, SessionToken};
@@ -27,8 +27,11 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The default size of a segment, in bytes: 64 MiB.
+/// The size to which segments grow by default, in bytes: 64 MiB.
 pub const SEGMENT_BYTES: u64 = 64 << 20;
+
+/// The default size of the first segment, in bytes.
+const FIRST_SEGMENT_BYTES: u64 = 256 << 10;
 
 /// The maximum segment size, in bytes.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
@@ -56,7 +59,7 @@ pub const SNAPSHOTS_KEPT: usize = 2;
 #[must_use]
 pub struct FileLogBuilder {
     place: Place,
-    segment_bytes: u64,
+    sizes: Sizes,
     durability: Durability,
     snapshots_kept: usize,
     clock: Arc<dyn Clock>,
@@ -113,7 +116,10 @@ impl FileLogBuilder {
     fn at(place: Place) -> Self {
         Self {
             place,
-            segment_bytes: SEGMENT_BYTES,
+            sizes: Sizes {
+                first: FIRST_SEGMENT_BYTES,
+                full: SEGMENT_BYTES,
+            },
             durability: Durability::default(),
             snapshots_kept: SNAPSHOTS_KEPT,
             clock: Arc::new(BootClock),
@@ -123,10 +129,22 @@ impl FileLogBuilder {
         }
     }
 
-    /// The size of a segment, in bytes, between [`SEGMENT_BYTES_MIN`] and [`SEGMENT_BYTES_MAX`]. A
-    /// larger entry gets its own segment. Default: [`SEGMENT_BYTES`].
+    /// A fixed size for all segments, in bytes, between [`SEGMENT_BYTES_MIN`] and
+    /// [`SEGMENT_BYTES_MAX`]. A larger entry gets its own segment.
+    ///
+    /// By default the first segment has 256 KiB, and each further one four times the size of the
+    /// previous one, up to [`SEGMENT_BYTES`].
     pub fn segment_bytes(mut self, bytes: u64) -> Self {
-        self.segment_bytes = bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
+        let full = bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
+        self.sizes = Sizes { first: full, full };
+        self
+    }
+
+    /// Lets segments grow from this size, in bytes. Call it after
+    /// [`segment_bytes`](Self::segment_bytes). For tests.
+    #[doc(hidden)]
+    pub fn first_segment_bytes(mut self, bytes: u64) -> Self {
+        self.sizes.first = bytes.max(SEGMENT_BYTES_MIN);
         self
     }
 
@@ -194,7 +212,7 @@ impl FileLogBuilder {
             Snapshots::AsTheyAre => Vec::new(),
             Snapshots::WithoutDamaged => recovery::set_damaged_aside(&*storage, &mut listing)?,
         };
-        let spare = Spare::new(storage.clone(), self.segment_bytes);
+        let spare_after = |bytes| Spare::new(storage.clone(), self.sizes, bytes);
         let (log, segments, end) = match recovery::chain(&*storage, &listing, None)? {
             Some(chain) => {
                 let end = recover(&*storage, &listing, &chain, end_min)?;
@@ -202,10 +220,11 @@ impl FileLogBuilder {
             }
             None => {
                 let log = self.new_log.unwrap_or_else(LogId::random);
-                let end = create(&spare, log)?;
+                let end = create(&spare_after(0), log)?;
                 (log, vec![end.segment.first], end)
             }
         };
+        let spare = spare_after(end.segment.size);
         let setting = Setting {
             storage: storage.clone(),
             log,

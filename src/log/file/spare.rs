@@ -11,11 +11,28 @@ use crate::storage::{self, Access, File, Storage, write_zeroes};
 use crate::sync::{Condvar, Mutex};
 use std::sync::Arc;
 
+/// The factor by which a segment is larger than the previous one, until the full size is reached.
+const GROWTH: u64 = 4;
+
+/// The sizes of a log's segments, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sizes {
+    pub(super) first: u64,
+    pub(super) full: u64,
+}
+
+impl Sizes {
+    /// The size of the segment that follows one of `bytes` bytes.
+    fn after(self, bytes: u64) -> u64 {
+        bytes.saturating_mul(GROWTH).max(self.first).min(self.full)
+    }
+}
+
 /// Prepares the next segment and reuses retired ones.
 #[derive(Debug)]
 pub(super) struct Spare {
     storage: Arc<dyn Storage>,
-    segment_bytes: u64,
+    sizes: Sizes,
     /// Held while the files `spare.*` change.
     state: Mutex<State>,
     /// The order for the worker. No other lock is taken while it is held.
@@ -30,20 +47,24 @@ enum Order {
     End,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    /// The state of the files is unknown.
-    Unknown,
-    /// `spare.ready` exists.
-    Ready,
+#[derive(Debug)]
+struct State {
+    /// The size of the next segment.
+    bytes: u64,
+    /// Whether `spare.ready` is known to exist with that size.
+    is_ready: bool,
 }
 
 impl Spare {
-    pub(super) fn new(storage: Arc<dyn Storage>, segment_bytes: u64) -> Self {
+    /// `last_bytes` is the size of the log's last segment, or 0 for a new log.
+    pub(super) fn new(storage: Arc<dyn Storage>, sizes: Sizes, last_bytes: u64) -> Self {
         Self {
             storage,
-            segment_bytes,
-            state: Mutex::new(State::Unknown),
+            sizes,
+            state: Mutex::new(State {
+                bytes: sizes.after(last_bytes),
+                is_ready: false,
+            }),
             order: Mutex::new(Order::Nothing),
             ordered: Condvar::new(),
         }
@@ -90,15 +111,15 @@ impl Spare {
     }
 
     fn make(&self, state: &mut State) -> Result<(), storage::Error> {
-        if *state == State::Ready {
+        if state.is_ready {
             return Ok(());
         }
         let names = self.storage.list()?;
         let has = |name| names.iter().any(|other| other == name);
         if has(SPARE_READY) {
             let size = self.storage.open(SPARE_READY, Access::Read)?.size()?;
-            if size == self.segment_bytes {
-                *state = State::Ready;
+            if size == state.bytes {
+                state.is_ready = true;
                 return Ok(());
             }
             // An earlier opening used another segment size.
@@ -111,8 +132,8 @@ impl Spare {
         } else {
             self.storage.create(SPARE_RAW)?
         };
-        let filled = write_zeroes(&*file, 0, self.segment_bytes)
-            .and_then(|()| file.set_size(self.segment_bytes))
+        let filled = write_zeroes(&*file, 0, state.bytes)
+            .and_then(|()| file.set_size(state.bytes))
             .and_then(|()| file.sync());
         if let Err(error) = filled {
             // Frees the room, which may be needed to recover from a full disk.
@@ -120,7 +141,7 @@ impl Spare {
             return Err(error);
         }
         self.storage.rename(SPARE_RAW, SPARE_READY)?;
-        *state = State::Ready;
+        state.is_ready = true;
         Ok(())
     }
 
@@ -138,10 +159,10 @@ impl Spare {
         let mut state = self.state.lock();
         self.make(&mut state)?;
         // If anything fails from here on, look at the files again before using the spare.
-        *state = State::Unknown;
+        state.is_ready = false;
         let file = self.storage.open(SPARE_READY, Access::Write)?;
-        let size = bytes.max(self.segment_bytes);
-        let filled = write_zeroes(&*file, self.segment_bytes, size)
+        let size = bytes.max(state.bytes);
+        let filled = write_zeroes(&*file, state.bytes, size)
             .and_then(|()| file.write_at(0, header))
             .and_then(|()| file.sync())
             .and_then(|()| self.storage.rename(SPARE_READY, &segment_name(first)));
@@ -149,6 +170,7 @@ impl Spare {
             let _ = self.storage.remove(SPARE_READY);
             return Err(error.into());
         }
+        state.bytes = self.sizes.after(size);
         self.storage.sync().map_err(TakeError::Names)?;
         // Reopen it, so that later errors name the segment.
         let named = self.storage.open(&segment_name(first), Access::Write);
@@ -160,7 +182,7 @@ impl Spare {
     pub(super) fn free_room(&self) {
         // Waits for a spare that is being made: it may be what fills the disk.
         let mut state = self.state.lock();
-        *state = State::Unknown;
+        state.is_ready = false;
         for name in [SPARE_READY, SPARE_RAW] {
             // The file may not exist.
             let _ = self.storage.remove(name);
@@ -173,7 +195,7 @@ impl Spare {
         let name = segment_name(first);
         let has_raw = self.storage.list()?.iter().any(|name| name == SPARE_RAW);
         let size = self.storage.open(&name, Access::Read)?.size()?;
-        if has_raw || size != self.segment_bytes {
+        if has_raw || size != self.sizes.full {
             self.storage.remove(&name)
         } else {
             self.storage.rename(&name, SPARE_RAW)
@@ -222,7 +244,11 @@ mod tests {
     }
 
     fn spare(storage: &MemoryStorage) -> Spare {
-        Spare::new(Arc::new(storage.clone()), BYTES)
+        spare_of(storage, BYTES)
+    }
+
+    fn spare_of(storage: &MemoryStorage, full: u64) -> Spare {
+        Spare::new(Arc::new(storage.clone()), Sizes { first: full, full }, 0)
     }
 
     #[test]
@@ -271,7 +297,7 @@ mod tests {
     fn a_spare_of_another_size_is_not_used() {
         let (storage, _) = storage();
         spare(&storage).prepare().unwrap();
-        let larger = Spare::new(Arc::new(storage.clone()), 2 * BYTES);
+        let larger = spare_of(&storage, 2 * BYTES);
         larger.take(Position::new(9), b"header", 0).unwrap();
         let found = bytes(&storage, &segment_name(Position::new(9)));
         assert_eq!(found.len() as u64, 2 * BYTES);

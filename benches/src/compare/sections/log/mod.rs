@@ -25,6 +25,7 @@ const UNSYNCED: [usize; 3] = [1, 64, 1024];
 
 const OURS: &str = "deedbook";
 const DIRECT: &str = "deedbook, direct";
+const GROWING: &str = "deedbook, new log";
 pub(super) const LIMIT: &str = "write + fdatasync";
 
 fn cases(setting: &Setting) -> Vec<Case> {
@@ -104,14 +105,17 @@ fn many_in_flight(setting: &Setting) -> Case {
 fn batches(setting: &Setting) -> Case {
     let count = setting.count(500, 1) * BATCH;
     let work = Work::new(count, 1);
-    case(
+    let mut case = case(
         format!("durable, in batches of {BATCH} ({count} appends)"),
         [
             limit::groups(LIMIT, setting, &work, BATCH),
             ours::batches(OURS, setting, &work, BATCH),
         ],
         peers::batches(setting, &work, BATCH),
-    )
+    );
+    let growing = ours::growing(GROWING, setting, &work, BATCH);
+    case.subjects.insert(2, growing);
+    case
 }
 
 fn unsynced(setting: &Setting, size: usize) -> Case {

@@ -72,6 +72,17 @@ pub(super) fn batches(name: &'static str, setting: &Setting, work: &Work, size: 
     })
 }
 
+/// Like [`batches`], while the segments of a new log grow. Opening is timed too.
+pub(super) fn growing(name: &'static str, setting: &Setting, work: &Work, size: usize) -> Subject {
+    subject(name, setting, work, move |setting, work| {
+        let dir = setting.scratch();
+        let watch = Stopwatch::start();
+        let log = FileLog::open(dir.path()).unwrap();
+        in_batches(&log, work, size);
+        vec![watch.rate("rate", work.count())]
+    })
+}
+
 /// Appends without a sync. Single appends are not waited for, batches are.
 pub(super) fn unsynced(name: &'static str, setting: &Setting, work: &Work, size: usize) -> Subject {
     subject(name, setting, work, move |setting, work| {
@@ -101,6 +112,7 @@ pub(super) fn unsynced(name: &'static str, setting: &Setting, work: &Work, size:
 /// The most appends in flight where single answers are not waited for.
 const IN_FLIGHT_MAX: usize = 4096;
 
+/// Opens a log whose segments have their full size from the start, as those of an older log do.
 pub(in crate::compare) fn open(dir: &Path, setting: &Setting, durability: Durability) -> FileLog {
     let builder = FileLog::builder(dir).durability(durability);
     let segment_bytes = setting.count(64 << 20, 1 << 20);
