@@ -19,7 +19,7 @@ pub enum Replayed<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Entries<'a> {
     /// The first position of the segment, whose numbers these are.
-    pub(crate) segment: Position,
+    pub(super) segment: Position,
     pub(super) names: Names<'a>,
     heads: &'a [(Head, Range<usize>)],
     changes: &'a [NumberedChange],
@@ -129,11 +129,6 @@ impl<'a> ReplayedEntry<'a> {
         }
     }
 
-    /// The number of the author's name.
-    pub(crate) const fn author_number(self) -> u32 {
-        self.head.author.broker
-    }
-
     /// The changes.
     pub fn changes(self) -> impl ExactSizeIterator<Item = Change<&'a BundleId, &'a BrokerId>> {
         self.changes
@@ -141,22 +136,13 @@ impl<'a> ReplayedEntry<'a> {
             .map(move |change| self.names.named(change))
     }
 
-    /// The bundle and its number, if there is exactly one change.
+    /// The change and the number of its bundle, if there is exactly one change.
     #[inline(always)]
-    pub(crate) fn only_bundle(self) -> Option<(u32, &'a BundleId)> {
+    pub(crate) fn only_change(self) -> Option<(u32, Change<&'a BundleId, &'a BrokerId>)> {
         let [change] = self.changes else {
             return None;
         };
-        Some((change.bundle, self.names.bundle_of(change)))
-    }
-
-    /// Gives that change to `take`.
-    #[inline(always)]
-    pub(crate) fn with_only_change<T>(
-        self,
-        take: impl FnOnce(Change<&'a BundleId, &'a BrokerId>) -> Option<T>,
-    ) -> Option<T> {
-        self.names.with_named(self.changes.first()?, take)
+        Some((change.bundle, self.names.named(change)))
     }
 }
 

@@ -1,13 +1,15 @@
 //! Reads a log for a table: snapshots where entries were trimmed, entries everywhere else.
 
 use super::error::Error;
-use super::fold::{Hints, Table};
+use super::fold::{OnChange, Replaying, Table, Tally};
+use super::rows::SlotHints;
 use crate::clock::Tick;
-use crate::ids::Position;
+use crate::ids::{BundleId, Position};
 use crate::log::{
     EventLog, Member, Payload, ReadAhead, ReadError, Replayed, SnapshotSink, Tail, TailItem,
 };
 use crate::snapshot::{self, BLOCK_BYTES, Snapshot, Writer};
+use crate::state::Row;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -83,11 +85,11 @@ pub struct Feed {
     gathers: bool,
     /// The gathered items that were not returned yet.
     gathered: VecDeque<FeedItem>,
-    /// What is known by number of the table that is being replayed.
-    hints: Hints,
+    hints: SlotHints,
     read_ahead: ReadAhead,
     /// How many processors a replay leaves to other work.
     pub(crate) spared: usize,
+    tally: Tally,
 }
 
 /// The result of [`Feed::replay`].
@@ -120,9 +122,10 @@ impl Feed {
             tail: None,
             gathers: false,
             gathered: VecDeque::new(),
-            hints: Hints::default(),
+            hints: SlotHints::default(),
             read_ahead: ReadAhead::default(),
             spared: 0,
+            tally: Tally::default(),
         }
     }
 
@@ -178,7 +181,34 @@ impl Feed {
         end: Position,
         limit: Duration,
     ) -> Result<Replay, Error> {
-        self.replay_with(table, end, limit, &mut |_, _| {})
+        self.replay_with(table, end, limit, None, &mut |_, _| {})
+    }
+
+    /// Like [`Feed::replay`], but calls `on_change` for each row that changes, in log order, with
+    /// the position, the bundle, and the row before and after. A snapshot is reported as net
+    /// changes at the last position that it covers.
+    ///
+    /// It lends the rows, so it is several times as fast as a [`Reader`](super::Reader), which also
+    /// returns each entry and the reason for each rejection.
+    ///
+    /// # Errors
+    ///
+    /// As [`Feed::replay`].
+    pub fn replay_changes(
+        &mut self,
+        table: &mut Table,
+        end: Position,
+        limit: Duration,
+        mut on_change: impl FnMut(Position, &BundleId, Option<&Row>, Option<&Row>),
+    ) -> Result<Replay, Error> {
+        self.replay_with(table, end, limit, Some(&mut on_change), &mut |_, _| {})
+    }
+
+    /// The counts of the replay so far.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tally(&self) -> Tally {
+        self.tally
     }
 
     fn replay_with(
@@ -186,10 +216,15 @@ impl Feed {
         table: &mut Table,
         end: Position,
         limit: Duration,
+        on_change: Option<OnChange<'_>>,
         on_member: &mut dyn FnMut(Position, &Member),
     ) -> Result<Replay, Error> {
         let (mut entries, mut read_to, mut applied) = (0, table.next(), Ok(()));
-        let mut hints = std::mem::take(&mut self.hints);
+        let mut replaying = Replaying {
+            hints: std::mem::take(&mut self.hints),
+            tally: self.tally,
+            on_change,
+        };
         let mut read_ahead = std::mem::take(&mut self.read_ahead);
         read_ahead.spared = self.spared;
         let mut take = |position: Position, replayed: Replayed<'_>| {
@@ -200,7 +235,7 @@ impl Feed {
                     on_member(position, member);
                 }
                 entries += replayed.entry_count();
-                applied = table.replay(&mut hints, position, replayed);
+                applied = table.replay(&mut replaying, position, replayed);
             }
         };
         let read = self.read(|tail| {
@@ -215,12 +250,16 @@ impl Feed {
             Ok(Some(item.map_or(Replay::Nothing, |_| Replay::CaughtUp)))
         });
         if let Ok(Some(Next::Jump(snapshot))) = read {
-            *table = *snapshot;
+            let is_wanted = replaying.on_change.is_some();
+            let rows = is_wanted.then(|| table.difference(&snapshot));
+            replaying.report(snapshot.next().previous(), rows);
+            (*table, self.tally) = (*snapshot, Tally::default());
             return Ok(Replay::Jumped);
         }
+        self.tally = replaying.tally;
         let has_caught_up = matches!(read, Ok(Some(Next::Tail(Some(_)))));
         if !has_caught_up {
-            (self.hints, self.read_ahead) = (hints, read_ahead);
+            (self.hints, self.read_ahead) = (replaying.hints, read_ahead);
         }
         self.next = table.next();
         if read_to > self.next || read.is_err() {
@@ -241,15 +280,14 @@ impl Feed {
         let start = table.next();
         let last = loop {
             let end = Position::new(u64::MAX);
-            let replay =
-                self.replay_with(&mut table, end, Duration::ZERO, &mut |position, member| {
-                    if *member == Member::Opened {
-                        members.clear();
-                    }
-                    let payload = Payload::Member(member.clone());
-                    members.push(TailItem::Payload { position, payload });
-                });
-            match replay {
+            let mut on_member = |position, member: &Member| {
+                if *member == Member::Opened {
+                    members.clear();
+                }
+                let payload = Payload::Member(member.clone());
+                members.push(TailItem::Payload { position, payload });
+            };
+            match self.replay_with(&mut table, end, Duration::ZERO, None, &mut on_member) {
                 // Later records may lie below the snapshot, and outdate these.
                 Ok(Replay::Jumped) => members.clear(),
                 Ok(Replay::Read(_)) => {}

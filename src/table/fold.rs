@@ -4,13 +4,14 @@ mod queries;
 mod replay;
 mod view;
 
-pub(super) use replay::Hints;
+pub use replay::Tally;
+pub(super) use replay::{OnChange, Replaying};
 
 use super::digest::Digest;
 use super::error::Error;
 use super::index::Indexes;
 use super::rows::Rows;
-use crate::ids::{BrokerId, BundleId, Holder, IdMap, Position, SessionToken};
+use crate::ids::{BrokerId, BundleId, IdMap, Position, SessionToken};
 use crate::state::{
     Entry, Fact, Facts, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Rejection, Resolved, Row,
     Signature, State, resolve_into,
@@ -49,8 +50,6 @@ pub struct Table {
     facts: Facts,
     /// The sessions among the facts, by hash.
     sessions: IdMap<BrokerId, SessionToken>,
-    /// How often they have changed.
-    session_changes: u64,
     rows: Rows,
     offers: IdMap<BundleId, Offer>,
     /// Built on first use, then kept up to date.
@@ -92,7 +91,6 @@ impl Default for Table {
         Self {
             facts: Facts::default(),
             sessions: IdMap::default(),
-            session_changes: 0,
             rows: Rows::default(),
             indexes: OnceLock::new(),
             offers: IdMap::default(),
@@ -247,19 +245,22 @@ impl Table {
         Ok(Some(Ok(fact)))
     }
 
-    /// Records the session and epoch of the author. For most entries they are known already.
-    fn note_author(&mut self, Signature { author, epoch }: Signature<'_>) {
-        let Holder { broker, session } = author;
-        let known = self.sessions.get(broker).copied();
-        if known == Some(session) && epoch.is_none_or(|epoch| epoch <= self.facts.epoch) {
+    /// Whether the author's session and epoch are the latest that the table knows.
+    #[inline]
+    fn is_current(&self, Signature { author, epoch }: Signature<'_>) -> bool {
+        self.sessions.get(author.broker) == Some(&author.session)
+            && epoch.is_none_or(|epoch| epoch == self.facts.epoch)
+    }
+
+    /// Records the session and epoch of the author.
+    fn note_author(&mut self, signature: Signature<'_>) {
+        if self.is_current(signature) {
             return;
         }
-        let author = Holder::new(broker.clone(), session);
-        self.facts.note_author(&author, epoch);
-        if known < Some(session) {
-            self.sessions.insert(author.broker, session);
-            self.session_changes += 1;
-        }
+        let author = signature.author.map(|broker| BrokerId::clone(broker));
+        self.facts.note_author(&author, signature.epoch);
+        let highest = self.sessions.entry(author.broker).or_default();
+        *highest = author.session.max(*highest);
     }
 
     /// Applies the part of a fact that must come before its rows.

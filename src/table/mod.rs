@@ -19,6 +19,6 @@ mod times;
 pub use digest::Digest;
 pub use error::Error;
 pub use feed::{Feed, FeedItem, Replay};
-pub use fold::{Applied, RowChange, Table};
+pub use fold::{Applied, RowChange, Table, Tally};
 pub use reader::{Reader, ReaderEvent};
 pub use times::Times;

@@ -1,7 +1,7 @@
 //! The rows of a table: numbered slots, found by bundle or by key.
 
 use super::slots::{SlotId, Slots};
-use crate::ids::{BundleId, IdMap, KeyRange, Namespace, id_hash};
+use crate::ids::{BundleId, IdMap, KeyRange, Namespace, count_starting_by, id_hash};
 use crate::log::Entries;
 use crate::state::{Phase, Row, State};
 use hashbrown::HashTable;
@@ -60,23 +60,9 @@ struct Ranges(Vec<(KeyRange, SlotId)>);
 impl Ranges {
     /// The slots of the ranges that begin at or below a key, the last one first.
     fn below(&self, key: u32) -> impl Iterator<Item = SlotId> {
-        let below = self.0.get(..self.count_below(key)).unwrap_or_default();
+        let count = count_starting_by(&self.0, key, |(range, _)| *range);
+        let below = self.0.get(..count).unwrap_or_default();
         below.iter().rev().map(|(_, slot)| *slot)
-    }
-
-    /// How many ranges begin at or below a key. If they have about the same width, the key itself
-    /// says where to look.
-    fn count_below(&self, key: u32) -> usize {
-        let is_below = |(range, _): &(KeyRange, SlotId)| range.lower() <= key;
-        let hint = (u64::from(key) * self.0.len() as u64) >> u32::BITS;
-        let start = usize::try_from(hint).map_or(0, |hint| hint.saturating_sub(1));
-        let near = self.0.get(start..start + 4).unwrap_or_default();
-        match (near.first(), near.last()) {
-            (Some(first), Some(last)) if is_below(first) && !is_below(last) => {
-                start + near.partition_point(is_below)
-            }
-            _ => self.0.partition_point(is_below),
-        }
     }
 
     /// The slots of all ranges, or of those behind a range.

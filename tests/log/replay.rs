@@ -10,7 +10,7 @@ use deedbook::log::file::FileLog;
 use deedbook::log::{EventLog, Member, MemberLog, Payload, TailItem};
 use deedbook::state::{Body, Change, Entry, Record};
 use deedbook::storage::{MemoryStorage, Storage};
-use deedbook::table::{Feed, FeedItem, Replay, Table};
+use deedbook::table::{Feed, FeedItem, Reader, ReaderEvent, Replay, RowChange, Table, Tally};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -103,6 +103,52 @@ proptest! {
         prop_assert_eq!(count, steps.len() as u64);
         let end = feed.replay(&mut table, at(u64::MAX), Duration::ZERO);
         prop_assert_eq!(end, Ok(Replay::CaughtUp));
+    }
+
+    #[test]
+    fn a_replay_reports_the_same_changes_and_counts_as_a_reader(
+        steps in steps(1..120),
+        group in 1..40_usize,
+        snapshot_at in any::<Option<Index>>(),
+    ) {
+        let storage = MemoryStorage::new();
+        let log = files::builder(&storage).segment_bytes(4 << 10).open().unwrap();
+        write(&log, &steps, group);
+        if let Some(index) = snapshot_at {
+            let horizon = at(2 + index.index(log.end().get() as usize - 1) as u64);
+            let sink = log.put_snapshot(horizon, files::lead(&log).unwrap()).unwrap();
+            table_at(&log, horizon).save(sink, horizon).unwrap();
+        }
+        let log = Arc::new(files::builder(&storage).open_read_only().unwrap());
+
+        let (mut expected, mut counts) = (Vec::new(), [0; 3]);
+        let mut reader = Reader::new(log.clone());
+        while let Some(event) = reader.poll().unwrap() {
+            let (kind, position, rows) = match event {
+                ReaderEvent::Applied { applied, .. } => match applied.outcome {
+                    Ok(rows) => (Some(0), applied.position, rows),
+                    Err(_) => (Some(1), applied.position, Vec::new()),
+                },
+                ReaderEvent::Member { position, .. } => (Some(2), position, Vec::new()),
+                ReaderEvent::Jumped { to, changes, .. } => (None, to.previous(), changes),
+                ReaderEvent::CaughtUp { .. } => break,
+            };
+            kind.into_iter().for_each(|kind| counts[kind] += 1);
+            expected.extend(rows.into_iter().map(|row| (position, row)));
+        }
+
+        let (mut table, mut found) = (Table::default(), Vec::new());
+        let mut feed = Feed::new(log, table.next());
+        while table.next() < reader.table().next() {
+            feed.replay_changes(&mut table, at(u64::MAX), Duration::ZERO, |at, bundle, old, new| {
+                let (bundle, before, after) = (bundle.clone(), old.cloned(), new.cloned());
+                found.push((at, RowChange { bundle, before, after }));
+            })
+            .unwrap();
+        }
+        prop_assert_eq!(found, expected);
+        let Tally { records, accepted, rejected, .. } = feed.tally();
+        prop_assert_eq!([accepted, rejected, records - accepted - rejected], counts);
     }
 }
 

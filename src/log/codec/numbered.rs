@@ -47,47 +47,29 @@ impl<'a> Names<'a> {
         Bundle: From<&'a BundleId>,
         Broker: From<&'a BrokerId>,
     {
-        self.with_named(change, |change| change)
-    }
-
-    /// Gives such a change to `take`, which is compiled once for each kind of record.
-    #[inline(always)]
-    pub(in crate::log) fn with_named<Bundle, Broker, T>(
-        self,
-        change: &NumberedChange,
-        take: impl FnOnce(Change<Bundle, Broker>) -> T,
-    ) -> T
-    where
-        Bundle: From<&'a BundleId>,
-        Broker: From<&'a BrokerId>,
-    {
         let broker = |number| name(self.brokers, number).into();
         let holder = |number, session| Holder {
             broker: broker(number),
             session,
         };
-        let (bundle, expected) = (self.bundle_of(change).into(), change.expected);
-        let with = |next| Change {
-            bundle,
-            expected,
-            next,
-        };
-        match change.next {
-            None => take(with(None)),
-            Some(NumberedRecord::Free) => take(with(Some(Record::Free))),
-            Some(NumberedRecord::Assigning(to)) => take(with(Some(Record::Assigning {
+        let next = change.next.map(|next| match next {
+            NumberedRecord::Free => Record::Free,
+            NumberedRecord::Assigning(to) => Record::Assigning {
                 destination: broker(to),
-            }))),
-            Some(NumberedRecord::Owned(by, session)) => take(with(Some(Record::Owned {
+            },
+            NumberedRecord::Owned(by, session) => Record::Owned {
                 owner: holder(by, session),
-            }))),
-            Some(NumberedRecord::Releasing(from, session, to)) => {
-                take(with(Some(Record::Releasing {
-                    source: holder(from, session),
-                    destination: to.map(broker),
-                })))
-            }
-            Some(NumberedRecord::Deleted) => take(with(Some(Record::Deleted))),
+            },
+            NumberedRecord::Releasing(from, session, to) => Record::Releasing {
+                source: holder(from, session),
+                destination: to.map(broker),
+            },
+            NumberedRecord::Deleted => Record::Deleted,
+        });
+        Change {
+            bundle: self.bundle_of(change).into(),
+            expected: change.expected,
+            next,
         }
     }
 

@@ -1,159 +1,180 @@
-//! A faster fold for readers of many entries that do not need the effect of each one.
+//! A faster fold for readers of many entries that do not need the outcome of each one.
 
-use super::Table;
-use crate::ids::{Position, SessionToken};
+use super::{RowChange, Table};
+use crate::ids::{BundleId, Position};
 use crate::log::{Entries, Payload, Replayed, ReplayedEntry};
 use crate::state::{
-    Context, Fault, OFFERS_SINCE, Phase, Signature, State, change_row, resolve_changes,
+    Context, Fault, OFFERS_SINCE, Phase, Row, Signature, State, change_row, resolve_changes,
 };
 use crate::table::Error;
 use crate::table::rows::SlotHints;
 
-/// A row is fetched so many changes before it is needed, and its hint as many before that.
+/// A row is prefetched this many changes before it is needed, and its hint as many before that.
 const AHEAD: usize = 8;
 
-/// What a replay remembers of its table, by the numbers that the log gives to names.
-#[derive(Debug, Default)]
-pub(in crate::table) struct Hints {
-    slots: SlotHints,
-    /// The highest session of each author.
-    sessions: Vec<Option<SessionToken>>,
-    /// These hold in this segment, while the table's sessions have changed so often.
-    sessions_of: (Position, u64),
+/// Receives a position, a bundle, and its row before and after the change.
+pub(in crate::table) type OnChange<'a> =
+    &'a mut dyn FnMut(Position, &BundleId, Option<&Row>, Option<&Row>);
+
+/// Counts the records that a replay has applied since the last snapshot.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Tally {
+    /// Entries and membership records.
+    pub records: u64,
+    /// Accepted entries.
+    pub accepted: u64,
+    /// Rejected entries.
+    pub rejected: u64,
+}
+
+impl Tally {
+    fn count_entry(&mut self, is_accepted: bool) {
+        self.records += 1;
+        self.accepted += u64::from(is_accepted);
+        self.rejected += u64::from(!is_accepted);
+    }
+}
+
+/// The state of a replay, apart from its table.
+pub(in crate::table) struct Replaying<'a> {
+    pub(in crate::table) hints: SlotHints,
+    pub(in crate::table) tally: Tally,
+    pub(in crate::table) on_change: Option<OnChange<'a>>,
+}
+
+impl Replaying<'_> {
+    /// A list for the changed rows, if they are wanted.
+    fn list(&self) -> Option<Vec<RowChange>> {
+        self.on_change.is_some().then(Vec::new)
+    }
+
+    pub(in crate::table) fn report(&mut self, position: Position, rows: Option<Vec<RowChange>>) {
+        if let (Some(on_change), Some(rows)) = (&mut self.on_change, rows) {
+            for row in &rows {
+                let (before, after) = (row.before.as_ref(), row.after.as_ref());
+                on_change(position, &row.bundle, before, after);
+            }
+        }
+    }
 }
 
 impl Table {
-    /// Applies the payloads that a log passes on at `position` and behind it.
+    /// Applies the payloads that start at `position`, none of which was applied before.
     ///
     /// # Errors
     ///
     /// As [`Table::apply`]. The table then contains everything before the entry that failed.
     pub(in crate::table) fn replay(
         &mut self,
-        hints: &mut Hints,
+        replaying: &mut Replaying<'_>,
         position: Position,
         replayed: Replayed<'_>,
     ) -> Result<(), Error> {
         match replayed {
-            Replayed::Entries(entries) => self.replay_entries(hints, position, entries),
-            Replayed::Payload(Payload::Entry(entry)) => self.absorb(position, entry),
+            Replayed::Entries(entries) => self.replay_entries(replaying, position, entries)?,
+            Replayed::Payload(Payload::Entry(entry)) => {
+                let mut rows = replaying.list();
+                let ruling = self.fold_entry(position, entry, rows.as_mut())?;
+                replaying.tally.count_entry(matches!(ruling, Some(Ok(_))));
+                replaying.report(position, rows);
+            }
             Replayed::Payload(Payload::Member(_)) => {
                 self.skip(position);
-                Ok(())
+                replaying.tally.records += 1;
             }
         }
+        Ok(())
     }
 
     fn replay_entries(
         &mut self,
-        hints: &mut Hints,
+        replaying: &mut Replaying<'_>,
         first: Position,
         entries: Entries<'_>,
     ) -> Result<(), Error> {
-        self.rows.guess_new(&mut hints.slots, entries);
+        self.rows.guess_new(&mut replaying.hints, entries);
         let (mut far, mut near) = (entries.bundles(), entries.bundles());
         far.by_ref()
             .take(AHEAD)
-            .for_each(|bundle| hints.slots.prefetch(bundle));
+            .for_each(|bundle| replaying.hints.prefetch(bundle));
         let (mut lead, mut changes) = (AHEAD, Vec::new());
         let positions = (first.get()..).map(Position::new);
         for (position, entry) in positions.zip(entries.iter()) {
             let count = std::mem::take(&mut lead) + entry.changes().len();
             for bundle in near.by_ref().take(count) {
                 if let Some(later) = far.next() {
-                    hints.slots.prefetch(later);
+                    replaying.hints.prefetch(later);
                 }
-                self.rows.prefetch(&mut hints.slots, bundle);
+                self.rows.prefetch(&mut replaying.hints, bundle);
             }
-            let present = (entries.segment, self.session_changes);
-            if hints.sessions_of != present {
-                hints.sessions_of = present;
-                hints.sessions.clear();
+            if let Some(is_accepted) = self.step(replaying, position, entry) {
+                self.next = position.next();
+                replaying.tally.count_entry(is_accepted);
+                continue;
             }
-            if self.step(hints, position, entry).is_none() {
-                changes.clear();
-                changes.extend(entry.changes());
-                self.fold(position, entry.signature(), None, |table, rows| {
-                    resolve_changes(table, position, entry.signature(), &changes, rows)
-                })?;
-            }
+            changes.clear();
+            changes.extend(entry.changes());
+            let (signature, mut rows) = (entry.signature(), replaying.list());
+            let ruling = self.fold(position, signature, rows.as_mut(), |table, resolved| {
+                resolve_changes(table, position, signature, &changes, resolved)
+            })?;
+            replaying.tally.count_entry(matches!(ruling, Some(Ok(_))));
+            replaying.report(position, rows);
         }
         Ok(())
     }
 
-    fn session_of_author(
-        &self,
-        hints: &mut Hints,
-        entry: ReplayedEntry<'_>,
-    ) -> Option<SessionToken> {
-        let number = entry.author_number() as usize;
-        if number >= hints.sessions.len() {
-            hints.sessions.resize(number + 1, None);
-        }
-        let session = hints.sessions.get_mut(number)?;
-        if session.is_none() {
-            *session = self.sessions.get(entry.signature().author.broker).copied();
-        }
-        *session
-    }
-
-    /// A fast path for most entries: a single change that sets one row by protocol version 1 or
-    /// is rejected, by an author whose session and epoch are known. Returns none, and does nothing,
-    /// for any other entry.
+    /// A fast path for most entries: a single change of an existing row under protocol version 1,
+    /// by an author whose session and epoch are current. Returns whether it is accepted. Returns
+    /// `None`, and changes nothing, for any other entry.
     fn step(
         &mut self,
-        hints: &mut Hints,
+        replaying: &mut Replaying<'_>,
         position: Position,
         entry: ReplayedEntry<'_>,
-    ) -> Option<()> {
-        let (number, bundle) = entry.only_bundle()?;
-        let Signature { author, epoch } = entry.signature();
-        let is_known = self.session_of_author(hints, entry) == Some(author.session)
-            && epoch.is_none_or(|epoch| epoch <= self.facts.epoch);
-        if position < self.next || !is_known {
+    ) -> Option<bool> {
+        let (number, change) = entry.only_change()?;
+        let (bundle, signature) = (change.bundle, entry.signature());
+        if change.next.is_none() || !self.is_current(signature) {
             return None;
         }
-        // No change of a former leader is accepted, and none of an absent bundle.
-        if epoch.is_none_or(|epoch| epoch == self.facts.epoch)
-            && let Some(slot) = self.rows.find(&mut hints.slots, number, bundle)
-        {
-            let context = Context {
-                position,
-                author,
-                forced: epoch.is_some(),
-                phase: if self.is_ending(bundle.namespace()) {
-                    Phase::BeingDeleted
-                } else {
-                    Phase::Live
-                },
-            };
-            let row = self
-                .rows
-                .row_mut(slot)
-                .filter(|row| row.record.state() != State::Splitting)?;
-            let mut indexed = self.indexes.get_mut().map(|indexes| (indexes, row.clone()));
-            let verdict = entry.with_only_change(
-                #[inline(always)]
-                |change| {
-                    change.next.as_ref()?;
-                    Some(change_row(row, &change, context))
-                },
-            )?;
-            match verdict {
-                Ok(()) => {
-                    if let Some((indexes, before)) = &mut indexed {
-                        indexes.update(slot, Some(before), Some(row));
-                    }
-                    if !self.offers.is_empty() {
-                        self.offers.remove(bundle);
-                    }
-                }
-                Err(Fault::Version) => {}
-                Err(_) if self.facts.rules_version >= OFFERS_SINCE => return None,
-                Err(_) => {}
-            }
+        let Some(slot) = self.rows.find(&mut replaying.hints, number, bundle) else {
+            // Only splits and merges create rows.
+            return Some(false);
+        };
+        let Signature { author, epoch } = signature;
+        let context = Context {
+            position,
+            author,
+            forced: epoch.is_some(),
+            phase: if self.is_ending(bundle.namespace()) {
+                Phase::BeingDeleted
+            } else {
+                Phase::Live
+            },
+        };
+        let row = self.rows.row_mut(slot);
+        let row = row.filter(|row| row.record.state() != State::Splitting)?;
+        let indexes = self.indexes.get_mut();
+        let before = (indexes.is_some() || replaying.on_change.is_some()).then(|| row.clone());
+        match change_row(row, &change, context) {
+            Ok(()) => {}
+            Err(Fault::Version) => return Some(false),
+            // It may be an offer.
+            Err(_) if self.facts.rules_version >= OFFERS_SINCE => return None,
+            Err(_) => return Some(false),
         }
-        self.next = position.next();
-        Some(())
+        if let Some(indexes) = indexes {
+            indexes.update(slot, before.as_ref(), Some(row));
+        }
+        if let Some(on_change) = &mut replaying.on_change {
+            on_change(position, bundle, before.as_ref(), Some(row));
+        }
+        if !self.offers.is_empty() {
+            self.offers.remove(bundle);
+        }
+        Some(true)
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of the fold with a split, a difference, and invalid snapshots.
 
 use super::*;
-use crate::ids::{Cuts, Namespace};
+use crate::ids::{Cuts, Holder, Namespace};
 use crate::state::{Body, Change, Record, View};
 
 fn me() -> Holder {

@@ -1,6 +1,6 @@
 //! `deedbook log at`: ownership at a position of the log.
 
-use super::replay::replay;
+use super::replay::replay_all;
 use super::{Source, before};
 use crate::commands::offers::record_with_offer;
 use crate::printer::Printer;
@@ -67,7 +67,7 @@ impl At {
             });
         }
         let log = self.source.open_read_only()?.with_snapshots_up_to(next);
-        let read = replay(Arc::new(log), Some(next), |_, _| {})?;
+        let read = replay_all(Arc::new(log), Some(next))?;
         let facts = read.table().facts();
         let namespaces = facts.namespaces.iter().map(|(name, phase)| Namespace {
             namespace: name.to_string(),

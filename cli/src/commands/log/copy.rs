@@ -1,6 +1,6 @@
 //! `deedbook log copy`: copies ownership into a new log, between files, PostgreSQL and etcd.
 
-use super::replay::{Replay, replay};
+use super::replay::replay_each;
 use crate::engine::{self, is_address};
 use crate::folder::NewFolder;
 use crate::printer::Printer;
@@ -12,7 +12,7 @@ use deedbook::ids::{Epoch, LogId, Position, SessionToken};
 use deedbook::log::file::{FileLog, inspect, repair};
 use deedbook::log::{AppendError, EventLog, Indeterminate, Member};
 use deedbook::storage::FsStorage;
-use deedbook::table::{ReaderEvent, Table};
+use deedbook::table::{Reader, ReaderEvent, Table};
 use serde::Serialize;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -78,7 +78,7 @@ impl Copy {
 
 /// A log, its current ownership, and the position at which it would continue. A log that was
 /// restored from a backup continues far beyond its last record.
-fn read(place: &Path) -> Result<(Arc<dyn EventLog>, Replay, Position), Error> {
+fn read(place: &Path) -> Result<(Arc<dyn EventLog>, Reader, Position), Error> {
     let (log, end) = match engine::open(place)? {
         Some(log) => (log, None),
         None => {
@@ -88,7 +88,7 @@ fn read(place: &Path) -> Result<(Arc<dyn EventLog>, Replay, Position), Error> {
         }
     };
     let mut continues_at = Position::ZERO;
-    let read = replay(Arc::clone(&log), end, |event, _| {
+    let read = replay_each(Arc::clone(&log), end, |event, _| {
         if let ReaderEvent::CaughtUp { next } = event {
             continues_at = *next;
         }

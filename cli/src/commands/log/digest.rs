@@ -42,8 +42,8 @@ impl Digest {
             next: read.table().next().get(),
             rows: read.table().row_count(),
             namespaces: read.table().facts().namespaces.len(),
-            accepted: read.accepted,
-            rejected: read.rejected,
+            accepted: read.tally.accepted,
+            rejected: read.tally.rejected,
         })?;
         Ok(Status::Good)
     }

@@ -1,6 +1,6 @@
 //! `deedbook log history`: every change of one bundle, accepted or rejected.
 
-use super::replay::{oldest, replay};
+use super::replay::{oldest, replay_each};
 use super::{Source, dump};
 use crate::commands::offers::{StepReader, record_with_offer};
 use crate::moment::{as_stamp, clock};
@@ -9,7 +9,7 @@ use crate::text::count;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::UnixTime;
-use deedbook::ids::BundleId;
+use deedbook::ids::{BundleId, Position};
 use deedbook::log::EventLog;
 use deedbook::state::{Body, Entry, Row};
 use deedbook::table::{Applied, ReaderEvent, Table};
@@ -65,10 +65,11 @@ impl History {
                 (Arc::new(log) as Arc<dyn EventLog>, Some(stat.end))
             }
         };
-        let mut at_first = None;
+        let (mut from, mut at_first) = (Position::ZERO.next(), None);
         let (mut events, mut steps) = (Vec::new(), StepReader::default());
-        let read = replay(log, end, |event, table| match event {
-            ReaderEvent::Jumped { .. } => {
+        replay_each(log, end, |event, table| match event {
+            ReaderEvent::Jumped { to, .. } => {
+                from = *to;
                 at_first = table
                     .get(&self.bundle)
                     .map(|row| record_with_offer(table, &self.bundle, row));
@@ -81,7 +82,7 @@ impl History {
         })?;
         printer.print(&Output {
             bundle: self.bundle.to_string(),
-            from: read.from.get(),
+            from: from.get(),
             at_first,
             events,
         })?;

@@ -6,69 +6,69 @@ use crate::watch::Watch;
 use deedbook::ids::Position;
 use deedbook::log::EventLog;
 use deedbook::log::file::{ReadOnlyFileLog, inspect};
-use deedbook::table::{Reader, ReaderEvent, Table};
+use deedbook::table::{self, Feed, Reader, ReaderEvent, Table, Tally};
 use std::sync::Arc;
 
 /// The result of reading a log.
 pub(super) struct Replay {
-    reader: Reader,
+    table: Table,
     /// Where reading began: the horizon of a snapshot, or the first position.
     pub(super) from: Position,
     /// How many rows the snapshot had.
     pub(super) snapshot_rows: u64,
-    /// How many records were read after it.
-    pub(super) records: u64,
-    pub(super) accepted: u64,
-    pub(super) rejected: u64,
+    /// The records after it.
+    pub(super) tally: Tally,
 }
 
 impl Replay {
     pub(super) fn table(&self) -> &Table {
-        self.reader.table()
+        &self.table
     }
 }
 
-/// Reads the records before `end`, or all of them, and calls `each` with every event and the table
-/// after it.
-pub(super) fn replay(
+/// Reads the records before `end`, or all of them.
+pub(super) fn replay_all(log: Arc<dyn EventLog>, end: Option<Position>) -> Result<Replay, Error> {
+    let watch = Watch::records(end.unwrap_or_default().get());
+    let end = end.unwrap_or(Position::new(u64::MAX));
+    let mut table = Table::default();
+    let (mut from, mut snapshot_rows) = (table.next(), 0);
+    let mut feed = Feed::new(log, from);
+    while table.next() < end {
+        match feed.replay(&mut table, end, PATIENCE)? {
+            table::Replay::Jumped => {
+                (from, snapshot_rows) = (table.next(), table.row_count() as u64);
+            }
+            table::Replay::Read(_) => {}
+            table::Replay::Nothing => return Err(Error::Silent),
+            table::Replay::CaughtUp => break,
+        }
+        watch.at(table.next().get())?;
+    }
+    Ok(Replay {
+        table,
+        from,
+        snapshot_rows,
+        tally: feed.tally(),
+    })
+}
+
+/// Like [`replay_all`], but calls `each` with every event and the table after it, which is slower.
+pub(super) fn replay_each(
     log: Arc<dyn EventLog>,
     end: Option<Position>,
     mut each: impl FnMut(&ReaderEvent, &Table),
-) -> Result<Replay, Error> {
+) -> Result<Reader, Error> {
     let watch = Watch::records(end.unwrap_or_default().get());
     let mut reader = Reader::new(log);
-    let mut from = Position::ZERO.next();
-    let mut snapshot_rows = 0;
-    let (mut accepted, mut rejected, mut records) = (0, 0, 0);
     while end.is_none_or(|end| reader.table().next() < end) {
         let event = reader.wait(PATIENCE)?.ok_or(Error::Silent)?;
         each(&event, reader.table());
         watch.at(reader.table().next().get())?;
-        match event {
-            ReaderEvent::Applied { applied, .. } => {
-                records += 1;
-                match applied.outcome {
-                    Ok(_) => accepted += 1,
-                    Err(_) => rejected += 1,
-                }
-            }
-            ReaderEvent::Member { .. } => records += 1,
-            ReaderEvent::Jumped { to, .. } => {
-                from = to;
-                snapshot_rows = reader.table().row_count() as u64;
-                (accepted, rejected, records) = (0, 0, 0);
-            }
-            ReaderEvent::CaughtUp { .. } => break,
+        if matches!(event, ReaderEvent::CaughtUp { .. }) {
+            break;
         }
     }
-    Ok(Replay {
-        reader,
-        from,
-        snapshot_rows,
-        records,
-        accepted,
-        rejected,
-    })
+    Ok(reader)
 }
 
 /// The log from its beginning, or else from the oldest snapshot after which no entry is missing.
@@ -87,9 +87,4 @@ pub(super) fn oldest(
         }
     }
     Ok(log.clone())
-}
-
-/// Reads the whole log. `end` is its end, if known.
-pub(super) fn replay_all(log: Arc<dyn EventLog>, end: Option<Position>) -> Result<Replay, Error> {
-    replay(log, end, |_, _| {})
 }

@@ -106,8 +106,8 @@ impl Output {
             told_from: read.from.get(),
             files: None,
             rows: read.table().row_count(),
-            records_behind_snapshot: read.records,
-            rejected: read.rejected,
+            records_behind_snapshot: read.tally.records,
+            rejected: read.tally.rejected,
             dead_percent: dead_percent(read),
             rules: read.table().facts().rules_version,
             offers: read.table().offers().count(),
@@ -159,7 +159,7 @@ impl Files {
 
 /// The share of the snapshot's rows and later records that are no current row.
 fn dead_percent(read: &Replay) -> f64 {
-    let weight = read.snapshot_rows + read.records;
+    let weight = read.snapshot_rows + read.tally.records;
     let dead = weight.saturating_sub(read.table().row_count() as u64);
     if weight == 0 {
         return 0.0;

@@ -12,7 +12,7 @@ use deedbook::log::file::FileLog;
 use deedbook::log::{Append, EventLog, Guard, Payload, TailItem};
 use deedbook::registry::{LogRegistry, Registry};
 use deedbook::snapshot::Snapshot;
-use deedbook::table::{Feed, Reader, ReaderEvent, Replay, Table};
+use deedbook::table::{self, Feed, Reader, ReaderEvent, Replay, Table};
 use history::{INVALID_PERCENT, Log};
 use std::hint::black_box;
 use std::rc::Rc;
@@ -41,8 +41,9 @@ pub(super) const COMPACTION: Section = Section {
 const BYTES: &str = "read + crc32";
 const TAIL: &str = "decoded";
 const FOLD: &str = "table";
-const READER: &str = "table, with changes told";
-const READER_SETS: &str = "table, with changes told and all sets of rows";
+const CHANGES: &str = "table, each change reported";
+const DIGEST: &str = "table and its digest";
+const READER: &str = "Reader: owned entries and outcomes";
 
 fn subject(
     name: &'static str,
@@ -63,25 +64,36 @@ fn replay(setting: &Setting) -> Vec<Case> {
     let mut subjects = vec![
         subject(BYTES, &log, Log::checksum),
         subject(TAIL, &log, |log| read_tail(&*log.read())),
-        subject(FOLD, &log, |log| fold(log.read()).1),
-        subject(READER, &log, |log| follow(Reader::new(log.read()))),
-        subject(READER_SETS, &log, |log| {
-            let reader = Reader::new(log.read());
-            // The sets of rows are kept from the first request for one.
-            black_box(reader.table().in_flight().count());
-            follow(reader)
+        subject(FOLD, &log, |log| with_indexes(fold(log, Feed::replay))),
+        subject(CHANGES, &log, |log| {
+            with_indexes(fold(log, |feed, table, end, limit| {
+                feed.replay_changes(table, end, limit, |position, bundle, before, after| {
+                    black_box((position, bundle, before, after));
+                })
+            }))
         }),
+        subject(DIGEST, &log, |log| {
+            let (table, count) = fold(log, Feed::replay);
+            black_box(table.digest());
+            count
+        }),
+        subject(READER, &log, |log| follow(Reader::new(log.read()))),
     ];
     subjects.extend(peers::rebuilt(setting, &log));
+    let goal = |of, to, ratio| Goal {
+        figure: "time",
+        of,
+        to,
+        bound: Bound::AtMost(ratio),
+    };
     vec![Case {
         name: format!("{changes} changes of {bundles} bundles, {INVALID_PERCENT} % of them wrong"),
         subjects,
-        goals: vec![Goal {
-            figure: "time",
-            of: FOLD,
-            to: RAFT_ENGINE,
-            bound: Bound::AtMost(0.57),
-        }],
+        goals: vec![
+            goal(FOLD, RAFT_ENGINE, 0.57),
+            goal(CHANGES, FOLD, 2.0),
+            goal(DIGEST, FOLD, 2.0),
+        ],
     }]
 }
 
@@ -94,22 +106,28 @@ fn read_tail(log: &dyn EventLog) -> usize {
     count
 }
 
-/// Folds the log into a table, with all its indexes at the end.
-fn fold(log: Arc<dyn EventLog>) -> (Table, usize) {
+/// Folds the log into a table. Also returns the number of entries.
+fn fold(
+    log: &Log,
+    replay: impl Fn(&mut Feed, &mut Table, Position, Duration) -> Result<Replay, table::Error>,
+) -> (Table, usize) {
     let mut table = Table::default();
-    let mut feed = Feed::new(log, table.next());
+    let mut feed = Feed::new(log.read(), table.next());
     let mut count = 0;
     loop {
         let end = Position::new(u64::MAX);
-        match feed.replay(&mut table, end, Duration::ZERO).unwrap() {
+        match replay(&mut feed, &mut table, end, Duration::ZERO).unwrap() {
             Replay::Jumped | Replay::Nothing => {}
             Replay::Read(entries) => count += usize::try_from(entries).unwrap(),
-            Replay::CaughtUp => {
-                black_box(table.in_flight().count());
-                return (table, count);
-            }
+            Replay::CaughtUp => return (table, count),
         }
     }
+}
+
+/// Builds the indexes, which a broker needs, and passes the count on.
+fn with_indexes((table, count): (Table, usize)) -> usize {
+    black_box(table.in_flight().count());
+    count
 }
 
 fn follow(mut reader: Reader) -> usize {
