@@ -8,7 +8,7 @@ const USAGE: &str = "\
 compare [SECTION...] [--quick] [--json] [--only TEXT] [--rounds N] [--dir PATH] [--list]
 
 Measures the sections named, or all of them. Others' software takes part if this was built with
-the feature `peers`. Figures mean nothing unless built with --release, on a machine that is quiet.
+the feature `peers`. Figures mean nothing unless built with --profile bench, on a quiet machine.
 
   --quick     one round of next to nothing
   --json      one JSON object a section and line, instead of tables

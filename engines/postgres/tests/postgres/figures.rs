@@ -1,7 +1,8 @@
 //! Figures that need no comparison with etcd.
 //!
 //! ```sh
-//! cargo test --release -p deedbook-postgres figures -- --ignored --nocapture --test-threads 1
+//! cargo test --profile bench -p deedbook-postgres figures -- \
+//!     --ignored --nocapture --test-threads 1
 //! ```
 
 use crate::counter::World;
