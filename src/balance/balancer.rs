@@ -1,7 +1,9 @@
 //! Carries out plans, a few moves at a time, and tracks how the moves ended.
 
+mod slots;
+
 use super::config::Config;
-use super::in_flight::{self, Ends, Projection, Slots, holder};
+use super::in_flight::{self, InFlight, Projection, holder};
 use super::owned;
 use super::recent_moves::Departure;
 use super::spending::Spending;
@@ -36,7 +38,9 @@ pub struct Balancer {
     /// The requests that have no answer yet.
     under_way: BTreeMap<BundleId, Transfer>,
     /// The moves in the table when it was last read.
-    in_table: BTreeMap<BundleId, Ends>,
+    in_table: BTreeMap<BundleId, InFlight>,
+    /// The stalled offers whose withdrawal has no answer yet.
+    withdrawing: BTreeSet<BundleId>,
     /// The bundles that fail at one broker after the other. They count for none.
     pub(super) retried: BTreeSet<BundleId>,
     projection: Projection,
@@ -72,6 +76,7 @@ impl Balancer {
             destinations: Vec::new(),
             under_way: BTreeMap::new(),
             in_table: BTreeMap::new(),
+            withdrawing: BTreeSet::new(),
             retried: BTreeSet::new(),
             projection: Projection::default(),
             profiles: Profiles::new(),
@@ -220,17 +225,16 @@ impl Balancer {
 
     /// Lists each bundle with the broker that will have it. Those that are changing must stay.
     fn project(&mut self, now: Tick, table: &Table, load: &mut ClusterLoad) {
-        self.keeps_queue = !self.in_table.is_empty()
+        self.keeps_queue = self.in_table.values().any(|of| of.is_expected)
             && !self.shedder.ignores_load()
             && self.usable(load).eq(&self.destinations);
         let queued = self.queue.iter().filter(|_| self.keeps_queue);
         let asked = queued.chain(self.under_way.values());
         let asked = asked.filter(|transfer| transfer.is_current(table));
-        let asked = asked.map(|transfer| (&transfer.bundle, &transfer.to));
-        let in_table = self.in_table.iter().map(|(bundle, of)| (bundle, &of.to));
-        let moving = asked.chain(in_table);
-        let moving = moving.filter_map(|(bundle, to)| Some((bundle, to.as_ref()?)));
-        let moving: BTreeMap<_, _> = moving.collect();
+        let asked = asked.filter_map(|transfer| Some((&transfer.bundle, transfer.to.as_ref()?)));
+        let in_table = self.in_table.iter().filter(|(_, of)| of.is_expected);
+        let in_table = in_table.map(|(bundle, of)| (bundle, &of.to));
+        let moving: BTreeMap<_, _> = asked.chain(in_table).collect();
         if self.first_round.is_none() {
             self.projection.adopt(table, load);
         }
@@ -361,48 +365,6 @@ impl Balancer {
         self.queue.len()
     }
 
-    /// Returns the moves to request now, within the limits for all brokers and for each one: the
-    /// first move to each destination, then the others in the order of the plan.
-    pub fn due(&mut self) -> Vec<Transfer> {
-        if self.queue.is_empty() {
-            return Vec::new();
-        }
-        let mut slots = self.taken_slots();
-        let (mut due, mut waiting) = (Vec::new(), VecDeque::new());
-        while slots.total() < self.config.moves_at_once_max
-            && let Some(transfer) = self.queue.pop_front()
-        {
-            let ends = transfer.ends();
-            if slots.busiest(&ends) < self.config.moves_per_broker_max {
-                slots.take(&ends);
-                let bundle = &transfer.bundle;
-                self.under_way.insert(bundle.clone(), transfer.clone());
-                self.began.insert(bundle.clone(), self.now);
-                self.spending
-                    .note(self.now, &transfer.from, transfer.to.as_ref());
-                due.push(transfer);
-            } else {
-                waiting.push_back(transfer);
-            }
-        }
-        waiting.append(&mut self.queue);
-        self.queue = waiting;
-        due
-    }
-
-    /// Counts the moves in the table, and the requests that it does not show yet.
-    fn taken_slots(&self) -> Slots {
-        let mut slots = Slots::default();
-        self.in_table.values().for_each(|ends| slots.take(ends));
-        let is_avoided = |to: &BrokerId| self.context.avoided.contains_key(to);
-        for (bundle, transfer) in &self.under_way {
-            if !self.in_table.contains_key(bundle) && !transfer.to.iter().any(is_avoided) {
-                slots.take(&transfer.ends());
-            }
-        }
-        slots
-    }
-
     /// Returns for how long a moved bundle is not moved again.
     #[must_use]
     pub const fn cool_down(&self) -> Duration {
@@ -424,6 +386,9 @@ impl Balancer {
         bundle: &BundleId,
         answer: Answer,
     ) -> Option<MoveReport> {
+        if self.withdrawing.remove(bundle) {
+            return None;
+        }
         let transfer = self.under_way.remove(bundle)?;
         self.advance(now);
         if !matches!(answer, Answer::TimedOut { .. } | Answer::Unknown { .. }) {

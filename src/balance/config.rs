@@ -12,8 +12,8 @@ pub struct Config {
     pub moves_per_hour_max: usize,
     /// The most of these that leave or reach one broker. Default: no limit.
     pub moves_per_broker_hour_max: usize,
-    /// The most moves in flight at once. Every move in the table counts, whoever began it, except
-    /// those to avoided brokers. Default: 10.
+    /// The most moves in flight at once. Every move in the table counts, whoever began it. Stalled
+    /// offers are withdrawn when other moves need their slots. Default: 10.
     pub moves_at_once_max: usize,
     /// The most moves in flight at once that leave or reach one broker. Default: no limit.
     pub moves_per_broker_max: usize,

@@ -4,65 +4,49 @@
 //! include drains and transfers by hand.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::{BrokerId, BundleId, Position};
 use crate::planner::{Avoided, ClusterLoad, Footprint, Profiles};
 use crate::protocol::signals::probe;
 use crate::state::Offer;
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The two ends of a move. An assignment has no source, and an unload no destination.
-#[derive(Clone, Debug)]
-pub(super) struct Ends {
+/// A move that the table shows.
+#[derive(Debug)]
+pub(super) struct InFlight {
+    /// `None` for an assignment.
     pub(super) from: Option<BrokerId>,
-    pub(super) to: Option<BrokerId>,
+    pub(super) to: BrokerId,
+    /// Whether plans count on it. They do not if its destination is taken for broken.
+    pub(super) is_expected: bool,
+    /// The version of its row, if it is an offer to a broker that answers none.
+    pub(super) stalled: Option<Position>,
 }
 
-/// The number of moves in flight: in all, and from or to each broker.
-#[derive(Debug, Default)]
-pub(super) struct Slots {
-    total: usize,
-    brokers: BTreeMap<BrokerId, usize>,
-}
-
-impl Slots {
-    pub(super) const fn total(&self) -> usize {
-        self.total
-    }
-
-    /// Returns the number of moves at the busier end of a move.
-    pub(super) fn busiest(&self, ends: &Ends) -> usize {
-        let brokers = ends.from.iter().chain(&ends.to);
-        let counts = brokers.filter_map(|broker| self.brokers.get(broker));
-        counts.copied().max().unwrap_or(0)
-    }
-
-    pub(super) fn take(&mut self, ends: &Ends) {
-        self.total += 1;
-        for broker in ends.from.iter().chain(&ends.to) {
-            *self.brokers.entry(broker.clone()).or_default() += 1;
-        }
-    }
-}
-
-/// Returns the bundles that are offered, being released to a broker, or assigned. Moves to avoided
-/// brokers and moves of `retried` bundles are not expected to end, and are left out.
+/// Returns the bundles that are offered, being released to a broker, or assigned, except the
+/// `retried` ones.
 pub(super) fn in_table(
     table: &Table,
     avoided: &BTreeMap<BrokerId, Avoided>,
     retried: &BTreeSet<BundleId>,
-) -> BTreeMap<BundleId, Ends> {
+) -> BTreeMap<BundleId, InFlight> {
     let offers = table.offers();
     let offers = offers.filter_map(|(bundle, offer)| Some((bundle, Offer::destination(offer)?)));
     let rows = table.in_flight();
     let rows = rows.filter_map(|(bundle, row)| Some((bundle, row.record.destination()?)));
     let moves = offers.chain(rows);
-    let moves = moves.filter(|(_, to)| *to != probe() && !avoided.contains_key(*to));
     moves
-        .filter(|(bundle, _)| !retried.contains(*bundle))
+        .filter(|(bundle, to)| *to != probe() && !retried.contains(*bundle))
         .map(|(bundle, to)| {
-            let (from, to) = (holder(table, bundle).cloned(), Some(to.clone()));
-            (bundle.clone(), Ends { from, to })
+            let avoided = avoided.get(to);
+            let stall = table.offer(bundle).and(avoided).and_then(|of| of.stall);
+            let in_flight = InFlight {
+                from: holder(table, bundle).cloned(),
+                to: to.clone(),
+                is_expected: avoided.is_none_or(Avoided::is_awaited),
+                stalled: stall.and(table.get(bundle)).map(|row| row.version),
+            };
+            (bundle.clone(), in_flight)
         })
         .collect()
 }

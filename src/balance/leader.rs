@@ -87,6 +87,8 @@ pub struct LeaderBalancer {
     schedule: Schedule,
     /// The brokers that could take bundles when it last looked, and when that was.
     tracked: Option<(Vec<BrokerId>, Tick)>,
+    /// When it last saw these brokers change.
+    changed_at: Tick,
     switch: Switch,
     /// The epoch in which this broker leads.
     epoch: Option<Epoch>,
@@ -121,6 +123,7 @@ impl LeaderBalancer {
             paused_since: None,
             schedule,
             tracked: None,
+            changed_at: Tick::ZERO,
             switch: Switch::On,
             epoch: None,
             next: Tick::ZERO,
@@ -164,7 +167,7 @@ impl LeaderBalancer {
             self.next = now.after(self.schedule.interval);
             return None;
         }
-        if let Some(until) = self.pause(now, input.read(Protocol::last_departure)) {
+        if let Some(until) = input.read(|protocol| self.pause(now, protocol)) {
             self.balancer.drop_planned();
             self.next = until;
             return None;
@@ -202,17 +205,25 @@ impl LeaderBalancer {
             self.balancer.drop_planned();
             self.next = now.after(SETTLE_TIME.min(self.schedule.interval));
         }
+        if has_changed || self.tracked.is_none() {
+            self.changed_at = now;
+        }
         self.tracked = Some((usable, now));
         self.balancer.retried = protocol.retried();
         self.balancer.track(protocol.table(), avoided);
     }
 
-    /// Until when no round begins, because brokers leave.
-    fn pause(&mut self, now: Tick, last_departure: Option<Tick>) -> Option<Tick> {
+    /// Returns until when no round begins, because brokers leave. Balancing by count takes the
+    /// whole pause only in a rolling restart; otherwise it waits until the departure is over.
+    fn pause(&mut self, now: Tick, protocol: &Protocol) -> Option<Tick> {
         let pause = self.schedule.roll_out_pause;
-        let until = last_departure
-            .map(|at| at.after(pause))
-            .filter(|until| now < *until);
+        let mut until = protocol.last_departure().map(|at| at.after(pause));
+        if self.shedder().ignores_load() && !protocol.is_rolling_restart(pause) {
+            let is_over = !protocol.has_leaving_holder();
+            let since = if is_over { self.changed_at } else { now };
+            until = until.min(Some(since.after(SETTLE_TIME)));
+        }
+        let until = until.filter(|until| now < *until);
         self.paused_since = until.and(self.paused_since.or(Some(now)));
         let paused_for = now.since(self.paused_since?);
         until.filter(|_| paused_for < pause.saturating_mul(PAUSES_MAX))

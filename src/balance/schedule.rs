@@ -16,6 +16,7 @@ pub struct Schedule {
     pub reports_kept: usize,
     /// How long no round begins after a broker has given its bundles away or is gone, as during a
     /// rolling restart. Brokers that keep failing stop balancing for 30 such pauses at most.
+    /// [`ByCount`](super::ByCount) takes the whole pause only from the second restart on.
     /// Default: none; 60 s if a strategy is given without a schedule.
     pub roll_out_pause: Duration,
 }

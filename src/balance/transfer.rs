@@ -1,6 +1,5 @@
 //! One planned move, and how it ended.
 
-use super::in_flight::Ends;
 use super::owned;
 use crate::ids::{BrokerId, BundleId, Position};
 use crate::protocol::{Action, Answer, Request};
@@ -48,8 +47,8 @@ impl Transfer {
         owned(table, &self.from, &self.bundle).is_some_and(|row| row.version == self.expected)
     }
 
-    pub(super) fn ends(&self) -> Ends {
-        let (from, to) = (Some(self.from.clone()), self.to.clone());
-        Ends { from, to }
+    /// Returns the source and, if there is one, the destination.
+    pub(super) fn ends(&self) -> impl Iterator<Item = &BrokerId> {
+        self.to.iter().chain([&self.from])
     }
 }

@@ -318,7 +318,7 @@ impl<T> Builder<T> {
         let (effects, registry_calls) = Effects::new(Arc::clone(&log));
         let compaction = Compaction::new(Arc::clone(&log), self.policy);
         let releases = Releases::new(&core, &config, self.ownerships);
-        let health = HealthReporter::new(Arc::clone(&loads));
+        let health = HealthReporter::new(Arc::clone(&loads), &core.broker);
         let (shared, plans) = (Arc::clone(&core), balancer.clone());
         let driver = Driver::new(shared, effects, compaction, releases, health, plans);
         let driver = Arc::new(driver);

@@ -27,6 +27,7 @@ mod strategies;
 pub use dry_run::{DryRun, DryRunResult, compare};
 pub(crate) use engine::model::Footprint;
 pub use error::Error;
+pub(crate) use input::avoided::Stall;
 pub use input::avoided::{AvoidReason, Avoided};
 pub(crate) use input::constraints::heartbeat_of;
 pub use input::constraints::{Allowed, Constraints, Version};

@@ -18,7 +18,8 @@ const PROBE_CHOICES: usize = 4;
 ///
 /// An [avoided](Context::avoided) broker that is colder than the healthy ones is hidden from the
 /// strategy, which would otherwise choose it in every round. A hotter one takes part, so that it
-/// can shed. Neither receives anything but a probe. Reference mode avoids no broker.
+/// can shed, and so does one that may only be slow, so that the others leave it its share. None of
+/// them receives anything but a probe. Reference mode avoids no broker.
 pub(crate) fn plan_round(
     shedder: &mut dyn Shedder,
     load: &ClusterLoad,
@@ -82,10 +83,12 @@ fn cold_avoided<'a>(
     context: &Context,
     forecast: &Forecast,
 ) -> BTreeSet<&'a BrokerId> {
-    let (mut avoided, healthy): (BTreeSet<_>, _) = load
-        .brokers
-        .keys()
-        .partition(|broker| context.avoided.contains_key(*broker));
+    let (mut avoided, healthy): (BTreeSet<_>, _) = load.brokers.keys().partition(|broker| {
+        context
+            .avoided
+            .get(*broker)
+            .is_some_and(|of| !of.is_awaited())
+    });
     let scores = healthy.iter().filter_map(|broker| forecast.score(broker));
     let average = super::input::score::average(scores);
     avoided.retain(|broker| forecast.score(broker).is_none_or(|of| of <= average));

@@ -117,6 +117,26 @@ impl Destinations {
         third.or_else(|| self.place(view, bundle, Some(&view.me)))
     }
 
+    /// A new destination for an offer of this broker that makes no progress, if it is time: one
+    /// that is not avoided, and if possible has not had the offer.
+    pub(super) fn redirect(&mut self, view: &BrokerView, bundle: &BundleId) -> Option<BrokerId> {
+        let tried = self.handovers.to_redirect(view.now, bundle)?;
+        let mut usable = view.destinations(Some(&view.me)).into_owned();
+        usable.retain(|broker| Some(broker) != tried.last() && self.is_usable(view, broker));
+        let mut untried = usable.clone();
+        untried.retain(|broker| !tried.contains(broker));
+        let placed = self.place_among(view, bundle, &untried);
+        let placed = placed.or_else(|| self.place_among(view, bundle, &usable))?;
+        self.handovers.on_redirect(bundle);
+        Some(placed)
+    }
+
+    /// Whether a broker is not avoided, or is due for a probe.
+    fn is_usable(&self, view: &BrokerView, broker: &BrokerId) -> bool {
+        let avoided = self.handovers.verdict(view.now, broker);
+        avoided.is_none_or(|avoided| avoided.is_probe_due())
+    }
+
     /// The broker after this one in the bundle's ring: a fixed order of all brokers, different for
     /// each bundle. Brokers that pass a bundle along it try every broker before they try one twice,
     /// without knowing where it has been. Avoided brokers come last until all have had an attempt.
@@ -149,10 +169,7 @@ impl Destinations {
         bundle: &BundleId,
         candidates: &[BrokerId],
     ) -> Option<BrokerId> {
-        let is_usable = |broker: &&BrokerId| {
-            let avoided = self.handovers.verdict(view.now, broker);
-            avoided.is_none_or(|avoided| avoided.is_probe_due())
-        };
+        let is_usable = |broker: &&BrokerId| self.is_usable(view, broker);
         let mut placed = None;
         if !candidates.iter().all(|broker| is_usable(&broker)) {
             let usable: Vec<_> = candidates.iter().filter(is_usable).cloned().collect();

@@ -34,10 +34,8 @@ pub(super) fn begin(
             found: session,
         });
     }
+    check_destinations(destinations, view, &broker)?;
     let left = left_at(view, &broker);
-    for bundle in left.iter().filter(|bundle| needs_owner(view, bundle)) {
-        destinations.check_elsewhere(view, bundle, &broker)?;
-    }
     let subject = Subject::Drained(broker, session);
     if let Some(id) = operations.find(&subject) {
         return Ok(id);
@@ -48,6 +46,17 @@ pub(super) fn begin(
     }
     mark_members(operations, view, output);
     Ok(id)
+}
+
+/// Checks that other brokers may take all bundles of a broker.
+pub(super) fn check_destinations(
+    destinations: &Destinations,
+    view: &BrokerView,
+    broker: &BrokerId,
+) -> Result<(), Refused> {
+    let left = left_at(view, broker);
+    let mut left = left.iter().filter(|bundle| needs_owner(view, bundle));
+    left.try_for_each(|bundle| destinations.check_elsewhere(view, bundle, broker))
 }
 
 /// Whether a drain must find another owner for a bundle. Heartbeats end with their broker.

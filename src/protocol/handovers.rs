@@ -10,6 +10,7 @@
 //! | the destination passes an assignment on | `acquire` failed |
 //! | the leader takes an assignment away, or it is confirmed late and given up | `acquire` hangs |
 
+mod stalled;
 mod standing;
 
 use super::config::Config;
@@ -22,12 +23,6 @@ use crate::table::{RowChange, Table};
 use standing::Standing;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// A destination has stalled when it takes this many times as long as the slowest recent prepare.
-const STALL_FACTOR: u32 = 4;
-
-/// Each redirect multiplies the time that a bundle's next offer gets by this.
-const REDIRECT_FACTOR: u32 = 8;
 
 /// The handovers in flight, and the record of each broker that may receive bundles.
 #[derive(Debug)]
@@ -42,8 +37,8 @@ pub struct Handovers {
     failed_at: IdMap<BundleId, Option<BrokerId>>,
     /// The slowest recent prepare that succeeded.
     slowest_prepare: Option<Duration>,
-    /// When an offer may next be redirected only to learn how long prepares take.
-    trial_at: Tick,
+    /// The bundle whose offer was last redirected only to learn how long prepares take.
+    trial: Option<BundleId>,
 }
 
 /// One handover.
@@ -56,7 +51,8 @@ struct Watch {
     is_timed: bool,
     /// The position of the first offer: a redirected one keeps its place in the queue.
     order: Position,
-    redirects: u32,
+    /// The destinations of the offers that this one has replaced.
+    tried: Vec<BrokerId>,
     was_prepared: bool,
     is_probe: bool,
     /// Whether a [broken](Handovers::is_broken) bundle is being passed on. Unless it succeeds, that
@@ -85,7 +81,7 @@ impl Handovers {
             queue: BTreeSet::new(),
             failed_at: IdMap::default(),
             slowest_prepare: None,
-            trial_at: Tick::ZERO,
+            trial: None,
         }
     }
 
@@ -101,16 +97,8 @@ impl Handovers {
     pub(super) fn verdict(&self, now: Tick, broker: &BrokerId) -> Option<Avoided> {
         let others_are_quick = || self.brokers.values().any(|of| of.acquires_quickly);
         let standing = self.brokers.get(broker)?;
-        standing.avoided(now, self.patience(), others_are_quick)
-    }
-
-    /// Returns for how long a destination may answer no offer. Until some prepare has succeeded, a
-    /// slow one cannot be told from a hung one, and it gets most of the prepare timeout.
-    fn patience(&self) -> Duration {
-        let most = self.config.prepare_limit / 4 * 3;
-        let slowest = self.slowest_prepare.unwrap_or(most);
-        let patience = slowest.saturating_mul(STALL_FACTOR);
-        patience.max(self.config.hook_limit).min(most)
+        let stall = standing.stall(now, &self.config, self.slowest_prepare);
+        standing.avoided(now, stall, others_are_quick)
     }
 
     /// Whether a bundle has failed at several brokers since its last successful handover.
@@ -137,24 +125,6 @@ impl Handovers {
     pub(super) fn is_queued(&self, bundle: &BundleId) -> bool {
         let watch = self.watched.get(bundle);
         watch.is_some_and(|watch| watch.stage == Stage::Queued)
-    }
-
-    /// Decides whether a leaving owner gives up on the offer of a bundle. While it is unknown how
-    /// long prepares take, it redirects a single offer to find out.
-    pub(super) fn redirects(&mut self, now: Tick, bundle: &BundleId) -> bool {
-        let limit = self.config.hook_limit;
-        let is_overdue = |watch: &&Watch| {
-            let factor = REDIRECT_FACTOR.saturating_pow(watch.redirects);
-            watch.stage == Stage::Offered && now.since(watch.since) >= limit.saturating_mul(factor)
-        };
-        let Some(watch) = self.watched.get(bundle).filter(is_overdue) else {
-            return false;
-        };
-        let is_trial = self.slowest_prepare.is_none() && now >= self.trial_at;
-        if is_trial {
-            self.trial_at = now.after(limit.saturating_mul(REDIRECT_FACTOR));
-        }
-        is_trial || self.verdict(now, &watch.to).is_some()
     }
 
     /// Takes in the members. A broker starts each session with a clean record.
@@ -214,20 +184,19 @@ impl Handovers {
     }
 
     /// Lets queued offers proceed as far as the limit allows; `admitted` gets each with its
-    /// destination. Offers to avoided brokers hold up no others.
+    /// destination.
     pub(super) fn admit(&mut self, now: Tick, mut admitted: impl FnMut(&BundleId, &BrokerId)) {
         if self.queue.is_empty() {
             return;
         }
-        let brokers = self.brokers.iter();
-        let counted = brokers.filter(|(broker, _)| self.verdict(now, broker).is_none());
-        let mut running: usize = counted.map(|(_, of)| of.offers).sum();
+        let mut running: usize = self.brokers.values().map(|of| of.offers).sum();
         while running < self.config.cluster_prepares_max.max(1)
             && let Some((_, bundle)) = self.queue.pop_first()
             && let Some(watch) = self.watched.get_mut(&bundle)
             && let Some(standing) = self.brokers.get_mut(&watch.to)
         {
             (watch.stage, watch.since) = (Stage::Offered, now);
+            standing.queued -= 1;
             standing.on_offer(now);
             running += 1;
             admitted(&bundle, &watch.to);
@@ -256,7 +225,9 @@ impl Handovers {
         };
         let redirected = last.as_ref().filter(|of| of.stage == Stage::Offered);
         let order = redirected.map_or(row.version, |of| of.order);
-        let redirects = redirected.map_or(0, |of| of.redirects.saturating_add(1));
+        let replaced = redirected.filter(|of| of.to != *to).into_iter();
+        let tried = replaced.flat_map(|of| of.tried.iter().chain([&of.to]));
+        let tried = tried.cloned().collect();
         let same = last.filter(|of| of.to == *to);
         let is_retry = stage != Stage::Offered
             && self.is_broken(bundle)
@@ -274,6 +245,7 @@ impl Handovers {
             standing.on_offer(now);
         } else {
             stage = Stage::Queued;
+            standing.queued += 1;
             self.queue.insert((order, bundle.clone()));
         }
         let watch = Watch {
@@ -282,7 +254,7 @@ impl Handovers {
             since: now,
             is_timed: false,
             order,
-            redirects,
+            tried,
             was_prepared: same.is_some_and(|of| of.was_prepared),
             is_probe,
             is_retry,
@@ -295,7 +267,10 @@ impl Handovers {
             return;
         };
         match watch.stage {
-            Stage::Queued => _ = self.queue.remove(&(watch.order, bundle.clone())),
+            Stage::Queued => {
+                standing.queued -= 1;
+                self.queue.remove(&(watch.order, bundle.clone()));
+            }
             Stage::Offered => standing.offers -= 1,
             Stage::Releasing | Stage::Assigned => standing.arriving -= usize::from(!watch.is_retry),
             Stage::Unproven => {}
@@ -311,10 +286,11 @@ impl Handovers {
         table: &Table,
         watch: &mut Watch,
     ) {
-        let (patience, took) = (self.patience(), now.since(watch.since));
+        let took = now.since(watch.since);
         let Some(standing) = self.brokers.get_mut(&watch.to) else {
             return;
         };
+        let stall = standing.stall(now, &self.config, self.slowest_prepare);
         let by_destination = *author == watch.to;
         let next = heading(bundle, row, table);
         let goes_on = next.is_some_and(|(to, _)| *to == watch.to);
@@ -323,12 +299,14 @@ impl Handovers {
             Stage::Offered if goes_on => {
                 if by_destination && matches!(row.record, Record::Releasing { .. }) {
                     (standing.answered_at, watch.was_prepared) = (now, true);
-                    let fading = self.slowest_prepare.map(|slowest| slowest / 16 * 15);
-                    self.slowest_prepare = fading.max(watch.is_timed.then_some(took));
+                    for slowest in [&mut self.slowest_prepare, &mut standing.slowest_prepare] {
+                        let fading = slowest.map(|slowest| slowest / 16 * 15);
+                        *slowest = fading.max(watch.is_timed.then_some(took));
+                    }
                 }
                 return;
             }
-            Stage::Offered if standing.is_stalled(now, patience) => AvoidReason::PrepareHangs,
+            Stage::Offered if stall.is_some() => AvoidReason::PrepareHangs,
             Stage::Offered if by_destination && next.is_none() => {
                 standing.answered_at = now;
                 AvoidReason::PrepareFails

@@ -7,6 +7,7 @@ use crate::ids::{BrokerId, Position};
 use crate::log::Members;
 use crate::registry::Error;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The members as last listed, and the requests for lists.
 #[derive(Debug, Default)]
@@ -22,6 +23,14 @@ pub(super) struct MemberList {
     /// When a list last showed that a broker has begun to leave, still hands over its bundles, or
     /// is gone.
     pub(super) last_departure: Option<Tick>,
+    /// The longest time between two departures since a broker joined between two of them.
+    pub(super) restart_gap: Option<Duration>,
+    /// Whether a broker has joined since the last departure.
+    has_arrival: bool,
+    /// Whether the log has shown a session of this broker.
+    has_joined: bool,
+    /// When it last showed another one. No list shows this broker's own departure.
+    restarted_at: Option<Tick>,
     /// When to ask in turn again. Earlier timers are leftovers of sessions before.
     pub(super) ask_at: Tick,
     /// The list asked for because a member came or went, until it comes.
@@ -40,6 +49,8 @@ pub(super) struct NewList {
     pub(super) changed: bool,
     /// Whether a session that could get bundles leaves, or is over.
     pub(super) has_departure: bool,
+    /// Whether a new session can get bundles.
+    has_arrival: bool,
 }
 
 impl MemberList {
@@ -60,6 +71,11 @@ impl MemberList {
     /// live broker that the entry names.
     pub(super) fn is_newer_than(&self, position: Position) -> bool {
         position < self.answered_at
+    }
+
+    /// Whether the list shows every arrival and departure that was read in the log.
+    pub(super) const fn is_current(&self) -> bool {
+        self.list.is_some() && self.hurried.is_none()
     }
 
     /// The newest request that was answered.
@@ -130,6 +146,13 @@ impl MemberList {
         };
         let mut before = self.list.iter().flat_map(Members::sessions);
         let has_departure = before.any(|(session, info)| !info.draining && !stays(session));
+        let is_new = |session| {
+            self.list
+                .iter()
+                .all(|old| !old.sessions().contains_key(session))
+        };
+        let mut after = list.sessions().iter();
+        let has_arrival = after.any(|(session, info)| !info.draining && is_new(session));
         self.answered_at = read_to;
         let staying = list.sessions().values().filter(|info| !info.draining);
         self.destinations = staying.map(|info| info.broker.clone()).collect();
@@ -139,6 +162,30 @@ impl MemberList {
             read_to,
             changed,
             has_departure,
+            has_arrival,
         })
+    }
+
+    /// Records that the log shows a session of this broker.
+    pub(super) fn on_own_join(&mut self, now: Tick) {
+        self.restarted_at = std::mem::replace(&mut self.has_joined, true).then_some(now);
+    }
+
+    /// Records who has come and gone. `is_leaving`: a broker that is not a destination still holds
+    /// bundles.
+    pub(super) fn note_changes(&mut self, now: Tick, news: &NewList, is_leaving: bool) {
+        if news.has_departure {
+            let last = self.last_departure.max(self.restarted_at);
+            let gap = last.map(|last| now.since(last));
+            if std::mem::take(&mut self.has_arrival) {
+                self.restart_gap = gap;
+            } else {
+                self.restart_gap = self.restart_gap.and(self.restart_gap.max(gap));
+            }
+        }
+        if news.has_departure || is_leaving {
+            self.last_departure = Some(now);
+        }
+        self.has_arrival |= news.has_arrival;
     }
 }

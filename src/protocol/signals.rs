@@ -33,8 +33,20 @@ pub fn is_balancing_off(table: &Table) -> bool {
 /// it afterwards. None if the name of the broker is too long for one.
 #[must_use]
 pub fn end_of_drain(broker: &BrokerId) -> Option<Namespace> {
+    to_broker("undrain", broker)
+}
+
+/// The signal that asks a broker whether its constraints allow it to be drained. It answers in its
+/// health report.
+#[doc(hidden)]
+#[must_use]
+pub fn drain_check(broker: &BrokerId) -> Option<Namespace> {
+    to_broker("check-drain", broker)
+}
+
+fn to_broker(signal: &str, broker: &BrokerId) -> Option<Namespace> {
     let name = broker.as_str().replace('/', "%2F");
-    Namespace::new(format!("{TENANT}/undrain-{name}")).ok()
+    Namespace::new(format!("{TENANT}/{signal}-{name}")).ok()
 }
 
 /// The destination of a probe: an offer that moves nothing. The owner withdraws it as soon as it

@@ -179,4 +179,10 @@ impl BrokerView {
         let mut held = self.table.held_by(holder);
         held.any(|(bundle, _)| !self.config.is_system(bundle))
     }
+
+    /// Whether a broker that leaves, or is gone, still holds bundles.
+    pub(super) fn has_leaving_holder(&self) -> bool {
+        let mut holders = self.table.holders();
+        holders.any(|holder| !self.members.has_destination(&holder.broker))
+    }
 }

@@ -84,7 +84,7 @@ pub struct Moved {
 #[non_exhaustive]
 pub struct Ideal {
     /// For each round a spread that no assignment of its bundles beats, in points. It is a lower
-    /// bound that ignores constraints and the cost of moves.
+    /// bound that respects constraints and ignores the cost of moves.
     pub spreads: Vec<f64>,
 }
 

@@ -136,14 +136,15 @@ fn a_drain_redirects_offers_that_make_no_progress() {
     }
 }
 
-/// Where all prepares take five minutes, the drain risks one of them to find that out.
+/// Where all prepares take five minutes, the drain restarts one of them, after one and three
+/// minutes, to find that out.
 #[test]
 fn a_drain_leaves_slow_prepares_alone() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"; 6]);
     hooks.hold("prepare");
     drain_a(&mut cluster);
     cluster.advance(seconds(300)).unwrap();
-    assert_eq!(hooks.origins().len(), 7);
+    assert_eq!(hooks.origins().len(), 8);
     assert_eq!(verdict(&cluster, "a"), None);
     hooks.finish();
     cluster.advance(seconds(1)).unwrap();
@@ -190,6 +191,25 @@ fn drains_and_transfers_share_the_limit_of_the_cluster() {
     }
     cluster.advance(seconds(1)).unwrap();
     assert_eq!(held(&cluster)[0], 0);
+}
+
+#[test]
+fn stalled_offers_count_for_the_limit_of_the_cluster_until_they_give_way() {
+    let mut config = config();
+    config.cluster_prepares_max = 3;
+    let builder = Cluster::builder(1).rules(2).config(config);
+    let (mut cluster, hooks) = Hooks::cluster_with(builder, &["a"; 12]);
+    change(&mut cluster, "a", &bundle(0, 12), transfer("b"));
+    hooks.hold("c prepare");
+    for index in 1..7 {
+        ask(&mut cluster, "a", &bundle(index, 12), transfer("c"));
+    }
+    let preparing = |cluster: &Cluster| cluster.protocol(&broker("c")).unwrap().preparing();
+    cluster.advance(seconds(100)).unwrap();
+    assert_eq!(preparing(&cluster), 3);
+    ask(&mut cluster, "a", &bundle(7, 12), transfer("b"));
+    cluster.advance(seconds(10)).unwrap();
+    assert_eq!((held(&cluster), preparing(&cluster)), ([10, 2, 0], 1));
 }
 
 /// `d` sees only the last second of a prepare of five minutes.

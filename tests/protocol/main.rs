@@ -39,6 +39,7 @@ mod signals;
 mod slow_hooks;
 mod split;
 mod splitting;
+mod stalled_offers;
 #[path = "../support/mod.rs"]
 mod support;
 mod system;

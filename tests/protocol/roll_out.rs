@@ -6,7 +6,7 @@ use deedbook::balance::{ByCount, LeaderBalancer, MergeStep, Reported, RoundInput
 use deedbook::protocol::{Protocol, Request};
 use deedbook::sim::Cluster;
 
-struct Input<'a>(&'a Protocol, Vec<Reported>);
+pub(crate) struct Input<'a>(pub(crate) &'a Protocol, pub(crate) Vec<Reported>);
 
 impl RoundInput for Input<'_> {
     fn read<T>(&self, read: impl FnOnce(&Protocol) -> T) -> T {
@@ -44,22 +44,30 @@ pub(crate) fn round(
     due.len()
 }
 
+/// Runs the loop every second, and returns the number of moves.
+fn moves_within(cluster: &mut Cluster, balancer: &mut LeaderBalancer, time: u64) -> usize {
+    let second = |_| {
+        cluster.advance(seconds(1)).unwrap();
+        round(cluster, balancer, Vec::new())
+    };
+    (0..time).map(second).sum()
+}
+
 fn counts(cluster: &Cluster) -> [usize; 3] {
     ["a", "b", "c"].map(|name| cluster.protocol(&broker(name)).unwrap().held().count())
 }
 
+/// The first restart may be the only one, so it is made up for at once.
 #[test]
-fn the_balancer_holds_still_and_afterwards_all_have_their_share() {
+fn from_the_second_restart_on_the_balancer_holds_still_and_afterwards_all_have_their_share() {
     let (mut cluster, _) = Hooks::cluster(&["a", "b", "c"].repeat(4));
     let mut balancer = LeaderBalancer::from(ByCount::default());
-    for name in ["a", "b", "c"].map(broker) {
+    for (name, expected) in [("a", 4), ("b", 0), ("c", 0)] {
+        let name = broker(name);
         cluster.close(&name, seconds(30));
         assert!(unserved_during(&mut cluster, seconds(5)) <= HAND_OVER);
         cluster.add_broker(&name);
-        for _ in 0..4 {
-            cluster.advance(seconds(10)).unwrap();
-            assert_eq!(round(&mut cluster, &mut balancer, Vec::new()), 0);
-        }
+        assert_eq!(moves_within(&mut cluster, &mut balancer, 40), expected);
     }
     assert_eq!(counts(&cluster)[2], 0);
     for _ in 0..30 {
@@ -75,6 +83,8 @@ fn a_broker_that_keeps_failing_stops_balancing_for_half_an_hour_only() {
     let mut balancer = LeaderBalancer::from(ByCount::default());
     cluster.add_broker(&broker("d"));
     cluster.advance(seconds(1)).unwrap();
+    cluster.restart(&broker("d"));
+    cluster.advance(seconds(30)).unwrap();
     let first_move = (0..100).position(|_| {
         cluster.restart(&broker("d"));
         cluster.advance(seconds(30)).unwrap();
@@ -119,4 +129,23 @@ fn balancing_by_count_starts_two_seconds_after_brokers_have_joined() {
         round(&mut cluster, &mut balancer, Vec::new())
     });
     assert_eq!(moves, [0, 0, 0, 6]);
+}
+
+#[test]
+fn balancing_by_count_starts_seconds_after_a_broker_has_left_or_is_replaced() {
+    // The bundles of `c` are spread evenly, which leaves the others uneven.
+    let owners = [&["a"; 10][..], &["c"; 2]].concat();
+    let (mut cluster, _) = Hooks::cluster(&owners);
+    let mut balancer = LeaderBalancer::from(ByCount::default());
+    cluster.close(&broker("c"), seconds(30));
+    assert!(moves_within(&mut cluster, &mut balancer, 5) >= 4);
+    cluster.add_broker(&broker("d"));
+    assert_eq!(moves_within(&mut cluster, &mut balancer, 5), 4);
+    // Two minutes later, a crash is not part of a rolling restart. The lease lasts 10 s.
+    assert_eq!(moves_within(&mut cluster, &mut balancer, 120), 0);
+    cluster.crash(&broker("d"));
+    moves_within(&mut cluster, &mut balancer, 15);
+    cluster.add_broker(&broker("c"));
+    moves_within(&mut cluster, &mut balancer, 5);
+    assert_eq!(counts(&cluster), [4, 4, 4]);
 }

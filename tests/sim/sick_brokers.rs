@@ -7,7 +7,7 @@ use deedbook::sim::load::SyntheticHooks;
 use deedbook::sim::scenario::Scenario;
 
 /// Two brokers with 24 bundles each get a healthy and a sick one. The sick one recovers in round
-/// 60, and is probed at the latest when as much time has passed again.
+/// 70, and is probed at the latest when as much time has passed again.
 #[test]
 fn the_others_are_balanced_and_the_broker_is_used_again_once_it_works() {
     use AvoidReason::{AcquireFails, AcquireHangs, PrepareFails, PrepareHangs};
@@ -16,7 +16,7 @@ fn the_others_are_balanced_and_the_broker_is_used_again_once_it_works() {
             let mut scenario = scale_out(2, 2, 24);
             let mut hooks = SyntheticHooks::default();
             hooks.on.insert("new-1".parse().unwrap());
-            (hooks.fault, hooks.until) = (Some(fault), Some(60));
+            (hooks.fault, hooks.until) = (Some(fault), Some(70));
             scenario.add_hooks(hooks);
             (scenario.rounds.max, scenario.rounds.quiet) = (150, 150);
             let history = run(&scenario, strategy);
@@ -26,7 +26,7 @@ fn the_others_are_balanced_and_the_broker_is_used_again_once_it_works() {
             };
             let case = format!(
                 "{strategy}, {fault:?}: {:?}, then {:?}",
-                counts(59),
+                counts(69),
                 counts(150)
             );
             // A bundle is 3.75 points, and the strategies accept a spread of 15.
@@ -34,8 +34,8 @@ fn the_others_are_balanced_and_the_broker_is_used_again_once_it_works() {
                 let slack = if strategy == Strategy::Count { 1 } else { 4 };
                 counts.iter().max().unwrap() - counts.iter().min().unwrap() <= slack
             };
-            assert!(counts(59)[0] <= 1 && is_even(&counts(59)[1..]), "{case}");
-            assert!(counts(59).iter().sum::<u32>() >= 47, "{case}");
+            assert!(counts(69)[0] <= 1 && is_even(&counts(69)[1..]), "{case}");
+            assert!(counts(69).iter().sum::<u32>() >= 47, "{case}");
             assert!(is_even(&counts(150)), "{case}");
             assert_eq!(counts(150).iter().sum::<u32>(), 48, "{case}");
         }

@@ -72,21 +72,26 @@ fn preparing_for(mut scenario: Scenario, rounds: u32) -> Scenario {
 /// the leader changes. `SLOW_MOVES_SEEDS=100` tries more.
 fn comes_to_rest_with_few_more_moves(strategy: Strategy) {
     let seeds = std::env::var("SLOW_MOVES_SEEDS").map_or(3, |text| text.parse().unwrap());
+    // With 6, a prepare of 30 rounds lasts 30 minutes, and its broker is taken for hung.
+    let stretch = std::env::var("SLOW_MOVES_STRETCH").map_or(1, |text| text.parse().unwrap());
     for seed in 0..seeds {
         let mut rng = ChaCha8Rng::seed_from_u64(seed * 100 + strategy as u64);
         let mut below = |bound: u32| rng.next_u32() % bound;
         let mut scenario = scale_out(2 + below(2), 1 + below(2), 12 + below(19));
-        (scenario.seed, scenario.rounds.max, scenario.rounds.quiet) = (seed, 1000, 40);
+        (scenario.seed, scenario.rounds.max, scenario.rounds.quiet) = (seed, 1000 * stretch, 40);
         scenario.reporting.interval = ROUND * below(2);
         let prepare = if seed == 0 { 30 } else { below(31) };
         for _ in 0..below(3) {
             scenario.change_leader(3 + below(2 * prepare + 5));
         }
         let instant = run(&scenario, strategy).moves.len();
-        let slow = run(&preparing_for(scenario, prepare), strategy);
+        let slow = run(&preparing_for(scenario, prepare * stretch), strategy);
         let (moves, rounds) = (slow.moves.len(), slow.moments.len());
         let case = format!("seed {seed}, prepare of {prepare} rounds");
-        assert!(rounds < 1000, "{case}: no rest after {moves} moves");
+        assert!(
+            rounds < 1000 * stretch as usize,
+            "{case}: no rest after {moves} moves"
+        );
         assert!(instant > 0 && moves > 0, "{case}: nothing moves");
         assert!(
             moves * 5 <= instant * 6,

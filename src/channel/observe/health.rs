@@ -7,10 +7,12 @@ use crate::balance::LoadStore;
 use crate::channel::hooks::failed_hooks::FailedHook;
 use crate::channel::runtime::core::Core;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, SessionToken};
+use crate::ids::{BrokerId, Namespace, Position, SessionToken};
 use crate::log::Members;
 use crate::planner::{Labels, LoadReport, Profiles};
-use crate::protocol::UnservedBundle;
+use crate::protocol::signals::drain_check;
+use crate::protocol::{Protocol, UnservedBundle};
+use crate::state::{Phase, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +43,10 @@ pub struct Health {
     pub unserved: Vec<UnservedBundle>,
     /// Its last failed hook, if that was within ten minutes.
     pub last_failure: Option<FailedHook>,
+    /// The version of the [signal](drain_check) that this report answers.
+    pub drain_checked: Option<Position>,
+    /// Why it cannot be emptied. Set only in answer to that signal, or while it is drained.
+    pub drain_refusal: Option<String>,
 }
 
 impl Health {
@@ -78,6 +84,10 @@ impl Health {
             let value = format!("{kind}\n{bundle}\n{}\n{}", ago.as_millis(), short(reason));
             labels.insert("failed".to_owned(), value);
         }
+        let checked = self.drain_checked.map(|at| at.get().to_string());
+        labels.extend(checked.map(|at| ("drain-checked".to_owned(), at)));
+        let refusal = self.drain_refusal.clone();
+        labels.extend(refusal.map(|text| ("drain-refusal".to_owned(), text)));
         for (index, unserved) in self.unserved.iter().enumerate() {
             let UnservedBundle {
                 bundle,
@@ -104,7 +114,10 @@ impl Health {
         let unserved = labels
             .iter()
             .filter(|(key, _)| key.starts_with("unserved-"));
+        let checked = labels.get("drain-checked").and_then(|at| at.parse().ok());
         Some(Self {
+            drain_checked: checked.map(Position::new),
+            drain_refusal: labels.get("drain-refusal").cloned(),
             unserved_count: count.parse().ok()?,
             unserved: unserved
                 .filter_map(|(_, value)| parse_unserved(value))
@@ -149,14 +162,39 @@ pub(crate) struct HealthReporter {
     due: Option<Tick>,
     /// Whether the last report had something in it.
     has_reported: bool,
+    drain_signal: Option<Namespace>,
+    /// The version of that signal, while it exists.
+    drain_asked: Option<Position>,
+    /// Whether the broker was not a destination when it last looked.
+    is_leaving: bool,
 }
 
 impl HealthReporter {
-    pub(crate) fn new(store: Arc<dyn LoadStore>) -> Self {
+    pub(crate) fn new(store: Arc<dyn LoadStore>, broker: &BrokerId) -> Self {
         Self {
             store,
             due: None,
             has_reported: false,
+            drain_signal: drain_check(broker),
+            drain_asked: None,
+            is_leaving: false,
+        }
+    }
+
+    /// Plans a check if keys may be unserved, a drain begins, or an operator asks about one.
+    pub(crate) fn watch(&mut self, now: Tick, protocol: &Protocol) {
+        // An outdated member list may lack the broker that has just joined to take the bundles.
+        let can_tell = protocol.is_ready(now) && protocol.knows_members();
+        let signal = self.drain_signal.as_ref().filter(|_| can_tell);
+        let asked = signal.filter(|of| protocol.table().namespace(of) == Some(Phase::Live));
+        let asked = asked.map(|signal| protocol.version_of(signal));
+        if std::mem::replace(&mut self.drain_asked, asked) != asked {
+            self.due = Some(now);
+        }
+        let is_leaving = can_tell && !protocol.is_destination(protocol.broker());
+        let has_changed = std::mem::replace(&mut self.is_leaving, is_leaving) != is_leaving;
+        if has_changed || protocol.may_have_unserved() {
+            self.check_soon(now);
         }
     }
 
@@ -176,6 +214,8 @@ impl HealthReporter {
         if protocol.may_have_unserved() {
             self.check_soon(now);
         }
+        let checks_drain = self.is_leaving || self.drain_asked.is_some();
+        let refused = checks_drain.then(|| protocol.check_own_drain().err());
         drop(protocol);
         unserved.retain(|one| one.error.is_some() || one.unserved_for >= CHECK_INTERVAL);
         let unserved_count = unserved.len();
@@ -188,9 +228,11 @@ impl HealthReporter {
             unserved_count,
             unserved,
             last_failure,
+            drain_checked: self.drain_asked,
+            drain_refusal: refused.flatten().map(|refused| refused.to_string()),
         };
         let is_ill = health != Health::default();
-        if is_ill {
+        if is_ill || checks_drain {
             self.due.get_or_insert(now.after(REPEAT_INTERVAL));
         }
         if (std::mem::replace(&mut self.has_reported, is_ill) || is_ill)
@@ -218,6 +260,8 @@ mod tests {
                 "failed",
                 format!("acquire\n{BUNDLE}\n250\ndisk full\nat line 2"),
             ),
+            ("drain-checked", "41".to_owned()),
+            ("drain-refusal", "no other broker may take it".to_owned()),
             ("unserved-000", format!("{BUNDLE}\nb:1\n3000\n4\ndisk full")),
             ("unserved-001", format!("{BUNDLE}\na:1\n900\n0")),
         ];

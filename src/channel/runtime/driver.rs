@@ -280,9 +280,7 @@ impl Stepper {
         // Background work must learn at once that the lease has run out.
         let lease = protocol.certain_until().filter(|_| self.was_ready);
         let wake = protocol.next_wake();
-        if protocol.may_have_unserved() {
-            self.health.check_soon(now);
-        }
+        self.health.watch(now, &protocol);
         drop(protocol);
         self.compaction.check(now, state);
         [wake, lease, self.health.run(core, now)]

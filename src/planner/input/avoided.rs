@@ -14,6 +14,20 @@ pub struct Avoided {
     pub failures: u32,
     /// The time until it may be probed with one bundle. `None` while a handover to it is in flight.
     pub probe_in: Option<Duration>,
+    /// Set while it has open offers and answers none.
+    pub(crate) stall: Option<Stall>,
+}
+
+/// What is known about a broker that answers no offer. From outside, a slow `prepare` and a hung
+/// one look the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stall {
+    /// It may only be slower than the others. Plans still count on its offers.
+    Recent,
+    /// It is taken for hung.
+    Long,
+    /// It is taken for hung, but no prepare has succeeded yet: all brokers may be this slow.
+    Unmeasured,
 }
 
 /// How a broker fails to take bundles.
@@ -32,6 +46,11 @@ pub enum AvoidReason {
 }
 
 impl Avoided {
+    /// Whether the moves in flight to the broker are still expected to complete.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.stall == Some(Stall::Recent)
+    }
+
     /// Whether the broker may receive one bundle now.
     pub(crate) fn is_probe_due(&self) -> bool {
         self.probe_in == Some(Duration::ZERO)

@@ -2,7 +2,7 @@
 
 use crate::clock::Tick;
 use crate::ids::SessionToken;
-use crate::planner::{AvoidReason, Avoided};
+use crate::planner::{AvoidReason, Avoided, Stall};
 use crate::protocol::config::Config;
 use std::time::Duration;
 
@@ -15,6 +15,12 @@ const PROBE_INTERVALS_MIN: u32 = 10;
 /// The longest wait for a probe, in retry intervals.
 const PROBE_INTERVALS_MAX: u32 = 3600;
 
+/// A destination has stalled when it takes this many times as long as the slowest recent prepare.
+const STALL_FACTOR: u32 = 4;
+
+/// A destination is not taken for hung before this many hook timeouts have passed.
+const HUNG_FACTOR: u32 = 8;
+
 /// The recent record of one session of a broker.
 #[derive(Debug, Default)]
 pub(super) struct Standing {
@@ -22,8 +28,14 @@ pub(super) struct Standing {
     streak: Option<Streak>,
     /// The number of offers that it may be preparing.
     pub(super) offers: usize,
+    /// The number of offers to it that wait for [`Config::cluster_prepares_max`].
+    pub(super) queued: usize,
     /// When it last answered an offer, or got the first of those that are open.
     pub(super) answered_at: Tick,
+    /// Whether it was avoided when it got the first of its open offers.
+    is_on_probation: bool,
+    /// Its slowest recent prepare that succeeded.
+    pub(super) slowest_prepare: Option<Duration>,
     /// The number of bundles that are being released or assigned to it, except broken ones.
     pub(super) arriving: usize,
     /// The assignments that it has confirmed late, while `acquire` still ran: their number, and
@@ -51,9 +63,29 @@ impl Standing {
         }
     }
 
-    /// Whether it has open offers, and has answered none for this long.
-    pub(super) fn is_stalled(&self, now: Tick, patience: Duration) -> bool {
-        self.offers > 0 && now.since(self.answered_at) >= patience
+    /// Returns how it has stalled, if it has open offers and has answered none for too long.
+    /// `slowest` is the slowest recent prepare in the cluster.
+    pub(super) fn stall(
+        &self,
+        now: Tick,
+        config: &Config,
+        slowest: Option<Duration>,
+    ) -> Option<Stall> {
+        if self.offers == 0 {
+            return None;
+        }
+        let has_waited =
+            |time: Duration| now.since(self.answered_at) >= time.min(config.prepare_limit / 4 * 3);
+        let is_hung = has_waited(config.hook_limit.saturating_mul(HUNG_FACTOR));
+        let Some(slowest) = slowest.max(self.slowest_prepare) else {
+            return is_hung.then_some(Stall::Unmeasured);
+        };
+        let stall = if is_hung || self.is_on_probation {
+            Stall::Long
+        } else {
+            Stall::Recent
+        };
+        has_waited(slowest.saturating_mul(STALL_FACTOR).max(config.hook_limit)).then_some(stall)
     }
 
     /// Returns why it is avoided, if it is. `others_are_quick` says whether a slow `acquire` is
@@ -61,13 +93,13 @@ impl Standing {
     pub(super) fn avoided(
         &self,
         now: Tick,
-        patience: Duration,
+        stall: Option<Stall>,
         others_are_quick: impl FnOnce() -> bool,
     ) -> Option<Avoided> {
         let streak = self.streak.filter(|_| !self.is_proven(now));
         let failures = streak.map_or(0, |streak| streak.failures);
         let unproven = self.unproven.filter(|_| !self.is_proven(now));
-        let (fault, probe_in) = if self.is_stalled(now, patience) {
+        let (fault, probe_in) = if stall.is_some() {
             (AvoidReason::PrepareHangs, None)
         } else if let Some(streak) = streak.filter(|_| failures >= FAILURES_MAX) {
             let is_idle = self.offers == 0 && self.arriving == 0 && unproven.is_none();
@@ -81,6 +113,7 @@ impl Standing {
             fault,
             failures,
             probe_in,
+            stall,
         })
     }
 
@@ -89,8 +122,9 @@ impl Standing {
         self.unproven.is_some_and(|(_, until)| now >= until)
     }
 
-    pub(super) const fn on_offer(&mut self, now: Tick) {
+    pub(super) fn on_offer(&mut self, now: Tick) {
         if self.offers == 0 {
+            self.is_on_probation = self.streak.is_some_and(|of| of.failures >= FAILURES_MAX);
             self.answered_at = now;
         }
         self.offers += 1;

@@ -108,6 +108,7 @@ impl Machine {
             }
             Member::Joined { broker } if *broker == self.view.me => {
                 self.view.session.on_joined(SessionToken::at(position));
+                self.view.members.on_own_join(self.view.now);
                 self.touch_own();
             }
             _ => {}

@@ -5,10 +5,11 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch, Holder, Namespace, Position};
 use crate::log::Members;
 use crate::planner::{Avoided, Constraints, Placement};
-use crate::protocol::answer::Answer;
+use crate::protocol::answer::{Answer, Refused};
 use crate::protocol::commands::version_of;
 use crate::protocol::config::Config;
 use crate::protocol::counters::Counters;
+use crate::protocol::drain;
 use crate::protocol::holdings::Holdings;
 use crate::protocol::hook::{OverdueHook, Preparation};
 use crate::protocol::io::{Mine, Wait};
@@ -155,6 +156,29 @@ impl Protocol {
     #[must_use]
     pub const fn last_departure(&self) -> Option<Tick> {
         self.machine.view.members.last_departure
+    }
+
+    /// Whether a broker that leaves, or is gone, still holds bundles.
+    pub(crate) fn has_leaving_holder(&self) -> bool {
+        self.machine.view.has_leaving_holder()
+    }
+
+    /// Whether the last departure looks like a step of a rolling restart: less than `gap` before
+    /// it another broker left, and one has joined between the two.
+    pub(crate) fn is_rolling_restart(&self, gap: Duration) -> bool {
+        let seen = self.machine.view.members.restart_gap;
+        seen.is_some_and(|seen| seen < gap)
+    }
+
+    /// Whether the member list shows every arrival and departure that was read in the log.
+    pub(crate) const fn knows_members(&self) -> bool {
+        self.machine.view.members.is_current()
+    }
+
+    /// Checks that other brokers may take all bundles of this one.
+    pub(crate) fn check_own_drain(&self) -> Result<(), Refused> {
+        let view = &self.machine.view;
+        drain::check_destinations(&self.machine.destinations, view, &view.me)
     }
 
     /// The hooks that have timed out and are still running at `now`.

@@ -74,10 +74,9 @@ impl Machine {
         let Some(news) = members.on_answer(request, result, read_to, output) else {
             return;
         };
-        let leaves = |holder: &Holder| !self.view.members.has_destination(&holder.broker);
-        if news.has_departure || self.view.table.holders().any(leaves) {
-            self.view.members.last_departure = Some(self.view.now);
-        }
+        let is_leaving = self.view.has_leaving_holder();
+        let now = self.view.now;
+        self.view.members.note_changes(now, &news, is_leaving);
         self.publish_peers();
         self.destinations.on_members(&self.view);
         self.membership().list_members_at_expiry();

@@ -41,8 +41,11 @@ impl Ownership<'_> {
                 }
                 destination => self.append_step(bundle, row, releasing(row, destination)),
             }
-        } else if let Some(offered) = offered {
-            self.redirect_if_stalled(bundle, row, offered);
+        } else if offered.is_some() {
+            // Each member list brings the broker back to its offers.
+            if let Some(destination) = self.destinations.redirect(view, bundle) {
+                self.append_step(bundle, row, Record::Assigning { destination });
+            }
         } else if self.may_try(bundle) {
             match self.try_elsewhere(bundle) {
                 Some(destination) => {
@@ -55,20 +58,6 @@ impl Ownership<'_> {
                 }
                 None => self.append_step(bundle, row, releasing(row, None)),
             }
-        }
-    }
-
-    /// Offers a bundle to another broker if its offer makes no progress. Each member list brings
-    /// the broker back to its offers.
-    fn redirect_if_stalled(&mut self, bundle: &BundleId, row: &Row, offered: &BrokerId) {
-        let view = self.view;
-        if self.destinations.handovers.redirects(view.now, bundle)
-            && let Some(destination) =
-                self.destinations
-                    .place_elsewhere(view, bundle, Some(offered))
-            && destination != *offered
-        {
-            self.append_step(bundle, row, Record::Assigning { destination });
         }
     }
 

@@ -58,12 +58,15 @@ impl Ownership<'_> {
         }
     }
 
-    /// The owner withdraws an offer whose destination is gone, or takes too long.
+    /// The owner withdraws an offer whose destination is gone, takes too long, or holds up others.
     fn watch_offer(&mut self, bundle: &BundleId, row: &Row, destination: &BrokerId) {
         let view = self.view;
         self.preparations.watch(view, bundle, row);
         let is_gone = view.members.is_newer_than(row.version) && !view.is_destination(destination);
-        if is_gone || self.preparations.readiness(view, bundle) == Some(Readiness::Failed) {
+        if is_gone
+            || self.destinations.handovers.must_give_way(view.now, bundle)
+            || self.preparations.readiness(view, bundle) == Some(Readiness::Failed)
+        {
             self.call_off(bundle, row);
         }
     }

@@ -2,6 +2,7 @@
 //! and lets it have bundles again.
 
 use super::change::explain;
+use super::connection;
 use super::guest::Guest;
 use super::top::pause;
 use crate::interrupt;
@@ -9,17 +10,21 @@ use crate::printer::Printer;
 use crate::text::count;
 use crate::{Error, Status};
 use clap::Args;
-use deedbook::channel::CommandError;
+use deedbook::channel::{CommandError, Health};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{BrokerId, BundleId};
 use deedbook::protocol::signals;
 use humantime::parse_duration;
 use serde::Serialize;
 use std::fmt;
+use std::io::Write;
 use std::time::Duration;
 
 /// How often to say how many bundles are left.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// How long to wait for the broker to check its constraints. Earlier releases never answer.
+const CHECK_MAX: Duration = Duration::from_secs(3);
 
 /// Drain a broker before a restart: move its bundles away and assign it no new ones
 ///
@@ -68,46 +73,22 @@ impl Drain {
         guest.check_broker(&self.broker)?;
         let interrupted = interrupt::flag();
         let before = self.held(guest).len();
-        let command = guest.channel.on_broker(&self.broker).within(self.within);
-        let drained = command.drain();
-        let mut said = before;
-        let answer = loop {
-            if let Some(answer) = drained.wait_for(PAUSE) {
-                break answer?;
-            }
-            let left = self.held(guest).len();
-            if left != said {
-                // A closed standard error does not change the drain.
-                let _ = writeln!(
-                    printer.err,
-                    "{} left at {}",
-                    count(left, "bundle"),
-                    self.broker
-                );
-                said = left;
-            }
-            if interrupted.is_set() {
-                let left = self.held(guest);
-                break Err(CommandError::NotEmpty { left });
-            }
+        let failure = match self.check(guest)? {
+            Some(refusal) => Some(format!("{} is not drained: {refusal}.", self.broker)),
+            None if interrupted.is_set() => return Err(Error::Interrupted),
+            None => self.drain(guest, printer.err)?,
         };
         let left = self.held(guest);
         let given = before.saturating_sub(left.len());
-        let empty = answer.is_ok();
-        let text = match &answer {
-            Ok(_) => format!(
+        let empty = failure.is_none();
+        let text = failure.unwrap_or_else(|| {
+            format!(
                 "{} is empty: it handed over {}. It stays empty until it restarts or you run \
                  `undrain`.",
                 self.broker,
                 count(given, "bundle")
-            ),
-            Err(CommandError::NotEmpty { .. }) => format!(
-                "{} still has {}. The drain continues.",
-                self.broker,
-                count(left.len(), "bundle")
-            ),
-            Err(error) => format!("{} is not drained: {}.", self.broker, explain(error)),
-        };
+            )
+        });
         let broker = self.broker.clone();
         printer.print(&Output {
             broker,
@@ -121,6 +102,66 @@ impl Drain {
             (false, true) => Status::Interrupted,
             (false, false) => Status::False,
         })
+    }
+
+    /// Asks the broker why it cannot be drained: only it knows its constraints and its placement.
+    fn check(&self, guest: &Guest) -> Result<Option<String>, Error> {
+        let Some(signal) = signals::drain_check(&self.broker) else {
+            return Ok(None);
+        };
+        let channel = &guest.channel;
+        // A signal that an interrupted command has left behind has an outdated answer.
+        let remove = || _ = channel.delete_namespace(&signal).wait_for(CHECK_MAX);
+        remove();
+        channel.ensure_namespace(&signal, None).wait_result()?;
+        let (asked, began) = (channel.version_of(&signal), BootClock.now());
+        let answer = loop {
+            let health = self.health(guest);
+            let answer = health.filter(|health| health.drain_checked >= Some(asked));
+            if answer.is_some() || BootClock.now().since(began) >= CHECK_MAX {
+                break answer;
+            }
+            pause(PAUSE / 20);
+        };
+        remove();
+        Ok(answer.and_then(|health| health.drain_refusal))
+    }
+
+    /// Drains the broker. Returns why it is not empty, if it is not.
+    fn drain(&self, guest: &Guest, err: &mut dyn Write) -> Result<Option<String>, Error> {
+        let broker = &self.broker;
+        let drained = guest.channel.on_broker(broker).within(self.within).drain();
+        let still_has = |left| format!("{broker} still has {}", count(left, "bundle"));
+        let continues = |left| format!("{}. The drain continues.", still_has(left));
+        let mut said = self.held(guest).len();
+        loop {
+            let answer = drained.wait_for(PAUSE).transpose()?;
+            let left = self.held(guest).len();
+            match answer {
+                Some(Ok(_)) => return Ok(None),
+                Some(Err(CommandError::NotEmpty { .. })) => return Ok(Some(continues(left))),
+                Some(Err(error)) => {
+                    return Ok(Some(format!(
+                        "{broker} is not drained: {}.",
+                        explain(&error)
+                    )));
+                }
+                None if interrupt::flag().is_set() => return Ok(Some(continues(left))),
+                None => {}
+            }
+            if let Some(refusal) = self.health(guest).and_then(|health| health.drain_refusal) {
+                let advice = "It keeps serving them, and the drain continues until `undrain`";
+                return Ok(Some(format!("{}: {refusal}. {advice}.", still_has(left))));
+            }
+            if std::mem::replace(&mut said, left) != left {
+                // A closed standard error does not change the drain.
+                let _ = writeln!(err, "{} left at {broker}", count(left, "bundle"));
+            }
+        }
+    }
+
+    fn health(&self, guest: &Guest) -> Option<Health> {
+        connection::health(&guest.cluster, &guest.channel.members()).remove(&self.broker)
     }
 
     /// The bundles that the broker holds or is promised, in order.

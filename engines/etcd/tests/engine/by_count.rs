@@ -2,6 +2,7 @@
 
 use crate::servers::{Etcd, patient, until};
 use deedbook::balance::{ByCount, Switch};
+use deedbook::planner::Constraints;
 use deedbook::{
     BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, Origin, OwnershipHandler,
 };
@@ -49,6 +50,16 @@ fn start(etcd: &Etcd, name: &str, hooks: &Hooks, balancer: Option<ByCount>) -> C
     broker
 }
 
+fn run(etcd: &Etcd, args: &[&str]) -> Value {
+    let server = etcd.endpoints().remove(0).replace("http://", "etcd://");
+    let address = format!("{server}/count/");
+    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let command = ["deedbook", "--json", "cluster", &address];
+    deedbook_cli::run(command.iter().chain(args), &mut out, &mut err);
+    assert!(!out.is_empty(), "{}", String::from_utf8_lossy(&err));
+    serde_json::from_slice(&out).unwrap()
+}
+
 /// Creates a namespace, and lets placement choose the owners of its bundles.
 fn fill(broker: &Channel, parts: u32) {
     let whole = BundleId::new("t/n".parse().unwrap(), KeyRange::FULL);
@@ -86,15 +97,7 @@ fn three_brokers_that_become_five_are_even_after_48_moves() {
 #[test]
 fn the_command_balances_by_count_and_says_who_is_avoided() {
     let (etcd, hooks) = (Etcd::one(), Hooks::default());
-    let server = etcd.endpoints().remove(0).replace("http://", "etcd://");
-    let address = format!("{server}/count/");
-    let run = |args: &[&str]| -> Value {
-        let (mut out, mut err) = (Vec::new(), Vec::new());
-        let command = ["deedbook", "--json", "cluster", &address];
-        deedbook_cli::run(command.iter().chain(args), &mut out, &mut err);
-        assert!(!out.is_empty(), "{}", String::from_utf8_lossy(&err));
-        serde_json::from_slice(&out).unwrap()
-    };
+    let run = |args: &[&str]| run(&etcd, args);
     let a = start(&etcd, "a:1", &hooks, None);
     fill(&a, 12);
     until("offers are in use", PATIENCE, || {
@@ -123,4 +126,25 @@ fn the_command_balances_by_count_and_says_who_is_avoided() {
     assert_eq!(c["stopped"]["rule"], "avoided");
     run(&["balance", "now"]);
     until("the others are even", PATIENCE, || b.owned().len() == 6);
+}
+
+#[test]
+fn the_command_refuses_a_drain_that_the_brokers_constraints_forbid() {
+    let (etcd, hooks) = (Etcd::one(), Hooks::default());
+    let a = start(&etcd, "a:1", &hooks, None);
+    fill(&a, 2);
+    let b = start(&etcd, "b:1", &hooks, None);
+    until("a knows b", PATIENCE, || a.members().sessions().len() == 2);
+    let mut only_a = Constraints::default();
+    let allowed = only_a.allowed.entry("t/n".parse().unwrap()).or_default();
+    allowed.primary.insert("a:1".parse().unwrap());
+    a.constrain(only_a);
+    let refused = run(&etcd, &["drain", "a:1", "--within", "40s"]);
+    let text = refused["text"].as_str().unwrap();
+    assert!(text.contains("not allowed for the namespace"), "{text}");
+    assert_eq!(a.owned().len(), 2);
+
+    a.constrain(Constraints::default());
+    assert_eq!(run(&etcd, &["drain", "a:1"])["empty"], true);
+    until("b serves both", PATIENCE, || b.owned().len() == 2);
 }

@@ -1,0 +1,165 @@
+//! Offers that make no progress: hung prepares hold nothing up, and slow ones complete.
+
+use crate::roll_out::Input;
+use crate::scene::*;
+use deedbook::balance::{Balancer, Config, LeaderBalancer, Schedule};
+use deedbook::planner::{AvoidReason, Mode, Strategy};
+use deedbook::protocol::{Request, Ticket};
+use deedbook::sim::{Cluster, HookFault, HookKind, Outcome};
+use deedbook::{BrokerId, BundleId};
+
+/// A cluster in which no prepare has run yet, balanced by count without waiting for the moves.
+struct Scene {
+    cluster: Cluster,
+    balancer: LeaderBalancer,
+    asked: Vec<(Ticket, BundleId)>,
+    /// The most offers that the table has had at once.
+    offers_max: usize,
+}
+
+impl Scene {
+    /// The brokers `a`, `b`, ... have these numbers of bundles.
+    fn new(counts: &[usize], limits: Config) -> Self {
+        let names = &["a", "b", "c", "d", "e"][..counts.len()];
+        let owners = names.iter().zip(counts).flat_map(|(of, n)| vec![*of; *n]);
+        let cluster = cluster_with(Cluster::builder(1).rules(2), names);
+        let shedder = Strategy::Count.settings(Mode::Safe).build().unwrap();
+        Self {
+            cluster: own(cluster, &owners.collect::<Vec<_>>()),
+            balancer: LeaderBalancer::new(Balancer::new(shedder, limits), Schedule::default()),
+            asked: Vec::new(),
+            offers_max: 0,
+        }
+    }
+
+    fn balance_for(&mut self, minutes: u64) {
+        let (cluster, balancer) = (&mut self.cluster, &mut self.balancer);
+        let leader = broker(&leader(cluster).unwrap());
+        for _ in 0..minutes * 12 {
+            let now = cluster.clock_of(&leader).unwrap();
+            self.asked.retain(|(ticket, bundle)| {
+                let Some(Outcome::Answered(answer)) = cluster.outcome(*ticket) else {
+                    return true;
+                };
+                balancer.on_answer(now, bundle, answer.clone());
+                false
+            });
+            balancer.run(now, &Input(cluster.protocol(&leader).unwrap(), Vec::new()));
+            for command in balancer.due() {
+                let ticket = cluster.ask(&leader, command.request());
+                self.asked.push((ticket, command.bundle().clone()));
+            }
+            let watch = |cluster: &Cluster| {
+                self.offers_max = self.offers_max.max(cluster.table().offers().count());
+                false
+            };
+            cluster.advance_until(seconds(5), watch).unwrap();
+        }
+    }
+
+    fn counts(&self) -> Vec<usize> {
+        let count = |name| self.cluster.protocol(name).unwrap().held().count();
+        self.cluster.running_brokers().map(count).collect()
+    }
+
+    fn avoided(&self) -> Vec<(BrokerId, AvoidReason)> {
+        let now = self.cluster.clock_of(&broker("a")).unwrap();
+        let avoided = self.cluster.protocol(&broker("a")).unwrap().avoided(now);
+        avoided.into_iter().map(|(a, of)| (a, of.fault)).collect()
+    }
+
+    /// The number of completed moves.
+    fn moves(&self) -> u64 {
+        let protocol = |name| self.cluster.protocol(name).unwrap();
+        let hooks = self.cluster.running_brokers().map(protocol);
+        let releases = hooks.filter_map(|of| of.counters().hooks.get("release"));
+        releases.map(|of| of.count).sum()
+    }
+}
+
+fn hang(cluster: &mut Cluster, names: &[&str]) {
+    for name in names {
+        let fault = HookFault::hangs().in_hook(HookKind::Prepare);
+        cluster.break_hooks(fault.on_broker(broker(name)));
+    }
+}
+
+fn slow(minutes: u64) -> HookFault {
+    HookFault::takes(seconds(60 * minutes)).in_hook(HookKind::Prepare)
+}
+
+fn drain_a(cluster: &mut Cluster) {
+    let (broker, expected) = (broker("a"), None);
+    cluster.ask(&broker.clone(), Request::Drain { broker, expected });
+}
+
+/// The only planned moves go to `c`, so no other prepare shows how long one should take.
+#[test]
+fn the_first_prepare_of_a_cluster_is_taken_for_hung_after_eight_minutes() {
+    let mut scene = Scene::new(&[24, 12, 0], Config::default());
+    hang(&mut scene.cluster, &["c"]);
+    scene.balance_for(7);
+    assert_eq!(scene.avoided(), []);
+    scene.balance_for(4);
+    assert_eq!(scene.avoided(), [(broker("c"), AvoidReason::PrepareHangs)]);
+    assert_eq!(scene.counts(), [18, 18, 0]);
+}
+
+/// Eight moves would do. One more tests whether `b` is quicker, and one more compensates for it.
+#[test]
+fn prepares_of_half_an_hour_complete_with_two_more_moves_at_most() {
+    let mut scene = Scene::new(&[16, 8, 0], Config::default());
+    scene.cluster.break_hooks(slow(30));
+    scene.balance_for(31);
+    assert_eq!(scene.counts()[2], 8);
+    scene.balance_for(45);
+    assert_eq!(scene.counts(), [8, 8, 8]);
+    assert!(scene.moves() <= 10, "{}", scene.moves());
+}
+
+#[test]
+fn one_slow_broker_causes_no_extra_moves() {
+    let mut scene = Scene::new(&[24, 24, 0, 0], Config::default());
+    scene.cluster.break_hooks(slow(5).on_broker(broker("d")));
+    scene.balance_for(25);
+    assert_eq!((scene.counts(), scene.moves()), (vec![12; 4], 24));
+}
+
+#[test]
+fn offers_to_a_hung_broker_stay_within_the_limits_and_give_way_to_other_moves() {
+    for (total, each, offers_max) in [(1, 9, 1), (4, 9, 4), (9, 1, 2)] {
+        let mut limits = Config::default();
+        (limits.moves_at_once_max, limits.moves_per_broker_max) = (total, each);
+        let mut scene = Scene::new(&[12, 12, 0, 0], limits);
+        hang(&mut scene.cluster, &["d"]);
+        scene.balance_for(20);
+        assert_eq!(
+            (scene.counts(), scene.offers_max),
+            (vec![8, 8, 8, 0], offers_max)
+        );
+    }
+}
+
+#[test]
+fn a_drain_finds_the_only_working_broker() {
+    for working in ["b", "c", "d", "e"] {
+        let mut scene = Scene::new(&[1, 0, 0, 0, 0], Config::default());
+        let mut hung = vec!["b", "c", "d", "e"];
+        hung.retain(|name| *name != working);
+        hang(&mut scene.cluster, &hung);
+        drain_a(&mut scene.cluster);
+        // The offers get one, two and four minutes.
+        until_owned(&mut scene.cluster, seconds(450), &bundle(0, 1), working);
+    }
+}
+
+#[test]
+fn a_drain_completes_where_every_prepare_takes_long() {
+    for (bundles, minutes) in [(1, 30), (8, 25)] {
+        let mut scene = Scene::new(&[bundles, 0, 0], Config::default());
+        scene.cluster.break_hooks(slow(10));
+        drain_a(&mut scene.cluster);
+        scene.cluster.advance(seconds(60 * minutes)).unwrap();
+        assert_eq!(scene.counts()[0], 0);
+    }
+}
