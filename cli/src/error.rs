@@ -178,7 +178,7 @@ pub enum Error {
         reason: String,
     },
     /// A scenario file is invalid.
-    #[error("{} is not a valid scenario: {reason}; see docs/scenarios.md", path.display())]
+    #[error("{} is not a valid scenario: {reason}; see docs/simulating.md", path.display())]
     NoScenario {
         /// The file.
         path: PathBuf,

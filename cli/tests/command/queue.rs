@@ -1,4 +1,4 @@
-//! `deedbook simulate --queue`, in short runs. docs/evidence.md has the results of longer ones.
+//! `deedbook simulate --queue`, in short runs. docs/simulating.md has the results of longer ones.
 
 use crate::deedbook;
 use crate::keys::{documented, keys};

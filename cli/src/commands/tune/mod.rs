@@ -28,7 +28,7 @@ use std::path::PathBuf;
 /// Exit status 0 if the validation confirms a gain of at least half a point, 1 if not.
 #[derive(Debug, Args)]
 pub(crate) struct Tune {
-    /// Scenarios: TOML files (see docs/scenarios.md), or load reports or scrapes
+    /// Scenarios: TOML files (see docs/simulating.md), or load reports or scrapes
     #[arg(required = true)]
     scenarios: Vec<PathBuf>,
     #[command(flatten)]
