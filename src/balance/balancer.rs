@@ -291,11 +291,7 @@ impl Balancer {
 
     /// The last step: queues the planned moves of bundles that are still where the plan saw them.
     pub(super) fn begin(&mut self, table: &Table, plan: &Plan) {
-        let moves = plan.moves.iter();
-        let moves = moves.map(|planned| (&planned.bundle, &planned.from, Some(&planned.to)));
-        let unloads = plan.unloads.iter();
-        let unloads = unloads.map(|planned| (&planned.bundle, &planned.from, None));
-        let still_there = moves.chain(unloads).filter_map(|(bundle, from, to)| {
+        let still_there = plan.departures().filter_map(|(bundle, from, to)| {
             Some(Transfer {
                 bundle: bundle.clone(),
                 expected: owned(table, from, bundle)?.version,

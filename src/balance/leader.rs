@@ -16,7 +16,7 @@ use super::transfer::{MoveReport, Transfer};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch};
 use crate::planner::split::Topics;
-use crate::planner::{ClusterLoad, Constraints, Findings, Mode, Plan, Profiles, Shedder, Strategy};
+use crate::planner::{Constraints, Findings, Mode, Plan, Profiles, Shedder, Strategy};
 use crate::protocol::signals::is_balancing_off;
 use crate::protocol::{Answer, Protocol};
 use crate::table::Table;
@@ -174,12 +174,10 @@ impl LeaderBalancer {
         }
         let (reports, profiles) = (input.reports(), input.profiles());
         if let Some(merger) = &mut self.merger {
-            let mut load = ClusterLoad::default();
             let is_fresh = |report: &&Reported| now.since(report.at) <= self.schedule.report_ttl;
             let fresh = reports.iter().filter(is_fresh);
-            load.brokers
-                .extend(fresh.map(|of| (of.broker.clone(), of.load.clone())));
-            let reports = Reports::new(load, &profiles);
+            let load = fresh.map(|of| (of.broker.clone(), of.load.clone()));
+            let reports = Reports::new(load.collect(), &profiles);
             let avoided = &self.balancer.context().avoided;
             input.read(|protocol| merger.round(now, protocol, reports, avoided));
         }

@@ -56,11 +56,7 @@ fn plan_around_avoided(
         };
         let verdict = plan.brokers.entry(broker.clone());
         let verdict = verdict.or_insert_with(|| BrokerVerdict {
-            score: forecast.score(broker).map(|points| Score {
-                points,
-                resource: None,
-                unknown: Vec::new(),
-            }),
+            score: forecast.score(broker).map(Score::of),
             bundles: of.bundles.len(),
             ..BrokerVerdict::default()
         });
@@ -127,9 +123,7 @@ fn add_probe(
         placement.observe_profiles(&context.profiles);
     }
     let mut legality = Legality::new(constraints, load);
-    let moves = plan.moves.iter().map(|planned| &planned.bundle);
-    let unloads = plan.unloads.iter().map(|planned| &planned.bundle);
-    let moving: BTreeSet<_> = moves.chain(unloads).collect();
+    let moving: BTreeSet<_> = plan.departures().map(|(bundle, ..)| bundle).collect();
     let score = |broker| forecast.score(broker).unwrap_or(0.0);
     let mut sources: Vec<_> = load.brokers.iter().collect();
     sources.retain(|(from, _)| score(from) > score(to) && !constraints.drained.contains(*from));
@@ -139,12 +133,7 @@ fn add_probe(
         let mut movable: Vec<_> = reported.bundles.iter().collect();
         movable.retain(|&(bundle, of)| {
             let topics = of.map_or(0, |of| of.topics);
-            let proposed = ProposedMove {
-                bundle,
-                topics,
-                from,
-                to,
-            };
+            let proposed = ProposedMove::new(bundle, topics, from, to);
             let denied = placement.as_ref().and_then(|own| own.deny(bundle, to));
             !moving.contains(bundle)
                 && legality.keep(bundle).is_none()

@@ -1,83 +1,16 @@
 //! Measures what a strategy makes of a cluster: round by round, and in total.
 
-use crate::ids::{BrokerId, BundleId};
-use std::iter::Sum;
-use std::time::Duration;
+mod history;
 
-/// A cluster counts as even if its scores differ by this many points at most: the low threshold of
-/// the avg strategy.
-pub const EVEN_POINTS: f64 = 15.0;
-
-/// The history of a run, round by round.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct History {
-    /// All brokers of the scenario, by name.
-    pub brokers: Vec<BrokerId>,
-    /// The beginning of each round.
-    pub moments: Vec<Moment>,
-    /// All moves, in order.
-    pub moves: Vec<Moved>,
-    /// The events, each with the round before which it happened.
-    pub events: Vec<(u32, String)>,
-}
-
-/// A cluster at the beginning of a round, and the cost of that round.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Moment {
-    /// The round, from 1.
-    pub round: u32,
-    /// The time since the scenario began.
-    pub at: Duration,
-    /// The score of each broker, in the order of their names; none if it is not alive.
-    pub standings: Vec<Option<BrokerScore>>,
-    /// The cost until the next round.
-    pub cost: Cost,
-}
-
-/// The cost of one or more rounds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Cost {
-    /// For how long bundles were unavailable, added up over all bundles.
-    pub unavailable: Duration,
-    /// How many entries were written to the log.
-    pub entries: u64,
-    /// How often the default policy would have compacted the log.
-    pub compactions: u64,
-}
-
-/// The score of one broker.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct BrokerScore {
-    /// The use of its fullest resource or metric, in percent.
-    pub points: f32,
-    /// How many bundles it serves.
-    pub bundles: u32,
-}
+pub use history::{BrokerScore, Cost, History, Moment, Moved};
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `BrokerScore`")]
 pub use BrokerScore as Standing;
 
-/// A move that was made.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Moved {
-    /// The round.
-    pub round: u32,
-    /// The bundle.
-    pub bundle: BundleId,
-    /// The owner before.
-    pub from: BrokerId,
-    /// The owner after.
-    pub to: BrokerId,
-    /// Its share of the cluster's traffic, from 0 to 1: the average of messages and bytes.
-    pub share: f64,
-    /// The reason, in words.
-    pub because: String,
-    /// Whether the bundle returned to a broker that gave it away shortly before.
-    pub is_back: bool,
-    /// Whether the moves of that round left the destination hotter than the source had been.
-    pub is_wrong: bool,
-}
+/// A cluster counts as even if its scores differ by this many points at most: the low threshold of
+/// the avg strategy.
+pub const EVEN_POINTS: f64 = 15.0;
 
 /// The best that any strategy could have done in a run.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -149,14 +82,10 @@ pub enum Better {
 /// The measures that every comparison has. [`Measure::all`] has one more.
 pub const MEASURES: [Measure; 16] = [
     measure("spread", "spread, average", "points", |history| {
-        mean(history.moments.iter().filter_map(Moment::spread))
+        mean(history.spreads())
     }),
     of_all("spread_max", "spread, at worst", "points", |history| {
-        history
-            .moments
-            .iter()
-            .filter_map(Moment::spread)
-            .reduce(f64::max)
+        history.spreads().reduce(f64::max)
     }),
     measure("deviation", "standard deviation", "points", |history| {
         mean(history.moments.iter().filter_map(Moment::deviation))
@@ -167,13 +96,13 @@ pub const MEASURES: [Measure; 16] = [
     Measure {
         better: Better::More,
         ..of_all("even", "rounds within 15 points", "%", |history| {
-            history.within(EVEN_POINTS)
+            within(history.spreads(), EVEN_POINTS)
         })
     },
     Measure {
         better: Better::More,
         ..of_all("nearly_even", "rounds within 20 points", "%", |history| {
-            history.within(20.0)
+            within(history.spreads(), 20.0)
         })
     },
     of_all("even_after", "time until even", "min", |history| {
@@ -196,13 +125,8 @@ pub const MEASURES: [Measure; 16] = [
         Some(history.moves.len() as f64)
     }),
     measure("moved", "traffic moved", "%", |history| {
-        Some(
-            history
-                .moves
-                .iter()
-                .fold(0.0, |sum, moved| sum + moved.share)
-                * 100.0,
-        )
+        let shares = history.moves.iter().map(|moved| moved.share);
+        Some(shares.fold(0.0, |sum, share| sum + share) * 100.0)
     }),
     measure("back", "moves undone", "", |history| {
         Some(history.moves.iter().filter(|moved| moved.is_back).count() as f64)
@@ -303,51 +227,8 @@ impl Moment {
 }
 
 impl History {
-    /// The cost of all rounds.
-    #[must_use]
-    pub fn cost(&self) -> Cost {
-        self.moments.iter().map(|moment| moment.cost).sum()
-    }
-
-    /// Each round as a history of its own, to measure it alone.
-    pub fn rounds(&self) -> impl Iterator<Item = Self> + '_ {
-        self.moments.iter().map(|moment| {
-            let from = self.moves.partition_point(|made| made.round < moment.round);
-            let moves = self.moves.iter().skip(from);
-            let moves = moves.take_while(|made| made.round == moment.round);
-            Self {
-                moments: vec![moment.clone()],
-                moves: moves.cloned().collect(),
-                ..Self::default()
-            }
-        })
-    }
-
-    /// Keeps only the first rounds, to compare it with a shorter history.
-    pub fn truncate(&mut self, rounds: usize) {
-        self.moments.truncate(rounds);
-        let last = self.moments.last().map_or(0, |moment| moment.round);
-        self.moves.retain(|made| made.round <= last);
-        self.events.retain(|(round, _)| *round <= last);
-    }
-
-    /// Repeats the last round, without cost, until there are as many as in a longer history. This
-    /// is for a run that ended because its cluster had come to rest.
-    pub fn extend_to(&mut self, rounds: usize, interval: Duration) {
-        while let Some(last) = self.moments.last().filter(|_| self.moments.len() < rounds) {
-            self.moments.push(Moment {
-                round: last.round + 1,
-                at: last.at + interval,
-                standings: last.standings.clone(),
-                cost: Cost::default(),
-            });
-        }
-    }
-
-    /// In what percentage of the rounds the scores lie within this many points.
-    fn within(&self, points: f64) -> Option<f64> {
-        let spreads = self.moments.iter().filter_map(Moment::spread);
-        within(spreads, points)
+    fn spreads(&self) -> impl Iterator<Item = f64> {
+        self.moments.iter().filter_map(Moment::spread)
     }
 
     /// In how many rounds bundles moved, from one round on and before another.
@@ -362,27 +243,13 @@ impl History {
 
     /// The first even moment after the last event, and the moment of that event.
     fn first_even(&self) -> Option<(&Moment, &Moment)> {
-        let last = self
-            .events
-            .iter()
-            .map(|(round, _)| *round)
-            .max()
-            .unwrap_or(0);
+        let events = self.events.iter().map(|(round, _)| *round);
+        let last = events.max().unwrap_or(0);
         let mut after = self.moments.iter().skip_while(|moment| moment.round < last);
         let since = after.clone().next()?;
         let is_even =
             |moment: &&Moment| moment.spread().is_some_and(|spread| spread <= EVEN_POINTS);
         Some((after.find(is_even)?, since))
-    }
-}
-
-impl Sum for Cost {
-    fn sum<I: Iterator<Item = Self>>(costs: I) -> Self {
-        costs.fold(Self::default(), |sum, cost| Self {
-            unavailable: sum.unavailable + cost.unavailable,
-            entries: sum.entries + cost.entries,
-            compactions: sum.compactions + cost.compactions,
-        })
     }
 }
 
@@ -392,17 +259,14 @@ fn within(spreads: impl Iterator<Item = f64>, points: f64) -> Option<f64> {
 }
 
 fn mean(numbers: impl Iterator<Item = f64>) -> Option<f64> {
-    let (mut sum, mut count) = (0.0, 0.0);
-    for number in numbers {
-        sum += number;
-        count += 1.0;
-    }
+    let (sum, count) = numbers.fold((0.0, 0.0), |(sum, count), of| (sum + of, count + 1.0));
     (count > 0.0).then(|| sum / count)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     const MINUTE: Duration = Duration::from_secs(60);
 

@@ -6,7 +6,7 @@
 
 use deedbook::ids::Namespace;
 use deedbook::planner::payback::PaybackPlanner;
-use deedbook::planner::{ClusterLoad, Constraints, Context, Placement, Plan, Shedder, Traffic};
+use deedbook::planner::{ClusterLoad, Constraints, Context, Placement, Plan, Shedder};
 use deedbook::sim::FastRun;
 use deedbook::sim::measures::{History, Measure};
 use deedbook::sim::scenario::Scenario;
@@ -57,10 +57,7 @@ impl Shedder for Foresight {
                     continue;
                 };
                 *today.entry(bundle.namespace().clone()).or_default() += of.short_term.messages();
-                let more = times(
-                    of.short_term,
-                    self.growth(bundle.namespace()).unwrap_or(1.0) - 1.0,
-                );
+                let more = of.short_term * (self.growth(bundle.namespace()).unwrap_or(1.0) - 1.0);
                 of.short_term = of.short_term + more;
                 broker.traffic = broker.traffic + more;
                 cpu.usage += more.messages() * cost;
@@ -72,15 +69,6 @@ impl Shedder for Foresight {
 
     fn placement(&self, given: Option<Box<dyn Placement>>) -> Option<Box<dyn Placement>> {
         self.planner.placement(given)
-    }
-}
-
-fn times(traffic: Traffic, factor: f64) -> Traffic {
-    Traffic {
-        message_rate_in: traffic.message_rate_in * factor,
-        message_rate_out: traffic.message_rate_out * factor,
-        throughput_in: traffic.throughput_in * factor,
-        throughput_out: traffic.throughput_out * factor,
     }
 }
 

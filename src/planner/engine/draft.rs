@@ -1,6 +1,6 @@
 //! A plan under construction, by a strategy that looks at one broker at a time.
 
-use super::candidates::{Candidate, Candidates};
+use super::candidates::Candidates;
 use super::guard::Guard;
 use super::kept_bundles::KeptBundles;
 use super::legality::ProposedMove;
@@ -165,12 +165,7 @@ impl<'a> Draft<'a> {
         };
         let before = self.plan.unloads.len();
         while let Some(candidate) = candidates.next(f64::INFINITY) {
-            let Candidate {
-                bundle,
-                load,
-                traffic,
-                ..
-            } = candidate;
+            let (bundle, load, traffic) = (candidate.bundle, candidate.load, candidate.traffic);
             let admitted = self.admit((broker, None), bundle, Some(load));
             if let Some(rule) = admitted.err().or_else(|| keep(traffic)) {
                 kept_bundles.add(bundle, rule);
@@ -216,12 +211,7 @@ impl<'a> Draft<'a> {
         }
         let load = load.ok_or(KeepReason::NoData)?;
         let topics = load.topics;
-        let proposed = |to| ProposedMove {
-            bundle,
-            topics,
-            from,
-            to,
-        };
+        let proposed = |to| ProposedMove::new(bundle, topics, from, to);
         let legality = &mut self.guard.legality;
         let barred = match to {
             Some(to) => legality.bar(proposed(to)),

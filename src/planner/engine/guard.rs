@@ -184,12 +184,8 @@ impl<'a> Guard<'a> {
         (from, to): (&'a BrokerId, Option<&'a BrokerId>),
     ) {
         if let Some(to) = to {
-            self.legality.note(ProposedMove {
-                bundle,
-                topics,
-                from,
-                to,
-            });
+            self.legality
+                .note(ProposedMove::new(bundle, topics, from, to));
         }
         if self.moving.is_empty() {
             // With many moves, growing step by step would take longer than everything else.
@@ -213,12 +209,7 @@ impl<'a> Guard<'a> {
 
 impl<'a> MovableBundle<'a> {
     const fn proposed(&self, from: &'a BrokerId, to: &'a BrokerId) -> ProposedMove<'a> {
-        ProposedMove {
-            bundle: self.bundle,
-            topics: self.load.topics,
-            from,
-            to,
-        }
+        ProposedMove::new(self.bundle, self.load.topics, from, to)
     }
 }
 

@@ -29,6 +29,22 @@ pub(crate) struct ProposedMove<'a> {
     pub(crate) to: &'a BrokerId,
 }
 
+impl<'a> ProposedMove<'a> {
+    pub(crate) const fn new(
+        bundle: &'a BundleId,
+        topics: u64,
+        from: &'a BrokerId,
+        to: &'a BrokerId,
+    ) -> Self {
+        Self {
+            bundle,
+            topics,
+            from,
+            to,
+        }
+    }
+}
+
 impl<'a> Legality<'a> {
     /// Starts with the cluster as reported, before any move.
     pub(crate) fn new(constraints: &'a Constraints, load: &'a ClusterLoad) -> Self {
@@ -112,19 +128,7 @@ impl<'a> Legality<'a> {
 
     /// Whether every bundle may go to every broker.
     pub(crate) fn is_free(&self) -> bool {
-        let Constraints {
-            drained,
-            allowed,
-            anti_affinity,
-            topics_max,
-            versions,
-            ..
-        } = self.constraints;
-        drained.is_empty()
-            && allowed.is_empty()
-            && anti_affinity.is_empty()
-            && topics_max.is_none()
-            && versions.is_empty()
+        self.constraints.is_unrestricted()
     }
 
     /// Returns the brokers listed for a namespace. `None`: not listed, so it may use all brokers

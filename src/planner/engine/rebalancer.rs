@@ -372,7 +372,9 @@ impl<'a> Rebalancer<'a> {
             self.order.remove(&(self.key(&participant), index));
             if let Some(participant) = self.participants.get_mut(index) {
                 participant.broker.projection = projection;
-                participant.traffic = changed(&participant.traffic, &traffic, sign);
+                participant.traffic = participant
+                    .traffic
+                    .zip(traffic, |a, b| (a + sign * b).max(0.0));
             }
             if let Some(participant) = self.participants.get(index) {
                 self.order.insert((self.key(participant), index));
@@ -392,16 +394,5 @@ impl<'a> Rebalancer<'a> {
     /// Returns the finished plan.
     pub(crate) fn finish(self) -> Plan {
         self.draft.finish()
-    }
-}
-
-/// Adds traffic, or subtracts it with a negative sign.
-fn changed(traffic: &Traffic, by: &Traffic, sign: f64) -> Traffic {
-    let change = |a: f64, b: f64| (a + sign * b).max(0.0);
-    Traffic {
-        message_rate_in: change(traffic.message_rate_in, by.message_rate_in),
-        message_rate_out: change(traffic.message_rate_out, by.message_rate_out),
-        throughput_in: change(traffic.throughput_in, by.throughput_in),
-        throughput_out: change(traffic.throughput_out, by.throughput_out),
     }
 }

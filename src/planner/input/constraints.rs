@@ -174,6 +174,11 @@ impl Default for Constraints {
 impl Constraints {
     /// Whether no rule is about where the bundles of a namespace are placed.
     pub(crate) fn allows_every_broker(&self, namespace: &Namespace) -> bool {
+        self.is_unrestricted() && heartbeat_of(namespace).is_none()
+    }
+
+    /// Whether no rule restricts destinations.
+    pub(crate) fn is_unrestricted(&self) -> bool {
         let Self {
             drained,
             pinned: _,
@@ -188,7 +193,6 @@ impl Constraints {
             && anti_affinity.is_empty()
             && versions.is_empty()
             && topics_max.is_none()
-            && heartbeat_of(namespace).is_none()
     }
 
     /// Returns the rule that keeps a bundle on its broker, if there is one.

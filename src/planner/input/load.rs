@@ -68,6 +68,15 @@ pub struct Smoothed {
     pub top_bundles: Option<Vec<BundleId>>,
 }
 
+impl FromIterator<(BrokerId, BrokerLoad)> for ClusterLoad {
+    fn from_iter<I: IntoIterator<Item = (BrokerId, BrokerLoad)>>(brokers: I) -> Self {
+        Self {
+            brokers: brokers.into_iter().collect(),
+            ..Self::default()
+        }
+    }
+}
+
 impl BrokerLoad {
     /// Returns one resource of this broker, if it was reported.
     #[must_use]

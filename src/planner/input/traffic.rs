@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::iter::Sum;
-use std::ops::Add;
+use std::ops::{Add, Mul};
 
 /// Messages and bytes per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, PartialOrd, Serialize, Deserialize)]
@@ -42,18 +42,31 @@ impl Traffic {
             && self.messages().is_finite()
             && self.bytes().is_finite()
     }
+
+    /// Combines each rate with the same rate of `other`.
+    pub(crate) fn zip(self, other: Self, combine: impl Fn(f64, f64) -> f64) -> Self {
+        Self {
+            message_rate_in: combine(self.message_rate_in, other.message_rate_in),
+            message_rate_out: combine(self.message_rate_out, other.message_rate_out),
+            throughput_in: combine(self.throughput_in, other.throughput_in),
+            throughput_out: combine(self.throughput_out, other.throughput_out),
+        }
+    }
 }
 
 impl Add for Traffic {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self {
-            message_rate_in: self.message_rate_in + other.message_rate_in,
-            message_rate_out: self.message_rate_out + other.message_rate_out,
-            throughput_in: self.throughput_in + other.throughput_in,
-            throughput_out: self.throughput_out + other.throughput_out,
-        }
+        self.zip(other, |a, b| a + b)
+    }
+}
+
+impl Mul<f64> for Traffic {
+    type Output = Self;
+
+    fn mul(self, factor: f64) -> Self {
+        self.zip(self, |rate, _| rate * factor)
     }
 }
 

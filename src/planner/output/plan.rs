@@ -151,6 +151,19 @@ pub struct Amount {
     pub reached: f64,
 }
 
+impl Plan {
+    /// Returns the moves and then the unloads: bundle, source and destination.
+    pub(crate) fn departures(
+        &self,
+    ) -> impl Iterator<Item = (&BundleId, &BrokerId, Option<&BrokerId>)> {
+        let moves = self
+            .moves
+            .iter()
+            .map(|of| (&of.bundle, &of.from, Some(&of.to)));
+        moves.chain(self.unloads.iter().map(|of| (&of.bundle, &of.from, None)))
+    }
+}
+
 impl PairVerdict {
     /// Whether the pair differed by enough for enough rounds.
     #[must_use]
@@ -160,6 +173,15 @@ impl PairVerdict {
 }
 
 impl Score {
+    /// Creates a score that names no resource.
+    pub(crate) const fn of(points: f64) -> Self {
+        Self {
+            points,
+            resource: None,
+            unknown: Vec::new(),
+        }
+    }
+
     /// Returns the score as a ratio; 1.0 is a fully used resource.
     #[must_use]
     pub fn ratio(&self) -> f64 {

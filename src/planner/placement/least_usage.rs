@@ -21,6 +21,13 @@ pub struct UsageConfig {
     pub weights: Weights,
 }
 
+impl UsageConfig {
+    fn best(&self, candidates: &[BrokerId], usage: &BTreeMap<BrokerId, f64>) -> Vec<BrokerId> {
+        let difference = self.difference_points / 100.0;
+        well_below_average(candidates, |broker| usage.get(broker).copied(), difference)
+    }
+}
+
 impl Default for UsageConfig {
     fn default() -> Self {
         Self {
@@ -91,12 +98,7 @@ impl LeastResourceUsage {
             let usage = before.map_or(now, |before| before * history + (1.0 - history) * now);
             self.usage.insert(broker.clone(), usage);
         }
-        let difference = self.config.difference_points / 100.0;
-        well_below_average(
-            candidates,
-            |broker| self.usage.get(broker).copied(),
-            difference,
-        )
+        self.config.best(candidates, &self.usage)
     }
 }
 
@@ -150,12 +152,7 @@ impl LeastReportedUsage {
     /// Returns the good candidates, one of which is chosen.
     #[must_use]
     pub fn best(&self, candidates: &[BrokerId]) -> Vec<BrokerId> {
-        let difference = self.config.difference_points / 100.0;
-        well_below_average(
-            candidates,
-            |broker| self.usage.get(broker).copied(),
-            difference,
-        )
+        self.config.best(candidates, &self.usage)
     }
 }
 

@@ -41,11 +41,7 @@ impl Shedder for CountShedder {
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
         let total: usize = load.brokers.values().map(|of| of.bundles.len()).sum();
         let points = |bundles: usize| 100.0 * bundles as f64 / total.max(1) as f64;
-        let score = |of: &BrokerLoad| Score {
-            points: points(of.bundles.len()),
-            resource: None,
-            unknown: Vec::new(),
-        };
+        let score = |of: &BrokerLoad| Score::of(points(of.bundles.len()));
         let mut plan = Draft::new(load, constraints, |of| Some(score(of))).plan;
         let mut tally = Tally::new(load, constraints, self.rounds);
         self.rounds = self.rounds.wrapping_add(1);
@@ -145,15 +141,7 @@ impl<'a> Tally<'a> {
             let lead = count(from, *namespace)? as i64 - count(to, *namespace).unwrap_or(0) as i64;
             let bundle = *bundles.last()?;
             let topics = self.reported(from, bundle).topics;
-            Some((
-                lead,
-                ProposedMove {
-                    bundle,
-                    topics,
-                    from,
-                    to,
-                },
-            ))
+            Some((lead, ProposedMove::new(bundle, topics, from, to)))
         });
         let mut choices: Vec<_> = choices.collect();
         choices.sort_by_key(|(lead, _)| Reverse(*lead));

@@ -62,8 +62,8 @@ impl Demand {
     pub(super) fn times(&self, factor: f64) -> ServedLoad {
         let factor = factor * self.share;
         let load = BundleLoad {
-            short_term: scaled(&self.load.short_term, factor),
-            long_term: self.load.long_term.map(|long| scaled(&long, self.share)),
+            short_term: self.load.short_term * factor,
+            long_term: self.load.long_term.map(|long| long * self.share),
             ..self.load
         };
         ServedLoad {
@@ -133,8 +133,8 @@ impl ServedLoad {
         let count = |of: u64| (of as f64 * share).round() as u64;
         Self {
             load: BundleLoad {
-                short_term: scaled(&self.load.short_term, share),
-                long_term: self.load.long_term.map(|long| scaled(&long, share)),
+                short_term: self.load.short_term * share,
+                long_term: self.load.long_term.map(|long| long * share),
                 topics: count(self.load.topics),
                 producers: count(self.load.producers),
                 consumers: count(self.load.consumers),
@@ -172,11 +172,13 @@ impl Sum for ServedLoad {
     }
 }
 
-fn scaled(traffic: &Traffic, by: f64) -> Traffic {
+/// Returns traffic whose messages are half incoming and half outgoing.
+pub(in crate::sim) fn symmetric(messages: f64, bytes_per_message: f64) -> Traffic {
+    let half = messages / 2.0;
     Traffic {
-        message_rate_in: traffic.message_rate_in * by,
-        message_rate_out: traffic.message_rate_out * by,
-        throughput_in: traffic.throughput_in * by,
-        throughput_out: traffic.throughput_out * by,
+        message_rate_in: half,
+        message_rate_out: half,
+        throughput_in: half * bytes_per_message,
+        throughput_out: half * bytes_per_message,
     }
 }

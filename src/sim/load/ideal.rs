@@ -3,31 +3,68 @@
 //! The best assignment is NP-hard to find. So this bounds the hottest broker from below and the
 //! coldest from above. Where bundles are many, or a few dominate, the bound is nearly reached.
 
+use super::demand::ServedLoad;
+use super::machine::{Capacity, PerResource};
+use super::metric::SyntheticMetric;
+use super::model::LoadModel;
 use crate::ids::{BrokerId, BundleId, Namespace};
 use crate::planner::{AtRandom, Constrained, Constraints, DenyReason};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-/// One number for each resource that is scored: CPU, bandwidth in and out, then the
-/// metrics. Missing ones are 0.
-pub(super) type PerResource = Vec<f64>;
-
-/// The points of a broker as a line in each resource: `idle` plus `slope` for each unit.
-#[derive(Clone, Debug)]
-pub(super) struct Capacity {
-    pub(super) idle: PerResource,
-    pub(super) slope: PerResource,
-}
-
-/// The same in one dimension.
+/// A [`Capacity`] in one dimension.
 #[derive(Clone, Copy, Debug)]
 struct Line {
     idle: f64,
     slope: f64,
 }
 
+impl LoadModel {
+    /// A spread, in points, that no assignment of the bundles of these brokers beats under the
+    /// constraints.
+    pub(in crate::sim) fn least_spread(
+        &self,
+        served: &[(&BrokerId, Vec<&BundleId>)],
+        constraints: &Constraints,
+        at: Duration,
+    ) -> f64 {
+        let amounts = |bundle: &BundleId| -> PerResource {
+            let ServedLoad { load, work } = self.served(bundle, at);
+            let resources = [
+                work,
+                load.short_term.throughput_in,
+                load.short_term.throughput_out,
+            ];
+            let metrics = self.metrics.values().map(|of| of.amount(bundle, &load));
+            resources.into_iter().chain(metrics).collect()
+        };
+        let (mut brokers, mut machines, mut movable) = (Vec::new(), Vec::new(), Vec::new());
+        for (broker, bundles) in served {
+            let Some(machine) = self.moment(at).and_then(|of| of.machines.get(*broker)) else {
+                continue;
+            };
+            let mut machine = machine.capacity(at, self.chance);
+            let slopes = self.metrics.values().map(SyntheticMetric::slope);
+            machine.slope.extend(slopes);
+            for bundle in bundles {
+                if constraints.keep(bundle).is_some() || constraints.drained.contains(*broker) {
+                    machine.pin(&amounts(bundle));
+                } else {
+                    movable.push((machines.len(), *bundle));
+                }
+            }
+            brokers.push((*broker).clone());
+            machines.push(machine);
+        }
+        let bundles: Vec<_> = movable.iter().map(|(_, bundle)| amounts(bundle)).collect();
+        let pools = Pools::new(&brokers, &movable, constraints);
+        least_spread_within(&machines, &bundles, &pools)
+    }
+}
+
 impl Capacity {
     /// Counts a bundle that cannot move as idle load.
-    pub(super) fn pin(&mut self, bundle: &PerResource) {
+    fn pin(&mut self, bundle: &PerResource) {
         self.idle.resize(self.slope.len(), 0.0);
         for ((idle, slope), amount) in self.idle.iter_mut().zip(&self.slope).zip(bundle) {
             *idle += slope * amount;
@@ -44,11 +81,11 @@ impl Capacity {
 
 /// The bundles that may use the same brokers, by those brokers. Both are indexes.
 #[derive(Debug, Default)]
-pub(super) struct Pools(BTreeMap<BTreeSet<usize>, Vec<usize>>);
+struct Pools(BTreeMap<BTreeSet<usize>, Vec<usize>>);
 
 impl Pools {
     /// Groups bundles, each given with its owner. A namespace may also stay where it is.
-    pub(super) fn new(
+    fn new(
         brokers: &[BrokerId],
         bundles: &[(usize, &BundleId)],
         constraints: &Constraints,
@@ -87,11 +124,7 @@ impl Pools {
 ///
 /// The bounds for the whole cluster also hold for each pool and for the brokers outside of it: they
 /// carry at least the bundles that can go nowhere else, and at most those that may use one of them.
-pub(super) fn least_spread_within(
-    brokers: &[Capacity],
-    bundles: &[PerResource],
-    pools: &Pools,
-) -> f64 {
+fn least_spread_within(brokers: &[Capacity], bundles: &[PerResource], pools: &Pools) -> f64 {
     let outside = |hosts: &BTreeSet<_>| {
         (0..brokers.len())
             .filter(|of| !hosts.contains(of))

@@ -2,12 +2,22 @@
 
 use super::chance::Chance;
 use super::demand::ServedLoad;
-use super::ideal::Capacity;
 use super::shape::{Shape, Whose};
 use crate::ids::BrokerId;
 use crate::planner::{BrokerLoad, ClusterLoad, Resource, Traffic};
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// One number for each resource that is scored: CPU, bandwidth in and out, then the
+/// metrics. Missing ones are 0.
+pub(super) type PerResource = Vec<f64>;
+
+/// The points of a broker as a line in each resource: `idle` plus `slope` for each unit.
+#[derive(Clone, Debug)]
+pub(super) struct Capacity {
+    pub(super) idle: PerResource,
+    pub(super) slope: PerResource,
+}
 
 /// The resources of one broker's machine.
 #[derive(Clone, Debug, Default)]
@@ -73,7 +83,7 @@ impl Machine {
                 direct_memory: direct_memory.get(broker).copied(),
                 bandwidth_in: bandwidth_in.get(broker).copied(),
                 bandwidth_out: bandwidth_out.get(broker).copied(),
-                own: beyond(&load.traffic, &told),
+                own: load.traffic.zip(told, |all, told| (all - told).max(0.0)),
                 number,
                 ..Self::default()
             };
@@ -182,14 +192,4 @@ fn lines(reports: &ClusterLoad, part: Part, driver: Driver) -> BTreeMap<BrokerId
         (broker.clone(), line)
     };
     known.into_iter().map(line).collect()
-}
-
-/// What `whole` has more than `part`; zero where it has less.
-fn beyond(whole: &Traffic, part: &Traffic) -> Traffic {
-    Traffic {
-        message_rate_in: (whole.message_rate_in - part.message_rate_in).max(0.0),
-        message_rate_out: (whole.message_rate_out - part.message_rate_out).max(0.0),
-        throughput_in: (whole.throughput_in - part.throughput_in).max(0.0),
-        throughput_out: (whole.throughput_out - part.throughput_out).max(0.0),
-    }
 }

@@ -21,6 +21,7 @@ mod shape;
 mod synthetic;
 
 pub(super) use chance::Chance;
+pub(super) use demand::symmetric;
 pub use hooks::SyntheticHooks;
 pub use metric::SyntheticMetric;
 pub use model::LoadModel;

@@ -3,12 +3,11 @@
 use super::chance::Chance;
 use super::demand::{Demand, Demands, ServedLoad};
 use super::hooks::SyntheticHooks;
-use super::ideal::{PerResource, Pools, least_spread_within};
 use super::machine::Machine;
 use super::metric::SyntheticMetric;
 use super::shape::Shape;
 use crate::ids::{BrokerId, BundleId, Namespace, key_of};
-use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Constraints, Labels, Traffic};
+use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Labels, Traffic};
 use crate::state::{Record, Row};
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +16,7 @@ use std::time::Duration;
 /// The load of all brokers and bundles at any time, for any ownership.
 #[derive(Clone, Debug)]
 pub struct LoadModel {
-    chance: Chance,
+    pub(super) chance: Chance,
     /// The recordings, one after the other. There is at least one, and the first holds from the
     /// beginning.
     moments: Vec<Moment>,
@@ -177,47 +176,6 @@ impl LoadModel {
         });
     }
 
-    /// A spread, in points, that no assignment of the bundles of these brokers beats under the
-    /// constraints.
-    pub(in crate::sim) fn least_spread(
-        &self,
-        served: &[(&BrokerId, Vec<&BundleId>)],
-        constraints: &Constraints,
-        at: Duration,
-    ) -> f64 {
-        let amounts = |bundle: &BundleId| -> PerResource {
-            let ServedLoad { load, work } = self.served(bundle, at);
-            let resources = [
-                work,
-                load.short_term.throughput_in,
-                load.short_term.throughput_out,
-            ];
-            let metrics = self.metrics.values().map(|of| of.amount(bundle, &load));
-            resources.into_iter().chain(metrics).collect()
-        };
-        let (mut brokers, mut machines, mut movable) = (Vec::new(), Vec::new(), Vec::new());
-        for (broker, bundles) in served {
-            let Some(machine) = self.moment(at).and_then(|of| of.machines.get(*broker)) else {
-                continue;
-            };
-            let mut machine = machine.capacity(at, self.chance);
-            let slopes = self.metrics.values().map(SyntheticMetric::slope);
-            machine.slope.extend(slopes);
-            for bundle in bundles {
-                if constraints.keep(bundle).is_some() || constraints.drained.contains(*broker) {
-                    machine.pin(&amounts(bundle));
-                } else {
-                    movable.push((machines.len(), *bundle));
-                }
-            }
-            brokers.push((*broker).clone());
-            machines.push(machine);
-        }
-        let bundles: Vec<_> = movable.iter().map(|(_, bundle)| amounts(bundle)).collect();
-        let pools = Pools::new(&brokers, &movable, constraints);
-        least_spread_within(&machines, &bundles, &pools)
-    }
-
     /// The load of one bundle at a moment. A part of a split bundle has the load of its share of
     /// the keys.
     #[must_use]
@@ -282,10 +240,7 @@ impl LoadModel {
                 self.report(broker, bundles.into_iter(), at)?,
             ))
         });
-        ClusterLoad {
-            brokers: brokers.collect(),
-            ..ClusterLoad::default()
-        }
+        brokers.collect()
     }
 
     /// What a broker uses under this load.
@@ -299,12 +254,12 @@ impl LoadModel {
         Some(machine.under(served.sum(), at, self.chance))
     }
 
-    fn moment(&self, at: Duration) -> Option<&Moment> {
+    pub(super) fn moment(&self, at: Duration) -> Option<&Moment> {
         let after = self.moments.partition_point(|moment| moment.from <= at);
         self.moments.get(after.saturating_sub(1))
     }
 
-    fn served(&self, bundle: &BundleId, at: Duration) -> ServedLoad {
+    pub(super) fn served(&self, bundle: &BundleId, at: Duration) -> ServedLoad {
         let Some(moment) = self.moment(at) else {
             return ServedLoad::default();
         };
@@ -383,7 +338,12 @@ mod tests {
         }
     }
 
-    fn table(owners: &[(&str, &str)]) -> Table {
+    /// The first bundle is on the busy broker, the second on this one.
+    fn table(second: &str) -> Table {
+        let owners = [
+            ("0x00000000_0x80000000", "busy"),
+            ("0x80000000_0xffffffff", second),
+        ];
         let mut facts = Facts::default();
         facts.namespaces.insert("t/n".parse().unwrap(), Phase::Live);
         let rows = owners.iter().map(|(range, owner)| {
@@ -420,11 +380,7 @@ mod tests {
             cpu: Some(Resource::new(20.0, 200.0)),
             ..BrokerLoad::default()
         };
-        let brokers = BTreeMap::from([(broker("busy"), busy), (broker("idle"), idle)]);
-        ClusterLoad {
-            brokers,
-            ..ClusterLoad::default()
-        }
+        ClusterLoad::from_iter([(broker("busy"), busy), (broker("idle"), idle)])
     }
 
     fn cpu(load: &ClusterLoad, name: &str) -> f64 {
@@ -434,20 +390,14 @@ mod tests {
     #[test]
     fn the_reports_come_back_under_their_own_ownership() {
         let model = LoadModel::from_reports(&reports());
-        let table = table(&[
-            ("0x00000000_0x80000000", "busy"),
-            ("0x80000000_0xffffffff", "busy"),
-        ]);
+        let table = table("busy");
         assert_eq!(model.at(&table, |_| true, Duration::ZERO), reports());
     }
 
     #[test]
     fn load_follows_a_bundle_at_the_cost_of_its_new_broker() {
         let model = LoadModel::from_reports(&reports());
-        let table = table(&[
-            ("0x00000000_0x80000000", "busy"),
-            ("0x80000000_0xffffffff", "idle"),
-        ]);
+        let table = table("idle");
         let load = model.at(&table, |_| true, Duration::ZERO);
         // An idle broker uses a tenth: 10 of 100. The other 80 are 0.2 for each of 400 messages.
         assert!((cpu(&load, "busy") - 70.0).abs() < 1e-9);
@@ -466,10 +416,7 @@ mod tests {
         };
         reports.brokers.insert(broker("cool"), cool);
         let model = LoadModel::from_reports(&reports);
-        let table = table(&[
-            ("0x00000000_0x80000000", "busy"),
-            ("0x80000000_0xffffffff", "cool"),
-        ]);
+        let table = table("cool");
         // 0.2 for each message, as the busy broker pays: 5 for its own 10 and 100 more.
         assert!((cpu(&model.at(&table, |_| true, Duration::ZERO), "cool") - 25.0).abs() < 1e-9);
     }
@@ -479,10 +426,7 @@ mod tests {
         let mut reports = reports();
         let idle = reports.brokers.get_mut(&broker("idle")).unwrap();
         idle.traffic = traffic(0.05);
-        let table = table(&[
-            ("0x00000000_0x80000000", "busy"),
-            ("0x80000000_0xffffffff", "idle"),
-        ]);
+        let table = table("idle");
         let load = LoadModel::from_reports(&reports).at(&table, |_| true, Duration::ZERO);
         // Still a tenth when idle, and 0.2 for each of the 100 messages that it gets.
         assert!((cpu(&load, "idle") - 40.0).abs() < 1e-9);
@@ -490,10 +434,7 @@ mod tests {
 
     #[test]
     fn a_few_messages_do_not_set_the_price_of_a_message_either() {
-        let table = table(&[
-            ("0x00000000_0x80000000", "busy"),
-            ("0x80000000_0xffffffff", "idle"),
-        ]);
+        let table = table("idle");
         for (usage, messages) in [(20.0, 8.0), (20.0, 40.0), (0.0, 0.05)] {
             let mut reports = reports();
             let idle = reports.brokers.get_mut(&broker("idle")).unwrap();

@@ -1,7 +1,7 @@
 //! Random load: of one broker, or of a cluster of any size.
 
 use crate::ids::{BrokerId, BundleId, KeyRange, Namespace};
-use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource, Traffic};
+use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource};
 use crate::sim::dice::Dice;
 
 /// How many bundles each namespace has.
@@ -25,13 +25,7 @@ pub(in crate::sim) fn broker_load(
         ..BrokerLoad::default()
     };
     let bundles = bundles.into_iter().map(|(bundle, messages)| {
-        let rate = messages / 2.0;
-        let short_term = Traffic {
-            message_rate_in: rate,
-            message_rate_out: rate,
-            throughput_in: rate * BYTES_A_MESSAGE,
-            throughput_out: rate * BYTES_A_MESSAGE,
-        };
+        let short_term = super::symmetric(messages, BYTES_A_MESSAGE);
         load.traffic = load.traffic + short_term;
         let bundle_load = BundleLoad {
             short_term,

@@ -226,13 +226,8 @@ impl SyntheticNamespace {
 
     /// The load of each bundle, if all have the same.
     fn demand(&self, group: usize) -> Demand {
-        let half = self.messages_per_second / f64::from(self.bundles) / 2.0;
-        let short_term = Traffic {
-            message_rate_in: half,
-            message_rate_out: half,
-            throughput_in: half * self.bytes_per_message,
-            throughput_out: half * self.bytes_per_message,
-        };
+        let messages = self.messages_per_second / f64::from(self.bundles);
+        let short_term = super::symmetric(messages, self.bytes_per_message);
         let load = BundleLoad {
             short_term,
             topics: self.topics / u64::from(self.bundles),

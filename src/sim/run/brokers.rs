@@ -96,10 +96,7 @@ impl Loads {
         let model = &self.model;
         let mut known = self.reporter.known(brokers.now(), || {
             let load = |broker: &BrokerId| Some((broker.clone(), load(model, brokers, broker)?));
-            ClusterLoad {
-                brokers: model.brokers().filter_map(load).collect(),
-                ..ClusterLoad::default()
-            }
+            model.brokers().filter_map(load).collect()
         });
         known.brokers.retain(|broker, _| brokers.is_alive(broker));
         known

@@ -27,6 +27,16 @@ enum Rounds {
     Real(Box<RoundLoop<RealBrokers>>),
 }
 
+/// Evaluates an expression with the loop of either kind.
+macro_rules! either {
+    ($rounds:expr, $name:ident => $body:expr) => {
+        match $rounds {
+            Rounds::Fast($name) => $body,
+            Rounds::Real($name) => $body,
+        }
+    };
+}
+
 impl From<real_brokers::Error> for Error {
     fn from(error: real_brokers::Error) -> Self {
         match error {
@@ -70,20 +80,14 @@ impl FastRun {
     /// Also measures the [`Ideal`] of each round. Call it before the first one.
     #[must_use]
     pub fn measuring_ideal(mut self) -> Self {
-        match &mut self.rounds {
-            Rounds::Fast(rounds) => rounds.ideal.get_or_insert_default(),
-            Rounds::Real(rounds) => rounds.ideal.get_or_insert_default(),
-        };
+        either!(&mut self.rounds, rounds => rounds.ideal.get_or_insert_default());
         self
     }
 
     /// The ideal of the rounds so far; empty unless it is [measured](Self::measuring_ideal).
     #[must_use]
     pub fn ideal(&self) -> Ideal {
-        let spreads = match &self.rounds {
-            Rounds::Fast(rounds) => &rounds.ideal,
-            Rounds::Real(rounds) => &rounds.ideal,
-        };
+        let spreads = either!(&self.rounds, rounds => &rounds.ideal);
         Ideal {
             spreads: spreads.clone().unwrap_or_default(),
         }
@@ -95,27 +99,18 @@ impl FastRun {
     ///
     /// [`Error`] if an event holds a setting that is out of its range.
     pub fn next_round(&mut self) -> Result<bool, Error> {
-        Ok(match &mut self.rounds {
-            Rounds::Fast(rounds) => rounds.next_round()?.is_some(),
-            Rounds::Real(rounds) => rounds.next_round()?.is_some(),
-        })
+        Ok(either!(&mut self.rounds, rounds => rounds.next_round()?.is_some()))
     }
 
     /// The most rounds that there can be.
     #[must_use]
     pub const fn rounds_max(&self) -> u32 {
-        match &self.rounds {
-            Rounds::Fast(rounds) => rounds.rounds_max(),
-            Rounds::Real(rounds) => rounds.rounds_max(),
-        }
+        either!(&self.rounds, rounds => rounds.rounds_max())
     }
 
     /// What has happened so far.
     #[must_use]
     pub fn finish(self) -> History {
-        match self.rounds {
-            Rounds::Fast(rounds) => rounds.recorder.into_history(),
-            Rounds::Real(rounds) => rounds.recorder.into_history(),
-        }
+        either!(self.rounds, rounds => rounds.recorder.into_history())
     }
 }

@@ -112,9 +112,7 @@ impl Recorder {
 
     /// Remembers the reasons of a plan: its moves may end in a later round.
     pub(super) fn record_plan(&mut self, plan: &Plan) {
-        let moves = plan.moves.iter().map(|of| (&of.bundle, &of.from));
-        let unloads = plan.unloads.iter().map(|of| (&of.bundle, &of.from));
-        for (bundle, from) in moves.chain(unloads) {
+        for (bundle, from, _) in plan.departures() {
             let cause = plan.cause(from).map(|cause| cause.to_string());
             self.causes
                 .insert(bundle.clone(), cause.unwrap_or_default());

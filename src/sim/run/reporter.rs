@@ -143,10 +143,7 @@ impl Reporter {
             load.age = now.saturating_sub(sent.at);
             (broker.clone(), load)
         });
-        ClusterLoad {
-            brokers: arrived.collect(),
-            ..ClusterLoad::default()
-        }
+        arrived.collect()
     }
 
     /// The load as a broker measures it: with noise, and rounded.
@@ -219,10 +216,7 @@ mod tests {
         let known = (0..=300).filter_map(|second| {
             let now = secs(second);
             reporter.send(now, |_| Some(clock(now)));
-            let load = reporter.known(now, || ClusterLoad {
-                brokers: BTreeMap::from([(broker(), clock(now))]),
-                ..ClusterLoad::default()
-            });
+            let load = reporter.known(now, || ClusterLoad::from_iter([(broker(), clock(now))]));
             let cpu = load.brokers[&broker()].cpu.unwrap();
             (second % 60 == 0).then_some(cpu.usage)
         });

@@ -2,6 +2,7 @@
 
 use crate::ids::{BrokerId, Namespace};
 use crate::planner::{Settings, Traffic};
+use crate::sim::load::symmetric;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -107,13 +108,7 @@ impl TryFrom<Form> for Event {
 
 impl From<&NewTopic> for Traffic {
     fn from(topic: &NewTopic) -> Self {
-        let half = topic.messages_per_second / 2.0;
-        Self {
-            message_rate_in: half,
-            message_rate_out: half,
-            throughput_in: half * topic.bytes_per_message,
-            throughput_out: half * topic.bytes_per_message,
-        }
+        symmetric(topic.messages_per_second, topic.bytes_per_message)
     }
 }
 

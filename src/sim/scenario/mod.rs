@@ -270,11 +270,7 @@ mod tests {
             bundles,
             ..BrokerLoad::default()
         };
-        let brokers = BTreeMap::from([("a".parse().unwrap(), broker)]);
-        Scenario::new(&ClusterLoad {
-            brokers,
-            ..ClusterLoad::default()
-        })
+        Scenario::new(&ClusterLoad::from_iter([("a".parse().unwrap(), broker)]))
     }
 
     #[test]

@@ -292,22 +292,18 @@ impl<'a> Model<'a> {
     }
 
     fn proposed(&self, item: &Item<'a>, from: usize, to: usize) -> ProposedMove<'a> {
-        ProposedMove {
-            bundle: item.bundle,
-            topics: item.load.map_or(0, |of| of.topics),
-            from: self.node(from).report.id,
-            to: self.node(to).report.id,
-        }
+        ProposedMove::new(
+            item.bundle,
+            item.load.map_or(0, |of| of.topics),
+            self.node(from).report.id,
+            self.node(to).report.id,
+        )
     }
 }
 
 /// Returns the score of a broker as reported.
 fn score(report: &Report<'_>, dimensions: &[Dimension]) -> Score {
-    let mut score = Score {
-        points: 0.0,
-        resource: None,
-        unknown: Vec::new(),
-    };
+    let mut score = Score::of(0.0);
     for dimension in dimensions {
         match dimension
             .usage(report)

@@ -29,6 +29,19 @@ pub(super) struct HitCounter {
     counts: BTreeMap<BrokerId, HitCounts>,
 }
 
+impl HitCounts {
+    /// Counts a round in which a pair is over the low threshold.
+    fn hit(&mut self, pair: &Pair<'_>, config: &Config) {
+        let is_low = pair.difference < config.high_threshold_points;
+        self.low = self.low.saturating_add(1);
+        self.high = if is_low {
+            0
+        } else {
+            self.high.saturating_add(1)
+        };
+    }
+}
+
 impl HitCounter {
     pub(super) const fn counts(&self) -> &BTreeMap<BrokerId, HitCounts> {
         &self.counts
@@ -52,12 +65,7 @@ impl HitCounter {
                 continue;
             }
             let mut counts = before.remove(pair.hot).unwrap_or_default();
-            counts.low = counts.low.saturating_add(1);
-            counts.high = if pair.difference < config.high_threshold_points {
-                0
-            } else {
-                counts.high.saturating_add(1)
-            };
+            counts.hit(pair, config);
             self.counts.insert(pair.hot.clone(), counts);
         }
     }
@@ -76,12 +84,7 @@ impl HitCounter {
                     continue;
                 }
                 let counts = self.counts.entry(broker.clone()).or_default();
-                counts.low = counts.low.saturating_add(1);
-                counts.high = if pair.difference < config.high_threshold_points {
-                    0
-                } else {
-                    counts.high.saturating_add(1)
-                };
+                counts.hit(pair, config);
             }
         }
         if !any {

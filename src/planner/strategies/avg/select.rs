@@ -66,12 +66,7 @@ impl<'a> Selection<'_, 'a> {
         // A bundle takes along its share of the reported load, not of the projected one.
         let reported = self.hot.projection;
         while let Some(candidate) = candidates.next(remaining) {
-            let Candidate {
-                bundle,
-                load,
-                traffic,
-                ..
-            } = candidate;
+            let (bundle, load, traffic) = (candidate.bundle, candidate.load, candidate.traffic);
             if let Some(rule) = self.keep(&candidate, remaining) {
                 kept_bundles.add(bundle, rule);
                 continue;
@@ -113,15 +108,10 @@ impl<'a> Selection<'_, 'a> {
 
     /// Returns the rule that keeps a bundle, whatever the colder broker is.
     fn keep(&self, candidate: &Candidate<'a>, remaining: f64) -> Option<KeepReason> {
-        let Candidate {
-            bundle,
-            traffic,
-            is_sound,
-            ..
-        } = *candidate;
-        if let Some(rule) = self.draft.guard.legality.keep(bundle) {
+        let traffic = candidate.traffic;
+        if let Some(rule) = self.draft.guard.legality.keep(candidate.bundle) {
             Some(rule)
-        } else if self.mode == Mode::Safe && !is_sound {
+        } else if self.mode == Mode::Safe && !candidate.is_sound {
             Some(KeepReason::UnsoundTraffic)
         } else if traffic == 0.0 {
             Some(KeepReason::Idle)
