@@ -12,3 +12,11 @@ s/the key is no bundle/the key is not a bundle name/
 s/in state Owned names a broker/in state Owned must name a broker/
 s/^ ------ -\{85\}$/&-----------------/
 s/^ --------------- -\{117\}$/&---------/
+s/contains("history alone makes")/contains("its history")/
+s/fast; there is avg/fast; expected one of avg/
+s/10000 times from one round to the next/10000 times per round/
+s/the interval of rounds is longer/the round interval is longer/
+s/contains("rounds count from 1")/contains("must be at least 1")/
+s/contains("one thing that happens")/contains("exactly one action")/
+s/earns in 300 s/repays in 300 s/
+s/"the broker a twice"/"duplicate broker a"/

@@ -100,7 +100,7 @@ impl Balancer {
         self
     }
 
-    /// Takes in the metrics, labels and move costs of all brokers, for the next rounds.
+    /// Records the metrics, labels and move costs of all brokers, for the next rounds.
     pub fn observe_profiles(&mut self, profiles: Profiles) {
         self.profiles = profiles;
     }
@@ -111,7 +111,7 @@ impl Balancer {
         &*self.shedder
     }
 
-    /// Returns what the strategy found out in the last round.
+    /// Returns the findings of the last round.
     pub(crate) const fn findings(&self) -> Option<&Findings> {
         self.findings.as_ref()
     }
@@ -121,7 +121,7 @@ impl Balancer {
         &self.context
     }
 
-    /// Takes in the moves in flight and the avoided brokers. Drops the planned moves to those,
+    /// Records the moves in flight and the avoided brokers. Drops the planned moves to those,
     /// except a probe and those of reference mode.
     pub(crate) fn track(&mut self, table: &Table, avoided: BTreeMap<BrokerId, Avoided>) {
         self.in_table = in_flight::in_table(table, &avoided, &self.retried);
@@ -143,7 +143,7 @@ impl Balancer {
         !self.queue.is_empty() && !self.in_table.is_empty()
     }
 
-    /// Takes in the time, at which the moves that are [due](Self::due) next begin.
+    /// Records the time, at which the moves that are [due](Self::due) next begin.
     pub(super) fn advance(&mut self, now: Tick) {
         self.now = self.now.max(now);
     }
@@ -337,7 +337,7 @@ impl Balancer {
         self.first_round = None;
     }
 
-    /// Forgets the planned moves and the strategy's memory. Moves in flight go on.
+    /// Forgets the planned moves and the strategy's memory. Moves in flight continue.
     pub(crate) fn reset(&mut self) {
         self.queue.clear();
         self.projection = Projection::default();
@@ -345,7 +345,7 @@ impl Balancer {
         self.first_round = None;
     }
 
-    /// Drops the planned moves. Moves in flight go on.
+    /// Drops the planned moves. Moves in flight continue.
     pub(super) fn drop_planned(&mut self) {
         self.queue.clear();
     }
@@ -361,13 +361,13 @@ impl Balancer {
         self.queue.len()
     }
 
-    /// Returns for how long a moved bundle is not moved again.
+    /// Returns the cool-down: the minimum time between two moves of a bundle.
     #[must_use]
     pub const fn cool_down(&self) -> Duration {
         self.cool_down
     }
 
-    /// Takes in that a bundle has moved, by a leader or by hand.
+    /// Records that a bundle has moved, by a leader or manually.
     pub(super) fn note_moved(&mut self, bundle: &BundleId, departure: &Departure) {
         let known = self.moved.get(bundle);
         if known.is_none_or(|known| known.at < departure.at) {
@@ -375,7 +375,7 @@ impl Balancer {
         }
     }
 
-    /// Takes in how a move ended.
+    /// Records how a move ended.
     pub fn on_answer(
         &mut self,
         now: Tick,

@@ -6,19 +6,21 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// The most moves that one round begins; the rest of its plan is dropped. Default: no limit.
+    /// The maximum number of moves that one round begins; the rest of its plan is dropped. Default:
+    /// no limit.
     pub moves_per_round_max: usize,
-    /// The most moves that this balancer begins within any hour. Default: no limit.
+    /// The maximum number of moves that this balancer begins within any hour. Default: no limit.
     pub moves_per_hour_max: usize,
-    /// The most of these that leave or reach one broker. Default: no limit.
+    /// The maximum number of these that leave or reach one broker. Default: no limit.
     pub moves_per_broker_hour_max: usize,
-    /// The most moves in flight at once. Every move in the table counts, whoever began it. Stalled
-    /// offers are withdrawn when other moves need their slots. Default: 10.
+    /// The maximum number of moves in flight at once. Every move in the table counts, whoever began
+    /// it. Stalled offers are withdrawn when other moves need their slots. Default: 10.
     pub moves_at_once_max: usize,
-    /// The most moves in flight at once that leave or reach one broker. Default: no limit.
+    /// The maximum number of moves in flight at once that leave or reach one broker. Default: no
+    /// limit.
     pub moves_per_broker_max: usize,
-    /// How long a moved bundle is not moved again: until its new load shows. Default: 30 min, the
-    /// grace period of Apache Pulsar.
+    /// The minimum time between two moves of a bundle, so that reports can show its new load.
+    /// Default: 30 min, the grace period of Apache Pulsar.
     pub cool_down: Duration,
 }
 

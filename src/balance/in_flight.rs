@@ -1,7 +1,7 @@
 //! The moves in flight, and the load as it will be when they have ended.
 //!
 //! They are read from the table, so they outlive a command's timeout and a change of leader, and
-//! include drains and transfers by hand.
+//! include drains and manual transfers.
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Position};

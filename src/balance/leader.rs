@@ -55,12 +55,12 @@ pub trait RoundInput {
     }
 }
 
-/// The leader's loop as a step machine: while this broker leads and the switch is on, it plans a
+/// The leader's loop as a state machine: while this broker leads and the switch is on, it plans a
 /// round whenever one is due, and returns its moves a few at a time.
 ///
 /// A channel [runs](crate::channel::Builder::balance) it. To run it yourself, call
-/// [`run`](Self::run) now and then, ask the protocol for what [`due`](Self::due) returns, and pass
-/// the answers to [`on_answer`](Self::on_answer).
+/// [`run`](Self::run) periodically, submit what [`due`](Self::due) returns, and pass the answers to
+/// [`on_answer`](Self::on_answer).
 ///
 /// # Examples
 ///
@@ -136,8 +136,8 @@ impl LeaderBalancer {
 
     /// Also splits bundles that stay too big, on the same schedule. Default: splits nothing.
     ///
-    /// The leader limits the splits of a round over all brokers. But it knows no single topics, so
-    /// it cuts in the middle or at configured positions; owners that [split their own
+    /// The leader limits the splits of a round over all brokers. But it does not know individual
+    /// topics, so it cuts in the middle or at configured positions; owners that [split their own
     /// bundles](crate::channel::Builder::split) can cut between topics.
     #[must_use]
     pub fn splitting(mut self, splitter: Splitter) -> Self {
@@ -153,10 +153,10 @@ impl LeaderBalancer {
         self
     }
 
-    /// Runs the loop once: takes in who leads, and plans a round if one is due. Returns the planned
+    /// Runs the loop once: checks who leads, and plans a round if one is due. Returns the planned
     /// round. Plans none while operators have [switched balancing off](is_balancing_off).
     ///
-    /// Then [`due`](Self::due) returns the commands to ask for.
+    /// Then [`due`](Self::due) returns the commands to submit.
     pub fn run(&mut self, now: Tick, input: &impl RoundInput) -> Option<&Round> {
         input.read(|protocol| self.track(now, protocol));
         if !self.is_due(now) {
@@ -189,7 +189,7 @@ impl LeaderBalancer {
         self.last.as_ref()
     }
 
-    /// Takes in who leads, which moves are in flight, and which brokers can take bundles.
+    /// Records who leads, which moves are in flight, and which brokers can take bundles.
     pub(crate) fn track(&mut self, now: Tick, protocol: &Protocol) {
         self.lead(now, protocol.acting_epoch());
         if self.epoch.is_none() {
@@ -243,13 +243,13 @@ impl LeaderBalancer {
         self.balancer.shedder()
     }
 
-    /// Returns what the strategy found out in the last round.
+    /// Returns the findings of the last round.
     pub(crate) const fn findings(&self) -> Option<&Findings> {
         self.balancer.findings()
     }
 
-    /// Takes in who leads: the epoch if this broker is the acting leader. A new leader plans at
-    /// once, and forgets earlier times as leader.
+    /// Records who leads: the epoch if this broker is the acting leader. A new leader plans at
+    /// once, and keeps nothing from its earlier terms.
     pub fn lead(&mut self, now: Tick, epoch: Option<Epoch>) {
         self.balancer.advance(now);
         if self.epoch != epoch {
@@ -273,13 +273,13 @@ impl LeaderBalancer {
         &self.schedule
     }
 
-    /// Returns for how long a moved bundle is not moved again.
+    /// Returns the cool-down: the minimum time between two moves of a bundle.
     #[must_use]
     pub const fn cool_down(&self) -> Duration {
         self.balancer.cool_down()
     }
 
-    /// Takes in which bundles have moved, by earlier leaders or by hand. They do not move again
+    /// Records which bundles have moved, by earlier leaders or manually. They do not move again
     /// until they have cooled down.
     pub fn note_moved(&mut self, recent: &RecentMoves) {
         for (bundle, departure) in recent.moved() {
@@ -358,7 +358,7 @@ impl LeaderBalancer {
         });
     }
 
-    /// Returns the commands to ask for now: splits, and moves of other bundles.
+    /// Returns the commands to submit now: splits, and moves of other bundles.
     pub fn due(&mut self) -> Vec<BalanceCommand> {
         if !self.is_active() {
             return Vec::new();
@@ -370,13 +370,13 @@ impl LeaderBalancer {
         due
     }
 
-    /// Returns what to ask for now so that small bundles are [merged](Self::merging). It needs no
-    /// answers.
+    /// Returns the commands to submit now so that small bundles are [merged](Self::merging). It
+    /// needs no answers.
     pub fn due_merges(&mut self) -> Vec<MergeStep> {
         self.merger.as_mut().map_or_else(Vec::new, Merger::due)
     }
 
-    /// Takes in how a move or a split ended.
+    /// Records how a move or a split ended.
     pub fn on_answer(&mut self, now: Tick, bundle: &BundleId, answer: Answer) {
         let splitter = self.splitter.as_mut();
         if let Some(report) = splitter.and_then(|one| one.on_answer(bundle, answer.clone())) {

@@ -33,9 +33,9 @@ pub struct MergeConfig {
     /// How long both must have been small, as one leader has seen. Default: 25 h, so that load
     /// which comes every day keeps its bundles.
     pub small_for: Duration,
-    /// The fewest bundles that merges leave to a namespace. Default: 16.
+    /// The minimum number of bundles that merges leave in a namespace. Default: 16.
     pub namespace_bundles_min: usize,
-    /// The most merges of a round. Default: 10.
+    /// The maximum number of merges per round. Default: 10.
     pub merges_per_round_max: usize,
 }
 
@@ -98,7 +98,7 @@ impl Reports {
         Self { load, forecast }
     }
 
-    /// Whether a bundle is small in every resource and metric. Without a usable report it is not.
+    /// Whether a bundle is small in every resource and metric. Without a valid report it is not.
     fn is_light(&self, bundle: &BundleId, owner: &BrokerId) -> bool {
         self.forecast.as_ref().is_none_or(|forecast| {
             let points = forecast.points(bundle, owner);
@@ -150,7 +150,7 @@ impl Merger {
         std::mem::take(&mut self.due)
     }
 
-    /// Takes in the reports of a round, and plans its steps.
+    /// Records the reports of a round, and plans its steps.
     pub(super) fn round(
         &mut self,
         now: Tick,

@@ -13,9 +13,9 @@
 //! Every strategy plans on the cluster as it will be when the moves in flight have ended, and
 //! without the brokers that are [avoided](crate::planner::Avoided).
 //!
-//! The first three are step machines: the caller passes in the time, the load and the table, and
-//! they return what to ask of the protocol. A transfer carries the version of the row that the plan
-//! saw, so a bundle that has changed since then is left alone.
+//! The first three are state machines: the caller passes in the time, the load and the table, and
+//! they return the requests for the protocol. A transfer carries the version of the row that the
+//! plan saw, so a bundle that has changed since then is left alone.
 
 mod balancer;
 mod by_count;

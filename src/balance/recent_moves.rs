@@ -50,7 +50,7 @@ impl RecentMoves {
         }
     }
 
-    /// Takes in an entry that the table has applied. Records the bundles that it takes from their
+    /// Processes an entry that the table has applied: records the bundles that it takes from their
     /// owners, if the leader wrote it.
     pub fn note(
         &mut self,

@@ -9,8 +9,8 @@ pub struct Schedule {
     /// The time from the start of one round to the start of the next. Default: 60 s, as in Apache
     /// Pulsar.
     pub interval: Duration,
-    /// How long a report counts. A broker with an older report takes no part in a round. Default:
-    /// 180 s.
+    /// How long a report counts. A broker with an older report is excluded from a round.
+    /// Default: 180 s.
     pub report_ttl: Duration,
     /// How many reports of moves to keep, and how many of splits. Default: 1000 of each.
     pub reports_kept: usize,

@@ -79,7 +79,7 @@ impl Splitter {
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the configuration holds an unusable number.
+    /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn new(config: Config) -> Result<Self, Error> {
         let strategy = SplitStrategy::new(config)?;
         Ok(Self {
@@ -150,7 +150,7 @@ impl Splitter {
         due
     }
 
-    /// Takes in how a split ended.
+    /// Records how a split ended.
     pub fn on_answer(&mut self, bundle: &BundleId, answer: Answer) -> Option<SplitReport> {
         let order = self.under_way.remove(bundle)?;
         Some(SplitReport { order, answer })

@@ -37,7 +37,7 @@ pub struct DryRunResult {
 ///
 /// # Errors
 ///
-/// [`Error::OutOfRange`] if settings hold a number that a strategy cannot work with.
+/// [`Error::OutOfRange`] if a setting is out of range.
 ///
 /// # Examples
 ///
@@ -75,7 +75,7 @@ impl DryRun {
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the settings hold an unusable number.
+    /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn new(settings: Settings) -> Result<Self, Error> {
         Ok(Self {
             shedder: settings.clone().build()?,
@@ -96,7 +96,7 @@ impl DryRun {
         self
     }
 
-    /// Returns what the strategy found out in the last round.
+    /// Returns the findings of the last round.
     #[must_use]
     pub fn findings(&self) -> Option<&Findings> {
         self.findings.as_ref()
@@ -152,7 +152,7 @@ impl fmt::Debug for DryRun {
     }
 }
 
-/// Whether a broker gives nothing only because the imbalance has not lasted long enough.
+/// Whether a broker sheds nothing only because the imbalance has not lasted long enough.
 fn waits(verdict: &BrokerVerdict) -> bool {
     matches!(
         verdict.stopped,

@@ -13,25 +13,25 @@ pub enum Error {
         what: &'static str,
         /// The given value.
         value: f64,
-        /// The allowed range, in words.
+        /// The allowed range, as text.
         expected: &'static str,
     },
     /// There is no placement of this name.
-    #[error("no such placement: {name}; there is {all}", all = placements())]
+    #[error("no such placement: {name}; expected one of {all}", all = placements())]
     UnknownPlacement {
         /// The requested name.
         name: String,
     },
     /// There is no strategy of this name.
-    #[error("no such strategy: {name}; there is {all}", all = strategies())]
+    #[error("no such strategy: {name}; expected one of {all}", all = strategies())]
     UnknownStrategy {
         /// The requested name.
         name: String,
     },
-    /// A text is not a version.
-    #[error("no version: {text}; expected numbers with dots between them, such as 3.0.1")]
+    /// A version cannot be parsed.
+    #[error("invalid version: {text}; expected dot-separated numbers, such as 3.0.1")]
     NoVersion {
-        /// The given text.
+        /// The input.
         text: String,
     },
 }

@@ -29,13 +29,13 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
         self.plan(load, constraints)
     }
 
-    /// Returns what the last round found out beside its plan. Default: nothing.
+    /// Returns the findings of the last round. Default: nothing.
     fn findings(&self) -> Option<&Findings> {
         None
     }
 
     /// Whether it balances by count where no broker reports a number. Then the leader lists the
-    /// bundles of each broker from the table. Default: no.
+    /// bundles of each broker from the table. Default: `false`.
     fn counts_bundles(&self) -> bool {
         false
     }
@@ -53,7 +53,7 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
         false
     }
 
-    /// Returns how long a moved bundle rests, in place of the balancer's time. Default: `None`.
+    /// Returns the cool-down of a moved bundle, which overrides the balancer's. Default: `None`.
     fn cool_down(&self) -> Option<Duration> {
         None
     }

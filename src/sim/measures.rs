@@ -1,4 +1,4 @@
-//! Measures what a strategy makes of a cluster: round by round, and in total.
+//! Measures how a strategy handles a cluster: round by round, and in total.
 
 mod history;
 
@@ -22,7 +22,7 @@ pub struct Ideal {
 }
 
 impl Ideal {
-    /// The value of a measure that follows from the spreads alone; none for the others.
+    /// The value of a measure that follows from the spreads alone; `None` for the others.
     #[must_use]
     pub fn of(&self, measure: &Measure) -> Option<f64> {
         let spreads = self.spreads.iter().copied();
@@ -42,7 +42,7 @@ impl Ideal {
         mean(rounds.filter_map(|(moment, least)| Some((moment.spread()? - least).max(0.0))))
     }
 
-    /// In what percentage of the rounds that could be even a run was; none if no round could.
+    /// In what percentage of the rounds that could be even a run was; `None` if no round could.
     #[must_use]
     pub fn even_of_possible(&self, history: &History) -> Option<f64> {
         let rounds = history.moments.iter().zip(&self.spreads);
@@ -90,7 +90,7 @@ pub const MEASURES: [Measure; 16] = [
     measure("deviation", "standard deviation", "points", |history| {
         mean(history.moments.iter().filter_map(Moment::deviation))
     }),
-    measure("peak", "hottest beside average", "times", |history| {
+    measure("peak", "hottest versus average", "times", |history| {
         mean(history.moments.iter().filter_map(Moment::peak))
     }),
     Measure {
@@ -146,7 +146,7 @@ pub const MEASURES: [Measure; 16] = [
 ];
 
 /// When the hottest broker first has at most 1.15 times the average.
-const PEAK_AFTER: Measure = of_all("peak_after", "time until 1.15 times", "min", |history| {
+const PEAK_AFTER: Measure = of_all("peak_after", "time until peak 1.15x", "min", |history| {
     let is_low = |moment: &&Moment| moment.peak().is_some_and(|peak| peak <= 1.15);
     Some(history.moments.iter().find(is_low)?.at.as_secs_f64() / 60.0)
 });
@@ -192,7 +192,7 @@ impl Measure {
         Self::all().find(|measure| measure.name == name)
     }
 
-    /// Its value for a history; none if there is nothing to measure.
+    /// Its value for a history; `None` if there is nothing to measure.
     #[must_use]
     pub fn of(&self, history: &History) -> Option<f64> {
         (self.of)(history)

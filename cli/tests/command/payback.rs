@@ -161,5 +161,5 @@ fn a_scenario_has_slow_and_failing_hooks() {
     fs::write(&path, file.replace("[\"sick:8080\"]", "[\"stranger\"]")).unwrap();
     let run = deedbook().arg("simulate").arg(&path).assert();
     run.code(2)
-        .stderr_eq("error: [..]described for stranger, which is not a broker[..]\n");
+        .stderr_eq("error: [..]hooks are set for unknown broker stranger[..]\n");
 }

@@ -267,7 +267,7 @@ fn settings_and_constraints_are_read_and_checked() {
         ),
         (
             ["--strategy", "fast"],
-            "error: [..]no such strategy: fast; there is avg[..]\n...\n",
+            "error: [..]no such strategy: fast; expected one of avg[..]\n...\n",
         ),
     ] {
         let run = deedbook().args(["plan", &scale_out]).args(flags);

@@ -209,12 +209,9 @@ fn a_scenario_that_is_too_large_is_refused_before_it_is_built() {
         ),
         (
             rounds("2years"),
-            "the interval of rounds is longer than 366 days",
+            "the round interval is longer than 366 days",
         ),
-        (
-            reports,
-            "brokers report more than 10000 times from one round to the next",
-        ),
+        (reports, "brokers report more than 10000 times per round"),
     ];
     assert!(deedbook_cli::parse_scenario(&rounds("1year")).is_ok());
     for (text, reason) in cases {

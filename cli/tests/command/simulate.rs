@@ -234,8 +234,8 @@ fn an_invalid_scenario_is_an_error_of_one_line() {
     assert!(refused(&write("\nnonsense = 1")).contains("line 2: unknown field"));
     let event = |text: &str| refused(&write(&format!("[[events]]\n{text}\n")));
     assert!(event("round = 1\nexplode = \"a\"").contains("unknown field `explode`, expected"));
-    assert!(event("round = 0\nlose = \"a\"").contains("rounds count from 1"));
-    assert!(event("round = 1\nlose = \"a\"\nadd = \"a\"").contains("one thing that happens"));
+    assert!(event("round = 0\nlose = \"a\"").contains("must be at least 1"));
+    assert!(event("round = 1\nlose = \"a\"\nadd = \"a\"").contains("exactly one action"));
     assert!(refused(&write("reports = \"nowhere\"")).contains("nowhere"));
     for (shedder, expected) in [
         ("strategy = \"fast\"", "unknown variant `fast`"),
@@ -261,7 +261,7 @@ fn an_invalid_scenario_is_an_error_of_one_line() {
     assert!(moves.iter().all(|made| made["to"] == "broker-2:8080"));
     let broker = "[[brokers]]\nname = \"a\"\ncores = 4\n";
     let twice = refused(&write(&format!("{broker}{broker}")));
-    assert!(twice.contains("the broker a twice"), "{twice}");
+    assert!(twice.contains("duplicate broker a"), "{twice}");
     let stranger = refused(&write(&format!(
         "{broker}[[events]]\nround = 1\nlose = \"b\"\n"
     )));

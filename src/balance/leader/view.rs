@@ -56,7 +56,7 @@ impl LeaderBalancer {
     }
 
     /// The first step of [`run`](Self::run): selects fresh reports of brokers that may own bundles.
-    /// Other brokers take no part, so that no bundle moves to a missing broker.
+    /// Other brokers are excluded, so that no bundle moves to a missing broker.
     pub fn look(
         &mut self,
         now: Tick,

@@ -1,4 +1,4 @@
-//! The bundles that a broker may give away, biggest first.
+//! The bundles that a broker may shed, biggest first.
 
 use super::kept_bundles::KeptBundles;
 use crate::ids::BundleId;
@@ -49,8 +49,8 @@ impl<'a> Candidates<'a> {
         }
     }
 
-    /// Returns the biggest bundle not returned yet; names decide ties. Skips bundles with more
-    /// traffic than `most` for good, unless the plan explains single bundles.
+    /// Returns the biggest bundle not returned yet; ties are broken by name. Skips bundles with
+    /// more traffic than `most` for good, unless the plan explains single bundles.
     pub(crate) fn next(&mut self, most: f64) -> Option<Candidate<'a>> {
         self.sorted.find(|one| self.all || one.traffic <= most)
     }

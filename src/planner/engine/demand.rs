@@ -1,9 +1,9 @@
-//! How much a broker should give, and which of its bundles fit.
+//! How much a broker should shed, and which of its bundles fit.
 
 use super::candidates::Candidate;
 use crate::planner::{Amount, KeepReason, Measure, Traffic};
 
-/// How much a broker should give.
+/// How much a broker should shed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Demand {
     pub(crate) measure: Measure,
@@ -13,7 +13,7 @@ pub(crate) struct Demand {
     pub(crate) amount: f64,
     /// It stops once it has given this much, per second.
     pub(crate) enough: f64,
-    /// The most bundles that it gives.
+    /// The maximum number of bundles that it sheds.
     pub(crate) bundles_max: usize,
     /// No destination may reach this score, in points.
     pub(crate) limit_points: f64,

@@ -31,7 +31,7 @@ pub(crate) struct Destination<'a> {
 }
 
 impl<'a> Draft<'a> {
-    /// Starts an empty plan. Brokers that are being drained take no part.
+    /// Starts an empty plan. Brokers that are being drained are excluded.
     pub(crate) fn new(
         load: &'a ClusterLoad,
         constraints: &'a Constraints,

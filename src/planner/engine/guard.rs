@@ -78,7 +78,7 @@ impl AfterMove {
         }
     }
 
-    /// Whether the move is an improvement: the sum of the squares of both scores falls, whether cpu
+    /// Whether the move is an improvement: the sum of the squares of both scores falls, whether CPU
     /// and memory follow messages or bytes, and the destination becomes less hot than the source
     /// was.
     fn improves_on(&self, source: &Projection, destination: &Projection) -> bool {

@@ -3,7 +3,7 @@
 use crate::ids::BundleId;
 use crate::planner::{Amount, KeepReason, StopReason};
 
-/// The bundles that stay on a broker that should give.
+/// The bundles that stay on a broker that should shed.
 #[derive(Debug, Default)]
 pub(crate) struct KeptBundles {
     /// `None` if the plan does not explain single bundles.
@@ -40,7 +40,7 @@ impl KeptBundles {
         }
     }
 
-    /// Returns why no bundle leaves the broker although it should give.
+    /// Returns why no bundle leaves the broker although it should shed.
     pub(crate) const fn stopped(&self, amount: Amount) -> StopReason {
         let Amount {
             measure, wanted, ..

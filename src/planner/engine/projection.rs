@@ -11,7 +11,7 @@ use crate::planner::{BrokerLoad, Measure, Resource, Traffic};
 /// The imbalance must fall by more than this share, so that rounding alone never counts as a gain.
 const GAIN_MIN: f64 = 1e-9;
 
-/// One number for each resource and forecast: cpu and direct memory by messages, the same two by
+/// One number for each resource and forecast: CPU and direct memory by messages, the same two by
 /// bytes, bandwidth in and out.
 type Lanes = [f64; 6];
 

@@ -1,8 +1,8 @@
 //! Lets loaded brokers give bundles to brokers with room, in one round of a safe mode.
 //!
 //! The strategy decides which broker gives how much. The rebalancer finds a destination for each
-//! bundle before any leaves, by the rules of the [guard](crate::planner::engine::guard). It considers each bundle of
-//! a giving broker once.
+//! bundle before any leaves, by the rules of the [guard](crate::planner::engine::guard). It
+//! considers each bundle of a shedding broker once.
 
 use super::candidates::{Candidate, Candidates};
 use super::demand::Demand;
@@ -36,7 +36,7 @@ pub(crate) struct Rebalancer<'a> {
     rank: Rank,
     /// The same brokers by rank, whose value is never negative, stored as bits.
     order: BTreeSet<(u64, usize)>,
-    /// How many destinations may still be considered: for the giving broker, and for all brokers.
+    /// How many destinations may still be considered: for the shedding broker, and for all brokers.
     checks_left: u32,
     checks_left_of_all: u32,
 }
@@ -69,8 +69,8 @@ impl Participant<'_> {
 }
 
 impl<'a> Rebalancer<'a> {
-    /// Starts without any moves. Brokers that are drained, unsettled or without a usable report
-    /// take no part.
+    /// Starts without any moves. Brokers that are drained, unsettled or without a valid report are
+    /// excluded.
     pub(crate) fn new(
         load: &'a ClusterLoad,
         constraints: &'a Constraints,
@@ -150,12 +150,12 @@ impl<'a> Rebalancer<'a> {
         &self.participants
     }
 
-    /// Returns the first broker by rank; names decide ties.
+    /// Returns the first broker by rank; ties are broken by name.
     pub(crate) fn coldest(&self) -> Option<&Participant<'a>> {
         self.participants.get(self.order.first()?.1)
     }
 
-    /// Returns the brokers by reported score, highest first; names decide ties.
+    /// Returns the brokers by reported score, highest first; ties are broken by name.
     pub(crate) fn hottest_first(&self) -> Vec<Participant<'a>> {
         let mut participants = self.participants.clone();
         participants.sort_by(|a, b| b.points.total_cmp(&a.points));

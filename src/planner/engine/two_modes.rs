@@ -4,7 +4,7 @@
 macro_rules! check_numbers {
     ($config:ty: $($number:ident),+ $(; $weights:ident)?) => {
         impl $config {
-            /// Checks that every number is usable.
+            /// Validates the settings.
             ///
             /// # Errors
             ///
@@ -27,8 +27,8 @@ macro_rules! with_settings {
             ///
             /// # Errors
             ///
-            /// [`Error::OutOfRange`](crate::planner::Error::OutOfRange) if the configuration holds
-            /// an unusable number.
+            /// [`Error::OutOfRange`](crate::planner::Error::OutOfRange) if a setting is out of
+            /// range.
             pub fn new(config: Config) -> Result<Self, $crate::planner::Error> {
                 config.check()?;
                 Ok(Self {

@@ -4,7 +4,7 @@ use crate::ids::{BrokerId, BundleId};
 use crate::planner::{ClusterLoad, Move};
 use std::collections::BTreeSet;
 
-/// The most rounds for which a broker waits until its report shows a move.
+/// The maximum number of rounds for which a broker waits until its report shows a move.
 const UNREPORTED_ROUNDS_MAX: u32 = 3;
 
 /// The planned moves that the reports do not show yet. Planning with the old numbers would move the

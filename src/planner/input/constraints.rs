@@ -30,7 +30,7 @@ pub struct Constraints {
     /// has more other namespaces of the group than its owner has. New bundles are placed where
     /// there are fewest. Default: none.
     pub anti_affinity: BTreeMap<String, BTreeSet<Namespace>>,
-    /// The most topics a broker may reach by moves and placement. Default: no limit.
+    /// The maximum number of topics a broker may reach by moves and placement. Default: no limit.
     pub topics_max: Option<u64>,
     /// The versions of the brokers, for rolling upgrades. A bundle does not move to a broker with
     /// an older version than its owner's; new bundles are placed on a broker with the newest

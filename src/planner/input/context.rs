@@ -1,4 +1,4 @@
-//! What a round knows beside the load and the constraints.
+//! The input of a round besides the load and the constraints.
 
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{Avoided, ClusterLoad, LoadReport, Profiles};
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a round knows beside the load and the constraints. The balancer fills it in.
+/// The input of a round besides the load and the constraints. The balancer fills it in.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Context {

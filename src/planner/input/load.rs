@@ -26,8 +26,7 @@ pub struct ClusterLoad {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokerLoad {
-    /// Processor time. Apache Pulsar reports percents of one core, so four cores have the limit
-    /// 400.
+    /// CPU usage. Apache Pulsar reports percent of one core, so four cores have the limit 400.
     pub cpu: Option<Resource>,
     /// Heap memory. No strategy scores it: garbage makes it a poor measure of load.
     pub memory: Option<Resource>,
@@ -125,7 +124,7 @@ impl Resource {
     }
 
     /// Returns usage divided by limit; 1.0 is a fully used resource, and more is possible. `None`
-    /// if the report is unusable: a number that is not finite, a negative usage, or a limit that is
+    /// if the report is invalid: a number that is not finite, a negative usage, or a limit that is
     /// not positive.
     ///
     /// ```
@@ -156,7 +155,7 @@ impl Resource {
 /// The resources that a broker reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceKind {
-    /// Processor time.
+    /// CPU usage.
     Cpu,
     /// Heap memory.
     Memory,

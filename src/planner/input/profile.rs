@@ -7,34 +7,34 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where a broker stands or what it is, such as `zone` = `eu-1a`.
+/// The location or type of a broker, such as `zone` = `eu-1a`.
 pub type Labels = BTreeMap<String, String>;
 
 /// The profile of each broker that has one.
 pub type Profiles = BTreeMap<BrokerId, Arc<Profile>>;
 
-/// What a broker reports beside its [`BrokerLoad`]. [`LoadReport`] builds both.
+/// What a broker reports in addition to its [`BrokerLoad`]. [`LoadReport`] builds both.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Profile {
     /// Its labels.
     pub labels: Labels,
-    /// The numbers that the application balances by, by name.
+    /// The application's metrics, by name.
     pub metrics: BTreeMap<String, Metric>,
-    /// For how many seconds a move disturbs a bundle: state to load, clients to reconnect.
+    /// The cost of moving each bundle, in seconds: state to load, clients to reconnect.
     pub move_seconds: BTreeMap<BundleId, f64>,
 }
 
-/// One of the application's numbers on one broker, in a unit that all brokers share.
+/// One of the application's metrics on one broker, in a unit that all brokers share.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Metric {
-    /// How much the broker can bear. Default: the average limit of the others. If no broker has a
-    /// limit, the average broker stands at 50 points.
+    /// The broker's capacity. Default: the average limit of the others. If no broker has a limit,
+    /// the average broker scores 50 points.
     pub limit: Option<f64>,
-    /// How much the whole broker bears. Default: the sum of its bundles.
+    /// The usage of the whole broker. Default: the sum of its bundles.
     pub usage: Option<f64>,
     /// The amount of each bundle. If no broker lists any, bundles share the usage by their traffic
     /// or, without traffic, equally.
@@ -74,7 +74,7 @@ impl From<BrokerLoad> for LoadReport {
 }
 
 impl LoadReport {
-    /// Starts a report that says nothing.
+    /// Creates an empty report.
     pub fn new() -> Self {
         Self::default()
     }
@@ -85,7 +85,7 @@ impl LoadReport {
         self
     }
 
-    /// Says how much of a metric each bundle bears, and lists the bundles as the broker's own.
+    /// Sets each bundle's amount of a metric, and lists the bundles as the broker's own.
     pub fn amounts(mut self, name: &str, of: impl IntoIterator<Item = (BundleId, f64)>) -> Self {
         let metric = self.profile.metrics.entry(name.into()).or_default();
         for (bundle, amount) in of {
@@ -107,7 +107,7 @@ impl LoadReport {
         self
     }
 
-    /// Says for how long a move disturbs a bundle.
+    /// Sets the cost of moving a bundle: for how long the move disrupts it.
     pub fn move_cost(mut self, bundle: BundleId, cost: Duration) -> Self {
         self.profile.move_seconds.insert(bundle, cost.as_secs_f64());
         self

@@ -57,7 +57,7 @@ impl Weights {
     }
 }
 
-/// Computes the score of a broker. Without any usable report, the safe mode returns `None`, the
+/// Computes the score of a broker. Without any valid report, the safe mode returns `None`, the
 /// reference mode 0 points.
 pub(crate) fn score(load: &BrokerLoad, weights: Weights, mode: Mode) -> Option<Score> {
     let score = match mode {

@@ -25,7 +25,7 @@ pub struct SmootherConfig {
     /// How many of the busiest bundles to report. Default: 10.
     pub top_bundles_max: usize,
     /// Whether to report bundles of namespaces that are restricted to some brokers or belong to an
-    /// anti-affinity group. Default: no.
+    /// anti-affinity group. Default: `false`.
     pub bound_bundles: bool,
 }
 
@@ -78,7 +78,7 @@ impl Smoother {
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the configuration holds an unusable number.
+    /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn new(config: SmootherConfig) -> Result<Self, Error> {
         config.check()?;
         Ok(Self {

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 /// The expected effect of a plan, by the reported load.
 ///
-/// A score is that of the fullest resource, with the default [`Weights`]. How much cpu and
-/// memory a bundle takes along is unknown: one forecast lets them follow messages, the other one
-/// bytes, and the worse result counts.
+/// A score is that of the fullest resource, with the default [`Weights`]. How much CPU and memory a
+/// bundle takes along is unknown: one forecast lets them follow messages, the other one bytes, and
+/// the worse result counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Effect {
     /// The highest score before all moves, in points.
@@ -28,8 +28,8 @@ pub struct Effect {
 }
 
 impl Plan {
-    /// Computes the effect of this plan on the reported load. Skips brokers without a usable report
-    /// or with unusable traffic numbers.
+    /// Computes the effect of this plan on the reported load. Skips brokers without a valid report
+    /// or with invalid traffic numbers.
     #[must_use]
     pub fn effect(&self, load: &ClusterLoad) -> Effect {
         let known = load.brokers.iter().filter(|(_, of)| {

@@ -14,14 +14,14 @@ pub enum BundleOutcome<'p> {
     Moves {
         /// The move.
         planned: &'p Move,
-        /// Why its owner gives bundles away; `None` if the plan does not say.
+        /// Why its owner sheds bundles; `None` if the plan does not say.
         because: Option<Cause<'p>>,
     },
     /// It leaves its owner, and placement chooses the destination.
     Leaves {
         /// The unload.
         planned: &'p Unload,
-        /// Why its owner gives bundles away; `None` if the plan does not say.
+        /// Why its owner sheds bundles; `None` if the plan does not say.
         because: Option<Cause<'p>>,
     },
     /// It was considered, and a rule keeps it.
@@ -31,14 +31,14 @@ pub enum BundleOutcome<'p> {
         /// The rule.
         rule: &'p KeepReason,
     },
-    /// It was not considered, because its owner gives nothing away.
+    /// It was not considered, because its owner sheds nothing.
     OwnerGivesNothing {
         /// The owner.
         owner: &'p BrokerId,
         /// The rule that stopped the owner.
         rule: &'p StopReason,
     },
-    /// It stays, and the plan does not say why: the strategy was not to explain single bundles.
+    /// It stays, and the plan does not say why: `explain_bundles` is off.
     Unexplained {
         /// The owner.
         owner: &'p BrokerId,
@@ -47,7 +47,7 @@ pub enum BundleOutcome<'p> {
     Unknown,
 }
 
-/// Why a broker gives bundles away.
+/// Why a broker sheds bundles.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Cause<'p> {
@@ -88,7 +88,7 @@ impl Plan {
         }
     }
 
-    /// Returns why a broker gives bundles away; `None` if it gives none.
+    /// Returns why a broker sheds bundles; `None` if it sheds none.
     #[must_use]
     pub fn cause(&self, broker: &BrokerId) -> Option<Cause<'_>> {
         let verdict = self.brokers.get(broker)?;
@@ -139,7 +139,7 @@ impl fmt::Display for BundleOutcome<'_> {
             }
             Self::Kept { owner, rule } => write!(f, "stays on {owner}: {rule}"),
             Self::OwnerGivesNothing { owner, rule } => {
-                write!(f, "stays on {owner}, which gives nothing: {rule}")
+                write!(f, "stays on {owner}, which sheds nothing: {rule}")
             }
             Self::Unexplained { owner } => {
                 write!(
@@ -147,7 +147,7 @@ impl fmt::Display for BundleOutcome<'_> {
                     "stays on {owner}; the plan does not explain single bundles"
                 )
             }
-            Self::Unknown => f.write_str("no report has it"),
+            Self::Unknown => f.write_str("no broker reports it"),
         }
     }
 }
@@ -164,7 +164,7 @@ impl fmt::Display for Cause<'_> {
             ),
             Self::Search(search) => write!(
                 f,
-                "all brokers should stand near {:.1} points, for as little moved load as can be",
+                "the target is {:.1} points on every broker, with as little load moved as possible",
                 search.level
             ),
         }

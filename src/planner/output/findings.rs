@@ -5,7 +5,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// What a strategy found out in its last round.
+/// The findings of a strategy's last round.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Findings {
@@ -13,7 +13,7 @@ pub struct Findings {
     pub scores: BTreeMap<BrokerId, BTreeMap<String, f64>>,
     /// For each kind of failure to survive, the worst one after the plan.
     pub headroom: Vec<Headroom>,
-    /// The namespaces that break a rule of their places even after the plan.
+    /// The namespaces that break one of their placement rules even after the plan.
     pub misplaced: Vec<Namespace>,
     /// Those of them whose `spread` had to yield, because it would overload a broker.
     pub yielded: Vec<Namespace>,

@@ -59,30 +59,30 @@ pub struct Unload {
 pub struct Score {
     /// The weighted percentage of the fullest resource; more than 100 is possible.
     pub points: f64,
-    /// The resource with that percentage; `None` if all of them stand at zero.
+    /// The resource with that percentage; `None` if all of them are zero.
     pub resource: Option<ResourceKind>,
-    /// Resources without a usable report.
+    /// Resources without a valid report.
     pub unknown: Vec<ResourceKind>,
 }
 
 /// The verdict about one broker.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BrokerVerdict {
-    /// How loaded it is; `None` without any usable report.
+    /// How loaded it is; `None` without any valid report.
     pub score: Option<Score>,
     /// The score with its history, in points, for strategies that decide by that.
     pub smoothed: Option<f64>,
     /// The number of bundles that it owns.
     pub bundles: usize,
-    /// The rule that stopped it from giving bundles away; `None` if a bundle moves away from it.
+    /// The rule that stopped it from shedding bundles; `None` if a bundle moves away from it.
     pub stopped: Option<StopReason>,
     /// Why bundles should leave it, for strategies that look at one broker at a time.
     pub triggered: Option<Trigger>,
     /// How much should leave it, for strategies that look at one broker at a time; `None` if the
     /// strategy did not get that far.
     pub amount: Option<Amount>,
-    /// The bundles that stay on a broker that should give, in the order considered. Empty if the
-    /// strategy is not to explain single bundles.
+    /// The bundles that stay on a broker that should shed, in the order considered. Empty if
+    /// `explain_bundles` is off.
     pub kept: Vec<(BundleId, KeepReason)>,
 }
 

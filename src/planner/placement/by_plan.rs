@@ -14,7 +14,7 @@ const PLANS_KEPT_ON_THE_WAY: u32 = 60;
 
 /// Returns the planned destination, if it is a candidate and not
 /// [overloaded](Self::OVERLOADED_POINTS). Otherwise returns the least loaded candidate, by its last
-/// score and the bundles placed on it since; names decide ties.
+/// score and the bundles placed on it since; ties are broken by name.
 ///
 /// - A planned destination holds until that broker reports the bundle or leaves, however often it
 ///   is asked for and however often the load data changes. If the source keeps the bundle, or no

@@ -49,7 +49,7 @@ impl ExpectedLoads {
     }
 
     /// Returns the least loaded candidate. A bundle placed since the last report counts as an
-    /// average one; brokers of unknown load come last; names decide ties.
+    /// average one; brokers of unknown load come last; ties are broken by name.
     pub(super) fn least<'a>(
         &self,
         candidates: impl Iterator<Item = &'a BrokerId>,

@@ -17,7 +17,7 @@ pub enum PlacementKind {
     Avg,
     /// Evenly by a hash: [`AtRandom`](super::AtRandom) in both modes.
     Random,
-    /// The fewest messages over a long time: [`LeastLoaded`](super::LeastLoaded) or
+    /// The fewest messages in the long term: [`LeastLoaded`](super::LeastLoaded) or
     /// [`LeastLongTermMessageRate`](super::LeastLongTermMessageRate).
     LeastLongTermMessageRate,
     /// By the fullest resource: [`LeastLoaded`](super::LeastLoaded) or

@@ -10,7 +10,7 @@ use crate::planner::{BrokerLoad, ClusterLoad, Error, Mode, Weights};
 use std::collections::BTreeMap;
 
 /// Returns the least loaded candidate, in exact arithmetic. A bundle placed since the last report
-/// counts as an average one; names decide ties.
+/// counts as an average one; ties are broken by name.
 ///
 /// Loads are smoothed with each report, not with each placement. Brokers without a report come
 /// last.
@@ -27,7 +27,7 @@ enum Measure {
     Usage(UsageConfig),
     /// The same, smoothed by the brokers.
     Reported(UsageConfig),
-    /// Messages per second over a long time; overloaded brokers come last.
+    /// Messages per second in the long term; overloaded brokers come last.
     Messages { limit_points: f64, weights: Weights },
 }
 
@@ -36,7 +36,7 @@ impl LeastLoaded {
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the configuration holds an unusable number.
+    /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn by_usage(config: UsageConfig) -> Result<Self, Error> {
         config.check()?;
         Ok(Self::by(Measure::Usage(config)))
@@ -46,13 +46,13 @@ impl LeastLoaded {
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the configuration holds an unusable number.
+    /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn by_reported_usage(config: UsageConfig) -> Result<Self, Error> {
         config.check()?;
         Ok(Self::by(Measure::Reported(config)))
     }
 
-    /// Places by messages per second over a long time. Brokers above this many points come last.
+    /// Places by messages per second in the long term. Brokers above this many points come last.
     #[must_use]
     pub fn by_messages(limit_points: f64, weights: Weights) -> Self {
         Self::by(Measure::Messages {

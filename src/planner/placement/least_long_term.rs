@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// The assumed load of an unreported bundle, in messages per second.
 const UNKNOWN_MESSAGES: f64 = 100.0;
 
-/// Returns a random one of the candidates with the fewest messages per second over a long time,
+/// Returns a random one of the candidates with the fewest messages per second in the long term,
 /// including bundles that are placed and not reported yet; any candidate if all are overloaded.
 ///
 /// A bundle counts for the broker it was placed on until a report shows its owner, or that broker
@@ -30,7 +30,7 @@ impl LeastLongTermMessageRate {
     /// A broker above this many points is overloaded: the default of Apache Pulsar.
     pub const OVERLOADED_POINTS: f64 = 85.0;
 
-    /// Creates the placement without any load. The seed decides between equal brokers.
+    /// Creates the placement without any load. The random seed breaks ties.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self::with_limit(seed, Self::OVERLOADED_POINTS, Weights::default())
@@ -75,7 +75,7 @@ impl LeastLongTermMessageRate {
     }
 }
 
-/// Returns the messages per second over a long time, including those of bundles not reported yet.
+/// Returns the messages per second in the long term, including those of bundles not reported yet.
 pub(super) fn long_term_messages(load: &BrokerLoad) -> f64 {
     let preallocated: f64 = load.preallocated.values().map(|of| of.messages()).sum();
     let reported = load.long_term.unwrap_or_else(|| {

@@ -64,11 +64,11 @@ struct Reported {
 }
 
 impl LeastResourceUsage {
-    /// Creates the placement without any load. The seed decides between equal brokers.
+    /// Creates the placement without any load. The random seed breaks ties.
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the configuration holds an unusable number.
+    /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn new(seed: u64, config: UsageConfig) -> Result<Self, Error> {
         config.check()?;
         Ok(Self {
@@ -134,12 +134,12 @@ pub struct LeastReportedUsage {
 }
 
 impl LeastReportedUsage {
-    /// Creates the placement without any load. The seed decides between equal brokers. Ignores the
-    /// history and the weights: the brokers have smoothed their reports already.
+    /// Creates the placement without any load. The random seed breaks ties. Ignores the history and
+    /// the weights: the brokers have smoothed their reports already.
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the configuration holds an unusable number.
+    /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn new(seed: u64, config: UsageConfig) -> Result<Self, Error> {
         config.check()?;
         Ok(Self {

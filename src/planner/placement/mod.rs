@@ -1,4 +1,4 @@
-//! Chooses a broker for bundles without a chosen one.
+//! Chooses a broker for bundles that have no destination.
 
 mod at_random;
 mod below_average;
@@ -34,29 +34,29 @@ use std::fmt::Debug;
 
 /// Chooses a broker for a bundle.
 pub trait Placement: Debug + Send + Sync {
-    /// Returns one of the candidates, which come by name; `None` if there are none.
+    /// Returns one of the candidates, which are sorted by name; `None` if there are none.
     ///
     /// Two calls with the same candidates may return different ones.
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId>;
 
-    /// Takes in the reports of all brokers; an unlisted broker has left. Placements by load need
+    /// Records the reports of all brokers; an unlisted broker has left. Placements by load need
     /// this call, others ignore it.
     fn observe(&mut self, load: &ClusterLoad) {
         let _ = load;
     }
 
-    /// Takes in the metrics and labels of all brokers, before their reports are
+    /// Records the metrics and labels of all brokers, before their reports are
     /// [observed](Self::observe). Default: ignores them.
     fn observe_profiles(&mut self, profiles: &Profiles) {
         let _ = profiles;
     }
 
-    /// Takes in a plan. Placements that follow plans need this call, others ignore it.
+    /// Records a plan. Placements that follow plans need this call, others ignore it.
     fn adopt(&mut self, plan: &Plan) {
         let _ = plan;
     }
 
-    /// Takes in which broker has a bundle or is about to get it, according to the table.
+    /// Records which broker has a bundle or is about to get it, according to the table.
     #[doc(hidden)]
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         let _ = (bundle, broker);

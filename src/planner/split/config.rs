@@ -12,17 +12,17 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// The most topics of a bundle. Default: 1000.
+    /// The maximum number of topics per bundle. Default: 1000.
     pub topics_max: u64,
-    /// The most producers and consumers of a bundle together. Default: 1000.
+    /// The maximum number of producers and consumers per bundle together. Default: 1000.
     pub sessions_max: u64,
-    /// The most messages per second of a bundle, in and out together. Default: 30000.
+    /// The maximum number of messages per second of a bundle, in and out together. Default: 30000.
     pub message_rate_max: f64,
-    /// The most bytes per second of a bundle, in and out together. Default: 100 MiB.
+    /// The maximum number of bytes per second of a bundle, in and out together. Default: 100 MiB.
     pub bandwidth_max: f64,
-    /// The most bundles of a namespace. Default: 128.
+    /// The maximum number of bundles per namespace. Default: 128.
     pub namespace_bundles_max: usize,
-    /// The most splits of a round. Default: 10.
+    /// The maximum number of splits per round. Default: 10.
     pub splits_per_round_max: usize,
     /// A bundle is split after more than this many rounds in a row in which it was too big.
     /// Default: 3.

@@ -66,7 +66,7 @@ pub struct SplitPlan {
 /// Finds bundles that stay too big, like the default strategy of Apache Pulsar.
 ///
 /// The bundle that exceeds its limit by the largest factor comes first, then the one with the wider
-/// range; names decide ties.
+/// range; ties are broken by name.
 #[derive(Clone, Debug)]
 pub struct SplitStrategy {
     config: Config,
@@ -86,7 +86,7 @@ impl SplitStrategy {
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the configuration holds an unusable number.
+    /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn new(config: Config) -> Result<Self, Error> {
         config.check()?;
         Ok(Self {

@@ -9,7 +9,7 @@ pub enum SplitReason {
     Topics {
         /// The number of its topics.
         topics: u64,
-        /// The most allowed.
+        /// The limit.
         max: u64,
     },
     /// Too many producers and consumers.
@@ -17,7 +17,7 @@ pub enum SplitReason {
     Sessions {
         /// The number of its producers and consumers.
         sessions: u64,
-        /// The most allowed.
+        /// The limit.
         max: u64,
     },
     /// Too many messages per second.
@@ -25,7 +25,7 @@ pub enum SplitReason {
     MessageRate {
         /// Its messages per second.
         rate: f64,
-        /// The most allowed.
+        /// The limit.
         max: f64,
     },
     /// Too many bytes per second.
@@ -33,7 +33,7 @@ pub enum SplitReason {
     Bandwidth {
         /// Its bytes per second.
         bytes: f64,
-        /// The most allowed.
+        /// The limit.
         max: f64,
     },
     /// More than half of its broker's limit of one of the application's metrics.
@@ -41,7 +41,7 @@ pub enum SplitReason {
     Metric {
         /// Its amount.
         amount: f64,
-        /// The most allowed.
+        /// The limit.
         max: f64,
     },
 }
@@ -79,8 +79,8 @@ impl SplitReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoSplitReason {
-    /// Its reported load is unusable.
-    #[error("its traffic is unusable")]
+    /// Its reported load is invalid.
+    #[error("its reported traffic is invalid")]
     UnsoundTraffic,
     /// It has fewer than two topics, or all of them have one key.
     #[error("all its topics have one key")]
@@ -97,10 +97,10 @@ pub enum NoSplitReason {
         needed: u32,
     },
     /// The round already makes as many splits as allowed.
-    #[error("enough splits in this round")]
+    #[error("the round has reached its split limit")]
     RoundFull,
     /// Its namespace has as many bundles as allowed.
-    #[error("its namespace may have {max} bundles")]
+    #[error("its namespace has reached the limit of {max} bundles")]
     NamespaceFull {
         /// That number of bundles.
         max: usize,

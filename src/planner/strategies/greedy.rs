@@ -15,15 +15,16 @@ const MINUTE: Duration = Duration::from_secs(60);
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Config {
-    /// A broker above so many times the mean gives. Default: 1.15.
+    /// A broker above this multiple of the mean sheds. Default: 1.15.
     pub upper_band: f64,
-    /// A broker below so many times the mean gets. Default: 0.9.
+    /// A broker below this multiple of the mean receives. Default: 0.9.
     pub lower_band: f64,
-    /// If the hottest reaches so many times the mean, the coldest gets in any case. Default: 1.3.
+    /// If the hottest reaches this multiple of the mean, the coldest receives in any case.
+    /// Default: 1.3.
     pub severe_ratio: f64,
     /// The share of all bundles that moves in a round at most, rounded up. Default: 0.01.
     pub moves_ratio_max: f64,
-    /// How long a moved bundle rests, in place of the balancer's time. Default: 60 s.
+    /// The cool-down of a moved bundle, which overrides the balancer's. Default: 60 s.
     #[serde(with = "seconds")]
     pub cool_down: Duration,
     /// The time constant with which loads are smoothed. Default: 60 s.
@@ -47,7 +48,7 @@ impl Default for Config {
 check_numbers!(Config: upper_band, lower_band, severe_ratio, moves_ratio_max);
 
 /// Moves the bundle that gains most from a broker above a band around the mean to the coldest
-/// broker, a few in each round. It is here to be compared with, and explains no single bundles.
+/// broker, a few in each round. It serves as a baseline, and does not explain individual bundles.
 #[derive(Clone, Debug, Default)]
 pub struct GreedyShedder {
     config: Config,

@@ -1,9 +1,9 @@
-//! Whether a strategy decides like Apache Pulsar or better.
+//! Whether a strategy decides exactly like Apache Pulsar, or applies safety rules.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Whether a strategy decides like Apache Pulsar or better.
+/// Whether a strategy decides exactly like Apache Pulsar, or applies safety rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {

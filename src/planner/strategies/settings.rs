@@ -138,7 +138,7 @@ impl Settings {
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the settings hold an unusable number.
+    /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn build(self) -> Result<Box<dyn Shedder>, Error> {
         Ok(match self {
             Self::Avg(config) => Box::new(AvgShedder::new(config)?),
@@ -174,8 +174,8 @@ mod tests {
         let unknown = "fastest".parse::<Strategy>().unwrap_err();
         assert_eq!(
             unknown.to_string(),
-            "no such strategy: fastest; there is avg, threshold, overload, uniform, transfer, \
-             global, payback, greedy"
+            "no such strategy: fastest; expected one of avg, threshold, overload, uniform, \
+             transfer, global, payback, greedy"
         );
     }
 }

@@ -29,7 +29,7 @@ pub enum Strategy {
     /// Searches the whole cluster for the lightest moves:
     /// [`GlobalPlanner`](crate::planner::global::GlobalPlanner).
     Global,
-    /// Balances lasting load in any numbers, by moves that earn their price:
+    /// Balances lasting load in any metric, by moves that repay their cost:
     /// [`PaybackPlanner`](crate::planner::payback::PaybackPlanner).
     Payback,
     /// The greedy balancer of Uber's shard manager:
@@ -41,8 +41,8 @@ pub enum Strategy {
 }
 
 impl Strategy {
-    /// The strategies that go by the five resources alone, the default one first.
-    /// [`all`](Self::all) has the others too.
+    /// The strategies that use the five resources alone, the default one first. [`all`](Self::all)
+    /// has the others too.
     pub const ALL: [Self; 6] = [
         Self::Avg,
         Self::Threshold,

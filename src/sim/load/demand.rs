@@ -15,7 +15,7 @@ pub(super) struct Demand {
     pub(super) work_per_message: f64,
     /// Its load compared with the average bundle of its namespace.
     pub(super) share: f64,
-    /// The namespace whose shape its load follows; none if its load stays the same.
+    /// The namespace whose shape its load follows; `None` if its load stays the same.
     pub(super) group: Option<usize>,
     /// Its number, so that each bundle draws its own chances.
     pub(super) number: u64,

@@ -5,16 +5,16 @@ use crate::planner::{BrokerLoad, BundleLoad, Metric};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A [metric](Metric) of a scenario. A bundle bears the sum of its two parts.
+/// A [metric](Metric) of a scenario. A bundle carries the sum of its two parts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct SyntheticMetric {
-    /// How much each broker can bear; more than 0.
+    /// The capacity of each broker; more than 0.
     pub limit: f64,
     /// The amount of a namespace, which its bundles share by their keys. Default: 0.
     pub fixed: BTreeMap<Namespace, f64>,
-    /// By namespace, the amount for each message a second. Default: 0.
+    /// By namespace, the amount for each message per second. Default: 0.
     pub per_message: BTreeMap<Namespace, f64>,
 }
 

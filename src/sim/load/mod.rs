@@ -5,7 +5,7 @@
 //! of an idle broker plus a cost for each message or byte. Each broker has its own cost, so a weak
 //! machine stays weak. A model that is built from a description changes over time as described.
 //!
-//! The model knows the true load. What the leader hears of it depends on
+//! The model knows the true load. What the leader sees of it depends on
 //! [`Reporting`](super::Reporting).
 
 mod application;

@@ -31,7 +31,7 @@ pub struct LoadModel {
     pub(super) labels: BTreeMap<BrokerId, Labels>,
     /// How much longer the bundles of a namespace are unavailable when they move.
     pub(super) move_costs: BTreeMap<Namespace, Duration>,
-    /// Whether the next owner of a bundle opens it while the present one serves.
+    /// Whether the next owner of a bundle opens it while the current one serves.
     pub(in crate::sim) prepares: bool,
     pub(in crate::sim) hooks: Vec<SyntheticHooks>,
     /// The rounds before which another leader takes over.
@@ -100,7 +100,7 @@ impl LoadModel {
         }
     }
 
-    /// The same model with all its chances drawn from this seed.
+    /// The same model with this random seed.
     #[must_use]
     pub fn seeded(mut self, seed: u64) -> Self {
         self.chance = Chance::new(seed);
@@ -183,7 +183,7 @@ impl LoadModel {
         self.served(bundle, at).load
     }
 
-    /// What a broker uses at a moment, if it serves these bundles; none if the model has no such
+    /// What a broker uses at a moment, if it serves these bundles; `None` if the model has no such
     /// broker. The loads of the bundles are not listed.
     #[must_use]
     pub fn broker<'a>(

@@ -11,7 +11,7 @@ const BUNDLES_A_NAMESPACE: u32 = 1024;
 const BYTES_A_MESSAGE: f64 = 1000.0;
 
 /// The load of a broker that uses each of its resources to the same percentage. Each bundle comes
-/// with its messages a second, half of them in and half out.
+/// with its messages per second, half of them in and half out.
 pub(in crate::sim) fn broker_load(
     percent: f64,
     bundles: impl IntoIterator<Item = (BundleId, f64)>,

@@ -24,7 +24,7 @@ pub struct Shape {
     pub spikes: Option<Spikes>,
     /// Random ups and downs.
     pub wander: Option<Wander>,
-    /// How often, in percent, all bundles of a namespace draw the same chances. With 100 their load
+    /// How often, in percent, all bundles of a namespace share a random draw. With 100 their load
     /// rises and falls together. Default: 0.
     pub together_percent: f64,
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Bytes a second in a gigabit a second.
 const GIGABIT: f64 = 125e6;
 
-/// The description of a cluster that does not exist.
+/// The description of a synthetic cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SyntheticCluster {
@@ -35,7 +35,7 @@ pub struct SyntheticBroker {
     pub count: u32,
     /// How many cores each has.
     pub cores: u32,
-    /// The capacity of its network each way, in gigabits a second. Default: not measured.
+    /// The capacity of its network each way, in gigabits per second. Default: not measured.
     pub network_gigabits: Option<f64>,
     /// Other programs on its machine. Default: none.
     pub foreign: Option<OtherPrograms>,
@@ -48,7 +48,7 @@ pub struct SyntheticBroker {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OtherPrograms {
-    /// Their use of all its processors, in percent.
+    /// Their use of all its CPU cores, in percent.
     pub cpu_percent: f64,
     /// How that changes. Default: it stays the same.
     #[serde(default)]
@@ -73,7 +73,7 @@ pub struct SyntheticNamespace {
     pub messages_per_second: f64,
     /// The size of a message.
     pub bytes_per_message: f64,
-    /// How many messages a second use one core.
+    /// How many messages per second use one core.
     pub messages_per_core: f64,
     /// The exponent of the Pareto distribution that the loads of its bundles follow. With 1.16 a
     /// fifth of the bundles has four fifths of the load; a higher exponent is more even. Default:

@@ -24,7 +24,7 @@ pub struct Moment {
     pub round: u32,
     /// The time since the scenario began.
     pub at: Duration,
-    /// The score of each broker, in the order of their names; none if it is not alive.
+    /// The score of each broker, in the order of their names; `None` if it is not alive.
     pub standings: Vec<Option<BrokerScore>>,
     /// The cost until the next round.
     pub cost: Cost,
@@ -63,9 +63,9 @@ pub struct Moved {
     pub to: BrokerId,
     /// Its share of the cluster's traffic, from 0 to 1: the average of messages and bytes.
     pub share: f64,
-    /// The reason, in words.
+    /// The reason, as text.
     pub because: String,
-    /// Whether the bundle returned to a broker that gave it away shortly before.
+    /// Whether the bundle returned to a broker that shed it shortly before.
     pub is_back: bool,
     /// Whether the moves of that round left the destination hotter than the source had been.
     pub is_wrong: bool,

@@ -8,7 +8,7 @@ pub struct Setup {
     /// How many partitions it reads. Each of several has a queue of its own, and these fill the
     /// queue that is read.
     pub parts: usize,
-    /// The messages a second of all partitions together; none if there are always more than it
+    /// The messages per second of all partitions together; `None` if there are always more than it
     /// takes.
     pub rate_per_s: Option<u32>,
     /// The size of a message in the first half of the time, and in the second.
@@ -21,7 +21,7 @@ pub struct Setup {
     pub round_trip: Duration,
     /// How much longer each way may take.
     pub jitter: Duration,
-    /// The most bytes a second from each partition.
+    /// The maximum number of bytes per second from each partition.
     pub bytes_per_s: u64,
     /// How long a waiting consumer takes to wake up.
     pub wake: Duration,
@@ -63,9 +63,9 @@ pub struct Outcome {
     pub taken: u64,
     /// How many messages were taken a second.
     pub rate_per_s: f64,
-    /// The most messages in all of its queues at once.
+    /// The maximum number of messages in all of its queues at once.
     pub items_max: usize,
-    /// The most bytes in all of its queues at once.
+    /// The maximum number of bytes in all of its queues at once.
     pub bytes_max: usize,
     /// The average time of a message from its arrival at the broker until it was taken.
     pub delay: Duration,

@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The brokers that a scenario runs on. Methods that take [`Loads`] let time pass, in which brokers
-/// go on reporting.
+/// continue reporting.
 pub(super) trait Brokers {
-    /// Why the scenario cannot go on.
+    /// Why the scenario cannot continue.
     type Error: From<scenario::Error> + From<planner::Error>;
 
     /// Starts the scenario's time, its log entries and its unavailability at zero.
@@ -124,7 +124,7 @@ impl Loads {
     }
 }
 
-/// What a broker would report now; none if it is not alive.
+/// What a broker would report now; `None` if it is not alive.
 fn load(model: &LoadModel, brokers: &impl Brokers, broker: &BrokerId) -> Option<BrokerLoad> {
     let alive = brokers.is_alive(broker).then_some(broker)?;
     model.report(alive, brokers.served_by(alive), brokers.now())

@@ -17,11 +17,11 @@ pub struct ClusterRun {
 }
 
 impl ClusterRun {
-    /// Starts the cluster and gives every bundle to its owner; the first round is to come.
+    /// Starts the cluster and gives every bundle to its owner; no round has run yet.
     ///
     /// # Errors
     ///
-    /// [`Error`] if the scenario contradicts itself or the cluster does not settle.
+    /// [`Error`] if the scenario is inconsistent or the cluster does not settle.
     pub fn start(
         scenario: Scenario,
         shedder: Box<dyn Shedder>,
@@ -33,7 +33,7 @@ impl ClusterRun {
         Ok(Self { rounds })
     }
 
-    /// Runs one round; none after the last one.
+    /// Runs one round; `None` after the last one.
     ///
     /// # Errors
     ///
@@ -48,7 +48,7 @@ impl ClusterRun {
         }))
     }
 
-    /// The most rounds that there can be.
+    /// The maximum number of rounds.
     #[must_use]
     pub fn rounds_max(&self) -> u32 {
         self.rounds.rounds_max()

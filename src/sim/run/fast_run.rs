@@ -10,7 +10,7 @@ use crate::sim::measures::{History, Ideal};
 use crate::sim::scenario::{Error, Scenario};
 use std::sync::Arc;
 
-/// A light run of a scenario, to compare many strategies.
+/// A lightweight run of a scenario, to compare many strategies.
 ///
 /// The load, the balancer, the table and its rules are the real ones. The brokers have no protocol,
 /// network or log, as in a [`ClusterRun`](super::ClusterRun): a bundle that moves takes its time to
@@ -50,20 +50,20 @@ impl From<real_brokers::Error> for Error {
 }
 
 impl FastRun {
-    /// Gives every bundle to its owner; the first round is to come.
+    /// Gives every bundle to its owner; no round has run yet.
     ///
     /// # Errors
     ///
-    /// [`Error`] if the scenario contradicts itself or a setting is out of its range.
+    /// [`Error`] if the scenario is inconsistent or a setting is out of range.
     pub fn start(scenario: Scenario, shedder: Settings) -> Result<Self, Error> {
         Self::with_shedder(scenario, shedder.build()?)
     }
 
-    /// The same with a strategy of your own.
+    /// Like [`start`](Self::start), with a custom strategy.
     ///
     /// # Errors
     ///
-    /// [`Error`] if the scenario contradicts itself.
+    /// [`Error`] if the scenario is inconsistent.
     pub fn with_shedder(scenario: Scenario, shedder: Box<dyn Shedder>) -> Result<Self, Error> {
         scenario.check()?;
         let rounds = if scenario.load.hooks.is_empty() {
@@ -93,16 +93,16 @@ impl FastRun {
         }
     }
 
-    /// Runs one round; false after the last one.
+    /// Runs one round; `false` after the last one.
     ///
     /// # Errors
     ///
-    /// [`Error`] if an event holds a setting that is out of its range.
+    /// [`Error`] if an event holds a setting that is out of range.
     pub fn next_round(&mut self) -> Result<bool, Error> {
         Ok(either!(&mut self.rounds, rounds => rounds.next_round()?.is_some()))
     }
 
-    /// The most rounds that there can be.
+    /// The maximum number of rounds.
     #[must_use]
     pub const fn rounds_max(&self) -> u32 {
         either!(&self.rounds, rounds => rounds.rounds_max())

@@ -1,4 +1,4 @@
-//! Runs scenarios, round by round, and records what a strategy makes of them.
+//! Runs scenarios, round by round, and records how a strategy handles them.
 //!
 //! Both runs share one loop over the rounds, the load model, the balancer, the table and its rules.
 //! They differ in the brokers:
@@ -8,7 +8,7 @@
 //! | [`ClusterRun`] | the whole simulated cluster, with protocol, network and log | one strategy, in detail |
 //! | [`FastRun`] | only the table that they would write | many strategies and seeds |
 //!
-//! Where nothing is left to chance, both decide the same.
+//! Without random choices, both decide the same.
 
 mod brokers;
 mod cluster_run;

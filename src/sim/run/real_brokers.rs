@@ -27,7 +27,7 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(600);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It contradicts itself.
+    /// It is inconsistent.
     #[error(transparent)]
     Scenario(#[from] scenario::Error),
     /// An invariant did not hold.
@@ -35,7 +35,8 @@ pub enum Error {
     Failure(#[from] Box<Failure>),
     /// The cluster did not settle in time.
     #[error(
-        "the cluster did not come to rest within {SETTLE_LIMIT:?}: {waiting} requests wait, {in_flight} bundles are in flight"
+        "the cluster did not settle within {SETTLE_LIMIT:?}: {waiting} requests are pending, and \
+         {in_flight} bundles are in flight"
     )]
     Restless {
         /// Requests without an answer.
@@ -49,7 +50,7 @@ pub enum Error {
     /// The log could not be read.
     #[error("the log could not be read: {0}")]
     Read(#[from] table::Error),
-    /// A setting is out of its range.
+    /// A setting is out of range.
     #[error(transparent)]
     Planner(#[from] planner::Error),
 }
@@ -431,7 +432,7 @@ impl Brokers for RealBrokers {
     }
 }
 
-/// The placement that the strategy brings, if any. Without one, brokers place by chance.
+/// The placement that the strategy brings, if any. Without one, brokers place at random.
 fn placement(scenario: &Scenario, shedder: &dyn Shedder) -> Result<Option<Shared>, Error> {
     let given = scenario
         .placement

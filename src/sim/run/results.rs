@@ -53,7 +53,7 @@ pub struct Ending {
     pub whole: Digest,
     /// Digest of the ownership rebuilt from the newest snapshot and the entries after it.
     pub compacted: Digest,
-    /// The horizon of that snapshot; none if there was no compaction.
+    /// The horizon of that snapshot; `None` if there was no compaction.
     pub horizon: Option<Position>,
     /// The next position that would be written.
     pub end: Position,

@@ -35,7 +35,7 @@ pub(super) struct RoundLoop<B> {
 }
 
 impl<B: Brokers> RoundLoop<B> {
-    /// Gives every bundle to its owner; the first round is to come.
+    /// Gives every bundle to its owner; no round has run yet.
     pub(super) fn start(
         scenario: Scenario,
         shedder: Box<dyn Shedder>,
@@ -83,7 +83,7 @@ impl<B: Brokers> RoundLoop<B> {
         self.brokers.settle()
     }
 
-    /// Runs one round; none after the last one.
+    /// Runs one round; `None` after the last one.
     pub(super) fn next_round(&mut self) -> Result<Option<Round>, B::Error> {
         if self.is_over() {
             return Ok(None);
@@ -149,7 +149,7 @@ impl<B: Brokers> RoundLoop<B> {
         self.round >= rounds.max || (is_at_rest && !changes)
     }
 
-    /// The most rounds that there can be.
+    /// The maximum number of rounds.
     pub(super) const fn rounds_max(&self) -> u32 {
         self.scenario.rounds.max
     }

@@ -61,8 +61,8 @@ impl ScriptedHooks {
         }
     }
 
-    /// Ends the calls whose time has come. One that hangs goes on when its fault is over.
-    /// Returns whether any ended.
+    /// Ends the calls whose time has come. One that hangs continues when its fault is over. Returns
+    /// whether any ended.
     pub(super) fn advance(&mut self, now: Tick) -> bool {
         let new = std::mem::take(&mut *self.new.lock());
         self.running.extend(new.into_iter().map(|call| (now, call)));
@@ -80,7 +80,7 @@ impl ScriptedHooks {
                 }
                 (true, Some(AvoidReason::PrepareFails))
                 | (false, Some(AvoidReason::AcquireFails)) => {
-                    call.done.fail("the scenario says so");
+                    call.done.fail("fault injected by the scenario");
                 }
                 _ => call.done.done(),
             }

@@ -11,16 +11,16 @@ pub enum Error {
     /// It has no brokers.
     #[error("the scenario has no brokers")]
     NoBrokers,
-    /// It has more of something than can be simulated.
+    /// It exceeds a size limit.
     #[error("the scenario has more than {max} {what}")]
     TooMany {
-        /// What it has too many of.
+        /// What exceeds the limit.
         what: &'static str,
-        /// The most that it may have.
+        /// The limit.
         max: usize,
     },
     /// The description of some hooks names a broker that the scenario does not have.
-    #[error("the hooks are described for {broker}, which is not a broker of the scenario")]
+    #[error("hooks are set for unknown broker {broker}")]
     UnknownHookBroker {
         /// The broker.
         broker: BrokerId,
@@ -46,13 +46,13 @@ pub enum Error {
         max: Duration,
     },
     /// Brokers report far more often than the leader plans.
-    #[error("brokers report more than {max} times from one round to the next")]
+    #[error("brokers report more than {max} times per round")]
     TooOften {
-        /// The most reports in one round.
+        /// The maximum number of reports in one round.
         max: u128,
     },
     /// Two bundles hold the same keys.
-    #[error("{first} and {second} hold the same keys; a namespace's bundles must not overlap")]
+    #[error("{first} and {second} overlap; the bundles of a namespace must be disjoint")]
     Overlap {
         /// One bundle.
         first: BundleId,
@@ -62,17 +62,17 @@ pub enum Error {
     /// A name is not valid.
     #[error(transparent)]
     Name(#[from] ids::Error),
-    /// A setting is out of its range.
+    /// A setting is out of range.
     #[error(transparent)]
     Planner(#[from] planner::Error),
     /// Two brokers have one name.
-    #[error("it has the broker {broker} twice")]
+    #[error("duplicate broker {broker}")]
     BrokerTwice {
         /// The name.
         broker: BrokerId,
     },
     /// Two namespaces have one name.
-    #[error("it has the namespace {namespace} twice")]
+    #[error("duplicate namespace {namespace}")]
     NamespaceTwice {
         /// The name.
         namespace: Namespace,
@@ -94,7 +94,7 @@ pub enum Error {
         broker: BrokerId,
     },
     /// A number must be greater than zero.
-    #[error("{key} of the namespace {namespace} has to be greater than 0")]
+    #[error("{key} of the namespace {namespace} must be greater than 0")]
     NotPositive {
         /// The namespace, or the common name of several.
         namespace: String,

@@ -29,7 +29,7 @@ pub enum EventKind {
     Drain(BrokerId),
     /// A broker hands over its bundles, leaves and starts again.
     Restart(BrokerId),
-    /// All brokers restart one after the other, one every so many rounds.
+    /// All brokers restart one after the other, this many rounds apart.
     RestartAll(u32),
     /// Traffic is multiplied from now on.
     Traffic(TrafficChange),
@@ -99,9 +99,9 @@ impl TryFrom<Form> for Event {
         ];
         let mut kinds = kinds.into_iter().flatten();
         match (form.round, kinds.next(), kinds.next()) {
-            (0, ..) => Err("an event happens before a round, and rounds count from 1"),
+            (0, ..) => Err("the round of an event must be at least 1"),
             (round, Some(what), None) => Ok(Self { round, what }),
-            _ => Err("an event has a round and one thing that happens, such as lose"),
+            _ => Err("an event needs a round and exactly one action, such as lose"),
         }
     }
 }
@@ -144,7 +144,7 @@ impl fmt::Display for EventKind {
             Self::Return(broker) => write!(f, "{broker} starts"),
             Self::Drain(broker) => write!(f, "{broker} hands over and leaves"),
             Self::Restart(broker) => write!(f, "{broker} restarts"),
-            Self::RestartAll(_) => f.write_str("all restart in turn"),
+            Self::RestartAll(_) => f.write_str("rolling restart"),
             Self::Traffic(TrafficChange { factor, of: None }) => {
                 write!(f, "traffic times {factor}")
             }
@@ -156,12 +156,12 @@ impl fmt::Display for EventKind {
                 let rate = topic.messages_per_second;
                 write!(
                     f,
-                    "a topic of {rate} messages a second in {}",
+                    "a topic of {rate} messages per second in {}",
                     topic.namespace
                 )
             }
             Self::Create(namespace) => write!(f, "{namespace} is created"),
-            Self::Shedder(settings) => write!(f, "{} decides from now on", settings.strategy()),
+            Self::Shedder(settings) => write!(f, "the strategy changes to {}", settings.strategy()),
         }
     }
 }

@@ -6,16 +6,16 @@ use crate::pulsar::reports;
 use crate::sim::load::SyntheticCluster;
 use std::time::Duration;
 
-/// The most brokers: as many as may report.
+/// The maximum number of brokers: as many as may report.
 const BROKERS_MAX: usize = reports::BROKERS_MAX;
 
-/// The most bundles of a described cluster.
+/// The maximum number of bundles of a described cluster.
 const BUNDLES_MAX: usize = 1 << 18;
 
 /// The longest time in a scenario.
 const TIME_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
-/// The most reports of one broker from one round to the next.
+/// The maximum number of reports of one broker from one round to the next.
 const REPORTS_MAX: u128 = 10_000;
 
 impl SyntheticCluster {
@@ -46,15 +46,12 @@ impl Scenario {
         let prepare = self.load.hooks.iter().map(|hooks| hooks.prepare_time);
         let times = [
             ("the prepare time", prepare.max().unwrap_or_default()),
-            ("the interval of rounds", self.rounds.interval),
-            ("the hand-over of a bundle", self.hand_over),
-            ("the return of clients", self.reconnect),
-            ("the interval of reports", reporting.interval),
-            (
-                "the offset of reports",
-                reporting.offset.unwrap_or_default(),
-            ),
-            ("the delay of reports", reporting.delay),
+            ("the round interval", self.rounds.interval),
+            ("the handover time", self.hand_over),
+            ("the reconnect time", self.reconnect),
+            ("the report interval", reporting.interval),
+            ("the report offset", reporting.offset.unwrap_or_default()),
+            ("the report delay", reporting.delay),
             ("the cost of a move", self.load.longest_move_cost()),
             ("the cool-down", self.balance.cool_down),
         ];

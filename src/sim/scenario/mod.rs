@@ -60,7 +60,7 @@ pub struct Scenario {
 pub struct Rounds {
     /// The time from one round to the next. Default: 60 s.
     pub interval: Duration,
-    /// The most rounds. Default: 120.
+    /// The maximum number of rounds. Default: 120.
     pub max: u32,
     /// The scenario ends after this many rounds in a row without a move, if no event is to come and
     /// the load does not change by itself. Default: 10, two more than a difference over the low
@@ -102,7 +102,7 @@ impl Scenario {
     ///
     /// # Errors
     ///
-    /// [`Error`] if the description contradicts itself.
+    /// [`Error`] if the description is inconsistent.
     pub fn synthetic(cluster: &SyntheticCluster) -> Result<Self, Error> {
         let (load, owners, later) = cluster.model()?;
         Ok(Self {
@@ -130,15 +130,15 @@ impl Scenario {
         }
     }
 
-    /// Lets the next owner of a bundle prepare while the present one serves, as under version 2 of
-    /// the rules. Of a planned [`hand_over`](Self::hand_over), clients then miss only the release.
+    /// Lets the next owner of a bundle prepare while the current one serves, as in protocol
+    /// version 2. Of a planned [`hand_over`](Self::hand_over), clients then miss only the release.
     /// Call it after replacing the [`load`](Self::load), which holds this setting.
     pub const fn prepare_hand_overs(&mut self) {
         self.load.prepares = true;
     }
 
-    /// Makes the hooks of some brokers slow or faulty. Rounds then go on while moves are in flight.
-    /// Call it after replacing the [`load`](Self::load), which holds this setting.
+    /// Makes the hooks of some brokers slow or faulty. Rounds then continue while moves are in
+    /// flight. Call it after replacing the [`load`](Self::load), which holds this setting.
     pub fn add_hooks(&mut self, hooks: SyntheticHooks) {
         self.load.hooks.push(hooks);
     }
@@ -153,7 +153,7 @@ impl Scenario {
     ///
     /// # Errors
     ///
-    /// [`Error`] if it contradicts itself.
+    /// [`Error`] if it is inconsistent.
     pub fn check(&self) -> Result<(), Error> {
         if self.owners.is_empty() {
             return Err(Error::NoBrokers);

@@ -55,7 +55,7 @@ fn history_sheds_again_after_balance_is_reached() {
             Mode::Reference => of(&last, "a").triggered.as_ref().unwrap().to_string(),
             Mode::Safe => of(&last, "a").stopped.as_ref().unwrap().to_string(),
         };
-        assert!(words.contains("history alone makes"), "{words}");
+        assert!(words.contains("its history"), "{words}");
         assert!(
             words.contains("62.6 points") && words.contains("50.0"),
             "{words}"

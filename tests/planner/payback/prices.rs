@@ -20,7 +20,7 @@ fn a_move_must_earn_its_price_in_time() {
             let why = plan
                 .outcome(&bundle_of("t/n", 1, 2), &reports.0)
                 .to_string();
-            assert!(why.contains("earns in 300 s"), "{why}");
+            assert!(why.contains("repays in 300 s"), "{why}");
             assert_eq!(rule(&plan, "a"), "nothing_pays");
         }
     }

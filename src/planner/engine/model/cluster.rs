@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(in crate::planner) struct Model<'a> {
     dimensions: Vec<Dimension>,
-    /// The brokers with a usable report that are not being drained, by name.
+    /// The brokers with a valid report that are not being drained, by name.
     pub(in crate::planner) nodes: Vec<Node<'a>>,
-    /// Those that may give and get, by the bits of their scores.
+    /// Those that may shed and receive, by the bits of their scores.
     order: BTreeSet<(u64, usize)>,
     legality: Legality<'a>,
     /// The moves so far.
@@ -108,7 +108,7 @@ impl<'a> Model<'a> {
         self.nodes.get(index).expect("indexes come from this model")
     }
 
-    /// Returns the nodes that may give and get, coldest first; names decide ties.
+    /// Returns the nodes that may shed and receive, coldest first; ties are broken by name.
     pub(in crate::planner) fn coldest_first(&self) -> impl DoubleEndedIterator<Item = usize> {
         self.order.iter().map(|(_, index)| *index)
     }
@@ -192,7 +192,7 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// Whether the plan holds the most moves allowed.
+    /// Whether the plan has reached its move limit.
     pub(in crate::planner) const fn is_full(&self) -> bool {
         self.steps.len() >= self.moves_max
     }

@@ -46,7 +46,7 @@ struct Sums {
 type Departed = IdMap<BundleId, Vec<Level>>;
 
 impl Estimator {
-    /// Takes in one round of reports, which come by name. Returns a node for each usable one.
+    /// Records one round of reports, which are sorted by name. Returns a node for each usable one.
     pub(super) fn observe<'a>(
         &'a mut self,
         reports: &[Report<'a>],

@@ -41,7 +41,7 @@ pub(super) struct Level {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Background {
     level: Level,
-    /// The height of the burst that goes on.
+    /// The height of the burst that continues.
     burst: f64,
     /// The usual height of the bursts that are over.
     bursts: f64,
@@ -71,7 +71,7 @@ impl Level {
         self.jumped > 0
     }
 
-    /// Takes in the amount of a bundle.
+    /// Records the amount of a bundle.
     #[inline]
     pub(super) fn observe(&mut self, sample: f64, smoothing: Smoothing) {
         let value = f64::from(self.value);
@@ -125,7 +125,7 @@ impl Background {
         }
     }
 
-    /// Takes in a sample of a broker on which one unit makes `slope` points.
+    /// Records a sample of a broker on which one unit makes `slope` points.
     pub(super) fn observe(&mut self, sample: f64, slope: f64, smoothing: Smoothing) {
         let smoothing = Smoothing {
             burst_rounds: smoothing.background_rounds,

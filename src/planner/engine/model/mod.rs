@@ -1,4 +1,4 @@
-//! A cluster in any number of dimensions, for strategies that go by more than five resources.
+//! A cluster in any number of dimensions, for strategies that use more than five resources.
 //!
 //! Reports become [`Dimension`]s, the [`Observer`] says which load will last, and a strategy tries
 //! moves on the resulting [`Model`].

@@ -82,7 +82,7 @@ impl<'a> Node<'a> {
         self.present_with(self.gauges.iter().map(|of| -of.burst))
     }
 
-    /// Whether it keeps room for the bursts of other programs.
+    /// Whether it keeps headroom for the bursts of other programs.
     pub(in crate::planner) fn keeps_room(&self) -> bool {
         self.gauges.iter().any(|of| of.reserve > 0.0)
     }

@@ -16,7 +16,7 @@ pub(in crate::planner) struct Observer {
 }
 
 impl Observer {
-    /// Takes in one round. Brokers whose reports do not show a move yet wait.
+    /// Records one round. Brokers whose reports do not show a move yet wait.
     pub(in crate::planner) fn model<'a>(
         &'a mut self,
         (load, constraints, context): (&'a ClusterLoad, &'a Constraints, &'a Context),

@@ -20,7 +20,7 @@ pub enum DenyReason {
     /// The broker would have too many topics.
     #[error("would have more than {max} topics")]
     TooManyTopics {
-        /// The most topics allowed.
+        /// The maximum number of topics allowed.
         max: u64,
     },
     /// The broker has more namespaces of the same anti-affinity group than the owner or, for a

@@ -2,15 +2,15 @@
 
 use super::{DenyReason, Measure};
 
-/// Why a bundle stays on a broker that should give.
+/// Why a bundle stays on a broker that should shed.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeepReason {
     /// Its load is unknown.
     #[error("no load data")]
     NoData,
-    /// Its reported load is unusable.
-    #[error("its load data is unusable")]
+    /// Its reported load is invalid.
+    #[error("its load data is invalid")]
     UnsoundTraffic,
     /// It moved recently.
     #[error("moved recently")]
@@ -44,42 +44,42 @@ pub enum KeepReason {
     #[error("moving it would not lower the imbalance")]
     WouldNotGain,
     /// Enough traffic moves without it, or the load of its broker is right.
-    #[error("enough moves without it")]
+    #[error("not needed to reach the target")]
     NotNeeded,
     /// The round already moves as many bundles as allowed.
     #[error("the round already moves as many bundles as allowed")]
     CountReached,
     /// It is the last of the bundles that its broker reported.
-    #[error("the last one that its broker reported")]
+    #[error("the last bundle that its broker reported")]
     LastReported,
-    /// The constraints bar it from every broker that would gain by it.
-    #[error("every broker that would gain by it is barred; the first one {barred}")]
+    /// The constraints exclude every useful destination.
+    #[error("constraints exclude every useful destination; the first one {barred}")]
     NoLegalDestination {
-        /// What bars it from the first of these brokers.
+        /// The rule that excludes the first of these brokers.
         barred: DenyReason,
     },
     /// Every broker that may have it would become too loaded.
-    #[error("no broker has room for it")]
+    #[error("no broker has capacity for it")]
     NoRoom,
     /// The search ended before this bundle: an earlier one was too big, the plan was full, or the
     /// search had used all its steps.
-    #[error("the search ended before its turn")]
+    #[error("the search ended before reaching it")]
     NotReached,
     /// No resource or metric shows any lasting load of it.
-    #[error("bears no known load")]
+    #[error("has no known load")]
     Weightless,
-    /// Its move would not earn its price in time.
+    /// Its move would not repay its cost in time.
     #[error(
-        "its move costs {seconds:.1} s, which a gain of {gain:.1} points earns in {:.0} s; \
+        "its move costs {seconds:.1} s, which a gain of {gain:.1} points repays in {:.0} s; \
          {payback} s are allowed",
         .seconds * 100.0 / .gain
     )]
     TooExpensive {
-        /// For how many seconds the move would disturb it.
+        /// For how many seconds the move would disrupt it.
         seconds: f64,
         /// By how many points its broker would be colder.
         gain: f64,
-        /// Within how many seconds a move must earn its price.
+        /// Within how many seconds a move must repay its cost.
         payback: f64,
     },
 }

@@ -1,4 +1,4 @@
-//! The reasons of a plan, in words that an operator can act on.
+//! The reasons of a plan, as text that an operator can act on.
 
 /// Serializes reasons as an object: `rule` is the short name, `text` the message.
 macro_rules! serialize_reasons {

@@ -10,19 +10,19 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StopReason {
-    /// None of its resources has a usable report.
-    #[error("no usable report of any resource")]
+    /// None of its resources has a valid report.
+    #[error("no valid report of any resource")]
     NoData,
     /// It is being drained, which the planner does not do.
     #[error("is being drained")]
     Drained,
-    /// It gave or will receive bundles, and the reports do not show that yet.
+    /// It has shed or will receive bundles, and the reports do not show that yet.
     #[error("waiting for a planned move to show in its report")]
     Unsettled,
-    /// It stands in the middle of an odd number of brokers and has no partner.
+    /// It is the median of an odd number of brokers and has no partner.
     #[error("in the middle: no partner to share with")]
     Middle,
-    /// It is the colder broker of its pair: it may receive, not give.
+    /// It is the colder broker of its pair: it may receive, but not shed.
     #[error("colder half of its pair; {hot} is the hotter")]
     Colder {
         /// The hotter broker.
@@ -44,10 +44,10 @@ pub enum StopReason {
         /// Consecutive rounds over the high threshold.
         high: Hits,
     },
-    /// Its own traffic or its partner's is unusable, so the amount to move is unknown.
-    #[error("the traffic that {broker} reports is unusable")]
+    /// Its own traffic or its partner's is invalid, so the amount to move is unknown.
+    #[error("{broker} reports invalid traffic")]
     UnsoundTraffic {
-        /// The broker with the unusable traffic.
+        /// The broker with the invalid traffic.
         broker: BrokerId,
     },
     /// The amount to move is too small by both measures.
@@ -58,7 +58,7 @@ pub enum StopReason {
         /// By bytes.
         bytes: Wanted,
     },
-    /// It should give enough, but each bundle is too big or must stay.
+    /// It should shed enough, but each bundle is too big or must stay.
     #[error("no bundle fits into the {wanted:.1} {} that should move", .measure.unit())]
     NoBundleFits {
         /// The unit of the amount.
@@ -83,8 +83,8 @@ pub enum StopReason {
     /// It owns a single bundle, which would only move the load to another broker.
     #[error("owns a single bundle")]
     SoleBundle,
-    /// It should give enough, but each of its bundles must stay.
-    #[error("each of its bundles must stay")]
+    /// It should shed enough, but each of its bundles must stay.
+    #[error("none of its bundles may move")]
     NoBundleMayMove,
     /// No broker has any load.
     #[error("no broker has any load")]
@@ -161,9 +161,8 @@ pub enum StopReason {
     /// The strategy skipped the round.
     #[error("{0}")]
     RoundSkipped(Skip),
-    /// The round ended before this broker's turn: the cluster was even, or enough brokers had
-    /// given.
-    #[error("the round ended before its turn")]
+    /// The round ended before this broker's turn: the cluster was even, or enough brokers had shed.
+    #[error("the round ended before reaching it")]
     NotItsTurn,
     /// Its score is near the level of an even cluster, or below it.
     #[error("{points:.1} points are near the level of an even cluster, {level:.1}, or below it")]
@@ -173,22 +172,22 @@ pub enum StopReason {
         /// The level, in points.
         level: f64,
     },
-    /// The plan holds the most moves allowed.
-    #[error("the plan holds the most moves allowed: {moves}")]
+    /// The plan has reached its move limit.
+    #[error("the plan has reached its move limit of {moves}")]
     BudgetSpent {
         /// That number of moves.
         moves: usize,
     },
     /// The search used all its steps.
-    #[error("the search used all its {steps} steps")]
+    #[error("the search reached its limit of {steps} steps")]
     OutOfSteps {
         /// That number of steps.
         steps: u64,
     },
     /// Only its history is far above the average, not its current load.
     #[error(
-        "its history alone makes {smoothed:.1} points: its current {current:.1} are less than \
-         {threshold} above the average of {average:.1}"
+        "only its history raises it to {smoothed:.1} points: its current {current:.1} are less \
+         than {threshold} above the average of {average:.1}"
     )]
     HistoryOnly {
         /// Its load with history, in points.
@@ -200,11 +199,11 @@ pub enum StopReason {
         /// How many points above the average are too much.
         threshold: f64,
     },
-    /// The constraints bar its bundles from every broker that would gain by them.
-    #[error("the constraints bar its bundles from every broker that would gain by them")]
+    /// The constraints exclude every useful destination for its bundles.
+    #[error("constraints exclude every useful destination for its bundles")]
     NoLegalDestination,
     /// Every possible destination would become too loaded.
-    #[error("no broker has room for what it should give")]
+    #[error("no broker has capacity for its excess load")]
     NoRoom,
     /// Its report is too old.
     #[error("its report is {} s old; at most {} s are allowed", .age.as_secs(), .age_max.as_secs())]
@@ -226,10 +225,10 @@ pub enum StopReason {
         /// The level, in points.
         level: f64,
     },
-    /// Its score is above the level of an even cluster, but no move would earn its price.
+    /// Its score is above the level of an even cluster, but no move would repay its cost.
     #[error(
         "{points:.1} points ({metric}) are above the level of an even cluster, {level:.1}, but no \
-         allowed move would earn its price"
+         allowed move would repay its cost"
     )]
     NothingPays {
         /// Its fullest resource or metric.
@@ -254,13 +253,13 @@ pub enum StopReason {
     #[error("waits for the end of a rolling restart")]
     RollingRestart,
     /// The leader is too new to know whether a difference lasts.
-    #[error("the leader is new, and watches whether {difference:.1} points of difference last")]
+    #[error("the leader is new, and waits to see if a difference of {difference:.1} points lasts")]
     NoHistory {
         /// The hottest broker minus the coldest, in points.
         difference: f64,
     },
     /// As many moves have left or reached it as its budget allows.
-    #[error("its budget of moves is spent")]
+    #[error("its move budget is exhausted")]
     BrokerBudgetSpent,
     /// It receives no bundles until a probe succeeds.
     #[error("is avoided as a destination: {fault}")]

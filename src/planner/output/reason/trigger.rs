@@ -1,18 +1,18 @@
-//! Why a broker should give bundles away.
+//! Why a broker should shed bundles.
 
 use super::Measure;
 use crate::ids::{BrokerId, Namespace};
 use crate::planner::transfer::Uneven;
 
-/// Why a broker should give bundles away, for strategies that do not compare pairs.
+/// Why a broker should shed bundles, for strategies that do not compare pairs.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Trigger {
     /// Its load is far above the average.
     #[error(
-        "{smoothed:.1} points with history ({current:.1} without) are {threshold} and more above \
+        "{smoothed:.1} points with history ({current:.1} without) are at least {threshold} above \
          the average of {average:.1}{}",
-        if self.is_history() { "; its history alone makes it so" } else { "" }
+        if self.is_history() { "; only because of its history" } else { "" }
     )]
     AboveAverage {
         /// Its load with history, in points.
@@ -26,8 +26,8 @@ pub enum Trigger {
     },
     /// Another broker is far below the average, and this one is the most loaded.
     #[error(
-        "{smoothed:.1} points with history are the most, and a broker is far below the average \
-         of {average:.1}"
+        "{smoothed:.1} points with history are the highest load, and a broker is far below the \
+         average of {average:.1}"
     )]
     MostLoaded {
         /// Its load with history, in points.
@@ -56,13 +56,13 @@ pub enum Trigger {
         /// The traffic of the idlest broker, per second; 1 if that is nothing.
         least: f64,
     },
-    /// It is the most loaded of the brokers that have not given yet.
+    /// It is the most loaded of the brokers that have not shed yet.
     #[error("{0}")]
     Uneven(Uneven),
-    /// It gives in return for a bundle that did not fit otherwise.
-    #[error("gives in return for what {to} gives")]
+    /// It sheds in a swap for a bundle that did not fit otherwise.
+    #[error("sheds in a swap with {to}")]
     InReturn {
-        /// The broker that gave that bundle.
+        /// The broker that shed that bundle.
         to: BrokerId,
     },
     /// Its lasting load is higher than that of another broker.
@@ -92,7 +92,7 @@ pub enum Trigger {
     /// It must be able to take over bundles that few brokers may have.
     #[error("must stay below {ceiling:.1} points to take over after a failure")]
     KeepsRoom {
-        /// The most points that leave it enough room.
+        /// The highest score that leaves enough headroom.
         ceiling: f64,
     },
     /// It has more bundles than its share.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Whether to decide better than Apache Pulsar or exactly like it. Default: safe.
+    /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
     pub mode: Mode,
     /// A difference of this many points between the two brokers of a pair counts as a low hit.
     /// Default: 15.
@@ -28,8 +28,8 @@ pub struct Config {
     pub throughput_min: f64,
     /// The weight of each resource.
     pub weights: Weights,
-    /// Whether the plan explains for each bundle of a giving broker why it stays. Planning large
-    /// clusters is faster without. Default: yes.
+    /// Whether the plan explains for each bundle of a shedding broker why it stays. This slows down
+    /// planning for large clusters. Default: `true`.
     pub explain_bundles: bool,
 }
 

@@ -1,5 +1,5 @@
 //! The avg strategy: pairs the most loaded broker with the least loaded one, and evens out pairs
-//! that differ by much for long enough.
+//! that differ enough for long enough.
 
 mod config;
 mod hits;
@@ -31,16 +31,16 @@ use std::collections::{BTreeMap, BTreeSet};
 ///
 /// [`Mode::Reference`] decides like Apache Pulsar. [`Mode::Safe`], the default, differs:
 ///
-/// - Percentages are exact. Names decide ties of brokers and bundles.
-/// - A resource without a usable report is ignored; a broker without any takes no part.
+/// - Percentages are exact. Ties between brokers or bundles are broken by name.
+/// - A resource without a valid report is ignored; a broker without any is excluded.
 /// - Rounds count for the hotter broker alone, and in a row: the count of a broker starts again if
 ///   it is not the hotter one of a pair over the threshold, or if it leaves.
-/// - A count starts again after a move, not after a vain attempt.
-/// - A bundle moves only if the sum of the squares of both scores falls, whether cpu and memory
+/// - A count starts again after a move, not after a failed attempt.
+/// - A bundle moves only if the sum of the squares of both scores falls, whether CPU and memory
 ///   follow messages or bytes.
 /// - A bundle that the colder broker may not have goes to the least loaded broker that may, after
 ///   every pair has had its turn.
-/// - A broker whose report does not show a move yet takes no part, for at most three rounds.
+/// - A broker whose report does not show a move yet is excluded, for at most three rounds.
 ///
 /// # Examples
 ///
@@ -244,7 +244,7 @@ impl Shedder for AvgShedder {
     }
 }
 
-/// Returns the brokers that take part, least loaded first; names decide ties.
+/// Returns the brokers that take part, least loaded first; ties are broken by name.
 fn rank<'a>(draft: &mut Draft<'a>, unsettled: &BTreeSet<BrokerId>) -> Vec<RankedBroker<'a>> {
     let scored = draft.scored_brokers(unsettled).into_iter();
     let scored = scored.map(|(broker, load, points)| RankedBroker {

@@ -10,9 +10,9 @@ pub struct Config {
     /// The avg strategy with these settings decides when to act, and gives the plan to beat. It
     /// always runs in its safe mode. Default: its defaults.
     pub avg: avg::Config,
-    /// The most moves of one round. Default: 1000.
+    /// The maximum number of moves per round. Default: 1000.
     pub moves_max: usize,
-    /// A broker gives nothing if its score is at most this many points above the level of an even
+    /// A broker sheds nothing if its score is at most this many points above the level of an even
     /// cluster. Default: 5.
     pub tolerance_points: f64,
     /// The length of the search, in steps; each step checks one move. Default: 500,000.
@@ -31,7 +31,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Checks that every number is usable.
+    /// Validates the settings.
     ///
     /// # Errors
     ///

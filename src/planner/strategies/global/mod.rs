@@ -19,14 +19,14 @@ use std::collections::BTreeSet;
 ///
 /// It acts in the rounds in which the [avg strategy](AvgShedder), in its safe mode, triggers a
 /// pair, so that noise moves nothing. Its goal is the level of an even cluster: the score of every
-/// broker if all were equally loaded. Bundles move from the hottest broker that can give to the
-/// coldest one that can take, until all scores are within the tolerance of the level.
+/// broker if all were equally loaded. Bundles move from the hottest broker that can shed to the
+/// coldest one that can receive, until all scores are within the tolerance of the level.
 ///
-/// - Each move is allowed, lowers the sum of the squares of all scores, whether cpu and memory
+/// - Each move is allowed, lowers the sum of the squares of all scores, whether CPU and memory
 ///   follow messages or bytes, and makes its destination no hotter than its source was.
-/// - The plan is no worse than that of the avg strategy, cut to the most moves allowed: that sum is
-///   no higher, and no more load is above the tolerance. Of two plans that leave the same load
-///   above it, the one that moves less traffic wins.
+/// - The plan is no worse than that of the avg strategy, cut to its move limit: that sum is no
+///   higher, and no more load is above the tolerance. Of two plans that leave the same load above
+///   it, the one that moves less traffic wins.
 /// - A longer search gives a better plan. Its length is counted in steps, so the same input gives
 ///   the same plan on every machine.
 ///
@@ -71,7 +71,7 @@ impl GlobalPlanner {
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] if the configuration holds an unusable number.
+    /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn new(mut config: Config) -> Result<Self, Error> {
         config.check()?;
         config.avg.mode = Mode::Safe;

@@ -84,9 +84,9 @@ impl<'a> SearchState<'a> {
         }
     }
 
-    /// Makes one move after the other, each from the hottest broker that can give to the coldest
-    /// one that can take, until the cluster is even, no move helps, or the plan is full. Returns to
-    /// the best state on the way.
+    /// Makes one move after the other, each from the hottest broker that can shed to the coldest
+    /// one that can receive, until the cluster is even, no move helps, or the plan is full. Returns
+    /// to the best state on the way.
     fn extend(&mut self, move_size: MoveSize, bound: Imbalance) {
         let mut best = (self.outcome, self.made.len());
         let mut stuck = BTreeSet::new();

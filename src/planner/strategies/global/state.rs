@@ -190,7 +190,7 @@ impl<'a> SearchState<'a> {
         moves
     }
 
-    /// Whether the plan holds the most moves allowed.
+    /// Whether the plan has reached its move limit.
     pub(super) fn is_full(&self) -> bool {
         self.made.len() >= self.config.moves_max
     }

@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Whether to decide better than Apache Pulsar or exactly like it. Default: safe.
+    /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
     pub mode: Mode,
     /// A broker sheds once it reaches this many points. Default: 85.
     pub limit_points: f64,
     /// The weight of each resource.
     pub weights: Weights,
-    /// Whether the plan explains for each bundle of a giving broker why it stays. Planning large
-    /// clusters is faster without. Default: yes.
+    /// Whether the plan explains for each bundle of a shedding broker why it stays. This slows down
+    /// planning for large clusters. Default: `true`.
     pub explain_bundles: bool,
 }
 

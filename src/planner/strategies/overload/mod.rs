@@ -33,14 +33,14 @@ const UNWEIGHTED: Weights = Weights {
 /// single precision to the end: 90 of 100 are less than 90 %, and 85 of 100 are 85 %.
 /// [`Mode::Safe`], the default, differs:
 ///
-/// - Percentages are exact, and brokers without a usable report take no part.
+/// - Percentages are exact, and brokers without a valid report are excluded.
 /// - The excess counts as a share of the broker's bytes, or of its messages if it has no bytes. A
-///   broker gives at most what brings it down to the average, and stops once it is 5 points below
+///   broker sheds at most what brings it down to the average, and stops once it is 5 points below
 ///   the limit.
 /// - Each bundle gets its destination before it leaves: the least loaded broker that may have it
 ///   and stays below the limit with it. It moves only if the sum of the squares of both scores
-///   falls, whether cpu and memory follow messages or bytes.
-/// - A broker whose report does not show a move yet takes no part, for at most three rounds.
+///   falls, whether CPU and memory follow messages or bytes.
+/// - A broker whose report does not show a move yet is excluded, for at most three rounds.
 #[derive(Clone, Debug, Default)]
 pub struct OverloadShedder {
     config: Config,

@@ -3,7 +3,7 @@
 use super::config::Config;
 use crate::planner::engine::model::{Model, Node};
 
-/// The biggest bundle is expected to reach so many times its lasting load now and then.
+/// The biggest bundle is expected to reach this multiple of its lasting load periodically.
 const SWING: f64 = 1.15;
 
 /// The share of a burst of other programs for which a broker keeps room. With half, it would be as
@@ -59,7 +59,7 @@ impl Aim {
         }
     }
 
-    /// Whether a broker should give.
+    /// Whether a broker should shed.
     pub(super) fn is_hot(&self, node: &Node<'_>) -> bool {
         let slack = if node.keeps_room() {
             self.below

@@ -36,7 +36,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Whether all brokers can bear their load until a rolling restart is over.
+    /// Whether all brokers can carry their load until a rolling restart is over.
     pub(super) fn can_wait(&self) -> bool {
         let limit = self.config.limit_points * RESTART_LIMIT_RATIO;
         self.givers().all(|of| of.score() <= limit)

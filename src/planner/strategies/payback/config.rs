@@ -14,28 +14,29 @@ use std::time::Duration;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Config {
-    /// It acts while the reports of two brokers differ by more points. Default: 15.
+    /// The strategy acts while two brokers differ by more than this many points. Default: 15.
     pub trigger_points: f64,
-    /// It brings brokers within this many points of the level, and within a tenth of it.
+    /// The target distance from the even level, in points; at most a tenth of that level.
     /// Default: 5.
     pub tolerance_points: f64,
-    /// The share of its history in the lasting load, below 1. Default: 0.8.
+    /// The weight of history in the lasting load, below 1. Default: 0.8.
     pub history_ratio: f64,
-    /// A jump of load that lasts no more rounds is a burst, and moves nothing. Default: 4.
+    /// A jump in load that lasts at most this many rounds is a burst, and moves nothing.
+    /// Default: 4.
     pub burst_rounds: u16,
-    /// Where rounds are rare, the jump of a bundle counts after this time already. A new leader
-    /// watches as long before it acts on up to 40 points of difference. Default: 240 s.
+    /// A bundle's jump in load counts after this time, even if fewer rounds have passed. A new
+    /// leader also waits this long, unless brokers differ by more than 40 points. Default: 240 s.
     #[serde(with = "seconds")]
     pub burst_time: Duration,
-    /// A broker that lost all its bundles gets none for this many rounds: in a rolling restart it
-    /// takes those of the next broker. Default: 2.
+    /// A broker that lost all its bundles receives none for this many rounds: in a rolling restart
+    /// it takes those of the next broker. Default: 2.
     pub restart_rounds: u32,
-    /// A move must earn its price within this time. Default: 300 s.
+    /// A move must repay its cost within this time. Default: 300 s.
     #[serde(with = "seconds")]
     pub payback: Duration,
-    /// The least time for which a move disturbs a bundle, in seconds. Default: 3.
+    /// The minimum cost of a move, in seconds. Default: 3.
     pub move_seconds_min: f64,
-    /// The most moves of one round. Default: 1000.
+    /// The maximum number of moves per round. Default: 1000.
     pub moves_max: usize,
     /// The weight of each resource.
     pub weights: Weights,
@@ -45,12 +46,12 @@ pub struct Config {
     pub places: BTreeMap<Namespace, Places>,
     /// A preferred broker may be this many points hotter than another one. Default: 20.
     pub preference_points: f64,
-    /// The failures to keep room for: `broker`, or labels such as `zone`. Default: `broker`.
+    /// The failures to keep headroom for: `broker`, or labels such as `zone`. Default: `broker`.
     pub survive: Vec<String>,
     /// The points that brokers may reach after such a failure, by a preference, or by a spread
     /// that is not strict. Default: 100.
     pub limit_points: f64,
-    /// Whether the plan explains for each bundle of a hot broker why it stays. Default: yes.
+    /// Whether the plan explains for each bundle of a hot broker why it stays. Default: `true`.
     pub explain_bundles: bool,
 }
 
@@ -88,7 +89,7 @@ impl Config {
         }
     }
 
-    /// Checks that every number is usable.
+    /// Validates the settings.
     ///
     /// # Errors
     ///

@@ -22,7 +22,7 @@ impl Round<'_> {
         worst.collect()
     }
 
-    /// Returns the namespaces that break a rule of their places.
+    /// Returns the namespaces that break one of their placement rules.
     pub(super) fn misplaced(&self) -> Vec<Namespace> {
         let broken = self.layouts.iter().filter(|(_, layout)| layout.is_broken());
         broken.map(|(namespace, _)| (*namespace).clone()).collect()

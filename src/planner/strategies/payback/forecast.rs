@@ -5,13 +5,13 @@ use super::placement::ByPlaces;
 use crate::ids::{BrokerId, BundleId, Namespace};
 use crate::planner::{ClusterLoad, Placement, Profiles};
 
-/// A cluster as reported, with its metrics and places, on which to try any moves: those of another
-/// strategy, or those that empty a broker.
+/// A cluster as reported, with its metrics and placement rules, on which to try any moves: those of
+/// another strategy, or those that empty a broker.
 #[derive(Debug)]
 pub struct Forecast(ByPlaces);
 
 impl Forecast {
-    /// Starts without moves, by the weights and places of these settings.
+    /// Starts without moves, by the weights and placement rules of these settings.
     #[must_use]
     pub fn new(config: Config, load: &ClusterLoad, profiles: &Profiles) -> Self {
         let mut placement = ByPlaces::new(config, None);
@@ -20,13 +20,13 @@ impl Forecast {
         Self(placement)
     }
 
-    /// Returns the points of a broker's fullest resource or metric; `None` without a usable report.
+    /// Returns the points of a broker's fullest resource or metric; `None` without a valid report.
     #[must_use]
     pub fn score(&self, broker: &BrokerId) -> Option<f64> {
         self.0.highest(broker, None, |usage, _| usage)
     }
 
-    /// Returns the points that a bundle makes on a broker, where it makes the most.
+    /// Returns the points that a bundle adds to a broker, in the metric where it adds the most.
     #[must_use]
     pub fn points(&self, bundle: &BundleId, broker: &BrokerId) -> Option<f64> {
         self.0.highest(broker, Some(bundle), |_, amount| amount)
@@ -38,7 +38,8 @@ impl Forecast {
         self.0.misplaced(brokers)
     }
 
-    /// Returns the candidate that the strategy's placement chooses; `None` if places bar them all.
+    /// Returns the candidate that the strategy's placement chooses; `None` if the placement rules
+    /// exclude all.
     pub fn destination(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         self.0.choose(bundle, candidates)
     }

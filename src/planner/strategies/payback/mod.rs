@@ -1,4 +1,4 @@
-//! The payback strategy: balances lasting load in any numbers, by moves that earn their price.
+//! The payback strategy: balances lasting load in any metric, by moves that repay their cost.
 
 mod aim;
 mod calm;
@@ -37,10 +37,10 @@ use surge::Surge;
 /// A round has four steps:
 ///
 /// 1. It estimates the load that will last: bursts do not count, and the rest is smoothed.
-/// 2. It moves bundles to their [`Places`], and keeps room for failures.
-/// 3. If the cluster is uneven, the hottest broker gives to the coldest, as long as a move earns
-///    its price in time.
-/// 4. It shares out bundles that keep bursting together.
+/// 2. It enforces the placement rules ([`Places`]), and keeps headroom for failures.
+/// 3. If the cluster is uneven, the hottest broker sheds to the coldest, as long as a move repays
+///    its cost in time.
+/// 4. It distributes bundles that keep bursting together.
 ///
 /// `examples/own_numbers.rs` shows a plan.
 #[derive(Clone, Debug, Default)]

@@ -28,7 +28,7 @@ pub(super) struct ByPlaces {
 /// A broker, with the bundles placed on it since its report.
 #[derive(Debug, Default)]
 struct Broker {
-    /// Usage and points per unit in each dimension; empty without a usable report.
+    /// Usage and points per unit in each dimension; empty without a valid report.
     gauges: Vec<(f64, f64)>,
     bundles: usize,
     /// The number of bundles of each namespace.
@@ -89,7 +89,7 @@ impl ByPlaces {
             .reduce(f64::max)
     }
 
-    /// Returns the namespaces that break a rule of their places on these brokers.
+    /// Returns the namespaces that break one of their placement rules on these brokers.
     pub(super) fn misplaced(&self, all: &[BrokerId]) -> Vec<Namespace> {
         let broken = self.config.places.iter().filter(|(namespace, places)| {
             let mut counts = self.counts(namespace, places, all);
@@ -165,7 +165,7 @@ impl ByPlaces {
         }
     }
 
-    /// Returns the points of a broker with these amounts more; `None` without a usable report.
+    /// Returns the points of a broker with these amounts more; `None` without a valid report.
     fn points_with(&self, broker: &BrokerId, amounts: &[f64]) -> Option<f64> {
         let gauges = self.brokers.get(broker)?.gauges.iter().zip(amounts);
         let points = gauges.map(|((usage, slope), more)| (usage + more) * slope);
@@ -210,7 +210,7 @@ impl ByPlaces {
             .map(|(_, broker)| (*broker).clone())
     }
 
-    /// Takes in the report of one broker.
+    /// Records the report of one broker.
     fn note(&mut self, report: &Report<'_>, dimensions: &[Dimension]) {
         let broker = self.brokers.entry(report.id.clone()).or_default();
         if report.is_usable(dimensions) {

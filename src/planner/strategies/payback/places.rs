@@ -33,7 +33,7 @@ pub struct Places {
     pub spread: Option<String>,
     /// By how many bundles two of these values may differ. Default: 1.
     pub skew_max: usize,
-    /// Whether `spread` holds even if it overloads a broker. Default: no; it yields at
+    /// Whether `spread` holds even if it overloads a broker. Default: `false`; it yields at
     /// [`limit_points`](super::Config::limit_points) while other brokers have room.
     pub strict_spread: bool,
 }

@@ -78,7 +78,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Moves bundles to preferred brokers, as far as that earns its price.
+    /// Moves bundles to preferred brokers, as far as that repays its cost.
     fn attract(&mut self, namespace: &Namespace) {
         let is_wanted: Filter<'a> = |layout, node| layout.prefers(node) && layout.admits(node);
         let mut destinations = self.nodes(namespace, is_wanted, PREFERRED_TRIED);

@@ -12,7 +12,7 @@ use crate::planner::{Context, DenyReason, KeepReason, Trigger};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// The most moves that each part of a round looks at.
+/// The maximum number of moves that each part of a round looks at.
 pub(super) const CHECKS_MAX: u64 = 500_000;
 
 /// A plan under construction.
@@ -76,7 +76,8 @@ impl<'a> Round<'a> {
         self.model.is_full() || self.checks_left == 0
     }
 
-    /// Returns the movable bundles of a node that have load, lightest first; names decide ties.
+    /// Returns the movable bundles of a node that have load, lightest first; ties are broken by
+    /// name.
     pub(super) fn items(&mut self, node: usize) -> Rc<Vec<Item<'a>>> {
         let items = self.opened.entry(node).or_insert_with(|| {
             let mut items: Vec<_> = self.model.node(node).items().collect();
@@ -110,7 +111,7 @@ impl<'a> Round<'a> {
         worth(step.to, self.model.after(step).1) - worth(step.from, self.score(step.from))
     }
 
-    /// Checks that a move is allowed and earns its price.
+    /// Checks that a move is allowed and repays its cost.
     pub(super) fn check(&mut self, step: &Step<'a>) -> Result<(), KeepReason> {
         self.checks_left = self.checks_left.saturating_sub(1);
         let (from, to) = (self.model.node(step.from), self.model.node(step.to));

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// The most looks for one move, so that a broker whose bundles must stay leaves some to others.
 const CHECKS_OF_MOVE_MAX: u64 = 20_000;
 
-/// The search for a move ends after so many brokers to which no bundle would earn its price.
+/// The search for a move ends after this many brokers to which no bundle would repay its cost.
 const DESTINATIONS_TRIED: usize = 12;
 
 /// Of the coldest brokers, so many are asked to make room for a big bundle.
@@ -43,7 +43,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Returns the nodes that one should give to, coldest first: one of the two misses the aim.
+    /// Returns the nodes that one should shed to, coldest first: one of the two misses the aim.
     pub(super) fn colder(&self, from: usize) -> impl Iterator<Item = usize> {
         let (points, is_hot) = (self.score(from), self.aim.is_hot(self.model.node(from)));
         self.model.coldest_first().take_while(move |to| {
@@ -78,8 +78,8 @@ impl<'a> Round<'a> {
         None
     }
 
-    /// Finds the bundle that earns its price and comes closest to the wanted size, or one nearly
-    /// as close that costs less than half.
+    /// Finds the bundle that repays its cost and comes closest to the wanted size, or one nearly as
+    /// close that costs less than half.
     fn fit(&mut self, from: usize, to: usize) -> Option<Step<'a>> {
         let wanted = self.wanted(from, to);
         let items = self.items(from);
@@ -137,7 +137,7 @@ impl<'a> Round<'a> {
         best
     }
 
-    /// Returns how many of its points a broker should give to another: until one of them nearly
+    /// Returns how many of its points a broker should shed to another: until one of them nearly
     /// reaches the level, so that no load has to move twice.
     fn wanted(&self, from: usize, to: usize) -> f64 {
         let dimension = self.model.node(from).fullest();

@@ -56,7 +56,7 @@ impl<'a> Round<'a> {
         None
     }
 
-    /// Whether a move is allowed, earns its price in a surge, and does no harm between surges.
+    /// Whether a move is allowed, repays its cost in a surge, and does no harm between surges.
     fn shares(&mut self, step: &Step<'a>, apart: f64) -> bool {
         self.checks_left = self.checks_left.saturating_sub(1);
         self.surge_gain(step).is_some_and(|gain| {

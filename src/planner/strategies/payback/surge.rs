@@ -33,7 +33,7 @@ pub(super) struct Peaks<'a> {
 }
 
 impl Surge {
-    /// Takes in one round. A burst replaces the remembered one unless it is less than half as big.
+    /// Records one round. A burst replaces the remembered one unless it is less than half as big.
     pub(super) fn observe(&mut self, model: &Model<'_>) {
         self.rounds_ago += 1;
         let bundles: usize = model

@@ -30,21 +30,21 @@ const LOWER_BOUNDARY_SHARE: f64 = 0.5;
 /// counts as the same share of bytes.
 ///
 /// With [`Config::lower_boundary`], if no broker sheds and one is far below the average, the most
-/// loaded broker with more than one bundle sheds half a threshold. For that, the history takes in
+/// loaded broker with more than one bundle sheds half a threshold. For that, the history includes
 /// the same report a second time.
 ///
 /// [`Mode::Reference`] decides like this, as Apache Pulsar does, and leaves the destination to
 /// placement. [`Mode::Safe`], the default, differs:
 ///
-/// - A broker gives only if its current load is far above the average, too, not just its history.
+/// - A broker sheds only if its current load is far above the average, too, not just its history.
 /// - The excess counts as a share of the broker's bytes, or of its messages if it has no bytes. A
-///   broker gives at most what brings it down to the average, and stops once it is 5 points below
+///   broker sheds at most what brings it down to the average, and stops once it is 5 points below
 ///   the threshold.
 /// - Each bundle gets its destination before it leaves: the least loaded broker that may have it.
-///   It moves only if the sum of the squares of both scores falls, whether cpu and memory follow
+///   It moves only if the sum of the squares of both scores falls, whether CPU and memory follow
 ///   messages or bytes.
-/// - The history takes in each report once, and forgets brokers that have left.
-/// - A broker whose report does not show a move yet takes no part, for at most three rounds.
+/// - The history includes each report once, and forgets brokers that have left.
+/// - A broker whose report does not show a move yet is excluded, for at most three rounds.
 ///
 /// # Examples
 ///
@@ -117,7 +117,7 @@ impl ThresholdShedder {
         }
     }
 
-    /// Takes in the reports, and returns what to compare the brokers with.
+    /// Records the reports, and returns what to compare the brokers with.
     fn smooth(&mut self, draft: &mut Draft<'_>) -> Baseline {
         let usage = draft.brokers().map(|(broker, load)| {
             let score = score::score(load, self.config.weights, Mode::Reference);

@@ -28,7 +28,7 @@ impl ThresholdShedder {
         }
     }
 
-    /// Takes in the load of all brokers, including those that cannot give in this round.
+    /// Records the load of all brokers, including those that cannot shed in this round.
     fn take_in(&mut self, rebalancer: &mut Rebalancer<'_>) -> Averages {
         let draft = &mut rebalancer.draft;
         let mut points = BTreeMap::new();

@@ -10,16 +10,16 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Whether to decide better than Apache Pulsar or exactly like it. Default: safe.
+    /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
     pub mode: Mode,
     /// The highest standard deviation of the loads of an even cluster; 1.0 is a fully used
     /// resource. Default: 0.25.
     pub deviation_target: f64,
     /// Bundles move once the cluster was uneven in more than this many rounds in a row. Default: 3.
     pub rounds_exceeded: u32,
-    /// Whether to choose destinations and to swap bundles. Default: yes.
+    /// Whether to choose destinations and to swap bundles. Default: `true`.
     pub transfer: bool,
-    /// The most brokers that give bundles away in one round. Default: 3.
+    /// The maximum number of brokers that shed bundles in one round. Default: 3.
     pub brokers_max: usize,
     /// Bundles move only if the report of a broker is at least this much newer than the last move
     /// away from it. Default: 3 min.
@@ -35,10 +35,10 @@ pub struct Config {
     /// load themselves: see [`SmootherConfig`](crate::planner::SmootherConfig).
     pub weights: Weights,
     /// Whether to count the bundles that come back in a swap. Apache Pulsar counts them in its
-    /// debug mode only, which changes its decisions. Default: no.
+    /// debug mode only, which changes its decisions. Default: `false`.
     pub count_swaps: bool,
-    /// Whether the plan explains for each bundle of a giving broker why it stays. Planning large
-    /// clusters is faster without. Default: yes.
+    /// Whether the plan explains for each bundle of a shedding broker why it stays. This slows down
+    /// planning for large clusters. Default: `true`.
     pub explain_bundles: bool,
 }
 

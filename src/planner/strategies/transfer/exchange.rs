@@ -1,4 +1,4 @@
-//! Chooses what one broker gives to another, and what it takes in return.
+//! Chooses what one broker sheds to another, and what it receives in return.
 
 use super::config::Config;
 use super::ranking::ReportedBroker;

@@ -1,4 +1,4 @@
-//! The transfer strategy: the most loaded broker gives to the least loaded one until both are even,
+//! The transfer strategy: the most loaded broker sheds to the least loaded one until both are even,
 //! and so on until the loads deviate little from their average.
 
 mod config;
@@ -38,9 +38,9 @@ use ranking::{Ranking, ReportedBroker};
 /// - Each bundle gets its destination before it leaves, whatever [`Config::transfer`] says: the
 ///   least loaded broker that may have it. Nothing is swapped, because half of a swap alone would
 ///   do harm.
-/// - A bundle moves only if the sum of the squares of both scores falls, whether cpu and memory
+/// - A bundle moves only if the sum of the squares of both scores falls, whether CPU and memory
 ///   follow messages or bytes.
-/// - A broker whose report is too old or too new takes no part, while the others go on. The same
+/// - A broker whose report is too old or too new is excluded, while the others continue. The same
 ///   holds for a broker whose report does not show a move yet, for at most three rounds.
 #[derive(Clone, Debug, Default)]
 pub struct TransferShedder {
@@ -61,7 +61,7 @@ impl TransferShedder {
         self.hits
     }
 
-    /// Returns how even the loads were before the moves of the last round; `None` without usable
+    /// Returns how even the loads were before the moves of the last round; `None` without valid
     /// reports.
     #[must_use]
     pub const fn statistics(&self) -> Option<Statistics> {

@@ -18,7 +18,7 @@ pub(super) struct ReportedBroker<'a> {
 /// it has received a bundle.
 #[derive(Debug)]
 pub(super) struct Ranking<'a> {
-    /// Least loaded first; names decide ties. Includes brokers with old reports.
+    /// Least loaded first; ties are broken by name. Includes brokers with old reports.
     brokers: Vec<ReportedBroker<'a>>,
     bottom: usize,
     top: usize,

@@ -7,10 +7,10 @@ pub enum Uneven {
     #[error("is the most loaded, and the loads deviate too much")]
     Deviation,
     /// One broker has hardly any load.
-    #[error("is the most loaded, and another broker has hardly any load")]
+    #[error("is the most loaded, and another broker is almost idle")]
     Underloaded,
     /// One broker has too much load, and far more than the average.
-    #[error("has too much load, and far more than the average")]
+    #[error("is overloaded, and far above the average")]
     Overloaded,
 }
 
@@ -33,10 +33,10 @@ pub enum Skip {
     /// The cluster is even, or was not uneven for enough rounds.
     #[error("the cluster is even, or was not uneven for enough rounds")]
     NotForLong,
-    /// Some of the brokers that should give have reported no bundles.
-    #[error("brokers that should give have reported no bundles")]
+    /// Some of the brokers that should shed have reported no bundles.
+    #[error("brokers that should shed have reported no bundles")]
     BundlesUnknown,
-    /// The brokers that should give have no bundle that may move.
-    #[error("brokers that should give have no bundle that may move")]
+    /// The brokers that should shed have no bundle that may move.
+    #[error("brokers that should shed have no bundle that may move")]
     NoBundles,
 }

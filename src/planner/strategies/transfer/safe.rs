@@ -17,7 +17,7 @@ impl TransferShedder {
         self.explain(&mut rebalancer.draft);
     }
 
-    /// Returns why a report is unusable.
+    /// Returns why a report is invalid.
     fn unfit(&self, participant: &Participant<'_>) -> Option<StopReason> {
         let reported = participant.broker.load;
         let (age, age_max) = (reported.age, self.config.report_age_max);
@@ -57,7 +57,7 @@ impl TransferShedder {
         None
     }
 
-    /// Returns why the next giver should give.
+    /// Returns why the next giver should shed.
     fn uneven(&self, rebalancer: &Rebalancer<'_>, giver: &Participant<'_>) -> Option<Uneven> {
         let extreme = |participant: &Participant<'_>| Extreme {
             usage: participant.broker.score() / 100.0,

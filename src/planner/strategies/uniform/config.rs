@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Whether to decide better than Apache Pulsar or exactly like it. Default: safe.
+    /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
     pub mode: Mode,
     /// The busiest broker sheds if it has more messages than the idlest by over this many percent.
     /// 0 ignores messages. Default: 50.
@@ -18,14 +18,14 @@ pub struct Config {
     /// The largest share of the difference in traffic that moves. Default: 0.5, which makes both
     /// brokers even; Apache Pulsar 4 and earlier move 0.2.
     pub unload_ratio_max: f64,
-    /// The least amount worth a move by messages, per second. Default: 1000.
+    /// The minimum amount worth moving by messages, per second. Default: 1000.
     pub message_rate_min: f64,
-    /// The least amount worth a move by bytes, per second. Default: 1 MiB.
+    /// The minimum amount worth moving by bytes, per second. Default: 1 MiB.
     pub throughput_min: f64,
-    /// The most bundles that leave in one round. Default: no limit.
+    /// The maximum number of bundles that leave in one round. Default: no limit.
     pub bundles_max: Option<usize>,
-    /// Whether the plan explains for each bundle of a giving broker why it stays. Planning large
-    /// clusters is faster without. Default: yes.
+    /// Whether the plan explains for each bundle of a shedding broker why it stays. This slows down
+    /// planning for large clusters. Default: `true`.
     pub explain_bundles: bool,
 }
 

@@ -9,7 +9,7 @@ const LEAST_START: f64 = i32::MAX as f64;
 /// Traffic this close to zero counts as one.
 const NEARLY_NOTHING: f64 = 1e-6;
 
-/// The most and the least traffic of all brokers; names decide ties.
+/// The most and the least traffic of all brokers; ties are broken by name.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extremes<'a> {
     pub(super) measure: Measure,

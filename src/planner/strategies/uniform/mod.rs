@@ -1,4 +1,4 @@
-//! The uniform strategy: the busiest broker gives a share of its difference to the idlest.
+//! The uniform strategy: the busiest broker sheds a share of its difference to the idlest.
 
 mod config;
 mod extremes;
@@ -26,9 +26,9 @@ use extremes::Extremes;
 /// - If nothing can move by messages, the strategy tries bytes.
 /// - Each bundle gets its destination before it leaves: the broker with the least traffic of that
 ///   measure that may have it. It moves only if the sum of the squares of both scores falls,
-///   whether cpu and memory follow messages or bytes.
+///   whether CPU and memory follow messages or bytes.
 /// - Bundles without traffic stay.
-/// - A broker whose report does not show a move yet takes no part, for at most three rounds.
+/// - A broker whose report does not show a move yet is excluded, for at most three rounds.
 #[derive(Clone, Debug, Default)]
 pub struct UniformShedder {
     config: Config,

@@ -5,7 +5,7 @@ use crate::planner::engine::demand::Demand;
 use crate::planner::engine::rebalancer::{Participant, Rank, Rebalancer};
 use crate::planner::{Measure, StopReason, Trigger};
 
-/// The most and the least traffic of all participants, in exact numbers; names decide ties.
+/// The most and the least traffic of all participants, in exact numbers; ties are broken by name.
 #[derive(Clone, Copy, Debug)]
 struct Spread<'a> {
     measure: Measure,
