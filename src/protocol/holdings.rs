@@ -168,11 +168,13 @@ impl Publisher {
     pub(super) fn end_step(&mut self, session: SessionToken, certain_until: Tick) {
         let holdings = &*self.holdings;
         while let Some((namespace, changes)) = self.reshaped.pop_first() {
-            let layouts = holdings.layouts.pin();
-            match Layout::changed(layouts.get(&namespace), changes) {
-                Some(layout) => layouts.insert(namespace, layout),
-                None => layouts.remove(&namespace),
+            let (layouts, guard) = (&holdings.layouts, holdings.layouts.guard());
+            match Layout::changed(layouts.get(&namespace, &guard), changes) {
+                Some(layout) => layouts.insert(namespace, layout, &guard),
+                None => layouts.remove(&namespace, &guard),
             };
+            // The map would otherwise keep dozens of old layouts, which may have megabytes each.
+            papaya::Guard::flush(&guard);
         }
         if holdings.session.load(Ordering::Relaxed) != session.get() {
             holdings.certain_until.store(0, Ordering::Release);

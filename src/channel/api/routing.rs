@@ -71,7 +71,8 @@ impl<T> Channel<T> {
     /// and assigns nothing.
     ///
     /// The answer is [`Route::Here`] exactly when [`is_mine`](Self::is_mine) says yes. If any broker
-    /// serves the topic, the call takes no lock and allocates nothing.
+    /// serves the topic, the call takes no lock, and allocates only for a thread's first
+    /// redirect to each broker.
     ///
     /// # Examples
     ///

@@ -106,8 +106,8 @@ impl<T> Router<T> {
         served.unwrap_or_else(|| self.explain(namespace, key))
     }
 
-    /// The route to the broker that serves a key, if any does. Takes no lock, allocates nothing and
-    /// writes to no memory that all threads share.
+    /// The route to the broker that serves a key, if any does. Takes no lock, and writes to no
+    /// memory that all threads share.
     #[inline]
     fn served(&self, namespace: &Namespace, key: u32) -> Option<Route<T>> {
         let core = &*self.core;
