@@ -143,6 +143,8 @@ impl Machine {
         let read_to = self.view.table.next();
         self.view.session.on_jump(read_to, next_list);
         if self.view.caught_up {
+            // Only the initial replay is followed by records from below its end.
+            self.view.session.last_record = read_to.previous();
             self.membership().list_members_at_once();
         }
         for change in &changes {
