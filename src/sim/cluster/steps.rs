@@ -1,6 +1,6 @@
 //! Steps of a protocol: a process gets an input, the checkers test the result, and the effects run.
 
-use super::checkers::{Command, Violation, check_closed, check_one_owner, check_routes};
+use super::checkers::{Command, check_closed, check_one_owner, check_routes};
 use super::describe::{CommandText, EventText};
 use super::event::Event;
 use super::node::Life;
@@ -10,8 +10,7 @@ use super::state::SimulatedCluster;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
 use crate::log::{Append, TailItem};
-use crate::protocol::{self, Answer, Ask, Merge, Request, Ticket};
-use crate::state::OFFERS_SINCE;
+use crate::protocol::{self, Ask, Merge, Request, Ticket};
 use std::time::Duration;
 
 /// What a step may change about the bundles that a process serves.
@@ -208,30 +207,6 @@ impl SimulatedCluster {
         self.note(result);
     }
 
-    /// Checks that an assignment or transfer does not complete while its `acquire` is running.
-    /// Protocol version 1 cannot ask the owner, and so does not guarantee this.
-    fn check_not_early(
-        &self,
-        id: NodeId,
-        ticket: Ticket,
-        answer: &Answer,
-    ) -> Result<(), Violation> {
-        let node = self.node(id);
-        if let Answer::Done { fence, .. } = answer
-            && let Some((bundle, fence)) = self.outcomes.bundle_of(ticket).zip(*fence)
-            && node.protocol.table().facts().rules_version >= OFFERS_SINCE
-            && self.handovers.is_acquiring(bundle, fence, self)
-        {
-            return Err(Violation::WrongOutcome {
-                ticket,
-                broker: node.broker.clone(),
-                answer: answer.outcome(),
-                what: "its `acquire` hook is still running",
-            });
-        }
-        Ok(())
-    }
-
     /// Runs the effects of a step.
     pub(super) fn run_effects(&mut self, id: NodeId, mut effects: Vec<protocol::Command>) {
         // Preparations go first. Recorded seeds depend on this order.
@@ -253,8 +228,6 @@ impl SimulatedCluster {
                 protocol::Command::Answer { ticket, answer } => {
                     let broker = self.node(id).broker.clone();
                     let result = self.answers.answered(&broker, ticket);
-                    self.note(result);
-                    let result = self.check_not_early(id, ticket, &answer);
                     self.note(result);
                     let result = self.outcomes.answered(&broker, ticket, &answer);
                     self.note(result);

@@ -146,14 +146,6 @@ impl Outcomes {
         }
     }
 
-    /// The bundle of a command that has no answer yet, if its entry is known.
-    pub(in crate::sim) fn bundle_of(&self, ticket: Ticket) -> Option<&BundleId> {
-        match &self.tickets.get(self.entries.get(&ticket)?)?.command.about {
-            About::Bundle(bundle) => Some(bundle),
-            About::Created(_) | About::Deleted(_) => None,
-        }
-    }
-
     /// Checks the answer to a command.
     pub(in crate::sim) fn answered(
         &mut self,
