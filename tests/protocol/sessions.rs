@@ -287,20 +287,25 @@ fn a_process_takes_back_at_once_what_its_own_last_session_held() {
     assert!(fence(&own) > before);
 }
 
+/// Creates a namespace, and returns the entry that assigns its bundle to the broker, still unread.
+fn assignment_to_itself(own: &mut ByHand) -> Payload {
+    let entries = own.ask(1, create_whole());
+    own.read(entries);
+    let request = deedbook::protocol::Request::Bundle {
+        bundle: bundle(0, 1),
+        expected: None,
+        action: assign("a"),
+    };
+    Payload::Entry(own.ask(2, request).remove(0))
+}
+
 /// An assignment belongs to the last session of the broker before it, even if the tail delivers the
 /// record of an earlier session again. Otherwise two processes would use one fencing token.
 #[test]
 fn a_repeated_record_does_not_hide_a_later_process_of_the_name() {
     let acquires = |is_replaced| {
         let mut own = ByHand::new(Box::new(AtRandom::new(1)), &[]);
-        let entries = own.ask(1, create_whole());
-        own.read(entries);
-        let request = deedbook::protocol::Request::Bundle {
-            bundle: bundle(0, 1),
-            expected: None,
-            action: assign("a"),
-        };
-        let assignment = Payload::Entry(own.ask(2, request).remove(0));
+        let assignment = assignment_to_itself(&mut own);
         let first = Position::new(own.protocol.session().unwrap().session.get());
         let joined = Payload::Member(Member::Joined {
             broker: broker("a"),
@@ -325,15 +330,8 @@ fn a_repeated_record_does_not_hide_a_later_process_of_the_name() {
 #[test]
 fn a_broker_that_registered_during_its_initial_replay_acquires_before_it_confirms() {
     let mut own = ByHand::after_replay(Box::new(AtRandom::new(1)));
-    let entries = own.ask(1, create_whole());
-    own.read(entries);
-    let request = deedbook::protocol::Request::Bundle {
-        bundle: bundle(0, 1),
-        expected: None,
-        action: assign("a"),
-    };
     let assignment = TailItem::Payload {
-        payload: Payload::Entry(own.ask(2, request).remove(0)),
+        payload: assignment_to_itself(&mut own),
         position: own.protocol.table().next(),
     };
     let effects = own.protocol.step(Tick::ZERO, Input::Tail(assignment));
