@@ -9,6 +9,7 @@ use super::commands::Commands;
 use super::holdings::Holdings;
 use super::io::Ticket;
 use super::view::BrokerView;
+use super::wanted::Wanted;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Cuts, IdMap, KeyRange, Namespace};
 use crate::state::{Record, Row, View};
@@ -123,6 +124,7 @@ impl WaitingLookUps {
 /// Answers lookups, or lets them wait. May begin commands for them.
 pub(super) struct LookUps<'a> {
     pub(super) waiting: &'a mut WaitingLookUps,
+    pub(super) wanted: &'a mut Wanted,
     pub(super) holdings: &'a Holdings,
     pub(super) commands: Commands<'a>,
 }
@@ -139,6 +141,11 @@ impl LookUps<'_> {
     fn look_up(&mut self, ticket: Ticket, question: Question) -> bool {
         let answer = self.try_answer(&question);
         let answered = answer.is_some();
+        if let (Some(Answer::Refused(Refused::NotReady)), Question::Locate(namespace, key)) =
+            (&answer, &question)
+        {
+            self.wanted.add_key(self.commands.view, namespace, *key);
+        }
         match answer {
             Some(answer) => self.commands.output.answer_look_up(ticket, answer),
             None => {

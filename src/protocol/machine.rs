@@ -387,6 +387,7 @@ impl Machine {
         Requests {
             look_ups: LookUps {
                 waiting: &mut self.look_ups,
+                wanted: &mut self.wanted,
                 holdings: &self.publisher.holdings,
                 commands: Commands {
                     view: &self.view,
@@ -397,7 +398,6 @@ impl Machine {
                 },
             },
             awaiting_members: &mut self.awaiting_members,
-            wanted: &mut self.wanted,
         }
     }
 }

@@ -6,6 +6,7 @@
 use super::appends::Appends;
 use super::bundles::{Bundles, Stage};
 use super::destinations::Destinations;
+use super::drain;
 use super::event::Command;
 use super::holdings::{Hold, Holding, Publisher};
 use super::hook::Hook;
@@ -184,7 +185,7 @@ impl Ownership<'_> {
         if view.table.is_ending(bundle.namespace()) {
             return self.append_step(bundle, row, Record::Free);
         }
-        if view.leaving.is_leaving() {
+        if view.leaving.is_leaving() && !self.is_last_resort(bundle) {
             if view.leaving.hands_over() {
                 let destination = self.place_elsewhere(bundle);
                 self.promise(bundle, row, destination);
@@ -249,6 +250,16 @@ impl Ownership<'_> {
     /// Whether this broker takes bundles of this namespace.
     fn may_take(&self, bundle: &BundleId) -> bool {
         !self.view.leaving.is_leaving() && !self.view.table.is_ending(bundle.namespace())
+    }
+
+    /// Whether this broker must serve the bundle even if it is drained: no other may have it.
+    fn is_last_resort(&self, bundle: &BundleId) -> bool {
+        let view = self.view;
+        !view.leaving.is_closing()
+            && drain::needs_owner(view, bundle)
+            && (self.destinations)
+                .check_elsewhere(view, bundle, &view.me)
+                .is_err()
     }
 
     /// Says in the log that this broker owns a bundle that was assigned to it.

@@ -10,7 +10,6 @@ use super::io::{Request, Ticket};
 use super::look_ups::{LookUps, Question};
 use super::output::Output;
 use super::timers::Timer;
-use super::wanted::Wanted;
 use crate::clock::Tick;
 use crate::state::Rejection;
 
@@ -18,7 +17,6 @@ use crate::state::Rejection;
 pub(super) struct Requests<'a> {
     pub(super) look_ups: LookUps<'a>,
     pub(super) awaiting_members: &'a mut AwaitingMembers,
-    pub(super) wanted: &'a mut Wanted,
 }
 
 impl Requests<'_> {
@@ -33,7 +31,7 @@ impl Requests<'_> {
             return false;
         }
         if !view.is_ready() {
-            self.wanted.add_request(view, &request);
+            self.look_ups.wanted.add_request(view, &request);
         }
         let limit = if request.is_look_up() {
             view.config.lookup_limit
@@ -82,7 +80,7 @@ impl Requests<'_> {
 
     /// A member list has come, or the protocol version was raised: begins the commands that waited.
     pub(super) fn begin_waiting(&mut self) {
-        self.wanted.take_up(&mut self.look_ups.commands);
+        self.look_ups.wanted.take_up(&mut self.look_ups.commands);
         for (ticket, request) in self.awaiting_members.take(self.look_ups.commands.view) {
             if let Err(refused) = self.look_ups.commands.begin(ticket, request) {
                 let answer = Answer::Refused(refused);
@@ -164,10 +162,10 @@ impl Requests<'_> {
         let view = self.look_ups.commands.view;
         let last_seen = |bundle| view.table.get(&bundle).cloned();
         for (namespace, key) in self.look_ups.waiting.located() {
-            self.wanted.add_key(view, namespace, key);
+            self.look_ups.wanted.add_key(view, namespace, key);
         }
         for subject in self.look_ups.commands.operations.unconfirmed() {
-            self.wanted.add_operation(view, subject);
+            self.look_ups.wanted.add_operation(view, subject);
         }
         for (ticket, bundle) in self.look_ups.commands.operations.drain() {
             let last_seen = bundle.and_then(last_seen);

@@ -1,39 +1,42 @@
-//! Keys that a client wanted served while this broker could not assign their bundle. The broker
-//! does that once it can, so that an overload leaves no bundle free.
+//! Keys that should be served, but whose bundle could not be assigned: a client asked while this
+//! broker's lease was in doubt, or the owner died while no other broker could take over. The bundle
+//! is assigned as soon as that is possible.
 
 use super::ask::Ask;
 use super::commands::Commands;
+use super::drain::needs_owner;
 use super::goal::{Goal, Subject};
 use super::io::{Action, Request};
 use super::view::BrokerView;
 use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace, Position};
-use crate::state::Record;
+use crate::log::Members;
+use crate::state::{Record, Row, State};
+use crate::table::RowChange;
 use std::collections::BTreeMap;
 
 /// The keys that are still wanted, at most [`waiting_max`](super::Config::waiting_max) of them.
 #[derive(Debug, Default)]
 pub(super) struct Wanted(BTreeMap<(Namespace, u32), Assignment>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Assignment {
     /// The version of the free bundle; none if its namespace was absent.
     version: Option<Position>,
     destination: Option<BrokerId>,
+    /// Every broker remembers an orphan, in case it becomes the leader. Only the leader assigns it.
+    is_orphan: bool,
 }
 
 impl Wanted {
-    /// A request is refused, because the session is in doubt.
+    /// A command is refused, because the session is in doubt.
     pub(super) fn add_request(&mut self, view: &BrokerView, request: &Ask) {
-        match request {
-            Ask::Request(Request::Locate { namespace, key }) => self.add_key(view, namespace, *key),
-            Ask::Request(Request::Bundle {
-                bundle,
-                expected: None,
-                action: Action::Assign { destination: None },
-            }) => {
-                self.add_bundle(view, bundle, None);
-            }
-            _ => {}
+        if let Ask::Request(Request::Bundle {
+            bundle,
+            expected: None,
+            action: Action::Assign { destination: None },
+        }) = request
+        {
+            self.add_bundle(view, bundle, None);
         }
     }
 
@@ -44,19 +47,35 @@ impl Wanted {
         }
     }
 
+    /// The leader has changed a row. Unless that completes an unload, it frees a bundle only
+    /// because no broker may have it.
+    pub(super) fn on_override(&mut self, view: &BrokerView, change: &RowChange) {
+        let RowChange {
+            bundle,
+            before,
+            after,
+        } = change;
+        let was_unloading = before.as_ref().is_some_and(|row| {
+            row.record.state() == State::Releasing && row.record.destination().is_none()
+        });
+        if Row::state_of(after.as_ref()) == State::Free
+            && !was_unloading
+            && needs_owner(view, bundle)
+        {
+            let assignment = Assignment {
+                version: after.as_ref().map(|row| row.version),
+                destination: None,
+                is_orphan: true,
+            };
+            self.add(view, bundle.namespace(), bundle.range().lower(), assignment);
+        }
+    }
+
     pub(super) fn add_key(&mut self, view: &BrokerView, namespace: &Namespace, key: u32) {
         match view.table.at_key(namespace, key) {
             Some((bundle, _)) => self.add_bundle(view, bundle, None),
             None if view.config.bundles_on_demand.is_some() => {
-                self.add(
-                    view,
-                    namespace,
-                    key,
-                    Assignment {
-                        version: None,
-                        destination: None,
-                    },
-                );
+                self.add(view, namespace, key, Assignment::default());
             }
             None => {}
         }
@@ -71,6 +90,7 @@ impl Wanted {
             let assignment = Assignment {
                 version: Some(row.version),
                 destination,
+                is_orphan: false,
             };
             self.add(view, bundle.namespace(), bundle.range().lower(), assignment);
         }
@@ -88,12 +108,14 @@ impl Wanted {
         if !view.is_ready() || view.leaving.is_closing() {
             return;
         }
+        let leader = view.members.list().and_then(Members::leader);
+        let leads = leader.map(|leader| leader.session) == view.session.token();
         self.0.retain(
             |(namespace, key), wanted| match view.table.at_key(namespace, *key) {
                 Some((bundle, row)) => {
                     let is_same = *wanted.version.get_or_insert(row.version) == row.version;
                     let is_open = is_same && row.record == Record::Free && view.is_live(namespace);
-                    if is_open {
+                    if is_open && (leads || !wanted.is_orphan) {
                         // If no broker may have it, one may come.
                         let _ = commands.assign_again(bundle, wanted.destination.take());
                     }

@@ -150,6 +150,22 @@ fn what_is_being_unloaded_is_assigned_once_it_is_free() {
 }
 
 #[test]
+fn a_lookup_that_outlasts_the_lease_still_gets_its_bundle_assigned() {
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    let bundle = bundle(0, 1);
+    slow_hooks(&mut cluster, "a", 15_000);
+    ask(&mut cluster, "a", &bundle, Action::Unload);
+    cluster.advance(seconds(1)).unwrap();
+    cluster.cut_registry(&broker("b"), seconds(20));
+    let ticket = locate(&mut cluster, "b", &bundle);
+    assert_eq!(
+        wait(&mut cluster, ticket),
+        Answer::Refused(Refused::NotReady)
+    );
+    until(&mut cluster, seconds(60), &bundle, State::Owned);
+}
+
+#[test]
 fn absent_bundles_and_namespaces_are_said_to_be_so() {
     let mut cluster = owned_by(&["a", "b"], &["a", "b"]);
     let whole = bundle(0, 1);

@@ -23,6 +23,7 @@ mod failing_hooks;
 mod held_hooks;
 mod hook_limits;
 mod hook_order;
+mod last_resort;
 mod leader;
 mod look_ups;
 mod merge;

@@ -31,6 +31,9 @@ impl Machine {
                     self.destinations
                         .on_change(&self.view, Some(&entry.author.broker), change);
                     self.touch(change);
+                    if entry.epoch.is_some() {
+                        self.wanted.on_override(&self.view, change);
+                    }
                 }
                 Resolution::Accepted { position }
             }

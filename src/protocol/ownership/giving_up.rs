@@ -34,11 +34,11 @@ impl Ownership<'_> {
                 view.is_destination(broker) && handovers.verdict(view.now, broker).is_none()
             });
             match offered.cloned().or_else(|| self.place_elsewhere(bundle)) {
-                None if may_stay => self.reconcile_later(bundle),
                 // A new session has taken the bundle over from the previous one.
                 None if needs_owner && self.bundles.stage(bundle).is_none() => {
                     self.acquire(bundle, row, view.now);
                 }
+                None if needs_owner => self.reconcile_later(bundle),
                 destination => self.append_step(bundle, row, releasing(row, destination)),
             }
         } else if offered.is_some() {

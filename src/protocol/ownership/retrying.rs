@@ -16,7 +16,8 @@ impl Ownership<'_> {
         if is_splitting && view.has_offers() {
             return self.call_off(bundle, row);
         }
-        let must_go = view.leaving.hands_over() || view.table.is_ending(bundle.namespace());
+        let must_go = view.table.is_ending(bundle.namespace())
+            || view.leaving.hands_over() && !self.is_last_resort(bundle);
         if view.now < backoff.until && (is_splitting || !must_go) {
             return self
                 .output
@@ -47,12 +48,13 @@ impl Ownership<'_> {
             failures.on_failed(view, bundle, (fence, view.now), error);
         }
         let until = failures.backoff(bundle, fence).map(|backoff| backoff.until);
-        if let Some(until) = until.filter(|until| view.now < *until && self.may_take(bundle)) {
+        let may_stay = self.may_take(bundle) || self.is_last_resort(bundle);
+        if let Some(until) = until.filter(|until| view.now < *until && may_stay) {
             return self.output.set(until, Timer::Reconcile(bundle.clone()));
         }
         match self.next_to_try(bundle) {
             // No other broker may have it, so it waits for the hook.
-            None if self.may_take(bundle) => self.reconcile_later(bundle),
+            None if may_stay => self.reconcile_later(bundle),
             next => self.pass_on(bundle, row, next),
         }
     }

@@ -1,0 +1,92 @@
+//! A bundle that has nowhere to go: a drained broker serves it itself, and an orphan is assigned as
+//! soon as a broker may have it.
+
+use crate::held_hooks::Hooks;
+use crate::scene::*;
+use deedbook::protocol::{Action, Request};
+use deedbook::sim::Cluster;
+use deedbook::state::State;
+
+/// Drains `a`, which has one bundle, and stops the other brokers before they have prepared it.
+fn drained_and_alone() -> (Cluster, Hooks) {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"]);
+    hooks.hold("prepare");
+    let drain = Request::Drain {
+        broker: broker("a"),
+        expected: None,
+    };
+    cluster.ask(&broker("a"), drain);
+    cluster.advance(seconds(1)).unwrap();
+    for name in ["b", "c"] {
+        cluster.crash(&broker(name));
+    }
+    cluster.advance(seconds(30)).unwrap();
+    hooks.held();
+    (cluster, hooks)
+}
+
+fn is_served_by_a(cluster: &Cluster) -> bool {
+    cluster.is_mine(&broker("a"), &bundle(0, 1)).is_some()
+}
+
+#[test]
+fn a_drained_broker_acquires_what_was_assigned_to_it_before_the_drain() {
+    let mut cluster = cluster(&["a", "b"]);
+    create(&mut cluster, 1);
+    cluster.cut_log(&broker("a"), seconds(20));
+    ask(&mut cluster, "b", &bundle(0, 1), assign("a"));
+    until(&mut cluster, seconds(1), &bundle(0, 1), State::Assigning);
+    let drain = Request::Drain {
+        broker: broker("a"),
+        expected: None,
+    };
+    cluster.ask(&broker("b"), drain);
+    cluster.advance(seconds(1)).unwrap();
+    cluster.crash(&broker("b"));
+    cluster.advance(seconds(60)).unwrap();
+    assert!(is_served_by_a(&cluster));
+}
+
+#[test]
+fn a_drained_broker_retries_a_failed_acquire() {
+    let (mut cluster, hooks) = drained_and_alone();
+    hooks.hold("acquire");
+    cluster.end_session(&broker("a"));
+    cluster.advance(seconds(5)).unwrap();
+    hooks.hold("prepare");
+    hooks.held().pop().unwrap().fail("the database is down");
+    cluster.advance(seconds(30)).unwrap();
+    assert!(is_served_by_a(&cluster));
+}
+
+#[test]
+fn a_drained_broker_waits_for_an_overdue_acquire() {
+    let (mut cluster, hooks) = drained_and_alone();
+    hooks.hold("acquire");
+    cluster.end_session(&broker("a"));
+    cluster.advance(config().hook_limit + seconds(30)).unwrap();
+    hooks.hold("prepare");
+    hooks.finish();
+    cluster.advance(seconds(30)).unwrap();
+    assert!(is_served_by_a(&cluster));
+}
+
+#[test]
+fn an_orphan_is_served_when_its_only_allowed_broker_returns_and_an_unloaded_bundle_is_not() {
+    let mut config = config();
+    let only_a = config.constraints.allowed.entry(namespace()).or_default();
+    only_a.primary.insert(broker("a"));
+    let builder = Cluster::builder(1).rules(2).config(config);
+    let mut cluster = own(cluster_with(builder, &["a", "b", "c", "d"]), &["a", "a"]);
+    let [orphan, unloaded] = [bundle(0, 2), bundle(1, 2)];
+    ask(&mut cluster, "a", &unloaded, Action::Unload);
+    until(&mut cluster, seconds(1), &unloaded, State::Free);
+    cluster.crash(&broker("a"));
+    until(&mut cluster, seconds(60), &orphan, State::Free);
+    cluster.advance(seconds(1)).unwrap();
+    cluster.crash(&broker(&leader(&cluster).unwrap()));
+    cluster.advance(seconds(60)).unwrap();
+    cluster.restart(&broker("a"));
+    until_owned(&mut cluster, seconds(10), &orphan, "a");
+    assert_eq!(state(&cluster, &unloaded), State::Free);
+}
