@@ -95,6 +95,7 @@ impl SimulatedCluster {
             self.clocks_off = self.now().after(leases_end + SWEEP_INTERVAL);
             let node = self.node_mut(id);
             node.clock.jump(by);
+            node.clock_has_jumped = true;
             // The event that wakes it was scheduled by the old time.
             node.wakes_at = None;
             self.wake_when_due(id);

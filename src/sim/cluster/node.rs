@@ -31,6 +31,7 @@ pub(super) struct Node {
     pub(super) broker: BrokerId,
     pub(super) life: Life,
     pub(super) clock: LocalClock,
+    pub(super) clock_has_jumped: bool,
     pub(super) protocol: Protocol,
     /// The log as this process reads it.
     pub(super) log: Arc<dyn EventLog>,

@@ -82,6 +82,7 @@ impl SimulatedCluster {
             broker: broker.clone(),
             life: Life::Running,
             clock,
+            clock_has_jumped: false,
             protocol,
             feed,
             log,

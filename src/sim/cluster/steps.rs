@@ -1,6 +1,6 @@
 //! Steps of a protocol: a process gets an input, the checkers test the result, and the effects run.
 
-use super::checkers::{Command, check_closed, check_one_owner, check_routes};
+use super::checkers::{Command, Violation, check_closed, check_one_owner, check_routes};
 use super::describe::{CommandText, EventText};
 use super::event::Event;
 use super::node::Life;
@@ -10,7 +10,8 @@ use super::state::SimulatedCluster;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
 use crate::log::{Append, TailItem};
-use crate::protocol::{self, Ask, Merge, Request, Ticket};
+use crate::protocol::{self, Answer, Ask, Merge, Request, Ticket};
+use crate::state::OFFERS_SINCE;
 use std::time::Duration;
 
 /// What a step may change about the bundles that a process serves.
@@ -207,6 +208,31 @@ impl SimulatedCluster {
         self.note(result);
     }
 
+    /// Checks that an assignment or transfer does not complete while its `acquire` is running.
+    /// Protocol version 1 does not guarantee this, nor does an owner whose clock jumps.
+    fn check_not_early(
+        &self,
+        id: NodeId,
+        ticket: Ticket,
+        answer: &Answer,
+    ) -> Result<(), Violation> {
+        let node = self.node(id);
+        if let Answer::Done { fence, .. } = answer
+            && let Some((bundle, fence)) = self.outcomes.moved_by(ticket).zip(*fence)
+            && node.protocol.table().facts().rules_version >= OFFERS_SINCE
+            && let Some(owner) = self.handovers.acquiring(bundle, fence, self)
+            && !self.node(owner).clock_has_jumped
+        {
+            return Err(Violation::WrongOutcome {
+                ticket,
+                broker: node.broker.clone(),
+                answer: answer.outcome(),
+                what: "its `acquire` hook is still running",
+            });
+        }
+        Ok(())
+    }
+
     /// Runs the effects of a step.
     pub(super) fn run_effects(&mut self, id: NodeId, mut effects: Vec<protocol::Command>) {
         // Preparations go first. Recorded seeds depend on this order.
@@ -228,6 +254,8 @@ impl SimulatedCluster {
                 protocol::Command::Answer { ticket, answer } => {
                     let broker = self.node(id).broker.clone();
                     let result = self.answers.answered(&broker, ticket);
+                    self.note(result);
+                    let result = self.check_not_early(id, ticket, &answer);
                     self.note(result);
                     let result = self.outcomes.answered(&broker, ticket, &answer);
                     self.note(result);

@@ -28,6 +28,7 @@ pub(in crate::sim) struct Handovers(BTreeMap<NodeId, BTreeMap<BundleId, Holding>
 struct Holding {
     fence: Fence,
     session: SessionToken,
+    is_acquiring: bool,
     has_served: bool,
     /// When its running hook is overdue, on the clock of its process.
     deadline: Option<Tick>,
@@ -81,6 +82,7 @@ impl Handovers {
         let holding = Holding {
             fence,
             session,
+            is_acquiring: true,
             has_served: false,
             deadline: None,
             was_overdue: false,
@@ -100,6 +102,7 @@ impl Handovers {
         if let Some(holding) = self.holding_mut(node, bundle) {
             holding.was_overdue = holding.is_overdue(now);
             holding.deadline = deadline;
+            holding.is_acquiring &= deadline.is_some();
         }
     }
 
@@ -148,6 +151,20 @@ impl Handovers {
     ) -> bool {
         self.holding(node, bundle).is_some_and(|holding| {
             !truth.is_alive(holding.session) || holding.is_overdue(truth.clock(node))
+        })
+    }
+
+    /// The live process that is still in the `acquire` of this ownership, and not overdue.
+    pub(in crate::sim) fn acquiring(
+        &self,
+        bundle: &BundleId,
+        fence: Fence,
+        truth: &impl Truth,
+    ) -> Option<NodeId> {
+        self.0.keys().copied().find(|&node| {
+            let holding = self.holding(node, bundle);
+            holding.is_some_and(|holding| holding.fence == fence && holding.is_acquiring)
+                && !self.is_excused(node, bundle, truth)
         })
     }
 

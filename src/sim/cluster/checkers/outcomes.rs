@@ -5,7 +5,7 @@
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, EntryId, Namespace};
 use crate::protocol::{self, Answer, Ask, Event, Merge, Request, Ticket};
-use crate::state::{Body, Entry, Rejection};
+use crate::state::{Body, Entry, Record, Rejection};
 use crate::table::Applied;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,9 @@ pub(in crate::sim) struct Outcomes {
 #[derive(Debug)]
 struct Written {
     command: Command,
-    /// Whether the entry stands in the log and was accepted.
+    /// The bundle to which the entry gives a new destination.
+    moves: Option<BundleId>,
+    /// Whether the entry is in the log and was accepted.
     counts: bool,
     /// Whether the command may be done although its entry was rejected: another command may have
     /// deleted the namespace, or a later entry of the session has done it.
@@ -90,18 +92,22 @@ impl Outcomes {
     /// Notes the entry that a broker wrote at once for a command, if it wrote one.
     pub(in crate::sim) fn asked(&mut self, command: Command, effects: &[protocol::Command]) {
         let written = effects.iter().find_map(|effect| match effect {
-            protocol::Command::Append { entry, .. } if command.is_done_by(entry) => {
-                Some(entry.id())
-            }
+            protocol::Command::Append { entry, .. } if command.is_done_by(entry) => Some(entry),
             _ => None,
         });
-        let Some(id) = written else { return };
+        let Some(entry) = written else { return };
+        let id = entry.id();
+        let moves = entry.changes().iter().find(|change| {
+            matches!(&command.about, About::Bundle(bundle) if *bundle == change.bundle)
+                && change.next.as_ref().and_then(Record::destination).is_some()
+        });
         if self.tickets.len() >= KEPT {
             self.tickets.pop_first();
         }
         let ticket = command.ticket;
         self.entries.insert(ticket, id);
         let written = Written {
+            moves: moves.map(|change| change.bundle.clone()),
             counts: false,
             is_shared: matches!(command.about, About::Deleted(_)),
             failed: None,
@@ -144,6 +150,11 @@ impl Outcomes {
             }),
             _ => Ok(()),
         }
+    }
+
+    /// The bundle that a command without an answer assigns or transfers.
+    pub(in crate::sim) fn moved_by(&self, ticket: Ticket) -> Option<&BundleId> {
+        self.tickets.get(self.entries.get(&ticket)?)?.moves.as_ref()
     }
 
     /// Checks the answer to a command.
