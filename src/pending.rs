@@ -8,7 +8,7 @@ mod polling;
 
 pub(crate) use polling::{poll_before, poll_while};
 
-use crate::sync::{self, Condvar, Mutex};
+use crate::sync::{Condvar, LockId, Mutex};
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
@@ -51,6 +51,8 @@ struct Shared<T> {
     state: Mutex<State<T>>,
     /// Signals that the result is there, or that a waiter was chosen to drive.
     changed: Condvar,
+    /// The lock that must be free for the result to come.
+    needs: Option<LockId>,
 }
 
 enum State<T> {
@@ -98,21 +100,30 @@ pub(crate) trait SharedWork: Send + Sync {
 
 /// Creates a completer and its pending result.
 pub fn channel<T>() -> (Completer<T>, Pending<T>) {
-    channel_with(None)
+    channel_with(None, None)
+}
+
+/// A result that cannot come while a thread holds this lock. If that thread waits, it panics.
+pub(crate) fn channel_behind<T>(lock: LockId) -> (Completer<T>, Pending<T>) {
+    channel_with(None, Some(lock))
 }
 
 /// Like [`channel`]. Threads that wait for the result may drive the work that produces it.
 pub(crate) fn driven_channel<T>(work: Arc<dyn SharedWork>) -> (Completer<T>, Pending<T>) {
-    channel_with(Some(work))
+    channel_with(Some(work), None)
 }
 
-fn channel_with<T>(work: Option<Arc<dyn SharedWork>>) -> (Completer<T>, Pending<T>) {
+fn channel_with<T>(
+    work: Option<Arc<dyn SharedWork>>,
+    needs: Option<LockId>,
+) -> (Completer<T>, Pending<T>) {
     let shared = Arc::new(Shared {
         state: Mutex::new(State::Waiting(Waiting {
             work,
             ..Waiting::default()
         })),
         changed: Condvar::new(),
+        needs,
     });
     (Completer(Some(Arc::clone(&shared))), Pending(shared))
 }
@@ -186,7 +197,7 @@ impl<T> Shared<T> {
 impl<T: Clone> Shared<T> {
     /// Sleeps until there is a result.
     fn sleep(&self) -> Result<T, Abandoned> {
-        sync::check_may_block();
+        self.needs.inspect(|lock| lock.check_may_wait());
         let mut state = self.state.lock();
         loop {
             if let Some(answer) = state.answer() {

@@ -10,7 +10,7 @@ mod pipeline;
 mod reentrant;
 
 pub(crate) use pipeline::pipeline;
-pub(crate) use reentrant::{ReentrantLock, check_may_block};
+pub(crate) use reentrant::{LockId, ReentrantLock};
 
 #[cfg(shuttle)]
 use shuttle::{

@@ -9,11 +9,29 @@ super::thread_local! {
     static HELD: RefCell<Vec<Held>> = const { RefCell::new(Vec::new()) };
 }
 
+#[derive(Clone, Copy)]
 struct Held {
-    address: usize,
+    lock: LockId,
     is_exclusive: bool,
-    /// Whether the thread has asked for something that needs the lock to complete.
-    has_dependent: bool,
+}
+
+/// Identifies a [`ReentrantLock`] by its address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LockId(usize);
+
+impl LockId {
+    /// How the calling thread holds the lock, if it does.
+    fn held(self) -> Option<Held> {
+        let found = HELD.try_with(|all| all.borrow().iter().copied().find(|of| of.lock == self));
+        found.ok().flatten()
+    }
+
+    /// Panics if the thread holds the lock. It is about to wait for something that needs it.
+    pub(crate) fn check_may_wait(self) {
+        if self.held().is_some() {
+            reject("cannot wait for a channel inside its own `read`, `wait_until` or Placement");
+        }
+    }
 }
 
 /// A reader-writer lock that a thread may take again to read. Where that would deadlock, the thread
@@ -29,60 +47,40 @@ impl<T> ReentrantLock<T> {
         Self(RwLock::new(value))
     }
 
+    pub(crate) fn id(&self) -> LockId {
+        LockId(std::ptr::from_ref(self).addr())
+    }
+
     pub(crate) fn read(&self) -> Guard<RwLockReadGuard<'_, T>> {
-        let guard = match self.with_held(|held| held.is_exclusive) {
-            None => self.0.read(),
+        match self.id().held() {
+            None => self.enter(self.0.read(), false),
             // A plain read would queue behind a waiting writer, which waits for this thread.
-            Some(false) => read_again(&self.0),
-            Some(true) => reject("a Placement must not call its own channel"),
-        };
-        self.enter(guard, false)
+            Some(_) => self.read_unqueued(),
+        }
     }
 
     /// Reads without queueing behind a waiting writer. For a thread that holds another lock, which
     /// a current reader may be waiting for.
     pub(crate) fn read_unqueued(&self) -> Guard<RwLockReadGuard<'_, T>> {
-        match self.with_held(|_| ()) {
-            None => self.enter(read_again(&self.0), false),
-            Some(()) => self.read(),
-        }
+        self.check_may_read();
+        self.enter(read_again(&self.0), false)
     }
 
     pub(crate) fn write(&self) -> Guard<RwLockWriteGuard<'_, T>> {
         self.enter(self.0.write(), true)
     }
 
-    /// Notes that the thread has asked for something that cannot complete while it holds this lock.
-    pub(crate) fn note_dependent(&self) {
-        self.with_held(|held| held.has_dependent = true);
-    }
-
-    fn with_held<R>(&self, then: impl FnOnce(&mut Held) -> R) -> Option<R> {
-        let address = std::ptr::from_ref(self).addr();
-        let found = HELD.try_with(|all| {
-            all.borrow_mut()
-                .iter_mut()
-                .find(|held| held.address == address)
-                .map(then)
-        });
-        found.ok().flatten()
+    /// Panics if the thread is the writer. Call it before taking a lock whose holder may read.
+    pub(crate) fn check_may_read(&self) {
+        if self.id().held().is_some_and(|held| held.is_exclusive) {
+            reject("a Placement must not call its own channel");
+        }
     }
 
     fn enter<G>(&self, guard: G, is_exclusive: bool) -> Guard<G> {
-        let held = Held {
-            address: std::ptr::from_ref(self).addr(),
-            is_exclusive,
-            has_dependent: false,
-        };
-        let _ = HELD.try_with(|all| all.borrow_mut().push(held));
+        let lock = self.id();
+        let _ = HELD.try_with(|all| all.borrow_mut().push(Held { lock, is_exclusive }));
         Guard(guard)
-    }
-}
-
-/// Panics if the thread is about to wait for something that a lock of its own holds up.
-pub(crate) fn check_may_block() {
-    if HELD.try_with(|all| all.borrow().iter().any(|held| held.has_dependent)) == Ok(true) {
-        reject("cannot wait for a channel inside its own `read`, `wait_until` or Placement");
     }
 }
 

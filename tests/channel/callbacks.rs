@@ -42,6 +42,27 @@ fn waiting_for_a_command_inside_read_panics_and_the_broker_goes_on() {
     here(&a, 7);
 }
 
+#[test]
+fn waiting_inside_read_for_an_earlier_request_panics_too() {
+    must_end(|| {
+        let a = start(Channel::join(Cluster::memory(), name("a")));
+        let owned = a.wait_until(&whole(), |row| row.is_some_and(|row| row.fence.get() > 0));
+        assert!(catch_unwind(AssertUnwindSafe(|| a.read(|_| owned.wait()))).is_err());
+        here(&a, 7);
+        owned.wait().unwrap();
+    });
+}
+
+#[test]
+fn read_may_wait_for_another_channel() {
+    let [a, b] = ["a", "b"].map(|of| start(Channel::join(Cluster::memory(), name(of))));
+    let placed = a.read(|_| {
+        drop(a.place(&whole()));
+        b.place(&whole()).wait_result()
+    });
+    placed.unwrap();
+}
+
 /// Calls its own channel once it has one, and panics before that.
 #[derive(Debug, Default)]
 struct Faulty(Arc<OnceLock<Channel>>);
@@ -125,6 +146,29 @@ fn read_may_switch_the_balancer_while_a_step_waits_for_the_table() {
         });
         placed.wait_result().unwrap();
     });
+}
+
+/// Switches the balancer of its own channel off.
+#[derive(Debug)]
+struct Switches(Arc<OnceLock<Channel>>);
+
+impl Placement for Switches {
+    fn place(&mut self, _: &BundleId, _: &[BrokerId]) -> Option<BrokerId> {
+        self.0.get()?.switch_balancing(Switch::Off);
+        None
+    }
+}
+
+/// The balancer's thread may be waiting for the step that runs the placement.
+#[test]
+fn a_placement_that_waits_for_the_balancer_is_replaced() {
+    let own = Arc::default();
+    let builder = Channel::join(Cluster::memory(), name("a")).balance(ByCount::default());
+    let a = start(builder.placement(Switches(Arc::clone(&own))));
+    own.set(a.clone()).unwrap();
+    a.place(&whole()).wait_result().unwrap();
+    assert_eq!(a.balancing().unwrap().switch, Switch::On);
+    a.close(LIMIT).wait().unwrap();
 }
 
 /// Reads its own channel when load is reported, while that channel has a bundle to place.

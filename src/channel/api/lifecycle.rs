@@ -2,7 +2,7 @@
 
 use crate::channel::handle::Channel;
 use crate::channel::runtime::queue::Message;
-use crate::pending::{self, Pending};
+use crate::pending::Pending;
 use crate::protocol::{CloseReport, Event};
 use std::time::Duration;
 
@@ -45,9 +45,8 @@ impl<T> Channel<T> {
     /// may overrun a timeout shorter than twice that reserve. If one is still running after that,
     /// the session is left to expire, which delays the takeover.
     pub fn close(&self, within: Duration) -> Pending<CloseReport> {
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core().pending();
         let core = self.core();
-        core.protocol.note_dependent();
         core.replies.add_close(completer);
         let deadline = core.clock.now().after(within);
         core.queue.push(Message::Step(Event::Close { deadline }));

@@ -83,9 +83,8 @@ impl<T> Channel<T> {
     /// Turns this broker's [balancer](crate::channel::Builder::balance) on or off, or pauses it.
     /// Unless it is on, no round or move starts after this returns. Returns `false` if the broker
     /// has no balancer.
-    ///
-    /// Do not call it from a `Placement`: that can deadlock.
     pub fn switch_balancing(&self, switch: Switch) -> bool {
+        self.core().protocol.check_may_read();
         let balancer = self.parts().balancer.as_deref();
         balancer
             .inspect(|balancer| balancer.switch(switch))

@@ -162,6 +162,7 @@ impl<T> Channel<T> {
     /// Turns this broker's [splitter](crate::channel::Builder::split) on or off, or pauses it.
     /// Returns `false` if it has none.
     pub fn switch_splitting(&self, switch: Switch) -> bool {
+        self.core().protocol.check_may_read();
         let splits = self.parts().own_splits.as_ref();
         splits.inspect(|splits| splits.switch(switch)).is_some()
     }

@@ -48,7 +48,7 @@ impl<T> Channel<T> {
         {
             return pending::ready(Ok(found));
         }
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core().pending();
         let request = Request::CreateNamespace {
             namespace: namespace.clone(),
             cuts,
@@ -73,7 +73,7 @@ impl<T> Channel<T> {
     /// Creates the namespace of fixed [`Partitions`] unless it exists, so every broker may call
     /// this at startup. Fails with [`Refused::PartitionCount`] if it has another number of them.
     pub fn ensure_partitions(&self, partitions: &Partitions) -> Pending<CommandResult> {
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core().pending();
         let completer = Mutex::new(Some(completer));
         let (core, wanted) = (Arc::clone(&self.parts().core), partitions.clone());
         let ensured = self.ensure_namespace(partitions.namespace(), partitions.cuts());
@@ -155,7 +155,7 @@ impl<T> Channel<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn end_drain(&self) -> Pending<()> {
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core().pending();
         self.core().queue.push(Message::EndDrain(completer));
         pending
     }

@@ -51,7 +51,7 @@ impl<T: Send + Sync + 'static> Channel<T> {
         if !is_worth_a_wait {
             return Routing(Answer::Known(route));
         }
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core().pending();
         let (router, namespace) = (self.router().clone(), namespace.clone());
         let request = Request::Locate {
             namespace: namespace.clone(),
@@ -129,7 +129,7 @@ impl<T> Channel<T> {
         request: Request,
         within: Option<Duration>,
     ) -> Pending<LookUpResult> {
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core().pending();
         self.core()
             .submit(request, within, ReplyTo::LookUp(completer));
         pending

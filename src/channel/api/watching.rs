@@ -6,7 +6,7 @@ use crate::channel::observe::subscription::{Subscription, SubscriptionConfig};
 use crate::channel::runtime::listeners::Interest;
 use crate::ids::{BundleId, Position};
 use crate::log::Members;
-use crate::pending::{self, Completer, Pending};
+use crate::pending::{Completer, Pending};
 use crate::state::Row;
 use crate::table::Table;
 
@@ -48,9 +48,12 @@ impl<T> Channel<T> {
     /// Calls `read` with a consistent view of the table. Keep it short: the broker applies no entry
     /// meanwhile.
     ///
-    /// `read` may call the channel. It must not wait for a command or lookup that it has started,
-    /// which cannot complete before `read` returns: such a wait panics. Waiting for one that was
-    /// started before `read` is not detected, and deadlocks.
+    /// `read` may call the channel.
+    ///
+    /// # Panics
+    ///
+    /// If `read` waits for a command or lookup of this channel that is still in flight. It could
+    /// not complete before `read` returns.
     pub fn read<R>(&self, read: impl FnOnce(&Table) -> R) -> R {
         read(self.core().protocol.read().table())
     }
@@ -69,7 +72,7 @@ impl<T> Channel<T> {
         bundle: &BundleId,
         wanted: impl Fn(Option<&Row>) -> bool + Send + 'static,
     ) -> Pending<Option<Row>> {
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core().pending();
         let watched = bundle.clone();
         // No entry is applied while this is held, so that no change is missed in between.
         let protocol = self.core().protocol.read();
@@ -100,7 +103,7 @@ impl<T> Channel<T> {
     /// applied while it runs.
     #[must_use = "it completes later"]
     pub fn refresh(&self, position: Position) -> Pending<()> {
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core().pending();
         self.core().refresh(position, completer);
         pending
     }

@@ -4,7 +4,7 @@ use super::results::{CommandError, CommandResult, command_result};
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::replies::ReplyTo;
 use crate::ids::{BrokerId, BundleId};
-use crate::pending::{self, Completer, Pending};
+use crate::pending::{Completer, Pending};
 use crate::protocol::{Action, Request};
 use crate::sync::Mutex;
 use std::sync::Arc;
@@ -91,7 +91,7 @@ impl BulkCommand<'_> {
     }
 
     fn change(self, action: &Action) -> Pending<BulkResult> {
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core.pending();
         let unanswered = |bundle: &BundleId| (bundle.clone(), Err(CommandError::Closed));
         let gathered = Arc::new(Gathered {
             results: Mutex::new(self.bundles.iter().map(unanswered).collect()),

@@ -51,7 +51,7 @@ impl<'a, Subject, Seen> Command<'a, Subject, Seen> {
         self,
         request: impl FnOnce(Subject, Option<Seen>) -> Request,
     ) -> Pending<CommandResult> {
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core.pending();
         let request = request(self.subject, self.expected);
         self.core
             .submit(request, self.within, ReplyTo::Command(completer));
@@ -101,7 +101,7 @@ impl BundleCommand<'_> {
 
     /// Like [`transfer`](Self::transfer), to another broker that placement chooses.
     pub fn move_away(self) -> Pending<CommandResult> {
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core.pending();
         let (bundle, expected) = (self.subject, self.expected);
         self.core.submit(
             Ask::MoveAway { bundle, expected },
@@ -173,7 +173,7 @@ impl BundleCommand<'_> {
     /// Merges this bundle with an adjacent one of the same owner, and completes when the merged
     /// bundle is served.
     pub fn merge(self, neighbour: BundleId) -> Pending<CommandResult> {
-        let (completer, pending) = pending::channel();
+        let (completer, pending) = self.core.pending();
         let merge = Merge {
             bundle: self.subject,
             expected: self.expected,

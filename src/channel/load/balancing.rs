@@ -156,6 +156,7 @@ impl BalancerHandle {
 
     /// Plans as the next round would, and changes nothing.
     pub(crate) fn dry_run(&self, core: &Core) -> Plan {
+        core.protocol.check_may_read();
         let input = self.input(core);
         let mut balancer = self.balancer.lock();
         balancer.dry_run(core.clock.now(), &input)

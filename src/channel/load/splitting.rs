@@ -78,6 +78,7 @@ impl OwnSplits {
         profiles: &Profiles,
         topics: Topics,
     ) -> Vec<SplitOrder> {
+        core.protocol.check_may_read();
         let mut splitter = self.splitter.lock();
         let ended = mem::take(&mut self.progress.lock().ended);
         for (bundle, answer) in ended {

@@ -59,6 +59,11 @@ impl Core {
         }
     }
 
+    /// A result that takes a step of the protocol.
+    pub(crate) fn pending<T>(&self) -> (Completer<T>, Pending<T>) {
+        pending::channel_behind(self.protocol.id())
+    }
+
     /// Asks something of the protocol. The answer goes to `reply_to`, after `within` at the latest;
     /// without it, after the configured limit.
     pub(crate) fn submit(
@@ -70,7 +75,6 @@ impl Core {
         let Some(ticket) = self.replies.add_request(reply_to) else {
             return;
         };
-        self.protocol.note_dependent();
         let deadline = within.map(|within| self.clock.now().after(within));
         self.queue.push(Message::Step(Event::Ask {
             ticket,
@@ -127,7 +131,6 @@ impl Core {
             completer.complete(());
             return;
         }
-        self.protocol.note_dependent();
         let refused = self.replies.add_position(position, completer);
         drop(protocol);
         drop(refused);
@@ -146,8 +149,7 @@ impl Core {
         if self.is_running() && protocol.is_ready(self.clock.now()) {
             return pending::ready(());
         }
-        self.protocol.note_dependent();
-        self.replies.wait_ready()
+        self.replies.wait_ready(|| self.pending())
     }
 
     pub(crate) fn poison(&self) {

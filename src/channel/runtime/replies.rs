@@ -114,7 +114,10 @@ impl Replies {
     }
 
     /// A result that comes once the broker takes commands. After the end it is abandoned.
-    pub(crate) fn wait_ready(&self) -> Pending<()> {
+    pub(crate) fn wait_ready(
+        &self,
+        new: impl FnOnce() -> (Completer<()>, Pending<()>),
+    ) -> Pending<()> {
         let mut waiting = self.waiting.lock();
         if waiting.is_closed {
             drop(waiting);
@@ -122,7 +125,7 @@ impl Replies {
             return abandoned;
         }
         self.awaits_ready.store(true, Ordering::Release);
-        let (_, ready) = waiting.ready.get_or_insert_with(pending::channel);
+        let (_, ready) = waiting.ready.get_or_insert_with(new);
         ready.clone()
     }
 
