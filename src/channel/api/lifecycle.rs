@@ -9,7 +9,7 @@ use std::time::Duration;
 /// # Readiness and shutdown
 impl<T> Channel<T> {
     /// Completes when the broker accepts commands: it has a valid lease and has read the log to its
-    /// end. [Abandoned](pending::Abandoned) if the broker ends first.
+    /// end. [Abandoned](crate::pending::Abandoned) if the broker ends first.
     ///
     /// # Examples
     ///

@@ -97,7 +97,7 @@ impl<T> Channel<T> {
     }
 
     /// Completes when this broker's table has read the log up to a position, such as that of a
-    /// command on another broker. [Abandoned](pending::Abandoned) if the broker ends first.
+    /// command on another broker. [Abandoned](crate::pending::Abandoned) if the broker ends first.
     ///
     /// A listener must not wait for a later position than that of its change, because no entry is
     /// applied while it runs.
