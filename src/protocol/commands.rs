@@ -11,6 +11,7 @@ use super::lane::Purpose;
 use super::operations::Operations;
 use super::output::Output;
 use super::ownership::releasing;
+use super::signals::probe;
 use super::view::BrokerView;
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position};
 use crate::state::{Body, Change, OFFERS_SINCE, Offer, Phase, Record, Row, View, change_both};
@@ -334,6 +335,8 @@ impl<'a> Commands<'a> {
             let (table, before) = (&self.view.table, bundle.range().lower().checked_sub(1));
             let left = before.and_then(|key| table.at_key(bundle.namespace(), key));
             let merge = left.and_then(|(left, _)| table.offer(left));
+            // Only the owner may withdraw a probe.
+            let offer = offer.filter(|offer| offer.destination() != Some(probe()));
             return match offer.or(merge.filter(|offer| offer.destination().is_none())) {
                 Some(_) => Ok(Plan::Append(row.record.clone(), goal)),
                 None => Err(Refused::OwnerAlready {

@@ -9,7 +9,7 @@ use super::touched::Touched;
 use super::view::BrokerView;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position, SessionToken};
-use crate::state::{Phase, Row, State};
+use crate::state::{Phase, State};
 use serving::{Finishing, Wait};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,7 @@ struct Operation {
     tickets: BTreeSet<Ticket>,
     /// When it was first checked.
     since: Option<Tick>,
-    /// Whether it joined an assignment of unknown age.
+    /// Whether it joined a change of unknown age.
     joined_late: bool,
     finishing: Option<Finishing>,
 }
@@ -244,9 +244,7 @@ impl Operations {
             .filter(|operation| operation.since.is_none())
         {
             operation.since = Some(view.now);
-            let row = operation.subject.bundle().filter(|_| operation.accepted);
-            operation.joined_late =
-                Row::state_of(row.and_then(|bundle| view.table.get(bundle))) == State::Assigning;
+            operation.joined_late = operation.accepted && operation.subject.bundle().is_some();
         }
         let Some(Operation {
             subject: Subject::Bundle(bundle, goal),

@@ -3,8 +3,8 @@
 use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::clock::Tick;
-use deedbook::protocol::Action;
-use deedbook::sim::Cluster;
+use deedbook::protocol::{Action, Answer, Ticket};
+use deedbook::sim::{Cluster, Outcome};
 use deedbook::state::State;
 use std::time::Duration;
 
@@ -101,4 +101,99 @@ fn what_cannot_be_given_up_costs_one_session() {
     }
     assert_eq!(sessions.len(), 2);
     assert_eq!(state(&cluster, &whole), State::Deleted);
+}
+
+fn is_done(cluster: &Cluster, ticket: Ticket) -> bool {
+    matches!(
+        cluster.outcome(ticket),
+        Some(Outcome::Answered(Answer::Done { .. }))
+    )
+}
+
+/// `c` asks for a transfer to `a`, which confirms it while its `acquire` is still running.
+fn confirmed_early() -> (Cluster, Hooks, Ticket) {
+    let (mut cluster, hooks) = Hooks::cluster(&["b"]);
+    hooks.hold("a acquire");
+    let ticket = ask(&mut cluster, "c", &bundle(0, 1), transfer("a"));
+    until_owned(&mut cluster, seconds(20), &bundle(0, 1), "a");
+    cluster.advance(seconds(1)).unwrap();
+    assert!(!is_done(&cluster, ticket));
+    (cluster, hooks, ticket)
+}
+
+#[test]
+fn a_second_transfer_does_not_complete_the_first_during_its_acquire() {
+    let (mut cluster, _hooks, first) = confirmed_early();
+    ask(&mut cluster, "b", &bundle(0, 1), transfer("b"));
+    cluster.advance(seconds(1)).unwrap();
+    assert!(!is_done(&cluster, first));
+}
+
+#[test]
+fn a_split_does_not_complete_a_transfer_during_its_acquire() {
+    let (mut cluster, _hooks, first) = confirmed_early();
+    let cuts = halves(&bundle(0, 1));
+    ask(&mut cluster, "b", &bundle(0, 1), Action::Split { cuts });
+    cluster.advance(seconds(1)).unwrap();
+    assert!(!is_done(&cluster, first));
+}
+
+/// An operator, or a client library, repeats a command that seems to be stuck.
+#[test]
+fn a_repeated_transfer_completes_neither_one_during_the_acquire() {
+    let (mut cluster, _hooks, first) = confirmed_early();
+    let second = ask(&mut cluster, "b", &bundle(0, 1), transfer("a"));
+    cluster.advance(seconds(1)).unwrap();
+    assert!(!is_done(&cluster, first) && !is_done(&cluster, second));
+}
+
+#[test]
+fn a_transfer_that_a_lagging_broker_joins_does_not_complete_during_the_acquire() {
+    let (mut cluster, hooks) = Hooks::cluster(&["b"]);
+    hooks.hold("prepare");
+    ask(&mut cluster, "b", &bundle(0, 1), transfer("a"));
+    cluster.advance(seconds(1)).unwrap();
+    cluster.cut_log(&broker("c"), seconds(20));
+    hooks.hold("a acquire");
+    hooks.finish();
+    cluster.advance(seconds(18)).unwrap();
+    let joined = ask(&mut cluster, "c", &bundle(0, 1), transfer("a"));
+    cluster.advance(seconds(10)).unwrap();
+    assert!(cluster.is_mine(&broker("a"), &bundle(0, 1)).is_none());
+    assert!(!is_done(&cluster, joined));
+}
+
+#[test]
+fn transfers_of_the_children_do_not_complete_a_split_during_their_acquire() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a"]);
+    hooks.hold("a acquire");
+    let cuts = halves(&bundle(0, 1));
+    let split = ask(&mut cluster, "c", &bundle(0, 1), Action::Split { cuts });
+    cluster.advance(seconds(1)).unwrap();
+    assert!(!is_done(&cluster, split));
+    for index in 0..2 {
+        ask(&mut cluster, "b", &bundle(index, 2), transfer("b"));
+    }
+    cluster.advance(seconds(1)).unwrap();
+    assert!(cluster.is_mine(&broker("a"), &bundle(0, 2)).is_none());
+    assert!(!is_done(&cluster, split));
+}
+
+/// The probes that confirm a split change the versions of its children.
+#[test]
+fn a_broker_that_has_read_a_completed_split_may_transfer_a_child() {
+    let (mut cluster, _hooks) = Hooks::cluster(&["a"]);
+    let (cuts, child) = (halves(&bundle(0, 1)), bundle(0, 2));
+    let split = ask(&mut cluster, "c", &bundle(0, 1), Action::Split { cuts });
+    let read_by_b = |cluster: &Cluster| cluster.protocol(&broker("b")).unwrap().table().clone();
+    let has_read = |cluster: &Cluster| read_by_b(cluster).get(&child).is_some();
+    assert!(cluster.advance_until(seconds(1), has_read).unwrap());
+    cluster.cut_log(&broker("b"), seconds(2));
+    let Answer::Done { position, .. } = wait(&mut cluster, split) else {
+        panic!("the split has failed");
+    };
+    let is_refreshed = |cluster: &Cluster| read_by_b(cluster).next() > position;
+    assert!(cluster.advance_until(seconds(5), is_refreshed).unwrap());
+    let answer = change(&mut cluster, "b", &child, transfer("b"));
+    assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
 }

@@ -95,6 +95,10 @@ impl Operations {
             } else if row.is_some_and(|row| wait.is_open(view, bundles, appends, (bundle, row))) {
                 return true;
             }
+            // A caller that reads up to this position must know the version that the probe left.
+            if let (Answer::Done { position, .. }, Some(_)) = (&mut *answer, wait.probed) {
+                *position = Row::version_of(row).max(*position);
+            }
             *missing -= 1;
             if *missing == 0 {
                 let answer = answer.clone();
@@ -135,8 +139,12 @@ impl Wait {
                 }
                 true
             }
-            // The probe is answered, a later command has taken over, or the protocol version has
-            // no probes.
+            // A later command has replaced the probe, or is in its way.
+            (Record::Owned { .. }, Some(_)) | (Record::Splitting { .. }, _) => {
+                self.probed = None;
+                view.has_offers()
+            }
+            // The probe is answered, the bundle is gone, or the protocol version has no probes.
             _ => false,
         }
     }
