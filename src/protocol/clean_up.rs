@@ -204,10 +204,9 @@ impl<'a> CleanUp<'a> {
         if !view.is_live(bundle.namespace()) {
             return Some(Record::Free);
         }
-        let dead = !view.is_destination(destination);
         match self.destinations.place(view, bundle, Some(destination)) {
             Some(destination) => Some(Record::Assigning { destination }),
-            None if dead => Some(Record::Free),
+            None if !is_alive => Some(Record::Free),
             // No other broker may have it, so the assignment remains.
             None => None,
         }

@@ -14,7 +14,8 @@ use crate::state::{Record, Row, State};
 use crate::table::RowChange;
 use std::collections::BTreeMap;
 
-/// The keys that are still wanted, at most [`waiting_max`](super::Config::waiting_max) of them.
+/// The keys that are still wanted. Requests add at most
+/// [`waiting_max`](super::Config::waiting_max) of them.
 #[derive(Debug, Default)]
 pub(super) struct Wanted(BTreeMap<(Namespace, u32), Assignment>);
 
@@ -97,7 +98,8 @@ impl Wanted {
     }
 
     fn add(&mut self, view: &BrokerView, namespace: &Namespace, key: u32, assignment: Assignment) {
-        if view.caught_up && self.0.len() < view.config.waiting_max {
+        let has_room = assignment.is_orphan || self.0.len() < view.config.waiting_max;
+        if view.caught_up && has_room {
             self.0.insert((namespace.clone(), key), assignment);
         }
     }

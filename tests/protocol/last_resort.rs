@@ -4,19 +4,23 @@
 use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::protocol::{Action, Request};
-use deedbook::sim::Cluster;
+use deedbook::sim::{Cluster, HookFault, HookKind};
 use deedbook::state::State;
+
+fn drain(cluster: &mut Cluster, asked: &str, drained: &str) {
+    let drain = Request::Drain {
+        broker: broker(drained),
+        expected: None,
+    };
+    cluster.ask(&broker(asked), drain);
+    cluster.advance(seconds(1)).unwrap();
+}
 
 /// Drains `a`, which has one bundle, and stops the other brokers before they have prepared it.
 fn drained_and_alone() -> (Cluster, Hooks) {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("prepare");
-    let drain = Request::Drain {
-        broker: broker("a"),
-        expected: None,
-    };
-    cluster.ask(&broker("a"), drain);
-    cluster.advance(seconds(1)).unwrap();
+    drain(&mut cluster, "a", "a");
     for name in ["b", "c"] {
         cluster.crash(&broker(name));
     }
@@ -36,12 +40,7 @@ fn a_drained_broker_acquires_what_was_assigned_to_it_before_the_drain() {
     cluster.cut_log(&broker("a"), seconds(20));
     ask(&mut cluster, "b", &bundle(0, 1), assign("a"));
     until(&mut cluster, seconds(1), &bundle(0, 1), State::Assigning);
-    let drain = Request::Drain {
-        broker: broker("a"),
-        expected: None,
-    };
-    cluster.ask(&broker("b"), drain);
-    cluster.advance(seconds(1)).unwrap();
+    drain(&mut cluster, "b", "a");
     cluster.crash(&broker("b"));
     cluster.advance(seconds(60)).unwrap();
     assert!(is_served_by_a(&cluster));
@@ -89,4 +88,34 @@ fn an_orphan_is_served_when_its_only_allowed_broker_returns_and_an_unloaded_bund
     cluster.restart(&broker("a"));
     until_owned(&mut cluster, seconds(10), &orphan, "a");
     assert_eq!(state(&cluster, &unloaded), State::Free);
+}
+
+#[test]
+fn a_drained_broker_retries_an_assignment_for_longer_than_the_leader_waits() {
+    let mut cluster = cluster_with(Cluster::builder(1).rules(2), &["a", "b"]);
+    create(&mut cluster, 1);
+    let outage = HookFault::fails().in_hook(HookKind::Acquire);
+    cluster.break_hooks(outage.lasting(seconds(90)));
+    cluster.cut_log(&broker("a"), seconds(20));
+    ask(&mut cluster, "b", &bundle(0, 1), assign("a"));
+    until(&mut cluster, seconds(1), &bundle(0, 1), State::Assigning);
+    drain(&mut cluster, "b", "a");
+    cluster.crash(&broker("b"));
+    cluster.advance(seconds(300)).unwrap();
+    assert!(is_served_by_a(&cluster));
+}
+
+#[test]
+fn more_orphans_than_requests_may_wait_are_all_served() {
+    let mut config = config();
+    config.waiting_max = 2;
+    let builder = Cluster::builder(1).rules(2).config(config);
+    let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a"; 4]);
+    drain(&mut cluster, "b", "b");
+    cluster.crash(&broker("a"));
+    cluster.advance(seconds(60)).unwrap();
+    cluster.restart(&broker("a"));
+    for index in 0..4 {
+        until_owned(&mut cluster, seconds(300), &bundle(index, 4), "a");
+    }
 }
