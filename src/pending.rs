@@ -195,6 +195,20 @@ impl<T> Shared<T> {
 }
 
 impl<T: Clone> Shared<T> {
+    fn poll(&self, waker: &Waker) -> Poll<Result<T, Abandoned>> {
+        let mut state = self.state.lock();
+        let wakers = match &mut *state {
+            State::Waiting(waiting) => &mut waiting.wakers,
+            State::Answered(answer) => return Poll::Ready(answer.clone()),
+        };
+        if !wakers.iter().any(|other| other.will_wake(waker)) {
+            wakers.push(waker.clone());
+            drop(state);
+            self.wake_worker();
+        }
+        Poll::Pending
+    }
+
     /// Sleeps until there is a result.
     fn sleep(&self) -> Result<T, Abandoned> {
         self.needs.inspect(|lock| lock.check_may_wait());
@@ -274,7 +288,7 @@ impl<T: Clone> Pending<T> {
 impl<T: Clone + Send + 'static> Pending<T> {
     /// Calls `then` once with the result: here if it is there, else on the thread that provides
     /// it. Work without a thread of its own is done here.
-    pub(crate) fn on_answer(mut self, then: impl Fn(Result<T, Abandoned>) + Send + Sync + 'static) {
+    pub(crate) fn on_answer(self, then: impl Fn(Result<T, Abandoned>) + Send + Sync + 'static) {
         if self.0.work().is_some_and(|work| !work.has_worker()) {
             return then(self.wait());
         }
@@ -282,10 +296,7 @@ impl<T: Clone + Send + 'static> Pending<T> {
             return then(answer);
         }
         let waker = Waker::from(Arc::new(Callback(self.clone(), then)));
-        if Pin::new(&mut self)
-            .poll(&mut Context::from_waker(&waker))
-            .is_ready()
-        {
+        if self.0.poll(&waker).is_ready() {
             waker.wake();
         }
     }
@@ -374,17 +385,11 @@ impl<T: Clone> Future for Pending<T> {
     type Output = Result<T, Abandoned>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let mut state = self.0.state.lock();
-        let wakers = match &mut *state {
-            State::Waiting(waiting) => &mut waiting.wakers,
-            State::Answered(answer) => return Poll::Ready(answer.clone()),
-        };
-        if !wakers.iter().any(|waker| waker.will_wake(context.waker())) {
-            wakers.push(context.waker().clone());
-            drop(state);
-            self.0.wake_worker();
+        let polled = self.0.poll(context.waker());
+        if let (Poll::Pending, Some(lock)) = (&polled, self.0.needs) {
+            lock.check_may_poll();
         }
-        Poll::Pending
+        polled
     }
 }
 

@@ -6,13 +6,16 @@ use std::ops::{Deref, DerefMut};
 
 super::thread_local! {
     /// The locks of this kind that the thread holds, the innermost last.
-    static HELD: RefCell<Vec<Held>> = const { RefCell::new(Vec::new()) };
+    static HELD: RefCell<Vec<(LockId, Role)>> = const { RefCell::new(Vec::new()) };
 }
 
-#[derive(Clone, Copy)]
-struct Held {
-    lock: LockId,
-    is_exclusive: bool,
+/// How a thread keeps the lock's writer from its next turn.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Reader,
+    Writer,
+    /// It is the writer, between two turns.
+    NextWriter,
 }
 
 /// Identifies a [`ReentrantLock`] by its address.
@@ -20,16 +23,22 @@ struct Held {
 pub(crate) struct LockId(usize);
 
 impl LockId {
-    /// How the calling thread holds the lock, if it does.
-    fn held(self) -> Option<Held> {
-        let found = HELD.try_with(|all| all.borrow().iter().copied().find(|of| of.lock == self));
-        found.ok().flatten()
+    fn role(self) -> Option<Role> {
+        let found = HELD.try_with(|all| all.borrow().iter().copied().rfind(|of| of.0 == self));
+        Some(found.ok()??.1)
     }
 
-    /// Panics if the thread holds the lock. It is about to wait for something that needs it.
+    /// Panics if the thread keeps the writer from its next turn, for which it is about to block.
     pub(crate) fn check_may_wait(self) {
-        if self.held().is_some() {
-            reject("cannot wait for a channel inside its own `read`, `wait_until` or Placement");
+        if self.role().is_some() {
+            reject("cannot wait for a channel inside its own `read`, listener or Placement");
+        }
+    }
+
+    /// The same for a future. The writer may poll one between its turns, when it wakes a task.
+    pub(crate) fn check_may_poll(self) {
+        if self.role() != Some(Role::NextWriter) {
+            self.check_may_wait();
         }
     }
 }
@@ -52,8 +61,8 @@ impl<T> ReentrantLock<T> {
     }
 
     pub(crate) fn read(&self) -> Guard<RwLockReadGuard<'_, T>> {
-        match self.id().held() {
-            None => self.enter(self.0.read(), false),
+        match self.id().role() {
+            None => self.enter(self.0.read(), Role::Reader),
             // A plain read would queue behind a waiting writer, which waits for this thread.
             Some(_) => self.read_unqueued(),
         }
@@ -63,23 +72,27 @@ impl<T> ReentrantLock<T> {
     /// a current reader may be waiting for.
     pub(crate) fn read_unqueued(&self) -> Guard<RwLockReadGuard<'_, T>> {
         self.check_may_read();
-        self.enter(read_again(&self.0), false)
+        self.enter(read_again(&self.0), Role::Reader)
     }
 
     pub(crate) fn write(&self) -> Guard<RwLockWriteGuard<'_, T>> {
-        self.enter(self.0.write(), true)
+        self.enter(self.0.write(), Role::Writer)
+    }
+
+    /// Marks the thread as the only one that will write, until the guard is dropped.
+    pub(crate) fn become_writer(&self) -> Guard<()> {
+        self.enter((), Role::NextWriter)
     }
 
     /// Panics if the thread is the writer. Call it before taking a lock whose holder may read.
     pub(crate) fn check_may_read(&self) {
-        if self.id().held().is_some_and(|held| held.is_exclusive) {
+        if self.id().role() == Some(Role::Writer) {
             reject("a Placement must not call its own channel");
         }
     }
 
-    fn enter<G>(&self, guard: G, is_exclusive: bool) -> Guard<G> {
-        let lock = self.id();
-        let _ = HELD.try_with(|all| all.borrow_mut().push(Held { lock, is_exclusive }));
+    fn enter<G>(&self, guard: G, role: Role) -> Guard<G> {
+        let _ = HELD.try_with(|all| all.borrow_mut().push((self.id(), role)));
         Guard(guard)
     }
 }

@@ -272,3 +272,50 @@ fn a_starting_broker_does_not_deny_a_namespace() {
         ));
     }
 }
+
+/// Waits for a dry run of its own channel's balancer.
+#[derive(Debug)]
+struct Plans(Arc<OnceLock<Channel>>);
+
+impl Placement for Plans {
+    fn place(&mut self, _: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        drop(self.0.get()?.plan_balancing().wait());
+        candidates.first().cloned()
+    }
+}
+
+#[test]
+fn a_placement_that_waits_for_a_plan_is_replaced() {
+    must_end(|| {
+        let own = Arc::default();
+        let builder = Channel::join(Cluster::memory(), name("a")).balance(ByCount::default());
+        let a = start(builder.placement(Plans(Arc::clone(&own))));
+        own.set(a.clone()).unwrap();
+        a.place(&whole()).wait_result().unwrap();
+    });
+}
+
+#[test]
+fn a_condition_that_waits_for_a_command_at_a_later_row_does_not_stop_the_broker() {
+    must_end(|| {
+        let a = start(Channel::join(Cluster::memory(), name("a")));
+        let own = a.clone();
+        let _waiting = a.wait_until(&whole(), move |row| {
+            row.is_some_and(|row| row.record.destination().is_some())
+                && own.place(&whole()).wait().is_ok()
+        });
+        here(&a, 7);
+    });
+}
+
+#[test]
+fn blocking_on_a_command_inside_read_panics_and_the_broker_goes_on() {
+    must_end(|| {
+        let a = start(Channel::join(Cluster::memory(), name("a")));
+        let runtime = tokio::runtime::Builder::new_current_thread().build();
+        let runtime = runtime.unwrap();
+        let wait = || a.read(|_| runtime.block_on(a.place(&whole())));
+        assert!(catch_unwind(AssertUnwindSafe(wait)).is_err());
+        here(&a, 7);
+    });
+}

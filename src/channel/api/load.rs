@@ -73,6 +73,7 @@ impl<T> Channel<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn plan_balancing(&self) -> Pending<Plan> {
+        self.core().protocol.check_may_read();
         let (completer, pending) = pending::channel();
         if let Some(balancer) = self.parts().balancer.as_deref() {
             balancer.plan_later(completer);

@@ -90,6 +90,7 @@ impl Driver {
         let Some(stepper) = stepper.as_mut() else {
             return;
         };
+        let _writer = self.core.protocol.become_writer();
         let outcome = catch_unwind(AssertUnwindSafe(|| stepper.run_batch(&self.core, batch)));
         if !matches!(outcome, Ok(ControlFlow::Continue(_))) {
             stepper.effects.hooks.extend(stepper.releases.finish());
