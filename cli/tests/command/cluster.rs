@@ -255,6 +255,16 @@ fn the_status_lists_what_is_wrong_the_worst_first() {
 }
 
 #[test]
+fn the_status_is_not_well_if_every_broker_is_draining() {
+    let (day, a, b, _) = afternoon();
+    day.member(Member::Draining { session: a.session });
+    cluster(&day.dir(), &["status"], 0);
+    day.member(Member::Draining { session: b.session });
+    let status = cluster(&day.dir(), &["status"], 1);
+    assert_eq!(status["problems"][0]["rule"], "all_draining");
+}
+
+#[test]
 fn history_says_who_served_a_key_at_a_time() {
     let (day, ..) = afternoon();
     let dir = day.dir();

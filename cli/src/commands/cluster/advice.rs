@@ -38,8 +38,13 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
         return vec![problem("no_broker", text, advice)];
     }
     let mut problems = Vec::new();
-    let mut alive = overview.brokers.iter().filter(|of| of.role != Role::Dead);
-    if alive.next().is_none() {
+    let has = |role| overview.brokers.iter().any(|of| of.role == role);
+    let has_destination = has(Role::Leads) || has(Role::Serves);
+    if !has_destination && has(Role::Leaves) {
+        let text = "Every live broker is draining, so bundles without an owner cannot be served.";
+        let advice = "Start a broker, or end a drain with `deedbook cluster undrain`.";
+        problems.push(problem("all_draining", text, advice));
+    } else if !has_destination {
         let advice = "Start the brokers. If they are running, they cannot reach the log: see their \
                       `deedbook.registry.failed` events.";
         problems.push(problem("no_broker", "No broker is alive.", advice));
