@@ -28,7 +28,7 @@ declare
     wait_ms integer;
 begin
     loop
-        wait_ms := greatest(50, extract(epoch from deadline - clock_timestamp()) * 1000);
+        wait_ms := least(greatest(50, extract(epoch from deadline - clock_timestamp()) * 1000), 2e9);
         begin
             perform set_config('lock_timeout', wait_ms::text, true);
             perform pg_advisory_xact_lock(gate);
@@ -50,7 +50,10 @@ declare
     deadline timestamptz := clock_timestamp() + patience;
     earlier deedbook.fences;
 begin
-    if current_setting('transaction_isolation') <> 'read committed' then
+    if (first_key between 0 and last_key and last_key <= 4294967295 and fence >= 0) is not true then
+        raise 'claim requires a fence, and keys in order from 0 to 4294967295'
+            using errcode = 'invalid_parameter_value';
+    elsif current_setting('transaction_isolation') <> 'read committed' then
         raise 'claim requires READ COMMITTED' using errcode = 'invalid_transaction_state';
     end if;
     if current_setting('synchronous_commit') = 'off' then
@@ -92,8 +95,10 @@ end $$;
 -- first in every transaction that writes keys of the range.
 create function deedbook.guard(namespace text, first_key bigint, last_key bigint, fence bigint)
 returns void language plpgsql as $$
+declare
+    -- Unlike PERFORM, an assignment starts no executor.
+    locked text := pg_advisory_xact_lock_shared(deedbook.gate(namespace, first_key, fence));
 begin
-    perform pg_advisory_xact_lock_shared(deedbook.gate(namespace, first_key, fence));
     if current_setting('transaction_isolation') = 'read committed' then
         -- A new statement, so it sees a claim that committed while this one waited.
         perform from deedbook.fences f where (f.namespace, f.first_key, f.last_key, f.fence)
@@ -106,4 +111,12 @@ begin
     if not found then
         raise 'fence % is stale or has not claimed these keys', fence using errcode = 'DB001';
     end if;
+end $$;
+
+-- The guard for the Rust wrapper. Unlike SELECT, CALL is not planned and returns no row.
+create procedure deedbook.guarded(namespace text, first_key bigint, last_key bigint, fence bigint)
+language plpgsql as $$
+declare
+    passed text := deedbook.guard(namespace, first_key, last_key, fence);
+begin
 end $$;

@@ -1,5 +1,5 @@
 
--- The ownership log, sessions and load reports of one cluster: schema version 1.
+-- The ownership log, sessions and load reports of one cluster: schema version 2.
 --
 -- These tables and functions are private to the engine. Each call is one READ COMMITTED transaction.
 -- Writers lock the row of `head` until they commit, so positions are in commit order.
@@ -19,7 +19,7 @@ create table deedbook.head (
     ttl_ms        bigint  not null default 0,     -- longest session TTL at the last registration
     recovering    boolean not null default false  -- commits may have been lost; see `resume`
 );
-insert into deedbook.head (version) values (1);
+insert into deedbook.head (version) values (2);
 
 create table deedbook.records (
     position bigint primary key,

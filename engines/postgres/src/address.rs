@@ -6,7 +6,12 @@ use percent_encoding::percent_decode_str;
 use std::fmt;
 use std::str::FromStr;
 use tokio_postgres::Config;
-use tokio_postgres::config::{Host, TargetSessionAttrs};
+use tokio_postgres::config::TargetSessionAttrs;
+
+/// Parameters that the URL may override. The application's statements have no timeout, so without
+/// probes they would wait up to two hours for a server that has vanished.
+const DEFAULTS: &str =
+    "application_name=deedbook&keepalives_idle=10&keepalives_interval=5&tcp_user_timeout=30000";
 
 /// A PostgreSQL connection URL: `postgres://user:password@host:5432/database?schema=orders`.
 ///
@@ -50,7 +55,8 @@ impl FromStr for Address {
         }
         let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (mut tls, mut schema) = (Tls::default(), "deedbook".to_owned());
-        let (mut passed, mut shown) = (Vec::new(), Vec::new());
+        let (mut passed, mut shown) = (vec![DEFAULTS], Vec::new());
+        let mut is_list = true;
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
             let [name, value] =
@@ -58,6 +64,8 @@ impl FromStr for Address {
             if name != "password" {
                 shown.push(parameter);
             }
+            // These refer to all hosts, which the client then tries one after the other.
+            is_list &= !matches!(&*name, "host" | "hostaddr" | "port");
             if name == "schema" {
                 schema = value.into_owned();
             } else if !tls.set(&name, &value)? {
@@ -73,20 +81,29 @@ impl FromStr for Address {
             )
         };
         let user = login.split_once(':').map_or(login, |(user, _)| user);
-        let all = configure(&url_of(login, place, &passed), &tls)?;
-        let names_host = |text: &str| {
-            ["host=", "hostaddr=", "port="]
-                .iter()
-                .any(|name| text.starts_with(name))
+        let redacted = url_of(user, place, &shown);
+        if redacted.contains("password=") {
+            return Err(Error::address(
+                "begin the parameters with ?, and separate them with &",
+            ));
+        }
+        let (hosts, database) = place.split_at(place.find('/').unwrap_or(place.len()));
+        let of_host = |host| {
+            let url = url_of(login, &format!("{host}{database}"), &passed);
+            let mut config = configure(&url, &tls)?;
+            match config.get_hosts().len().max(config.get_hostaddrs().len()) {
+                0 => return Err(Error::address("it needs a host")),
+                1 if host == hosts => {}
+                _ => _ = config.target_session_attrs(TargetSessionAttrs::ReadWrite),
+            }
+            Ok(config)
         };
-        passed.retain(|parameter| !names_host(parameter));
-        let database = place.trim_start_matches(|letter| letter != '/');
-        let common = configure(&url_of(login, database, &passed), &tls)?;
+        let hosts = hosts.split(|letter| is_list && letter == ',').map(of_host);
         Ok(Self {
-            hosts: separate(&all, &common)?,
+            hosts: hosts.collect::<Result<_, _>>()?,
             tls,
             schema: quote(&schema)?,
-            redacted: url_of(user, place, &shown),
+            redacted,
         })
     }
 }
@@ -99,49 +116,10 @@ fn configure(url: &str, tls: &Tls) -> Result<Config, Error> {
         Error::address(cause.unwrap_or_else(|| "it has an unknown or malformed parameter".into()))
     })?;
     config.ssl_mode(tls.mode());
-    if config.get_application_name().is_none() {
-        config.application_name("deedbook");
-    }
     if let (None, Ok(password)) = (config.get_password(), std::env::var("PGPASSWORD")) {
         config.password(password);
     }
     Ok(config)
-}
-
-/// Adds each host of `all` to its own copy of `common`, which has none.
-fn separate(all: &Config, common: &Config) -> Result<Vec<Config>, Error> {
-    let (names, addresses, ports) = (all.get_hosts(), all.get_hostaddrs(), all.get_ports());
-    let count = names.len().max(addresses.len());
-    let fits = |length| length == 0 || length == count;
-    if count == 0
-        || !fits(names.len())
-        || !fits(addresses.len())
-        || !(fits(ports.len()) || ports.len() == 1)
-    {
-        return Err(Error::address(
-            "it needs a host, and one port and hostaddr for each host that it names",
-        ));
-    }
-    let of_host = |index| {
-        let mut config = common.clone();
-        match names.get(index) {
-            Some(Host::Tcp(name)) => _ = config.host(name),
-            #[cfg(unix)]
-            Some(Host::Unix(path)) => _ = config.host_path(path),
-            None => {}
-        }
-        if let Some(address) = addresses.get(index) {
-            config.hostaddr(*address);
-        }
-        if let Some(port) = ports.get(index).or(ports.first()) {
-            config.port(*port);
-        }
-        if count > 1 {
-            config.target_session_attrs(TargetSessionAttrs::ReadWrite);
-        }
-        config
-    };
-    Ok((0..count).map(of_host).collect())
 }
 
 /// The name is spliced into function bodies, so only plain identifiers are allowed.

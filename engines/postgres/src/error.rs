@@ -5,9 +5,11 @@ use deedbook::log::{AppendError, AppendRefused, Indeterminate, ReadError, Snapsh
 use deedbook::pending::Abandoned;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
+use tokio_postgres::error::{Severity, SqlState};
 
 /// The SQLSTATE codes that the functions of the schema raise.
 pub(crate) mod code {
+    pub(crate) const READ_ONLY: &str = "25006";
     pub(crate) const FENCED: &str = "DB001";
     pub(crate) const OTHER_LOG: &str = "DB002";
     pub(crate) const INTERRUPTED: &str = "DB003";
@@ -97,11 +99,14 @@ impl Error {
     /// A failure before anything was sent.
     pub(crate) fn of_connect(address: &impl ToString, error: &tokio_postgres::Error) -> Self {
         let cause = std::error::Error::source(error);
-        let code = error.code().map(|code| code.code().to_owned());
         let io = cause.and_then(|cause| cause.downcast_ref::<io::Error>());
-        let kind = match code.as_deref() {
+        // The client reports a standby among several hosts as "permission denied".
+        let standby = io.filter(|io| io.to_string().ends_with("does not allow writes"));
+        let code = error.code().map(SqlState::code);
+        let code = code.or(standby.map(|_| code::READ_ONLY));
+        let kind = match code {
             Some("53100") => ErrorKind::StorageFull,
-            Some("25006") => ErrorKind::ReadOnlyFilesystem,
+            Some(code::READ_ONLY) => ErrorKind::ReadOnlyFilesystem,
             Some("28000" | "28P01" | "42501") => ErrorKind::PermissionDenied,
             Some("3D000" | "3F000" | "42P01" | "42883") => ErrorKind::NotFound,
             Some("53300" | "55P03" | "57P03" | code::RECOVERING) => ErrorKind::ResourceBusy,
@@ -115,7 +120,7 @@ impl Error {
         Self::Refused {
             address: address.to_string(),
             kind,
-            code,
+            code: code.map(str::to_owned),
             message,
         }
     }
@@ -124,7 +129,7 @@ impl Error {
     /// server itself (58, XX) can follow a commit, and so can all fatal ones.
     pub(crate) fn of_call(address: &impl ToString, error: &tokio_postgres::Error) -> Self {
         let was_rolled_back = error.as_db_error().is_some_and(|error| {
-            error.parsed_severity() == Some(tokio_postgres::error::Severity::Error)
+            error.parsed_severity() == Some(Severity::Error)
                 && !matches!(
                     error.code().code().get(..2),
                     Some("08" | "57" | "58" | "XX")
@@ -138,8 +143,15 @@ impl Error {
         }
     }
 
+    pub(crate) fn code(&self) -> Option<&str> {
+        match self {
+            Self::Refused { code, .. } => code.as_deref(),
+            _ => None,
+        }
+    }
+
     pub(crate) fn has_code(&self, wanted: &str) -> bool {
-        matches!(self, Self::Refused { code: Some(code), .. } if code == wanted)
+        self.code() == Some(wanted)
     }
 
     /// The place and the kind, which is all that errors of the library can hold.

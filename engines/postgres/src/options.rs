@@ -45,8 +45,8 @@ impl Options {
         self
     }
 
-    /// The most connections that a [`FencedStore`](crate::FencedStore) opens, at least 1.
-    /// Default: 10.
+    /// The most connections that a [`FencedStore`](crate::FencedStore) opens for your statements, at
+    /// least 1. It opens up to 4 more for claims. Default: 10.
     #[must_use]
     pub fn connections(mut self, count: u16) -> Self {
         self.connections = usize::from(count.max(1));

@@ -1,7 +1,7 @@
 //! A small pool of connections that keep no session state.
 
 use crate::address::Address;
-use crate::error::Error;
+use crate::error::{Error, code};
 use crate::sql::{self, Row};
 use parking_lot::Mutex;
 use std::fmt;
@@ -66,12 +66,20 @@ impl Pool {
         }))
     }
 
-    pub(crate) async fn get(self: &Arc<Self>) -> Result<Connection, Error> {
-        let failed = |message| Error::refused(&self.address, ErrorKind::TimedOut, message);
-        let permit = timeout(self.timeout, Arc::clone(&self.permits).acquire_owned())
-            .await
-            .map_err(|_| failed("timed out: all connections are in use"))?
-            .map_err(|_| failed("the pool is closed"))?;
+    /// A connection for the application, which may keep the others for any time.
+    pub(crate) async fn lend(
+        self: &Arc<Self>,
+        rollback: &'static str,
+    ) -> Result<Connection, Error> {
+        let mut connection = self.get(self.timeout).await?;
+        connection.cleanup = Some((Handle::current(), rollback));
+        Ok(connection)
+    }
+
+    async fn get(self: &Arc<Self>, wait: Duration) -> Result<Connection, Error> {
+        let Ok(Ok(permit)) = timeout(wait, Arc::clone(&self.permits).acquire_owned()).await else {
+            return Err(self.timed_out("timed out: all connections are in use"));
+        };
         let open = match self.take_idle() {
             Some(open) => open,
             None => self.connect().await?,
@@ -90,7 +98,12 @@ impl Pool {
     /// They travel in a single message, so a client that is paused at any point holds no lock.
     pub(crate) async fn run(self: &Arc<Self>, statements: &str) -> Result<Vec<Row>, Error> {
         let message = format!("{READ_COMMITTED}; {statements}");
-        self.get().await?.send(&message).await
+        // Each call ahead of this one has a timeout, so a long queue is no failure.
+        self.get(Duration::MAX).await?.send(&message).await
+    }
+
+    fn timed_out(&self, message: &str) -> Error {
+        Error::refused(&self.address, ErrorKind::TimedOut, message)
     }
 
     fn take_idle(&self) -> Option<Arc<Open>> {
@@ -107,9 +120,9 @@ impl Pool {
         if hosts.iter().any(is_random) {
             hosts.sort_by_cached_key(|_| sql::unique());
         }
-        let head_start = HEAD_START.min(self.timeout.div_f64(hosts.len() as f64));
+        let head_start = HEAD_START.min(self.timeout / hosts.len() as u32);
         let (mut hosts, mut attempts) = (hosts.into_iter(), JoinSet::new());
-        let mut failure: Option<tokio_postgres::Error> = None;
+        let mut failures = vec![self.timed_out("timed out while connecting")];
         let race = async {
             loop {
                 if let Some(mut host) = hosts.next() {
@@ -122,11 +135,8 @@ impl Pool {
                 }
                 match timeout(head_start, attempts.join_next()).await {
                     Ok(Some(Ok(Ok(connected)))) => return Some(connected),
-                    // What a server said explains more than a closed port.
-                    Ok(Some(Ok(Err(error))))
-                        if failure.as_ref().is_none_or(|of| of.code().is_none()) =>
-                    {
-                        failure = Some(error);
+                    Ok(Some(Ok(Err(error)))) => {
+                        failures.push(Error::of_connect(&self.address, &error));
                     }
                     Ok(None) => return None,
                     _ => {}
@@ -134,12 +144,9 @@ impl Pool {
             }
         };
         let Ok(Some((client, connection))) = timeout(self.timeout, race).await else {
-            let timed_out = Error::refused(
-                &self.address,
-                ErrorKind::TimedOut,
-                "timed out while connecting",
-            );
-            return Err(failure.map_or(timed_out, |error| Error::of_connect(&self.address, &error)));
+            // What the primary said explains most, then what a standby said, then a closed port.
+            failures.sort_by_key(|failure| failure.code().map(|code| code != code::READ_ONLY));
+            return Err(failures.swap_remove(failures.len() - 1));
         };
         let mut _driver = JoinSet::new();
         // The client reports the error of its connection.
@@ -162,7 +169,9 @@ impl Connection {
         };
         // After a failover the other connections also lead to a server that is gone or demoted.
         match &answer {
-            Err(error) if matches!(error, Error::Unknown { .. }) || error.has_code("25006") => {
+            Err(error)
+                if matches!(error, Error::Unknown { .. }) || error.has_code(code::READ_ONLY) =>
+            {
                 self.pool.idle.lock().clear();
             }
             _ => self.is_reusable = true,
@@ -196,7 +205,7 @@ impl Drop for Connection {
             self.pool.idle.lock().push(Arc::clone(&self.open));
             return;
         };
-        // Otherwise the next claim would run inside that transaction, and succeed uncommitted.
+        // Otherwise the next write would run inside that transaction, and succeed uncommitted.
         let mut connection = Self {
             open: Arc::clone(&self.open),
             pool: Arc::clone(&self.pool),

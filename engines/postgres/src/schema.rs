@@ -4,11 +4,12 @@ use crate::address::Address;
 use crate::error::Error;
 use crate::options::Options;
 use crate::pool::Pool;
+use crate::sql::Row;
 use deedbook::ids::LogId;
 use std::sync::Arc;
 
-/// The version in the table `head`. Stored; keep stable.
-const VERSION: u64 = 1;
+/// The version in the table `head`. Version 1 has the same tables, but no procedure `guarded`.
+const VERSION: u64 = 2;
 
 /// Tables and functions, written for the default schema.
 const OBJECTS: &str = concat!(
@@ -31,10 +32,11 @@ impl Address {
     }
 }
 
-/// The id of the log in the schema. Creates the schema if it is missing and that is allowed.
-pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, Error> {
-    if let Some(id) = find(pool).await? {
-        return Ok(id);
+/// The id of the schema's log, and its version. Creates the schema if it is missing and that is
+/// allowed.
+pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<(LogId, u64), Error> {
+    if let Some(found) = find(pool).await? {
+        return Ok(found);
     }
     let address = pool.address.to_string();
     if !options.may_create {
@@ -44,27 +46,25 @@ pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, E
     let (schema, sql) = (&pool.address.schema, pool.address.schema_sql());
     let create = format!("select pg_advisory_xact_lock(hashtextextended('{schema}', 0)); {sql}");
     let created = pool.run(&create).await;
-    match find(pool).await? {
-        Some(id) => Ok(id),
-        None => Err(created.err().unwrap_or(Error::NoLog { address })),
-    }
+    let found = find(pool).await?;
+    found.ok_or_else(|| created.err().unwrap_or(Error::NoLog { address }))
 }
 
-async fn find(pool: &Arc<Pool>) -> Result<Option<LogId>, Error> {
+async fn find(pool: &Arc<Pool>) -> Result<Option<(LogId, u64)>, Error> {
     let schema = &pool.address.schema;
     let query = format!("select version, replace(log::text, '-', '') from {schema}.head");
     let rows = match pool.run(&query).await {
         Err(error) if error.has_code("42P01") => return Ok(None),
         rows => rows?,
     };
-    let Some(head) = rows.first() else {
-        return Ok(None);
-    };
-    if let Some(version) = head.number(0).filter(|version| *version > VERSION) {
-        let address = pool.address.to_string();
-        return Err(Error::NewerFormat { address, version });
+    let parse = |head: &Row| Some((log_id(head.text(1)?)?, head.number(0)?));
+    match rows.first().and_then(parse) {
+        Some((_, version)) if version > VERSION => {
+            let address = pool.address.to_string();
+            Err(Error::NewerFormat { address, version })
+        }
+        found => Ok(found),
     }
-    Ok(head.text(1).and_then(log_id))
 }
 
 /// Parses a UUID without hyphens.

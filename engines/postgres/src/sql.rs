@@ -1,9 +1,10 @@
 //! Values on their way to and from the server.
 //!
 //! The engine uses the simple query protocol, which has no parameters. Every value is therefore a
-//! number or a hexadecimal literal, so no text of a user is ever parsed as SQL.
+//! number or a literal with hexadecimal escapes, so no text of a user is ever parsed as SQL.
 
 use data_encoding::HEXLOWER;
+use std::fmt::Write;
 use std::hash::{BuildHasher, RandomState};
 use tokio_postgres::SimpleQueryRow;
 
@@ -20,8 +21,16 @@ pub(crate) fn bytes(value: &[u8]) -> String {
     format!("decode('{}', 'hex')", HEXLOWER.encode(value))
 }
 
+/// A string constant in which all but ASCII letters and digits is escaped.
 pub(crate) fn text(value: &str) -> String {
-    format!("convert_from({}, 'UTF8')", bytes(value.as_bytes()))
+    let mut escaped = String::new();
+    for letter in value.chars() {
+        match letter {
+            'a'..='z' | 'A'..='Z' | '0'..='9' => escaped.push(letter),
+            _ => _ = write!(escaped, "\\U{:08x}", u32::from(letter)),
+        }
+    }
+    format!("E'{escaped}'")
 }
 
 /// A non-negative `bigint` that no other process picks.

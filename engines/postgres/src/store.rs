@@ -14,6 +14,9 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio_postgres::Client;
 
+/// The most claims in flight. Those of one namespace wait for each other at the server anyway.
+const CLAIMS_MAX: usize = 4;
+
 /// A connection pool for your own tables, on which a stale owner cannot commit. Cheap to clone.
 ///
 /// Write through [`begin`](Self::begin). A broker from [`join`](Self::join) claims its bundles by
@@ -46,6 +49,10 @@ use tokio_postgres::Client;
 #[derive(Clone, Debug)]
 pub struct FencedStore {
     pool: Arc<Pool>,
+    /// Apart from `pool`, so that claims and transactions never wait for each other's connections.
+    claims: Arc<Pool>,
+    /// The statement that guards a transaction, without its arguments.
+    guard: Arc<str>,
     options: Options,
 }
 
@@ -79,9 +86,18 @@ impl FencedStore {
     /// [`Error`] if the address is invalid or the server cannot be used.
     pub async fn connect(url: &str, options: Options) -> Result<Self, Error> {
         let address: Address = url.parse()?;
-        let pool = Pool::new(address, options.connections, options.timeout)?;
-        schema::open(&pool, &options).await?;
-        Ok(Self { pool, options })
+        let pool = Pool::new(address.clone(), options.connections, options.timeout)?;
+        let schema = &address.schema;
+        let guard = match schema::open(&pool, &options).await? {
+            (_, 1) => format!("select {schema}.guard"),
+            _ => format!("call {schema}.guarded"),
+        };
+        Ok(Self {
+            pool,
+            claims: Pool::new(address, CLAIMS_MAX, options.timeout)?,
+            guard: guard.into(),
+            options,
+        })
     }
 
     /// Returns a builder for a broker of the cluster in this store's schema. The broker claims each
@@ -109,7 +125,9 @@ impl FencedStore {
     ///
     /// [`Error::Fenced`] if a later owner has claimed any of the keys; others if the call fails.
     pub async fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
-        let claimed = self.pool.run(&self.call("claim", bundle, fence)).await;
+        let schema = &self.claims.address.schema;
+        let claim = format!("select {schema}.claim({})", arguments(bundle, fence));
+        let claimed = self.claims.run(&claim).await;
         claimed.map(drop).map_err(fenced(bundle, fence))
     }
 
@@ -123,9 +141,8 @@ impl FencedStore {
     /// up. Other errors if the call fails.
     pub async fn begin<T>(&self, served: &Served<T>) -> Result<Transaction, Error> {
         let (bundle, fence) = (served.bundle(), served.fence());
-        let mut connection = self.pool.get().await?;
-        connection.cleanup = Some((Handle::current(), "rollback"));
-        let begin = format!("begin; {}", self.call("guard", bundle, fence));
+        let mut connection = self.pool.lend("rollback").await?;
+        let begin = format!("begin; {}({})", self.guard, arguments(bundle, fence));
         let begun = connection.send(&begin).await.map_err(fenced(bundle, fence));
         if let Err(Error::Fenced { .. }) = begun {
             served.fence_rejected();
@@ -139,22 +156,17 @@ impl FencedStore {
     ///
     /// [`Error::Refused`] if no connection can be made, or none becomes free in time.
     pub async fn connection(&self) -> Result<Connection, Error> {
-        let mut connection = self.pool.get().await?;
         // ROLLBACK alone would log a warning each time that no transaction is open. In a failed
         // transaction BEGIN fails, and the connection is closed.
-        connection.cleanup = Some((Handle::current(), "begin; rollback"));
-        Ok(connection)
+        self.pool.lend("begin; rollback").await
     }
+}
 
-    fn call(&self, function: &str, bundle: &BundleId, fence: Fence) -> String {
-        format!(
-            "select {}.{function}({}, {}, {}, {fence})",
-            self.pool.address.schema,
-            sql::text(bundle.namespace().as_str()),
-            bundle.range().lower(),
-            bundle.range().last(),
-        )
-    }
+/// The arguments of `claim` and `guard`. Quoted numbers need no cast to `bigint`.
+fn arguments(bundle: &BundleId, fence: Fence) -> String {
+    let (namespace, range) = (sql::text(bundle.namespace().as_str()), bundle.range());
+    let (first, last) = (range.lower(), range.last());
+    format!("{namespace}, '{first}', '{last}', '{fence}'")
 }
 
 fn fenced(bundle: &BundleId, fence: Fence) -> impl FnOnce(Error) -> Error {
@@ -172,11 +184,12 @@ impl Transaction {
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] if it was rolled back, also because an earlier statement failed.
+    /// [`Error::Refused`] if it was rolled back, also because an earlier statement failed, or if a
+    /// statement of yours has already ended it.
     /// [`Error::Unknown`] if it may have committed: drop what you have cached of its keys.
     pub async fn commit(mut self) -> Result<(), Error> {
-        // COMMIT alone reports success when it rolls back a failed transaction.
-        self.0.send("select; commit").await?;
+        // COMMIT alone reports success for a transaction that has failed or was rolled back.
+        self.0.send("savepoint intact; commit").await?;
         self.0.cleanup = None;
         Ok(())
     }

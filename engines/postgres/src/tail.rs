@@ -137,8 +137,10 @@ impl PostgresTail {
                 }
                 Some("end") if self.has_reported => break,
                 // After a restore the end lies far beyond the last record, above all lost ones.
+                // The snapshot that replaces those will be at the end. Stay below it, so that a
+                // reader that resumes here is sent to it.
                 Some("end") => {
-                    let next = position.max(self.next);
+                    let next = position.previous().max(self.next);
                     self.items.push_back(TailItem::CaughtUp { next });
                     (self.has_reported, self.changed_at) = (true, self.live_at);
                     break;

@@ -1,12 +1,13 @@
 //! Addresses, passwords, TLS, names, load reports, and the schema with its stored data.
 
 use crate::faults::append;
+use crate::fencing::serve;
 use crate::server::{PASSWORD, Postgres, connect, eventually, options, until};
 use deedbook::planner::LoadReport;
 use deedbook::table::{Reader, ReaderEvent};
 use deedbook::testing::conformance::broker;
-use deedbook::{BrokerId, BundleId};
-use deedbook_postgres::{Address, Error, PostgresCluster};
+use deedbook::{BrokerId, BundleId, Fence};
+use deedbook_postgres::{Address, Error, FencedStore, PostgresCluster};
 use std::thread;
 use std::time::Duration;
 
@@ -24,6 +25,9 @@ fn invalid_addresses_are_explained_without_their_password() {
         ("postgres://app:a@hunter2@127.0.0.1/db", "%40"),
         ("postgres://app:12/hunter2@127.0.0.1/db", "%2F"),
         ("postgres://127.0.0.1/db?password=a&hunter2=b", "unknown"),
+        ("postgres://127.0.0.1/db&password=hunter2", "separate"),
+        ("postgres://127.0.0.1?user=a;password=hunter2", "separate"),
+        ("postgres://app:hunter2@/db", "host"),
         ("postgres://app:hunter2@127.0.0.1:port/db", "port"),
         (
             "postgres://app:hunter2@127.0.0.1/db?sslmode=yes",
@@ -67,6 +71,30 @@ fn a_wrong_password_is_reported_and_never_printed() {
     assert!(!format!("{message} {cluster:?}").contains(PASSWORD));
     server.admin(&format!("alter role app password '{PASSWORD}'"));
     append(&cluster, 1).unwrap();
+}
+
+#[test]
+fn the_longest_timeout_is_no_timeout() {
+    let server = Postgres::start();
+    append(&server.connect(options().timeout(Duration::MAX)), 1).unwrap();
+}
+
+/// The application's statements have no timeout, so only the kernel ends one whose server is gone.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_silent_connection_is_probed_within_seconds() {
+    let server = Postgres::start();
+    let _cluster = server.connect(options());
+    let remote = format!("0100007F:{:04X}", server.port);
+    let centiseconds = eventually("the keepalive timer runs", || {
+        let sockets = std::fs::read_to_string("/proc/self/net/tcp").unwrap();
+        sockets.lines().find_map(|socket| {
+            let columns: Vec<_> = socket.split_whitespace().collect();
+            let timer = columns[5].strip_prefix("02:");
+            u64::from_str_radix(timer.filter(|_| columns[2] == remote)?, 16).ok()
+        })
+    });
+    assert!(centiseconds <= 1_000, "{centiseconds}");
 }
 
 #[test]
@@ -120,7 +148,7 @@ fn names_and_load_reports_are_data() {
     let server = Postgres::start();
     server.set("standard_conforming_strings", "off");
     let (writer, reader) = (server.connect(options()), server.connect(options()));
-    let name: BrokerId = r#"a'),\';--"$$é"#.parse().unwrap();
+    let name: BrokerId = r#"a'),\';--"$$é🦀"#.parse().unwrap();
     let session = writer.registry().register(&name).unwrap();
     assert_eq!(
         reader.registry().members().unwrap().session_of(&name),
@@ -157,7 +185,7 @@ fn brokers_that_start_together_create_one_schema_for_each_cluster() {
         .map(|id| id.join().unwrap());
     assert!(a == b && b == c && c != other);
 
-    server.admin("update other.head set version = 2");
+    server.admin("update other.head set version = 3");
     assert!(refusal(&format!("{}?schema=other", server.url())).contains("upgrade first"));
 }
 
@@ -177,12 +205,22 @@ fn a_printed_schema_serves_a_role_that_only_has_access_to_rows() {
     append(&cluster, 1).unwrap();
 }
 
-/// `golden/v1.sql` is a dump of a cluster in which `a:1` owned the lower and `b:1` the upper half
-/// of `acme/orders`, the first since before the snapshot and the second since after it.
 #[test]
 fn a_dump_of_schema_version_1_opens() {
+    opens(include_str!("../golden/v1.sql"));
+}
+
+#[test]
+fn a_dump_of_schema_version_2_opens() {
+    opens(include_str!("../golden/v2.sql"));
+}
+
+/// Each dump is of a cluster in which `a:1` owned the lower and `b:1` the upper half of
+/// `acme/orders`, the first since before the snapshot and the second since after it. Fence 7 has
+/// claimed the lower half.
+fn opens(dump: &str) {
     let server = Postgres::start();
-    server.script(include_str!("../golden/v1.sql"));
+    server.script(dump);
     server.admin("update deedbook.loads set published_at = now()");
     let cluster = server.connect(options().existing().session_ttl(Duration::from_secs(1)));
     until("a broker registers", || {
@@ -210,4 +248,14 @@ fn a_dump_of_schema_version_1_opens() {
         cluster.loads().profiles()[&"a:1".parse().unwrap()].labels["zone"],
         "eu"
     );
+
+    let (_broker, served) = serve("acme/new");
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let store = FencedStore::connect(&server.url(), options().existing()).await;
+        let (store, lower) = (store.unwrap(), "acme/orders/0x00000000_0x80000000".parse());
+        let stale = store.claim(&lower.unwrap(), Fence::new(6)).await;
+        assert!(matches!(stale, Err(Error::Fenced { .. })));
+        store.claim(served.bundle(), served.fence()).await.unwrap();
+        store.begin(&served).await.unwrap().commit().await.unwrap();
+    });
 }

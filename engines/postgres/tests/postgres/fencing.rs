@@ -2,7 +2,7 @@
 
 use crate::server::{PATIENCE, Postgres, eventually, options, until};
 use deedbook::testing::conformance::{FencedStorage, check_storage};
-use deedbook::{BundleId, Channel, Cluster, Fence, Namespace, Route, Served};
+use deedbook::{BundleId, Channel, Cluster, Cuts, Fence, KeyRange, Namespace, Route, Served};
 use deedbook_postgres::tokio_postgres::SimpleQueryMessage;
 use deedbook_postgres::{Connection, Error, FencedStore};
 use std::error::Error as StdError;
@@ -113,7 +113,13 @@ fn the_documented_sql_passes_the_suite_at_every_isolation_level_and_through_the_
     for level in ["read committed", "repeatable read", "serializable"] {
         server.set("default_transaction_isolation", level);
         check_storage(&Design::documented(&server, &server.url()));
-        check_storage(&Design::documented(&server, &pooled));
+        // The guard as `FencedStore` calls it.
+        let mut design = Design::documented(&server, &pooled);
+        design.check = design
+            .check
+            .replace("SELECT deedbook.guard", "CALL deedbook.guarded");
+        assert!(design.check.contains("CALL"));
+        check_storage(&design);
     }
 }
 
@@ -202,6 +208,9 @@ fn only_a_committed_transaction_of_the_owner_counts() {
         let failed = insert(2).await;
         failed.batch_execute("select 1 / 0").await.unwrap_err();
         assert!(matches!(failed.commit().await, Err(Error::Refused { .. })));
+        let ended = insert(4).await;
+        ended.batch_execute("rollback").await.unwrap();
+        assert!(matches!(ended.commit().await, Err(Error::Refused { .. })));
         insert(3).await.commit().await.unwrap();
 
         store
@@ -232,7 +241,9 @@ fn a_paused_owner_is_terminated_and_its_successor_goes_on() {
         let (_broker, served) = serve(namespace);
         let (bundle, fence) = (served.bundle(), served.fence());
         runtime.block_on(async {
-            let store = FencedStore::connect(&url, options()).await.unwrap();
+            // The paused transaction has the only connection, as after a split on a busy broker.
+            let store = FencedStore::connect(&url, options().connections(1)).await;
+            let store = store.unwrap();
             store.claim(bundle, fence).await.unwrap();
             let paused = store.begin(&served).await.unwrap();
             paused
@@ -250,21 +261,73 @@ fn a_paused_owner_is_terminated_and_its_successor_goes_on() {
 }
 
 #[test]
-fn a_transaction_left_open_on_a_pooled_connection_does_not_swallow_a_claim() {
+fn a_transaction_left_open_on_a_pooled_connection_does_not_swallow_the_next_write() {
     let server = Postgres::start();
-    let bundle = "a/b/0x00000000_0xffffffff".parse().unwrap();
+    server.script("create table data as select 0 as value");
     Runtime::new().unwrap().block_on(async {
         let store = FencedStore::connect(&server.url(), options().connections(1)).await;
         let store = store.unwrap();
-        for (fence, abandoned) in [(1, "begin; select 1"), (2, "begin; select 1 / 0; commit")] {
-            let connection = store.connection().await.unwrap();
-            let _ = connection.batch_execute(abandoned).await;
-            drop(connection);
-            store.claim(&bundle, Fence::new(fence)).await.unwrap();
-            let committed = server.admin("select fence from deedbook.fences");
-            assert_eq!(committed, fence.to_string(), "after {abandoned}");
+        let run = async |sql| store.connection().await.unwrap().batch_execute(sql).await;
+        for (value, abandoned) in [("1", "begin; select 1"), ("2", "begin; select 1 / 0")] {
+            let _ = run(abandoned).await;
+            run("update data set value = value + 1").await.unwrap();
+            assert_eq!(server.admin("select value from data"), value, "{abandoned}");
         }
     });
+}
+
+/// A broker that takes over thousands of bundles claims them all at once.
+#[test]
+fn claims_wait_for_each_other_longer_than_the_timeout() {
+    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    let options = options().connections(4).timeout(Duration::from_secs(1));
+    let store = eventually("a connection is made", || {
+        let store = runtime.block_on(FencedStore::connect(&server.url(), options.clone()));
+        store.ok()
+    });
+    server.admin(
+        "create function slow_disk() returns trigger language plpgsql as
+             $$ begin perform pg_sleep(0.02); return null; end $$;
+         create trigger slow_disk after insert on deedbook.fences execute function slow_disk()",
+    );
+    let whole = BundleId::new("a/b".parse().unwrap(), KeyRange::FULL);
+    let claim = |bundle| {
+        let store = store.clone();
+        runtime.spawn(async move {
+            // On a busy machine a call itself may time out.
+            while let Err(error) = store.claim(&bundle, Fence::new(1)).await {
+                assert!(!error.to_string().contains("in use"), "{error}");
+            }
+        })
+    };
+    let cuts = Cuts::even(KeyRange::FULL, 64).unwrap();
+    for claimed in Vec::from_iter(whole.children(&cuts).map(claim)) {
+        runtime.block_on(claimed).unwrap();
+    }
+    assert_eq!(server.admin("select count(*) from deedbook.fences"), "64");
+}
+
+#[test]
+fn a_claim_with_invalid_arguments_terminates_nobody() {
+    let server = Postgres::start();
+    let design = Design::documented(&server, &server.url());
+    let (owner, other) = (design.connection(), design.connection());
+    let claim = |arguments| design.run(&other, &format!("select deedbook.claim({arguments})"));
+    claim("'a/b', 0, 99, 1").unwrap();
+    let guard = "begin; select deedbook.guard('a/b', 0, 99, 1)";
+    design.run(&owner, guard).unwrap();
+    for arguments in [
+        "'a/b', 0, 99, null",
+        "'a/b', 60, 50, 2",
+        "'a/b', -1, 50, 2",
+        "'a/b', 0, 4294967296, 2",
+    ] {
+        let refused = format!("{:?}", claim(arguments));
+        design.run(&owner, "select").expect(arguments);
+        assert!(refused.contains("22023"), "{refused}");
+    }
+    design.run(&owner, "commit").unwrap();
+    claim("'a/b', 0, 99, 2, patience => '1 year'").unwrap();
 }
 
 #[test]

@@ -2,11 +2,16 @@
 //! brokers rejoin by themselves.
 
 use crate::brokers::{Brokers, LONG};
-use crate::server::{PATIENCE, Postgres, connect, options, pass, until, url};
+use crate::server::{
+    PATIENCE, Postgres, connect, eventually, free_port, options, pass, until, url,
+};
+use deedbook::ids::Position;
+use deedbook::log::ReadError;
 use deedbook::state::View;
 use deedbook::testing::conformance::broker;
 use deedbook::{Fence, Follower};
-use deedbook_postgres::PostgresCluster;
+use deedbook_postgres::{Error, PostgresCluster};
+use std::io::ErrorKind;
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(3);
@@ -109,6 +114,22 @@ fn after_a_loss_nobody_registers_while_a_lease_may_last() {
     assert!(!short.registry().members().unwrap().is_alive(session));
 }
 
+/// It may have read entries that were lost, so it must not pass the snapshot that replaces them.
+#[test]
+fn a_reader_that_resumes_where_it_caught_up_during_a_recovery_is_sent_to_the_snapshot() {
+    let server = Postgres::start();
+    let cluster = server.connect(options().session_ttl(Duration::from_secs(1)));
+    server.crash();
+    server.run();
+    let tail = || cluster.log().tail(Position::ZERO).ok();
+    let caught_up = eventually("the log is read", || tail()?.poll().ok()?);
+    until("a broker registers", || {
+        cluster.registry().register(&broker(1)).is_ok()
+    });
+    let resumed = cluster.log().tail(caught_up.next());
+    assert!(matches!(resumed, Err(ReadError::Trimmed { .. })));
+}
+
 #[test]
 fn a_standby_is_not_read() {
     let (primary, standby) = (Postgres::start(), Postgres::without_data());
@@ -119,4 +140,11 @@ fn a_standby_is_not_read() {
     let refused = cluster.wait_result().unwrap().registry().members();
     let refused = refused.unwrap_err().to_string();
     assert!(refused.contains("read-only"), "{refused}");
+
+    // As in the middle of a failover. The closed port must not hide it.
+    let hosts = url(&[standby.port, free_port()]);
+    let refused = PostgresCluster::connect(&hosts, options()).wait_result();
+    let read_only = ErrorKind::ReadOnlyFilesystem;
+    let is_named = matches!(refused, Err(Error::Refused { kind, .. }) if kind == read_only);
+    assert!(is_named, "{refused:?}");
 }
