@@ -206,14 +206,14 @@ mod tests {
     #[test]
     fn all_who_wait_for_readiness_get_one_answer_or_the_end() {
         let replies = Replies::default();
-        let [first, second] = [replies.wait_ready(), replies.wait_ready()];
+        let [first, second] = [(); 2].map(|()| replies.wait_ready(pending::channel));
         assert_eq!(first.get(), None);
         replies.answer_ready();
         assert_eq!([first.get(), second.get()], [Some(Ok(())); 2]);
-        let next = replies.wait_ready();
+        let next = replies.wait_ready(pending::channel);
         assert_eq!(next.get(), None, "the broker may be in doubt again");
         replies.close(&CloseReport::default());
-        let late = replies.wait_ready();
+        let late = replies.wait_ready(pending::channel);
         assert_eq!([next.get(), late.get()], [Some(Err(Abandoned)); 2]);
     }
 
