@@ -118,6 +118,11 @@ impl Machine {
         self.view.now
     }
 
+    #[cfg(feature = "sim")]
+    pub(crate) fn confirms_first(&self) -> bool {
+        self.view.confirms_first()
+    }
+
     pub(crate) const fn startup(&self) -> &Startup {
         &self.view.startup
     }

@@ -269,7 +269,11 @@ impl Operations {
                 let owned = row.filter(|row| row.record.state() == State::Owned);
                 let fence = owned.map(|row| row.fence);
                 let opened = match goal {
-                    Goal::OwnedBy(_) if self.is_slow(view, id) => vec![bundle.clone()],
+                    Goal::OwnedBy(owner)
+                        if self.is_slow(view, id) || *owner == view.me && view.confirms_first() =>
+                    {
+                        vec![bundle.clone()]
+                    }
                     Goal::Divided(cuts) => bundle.children(cuts).collect(),
                     Goal::Merged(right) => Vec::from_iter(bundle.merged_with(right)),
                     Goal::OwnedBy(_) | Goal::Unloaded | Goal::Undivided => Vec::new(),

@@ -3,7 +3,7 @@
 use super::config::Config;
 use super::leaving::Leaving;
 use super::members::MemberList;
-use super::session::Session;
+use super::session::{Addressee, Session};
 use super::startup::Startup;
 use crate::clock::{Tick, UnixTime};
 use crate::ids::{BrokerId, BundleId, Fence, Holder, Namespace, SessionToken};
@@ -91,6 +91,12 @@ impl BrokerView {
     /// Whether this broker may act.
     pub(super) fn is_ready(&self) -> bool {
         self.is_certain(self.now)
+    }
+
+    /// Whether this broker confirms assignments before it acquires, because it has not read the
+    /// record of its session.
+    pub(super) fn confirms_first(&self) -> bool {
+        self.session.addressee(self.table.next(), self.gone_below) == Addressee::Unknown
     }
 
     /// Whether the protocol version of the log has offers and merges.

@@ -209,7 +209,7 @@ impl SimulatedCluster {
     }
 
     /// Checks that an assignment or transfer does not complete while its `acquire` is running.
-    /// Protocol version 1 does not guarantee this, nor does an owner whose clock jumps.
+    /// The exceptions are those of docs/guarantees.md.
     fn check_not_early(
         &self,
         id: NodeId,
@@ -222,6 +222,7 @@ impl SimulatedCluster {
             && node.protocol.table().facts().rules_version >= OFFERS_SINCE
             && let Some(owner) = self.handovers.acquiring(bundle, fence, self)
             && !self.node(owner).clock_has_jumped
+            && (owner == id || !self.node(owner).protocol.machine.confirms_first())
         {
             return Err(Violation::WrongOutcome {
                 ticket,
