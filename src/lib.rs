@@ -29,8 +29,8 @@
 //! ```
 //!
 //! A broker that serves something gives the builder its hooks: an [`OwnershipHandler`], or an
-//! [`AsyncHandler`] on an async runtime. [`Channel::route_within`] then says for each request
-//! whether it is served here.
+//! [`AsyncHandler`] on an async runtime. [`Channel::route_within`] then tells where each request
+//! goes.
 //!
 //! # Modules
 //!
@@ -38,7 +38,7 @@
 //!
 //! **Embed**
 //!
-//! - [`channel`]: the handle of a broker, its hooks, and readers of the log that are no members
+//! - [`channel`]: the handle of a broker, its hooks, and read-only followers
 //! - [`ids`]: names, key ranges, and the numbers of the log's order
 //! - [`pending`]: results to wait for, poll or await
 //! - [`protocol::Config`]: the settings of a broker
@@ -54,12 +54,12 @@
 //! - [`log`]: the trait `EventLog`, and the logs in memory and in files
 //! - [`registry`]: who is alive, and who leads
 //! - [`storage`] and [`clock`]: where bytes are stored, and the source of time
-//! - `testing::conformance`: what every engine must keep to, as tests (feature `test-util`)
+//! - `testing::conformance`: the contract of an engine, as tests (feature `test-util`)
 //!
-//! **Tools**, for programs that look inside; no broker needs them
+//! **Tools**, for programs that inspect or simulate a cluster
 //!
 //! - [`table`], [`state`]: the table of all bundles, and the rules that accept or reject a change
-//! - [`compactor`], [`snapshot`]: how the log stays short
+//! - [`compactor`], [`snapshot`]: log compaction
 //! - [`log::file::inspect`], [`log::file::repair`]: what a log's files hold, and how to repair them
 //! - [`protocol`]: the decisions of a broker, without threads and I/O
 //! - [`receive`]: the queue of subscriptions, for streams of your own

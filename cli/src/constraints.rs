@@ -1,5 +1,4 @@
-//! The names in constraints: patterns stand for the names that fit, and a name that fits nothing is
-//! told.
+//! Expands the patterns in constraints, and finds the names that match nothing.
 
 use crate::Error;
 use crate::load::read_text;
@@ -118,7 +117,7 @@ impl Names {
             };
             let is_name = self.namespaces.contains(&namespace);
             for found in self.namespaces_like(&namespace) {
-                // What is said of a name counts more than what is said of a pattern.
+                // Exact names override patterns.
                 if is_name {
                     allowed.insert(found, of.clone());
                 } else {

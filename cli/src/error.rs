@@ -19,7 +19,7 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A file or folder cannot be read.
+    /// A file or directory cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
         /// Which one.
@@ -36,7 +36,7 @@ pub enum Error {
         /// Which one.
         strategy: planner::Strategy,
     },
-    /// The folder has no report.
+    /// The directory has no report.
     #[error(
         "there is no load report in {}; {}",
         path.display(),
@@ -46,15 +46,15 @@ pub enum Error {
         }
     )]
     NoReports {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
-        /// The first folder in it, if there is one.
+        /// The first directory in it, if there is one.
         folder: Option<PathBuf>,
     },
-    /// The folder has more reports than a cluster can have brokers.
+    /// The directory has more reports than a cluster can have brokers.
     #[error("there are {count} reports in {}; a cluster may have at most {max} brokers", path.display())]
     TooManyReports {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// How many it has.
         count: usize,
@@ -200,13 +200,13 @@ pub enum Error {
         /// The file.
         path: PathBuf,
     },
-    /// The folder for a new log is not empty.
+    /// The directory for a new log is not empty.
     #[error("{} is not empty; choose an empty or new directory", path.display())]
     FolderInUse {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// The folder for a temporary log cannot be created.
+    /// The directory for a temporary log cannot be created.
     #[error("cannot create a temporary directory: {0}; choose one with --log")]
     Temporary(#[source] io::Error),
     /// A simulation failed.
@@ -215,16 +215,16 @@ pub enum Error {
     /// A scenario is invalid.
     #[error(transparent)]
     Scenario(#[from] sim::scenario::Error),
-    /// A folder has no log.
+    /// A directory has no log.
     #[error("{} holds no log", path.display())]
     NoLog {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
     /// A log cannot be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The folder of a log cannot be used.
+    /// The directory of a log cannot be used.
     #[error(transparent)]
     Storage(#[from] storage::Error),
     /// A record of a log cannot be read.
@@ -266,16 +266,16 @@ pub enum Error {
         /// The last position.
         last: Position,
     },
-    /// An interrupted run left its temporary folder.
+    /// An interrupted run left its temporary directory.
     #[error(
         "{} exists, left by an interrupted run; check it and remove it",
         path.display()
     )]
     InTheWay {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// A folder cannot be renamed.
+    /// A directory cannot be renamed.
     #[error("cannot rename {} to {}: {source}", from.display(), to.display())]
     Rename {
         /// Its old name.
@@ -321,14 +321,14 @@ pub enum Error {
         /// The address.
         address: PathBuf,
     },
-    /// A command that changes a cluster was given a folder.
+    /// A command that changes a cluster was given a directory.
     #[error(
         "{} is a log directory, which can only be inspected, because one process owns it; \
          commands need a cluster on PostgreSQL or etcd",
         address.display()
     )]
     OnlyLook {
-        /// The folder.
+        /// The directory.
         address: PathBuf,
     },
     /// There is no cluster at an address, or it cannot be joined.
@@ -365,12 +365,12 @@ pub enum Error {
         /// The cluster.
         address: PathBuf,
     },
-    /// No living broker has this name.
+    /// No live broker has this name.
     #[error("no broker {name} is alive; live brokers: {}", list(known))]
     NoMember {
         /// The name.
         name: BrokerId,
-        /// The living brokers.
+        /// The live brokers.
         known: Vec<BrokerId>,
     },
     /// There is no such namespace.
@@ -397,7 +397,7 @@ pub enum Error {
         /// How many parts were asked for.
         parts: u32,
     },
-    /// The log does not tell of this time.
+    /// The log has no history for this time.
     #[error(
         "the log has no history for {at}{}",
         match from {
@@ -409,7 +409,7 @@ pub enum Error {
     NoHistory {
         /// The time.
         at: String,
-        /// The first time of which it tells.
+        /// The start of its history.
         from: Option<String>,
     },
     /// A user gives too many commands at once.

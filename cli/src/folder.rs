@@ -1,4 +1,4 @@
-//! A folder that is written under a temporary name and renamed once it is complete.
+//! A directory that is written under a temporary name and renamed once it is complete.
 
 use crate::Error;
 use deedbook::storage::FsStorage;
@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A folder that is being written. It is removed again unless it gets its name.
+/// A directory that is being written. It is removed again unless it gets its name.
 pub(crate) struct NewFolder {
     target: PathBuf,
     part: PathBuf,
@@ -15,7 +15,7 @@ pub(crate) struct NewFolder {
 }
 
 impl NewFolder {
-    /// Begins the folder `target`, which may exist if it is empty.
+    /// Begins the directory `target`, which may exist if it is empty.
     pub(crate) fn create(target: &Path) -> Result<Self, Error> {
         crate::engine::require_directory(target)?;
         let is_free = match fs::read_dir(target) {
@@ -38,12 +38,12 @@ impl NewFolder {
         })
     }
 
-    /// The folder under its temporary name.
+    /// The directory under its temporary name.
     pub(crate) fn storage(&self) -> Result<Arc<FsStorage>, Error> {
         Ok(Arc::new(FsStorage::existing(&self.part)?))
     }
 
-    /// Renames the folder to its own name, durably. Its files must be synced.
+    /// Renames the directory to its own name, durably. Its files must be synced.
     pub(crate) fn give_name(mut self) -> Result<(), Error> {
         rename(&self.part, &self.target)?;
         self.is_named = true;
@@ -54,7 +54,7 @@ impl NewFolder {
 impl Drop for NewFolder {
     fn drop(&mut self) {
         if !self.is_named {
-            // If this fails, the next run reports the folder.
+            // If this fails, the next run reports the directory.
             let _ = fs::remove_dir_all(&self.part);
         }
     }
@@ -78,7 +78,7 @@ pub(crate) fn check_writable(folder: &Path) -> Result<(), Error> {
     probe.map(drop).map_err(Error::writing(folder))
 }
 
-/// The path of a folder with an extension added, also for `.`.
+/// The path of a directory with an extension added, also for `.`.
 pub(crate) fn beside(folder: &Path, extension: &str) -> PathBuf {
     let named = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
     let mut name = named.components().as_path().as_os_str().to_owned();

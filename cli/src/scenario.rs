@@ -33,7 +33,7 @@ pub(crate) struct Loaded {
     pub(crate) text: String,
     /// What was ignored or repaired in load reports.
     pub(crate) notes: Vec<String>,
-    /// The folder whose reports are the load from each moment on, if there are several.
+    /// The directory whose reports are the load from each moment on, if there are several.
     pub(crate) moments: Vec<(Duration, String)>,
     /// The settings of the brokers themselves.
     conf: Option<BrokerConf>,
@@ -91,10 +91,10 @@ struct File {
     about: String,
     #[serde(default = "one")]
     seed: u64,
-    /// Load reports, relative to this file: a file, a folder, or a folder of such folders, one for
-    /// each moment.
+    /// Load reports, relative to this file: a file, a directory, or a directory of such
+    /// directories, one for each moment.
     reports: Option<PathBuf>,
-    /// The time from one of those folders to the next.
+    /// The time from one of those directories to the next.
     #[serde(default = "minute", with = "humantime_serde")]
     reports_every: Duration,
     #[serde(default)]
@@ -273,7 +273,7 @@ impl VariantForm {
     }
 }
 
-/// Whether a path leads to load reports: a folder, or a file that is no TOML.
+/// Whether a path leads to load reports: a directory, or a file that is no TOML.
 fn has_reports(path: &Path) -> bool {
     let is_named_toml = path
         .extension()
@@ -401,7 +401,7 @@ struct Recording {
     moments: Vec<(Duration, String)>,
 }
 
-/// The load that was recorded in one folder, or in a folder for each moment.
+/// The load that was recorded in one directory, or in a directory for each moment.
 fn recorded(folder: &Path, every: Duration, others: &[&Path]) -> Result<Recording, Error> {
     let (folders, skipped) = moments(folder)?;
     let mut history = Vec::new();

@@ -57,7 +57,7 @@ impl Variant {
     }
 }
 
-/// Plays all runs, on all processors, until Ctrl-C. Returns what `keep` takes from each run that
+/// Plays all runs, on all CPUs, until Ctrl-C. Returns what `keep` takes from each run that
 /// began, in order. `prepare` sees each run before its first round.
 pub(crate) fn play_all<T: Send>(
     scenario: &Scenario,

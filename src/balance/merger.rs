@@ -70,7 +70,7 @@ impl MergeConfig {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum MergeStep {
-    /// One moves to the owner of the other. A later round merges them.
+    /// One bundle moves to the owner of the other. A later round merges them.
     Move(Transfer),
     /// Their owner merges them.
     Merge(Merge),

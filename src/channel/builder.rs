@@ -118,7 +118,7 @@ impl Builder {
 }
 
 impl<T> Builder<T> {
-    /// Sets the cluster to join. Default: a new one in memory.
+    /// Replaces the cluster to join.
     pub fn cluster(mut self, cluster: impl Into<Cluster>) -> Self {
         self.cluster = Some(cluster.into());
         self

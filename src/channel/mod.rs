@@ -1,50 +1,54 @@
-//! The embedder's handle of a broker, and the threads that run it.
+//! The handle of a broker, its hooks, and the threads that run it.
 //!
-//! All decisions are made in [`protocol`](crate::protocol). This module feeds it events and carries
-//! out its commands. One thread at a time does that, the one that *drives*. ARCHITECTURE.md shows
-//! the threads and queues.
-//!
-//! [`is_mine`](Channel::is_mine), [`route`](Channel::route), reads of the table, and lookups whose
-//! answer is known do not pass through the queue. `is_mine` takes no lock, nor does `route` for a
-//! key that some broker serves: `Holdings` lead from the key to its bundle and owner, and
-//! `OpenBundles` from there to what the embedder opened.
-//!
-//! # The path of a command
-//!
-//! 1. `api`: [`Channel::transfer`] turns its arguments into a request.
-//! 2. `runtime/core.rs`: `Core::submit` keeps the caller in `Replies`, and queues the request.
-//! 3. `runtime/driver.rs`: the driving thread steps the [protocol](crate::protocol), which appends
-//!    entries and runs hooks.
-//! 4. `runtime/replies.rs`: once the table shows the goal, the caller gets the result.
-//!
-//! # Locks
-//!
-//! A lock that the last column does not name is never taken inside. Listeners, hooks and answers
-//! run outside all locks but `stepper`, for which only the end of the broker waits. The embedder's
-//! code runs under `protocol` in three places: [`Channel::read`], the first call of
-//! [`Channel::wait_until`], and placement.
-//!
-//! | lock | guards | held | may be locked inside |
-//! | --- | --- | --- | --- |
-//! | `Driver::stepper` | what only the driving thread uses | while a thread drives | all but `balancer` and `splitter` |
-//! | `Core::protocol` | the protocol and its table | to write: one step; to read: a look | to read: `Replies`, `Listeners`, `Outages`, `recent` |
-//! | `Queue::state` | the events, the hooks, and who drives | to add or take some | |
-//! | `SharedReader::reader` | the place in the log | while entries are read; only the tail thread waits for it | the log's locks, `Queue::state` |
-//! | `Replies::waiting` | callers that wait | to add or take one | |
-//! | `Listeners::list` | the listeners | to add one, or to take all out before they are called | |
-//! | `Progress::error` | why the log can't be read | to copy it | |
-//! | `Outages::dead` | since when owners are dead | to read or replace it | |
-//! | `FailedHooks::last` | the hooks that failed last | to add or copy some | |
-//! | `OpenBundle::kept` | what keeps a value of the embedder alive | to take it out | |
-//! | `Opened::waiters` | who waits for the loss of an ownership | to add or take one | |
-//! | `Completion`'s state | whether a hook has ended | to note that | |
-//! | `LoadReports::reader` | the way to the thread that reads load reports | to ask or start it | |
-//! | `BalancerHandle::balancer` | the balancer | for a whole round | `recent`, `shown`, `protocol` to read |
-//! | `BalancerHandle::recent` | bundles that moved lately | to note or to copy them | |
-//! | `BalancerHandle::shown` | the state that handles see | to copy a pointer | |
-//! | `OwnSplits::splitter` | the splitter | while a round is planned | `progress`, `protocol` to read |
-//! | `OwnSplits::progress` | how splits ended | to note or to copy it | |
-//! | `Inner::thread` | the standby thread | to take it out, before it is joined | |
+//! Start a broker with [`Channel::join`] on a [`Cluster`], and give it an [`OwnershipHandler`] or
+//! an [`AsyncHandler`] that opens and closes bundles. [`Channel::route_within`] tells where each
+//! request goes. A [`Follower`] reads ownership without joining the cluster.
+
+// All decisions are made in `protocol`. This module feeds it events and carries
+// out its commands. One thread at a time does that, the one that *drives*. ARCHITECTURE.md shows
+// the threads and queues.
+//
+// `is_mine`, `route`, reads of the table, and lookups whose
+// answer is known do not pass through the queue. `is_mine` takes no lock, nor does `route` for a
+// key that some broker serves: `Holdings` lead from the key to its bundle and owner, and
+// `OpenBundles` from there to what the embedder opened.
+//
+// # The path of a command
+//
+// 1. `api`: `Channel::transfer` turns its arguments into a request.
+// 2. `runtime/core.rs`: `Core::submit` keeps the caller in `Replies`, and queues the request.
+// 3. `runtime/driver.rs`: the driving thread steps the protocol, which appends
+//    entries and runs hooks.
+// 4. `runtime/replies.rs`: once the table shows the goal, the caller gets the result.
+//
+// # Locks
+//
+// A lock that the last column does not name is never taken inside. Listeners, hooks and answers
+// run outside all locks but `stepper`, for which only the end of the broker waits. The embedder's
+// code runs under `protocol` in three places: `Channel::read`, the first call of
+// `Channel::wait_until`, and placement.
+//
+// | lock | guards | held | may be locked inside |
+// | --- | --- | --- | --- |
+// | `Driver::stepper` | what only the driving thread uses | while a thread drives | all but `balancer` and `splitter` |
+// | `Core::protocol` | the protocol and its table | to write: one step; to read: a look | to read: `Replies`, `Listeners`, `Outages`, `recent` |
+// | `Queue::state` | the events, the hooks, and who drives | to add or take some | |
+// | `SharedReader::reader` | the place in the log | while entries are read; only the tail thread waits for it | the log's locks, `Queue::state` |
+// | `Replies::waiting` | callers that wait | to add or take one | |
+// | `Listeners::list` | the listeners | to add one, or to take all out before they are called | |
+// | `Progress::error` | why the log can't be read | to copy it | |
+// | `Outages::dead` | since when owners are dead | to read or replace it | |
+// | `FailedHooks::last` | the hooks that failed last | to add or copy some | |
+// | `OpenBundle::kept` | what keeps a value of the embedder alive | to take it out | |
+// | `Opened::waiters` | who waits for the loss of an ownership | to add or take one | |
+// | `Completion`'s state | whether a hook has ended | to note that | |
+// | `LoadReports::reader` | the way to the thread that reads load reports | to ask or start it | |
+// | `BalancerHandle::balancer` | the balancer | for a whole round | `recent`, `shown`, `protocol` to read |
+// | `BalancerHandle::recent` | bundles that moved lately | to note or to copy them | |
+// | `BalancerHandle::shown` | the state that handles see | to copy a pointer | |
+// | `OwnSplits::splitter` | the splitter | while a round is planned | `progress`, `protocol` to read |
+// | `OwnSplits::progress` | how splits ended | to note or to copy it | |
+// | `Inner::thread` | the standby thread | to take it out, before it is joined | |
 
 mod builder;
 mod cluster;

@@ -129,7 +129,7 @@ impl Attempt {
         }
     }
 
-    /// Leaves a processor to the broker beside it, whose appends would otherwise wait for one.
+    /// Leaves a CPU to the broker beside it, whose appends would otherwise wait for one.
     pub(super) fn in_background(mut self) -> Self {
         if let Stage::Replay(replay) = &mut self.stage {
             replay.0.spared = 1;

@@ -63,7 +63,7 @@ pub enum AppendRefused {
     /// The disk is full. The log recovers once there is space.
     #[error("no space left at {}; free some space and append again", .path.display())]
     Full {
-        /// Where room is missing.
+        /// What could not be written.
         path: PathBuf,
     },
     /// The engine cannot be reached, or cannot write now.
@@ -238,7 +238,7 @@ pub enum SnapshotError {
     /// The disk is full.
     #[error("no space for the snapshot at {}; free some space and compact again", .path.display())]
     Full {
-        /// Where room is missing.
+        /// What could not be written.
         path: PathBuf,
     },
     /// The snapshot cannot be read or written at the moment.

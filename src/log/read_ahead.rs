@@ -1,4 +1,4 @@
-//! A long replay on two processors: a thread reads and decodes while the caller applies.
+//! A long replay on two CPUs: a thread reads and decodes while the caller applies.
 
 use super::codec::Names;
 use super::replayed::Run;
@@ -21,7 +21,7 @@ type Take<'a> = &'a mut dyn FnMut(Position, Replayed<'_>);
 /// Replays a tail. No thread runs between its calls.
 #[derive(Debug, Default)]
 pub(crate) struct ReadAhead {
-    /// How many processors it leaves to other work.
+    /// How many CPUs it leaves to other work.
     pub(crate) spared: usize,
     changes_read: usize,
     /// A copy of the names of this segment, since the reader's dictionary changes meanwhile.
@@ -88,7 +88,7 @@ impl ReadAhead {
     }
 }
 
-/// Replays about so many changes; false if the tail has none.
+/// Replays about this many changes; false if the tail has none.
 fn read(
     tail: &mut dyn Tail,
     wanted: usize,
@@ -108,7 +108,7 @@ fn read(
     }
 }
 
-/// Sends copies of all that `read` gives. The receiver has so many names of a segment already.
+/// Sends copies of all that `read` gives. The receiver has this many names of a segment already.
 fn copy<T>(
     (mut segment, mut brokers, mut bundles): (Position, usize, usize),
     send: &dyn Fn(Vec<Decoded>),

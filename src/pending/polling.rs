@@ -5,7 +5,7 @@ use crate::sync::{Condvar, MutexGuard, thread};
 use std::cell::Cell;
 use std::time::Duration;
 
-/// The longest poll: a few times what it costs to wake a thread on another processor.
+/// The longest poll: a few times what it costs to wake a thread on another CPU.
 const POLL_MAX: Duration = Duration::from_micros(60);
 
 thread_local! {
@@ -24,7 +24,7 @@ pub(crate) fn poll_while<T>(
 
 /// Calls `wait`. A thread whose last wait was short polls first while the condition holds, and lets
 /// other threads run between its looks. So it sleeps at once if it waits for a disk or a network,
-/// or if the processors are busy.
+/// or if the CPUs are busy.
 pub(crate) fn poll_before<'a, T, End>(
     guard: &mut MutexGuard<'a, T>,
     condition: impl Fn(&mut T) -> bool,

@@ -114,7 +114,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// How long a broker may say "mine" after it sent the last accepted renewal. Its clock may be
+    /// How long a broker may serve after it sent the last accepted renewal. Its clock may be
     /// slow.
     #[must_use]
     pub fn certain_for(&self) -> Duration {

@@ -27,7 +27,7 @@ pub enum RegistryAnswer {
         sent_at: Tick,
         /// The session.
         session: SessionToken,
-        /// Whether it lives.
+        /// Whether the session is still alive.
         result: Result<(), registry::Error>,
     },
     /// To [`Effect::ListMembers`](super::Effect::ListMembers).
@@ -161,7 +161,7 @@ pub enum Mine {
         /// The fencing token.
         fence: Fence,
     },
-    /// It is not.
+    /// This broker does not serve the bundle.
     No(NotMine),
     /// The session may have expired, so another broker may own the bundle.
     Unknown,

@@ -1,9 +1,8 @@
-//! Signals of operators to all brokers: namespaces that hold no keys of clients. That one exists
-//! says something.
+//! Signals from operators to all brokers. A signal is a reserved namespace, and is set while that
+//! namespace exists.
 //!
-//! So they are in the log like everything else: every engine has them, every broker reads them,
-//! also one that starts later, and the history says who gave them. A broker that does not know a
-//! signal takes it for an empty namespace.
+//! Signals are ordinary log entries, so they work on every engine, reach brokers that start later,
+//! and record their author. A broker treats an unknown signal as an unused namespace.
 
 use crate::ids::{BrokerId, Namespace};
 use crate::state::{Phase, View};

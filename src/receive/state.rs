@@ -107,7 +107,7 @@ impl<T> QueueState<T> {
         }
     }
 
-    /// Whether a put can go through, or is refused for good.
+    /// Whether a put can go through, or is refused permanently.
     pub(super) fn put_is_decided(&mut self) -> bool {
         self.settle();
         self.phase != Phase::Open || self.flow.held() > 0

@@ -32,7 +32,7 @@ const ENDS_KEPT_TTLS: u32 = 6;
 /// let registry = LogRegistry::new(log, clock.clone(), Duration::from_secs(10));
 /// let session = registry.register(&"broker-1:8080".parse().unwrap())?;
 /// clock.advance(Duration::from_secs(11));
-/// assert!(registry.renew(session).is_err()); // too late, for good
+/// assert!(registry.renew(session).is_err()); // the session has expired
 /// # Ok::<(), deedbook::registry::Error>(())
 /// ```
 #[derive(Debug)]

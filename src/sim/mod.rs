@@ -2,8 +2,8 @@
 //!
 //! | module | what it simulates |
 //! | --- | --- |
-//! | [`SimulatedCluster`], [`Chaos`] | a whole cluster with faults, to test what deedbook promises |
-//! | [`run`] | a [`scenario`] with load and events, to see what a strategy makes of it |
+//! | [`SimulatedCluster`], [`Chaos`] | a whole cluster with faults, to test the guarantees |
+//! | [`run`] | a [`scenario`] with load and events, to evaluate a strategy |
 //!
 //! A scenario takes its load from a [`load`] model, and [`measures`] says how well a strategy did.
 

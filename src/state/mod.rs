@@ -21,7 +21,7 @@
 //! | Releasing | Assigning | the session that holds it | the destination stays; the namespace is not being deleted |
 //! | Releasing | Free | the session that holds it | no destination waits for it, or the namespace is being deleted |
 //! | Releasing | Releasing | a newer session of the broker that holds it | names its author as holder; the destination stays |
-//! | Splitting | Deleted | the session that holds it | the children are born with it, owned by the source |
+//! | Splitting | Deleted | the session that holds it | the children are created with it, owned by the source |
 //! | Splitting | Splitting | a newer session of the broker that holds it | names its author as holder; the cuts stay |
 //! | Assigning | Assigning | the leader | another destination; the namespace is not being deleted |
 //! | Assigning | Free | the leader | - |

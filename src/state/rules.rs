@@ -200,7 +200,7 @@ impl fmt::Display for Term {
             CutsDivide => "the cuts lie inside the bundle",
             NamespaceStays => "the namespace is not being deleted",
             NamespaceStaysIfDestination => "with a destination: the namespace is not being deleted",
-            ChildrenAreBorn => "the children are born with it, owned by the source",
+            ChildrenAreBorn => "the children are created with it, owned by the source",
         })
     }
 }

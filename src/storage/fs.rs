@@ -309,7 +309,7 @@ fn names_of(file: &fs::File) -> io::Result<u64> {
 fn names_or_all(file: &fs::File, found: rustix::io::Result<rustix::fs::Statx>) -> io::Result<u64> {
     match found {
         Ok(found) => Ok(u64::from(found.stx_nlink)),
-        // The width of the number depends on the processor.
+        // The width of the number depends on the CPU.
         #[allow(clippy::useless_conversion, reason = "only on some processors")]
         Err(_) => Ok(u64::from(rustix::fs::fstat(file)?.st_nlink)),
     }

@@ -189,7 +189,7 @@ pub fn write_zeroes(file: &dyn File, start: u64, end: u64) -> Result<(), Error> 
 mod tests {
     use super::*;
 
-    /// Tests the promises of both kinds of storage, with an empty directory.
+    /// Tests the guarantees of both kinds of storage, with an empty directory.
     fn conforms(storage: &dyn Storage) {
         let file = storage.create("b").unwrap();
         assert!(matches!(

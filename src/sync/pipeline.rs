@@ -1,4 +1,4 @@
-//! Two stages of one piece of work, on two processors.
+//! Two stages of one piece of work, on two CPUs.
 
 use std::sync::mpsc;
 use std::{panic, thread};
@@ -7,7 +7,7 @@ use std::{panic, thread};
 const AHEAD_MAX: usize = 8;
 
 /// Runs `produce` on a thread of this name, and `consume` here with each item that it sends. Runs
-/// neither and returns none if there are no two processors beside the `spared` ones, or no thread.
+/// neither and returns none if there are no two CPUs beside the `spared` ones, or no thread.
 pub(crate) fn pipeline<Item: Send, T: Send>(
     name: &str,
     spared: usize,

@@ -87,7 +87,7 @@ pub struct Feed {
     gathered: VecDeque<FeedItem>,
     hints: SlotHints,
     read_ahead: ReadAhead,
-    /// How many processors a replay leaves to other work.
+    /// How many CPUs a replay leaves to other work.
     pub(crate) spared: usize,
     tally: Tally,
 }

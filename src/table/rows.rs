@@ -121,7 +121,7 @@ impl Rows {
     }
 
     /// Adds hints for the bundles that these entries introduce. No guess depends on another one, so
-    /// the processor waits for many at once.
+    /// the CPU waits for many at once.
     pub(super) fn guess_new(&self, SlotHints(hints): &mut SlotHints, entries: Entries<'_>) {
         let names = entries.bundle_names();
         let older = names.len().saturating_sub(entries.bundles().len());

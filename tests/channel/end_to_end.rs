@@ -223,7 +223,7 @@ fn a_thousand_look_ups_cost_one_assignment() {
     everywhere(&brokers, &whole(), |row| Row::state_of(row) == State::Owned);
     // Assigning and Owned, and perhaps an election with the leader's first entry.
     let changes = a.status().next.get() - before.get();
-    assert!(changes <= 4, "{changes} entries for a thousand look-ups");
+    assert!(changes <= 4, "{changes} entries for a thousand lookups");
 }
 
 /// A listener runs on the thread that steps the protocol, which gives no answer meanwhile.

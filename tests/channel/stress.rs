@@ -49,7 +49,7 @@ fn step(dice: &mut ChaCha8Rng, channels: &[Channel], names: &[BrokerId]) {
         0..=2 => {
             let key = u32::try_from(dice.next_u64() >> 32).unwrap();
             let found = channel.locate_key(&namespace(), key, Duration::from_secs(10));
-            assert!(found.wait_for(LIMIT).is_some(), "a look-up ends");
+            assert!(found.wait_for(LIMIT).is_some(), "a lookup ends");
             return;
         }
         3 | 4 => command.assign(name),

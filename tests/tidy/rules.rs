@@ -29,9 +29,9 @@ const DOORS: [(&str, &str, &str); 6] = [
 ];
 
 /// What no file may say. Spelled so that this file passes.
-const BANNED: [(&str, &str); 14] = [
+const BANNED: &[(&str, &str)] = &[
     (concat!("TO", "DO"), "finish it, or leave it out"),
-    (concat!("FIX", "ME"), "mend it"),
+    (concat!("FIX", "ME"), "fix it"),
     (concat!("X", "XX"), "say what is meant"),
     (concat!("todo", "!"), "finish it, or leave it out"),
     (concat!("unimplemented", "!"), "finish it, or leave it out"),
@@ -47,6 +47,15 @@ const BANNED: [(&str, &str); 14] = [
         concat!("issue", " #"),
         "say why, not where it was discussed",
     ),
+    (concat!("look", "-up"), "write `lookup`"),
+    (concat!("look", "-ups"), "write `lookups`"),
+    (concat!("hand", "-over"), "write `handover`"),
+    (concat!("hand", "-overs"), "write `handovers`"),
+    (concat!("take", "-over"), "write `takeover`"),
+    (concat!("take", "-overs"), "write `takeovers`"),
+    (concat!("time", "-out"), "write `timeout`"),
+    (concat!("sign ", "of life"), "write `heartbeat`"),
+    (concat!("has ", "spoken"), "write `is superseded by`"),
 ];
 
 /// Lines of a file, without items under `#[cfg(test)]`.
@@ -172,7 +181,10 @@ pub(crate) fn nothing_is_unwrapped(source: &Source<'_>) -> Vec<Finding> {
 /// tables, and in Rust a message, which people search for as they saw it.
 pub(crate) fn lines_are_narrow(path: &str, text: &str) -> Vec<Finding> {
     let (max, free): (_, &[&str]) = match path.rsplit('.').next() {
-        Some("rs") => (RUST_COLUMNS_MAX, &["//! |", "/// |", "#[error(\"", "\""]),
+        Some("rs") => (
+            RUST_COLUMNS_MAX,
+            &["// |", "//! |", "/// |", "#[error(\"", "\""],
+        ),
         Some("md") => (MARKDOWN_COLUMNS_MAX, &["|"]),
         _ => return Vec::new(),
     };

@@ -1,4 +1,4 @@
-//! Which files of a folder have load reports.
+//! Which files of a directory have load reports.
 
 use super::content::REPORT_BYTES_MAX;
 use crate::Error;
@@ -19,7 +19,7 @@ pub(super) enum Kind {
     Backup,
 }
 
-/// The content of a folder, without hidden files. macOS leaves some of them on shared disks.
+/// The content of a directory, without hidden files. macOS leaves some of them on shared disks.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     pub(super) files: Vec<PathBuf>,
@@ -41,7 +41,7 @@ impl Kind {
 }
 
 impl Listing {
-    /// Lists a folder in the order of its names, where `9` comes before `10`.
+    /// Lists a directory in the order of its names, where `9` comes before `10`.
     pub(super) fn new(folder: &Path) -> Result<Self, Error> {
         let unreadable = Error::reading(folder);
         let mut listing = Self::default();
@@ -63,8 +63,9 @@ impl Listing {
     }
 }
 
-/// The folders with the reports of one moment each, in the order of their names: the folders in
-/// this one, or this one if it has reports itself or is a file. The text says what was not read.
+/// The directories with the reports of one moment each, in the order of their names: the
+/// directories in this one, or this one if it has reports itself or is a file. The text says what
+/// was not read.
 pub(crate) fn moments(folder: &Path) -> Result<(Vec<PathBuf>, Option<String>), Error> {
     if folder.is_file() {
         return Ok((vec![folder.to_owned()], None));

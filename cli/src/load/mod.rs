@@ -1,4 +1,4 @@
-//! Reads load reports from files and folders.
+//! Reads load reports from files and directories.
 
 mod content;
 mod files;
@@ -87,8 +87,8 @@ pub(crate) fn as_text(path: &Path, bytes: &[u8]) -> Result<String, Error> {
     Ok(text.replace('\u{a0}', " "))
 }
 
-/// Reads files and folders of load reports; `-` is standard input. Files in `others` are read for
-/// something else, and passed over in folders.
+/// Reads files and directories of load reports; `-` is standard input. Files in `others` are read
+/// for something else, and passed over in directories.
 pub(crate) fn read_reports(paths: &[PathBuf], others: &[&Path]) -> Result<Reports, Error> {
     let others = others.iter().filter_map(|path| path.canonicalize().ok());
     let mut collector = Collector {
@@ -267,7 +267,7 @@ impl Collector {
     }
 }
 
-/// Values that a person would read as a number, such as `400,0`, and processors whose use is
+/// Values that a person would read as a number, such as `400,0`, and CPUs whose use is
 /// unknown. A plan without them may be wrong, so they are named before it. Brokers write `NaN` for
 /// other resources as well, which is only a note.
 fn unreadable_values(readings: &[Reading]) -> Vec<String> {

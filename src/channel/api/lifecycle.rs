@@ -22,7 +22,7 @@ impl<T> Channel<T> {
     /// async fn start(cluster: Cluster) -> Result<Channel, Box<dyn Error>> {
     ///     let broker = Channel::join(cluster, "a:8080".parse()?).start()?;
     ///     broker.ready().await?;
-    ///     broker.create_namespace(&"acme/orders".parse()?, None).await??;
+    ///     broker.ensure_namespace(&"acme/orders".parse()?, None).await??;
     ///     Ok(broker)
     /// }
     /// ```

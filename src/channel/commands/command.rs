@@ -123,12 +123,12 @@ impl BundleCommand<'_> {
 
     /// Divides an owned bundle where the strategy cuts it, whether or not it is too big. `topics`
     /// is the load of its topics, which its owner knows best; a strategy that [cuts in the
-    /// middle](crate::planner::split::cut_in_the_middle) needs none. Completes when the bundle's
-    /// owner owns the children. A bundle that changes meanwhile is left alone.
+    /// middle](crate::planner::split::cut_in_the_middle) needs none. Completes when the children
+    /// are served. A bundle that changes meanwhile is left alone.
     ///
     /// # Examples
     ///
-    /// A bundle with three topics, so that two and one can be parted.
+    /// A bundle with three topics is cut between them.
     ///
     /// ```
     /// use deedbook::channel::{Channel, Cluster};

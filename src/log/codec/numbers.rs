@@ -35,7 +35,7 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     }
 
     /// Guesses the numbers of the names that [`next_known`](Self::next_known) will be asked for,
-    /// the last one first. No guess depends on another one, so the processor waits for many at
+    /// the last one first. No guess depends on another one, so the CPU waits for many at
     /// once.
     pub(super) fn prefetch<'a>(&mut self, names: impl Iterator<Item = &'a T>)
     where

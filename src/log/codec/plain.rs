@@ -31,7 +31,7 @@ pub(super) fn read(
     read_with_names(dictionary, bytes, count, changes)
 }
 
-/// Reads the rest of an entry that introduces so many names.
+/// Reads the rest of an entry that introduces this many names.
 #[inline(never)]
 fn read_with_names(
     dictionary: &mut Dictionary,

@@ -1,4 +1,4 @@
-//! The promises of the codec: every value comes back, each has one encoding, and hostile bytes do
+//! The guarantees of the codec: every value comes back, each has one encoding, and hostile bytes do
 //! no harm.
 
 mod values;

@@ -102,7 +102,7 @@ struct Undo {
 pub(super) enum Full {
     /// No submission is left, or the group is large enough.
     Enough,
-    /// The segment has no room for the next record.
+    /// The segment has no space for the next record.
     Segment,
 }
 

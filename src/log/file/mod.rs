@@ -1,13 +1,13 @@
 //! The file log: one directory, one writing process, and any number of following processes.
 //!
 //! docs/format.md specifies every byte, and what a crash leaves at each step.
-//!
-//! The modules, from the bottom up: `format` holds the format's constants. `header`, `frame` and
-//! `block` encode and decode values without I/O. `directory`, `segment`, `reader` and `snapshot`
-//! read and write files. `group` and `writer` are the state machine for appends. `recovery` finds
-//! the end of a log when it is opened. `queue` decides which thread drives the writer. `shared`
-//! adds the locks. `file_log` and `read_only` are the handles. `inspect`, `copy` and `repair` are
-//! for operators.
+
+// The modules, from the bottom up: `format` holds the format's constants. `header`, `frame` and
+// `block` encode and decode values without I/O. `directory`, `segment`, `reader` and `snapshot`
+// read and write files. `group` and `writer` are the state machine for appends. `recovery` finds
+// the end of a log when it is opened. `queue` decides which thread drives the writer. `shared`
+// adds the locks. `file_log` and `read_only` are the handles. `inspect`, `copy` and `repair` are
+// for operators.
 
 mod block;
 mod builder;

@@ -204,7 +204,7 @@ impl SegmentReader {
                 Parsed::Incomplete { .. } if rest.iter().any(|&byte| byte != 0) => {
                     return Ok(Step::Bad("a frame that reaches beyond the file"));
                 }
-                // Near its end a file has no room for a further frame.
+                // Near its end a file has no space for a further frame.
                 Parsed::Unwritten | Parsed::Incomplete { .. } => {
                     self.chunk_bytes = CHUNK_BYTES_MIN;
                     return Ok(Step::Unwritten);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Weights {
-    /// For processor time. Default: 1.
+    /// For CPU usage. Default: 1.
     pub cpu: f64,
     /// For memory outside of the heap. Default: 0, since it does not follow load: brokers keep it
     /// for later use, so that moving bundles away need not lower it.

@@ -43,7 +43,7 @@ pub(super) struct Handlers {
     open: BTreeSet<(NodeId, HookId)>,
     sender: Sender<Ended>,
     results: Receiver<Ended>,
-    /// The signs of life of hooks.
+    /// The heartbeats of hooks.
     signs: (Sender<Run>, Receiver<Run>),
 }
 
@@ -97,7 +97,7 @@ impl Handlers {
         }
     }
 
-    /// The next hook that has shown a sign of life.
+    /// The next hook that has sent a heartbeat.
     pub(super) fn next_sign(&self) -> Option<Run> {
         self.signs.1.try_recv().ok()
     }

@@ -103,7 +103,7 @@ fn write_durably(file: &fs::File, blocks: &[u8], offset: u64) -> io::Result<()> 
     Ok(())
 }
 
-/// So many bytes from the first aligned address on.
+/// This many bytes from the first aligned address on.
 fn aligned(buffer: &mut [u8], len: usize) -> &mut [u8] {
     let start = buffer.as_ptr().addr().wrapping_neg() % PAGE;
     buffer

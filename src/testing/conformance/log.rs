@@ -1,4 +1,4 @@
-//! The promises of an event log.
+//! The guarantees of an event log.
 
 use super::entries::{at_limits, broker, entry, entry_of};
 use super::promise::{broken, kept};
@@ -303,7 +303,7 @@ pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
     match subject.log.tail(Position::ZERO.next()) {
         Err(ReadError::Trimmed { horizon: first }) => assert!(first <= horizon),
         Err(error) => broken(&format!(
-            "a caller that asks for too much is told so: {error}"
+            "reading a trimmed position returns `Trimmed`: {error}"
         )),
         Ok(_) => assert_eq!(subject.read(Position::ZERO.next()), whole),
     }

@@ -64,8 +64,8 @@ pub use subject::Subject;
 #[deprecated(note = "renamed to `members_that_drain_or_leave_are_listed_so`")]
 pub use members_that_drain_or_leave_are_listed_so as whoever_drains_or_leaves_is_listed_so;
 
-/// Makes a test of each promise: `conformance_tests!(subject)`, where `subject()` returns a new
-/// [`Subject`](crate::testing::conformance::Subject) each time.
+/// Generates a test for each guarantee: `conformance_tests!(subject)`, where `subject()` returns a
+/// new [`Subject`](crate::testing::conformance::Subject) each time.
 ///
 /// Most tests never renew their sessions, and three wait for one to expire. If sessions run in real
 /// time, pass a subject with a long TTL first, and one with a short TTL for those three second.

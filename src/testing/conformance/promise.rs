@@ -1,4 +1,4 @@
-//! What a test says when a promise is broken.
+//! How a test reports a violated guarantee.
 
 use std::fmt;
 
@@ -14,5 +14,5 @@ pub(super) fn kept<T, E: fmt::Display>(promise: &str, result: Result<T, E>) -> T
 #[track_caller]
 #[expect(clippy::panic, reason = "this is how a test says that it failed")]
 pub(super) fn broken(promise: &str) -> ! {
-    panic!("a promise is broken: {promise}")
+    panic!("a guarantee is violated: {promise}")
 }

@@ -1,4 +1,4 @@
-//! The promises of a registry.
+//! The guarantees of a registry.
 
 use super::entries::broker;
 use super::promise::{broken, kept};
@@ -56,7 +56,10 @@ pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     outlive_others(subject, kept_alive);
     assert!(members(subject).sessions().keys().eq([&kept_alive]));
     assert!(is_over(subject, forgotten));
-    assert!(is_over(subject, forgotten), "for good");
+    assert!(
+        is_over(subject, forgotten),
+        "an expired session stays expired"
+    );
     let campaign = subject.registry.campaign(forgotten);
     assert_eq!(campaign, Err(Error::SessionLost { session: forgotten }));
     assert!(subject.register(&broker(2)) > kept_alive);

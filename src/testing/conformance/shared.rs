@@ -1,4 +1,4 @@
-//! The promises of an engine that several processes share.
+//! The guarantees of an engine that several processes share.
 
 use super::entries::{broker, entry};
 use super::promise::{broken, kept};

@@ -6,7 +6,7 @@ use crate::text::count;
 use std::time::Duration;
 
 /// How long a bundle may be in flight, in seconds, before that is a problem. A release or a split
-/// waits for a hook of its owner, a promise is given to another broker after this time.
+/// waits for a hook of its owner, an assignment goes to another broker after this time.
 const IN_FLIGHT_MAX: u64 = 30;
 
 /// The same for a split whose parts are prepared while the bundle is served.

@@ -1,4 +1,4 @@
-//! The cluster to look at: on etcd, or the folder of a log that one process writes.
+//! The cluster to look at: on etcd, or the directory of a log that one process writes.
 
 use crate::Error;
 use crate::engine;

@@ -23,7 +23,7 @@ const NUMBERS: u32 = 64;
 /// How long to wait for the end of the session.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
 
-/// A living session in the cluster. Dropping it ends it.
+/// A live session in the cluster. Dropping it ends it.
 pub(super) struct Guest {
     pub(super) channel: Channel,
     pub(super) cluster: Cluster,
@@ -99,7 +99,7 @@ impl Drop for Guest {
     }
 }
 
-/// A name that no living session has, for this user on this machine.
+/// A name that no live session has, for this user on this machine.
 fn free_name(members: &Members) -> Result<BrokerId, Error> {
     let user = user();
     let first = process::id();

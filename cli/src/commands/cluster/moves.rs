@@ -39,7 +39,7 @@ pub(super) struct Begun {
     pub(super) why: Option<Why>,
 }
 
-/// The changes under way, and the last ones that have ended.
+/// The changes in flight, and the last ones that have ended.
 #[derive(Debug, Default)]
 pub(super) struct Moves {
     under_way: HashMap<BundleId, Begun>,

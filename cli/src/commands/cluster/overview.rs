@@ -231,7 +231,7 @@ impl Overview {
     }
 }
 
-/// The living brokers, then those that are gone and still have bundles.
+/// The live brokers, then those that are gone and still have bundles.
 fn brokers(
     story: &Story,
     members: &Members,

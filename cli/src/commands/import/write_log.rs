@@ -47,7 +47,7 @@ struct Writer {
     entries: u64,
 }
 
-/// Writes a log into an empty folder. Each broker that holds bundles gets a session, which ends
+/// Writes a log into an empty directory. Each broker that holds bundles gets a session, which ends
 /// with the import: when the broker opens the log, it takes its bundles over.
 pub(super) fn write_log(folder: &Path, import: &Import) -> Result<Written, Error> {
     check_writable(folder)?;

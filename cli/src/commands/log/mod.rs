@@ -146,7 +146,7 @@ fn before(next: Position) -> Position {
     Position::new(next.get().saturating_sub(1))
 }
 
-/// The name of a file without its folder.
+/// The name of a file without its directory.
 fn file_name(path: &Path) -> String {
     let name = path.file_name().unwrap_or_default();
     name.to_string_lossy().into_owned()

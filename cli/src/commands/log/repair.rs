@@ -97,7 +97,7 @@ impl Repair {
     /// A crash leaves either the damaged log in its place, or both under names that say what they
     /// are.
     fn replace(&self, salvaged: &Salvaged) -> Result<PathBuf, Error> {
-        // The path may be a link or `.`; the folder itself must be renamed.
+        // The path may be a link or `.`; the directory itself must be renamed.
         let dir = self.folder.path();
         let dir = &dir.canonicalize().map_err(Error::reading(dir))?;
         let repaired = NewFolder::create(&beside(dir, "repaired"))?;

@@ -9,7 +9,7 @@ use deedbook::protocol::Answer;
 use deedbook::sim::run::{Ending, Round};
 use serde::Serialize;
 
-/// Stands for the folder of a log that is not kept.
+/// Stands for the directory of a log that is not kept.
 pub(super) const TEMPORARY: &str = "temporary";
 
 /// The output of a simulation.
