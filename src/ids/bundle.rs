@@ -99,7 +99,9 @@ impl FromStr for BundleId {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let (namespace, range) = text.rsplit_once('/').ok_or_else(|| Error::Form {
+        let parts = text.rsplit_once('/');
+        let parts = parts.filter(|(namespace, _)| namespace.contains('/'));
+        let (namespace, range) = parts.ok_or_else(|| Error::Form {
             what: "bundle",
             text: text.to_owned(),
             expected: "tenant/namespace/0xLLLLLLLL_0xUUUUUUUU",

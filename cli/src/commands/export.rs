@@ -49,6 +49,7 @@ struct Output {
 
 impl Pulsar {
     pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
+        crate::engine::require_directory(&self.dir)?;
         let reader = Reader::new(Arc::new(FileLog::open_read_only(&self.dir)?));
         let mut output = Output {
             from: 1,

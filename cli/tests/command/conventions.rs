@@ -1,6 +1,7 @@
 //! Conventions for every command: streams, exit statuses, errors of one line.
 
 use crate::{deedbook, root};
+use serde_json::{Value, json};
 use snapbox::IntoData;
 use std::fs::{self, OpenOptions};
 use std::io::pipe;
@@ -146,4 +147,51 @@ fn a_byte_order_mark_is_no_part_of_a_report() {
     let text = "\u{feff}{\"name\": \"b:1\", \"cpu\": null}\n";
     let reading = deedbook_cli::parse_report(text.as_bytes()).unwrap();
     assert_eq!(reading.report.broker.as_str(), "b:1");
+}
+
+#[test]
+fn a_mistaken_argument_is_refused_with_what_was_expected() {
+    const SCENARIO: &str = "scenarios/scale-out.toml";
+    for (args, expected) in [
+        (&["plan", SCENARIO][..], "use `deedbook simulate`"),
+        (&["tune", SCENARIO, "--move-price", "NaN"], "finite number"),
+        (&["tune", SCENARIO, "--move-price=-1"], "not negative"),
+        (&["simulate", "--queue", "--seconds", "0"], "0 is not in 1"),
+        (
+            &["log", "history", ".", "acme/orders"],
+            "\"acme/orders\" is not a valid bundle",
+        ),
+    ] {
+        let run = deedbook().args(args).assert().code(2).stdout_eq("");
+        let error = String::from_utf8_lossy(&run.get_output().stderr);
+        assert!(error.contains(expected), "{args:?}: {error}");
+    }
+}
+
+#[test]
+fn a_command_for_log_files_refuses_an_address_without_connecting() {
+    const ADDRESS: &str = "postgres://app@db.invalid/shop";
+    for args in [
+        &["log", "at", ADDRESS, "1"][..],
+        &["log", "compact", ADDRESS],
+        &["log", "repair", ADDRESS],
+        &["log", "backup", ADDRESS, "copy"],
+        &["log", "restore", ADDRESS, "copy"],
+        &["export", "pulsar", ADDRESS],
+    ] {
+        let expected = "error: postgres://[..] this command needs log files; [..]\n";
+        deedbook().args(args).assert().code(2).stderr_eq(expected);
+    }
+}
+
+#[test]
+fn the_highest_seed_is_run() {
+    let highest = ["--json", "--seeds", "2", "--seed", &u64::MAX.to_string()];
+    let seeds = |args: &[&str]| {
+        let run = deedbook().args(args).args(highest).assert().code(0);
+        let output: Value = serde_json::from_slice(&run.get_output().stdout).unwrap();
+        output["seeds"].clone()
+    };
+    assert_eq!(seeds(&["simulate", "--chaos", "--steps", "10"]), json!(1));
+    assert_eq!(seeds(&["simulate", SAMPLE]), json!([u64::MAX]));
 }

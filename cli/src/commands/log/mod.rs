@@ -47,7 +47,8 @@ pub(crate) enum Log {
 /// The log.
 #[derive(Debug, Args)]
 struct Folder {
-    /// Directory with the log, or its postgres:// or etcd:// address
+    /// Log directory; stat, dump, history, digest and verify also take a postgres:// or etcd://
+    /// address
     dir: PathBuf,
 }
 
@@ -123,6 +124,7 @@ impl Source {
     }
 
     fn open_read_only(&self) -> Result<ReadOnlyFileLog, Error> {
+        engine::require_directory(self.folder.path())?;
         Ok(self.builder().open_read_only()?)
     }
 }

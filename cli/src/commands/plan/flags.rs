@@ -114,7 +114,7 @@ pub(super) struct ConstraintFlags {
 }
 
 /// Reads a finite number that is not negative.
-fn number(text: &str) -> Result<f64, &'static str> {
+pub(crate) fn number(text: &str) -> Result<f64, &'static str> {
     let number = text.parse().ok();
     let usable = number.filter(|number: &f64| number.is_finite() && *number >= 0.0);
     usable.ok_or("expected a finite number that is not negative")

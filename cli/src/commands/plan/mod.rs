@@ -21,6 +21,8 @@ mod stays;
 mod text;
 mod verdict;
 
+pub(super) use flags::number;
+
 use super::cluster::{Choice, Seen, reported_load};
 use crate::broker_conf::{BrokerConf, BrokerConfFlag};
 use crate::engine::is_address;
@@ -204,9 +206,19 @@ impl Plan {
         Ok((seen, notes))
     }
 
-    /// Refuses flags that ask for two things at once.
+    /// Refuses arguments that belong to different commands or outputs.
     fn check(&self) -> Result<(), Error> {
         let refuse = |flag, reason| Err(Error::Apart { flag, reason });
+        let is_scenario = |path: &PathBuf| {
+            path.extension().is_some_and(|of| of == "toml")
+                && crate::scenario::read(path, None).is_ok()
+        };
+        if self.paths.iter().any(is_scenario) {
+            return refuse(
+                "plan",
+                "takes load reports; to run a scenario, use `deedbook simulate`",
+            );
+        }
         if self.commands && self.is_comparison() {
             return refuse(
                 "--commands",

@@ -117,7 +117,7 @@ impl Flags {
             steps: self.steps,
             ..Output::default()
         };
-        for seed in seed..seed.saturating_add(seeds) {
+        for seed in seed..=seed.saturating_add(seeds - 1) {
             let mut chaos = Chaos::new(seed, self.steps);
             if let Some(Kinds(kinds)) = &self.faults {
                 chaos = chaos.with_faults(kinds.clone());

@@ -82,6 +82,7 @@ pub(crate) struct Simulate {
         hide = true,
         value_name = "N",
         default_value_t = 120,
+        value_parser = clap::value_parser!(u32).range(1..),
         conflicts_with = "scenario"
     )]
     seconds: u32,

@@ -5,6 +5,7 @@ mod search;
 mod space;
 mod text;
 
+use super::plan::number;
 use crate::broker_conf::{BrokerConfFlag, pulsar_class};
 use crate::judge::MOVE_PRICE;
 use crate::printer::Printer;
@@ -49,7 +50,7 @@ pub(crate) struct Tune {
           value_parser = clap::value_parser!(u32).range(1..=1000))]
     held_back: u32,
     /// Cost of moving all traffic once, in points of deviation
-    #[arg(long, value_name = "POINTS", default_value_t = MOVE_PRICE)]
+    #[arg(long, value_name = "POINTS", default_value_t = MOVE_PRICE, value_parser = number)]
     move_price: f64,
     #[command(flatten)]
     details: Details,
@@ -88,7 +89,8 @@ impl Tune {
             search = search.as_pulsar()?;
         }
         search.show_progress(self.tries, self.seeds, self.held_back);
-        let seeds: Vec<u64> = (first.scenario.seed..).take(self.seeds as usize).collect();
+        let mut unused = first.scenario.seed..=u64::MAX;
+        let seeds: Vec<u64> = unused.by_ref().take(self.seeds as usize).collect();
         let (mut candidates, interrupted) = search.run(self.tries, &seeds)?;
         if !interrupted && let Some(best) = candidates.first().cloned() {
             let best = search.simplify(best, &seeds)?;
@@ -98,8 +100,7 @@ impl Tune {
         let Some(best) = candidates.first() else {
             return Err(Error::Interrupted);
         };
-        let after = first.scenario.seed + u64::from(self.seeds);
-        let others: Vec<u64> = (after..).take(self.held_back as usize).collect();
+        let others: Vec<u64> = unused.take(self.held_back as usize).collect();
         let checked = search.check(&best.choice, &others)?;
         let scenarios = self.scenarios.iter().map(|path| path.display().to_string());
         let mut output = Output::new(

@@ -82,7 +82,7 @@ impl Compare {
             conf.warn(printer.err);
         }
         let first = loaded.scenario.seed;
-        let seeds = (first..).take(asked.seeds as usize);
+        let seeds = (first..=u64::MAX).take(asked.seeds as usize);
         let runs =
             seeds.flat_map(|seed| (0..variants.len()).map(move |variant| Run { variant, seed }));
         let runs: Vec<Run> = runs.collect();
