@@ -113,22 +113,4 @@ impl FromStr for BundleId {
     }
 }
 
-impl TryFrom<String> for BundleId {
-    type Error = Error;
-
-    fn try_from(text: String) -> Result<Self, Error> {
-        text.parse()
-    }
-}
-
-impl From<&BundleId> for BundleId {
-    fn from(bundle: &BundleId) -> BundleId {
-        bundle.clone()
-    }
-}
-
-impl From<BundleId> for String {
-    fn from(bundle: BundleId) -> String {
-        bundle.to_string()
-    }
-}
+string_conversions!(BundleId);

@@ -4,6 +4,28 @@
 //! from the order of the log. Confusing them could let a former owner write, so each has its own
 //! type, and no arithmetic mixes them.
 
+/// The conversions of a name that serde and callers need, from its `FromStr` and `Display`.
+macro_rules! string_conversions {
+    ($name:ident) => {
+        impl TryFrom<String> for $name {
+            type Error = Error;
+            fn try_from(text: String) -> Result<Self, Error> {
+                text.parse()
+            }
+        }
+        impl From<&$name> for $name {
+            fn from(name: &$name) -> $name {
+                name.clone()
+            }
+        }
+        impl From<$name> for String {
+            fn from(name: $name) -> String {
+                name.to_string()
+            }
+        }
+    };
+}
+
 mod bundle;
 mod cuts;
 mod error;

@@ -224,22 +224,7 @@ macro_rules! name_traits {
                 Self::new(text)
             }
         }
-        impl TryFrom<String> for $name {
-            type Error = Error;
-            fn try_from(text: String) -> Result<Self, Error> {
-                Self::new(text)
-            }
-        }
-        impl From<&$name> for $name {
-            fn from(name: &$name) -> $name {
-                name.clone()
-            }
-        }
-        impl From<$name> for String {
-            fn from(name: $name) -> String {
-                name.as_str().to_owned()
-            }
-        }
+        string_conversions!($name);
     };
 }
 

@@ -18,6 +18,13 @@ const NUMBER_MAX: f64 = 1e18;
 /// the sum; a `LoadReport` has messages where its bytes belong.
 const SUM_SHARE_MIN: f64 = 0.99;
 
+/// The names of a resource, its usage and its limit.
+macro_rules! fields {
+    ($name:literal) => {
+        [$name, concat!($name, ".usage"), concat!($name, ".limit")]
+    };
+}
+
 /// A report, and what was ignored or repaired in it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
@@ -81,23 +88,11 @@ pub(super) fn check(raw: RawReport) -> Result<Reading, Error> {
     let mut checker = Checker::default();
     let updated_ms = checker.time(&raw.time);
     let resources = Resources {
-        cpu: checker.usage(["cpu", "cpu.usage", "cpu.limit"], raw.resources.cpu),
-        memory: checker.usage(
-            ["memory", "memory.usage", "memory.limit"],
-            raw.resources.memory,
-        ),
-        direct_memory: checker.usage(
-            ["directMemory", "directMemory.usage", "directMemory.limit"],
-            raw.resources.direct_memory,
-        ),
-        bandwidth_in: checker.usage(
-            ["bandwidthIn", "bandwidthIn.usage", "bandwidthIn.limit"],
-            raw.resources.bandwidth_in,
-        ),
-        bandwidth_out: checker.usage(
-            ["bandwidthOut", "bandwidthOut.usage", "bandwidthOut.limit"],
-            raw.resources.bandwidth_out,
-        ),
+        cpu: checker.usage(fields!("cpu"), raw.resources.cpu),
+        memory: checker.usage(fields!("memory"), raw.resources.memory),
+        direct_memory: checker.usage(fields!("directMemory"), raw.resources.direct_memory),
+        bandwidth_in: checker.usage(fields!("bandwidthIn"), raw.resources.bandwidth_in),
+        bandwidth_out: checker.usage(fields!("bandwidthOut"), raw.resources.bandwidth_out),
     };
     let owned = raw.owned.map(|owned| owned.kept);
     let stats = raw.stats.map(|stats| stats.kept).unwrap_or_default();
@@ -189,12 +184,14 @@ impl Checker {
         value
     }
 
+    /// A number of the whole broker that may be missing without a note.
+    fn optional(&mut self, name: &'static str, number: &Number) -> Option<f64> {
+        (*number != Number::Missing).then(|| self.number(name, None, number))?
+    }
+
     /// The total of the broker, or the sum over its bundles with a note.
     fn total(&mut self, name: &'static str, number: &Number, sum: f64) -> f64 {
-        let known = match number {
-            Number::Missing => None,
-            there => self.number(name, None, there),
-        };
+        let known = self.optional(name, number);
         let field = Field { name, bundle: None };
         let issue = match known {
             Some(total) if total >= sum * SUM_SHARE_MIN => return total,
@@ -206,10 +203,7 @@ impl Checker {
     }
 
     fn time(&mut self, number: &Number) -> u64 {
-        let known = match number {
-            Number::Missing => None,
-            there => self.number("lastUpdate", None, there),
-        };
+        let known = self.optional("lastUpdate", number);
         let since_1970 = known.filter(|time| *time > 0.0);
         if since_1970.is_none() {
             self.issues.push(Issue::NoTime);

@@ -74,6 +74,8 @@ const fn allow(from: State, to: State, terms: &'static [Term]) -> Transition {
 
 /// Both brokers stay.
 const UNCHANGED: &[Term] = &[SameDestination, SameSource];
+const UNCHANGED_WITH_DESTINATION: &[Term] = &[SameDestination, SameSource, SomeDestination];
+const FROM_OWNER_TO_OTHER: &[Term] = &[SomeSource, SourceIsOwner, OtherDestination];
 
 /// The current rules for records in the system topic.
 ///
@@ -93,17 +95,9 @@ pub const PULSAR_SYSTEM_TOPIC: Rules = Rules {
         allow(Free, Assigning, &[NoSource, SomeDestination]),
         allow(Free, Init, &[]),
         allow(Owned, Splitting, &[NoDestination, SourceIsOwner]),
-        allow(
-            Owned,
-            Releasing,
-            &[SomeSource, SourceIsOwner, OtherDestination],
-        ),
+        allow(Owned, Releasing, FROM_OWNER_TO_OTHER),
         allow(Assigning, Owned, UNCHANGED),
-        allow(
-            Releasing,
-            Assigning,
-            &[SameDestination, SameSource, SomeDestination],
-        ),
+        allow(Releasing, Assigning, UNCHANGED_WITH_DESTINATION),
         allow(Releasing, Free, UNCHANGED),
         allow(Splitting, Deleted, UNCHANGED),
         allow(Deleted, Init, &[]),
@@ -119,17 +113,9 @@ pub const PULSAR_METADATA_STORE: Rules = Rules {
         allow(Init, Assigning, &[]),
         allow(Free, Assigning, &[NoSource, SomeDestination]),
         allow(Owned, Splitting, &[NoDestination, SourceIsOwner]),
-        allow(
-            Owned,
-            Releasing,
-            &[SomeSource, SourceIsOwner, OtherDestination],
-        ),
+        allow(Owned, Releasing, FROM_OWNER_TO_OTHER),
         allow(Assigning, Owned, UNCHANGED),
-        allow(
-            Releasing,
-            Assigning,
-            &[SameDestination, SameSource, SomeDestination],
-        ),
+        allow(Releasing, Assigning, UNCHANGED_WITH_DESTINATION),
         allow(Releasing, Free, UNCHANGED),
         allow(Splitting, Deleted, UNCHANGED),
         allow(Deleted, Init, &[]),

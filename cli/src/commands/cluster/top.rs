@@ -7,7 +7,6 @@ use crate::text::harmless;
 use crate::{Error, Status};
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal};
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use terminal_size::{Height, Width, terminal_size_of};
 
@@ -62,11 +61,10 @@ pub(super) fn run(mut observer: Observer, printer: &mut Printer<'_>) -> Result<S
     result
 }
 
-/// Waits for a time.
+/// Sleeps between two polls.
+#[expect(clippy::disallowed_methods, reason = "the command polls in real time")]
 pub(super) fn pause(time: Duration) {
-    let (_sender, nothing) = mpsc::channel::<()>();
-    let waited = nothing.recv_timeout(time);
-    debug_assert_eq!(waited, Err(RecvTimeoutError::Timeout), "nothing is sent");
+    std::thread::sleep(time);
 }
 
 /// The text in place of what is on the screen, cut to its size.

@@ -94,7 +94,7 @@ impl Pulsar {
             if let Some(reason) = replay.missing_history() {
                 return Err(Error::MissingHistory(reason));
             }
-            let import = ownership::Import::new(replay.audit())?;
+            let import = ownership::Import::new(&replay.audit)?;
             written = Some(write_log::write_log(folder, &import)?);
         }
         let file = self.file.display().to_string();

@@ -113,7 +113,7 @@ impl<'a> Output<'a> {
         log: Option<Written>,
         rows_max: usize,
     ) -> Self {
-        let audit = replay.audit();
+        let audit = &replay.audit;
         let counted = |name, &count| Counted { name, count };
         let reasons = replay.reasons.iter().map(|(name, n)| counted(*name, n));
         let notes = replay.notes.iter().map(|(of, n)| counted(of.name(), n));

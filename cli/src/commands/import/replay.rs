@@ -59,7 +59,7 @@ pub(super) struct Comparison {
 
 /// The state and the counts of a replay.
 pub(super) struct Replay {
-    audit: Audit,
+    pub(super) audit: Audit,
     starts: Starts,
     namespaces: HashSet<Namespace>,
     /// The estimated memory of the records in all audits, in bytes.
@@ -126,10 +126,6 @@ impl Replay {
             latest_ms: 0,
             interrupted: false,
         }
-    }
-
-    pub(super) fn audit(&self) -> &Audit {
-        &self.audit
     }
 
     /// Why the file cannot be the whole topic, if it cannot. A metadata store has no history.

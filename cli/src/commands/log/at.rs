@@ -68,22 +68,22 @@ impl At {
         }
         let log = self.source.open_read_only()?.with_snapshots_up_to(next);
         let read = replay_all(Arc::new(log), Some(next))?;
-        let facts = read.table().facts();
+        let facts = read.table.facts();
         let namespaces = facts.namespaces.iter().map(|(name, phase)| Namespace {
             namespace: name.to_string(),
             being_deleted: *phase == Phase::BeingDeleted,
         });
-        let rows = read.table().rows().map(|(bundle, row)| Row {
+        let rows = read.table.rows().map(|(bundle, row)| Row {
             bundle: bundle.to_string(),
             state: row.record.state().to_string(),
-            record: record_with_offer(read.table(), bundle, row),
+            record: record_with_offer(&read.table, bundle, row),
             version: row.version.get(),
             fence: row.fence.get(),
         });
         printer.print(&Output {
             position: position.get(),
             from: read.from.get(),
-            digest: read.table().digest().to_string(),
+            digest: read.table.digest().to_string(),
             epoch: facts.epoch.get(),
             namespaces: namespaces.collect(),
             rows: rows.collect(),

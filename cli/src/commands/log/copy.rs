@@ -67,12 +67,7 @@ impl Copy {
             source_digest: table.digest().to_string(),
             destination_digest: copy.table().digest().to_string(),
         };
-        printer.print(&output)?;
-        Ok(if output.source_digest == output.destination_digest {
-            Status::Good
-        } else {
-            Status::False
-        })
+        printer.verdict(&output, output.source_digest == output.destination_digest)
     }
 }
 

@@ -36,12 +36,12 @@ impl Digest {
         let id = log.id();
         let read = replay_all(log, end)?;
         printer.print(&Output {
-            digest: read.table().digest().to_string(),
+            digest: read.table.digest().to_string(),
             log: id.to_string(),
             from: read.from.get(),
-            next: read.table().next().get(),
-            rows: read.table().row_count(),
-            namespaces: read.table().facts().namespaces.len(),
+            next: read.table.next().get(),
+            rows: read.table.row_count(),
+            namespaces: read.table.facts().namespaces.len(),
             accepted: read.tally.accepted,
             rejected: read.tally.rejected,
         })?;

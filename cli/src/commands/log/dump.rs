@@ -104,7 +104,7 @@ impl Dump {
                 last: before(stat.end),
             });
         }
-        let open = || oldest(&FileLog::open_read_only(self.folder.path()).ok()?, &stat).ok();
+        let open = || oldest(&FileLog::open_read_only(&self.folder.dir).ok()?, &stat).ok();
         // With --from, what lies before is not read.
         let log = self.from.is_none().then(open).flatten();
         let mut steps = Steps(
@@ -254,18 +254,23 @@ fn describe(member: &Member, position: Position) -> (&'static str, Option<String
     }
 }
 
+/// Writes when an entry was written, and by the leader of which epoch, as far as it says.
+pub(super) fn write_stamp(
+    f: &mut fmt::Formatter<'_>,
+    time: Option<UnixTime>,
+    epoch: Option<u64>,
+) -> fmt::Result {
+    time.map_or(Ok(()), |time| write!(f, " {}", clock(time)))?;
+    epoch.map_or(Ok(()), |epoch| write!(f, " epoch {epoch}"))
+}
+
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:>8} {:<16}", self.position, self.kind)?;
         if let Some(author) = &self.author {
             write!(f, " {author}")?;
         }
-        if let Some(time) = self.time {
-            write!(f, " {}", clock(time))?;
-        }
-        if let Some(epoch) = self.epoch {
-            write!(f, " epoch {epoch}")?;
-        }
+        write_stamp(f, self.time, self.epoch)?;
         match self.says.as_slice() {
             [] => writeln!(f),
             [one] => writeln!(f, " {one}"),

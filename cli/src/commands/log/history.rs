@@ -3,7 +3,7 @@
 use super::replay::{oldest, replay_each};
 use super::{Source, dump};
 use crate::commands::offers::{StepReader, record_with_offer};
-use crate::moment::{as_stamp, clock};
+use crate::moment::as_stamp;
 use crate::printer::Printer;
 use crate::text::count;
 use crate::{Error, Status};
@@ -168,12 +168,7 @@ impl fmt::Display for Output {
             };
             writeln!(f, "{:>8} {verdict}", event.position)?;
             write!(f, "{:9}{} {}", "", event.kind, event.author)?;
-            if let Some(time) = event.time {
-                write!(f, " {}", clock(time))?;
-            }
-            if let Some(epoch) = event.epoch {
-                write!(f, " epoch {epoch}")?;
-            }
+            dump::write_stamp(f, event.time, event.epoch)?;
             writeln!(f, ": {}", event.says)?;
         }
         let rejected = self.events.iter().filter(|event| !event.accepted).count();

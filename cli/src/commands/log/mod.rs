@@ -85,10 +85,6 @@ impl Log {
 }
 
 impl Folder {
-    fn path(&self) -> &Path {
-        &self.dir
-    }
-
     fn storage(&self) -> Result<Arc<FsStorage>, Error> {
         engine::require_directory(&self.dir)?;
         Ok(Arc::new(FsStorage::existing(&self.dir)?))
@@ -115,7 +111,7 @@ impl Source {
     }
 
     fn builder(&self) -> FileLogBuilder {
-        let builder = FileLog::builder(self.folder.path());
+        let builder = FileLog::builder(&self.folder.dir);
         if self.skip_damaged_snapshots {
             builder.without_damaged_snapshots()
         } else {
@@ -124,10 +120,12 @@ impl Source {
     }
 
     fn open_read_only(&self) -> Result<ReadOnlyFileLog, Error> {
-        engine::require_directory(self.folder.path())?;
+        engine::require_directory(&self.folder.dir)?;
         Ok(self.builder().open_read_only()?)
     }
 }
+
+const TORN_END: &str = "torn write at the end, truncated when a broker opens the log";
 
 /// A torn write at the end of a log, in words.
 fn torn(cut: &Cut) -> String {

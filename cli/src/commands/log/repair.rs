@@ -68,7 +68,7 @@ impl Repair {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let storage = self.folder.storage()?;
         let _lock = self.apply.then(|| storage.lock()).transpose()?;
-        let report = verify(&*storage, self.folder.path())?;
+        let report = verify(&*storage, &self.folder.dir)?;
         let mut output = Output {
             sound: report.is_sound(),
             flaws: flaws(&report),
@@ -98,7 +98,7 @@ impl Repair {
     /// are.
     fn replace(&self, salvaged: &Salvaged) -> Result<PathBuf, Error> {
         // The path may be a link or `.`; the directory itself must be renamed.
-        let dir = self.folder.path();
+        let dir = &self.folder.dir;
         let dir = &dir.canonicalize().map_err(Error::reading(dir))?;
         let repaired = NewFolder::create(&beside(dir, "repaired"))?;
         let next = Position::new(salvaged.saved.goes_on_at);

@@ -11,19 +11,13 @@ use std::sync::Arc;
 
 /// The result of reading a log.
 pub(super) struct Replay {
-    table: Table,
+    pub(super) table: Table,
     /// Where reading began: the horizon of a snapshot, or the first position.
     pub(super) from: Position,
     /// How many rows the snapshot had.
     pub(super) snapshot_rows: u64,
     /// The records after it.
     pub(super) tally: Tally,
-}
-
-impl Replay {
-    pub(super) fn table(&self) -> &Table {
-        &self.table
-    }
 }
 
 /// Reads the records before `end`, or all of them.

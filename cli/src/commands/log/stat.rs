@@ -1,7 +1,7 @@
 //! `deedbook log stat`: the size of a log, and how much of it is still needed.
 
 use super::replay::{Replay, replay_all};
-use super::{Source, file_name, positions, torn};
+use super::{Source, TORN_END, file_name, positions, torn};
 use crate::printer::Printer;
 use crate::text::{self, Grid, count};
 use crate::{Error, Status};
@@ -101,18 +101,18 @@ impl Output {
         Self {
             log: log.to_string(),
             first: read.from.get(),
-            end: read.table().next().get(),
+            end: read.table.next().get(),
             horizon: 0,
             told_from: read.from.get(),
             files: None,
-            rows: read.table().row_count(),
+            rows: read.table.row_count(),
             records_behind_snapshot: read.tally.records,
             rejected: read.tally.rejected,
             dead_percent: dead_percent(read),
-            rules: read.table().facts().rules_version,
-            offers: read.table().offers().count(),
-            in_flight: read.table().in_flight().count(),
-            oldest_in_flight: oldest_in_flight(read.table()),
+            rules: read.table.facts().rules_version,
+            offers: read.table.offers().count(),
+            in_flight: read.table.in_flight().count(),
+            oldest_in_flight: oldest_in_flight(&read.table),
         }
     }
 
@@ -160,7 +160,7 @@ impl Files {
 /// The share of the snapshot's rows and later records that are no current row.
 fn dead_percent(read: &Replay) -> f64 {
     let weight = read.snapshot_rows + read.tally.records;
-    let dead = weight.saturating_sub(read.table().row_count() as u64);
+    let dead = weight.saturating_sub(read.table.row_count() as u64);
     if weight == 0 {
         return 0.0;
     }
@@ -219,10 +219,7 @@ impl fmt::Display for Output {
         )?;
         let torn = self.files.as_ref().and_then(|of| of.torn_end.as_ref());
         if let Some(torn) = torn {
-            writeln!(
-                f,
-                "torn write at the end, truncated when a broker opens the log: {torn}"
-            )?;
+            writeln!(f, "{TORN_END}: {torn}")?;
         }
         match &self.oldest_in_flight {
             None => writeln!(f, "nothing is in flight"),

@@ -1,7 +1,7 @@
 //! `deedbook log verify`: checks every byte of a log.
 
 use super::replay::replay_all;
-use super::{Folder, file_name, torn};
+use super::{Folder, TORN_END, file_name, torn};
 use crate::printer::Printer;
 use crate::text::{Grid, count, one_line, or_dash};
 use crate::watch::Watch;
@@ -61,9 +61,9 @@ impl Verify {
             return verify_shared(log, printer);
         }
         let storage = self.folder.storage()?;
-        let report = verify(&*storage, self.folder.path())?;
+        let report = verify(&*storage, &self.folder.dir)?;
         let rebuilt = match end(&report) {
-            Some(end) => rebuild(self.folder.path(), end).map(Some),
+            Some(end) => rebuild(&self.folder.dir, end).map(Some),
             None => Ok(None),
         };
         if let Err(Error::Interrupted) = rebuilt {
@@ -88,7 +88,7 @@ impl Verify {
 fn verify_shared(log: Arc<dyn EventLog>, printer: &mut Printer<'_>) -> Result<Status, Error> {
     let id = log.id().to_string();
     let (flaw, digest) = match replay_all(log, None) {
-        Ok(read) => (None, Some(read.table().digest().to_string())),
+        Ok(read) => (None, Some(read.table.digest().to_string())),
         Err(Error::Table(flaw)) if !is_unreachable(&flaw) => (Some(flaw.to_string()), None),
         Err(error) => return Err(error),
     };
@@ -136,7 +136,7 @@ fn end(report: &inspect::Report) -> Option<Position> {
 fn rebuild(path: &Path, end: Position) -> Result<String, Error> {
     let log = FileLog::open_read_only(path)?;
     let read = replay_all(Arc::new(log), Some(end))?;
-    Ok(read.table().digest().to_string())
+    Ok(read.table.digest().to_string())
 }
 
 impl Segment {
@@ -192,10 +192,7 @@ impl fmt::Display for Output {
 impl Output {
     fn write_verdict(&self, f: &mut fmt::Formatter<'_>, what: &str) -> fmt::Result {
         if let Some(torn) = &self.torn_end {
-            writeln!(
-                f,
-                "torn write at the end, truncated when a broker opens the log: {torn}"
-            )?;
+            writeln!(f, "{TORN_END}: {torn}")?;
         }
         if let Some(flaw) = &self.flaw {
             writeln!(f, "damage: {}", one_line(flaw))?;

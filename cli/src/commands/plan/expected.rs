@@ -106,10 +106,7 @@ impl ExpectedLoad {
         if self.points_per_unit.iter().all(|points| *points == 0.0) {
             return f64::INFINITY;
         }
-        let points = combine(self.used, self.points_per_unit, |used, points| {
-            used * points
-        });
-        points.into_iter().fold(0.0, f64::max)
+        self.points(Needs(self.used))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::interrupt;
 use crate::printer::Printer;
-use crate::text::count;
+use crate::text::{count, joined};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::{BootClock, Clock};
@@ -41,11 +41,8 @@ fn parse_kinds(text: &str) -> Result<Kinds, String> {
     let find = |name: &str| {
         let kind = FaultKind::all().find(|kind| kind.name() == name);
         kind.ok_or_else(|| {
-            let known: Vec<&str> = FaultKind::all().map(FaultKind::name).collect();
-            format!(
-                "unknown fault {name:?}; expected one of {}",
-                known.join(", ")
-            )
+            let known = joined(FaultKind::all().map(FaultKind::name), ", ");
+            format!("unknown fault {name:?}; expected one of {known}")
         })
     };
     text.split(',')
@@ -251,10 +248,9 @@ impl fmt::Display for Output {
             "  recovery within {} ms of virtual time",
             self.rest_ms_max
         )?;
-        let faults: Vec<String> = (self.faults.iter())
-            .map(|(kind, times)| format!("{kind} {times}"))
-            .collect();
-        writeln!(f, "  faults   {}", faults.join(", "))?;
+        let faults = self.faults.iter();
+        let faults = faults.map(|(kind, times)| format!("{kind} {times}"));
+        writeln!(f, "  faults   {}", joined(faults, ", "))?;
         writeln!(f, "  hash     {}", self.hash)
     }
 }
