@@ -42,7 +42,7 @@ pub struct Balancer {
     /// The stalled offers whose withdrawal has no answer yet.
     withdrawing: BTreeSet<BundleId>,
     /// The bundles that fail at one broker after the other. They count for none.
-    pub(super) retried: BTreeSet<BundleId>,
+    retried: BTreeSet<BundleId>,
     projection: Projection,
     /// As reported; the context has them projected.
     profiles: Profiles,
@@ -122,8 +122,15 @@ impl Balancer {
     }
 
     /// Records the moves in flight and the avoided brokers. Drops the planned moves to those,
-    /// except a probe and those of reference mode.
-    pub(crate) fn track(&mut self, table: &Table, avoided: BTreeMap<BrokerId, Avoided>) {
+    /// except a probe and those of reference mode. The `retried` bundles count for no broker.
+    #[doc(hidden)]
+    pub fn track(
+        &mut self,
+        table: &Table,
+        avoided: BTreeMap<BrokerId, Avoided>,
+        retried: BTreeSet<BundleId>,
+    ) {
+        self.retried = retried;
         self.in_table = in_flight::in_table(table, &avoided, &self.retried);
         if !avoided.is_empty() && !self.shedder.is_reference() {
             let mut probed = BTreeSet::new();
@@ -290,7 +297,8 @@ impl Balancer {
     }
 
     /// The last step: queues the planned moves of bundles that are still where the plan saw them.
-    pub(super) fn begin(&mut self, table: &Table, plan: &Plan) {
+    #[doc(hidden)]
+    pub fn begin(&mut self, table: &Table, plan: &Plan) {
         let still_there = plan.departures().filter_map(|(bundle, from, to)| {
             Some(Transfer {
                 bundle: bundle.clone(),
@@ -375,6 +383,15 @@ impl Balancer {
         }
     }
 
+    /// Forgets an answered request. Returns it, unless it was a withdrawal.
+    #[doc(hidden)]
+    pub fn end(&mut self, bundle: &BundleId) -> Option<Transfer> {
+        if self.withdrawing.remove(bundle) {
+            return None;
+        }
+        self.under_way.remove(bundle)
+    }
+
     /// Records how a move ended.
     pub fn on_answer(
         &mut self,
@@ -382,10 +399,11 @@ impl Balancer {
         bundle: &BundleId,
         answer: Answer,
     ) -> Option<MoveReport> {
-        if self.withdrawing.remove(bundle) {
-            return None;
+        // The next round plans again. Until then the same withdrawal would be refused in a loop.
+        if self.withdrawing.contains(bundle) && matches!(answer, Answer::Refused(_)) {
+            self.queue.clear();
         }
-        let transfer = self.under_way.remove(bundle)?;
+        let transfer = self.end(bundle)?;
         self.advance(now);
         if !matches!(answer, Answer::TimedOut { .. } | Answer::Unknown { .. }) {
             self.in_table.remove(bundle);

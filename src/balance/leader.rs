@@ -207,8 +207,8 @@ impl LeaderBalancer {
             self.changed_at = now;
         }
         self.tracked = Some((usable, now));
-        self.balancer.retried = protocol.retried();
-        self.balancer.track(protocol.table(), avoided);
+        self.balancer
+            .track(protocol.table(), avoided, protocol.retried());
     }
 
     /// Returns until when no round begins, because brokers leave. Balancing by count takes the
@@ -371,9 +371,10 @@ impl LeaderBalancer {
     }
 
     /// Returns the commands to submit now so that small bundles are [merged](Self::merging). It
-    /// needs no answers.
+    /// needs no answers. Call it after [`due`](Self::due): its moves get the slots that are left.
     pub fn due_merges(&mut self) -> Vec<MergeStep> {
-        self.merger.as_mut().map_or_else(Vec::new, Merger::due)
+        let merger = self.merger.as_mut();
+        merger.map_or_else(Vec::new, |merger| merger.due(self.balancer.admission()))
     }
 
     /// Records how a move or a split ended.

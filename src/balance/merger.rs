@@ -145,9 +145,19 @@ impl Merger {
         self.due.clear();
     }
 
-    /// Takes out the steps of the last round.
-    pub(super) fn due(&mut self) -> Vec<MergeStep> {
-        std::mem::take(&mut self.due)
+    /// Takes out the steps of the last round. A move that is not admitted waits for the next one.
+    pub(super) fn due(&mut self, mut admit: impl FnMut(&Transfer) -> bool) -> Vec<MergeStep> {
+        let mut due = std::mem::take(&mut self.due);
+        due.retain(|step| {
+            let MergeStep::Move(transfer) = step else {
+                return true;
+            };
+            self.small.get_mut(&transfer.bundle).is_some_and(|small| {
+                small.was_moved = admit(transfer);
+                small.was_moved
+            })
+        });
+        due
     }
 
     /// Records the reports of a round, and plans its steps.

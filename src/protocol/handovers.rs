@@ -107,7 +107,8 @@ impl Handovers {
     }
 
     /// Returns the broken bundles that brokers are passing on.
-    pub(super) fn retried(&self) -> BTreeSet<BundleId> {
+    #[must_use]
+    pub fn retried(&self) -> BTreeSet<BundleId> {
         let is_retried = |of: &&BundleId| self.watched.get(*of).is_some_and(|of| of.is_retry);
         self.failed_at.keys().filter(is_retried).cloned().collect()
     }
@@ -287,7 +288,9 @@ impl Handovers {
         watch: &mut Watch,
     ) {
         let took = now.since(watch.since);
-        let Some(standing) = self.brokers.get_mut(&watch.to) else {
+        // A reader that is behind the member list sees the steps of earlier sessions.
+        let is_current = |of: &&mut Standing| of.session <= SessionToken::at(row.version);
+        let Some(standing) = self.brokers.get_mut(&watch.to).filter(is_current) else {
             return;
         };
         let stall = standing.stall(now, &self.config, self.slowest_prepare);

@@ -42,7 +42,7 @@ fn held(cluster: &Cluster) -> [usize; 3] {
     ["a", "b", "c"].map(held)
 }
 
-fn drain_a(cluster: &mut Cluster) {
+pub(crate) fn drain_a(cluster: &mut Cluster) {
     let (broker, expected) = (broker("a"), None);
     cluster.ask(&broker.clone(), Request::Drain { broker, expected });
 }

@@ -1,10 +1,10 @@
 //! The limits of avoidance: broken bundles, reference mode, and drains without a working broker.
 
+use crate::avoidance::drain_a;
 use crate::roll_out::round;
 use crate::scene::*;
 use deedbook::balance::{Balancer, ByCount, LeaderBalancer, Reported, Schedule};
 use deedbook::planner::{BrokerLoad, Mode, Resource, Strategy};
-use deedbook::protocol::Request;
 use deedbook::sim::{Cluster, HookFault, HookKind};
 
 const BROKERS: [&str; 3] = ["a", "b", "c"];
@@ -102,8 +102,7 @@ fn reference_mode_sends_no_probe() {
 fn a_drain_risks_one_bundle_on_a_broker_that_cannot_acquire() {
     let mut cluster = scene(&["a", "c"], &["a"; 8]);
     break_c(&mut cluster, HookKind::Acquire, 300, 8);
-    let (broker, expected) = (broker("a"), None);
-    cluster.ask(&broker.clone(), Request::Drain { broker, expected });
+    drain_a(&mut cluster);
     cluster.advance(seconds(290)).unwrap();
     assert_eq!(held(&cluster, "a"), 7);
     // The probe is confirmed late, so it counts as a success only after 90 s more.

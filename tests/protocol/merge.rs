@@ -3,8 +3,8 @@
 use crate::held_hooks::Hooks;
 use crate::roll_out::round;
 use crate::scene::*;
-use deedbook::balance::{LeaderBalancer, MergeConfig, Reported};
-use deedbook::planner::BundleLoad;
+use deedbook::balance::{Balancer, Config, LeaderBalancer, MergeConfig, Reported, Schedule};
+use deedbook::planner::{BundleLoad, Mode};
 use deedbook::protocol::{Action, Answer, Merge, Refused, Ticket};
 use deedbook::sim::Cluster;
 use deedbook::state::State;
@@ -117,10 +117,15 @@ fn what_cannot_be_merged_is_refused_with_the_reason() {
 /// How many of 16 scattered bundles are left after each round of 100 s. `rate` gives the messages
 /// a second of a sixteenth in a round. Bundles must be small for 450 s, and two are to be left.
 fn left_by_the_leader(rate: impl Fn(usize) -> f64) -> Vec<usize> {
+    left_within(Config::default(), rate)
+}
+
+fn left_within(limits: Config, rate: impl Fn(usize) -> f64) -> Vec<usize> {
     let (mut cluster, _) = Hooks::cluster(&["a", "b", "c", "c"].repeat(4));
     let mut config = MergeConfig::default();
     (config.small_for, config.namespace_bundles_min) = (seconds(450), 2);
-    let mut balancer = LeaderBalancer::from(Strategy::Avg).merging(config);
+    let balancer = Balancer::new(Strategy::Avg.settings(Mode::Safe).build().unwrap(), limits);
+    let mut balancer = LeaderBalancer::new(balancer, Schedule::default()).merging(config);
     let after = |number| {
         let report = |name| {
             let (broker, mut load) = (broker(name), BrokerLoad::default());
@@ -150,6 +155,14 @@ fn the_leader_merges_what_has_long_been_small() {
     assert_eq!(left[..5], [16; 5]);
     assert!(left[5] < 16, "{left:?}");
     assert_eq!(left[39], 2, "{left:?}");
+}
+
+/// Four pairs have one owner and are merged at once. The other four need a move each.
+#[test]
+fn moves_for_merges_wait_for_a_slot() {
+    let mut limits = Config::default();
+    limits.moves_at_once_max = 1;
+    assert_eq!(left_within(limits, |_| 3_750.0)[5..10], [12, 11, 10, 9, 8]);
 }
 
 /// Bundles are split above 30,000 messages a second, and are small up to 3,750.

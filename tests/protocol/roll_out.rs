@@ -1,9 +1,10 @@
 //! A rolling restart as a whole, and the leader's loop beside a simulated cluster.
 
+use crate::avoidance::drain_a;
 use crate::held_hooks::{HAND_OVER, Hooks};
 use crate::scene::*;
 use deedbook::balance::{ByCount, LeaderBalancer, MergeStep, Reported, RoundInput};
-use deedbook::protocol::{Protocol, Request};
+use deedbook::protocol::Protocol;
 use deedbook::sim::Cluster;
 
 pub(crate) struct Input<'a>(pub(crate) &'a Protocol, pub(crate) Vec<Reported>);
@@ -99,13 +100,7 @@ fn a_drain_that_all_refuse_backs_off_and_keeps_the_balancer_still() {
     let (mut cluster, hooks) = Hooks::cluster(&["a", "b", "b", "b", "b"]);
     let mut balancer = LeaderBalancer::from(ByCount::default());
     hooks.hold("prepare");
-    cluster.ask(
-        &broker("c"),
-        Request::Drain {
-            broker: broker("a"),
-            expected: None,
-        },
-    );
+    drain_a(&mut cluster);
     for _ in 0..200 {
         cluster.advance(seconds(1)).unwrap();
         drop(hooks.held());

@@ -1,10 +1,11 @@
 //! Offers that make no progress: hung prepares hold nothing up, and slow ones complete.
 
+use crate::avoidance::drain_a;
 use crate::roll_out::Input;
 use crate::scene::*;
 use deedbook::balance::{Balancer, Config, LeaderBalancer, Schedule};
 use deedbook::planner::{AvoidReason, Mode, Strategy};
-use deedbook::protocol::{Request, Ticket};
+use deedbook::protocol::{self, Ticket};
 use deedbook::sim::{Cluster, HookFault, HookKind, Outcome};
 use deedbook::{BrokerId, BundleId};
 
@@ -20,9 +21,13 @@ struct Scene {
 impl Scene {
     /// The brokers `a`, `b`, ... have these numbers of bundles.
     fn new(counts: &[usize], limits: Config) -> Self {
+        Self::with_config(config(), counts, limits)
+    }
+
+    fn with_config(config: protocol::Config, counts: &[usize], limits: Config) -> Self {
         let names = &["a", "b", "c", "d", "e"][..counts.len()];
         let owners = names.iter().zip(counts).flat_map(|(of, n)| vec![*of; *n]);
-        let cluster = cluster_with(Cluster::builder(1).rules(2), names);
+        let cluster = cluster_with(Cluster::builder(1).rules(2).config(config), names);
         let shedder = Strategy::Count.settings(Mode::Safe).build().unwrap();
         Self {
             cluster: own(cluster, &owners.collect::<Vec<_>>()),
@@ -57,6 +62,18 @@ impl Scene {
         }
     }
 
+    /// Makes `prepare` hang on `c`, and has the leader offer it some of `parts` bundles of `a`.
+    fn stall_offers_to_c(&mut self, offers: usize, parts: u32) {
+        let cluster = &mut self.cluster;
+        hang(cluster, &["c"]);
+        let leader = broker(&leader(cluster).unwrap());
+        for index in 0..offers {
+            let request = request(&bundle(index, parts), transfer("c"));
+            cluster.ask_within(&leader, request, Some(seconds(3600)));
+        }
+        cluster.advance(seconds(9 * 60)).unwrap();
+    }
+
     fn counts(&self) -> Vec<usize> {
         let count = |name| self.cluster.protocol(name).unwrap().held().count();
         self.cluster.running_brokers().map(count).collect()
@@ -86,11 +103,6 @@ fn hang(cluster: &mut Cluster, names: &[&str]) {
 
 fn slow(minutes: u64) -> HookFault {
     HookFault::takes(seconds(60 * minutes)).in_hook(HookKind::Prepare)
-}
-
-fn drain_a(cluster: &mut Cluster) {
-    let (broker, expected) = (broker("a"), None);
-    cluster.ask(&broker.clone(), Request::Drain { broker, expected });
 }
 
 /// The only planned moves go to `c`, so no other prepare shows how long one should take.
@@ -138,6 +150,41 @@ fn offers_to_a_hung_broker_stay_within_the_limits_and_give_way_to_other_moves() 
             (vec![8, 8, 8, 0], offers_max)
         );
     }
+}
+
+#[test]
+fn an_offer_to_a_hung_broker_does_not_keep_it_from_shedding() {
+    let mut limits = Config::default();
+    limits.moves_per_broker_max = 1;
+    let mut scene = Scene::new(&[4, 0, 8], limits);
+    scene.stall_offers_to_c(1, 12);
+    scene.balance_for(3);
+    assert_eq!(scene.counts(), [4, 4, 4]);
+}
+
+#[test]
+fn no_offer_is_withdrawn_for_a_move_that_could_not_start_anyway() {
+    for (total, each) in [(0, 9), (9, 0)] {
+        let mut limits = Config::default();
+        (limits.moves_at_once_max, limits.moves_per_broker_max) = (total, each);
+        let mut scene = Scene::new(&[8, 0, 0], limits);
+        scene.stall_offers_to_c(2, 8);
+        scene.balance_for(1);
+        assert_eq!(scene.cluster.table().offers().count(), 2);
+    }
+}
+
+/// The two waiting transfers are all that the leader accepts.
+#[test]
+fn a_refused_withdrawal_is_repeated_only_in_the_next_round() {
+    let (mut config, mut limits) = (config(), Config::default());
+    (config.waiting_max, limits.moves_at_once_max) = (2, 2);
+    let mut scene = Scene::with_config(config, &[8, 0, 0], limits);
+    scene.stall_offers_to_c(2, 8);
+    scene.balance_for(1);
+    let leader = broker(&leader(&scene.cluster).unwrap());
+    let counters = scene.cluster.protocol(&leader).unwrap().counters();
+    assert_eq!(counters.commands["refused"], 1);
 }
 
 #[test]

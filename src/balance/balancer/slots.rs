@@ -1,7 +1,8 @@
 //! Starts planned moves within the limits on concurrent moves.
 
 use super::Balancer;
-use crate::balance::Transfer;
+use crate::balance::in_flight::InFlight;
+use crate::balance::{Config, Transfer};
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::Stall;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,8 +15,28 @@ struct Slots {
 }
 
 impl Slots {
-    fn of(&self, broker: &BrokerId) -> usize {
-        self.brokers.get(broker).copied().unwrap_or(0)
+    /// Returns an end of the move that has no free slot.
+    fn busy_end<'a>(&self, transfer: &'a Transfer, limits: &Config) -> Option<&'a BrokerId> {
+        let taken = |broker| self.brokers.get(broker).copied().unwrap_or(0);
+        let mut ends = transfer.ends();
+        ends.find(|broker| taken(*broker) >= limits.moves_per_broker_max)
+    }
+
+    const fn is_full(&self, limits: &Config) -> bool {
+        self.total >= limits.moves_at_once_max
+    }
+
+    fn is_free(&self, transfer: &Transfer, limits: &Config) -> bool {
+        !self.is_full(limits) && self.busy_end(transfer, limits).is_none()
+    }
+
+    /// Takes the slots for a move, if they are free.
+    fn admit(&mut self, transfer: &Transfer, limits: &Config) -> bool {
+        let is_free = self.is_free(transfer, limits);
+        if is_free {
+            self.take(transfer.ends());
+        }
+        is_free
     }
 
     fn take<'a>(&mut self, ends: impl Iterator<Item = &'a BrokerId>) {
@@ -36,14 +57,12 @@ impl Balancer {
             return Vec::new();
         }
         self.limit_to_trial();
-        let mut slots = self.taken_slots();
+        let mut slots = self.taken_slots(|_| true);
         let (mut due, mut waiting) = (Vec::new(), VecDeque::new());
-        while slots.total < self.config.moves_at_once_max
+        while !slots.is_full(&self.config)
             && let Some(transfer) = self.queue.pop_front()
         {
-            let each_max = self.config.moves_per_broker_max;
-            if transfer.ends().all(|broker| slots.of(broker) < each_max) {
-                slots.take(transfer.ends());
+            if slots.admit(&transfer, &self.config) {
                 let bundle = &transfer.bundle;
                 self.under_way.insert(bundle.clone(), transfer.clone());
                 self.began.insert(bundle.clone(), self.now);
@@ -65,6 +84,15 @@ impl Balancer {
         due
     }
 
+    /// Returns a function that admits moves from outside the plan while slots are free.
+    pub(in crate::balance) fn admission(&self) -> impl FnMut(&Transfer) -> bool {
+        let mut slots = None;
+        move |transfer| {
+            let slots = slots.get_or_insert_with(|| self.taken_slots(|_| true));
+            slots.admit(transfer, &self.config)
+        }
+    }
+
     /// A broker that is taken for hung may be no slower than the others, and then a plan without it
     /// is wrong. So only one move runs until some prepare has succeeded.
     fn limit_to_trial(&mut self) {
@@ -81,10 +109,10 @@ impl Balancer {
             && asked.all(|bundle| self.in_table.contains_key(bundle))
     }
 
-    /// Counts the moves in the table, and the requests that it does not show yet.
-    fn taken_slots(&self) -> Slots {
+    /// Counts the selected moves of the table, and the requests that it does not show yet.
+    fn taken_slots(&self, select: impl Fn(&&InFlight) -> bool) -> Slots {
         let mut slots = Slots::default();
-        for of in self.in_table.values() {
+        for of in self.in_table.values().filter(select) {
             slots.take(of.from.iter().chain([&of.to]));
         }
         for (bundle, transfer) in &self.under_way {
@@ -95,8 +123,8 @@ impl Balancer {
         slots
     }
 
-    /// Chooses one stalled offer for each move to a working broker that waits for its slot, the
-    /// newest first. Their destinations may only be slow, so each keeps its oldest offer unless
+    /// Chooses one stalled offer for each move to a working broker that only such offers hold up,
+    /// the newest first. Their destinations may only be slow, so each keeps its oldest offer unless
     /// nothing else can move.
     fn withdrawals(&self, slots: &Slots) -> Vec<Transfer> {
         let stalled = self.in_table.iter();
@@ -107,15 +135,16 @@ impl Balancer {
         stalled.sort_unstable();
         let mut seen = BTreeSet::new();
         let (oldest, spare): (Vec<_>, _) = stalled.into_iter().partition(|of| seen.insert(of.3));
-        let is_full = slots.total >= self.config.moves_at_once_max;
+        let (limits, working) = (&self.config, self.taken_slots(|of| of.stalled.is_none()));
         let is_avoided = |to: &BrokerId| self.context.avoided.contains_key(to);
-        let choose = |mut offers: Vec<(_, &BundleId, &BrokerId, _)>, most| {
-            let waiting = self.queue.iter().filter(|of| !of.to.iter().any(is_avoided));
-            let chosen = waiting.filter_map(|waiting| {
-                let is_busy = |of: &&BrokerId| slots.of(of) >= self.config.moves_per_broker_max;
-                let busy = waiting.ends().find(is_busy);
-                let frees = |owner| busy.map_or(is_full, |busy| busy == owner);
-                let newest = offers.iter().rposition(|of| frees(of.2))?;
+        let could_start =
+            |of: &&Transfer| !of.to.iter().any(is_avoided) && working.is_free(of, limits);
+        let choose = |mut offers: Vec<(_, &BundleId, &BrokerId, &BrokerId)>, most| {
+            let chosen = self.queue.iter().filter(could_start).filter_map(|waiting| {
+                let busy = slots.busy_end(waiting, limits);
+                let newest = offers.iter().rposition(|&(_, _, from, to)| {
+                    busy.map_or(slots.is_full(limits), |busy| busy == from || busy == to)
+                })?;
                 let (expected, bundle, owner, _) = offers.remove(newest);
                 Some(Transfer {
                     bundle: bundle.clone(),

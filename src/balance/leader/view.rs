@@ -5,10 +5,10 @@ use crate::balance::counted_load::{count, has_numbers, list};
 use crate::balance::{LoadView, Reported, Splitter};
 use crate::clock::Tick;
 use crate::ids::BrokerId;
-use crate::planner::{Avoided, Constraints, Context, Profiles};
+use crate::planner::{Constraints, Context, Profiles};
 use crate::protocol::Protocol;
 use crate::table::Table;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 impl LeaderBalancer {
     pub(super) fn view(
@@ -18,20 +18,21 @@ impl LeaderBalancer {
         reports: Vec<Reported>,
         profiles: Profiles,
     ) -> (LoadView, Constraints) {
-        self.balancer.retried = protocol.retried();
-        let brokers = (&*destinations(protocol), protocol.avoided(now));
-        let view = self.view_of(now, protocol.table(), brokers, (reports, profiles));
+        let table = protocol.table();
+        self.balancer
+            .track(table, protocol.avoided(now), protocol.retried());
+        let view = self.view_of(now, table, &destinations(protocol), (reports, profiles));
         (view, protocol.constraints().clone())
     }
 
-    /// Returns what a round would see, given the members that may own bundles, the avoided ones,
-    /// and the reports. For tools that plan without being a broker.
+    /// Returns what a round would see, given the members that may own bundles and the reports.
+    /// For tools that plan without being a broker.
     #[doc(hidden)]
     pub fn view_of(
         &mut self,
         now: Tick,
         table: &Table,
-        (brokers, avoided): (&[BrokerId], BTreeMap<BrokerId, Avoided>),
+        brokers: &[BrokerId],
         (mut reports, mut profiles): (Vec<Reported>, Profiles),
     ) -> LoadView {
         let members: BTreeSet<_> = brokers.iter().collect();
@@ -44,7 +45,6 @@ impl LeaderBalancer {
             reports = list(now, table, brokers);
         }
         self.balancer.observe_profiles(profiles);
-        self.balancer.track(table, avoided);
         self.look(now, table, reports, |broker| members.contains(broker))
     }
 

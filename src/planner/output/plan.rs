@@ -153,9 +153,8 @@ pub struct Amount {
 
 impl Plan {
     /// Returns the moves and then the unloads: bundle, source and destination.
-    pub(crate) fn departures(
-        &self,
-    ) -> impl Iterator<Item = (&BundleId, &BrokerId, Option<&BrokerId>)> {
+    #[doc(hidden)]
+    pub fn departures(&self) -> impl Iterator<Item = (&BundleId, &BrokerId, Option<&BrokerId>)> {
         let moves = self
             .moves
             .iter()

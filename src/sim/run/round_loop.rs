@@ -99,7 +99,8 @@ impl<B: Brokers> RoundLoop<B> {
             .observe_profiles(self.loads.model.profiles(&load));
         let (now, table) = (self.tick(), self.brokers.table());
         let constraints = &self.scenario.constraints;
-        self.balancer.track(table, self.brokers.avoided());
+        self.balancer
+            .track(table, self.brokers.avoided(), Default::default());
         let plan = self.balancer.round(now, table, &load, constraints);
         self.recorder.record_plan(&plan);
         let moves = self.make_moves(at + self.scenario.rounds.interval)?;

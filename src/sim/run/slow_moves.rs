@@ -7,6 +7,7 @@ use crate::clock::Tick;
 use crate::protocol::Answer;
 use crate::state::{Offer, Record};
 use crate::table::Table;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How often the leader looks at its moves.
@@ -34,7 +35,7 @@ impl SlowMoves {
     ) -> Result<Vec<MoveReport>, B::Error> {
         let mut reports = Vec::new();
         while brokers.now() < until && (self.is_busy() || !balancer.is_idle()) {
-            balancer.track(brokers.table(), brokers.avoided());
+            balancer.track(brokers.table(), brokers.avoided(), BTreeSet::new());
             for (bundle, answer) in brokers.transfer(balancer.due(), loads)? {
                 let now = Tick::ZERO.after(brokers.now());
                 match balancer.on_answer(now, &bundle, answer) {

@@ -1,26 +1,29 @@
 //! `deedbook cluster ADDRESS balance`: balances a cluster by reported load, or by count.
 
-use super::change::{Outcome, transfer, unload, wait_all};
+use super::change::{Given, Outcome, Wanted, add_hooks, transfer, unload};
 use super::guest::Guest;
 use super::load::read;
+use super::story::Story;
+use super::top::pause;
 use crate::commands::plan::live::Deciding;
 use crate::printer::Printer;
 use crate::text::count;
 use crate::{Error, Status};
-use clap::Subcommand;
-use deedbook::ids::{BrokerId, BundleId};
+use clap::{Args, Subcommand};
+use deedbook::balance::{Balancer, Config, Transfer};
+use deedbook::clock::{BootClock, Clock};
 use deedbook::planner::Plan;
 use deedbook::protocol::signals;
+use humantime::parse_duration;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::fmt;
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::time::Duration;
 
-/// How many moves to begin at once, as the leader does by default.
-const AT_ONCE_MAX: usize = 10;
-
-/// How long to wait for a move.
-const MOVE_MAX: Duration = Duration::from_secs(120);
+/// How often to look for moves that have ended.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Balance {
@@ -29,18 +32,21 @@ pub(super) enum Balance {
     /// Pause balancing, on the current and all future leaders
     Off,
     /// Run one balancing round now, and wait for its moves
-    Now(Box<Deciding>),
+    Now(Box<Now>),
     /// Show what would move, without moving anything
     DryRun(Box<Deciding>),
 }
 
-/// A bundle that should move.
-#[derive(Debug, Serialize)]
-struct Wanted {
-    bundle: BundleId,
-    from: BrokerId,
-    /// None if the next client gets it a broker.
-    to: Option<BrokerId>,
+#[derive(Debug, Args)]
+pub(super) struct Now {
+    /// Start no move while this many are in flight, whoever began them
+    #[arg(long, value_name = "NUMBER", default_value = "10")]
+    moves_at_once: NonZeroUsize,
+    /// Timeout for each move, and for a free slot
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
+    within: Duration,
+    #[command(flatten)]
+    deciding: Deciding,
 }
 
 #[derive(Debug, Serialize)]
@@ -55,21 +61,25 @@ struct Output {
 impl Balance {
     pub(super) fn run(&self, address: &Path, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let guest = Guest::join(address)?;
-        let (deciding, is_real) = match self {
+        let (deciding, now) = match self {
             Self::On => return switch(&guest, Switched::On, printer),
             Self::Off => return switch(&guest, Switched::Off, printer),
-            Self::Now(deciding) => (deciding, true),
-            Self::DryRun(deciding) => (deciding, false),
+            Self::Now(now) => (&now.deciding, Some(now)),
+            Self::DryRun(deciding) => (&**deciding, None),
         };
         let (strategies, choice) = deciding.strategies(printer.err)?;
-        let seen = read(address, strategies, choice)?;
-        let plan = deciding.plan(seen, printer.err)?.map(|found| found.plan);
-        let moves = wanted(plan.unwrap_or_default());
-        let changes = if is_real {
-            carry_out(&guest, &moves)
-        } else {
-            Vec::new()
-        };
+        let (seen, story) = read(address, strategies, choice)?;
+        let (mut moves, mut changes) = (Vec::new(), Vec::new());
+        if let Some(found) = deciding.plan(seen, printer.err)? {
+            moves = wanted(&found.plan);
+            if let Some(now) = now {
+                let mut limits = Config::default();
+                limits.moves_at_once_max = now.moves_at_once.get();
+                let mut balancer = Balancer::new(found.settings.build()?, limits);
+                balancer.begin(story.table(), &found.plan);
+                changes = now.carry_out(&guest, story, balancer, &moves)?;
+            }
+        }
         let all = changes.iter().all(|one| one.done);
         let output = Output {
             moves,
@@ -120,35 +130,79 @@ impl fmt::Display for SwitchOutput {
     }
 }
 
-fn wanted(plan: Plan) -> Vec<Wanted> {
-    let moves = plan.moves.into_iter().map(|one| Wanted {
-        bundle: one.bundle,
-        from: one.from,
-        to: Some(one.to),
+fn wanted(plan: &Plan) -> Vec<Wanted> {
+    let wanted = plan.departures().map(|(bundle, from, to)| Wanted {
+        bundle: bundle.clone(),
+        from: from.clone(),
+        to: to.cloned(),
     });
-    let unloads = plan.unloads.into_iter().map(|one| Wanted {
-        bundle: one.bundle,
-        from: one.from,
-        to: None,
-    });
-    moves.chain(unloads).collect()
+    wanted.collect()
 }
 
-/// Makes the moves, a few at a time.
-fn carry_out(guest: &Guest, moves: &[Wanted]) -> Vec<Outcome> {
-    // As they are now: a bundle that changes before its turn stays where it is.
-    let moves = moves.iter();
-    let moves = moves.filter_map(|one| Some((one, guest.channel.row(&one.bundle)?)));
-    let moves: Vec<_> = moves.collect();
-    let mut changes = Vec::new();
-    for batch in moves.chunks(AT_ONCE_MAX) {
-        let given = batch.iter().map(|(one, row)| match &one.to {
-            Some(to) => transfer(guest, &one.bundle, row, to, MOVE_MAX),
-            None => unload(guest, &one.bundle, row, MOVE_MAX),
-        });
-        changes.extend(wait_all(guest, given.collect()));
+impl Now {
+    /// Makes the moves as the leader would, and returns the outcome of each.
+    fn carry_out(
+        &self,
+        guest: &Guest,
+        mut story: Story,
+        mut balancer: Balancer,
+        moves: &[Wanted],
+    ) -> Result<Vec<Outcome>, Error> {
+        let began = BootClock.now();
+        let (mut given, mut ended, mut last_end) = (Vec::new(), BTreeMap::new(), began);
+        let may_start = |last_end| BootClock.now().since(last_end) < self.within;
+        while !given.is_empty() || balancer.planned() > 0 && may_start(last_end) {
+            story.refresh()?;
+            story.show_to(&mut balancer);
+            for due in balancer.due() {
+                match self.ask(guest, &due) {
+                    Some(asked) => given.push((due.bundle, asked)),
+                    None => _ = balancer.end(&due.bundle),
+                }
+            }
+            pause(POLL_INTERVAL);
+            for (bundle, asked) in given.extract_if(.., |(_, of)| of.has_ended()) {
+                if balancer.end(&bundle).is_some() {
+                    ended.insert(bundle, asked.wait());
+                    last_end = BootClock.now();
+                }
+            }
+        }
+        let outcome = |of: &Wanted| {
+            let ended = ended.remove(&of.bundle);
+            ended.unwrap_or_else(|| Outcome::not_started(of, &obstacle(&story, of)))
+        };
+        let mut outcomes: Vec<_> = moves.iter().map(outcome).collect();
+        add_hooks(guest, &mut outcomes, began);
+        Ok(outcomes)
     }
-    changes
+
+    /// `None` if the bundle no longer exists.
+    fn ask(&self, guest: &Guest, due: &Transfer) -> Option<Given> {
+        let mut row = guest.channel.row(&due.bundle)?;
+        row.version = due.expected;
+        Some(match &due.to {
+            Some(to) => transfer(guest, &due.bundle, &row, to, self.within),
+            None => unload(guest, &due.bundle, &row, self.within),
+        })
+    }
+}
+
+/// Why a move was not started.
+fn obstacle(story: &Story, wanted: &Wanted) -> String {
+    let row = story.table().get(&wanted.bundle);
+    let holder = row.and_then(|row| row.record.holder());
+    let avoided = wanted
+        .to
+        .as_ref()
+        .and_then(|to| story.avoided().remove_entry(to));
+    match avoided {
+        Some((to, avoided)) => format!("{to} is avoided, because {}", avoided.fault),
+        None if holder.is_some_and(|of| of.broker == wanted.from) => {
+            "other moves are still in flight".to_owned()
+        }
+        None => "it has changed since the plan".to_owned(),
+    }
 }
 
 impl fmt::Display for Output {

@@ -87,6 +87,15 @@ fn key(text: &str) -> Result<u32, &'static str> {
     subject::key(text).ok_or("expected a key such as 0x40000000")
 }
 
+/// A bundle that should move.
+#[derive(Debug, Serialize)]
+pub(super) struct Wanted {
+    pub(super) bundle: BundleId,
+    pub(super) from: BrokerId,
+    /// `None` if the next lookup assigns it.
+    pub(super) to: Option<BrokerId>,
+}
+
 /// What became of the commands.
 #[derive(Debug, Serialize)]
 struct Outcomes {
@@ -242,27 +251,40 @@ impl Bundles {
                 Some(ask(bundle, &row, prepared))
             });
         let given: Vec<Given> = given.collect();
-        let changes = wait_all(guest, given);
+        let began = BootClock.now();
+        let mut changes: Vec<Outcome> = given.into_iter().map(Given::wait).collect();
+        add_hooks(guest, &mut changes, began);
         let all = changes.iter().all(|one| one.done);
         printer.verdict(&Outcomes { changes }, all)
     }
 }
 
-/// Waits for the outcomes, and adds what the brokers report about the hooks involved.
-pub(super) fn wait_all(guest: &Guest, given: Vec<Given>) -> Vec<Outcome> {
-    let began = BootClock.now();
-    let mut outcomes: Vec<Outcome> = given.into_iter().map(Given::wait).collect();
+/// Adds what the brokers report about the hooks of commands that were given since `began`.
+pub(super) fn add_hooks(guest: &Guest, outcomes: &mut [Outcome], began: Tick) {
     if outcomes.iter().any(|of| !of.done) {
         pause(REPORT_DELAY);
     }
     let (hooks, waited) = (guest.hooks(), BootClock.now().since(began));
-    for outcome in &mut outcomes {
+    for outcome in outcomes {
         outcome.add_hooks(&hooks, waited);
     }
-    outcomes
 }
 
 impl Outcome {
+    /// The outcome of a move for which no command was given.
+    pub(super) fn not_started(wanted: &Wanted, why: &str) -> Self {
+        Self {
+            bundle: wanted.bundle.clone(),
+            from: Some(wanted.from.clone()),
+            to: wanted.to.clone(),
+            done: false,
+            text: format!("it was not started: {why}"),
+            position: None,
+            fence: None,
+            seconds: 0.0,
+        }
+    }
+
     fn add_hooks(&mut self, hooks: &Hooks, waited: Duration) {
         let unserved = hooks.overlapping(&self.bundle);
         if self.done {
@@ -305,8 +327,12 @@ impl Given {
         }
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        self.answer.get().is_some()
+    }
+
     /// Waits for the outcome.
-    fn wait(self) -> Outcome {
+    pub(super) fn wait(self) -> Outcome {
         let answer = self.answer.wait_result();
         let seconds = BootClock.now().since(self.began).as_secs_f64();
         let is_kept = |row: &Row| row.record.state() == State::Owned && row.fence == self.fence;

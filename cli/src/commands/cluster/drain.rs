@@ -74,6 +74,7 @@ impl Drain {
         let interrupted = interrupt::flag();
         let before = self.held(guest).len();
         let failure = match self.check(guest)? {
+            Some(refusal) if !takes_part(guest, &self.broker) => Some(self.stuck(guest, &refusal)),
             Some(refusal) => Some(format!("{} is not drained: {refusal}.", self.broker)),
             None if interrupted.is_set() => return Err(Error::Interrupted),
             None => self.drain(guest, printer.err)?,
@@ -131,33 +132,41 @@ impl Drain {
     fn drain(&self, guest: &Guest, err: &mut dyn Write) -> Result<Option<String>, Error> {
         let broker = &self.broker;
         let drained = guest.channel.on_broker(broker).within(self.within).drain();
-        let still_has = |left| format!("{broker} still has {}", count(left, "bundle"));
-        let continues = |left| format!("{}. The drain continues.", still_has(left));
+        let continues = || Some(format!("{}. The drain continues.", self.still_has(guest)));
         let mut said = self.held(guest).len();
         loop {
             let answer = drained.wait_for(PAUSE).transpose()?;
             let left = self.held(guest).len();
             match answer {
                 Some(Ok(_)) => return Ok(None),
-                Some(Err(CommandError::NotEmpty { .. })) => return Ok(Some(continues(left))),
+                Some(Err(CommandError::NotEmpty { .. })) => return Ok(continues()),
                 Some(Err(error)) => {
                     return Ok(Some(format!(
                         "{broker} is not drained: {}.",
                         explain(&error)
                     )));
                 }
-                None if interrupt::flag().is_set() => return Ok(Some(continues(left))),
+                None if interrupt::flag().is_set() => return Ok(continues()),
                 None => {}
             }
             if let Some(refusal) = self.health(guest).and_then(|health| health.drain_refusal) {
-                let advice = "It keeps serving them, and the drain continues until `undrain`";
-                return Ok(Some(format!("{}: {refusal}. {advice}.", still_has(left))));
+                return Ok(Some(self.stuck(guest, &refusal)));
             }
             if std::mem::replace(&mut said, left) != left {
                 // A closed standard error does not change the drain.
                 let _ = writeln!(err, "{} left at {broker}", count(left, "bundle"));
             }
         }
+    }
+
+    fn still_has(&self, guest: &Guest) -> String {
+        let left = count(self.held(guest).len(), "bundle");
+        format!("{} still has {left}", self.broker)
+    }
+
+    fn stuck(&self, guest: &Guest, refusal: &str) -> String {
+        let advice = "It keeps serving them, and the drain continues until `undrain`";
+        format!("{}: {refusal}. {advice}.", self.still_has(guest))
     }
 
     fn health(&self, guest: &Guest) -> Option<Health> {
@@ -180,6 +189,13 @@ impl Drain {
     }
 }
 
+/// Whether a broker is a member that is not being drained.
+fn takes_part(guest: &Guest, broker: &BrokerId) -> bool {
+    let members = guest.channel.members();
+    let mut sessions = members.sessions().values();
+    sessions.any(|of| of.broker == *broker && !of.draining)
+}
+
 impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.text)
@@ -190,14 +206,9 @@ impl Undrain {
     pub(super) fn run(&self, guest: &Guest, printer: &mut Printer<'_>) -> Result<Status, Error> {
         guest.check_broker(&self.broker)?;
         let broker = &self.broker;
-        let takes_part = || {
-            let members = guest.channel.members();
-            let mut sessions = members.sessions().values();
-            sessions.any(|of| of.broker == *broker && !of.draining)
-        };
-        let (done, text) = if takes_part() {
+        let (done, text) = if takes_part(guest, broker) {
             (true, format!("{broker} is not drained."))
-        } else if self.give_signal(guest, takes_part)? {
+        } else if self.give_signal(guest)? {
             (true, format!("{broker} is eligible for bundles again."))
         } else {
             let text = format!(
@@ -211,7 +222,7 @@ impl Undrain {
     }
 
     /// Signals the broker that its drain is over, and waits until it takes part.
-    fn give_signal(&self, guest: &Guest, takes_part: impl Fn() -> bool) -> Result<bool, Error> {
+    fn give_signal(&self, guest: &Guest) -> Result<bool, Error> {
         let Some(signal) = signals::end_of_drain(&self.broker) else {
             return Ok(false);
         };
@@ -221,11 +232,11 @@ impl Undrain {
         channel.ensure_namespace(&signal, None).wait_result()?;
         let began = BootClock.now();
         let is_over = || interrupted.is_set() || BootClock.now().since(began) >= self.within;
-        while !takes_part() && !is_over() {
+        while !takes_part(guest, &self.broker) && !is_over() {
             pause(PAUSE / 10);
         }
         channel.delete_namespace(&signal).wait_result()?;
-        match takes_part() {
+        match takes_part(guest, &self.broker) {
             false if interrupted.is_set() => Err(Error::Interrupted),
             done => Ok(done),
         }

@@ -34,18 +34,18 @@ pub(crate) fn reported_load(
     choice: Choice,
 ) -> Result<Option<Seen>, Error> {
     match paths {
-        [address] if is_address(address) => read(address, strategies.to_vec(), choice).map(Some),
+        [address] if is_address(address) => Ok(Some(read(address, strategies.to_vec(), choice)?.0)),
         _ => Ok(None),
     }
 }
 
 /// Reads the reports of the live brokers that may get bundles, with each bundle in flight at its
-/// destination.
+/// destination. Also returns the reader of the log.
 pub(super) fn read(
     address: &Path,
     mut strategies: Vec<Settings>,
     choice: Choice,
-) -> Result<Seen, Error> {
+) -> Result<(Seen, Story), Error> {
     let connection = Connection::open(address)?;
     let members = connection.members()?.unwrap_or_default();
     let mut story = Story::new(Arc::clone(&connection.history));
@@ -65,13 +65,11 @@ pub(super) fn read(
     let viewer = by_load
         .cloned()
         .unwrap_or(Strategy::Count.settings(Mode::Safe));
-    let balancer = Balancer::new(viewer.build()?, Config::default());
+    let mut balancer = Balancer::new(viewer.build()?, Config::default());
+    story.show_to(&mut balancer);
     let mut leader = LeaderBalancer::new(balancer, Schedule::default());
-    let (brokers, reports) = (
-        (&*brokers, story.avoided()),
-        (reports, connection.profiles()),
-    );
-    let view = leader.view_of(BootClock.now(), story.table(), brokers, reports);
+    let reports = (reports, connection.profiles());
+    let view = leader.view_of(BootClock.now(), story.table(), &brokers, reports);
     if view.load.brokers.is_empty() {
         let address = address.to_owned();
         return Err(Error::NoLoad { address });
@@ -79,9 +77,10 @@ pub(super) fn read(
     let mut context = Context::default();
     context.profiles.clone_from(&leader.context().profiles);
     context.avoided.clone_from(&leader.context().avoided);
-    Ok(Seen {
+    let seen = Seen {
         load: view.load,
         context,
         strategies,
-    })
+    };
+    Ok((seen, story))
 }

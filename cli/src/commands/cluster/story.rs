@@ -8,6 +8,7 @@ use super::why::Why;
 use crate::Error;
 use crate::commands::offers::{Step, StepReader};
 use crate::engine::PATIENCE;
+use deedbook::balance::Balancer;
 use deedbook::clock::{Tick, UnixTime};
 use deedbook::ids::{BrokerId, Position};
 use deedbook::log::{EventLog, Members};
@@ -62,6 +63,11 @@ impl Story {
     /// The brokers that are avoided, as far as the retained log tells.
     pub(super) fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
         self.handovers.avoided(tick(UnixTime::now()))
+    }
+
+    /// Shows a balancer the moves in flight and the avoided brokers.
+    pub(super) fn show_to(&self, balancer: &mut Balancer) {
+        balancer.track(self.table(), self.avoided(), self.handovers.retried());
     }
 
     /// Reads to the end of the log, and drops the events.

@@ -2,22 +2,48 @@
 
 use crate::servers::{Etcd, patient, until};
 use deedbook::balance::{ByCount, Switch};
+use deedbook::clock::{BootClock, Clock};
 use deedbook::planner::Constraints;
 use deedbook::{
     BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, Origin, OwnershipHandler,
 };
 use serde_json::Value;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Counts the acquisitions of all brokers. A sick broker refuses to prepare.
+/// Counts the acquisitions of all brokers. A sick broker refuses to prepare, and a slow one leaves
+/// that to the test.
 #[derive(Clone, Default)]
 struct Hooks {
     acquired: Arc<AtomicUsize>,
     is_sick: bool,
+    is_slow: bool,
+    preparing: Arc<Mutex<Vec<Completion>>>,
+    preparing_max: Arc<AtomicUsize>,
+}
+
+impl Hooks {
+    fn slow() -> Self {
+        Self {
+            is_slow: true,
+            ..Self::default()
+        }
+    }
+
+    fn until_preparing(&self, count: usize) {
+        until("prepares begin", PATIENCE, || {
+            self.preparing.lock().unwrap().len() >= count
+        });
+    }
+
+    fn finish_newest_prepare(&self) {
+        let newest = self.preparing.lock().unwrap().pop();
+        newest.unwrap().done();
+    }
 }
 
 impl OwnershipHandler for Hooks {
@@ -33,6 +59,10 @@ impl OwnershipHandler for Hooks {
     fn prepare(&self, _: &BundleId, _: &Origin, done: Completion) {
         if self.is_sick {
             done.fail("no space")
+        } else if self.is_slow {
+            let mut all = self.preparing.lock().unwrap();
+            all.push(done);
+            self.preparing_max.fetch_max(all.len(), Ordering::SeqCst);
         } else {
             done.done()
         }
@@ -72,11 +102,30 @@ fn fill(broker: &Channel, parts: u32) {
     }
 }
 
+/// Starts `a:1` with all bundles, and `b:1` with these hooks.
+fn full_and_empty(etcd: &Etcd, parts: u32, hooks: &Hooks) -> (Channel, Channel) {
+    let a = start(etcd, "a:1", &Hooks::default(), None);
+    fill(&a, parts);
+    let b = start(etcd, "b:1", hooks, None);
+    until("a can offer bundles to b", PATIENCE, || {
+        a.status().rules_version == 2 && a.members().sessions().len() == 2
+    });
+    (a, b)
+}
+
+fn only_a() -> Constraints {
+    let mut only_a = Constraints::default();
+    let allowed = only_a.allowed.entry("t/n".parse().unwrap()).or_default();
+    allowed.primary.insert("a:1".parse().unwrap());
+    only_a
+}
+
+/// No round is scheduled, so the arrivals alone start the moves. `--nocapture` shows their time.
 #[test]
 fn three_brokers_that_become_five_are_even_after_48_moves() {
     let (etcd, hooks) = (Etcd::one(), Hooks::default());
     let mut by_count = ByCount::default();
-    by_count.schedule.interval = Duration::from_secs(1);
+    by_count.schedule.interval = Duration::from_secs(3600);
     let join = |name| start(&etcd, name, &hooks, Some(by_count.clone()));
     let old = ["a:1", "b:1", "c:1"].map(join);
     // A round between the two arrivals would add moves.
@@ -85,12 +134,14 @@ fn three_brokers_that_become_five_are_even_after_48_moves() {
     let all_list = |count| old.iter().all(|of| of.members().sessions().len() == count);
     until("they know each other", PATIENCE, || all_list(3));
     fill(&old[2], 120);
+    let began = BootClock.now();
     let new = ["d:1", "e:1"].map(join);
     until("they know the new ones", PATIENCE, || all_list(5));
     assert!(switch(Switch::On));
     until("each has 24", PATIENCE, || {
         old.iter().chain(&new).all(|of| of.owned().len() == 24)
     });
+    println!("even after {:.1?}", BootClock.now().since(began));
     assert_eq!(hooks.acquired.load(Ordering::SeqCst), 120 + 48);
 }
 
@@ -98,19 +149,12 @@ fn three_brokers_that_become_five_are_even_after_48_moves() {
 fn the_command_balances_by_count_and_says_who_is_avoided() {
     let (etcd, hooks) = (Etcd::one(), Hooks::default());
     let run = |args: &[&str]| run(&etcd, args);
-    let a = start(&etcd, "a:1", &hooks, None);
-    fill(&a, 12);
-    until("offers are in use", PATIENCE, || {
-        a.status().rules_version == 2
-    });
+    let (a, b) = full_and_empty(&etcd, 12, &hooks);
     let sick = Hooks {
         is_sick: true,
         ..Hooks::default()
     };
-    let (b, _c) = (
-        start(&etcd, "b:1", &hooks, None),
-        start(&etcd, "c:1", &sick, None),
-    );
+    let c = start(&etcd, "c:1", &sick, None);
 
     let plan = run(&["plan"]);
     assert_eq!(
@@ -122,23 +166,59 @@ fn the_command_balances_by_count_and_says_who_is_avoided() {
     assert_eq!(run(&["status"])["problems"][0]["rule"], "avoided");
     let plan = run(&["plan"]);
     let mut brokers = plan["brokers"].as_array().unwrap().iter();
-    let c = brokers.find(|of| of["broker"] == "c:1").unwrap();
-    assert_eq!(c["stopped"]["rule"], "avoided");
+    let verdict = brokers.find(|of| of["broker"] == "c:1").unwrap();
+    assert_eq!(verdict["stopped"]["rule"], "avoided");
     run(&["balance", "now"]);
     until("the others are even", PATIENCE, || b.owned().len() == 6);
+
+    // The log still has the failures, but they belong to the previous session.
+    c.close(PATIENCE).wait().unwrap();
+    let _c = start(&etcd, "c:1", &hooks, None);
+    assert_eq!(run(&["plan"])["moves"].as_array().unwrap().len(), 4);
+}
+
+/// Two manual transfers are in flight, so four more moves even out twelve bundles.
+#[test]
+fn the_command_counts_moves_in_flight_and_starts_the_next_as_soon_as_one_ends() {
+    let (etcd, hooks) = (Etcd::one(), Hooks::slow());
+    let (a, b) = full_and_empty(&etcd, 12, &hooks);
+    let bundles: Vec<_> = a.read(|table| table.rows().map(|of| of.0.clone()).collect());
+    for bundle in &bundles[..2] {
+        drop(a.on(bundle).transfer("b:1".parse().unwrap()));
+    }
+    hooks.until_preparing(2);
+    let balance = |limit, within| {
+        let args = [
+            "balance",
+            "now",
+            "--moves-at-once",
+            limit,
+            "--within",
+            within,
+        ];
+        let changes = run(&etcd, &args)["changes"].take();
+        let text = |of: &Value| of["text"].as_str().unwrap().to_owned();
+        Vec::from_iter(changes.as_array().unwrap().iter().map(text))
+    };
+    let no_slot = "it was not started: other moves are still in flight";
+    assert_eq!(balance("2", "100ms"), [no_slot; 4]);
+    thread::scope(|scope| {
+        let command = scope.spawn(|| balance("4", "1m"));
+        for preparing in [4, 4, 4, 3, 2, 1] {
+            hooks.until_preparing(preparing);
+            hooks.finish_newest_prepare();
+        }
+        assert_eq!(command.join().unwrap(), ["b:1 has it"; 4]);
+    });
+    until("both are even", PATIENCE, || b.owned().len() == 6);
+    assert_eq!(hooks.preparing_max.load(Ordering::SeqCst), 4);
 }
 
 #[test]
 fn the_command_refuses_a_drain_that_the_brokers_constraints_forbid() {
     let (etcd, hooks) = (Etcd::one(), Hooks::default());
-    let a = start(&etcd, "a:1", &hooks, None);
-    fill(&a, 2);
-    let b = start(&etcd, "b:1", &hooks, None);
-    until("a knows b", PATIENCE, || a.members().sessions().len() == 2);
-    let mut only_a = Constraints::default();
-    let allowed = only_a.allowed.entry("t/n".parse().unwrap()).or_default();
-    allowed.primary.insert("a:1".parse().unwrap());
-    a.constrain(only_a);
+    let (a, b) = full_and_empty(&etcd, 2, &hooks);
+    a.constrain(only_a());
     let refused = run(&etcd, &["drain", "a:1", "--within", "40s"]);
     let text = refused["text"].as_str().unwrap();
     assert!(text.contains("not allowed for the namespace"), "{text}");
@@ -147,4 +227,25 @@ fn the_command_refuses_a_drain_that_the_brokers_constraints_forbid() {
     a.constrain(Constraints::default());
     assert_eq!(run(&etcd, &["drain", "a:1"])["empty"], true);
     until("b serves both", PATIENCE, || b.owned().len() == 2);
+}
+
+#[test]
+fn the_command_says_why_a_drain_is_stuck_and_that_it_continues() {
+    let (etcd, hooks) = (Etcd::one(), Hooks::slow());
+    let (a, _b) = full_and_empty(&etcd, 2, &hooks);
+    let drain = || run(&etcd, &["drain", "a:1", "--within", "1m"]);
+    let first = thread::scope(|scope| {
+        let command = scope.spawn(drain);
+        hooks.until_preparing(2);
+        a.constrain(only_a());
+        hooks.preparing.lock().unwrap().clear();
+        command.join().unwrap()
+    });
+    for said in [first, drain()] {
+        let expected = "a:1 still has 2 bundles: no other broker may take \
+                        t/n/0x00000000_0x80000000: the first candidate is not allowed for the \
+                        namespace. It keeps serving them, and the drain continues until `undrain`.";
+        assert_eq!(said["text"], expected);
+    }
+    assert_eq!(a.owned().len(), 2);
 }
