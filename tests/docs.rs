@@ -125,7 +125,8 @@ fn settings(prefix: &str, value: &Value, found: &mut BTreeMap<String, Value>) {
 
 #[test]
 fn settings_of_strategies_are_listed_with_their_defaults() {
-    let document = read(&root().join("docs/planner.md"));
+    let document = ["docs/planner.md", "docs/strategies.md"].map(|of| read(&root().join(of)));
+    let document = document.concat();
     let mut all: Vec<_> = Strategy::all()
         .map(|strategy| {
             let settings = serde_json::to_value(strategy.settings(Mode::Safe));

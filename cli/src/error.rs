@@ -105,7 +105,7 @@ pub enum Error {
     #[error(transparent)]
     Planner(#[from] planner::Error),
     /// A setting of a strategy is invalid.
-    #[error("--set {key}={value}: {reason} ({strategy}); see docs/planner.md")]
+    #[error("--set {key}={value}: {reason} ({strategy}); see docs/strategies.md")]
     NoSetting {
         /// Which setting.
         key: String,
@@ -170,7 +170,7 @@ pub enum Error {
         fitting: Vec<BrokerId>,
     },
     /// A file of profiles is invalid.
-    #[error("{} is not a valid profiles file: {reason}; see docs/planner.md", path.display())]
+    #[error("{} is not a valid profiles file: {reason}; see docs/strategies.md", path.display())]
     NoProfiles {
         /// The file.
         path: PathBuf,

@@ -69,8 +69,8 @@ pub(super) struct StrategyFlags {
     #[arg(long, value_name = "WEIGHT", value_parser = number)]
     bandwidth_out_weight: Option<f64>,
 
-    /// Change a setting of the strategy, such as threshold_points=5; docs/planner.md lists them;
-    /// may be repeated
+    /// Change a setting of the strategy, such as threshold_points=5; docs/strategies.md lists
+    /// them; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = assignment)]
     set: Vec<(String, String)>,
 }

@@ -54,8 +54,8 @@ use std::time::Duration;
 /// load stayed the same, until bundles move or it is clear that none will. The avg strategy scores
 /// each broker by its most utilised resource, pairs the highest score with the lowest, the second
 /// highest with the second lowest and so on, and balances a pair that differs by enough for long
-/// enough. docs/planner.md describes the other strategies. Bundles that are too big for any broker
-/// are listed with the keys at which to split them.
+/// enough. docs/strategies.md describes the other strategies. Bundles that are too big for any
+/// broker are listed with the keys at which to split them.
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
 pub(crate) struct Plan {
@@ -70,7 +70,7 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     strategy: Vec<Strategy>,
 
-    /// Metrics, labels and move costs of the brokers, as JSON (see docs/planner.md)
+    /// Metrics, labels and move costs of the brokers, as JSON (see docs/strategies.md)
     #[arg(long, value_name = "FILE", conflicts_with = "generate")]
     profiles: Option<PathBuf>,
 
