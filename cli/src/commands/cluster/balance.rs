@@ -32,8 +32,10 @@ pub(super) enum Balance {
     /// Pause balancing, on the current and all future leaders
     Off,
     /// Run one balancing round now, and wait for its moves
+    #[command(override_usage = "deedbook cluster <ADDRESS> balance now [OPTIONS]")]
     Now(Box<Now>),
     /// Show what would move, without moving anything
+    #[command(override_usage = "deedbook cluster <ADDRESS> balance dry-run [OPTIONS]")]
     DryRun(Box<Deciding>),
 }
 
@@ -60,19 +62,21 @@ struct Output {
 
 impl Balance {
     pub(super) fn run(&self, address: &Path, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let guest = Guest::join(address)?;
         let (deciding, now) = match self {
-            Self::On => return switch(&guest, Switched::On, printer),
-            Self::Off => return switch(&guest, Switched::Off, printer),
+            Self::On => return switch(&Guest::join(address)?, Switched::On, printer),
+            Self::Off => return switch(&Guest::join(address)?, Switched::Off, printer),
             Self::Now(now) => (&now.deciding, Some(now)),
             Self::DryRun(deciding) => (&**deciding, None),
         };
+        // A dry run only reads. Joining first keeps the plan fresh.
+        let now = now.map(|now| Guest::join(address).map(|guest| (now, guest)));
+        let now = now.transpose()?;
         let (strategies, choice) = deciding.strategies(printer.err)?;
         let (seen, story) = read(address, strategies, choice)?;
         let (mut moves, mut changes) = (Vec::new(), Vec::new());
         if let Some(found) = deciding.plan(seen, printer.err)? {
             moves = wanted(&found.plan);
-            if let Some(now) = now {
+            if let Some((now, guest)) = now {
                 let mut limits = Config::default();
                 limits.moves_at_once_max = now.moves_at_once.get();
                 let mut balancer = Balancer::new(found.settings.build()?, limits);

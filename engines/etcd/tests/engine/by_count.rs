@@ -7,9 +7,10 @@ use deedbook::planner::Constraints;
 use deedbook::{
     BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, Origin, OwnershipHandler,
 };
+use parking_lot::Mutex;
 use serde_json::Value;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
@@ -36,12 +37,12 @@ impl Hooks {
 
     fn until_preparing(&self, count: usize) {
         until("prepares begin", PATIENCE, || {
-            self.preparing.lock().unwrap().len() >= count
+            self.preparing.lock().len() >= count
         });
     }
 
     fn finish_newest_prepare(&self) {
-        let newest = self.preparing.lock().unwrap().pop();
+        let newest = self.preparing.lock().pop();
         newest.unwrap().done();
     }
 }
@@ -60,7 +61,7 @@ impl OwnershipHandler for Hooks {
         if self.is_sick {
             done.fail("no space")
         } else if self.is_slow {
-            let mut all = self.preparing.lock().unwrap();
+            let mut all = self.preparing.lock();
             all.push(done);
             self.preparing_max.fetch_max(all.len(), Ordering::SeqCst);
         } else {
@@ -238,7 +239,7 @@ fn the_command_says_why_a_drain_is_stuck_and_that_it_continues() {
         let command = scope.spawn(drain);
         hooks.until_preparing(2);
         a.constrain(only_a());
-        hooks.preparing.lock().unwrap().clear();
+        hooks.preparing.lock().clear();
         command.join().unwrap()
     });
     for said in [first, drain()] {
