@@ -120,6 +120,8 @@ impl FencedStore {
     /// any more, so what you read from then on stays current.
     ///
     /// It waits up to 1 second for open transactions of earlier owners, and then terminates them.
+    /// Four claims run at once. Others wait for their turn, which does not count towards the
+    /// timeout.
     ///
     /// # Errors
     ///
