@@ -2,6 +2,7 @@
 
 use crate::servers::line::Lines;
 use crate::servers::{Etcd, pass, patient, until};
+use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{Cuts, KeyRange, Position};
 use deedbook::log::{Append, EventLog, Guard, Tail, TailItem};
 use deedbook::state::{Body, Entry};
@@ -84,7 +85,8 @@ fn read(tail: &mut dyn Tail, count: usize) -> Vec<Position> {
 /// reader goes on.
 #[test]
 fn a_reader_that_stands_still_holds_few_bytes() {
-    const ENTRIES: usize = 300;
+    // 66 MiB, which is more than either reader may fetch.
+    const ENTRIES: usize = 210;
     let etcd = Etcd::one();
     let connect = || etcd.connect(patient()).log();
     let (writer, follower, newcomer) = (connect(), connect(), connect());
@@ -93,18 +95,29 @@ fn a_reader_that_stands_still_holds_few_bytes() {
     assert!(matches!(item, Some(TailItem::CaughtUp { .. })), "{item:?}");
 
     let sent = || etcd.metric("etcd_network_client_grpc_sent_bytes_total ") / f64::from(1 << 20);
+    // A reader fills at least half of its queue of 16 MiB, and then stops fetching.
+    let fetched_since = |before: f64| {
+        let (mut last, mut since) = (before, BootClock.now());
+        until("the reader stops fetching", LIMIT, || {
+            pass(Duration::from_millis(250));
+            let total = sent();
+            if total - last > 0.1 {
+                (last, since) = (total, BootClock.now());
+            }
+            last - before > 7.0 && BootClock.now().since(since) > Duration::from_secs(1)
+        });
+        last - before
+    };
     let before = sent();
     let written: Vec<_> = (1..=ENTRIES as u64)
         .map(|counter| append(&writer, counter))
         .collect();
-    pass(Duration::from_secs(3));
-    let followed = sent() - before;
+    let followed = fetched_since(before);
     assert!(followed < 24.0, "{followed} MiB for one that follows");
 
     let before = sent();
     let mut catching_up = newcomer.tail(Position::ZERO).unwrap();
-    pass(Duration::from_secs(3));
-    let caught_up = sent() - before;
+    let caught_up = fetched_since(before);
     assert!(caught_up < 60.0, "{caught_up} MiB for one that catches up");
 
     assert_eq!(read(&mut *following, ENTRIES), written);

@@ -48,10 +48,10 @@ fn three() -> World {
 #[test]
 fn the_leading_server_is_killed() {
     let world = three();
-    world.busy(8, || {
+    world.busy(6, || {
         let leader = world.etcd.leader();
         world.etcd.kill(leader);
-        pass(Duration::from_secs(4));
+        world.advance(100);
         world.etcd.run(leader);
     });
     world.healed(&ALL);
@@ -61,10 +61,10 @@ fn the_leading_server_is_killed() {
 #[test]
 fn a_following_server_is_killed() {
     let world = three();
-    world.busy(6, || {
+    world.busy(4, || {
         let follower = (world.etcd.leader() + 1) % 3;
         world.etcd.kill(follower);
-        pass(Duration::from_secs(2));
+        world.advance(100);
         world.etcd.run(follower);
     });
     world.healed(&ALL);
@@ -74,7 +74,7 @@ fn a_following_server_is_killed() {
 #[test]
 fn all_servers_are_killed_at_once() {
     let world = three();
-    world.busy(8, || {
+    world.busy(7, || {
         ALL.iter().for_each(|&server| world.etcd.kill(server));
         ALL.iter().for_each(|&server| world.etcd.run(server));
     });
@@ -85,7 +85,7 @@ fn all_servers_are_killed_at_once() {
 #[test]
 fn the_leading_server_stands_still() {
     let world = three();
-    world.busy(11, || {
+    world.busy(10, || {
         let leader = world.etcd.leader();
         world.etcd.signal(leader, "STOP");
         pass(Duration::from_secs(8));
@@ -156,8 +156,11 @@ fn keeps_its_session_at_a_suspended_server() -> bool {
     let session = || registry.members().unwrap().session_of(&name);
     let before = session();
     etcd.signal(follower, "STOP");
+    let stopped = BootClock.now();
+    // The server stays suspended for longer than the session, with a request in each second.
     (0..=TTL_SECONDS).all(|number| {
-        pass(Duration::from_secs(1));
+        let due = stopped.after(Duration::from_secs(number + 1));
+        pass(due.since(BootClock.now()));
         let namespace = format!("acme/orders-{number}").parse().unwrap();
         let created = channel.create_namespace(&namespace, None).wait().unwrap();
         created.is_ok() && before.is_some() && session() == before
@@ -180,7 +183,7 @@ fn another_user_compacts_everything() {
             };
             let attempt = async |client| Ok(compact(client).await.is_ok());
             left -= u32::from(world.etcd.operate(0, attempt));
-            pass(Duration::from_millis(100));
+            world.advance(5);
             left == 0
         });
         // Clients that were connected elsewhere look again and find everything.

@@ -2,6 +2,7 @@
 
 use crate::kv::{Fenced, Fences, Node, Shared, Storage};
 use crate::servers::pass;
+use crate::world::is_for_figures;
 use deedbook::clock::{BootClock, Clock, Tick};
 use deedbook::ids::{Fence, KeyRange, Namespace};
 use deedbook::protocol::Mine;
@@ -97,7 +98,7 @@ pub(crate) fn probe(nodes: &[Node], storage: &dyn Shared, is_over: &AtomicBool) 
                 }
             }
         }
-        pass(Duration::from_millis(5));
+        pass(Duration::from_millis(if is_for_figures() { 5 } else { 25 }));
     }
 }
 

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// Whether the run is for the documented figures, with short sessions and fast writers. That needs
 /// a quiet machine: on a busy one, a registration can take longer than such a session.
-fn is_for_figures() -> bool {
+pub(crate) fn is_for_figures() -> bool {
     std::env::var_os("FIGURES").is_some()
 }
 
@@ -134,16 +134,34 @@ impl World {
             late_writes_max: u64::MAX,
             fences: Fences::Checked,
         };
+        let highest = |table: &Table| table.rows().map(|(_, row)| row.fence).max();
+        let fence = || self.nodes[0].channel.read(highest);
+        let before = fence();
         thread::scope(|scope| {
             let busy = scope.spawn(move || {
                 let report = kv::keep_busy(load, &self.nodes, &self.names).unwrap();
                 self.served.fetch_add(report.served, Ordering::Relaxed);
             });
-            pass(Duration::from_secs(1));
+            until("bundles move", PATIENCE, || {
+                fence() > before || busy.is_finished()
+            });
             let done = fault();
             busy.join().unwrap();
             done
         })
+    }
+
+    /// Waits until the log has grown by this many positions, in the view of every node.
+    pub(crate) fn advance(&self, positions: u64) {
+        let read = || {
+            self.nodes
+                .iter()
+                .map(|node| node.channel.status().next.get())
+        };
+        let goal = read().max().unwrap() + positions;
+        until("the log grows", PATIENCE, || {
+            read().all(|next| next >= goal)
+        });
     }
 
     /// Silences a broker at a moment at which it owns a bundle, and returns that moment. Bundles

@@ -230,13 +230,16 @@ fn an_idle_broker_sends_at_most_ten_queries_a_second() {
     let _brokers = Brokers::start(&server.url(), Duration::from_secs(10));
     server.set("log_statement", "all");
     let queries = || server.log().matches("statement:").count();
-    // Polling slows down within 3 s of the last write, which a busy machine may delay.
-    let rate = eventually("the brokers are idle", || {
-        pass(Duration::from_secs(3));
+    let rate_within = |window| {
         let (began, before) = (BootClock.now(), queries());
-        pass(Duration::from_secs(4));
+        pass(window);
         let each = (queries() - before) as f64 / 3.0;
         Some(each / BootClock.now().since(began).as_secs_f64()).filter(|rate| *rate <= 10.0)
+    };
+    // Polling slows down after the last write. The long window contains a heartbeat.
+    let rate = eventually("the brokers are idle", || {
+        rate_within(Duration::from_millis(500))?;
+        rate_within(Duration::from_secs(4))
     });
     println!("\n| queries of an idle broker at default settings | {rate:.1} a second | |");
     assert!(rate > 0.0);

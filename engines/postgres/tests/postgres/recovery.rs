@@ -106,11 +106,14 @@ fn after_a_loss_nobody_registers_while_a_lease_may_last() {
     server.crash();
     server.run();
     let short = server.connect(options().session_ttl(Duration::from_secs(1)));
-    for _ in 0..3 {
+    let is_refused = || {
         let refused = short.registry().register(&broker(2)).unwrap_err();
         assert!(refused.to_string().contains("busy"), "{refused}");
-        pass(Duration::from_millis(600));
-    }
+    };
+    is_refused();
+    // Its own TTL is not enough.
+    pass(Duration::from_millis(1_100));
+    is_refused();
     assert!(!short.registry().members().unwrap().is_alive(session));
 }
 
