@@ -167,7 +167,7 @@ impl Now {
             pause(POLL_INTERVAL);
             for (bundle, asked) in given.extract_if(.., |(_, of)| of.has_ended()) {
                 if balancer.end(&bundle).is_some() {
-                    ended.insert(bundle, asked.wait());
+                    ended.insert(bundle, asked.wait(guest));
                     last_end = BootClock.now();
                 }
             }

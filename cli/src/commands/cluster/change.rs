@@ -9,7 +9,7 @@ use crate::printer::Printer;
 use crate::text::joined;
 use crate::{Error, Status};
 use clap::Args;
-use deedbook::channel::{CommandError, CommandResult};
+use deedbook::channel::{CommandError, CommandResult, Completed};
 use deedbook::clock::{BootClock, Clock, Tick};
 use deedbook::ids::{BrokerId, BundleId, Cuts, Fence};
 use deedbook::pending::Pending;
@@ -252,7 +252,7 @@ impl Bundles {
             });
         let given: Vec<Given> = given.collect();
         let began = BootClock.now();
-        let mut changes: Vec<Outcome> = given.into_iter().map(Given::wait).collect();
+        let mut changes: Vec<Outcome> = given.into_iter().map(|one| one.wait(guest)).collect();
         add_hooks(guest, &mut changes, began);
         let all = changes.iter().all(|one| one.done);
         printer.verdict(&Outcomes { changes }, all)
@@ -332,7 +332,7 @@ impl Given {
     }
 
     /// Waits for the outcome.
-    pub(super) fn wait(self) -> Outcome {
+    pub(super) fn wait(self, guest: &Guest) -> Outcome {
         let answer = self.answer.wait_result();
         let seconds = BootClock.now().since(self.began).as_secs_f64();
         let is_kept = |row: &Row| row.record.state() == State::Owned && row.fence == self.fence;
@@ -356,13 +356,17 @@ impl Given {
             }
             Err(error) => (false, explain(error)),
         };
+        // A split or a merge completes with a probe. Report the entry that replaced the bundle.
+        let row = guest.channel.row(&self.bundle);
+        let replaced = row.filter(|row| row.record.state() == State::Deleted);
+        let position = |done: &Completed| replaced.map_or(done.position, |row| row.version).get();
         Outcome {
             bundle: self.bundle,
             from: self.from,
             to: self.to,
             done,
             text,
-            position: answer.as_ref().ok().map(|done| done.position.get()),
+            position: answer.as_ref().ok().map(position),
             fence: answer.ok().and_then(|done| Some(done.fence?.get())),
             seconds: (seconds * 1000.0).round() / 1000.0,
         }
