@@ -331,13 +331,9 @@ impl<'a> Commands<'a> {
             .holder()
             .is_some_and(|owner| owner.broker == destination)
         {
-            // The offer of a merge stands with its left part.
-            let (table, before) = (&self.view.table, bundle.range().lower().checked_sub(1));
-            let left = before.and_then(|key| table.at_key(bundle.namespace(), key));
-            let merge = left.and_then(|(left, _)| table.offer(left));
             // Only the owner may withdraw a probe.
             let offer = offer.filter(|offer| offer.destination() != Some(probe()));
-            return match offer.or(merge.filter(|offer| offer.destination().is_none())) {
+            return match offer.or(self.view.merge_before(bundle)) {
                 Some(_) => Ok(Plan::Append(row.record.clone(), goal)),
                 None => Err(Refused::OwnerAlready {
                     broker: destination,

@@ -8,7 +8,7 @@ use super::startup::Startup;
 use crate::clock::{Tick, UnixTime};
 use crate::ids::{BrokerId, BundleId, Fence, Holder, Namespace, SessionToken};
 use crate::log::SessionEnd;
-use crate::state::{OFFERS_SINCE, Phase, RULES_VERSION, Row, View};
+use crate::state::{OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, View};
 use crate::table::{Error, Table};
 use std::borrow::Cow;
 use std::time::Duration;
@@ -91,6 +91,14 @@ impl BrokerView {
     /// Whether this broker may act.
     pub(super) fn is_ready(&self) -> bool {
         self.is_certain(self.now)
+    }
+
+    /// The offer to merge the bundle with its left neighbour, with which the table keeps it.
+    pub(super) fn merge_before(&self, bundle: &BundleId) -> Option<&Offer> {
+        let key = bundle.range().lower().checked_sub(1)?;
+        let (left, _) = self.table.at_key(bundle.namespace(), key)?;
+        let offer = self.table.offer(left)?;
+        offer.destination().is_none().then_some(offer)
     }
 
     /// Whether this broker confirms assignments before it acquires, because it has not read the

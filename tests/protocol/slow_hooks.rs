@@ -3,7 +3,7 @@
 use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::clock::Tick;
-use deedbook::protocol::{Action, Answer, Ticket};
+use deedbook::protocol::{Action, Answer, Merge, Ticket};
 use deedbook::sim::{Cluster, Outcome};
 use deedbook::state::State;
 use std::time::Duration;
@@ -136,6 +136,26 @@ fn a_split_does_not_complete_a_transfer_during_its_acquire() {
     ask(&mut cluster, "b", &bundle(0, 1), Action::Split { cuts });
     cluster.advance(seconds(1)).unwrap();
     assert!(!is_done(&cluster, first));
+}
+
+#[test]
+fn a_merge_does_not_complete_a_transfer_of_its_right_part_during_the_acquire() {
+    let (mut cluster, hooks) = Hooks::cluster(&["a", "b"]);
+    let [left, right] = [bundle(0, 2), bundle(1, 2)];
+    hooks.hold("a acquire");
+    let first = ask(&mut cluster, "c", &right, transfer("a"));
+    until_owned(&mut cluster, seconds(20), &right, "a");
+    cluster.advance(seconds(1)).unwrap();
+    let merge = Merge {
+        bundle: left,
+        expected: None,
+        neighbour: right,
+    };
+    cluster.ask_merge(&broker("b"), merge);
+    cluster.advance(seconds(1)).unwrap();
+    assert!(!is_done(&cluster, first));
+    hooks.finish();
+    assert!(matches!(wait(&mut cluster, first), Answer::Done { .. }));
 }
 
 /// An operator, or a client library, repeats a command that seems to be stuck.

@@ -122,6 +122,10 @@ impl Wait {
         (bundle, row): (&BundleId, &Row),
     ) -> bool {
         let holder = row.record.holder();
+        // This offer may have replaced the probe without showing on the bundle.
+        if view.merge_before(bundle).is_some() {
+            self.probed = None;
+        }
         match (
             &row.record,
             view.table.offer(bundle).map(Offer::destination),
