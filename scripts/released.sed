@@ -10,8 +10,7 @@ s/bring back what was moved\( or removed\)\?"/restore the moved or deleted file"
 s/" is no namespace; expected/" is not a valid namespace; expected/
 s/the key is no bundle/the key is not a bundle name/
 s/in state Owned names a broker/in state Owned must name a broker/
-s/^ ------ -\{85\}$/&-------------------------------/
-s/"acme" is not a valid namespace; expected tenant.namespace$/"acme\/legacy" is not a valid bundle; expected tenant\/namespace\/0xLLLLLLLL_0xUUUUUUUU/
+s/^ ------ -\{85\}$/&-----------------/
 s/^ --------------- -\{117\}$/&---------/
 s/contains("history alone makes")/contains("its history")/
 s/fast; there is avg/fast; expected one of avg/
