@@ -15,7 +15,8 @@ use std::sync::Arc;
 /// The handle of a broker. Cheap to clone.
 ///
 /// [`close`](Channel::close) shuts the broker down gracefully; after that, lookups give the last
-/// known owners. Dropping the last handle stops it at once, as if its process had crashed.
+/// known owners. Dropping the last handle without `close` stops the broker at once, as if its
+/// process had crashed.
 ///
 /// # Examples
 ///
@@ -77,6 +78,9 @@ pub(super) struct Parts {
 
 impl<T> Drop for Inner<T> {
     fn drop(&mut self) {
+        if self.parts.core.shutdown.detach() {
+            return;
+        }
         let queue = &self.parts.core.queue;
         queue.push(Message::Stop);
         // Other logs may need the very thread that drops this, if it runs tasks.

@@ -35,6 +35,7 @@
 // | `Queue::state` | the events, the hooks, and who drives | to add or take some | |
 // | `SharedReader::reader` | the place in the log | while entries are read; only the tail thread waits for it | the log's locks, `Queue::state` |
 // | `Replies::waiting` | callers that wait | to add or take one | |
+// | `Shutdown::state` | callers of `close`, and its report | to add or take them | |
 // | `Listeners::list` | the listeners | to add one, or to take all out before they are called | |
 // | `Progress::error` | why the log can't be read | to copy it | |
 // | `Outages::dead` | since when owners are dead | to read or replace it | |

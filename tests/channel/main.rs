@@ -6,6 +6,7 @@ mod balancing;
 mod broker_example;
 mod by_count;
 mod callbacks;
+mod closing;
 mod end_to_end;
 mod executors;
 mod hello_example;

@@ -38,7 +38,11 @@ impl<T> Channel<T> {
     }
 
     /// Closes the broker gracefully: it hands over or frees its bundles, resigns as leader and ends
-    /// its session. The report lists the bundles that it could not hand over within the timeout.
+    /// its session. The report lists the bundles that it could not hand over within the timeout,
+    /// and those whose `release` failed or did not finish.
+    ///
+    /// Closing continues if all handles are dropped. Every call returns the same report, or is
+    /// [abandoned](crate::pending::Abandoned) if the broker has panicked and released nothing.
     ///
     /// `release` is called for every open bundle, even if the log is unreachable or `within` is
     /// zero. The last releases get [`close_reserve`](crate::protocol::Config::close_reserve), which
@@ -47,7 +51,7 @@ impl<T> Channel<T> {
     pub fn close(&self, within: Duration) -> Pending<CloseReport> {
         let (completer, pending) = self.core().pending();
         let core = self.core();
-        core.replies.add_close(completer);
+        core.shutdown.request(completer);
         let deadline = core.clock.now().after(within);
         core.queue.push(Message::Step(Event::Close { deadline }));
         pending

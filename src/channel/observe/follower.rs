@@ -9,7 +9,6 @@ use crate::channel::runtime::replies::Replies;
 use crate::ids::{BundleId, Position, Topic};
 use crate::log::EventLog;
 use crate::pending::{self, Pending};
-use crate::protocol::CloseReport;
 use crate::state::Row;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use crate::sync::thread::{self, JoinHandle};
@@ -186,7 +185,7 @@ impl Shared {
         }
         // Subscriptions and waits end here, even if the follower is kept.
         self.listeners.close();
-        self.replies.close(&CloseReport::default());
+        self.replies.close();
     }
 
     /// Applies what was read, and then notifies the subscribers. A subscriber that comes in between

@@ -4,13 +4,14 @@ use super::listeners::Listeners;
 use super::progress::Progress;
 use super::queue::{Message, Queue};
 use super::replies::{Replies, ReplyTo};
+use super::shutdown::Shutdown;
 use crate::channel::commands::results::{LookUpResult, look_up_result};
 use crate::channel::hooks::failed_hooks::FailedHooks;
 use crate::channel::routing::outages::Outages;
 use crate::clock::Clock;
 use crate::ids::{BrokerId, BundleId, Namespace, Position};
 use crate::pending::{self, Completer, Pending};
-use crate::protocol::{Answer, Ask, CloseReport, Event, Holdings, Mine, Protocol};
+use crate::protocol::{Answer, Ask, Event, Holdings, Mine, Protocol};
 use crate::sync::ReentrantLock;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub(crate) struct Core {
     /// The ways out.
     pub(crate) replies: Replies,
     pub(crate) listeners: Listeners,
+    pub(crate) shutdown: Shutdown,
     pub(crate) progress: Progress,
     pub(crate) outages: Outages,
     pub(crate) failed_hooks: FailedHooks,
@@ -51,6 +53,7 @@ impl Core {
             queue: Queue::default(),
             replies: Replies::default(),
             listeners: Listeners::default(),
+            shutdown: Shutdown::default(),
             progress: Progress::default(),
             outages,
             failed_hooks: FailedHooks::default(),
@@ -157,9 +160,9 @@ impl Core {
     }
 
     /// Ends all waits and subscriptions: the protocol is stepped no more.
-    pub(crate) fn end(&self, report: &CloseReport) {
+    pub(crate) fn end(&self) {
         self.has_ended.store(true, Ordering::Release);
-        self.replies.close(report);
+        self.replies.close();
         self.listeners.close();
     }
 }

@@ -115,19 +115,20 @@ impl Driver {
 
     /// Ends the broker, or the parts of one that could not start: answers all who wait, and closes
     /// the queues of its threads. One that has closed waits for its last calls of the registry.
-    pub(crate) fn end(&self, wait_for_registry: impl FnOnce()) {
+    pub(crate) fn end(&self, wait_for_registry: impl FnOnce()) -> End {
         self.core.queue.close();
-        let Some(mut stepper) = self.stepper.lock().take() else {
-            return;
-        };
+        let mut stepper = self.stepper.lock().take()?;
         stepper.effects.registry_calls = None;
         if stepper.end.is_some() {
             wait_for_registry();
         }
-        self.core.end(&stepper.end.take().unwrap_or_default());
+        self.core.end();
+        let shutdown = &self.core.shutdown;
+        shutdown.finish_unless_detached(stepper.end.as_ref());
         if let Some(balancer) = &stepper.balancer {
             balancer.stop();
         }
+        stepper.end
     }
 }
 
@@ -186,7 +187,12 @@ impl Stepper {
         let now = core.clock.now();
         match event {
             Event::Close { deadline } => self.releases.on_close(deadline.since(now)),
-            Event::HookDone { end: Err(_), .. } => self.health.check_soon(now),
+            Event::HookDone { id, ref end } => {
+                self.releases.on_hook_done(id, end);
+                if end.is_err() {
+                    self.health.check_soon(now);
+                }
+            }
             _ => {}
         }
         let mut protocol = core.protocol.write();
@@ -263,7 +269,10 @@ impl Stepper {
                     core.listeners.notify(applied.outcome.iter().flatten());
                 }
                 Command::Jumped { changes, .. } => core.listeners.notify(&changes),
-                Command::Closed(report) => return ControlFlow::Break(Some(report)),
+                Command::Closed(mut report) => {
+                    self.releases.add_unflushed(&mut report.left);
+                    return ControlFlow::Break(Some(report));
+                }
             }
         }
         ControlFlow::Continue(())

@@ -9,5 +9,6 @@ pub(super) mod progress;
 pub(super) mod queue;
 pub(super) mod registry_calls;
 pub(super) mod replies;
+pub(super) mod shutdown;
 pub(super) mod tail;
 pub(super) mod threads;

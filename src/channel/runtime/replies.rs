@@ -5,7 +5,7 @@ use crate::channel::commands::results::{
 };
 use crate::ids::{IdMap, Position};
 use crate::pending::{self, Completer, Pending};
-use crate::protocol::{Answer, CloseReport, Ticket};
+use crate::protocol::{Answer, Ticket};
 use crate::sync::Mutex;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use std::collections::BTreeMap;
@@ -32,8 +32,8 @@ impl ReplyTo {
     }
 }
 
-/// Callers that wait for an answer: to a request, for a position of the log, for the broker to take
-/// commands, or for the end.
+/// Callers that wait for an answer: to a request, for a position of the log, or for the broker to
+/// take commands.
 #[derive(Default)]
 pub(crate) struct Replies {
     /// Guards who waits. No answer is given while it is held, and nothing else is locked inside.
@@ -51,7 +51,6 @@ struct Waiting {
     positions: BTreeMap<Position, Vec<Completer<()>>>,
     /// One result for all callers that wait for the broker to take commands.
     ready: Option<(Completer<()>, Pending<()>)>,
-    close: Vec<Completer<CloseReport>>,
 }
 
 impl Replies {
@@ -146,19 +145,8 @@ impl Replies {
         }
     }
 
-    /// Keeps a caller that waits for the end. After the end it answers at once.
-    pub(crate) fn add_close(&self, completer: Completer<CloseReport>) {
-        let mut waiting = self.waiting.lock();
-        if waiting.is_closed {
-            drop(waiting);
-            completer.complete(CloseReport::default());
-        } else {
-            waiting.close.push(completer);
-        }
-    }
-
     /// Answers every caller: the broker has ended.
-    pub(crate) fn close(&self, report: &CloseReport) {
+    pub(crate) fn close(&self) {
         let closed = Waiting {
             is_closed: true,
             ..Waiting::default()
@@ -166,9 +154,6 @@ impl Replies {
         let waiting = mem::replace(&mut *self.waiting.lock(), closed);
         for reply_to in waiting.requests.into_values() {
             reply_to.send(Answer::Closed);
-        }
-        for completer in waiting.close {
-            completer.complete(report.clone());
         }
     }
 }
@@ -199,7 +184,7 @@ mod tests {
         replies.answer_applied(Position::new(6));
         let answers = waits.each_ref().map(|pending| pending.get());
         assert_eq!(answers, [Some(Ok(())), Some(Ok(())), None]);
-        replies.close(&CloseReport::default());
+        replies.close();
         assert_eq!(waits[2].get(), Some(Err(Abandoned)));
     }
 
@@ -212,7 +197,7 @@ mod tests {
         assert_eq!([first.get(), second.get()], [Some(Ok(())); 2]);
         let next = replies.wait_ready(pending::channel);
         assert_eq!(next.get(), None, "the broker may be in doubt again");
-        replies.close(&CloseReport::default());
+        replies.close();
         let late = replies.wait_ready(pending::channel);
         assert_eq!([next.get(), late.get()], [Some(Err(Abandoned)); 2]);
     }
@@ -222,13 +207,10 @@ mod tests {
         let replies = Replies::default();
         let (completer, before) = pending::channel();
         assert!(replies.add_request(ReplyTo::Command(completer)).is_some());
-        replies.close(&CloseReport::default());
+        replies.close();
         let (completer, after) = pending::channel();
         assert_eq!(replies.add_request(ReplyTo::Command(completer)), None);
         let closed = Some(Ok(command_result(Answer::Closed)));
         assert_eq!([before.get(), after.get()], [closed.clone(), closed]);
-        let (completer, close) = pending::channel();
-        replies.add_close(completer);
-        assert_eq!(close.get(), Some(Ok(CloseReport::default())));
     }
 }

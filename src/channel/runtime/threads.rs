@@ -57,12 +57,13 @@ impl Threads {
         spawn("deedbook-standby", move || {
             let wait_for_registry = || _ = registry_ended.recv_timeout(REGISTRY_END_WAIT);
             stand_by(&driver);
-            driver.end(wait_for_registry);
+            let report = driver.end(wait_for_registry);
             let _ = wake_tail.send(());
             for thread in self.balancer.into_iter().chain([tail]) {
                 let _ = thread.join();
             }
             wait_for_registry();
+            driver.core.shutdown.finish(report.as_ref());
         })
     }
 }

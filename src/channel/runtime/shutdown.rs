@@ -1,0 +1,81 @@
+//! The state of a graceful shutdown, and the callers that wait for its report.
+
+use crate::pending::Completer;
+use crate::protocol::CloseReport;
+use crate::sync::Mutex;
+use std::mem;
+
+/// Tracks `close` from its first call to the end of the broker.
+#[derive(Debug, Default)]
+pub(crate) struct Shutdown {
+    /// Guards the state. No caller is answered while it is held.
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+enum State {
+    #[default]
+    Running,
+    Closing(Vec<Completer<CloseReport>>),
+    /// The last handle was dropped during `close`, so no caller can join the broker's threads.
+    Detached(Vec<Completer<CloseReport>>),
+    /// There is no report if the broker was stopped, or has panicked.
+    Ended(Option<CloseReport>),
+}
+
+impl Shutdown {
+    /// Adds a caller of `close`. After the end it gets the same result as the earlier callers.
+    pub(crate) fn request(&self, caller: Completer<CloseReport>) {
+        let mut state = self.state.lock();
+        match &mut *state {
+            State::Running => *state = State::Closing(vec![caller]),
+            State::Closing(callers) | State::Detached(callers) => callers.push(caller),
+            State::Ended(report) => {
+                let report = report.clone();
+                drop(state);
+                answer([caller], report.as_ref());
+            }
+        }
+    }
+
+    /// Records that the last handle is gone. Returns whether a `close` is in progress.
+    pub(crate) fn detach(&self) -> bool {
+        let mut state = self.state.lock();
+        let State::Closing(callers) = &mut *state else {
+            return false;
+        };
+        *state = State::Detached(mem::take(callers));
+        true
+    }
+
+    /// Answers the callers if a handle is left. Dropping that handle waits for the threads.
+    pub(crate) fn finish_unless_detached(&self, report: Option<&CloseReport>) {
+        self.finish_if(report, |state| !matches!(state, State::Detached(_)));
+    }
+
+    /// Answers the callers: no thread of the broker holds the log any more.
+    pub(crate) fn finish(&self, report: Option<&CloseReport>) {
+        self.finish_if(report, |_| true);
+    }
+
+    fn finish_if(&self, report: Option<&CloseReport>, is_due: impl FnOnce(&State) -> bool) {
+        let mut state = self.state.lock();
+        if !is_due(&state) {
+            return;
+        }
+        let before = mem::replace(&mut *state, State::Ended(report.cloned()));
+        drop(state);
+        if let State::Closing(callers) | State::Detached(callers) = before {
+            answer(callers, report);
+        }
+    }
+}
+
+/// Without a report the completers are dropped, which tells callers that the outcome is unknown.
+fn answer(callers: impl IntoIterator<Item = Completer<CloseReport>>, report: Option<&CloseReport>) {
+    for caller in callers {
+        if let Some(report) = report {
+            caller.complete(report.clone());
+        }
+    }
+}
