@@ -209,8 +209,7 @@ impl Protocol {
         )
     }
 
-    /// Ends a drain of this broker, which then starts a new session. Does nothing if the broker is
-    /// not drained, or is closing.
+    /// Ends a drain of this broker. Does nothing if the broker is not drained, or is closing.
     pub fn end_drain(&mut self, now: Tick) -> Vec<Effect> {
         self.run(now, [Event::EndDrain, Event::Flush])
     }

@@ -240,6 +240,13 @@ impl Members {
         }
     }
 
+    /// Removes the draining mark of the sessions for which `is_draining` returns `false`.
+    pub(crate) fn retain_draining(&mut self, is_draining: impl Fn(SessionToken) -> bool) {
+        for (session, info) in &mut self.sessions {
+            info.draining = info.draining && is_draining(*session);
+        }
+    }
+
     fn end(&mut self, session: SessionToken) {
         self.sessions.remove(&session);
         self.leader = self.leader.filter(|leader| leader.session != session);

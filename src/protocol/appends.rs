@@ -10,7 +10,7 @@ use super::timers::Timer;
 use super::view::BrokerView;
 use crate::ids::{BundleId, EntryId, Epoch, IdMap, Namespace, Position};
 use crate::log::{AppendError, AppendRefused, AppendResult, Guard};
-use crate::state::{Body, Change, Entry, Record, Rejection, Resolved, Row, resolve_changes};
+use crate::state::{Body, Change, Entry, Record, Rejection, Resolved, Row, View, resolve_changes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -35,8 +35,8 @@ pub(super) struct Appends {
     steps: IdMap<BundleId, Position>,
     /// The bundles for which a change of the leader is in flight: one each.
     overridden: IdMap<BundleId, ()>,
-    /// The namespaces whose end is in flight.
-    ending: IdMap<Namespace, ()>,
+    /// The namespaces whose end is in flight, and the signals whose change is.
+    namespaces: IdMap<Namespace, ()>,
     raises_rules: bool,
     has_marker: bool,
     /// Where namespaces ended while entries about namespaces waited or were in flight.
@@ -127,7 +127,10 @@ impl Appends {
     /// same is in flight.
     pub(super) fn append(&mut self, body: Body, epoch: Option<Epoch>, purpose: Purpose) {
         let (kind, is_under_way) = match &purpose {
-            Purpose::End(name) => (Kind::Single, self.ending.insert(name.clone(), ()).is_some()),
+            Purpose::End(name) | Purpose::Signal(name) => (
+                Kind::Single,
+                self.namespaces.insert(name.clone(), ()).is_some(),
+            ),
             Purpose::Rules => (
                 Kind::Leader,
                 std::mem::replace(&mut self.raises_rules, true),
@@ -138,6 +141,29 @@ impl Appends {
         };
         if !is_under_way {
             self.push(kind, Content::Body(body), epoch, purpose);
+        }
+    }
+
+    /// Sets a signal, unless it exists. One that is being deleted needs another call later.
+    pub(super) fn set_signal(&mut self, view: &BrokerView, signal: Namespace) {
+        if view.table.namespace(&signal).is_none() {
+            let body = Body::CreateNamespace {
+                namespace: signal.clone(),
+                cuts: None,
+                applied: view.table.next().previous(),
+            };
+            self.append(body, None, Purpose::Signal(signal));
+        }
+    }
+
+    /// Clears a signal, if it is set.
+    pub(super) fn clear_signal(&mut self, view: &BrokerView, signal: Namespace) {
+        if view.is_live(&signal) {
+            let body = Body::DeleteNamespace {
+                namespace: signal.clone(),
+                applied: view.table.next().previous(),
+            };
+            self.append(body, None, Purpose::Signal(signal));
         }
     }
 
@@ -332,7 +358,8 @@ impl Appends {
             Resolution::Rejected(Rejection::StaleView { .. }) => {
                 let mut body = under_way.entry.body.clone();
                 if self.refresh(view, &mut body)
-                    && let Some(purpose) = under_way.purposes.pop()
+                    && let Some(purpose) =
+                        (under_way.purposes).pop_if(|it| matches!(it, Purpose::Operation(_)))
                 {
                     self.append(body, None, purpose);
                 }
@@ -344,7 +371,7 @@ impl Appends {
             match purpose {
                 Purpose::Step(bundle) => _ = self.steps.remove(bundle),
                 Purpose::Override { bundle, .. } => _ = self.overridden.remove(bundle),
-                Purpose::End(namespace) => _ = self.ending.remove(namespace),
+                Purpose::End(name) | Purpose::Signal(name) => _ = self.namespaces.remove(name),
                 Purpose::Rules => self.raises_rules = false,
                 Purpose::Marker => self.has_marker = false,
                 Purpose::Operation(_) | Purpose::LeaderStarted => {}

@@ -11,6 +11,7 @@ use super::lane::Purpose;
 use super::leadership::Leadership;
 use super::output::Output;
 use super::ownership::releasing;
+use super::signals::SessionSignal;
 use super::timers::Timer;
 use super::view::BrokerView;
 use crate::clock::Tick;
@@ -38,7 +39,8 @@ impl<'a> CleanUp<'a> {
     /// Runs the round, and plans the next one if this was the one in turn.
     pub(super) fn run(&mut self) {
         let view = self.view;
-        if self.leadership.next_round <= view.now {
+        let is_periodic = self.leadership.next_round <= view.now;
+        if is_periodic {
             self.leadership.next_round = view.now.after(view.config.monitor_interval);
             self.output.set(self.leadership.next_round, Timer::CleanUp);
             self.leadership.watch_all_namespaces(view);
@@ -61,9 +63,25 @@ impl<'a> CleanUp<'a> {
                 self.end_namespace(namespace);
             }
         }
+        if is_periodic {
+            self.clear_old_signals();
+        }
         if let Some(version) = view.rules_to_raise() {
             let (body, epoch) = (Body::RaiseRules { version }, Some(self.leadership.epoch));
             self.appends.append(body, epoch, Purpose::Rules);
+        }
+    }
+
+    /// Clears the signals of sessions that have ended.
+    fn clear_old_signals(&mut self) {
+        let view = self.view;
+        for namespace in view.table.facts().namespaces.keys() {
+            if let Some((_, session)) = SessionSignal::parse(namespace)
+                && (view.members.list()).is_some_and(|list| !list.is_alive(session))
+                && view.members.is_newer_than(view.version_of(namespace))
+            {
+                self.appends.clear_signal(view, namespace.clone());
+            }
         }
     }
 

@@ -33,13 +33,6 @@ enum Plan {
     Follow(Goal),
 }
 
-/// The version of a namespace: that of its bundle that changed last, [`Position::ZERO`] if it is
-/// absent.
-pub(super) fn version_of(view: &BrokerView, namespace: &Namespace) -> Position {
-    let versions = view.table.rows_of(namespace).map(|(_, row)| row.version);
-    versions.max().unwrap_or_default()
-}
-
 impl<'a> Commands<'a> {
     /// Begins a command, or joins the same one that is in flight.
     pub(super) fn begin(&mut self, ticket: Ticket, request: Ask) -> Result<(), Refused> {
@@ -83,14 +76,12 @@ impl<'a> Commands<'a> {
                 self.check_namespace(&namespace, expected)?;
                 self.delete(namespace)?
             }
-            Request::Drain { broker, expected } => drain::begin(
-                self.operations,
-                self.destinations,
-                self.view,
-                self.output,
-                broker,
-                expected,
-            )?,
+            Request::Drain { broker, expected } => {
+                let view = self.view;
+                let id = drain::begin(self.operations, self.destinations, view, broker, expected)?;
+                drain::mark_members(self.operations, view, self.appends, self.output);
+                id
+            }
             Request::Bundle {
                 bundle,
                 expected,
@@ -107,7 +98,7 @@ impl<'a> Commands<'a> {
         namespace: &Namespace,
         expected: Option<Position>,
     ) -> Result<(), Refused> {
-        match expected.map(|expected| (expected, version_of(self.view, namespace))) {
+        match expected.map(|expected| (expected, self.view.version_of(namespace))) {
             Some((expected, found)) if expected != found => Err(Refused::StaleNamespace {
                 namespace: namespace.clone(),
                 expected,

@@ -5,11 +5,13 @@
 //! only the drained broker has to act.
 
 use super::answer::{Answer, Refused};
+use super::appends::Appends;
 use super::destinations::Destinations;
 use super::event::RegistryCall;
 use super::goal::{OperationId, Subject};
 use super::operations::Operations;
 use super::output::Output;
+use super::signals::SessionSignal;
 use super::view::BrokerView;
 use crate::ids::{BrokerId, BundleId, SessionToken};
 use crate::planner::heartbeat_of;
@@ -19,7 +21,6 @@ pub(super) fn begin(
     operations: &mut Operations,
     destinations: &Destinations,
     view: &BrokerView,
-    output: &mut Output,
     broker: BrokerId,
     expected: Option<SessionToken>,
 ) -> Result<OperationId, Refused> {
@@ -44,7 +45,6 @@ pub(super) fn begin(
     if let Some(drain) = operations.drain_mut(id) {
         drain.given_away.extend(left);
     }
-    mark_members(operations, view, output);
     Ok(id)
 }
 
@@ -64,21 +64,42 @@ pub(super) fn needs_owner(view: &BrokerView, bundle: &BundleId) -> bool {
     view.is_live(bundle.namespace()) && heartbeat_of(bundle.namespace()).is_none()
 }
 
-/// Asks the registry to mark the sessions that are drained and not marked yet. Only the member list
-/// answers that, so the broker asks again after each list that lacks a mark.
-pub(super) fn mark_members(operations: &Operations, view: &BrokerView, output: &mut Output) {
+/// Marks the sessions that are being drained and are not marked yet. Only the member list confirms
+/// a mark, so the broker tries again after each list that lacks it.
+pub(super) fn mark_members(
+    operations: &Operations,
+    view: &BrokerView,
+    appends: &mut Appends,
+    output: &mut Output,
+) {
     let Some(list) = view.members.list() else {
         return;
     };
-    let open = operations.drains().map(|(_, _, session)| session);
     let own = view.session.token().filter(|_| view.leaving.is_leaving());
-    let unmarked = open.chain(own).filter(|session| {
-        let info = list.sessions().get(session);
-        info.is_some_and(|info| !info.draining)
-    });
-    for session in unmarked {
+    for session in operations.unmarked_drains().chain(own) {
+        if list.is_alive(session) && !is_marked(view, session) {
+            mark(view, appends, output, session);
+        }
+    }
+}
+
+/// Marks a session as draining.
+pub(super) fn mark(
+    view: &BrokerView,
+    appends: &mut Appends,
+    output: &mut Output,
+    session: SessionToken,
+) {
+    if SessionSignal::Undrained.is_set(&view.table, session) {
+        appends.clear_signal(view, SessionSignal::Undrained.namespace(session));
+    } else {
         output.call(RegistryCall::Drain(session));
     }
+}
+
+fn is_marked(view: &BrokerView, session: SessionToken) -> bool {
+    let info = (view.members.list()).and_then(|list| list.sessions().get(&session));
+    info.is_some_and(|info| info.draining) && !SessionSignal::Undrained.is_set(&view.table, session)
 }
 
 /// Answers the drains whose broker is empty, once others serve what it had.
@@ -103,14 +124,15 @@ fn check(
     let Some(list) = view.members.list() else {
         return;
     };
-    let is_marked = match list.sessions().get(&session) {
-        Some(info) => info.draining,
-        // Another process has the name, and gets bundles.
-        None if list.session_of(broker).is_some() => {
-            return operations.finish(output, id, &Answer::Superseded { row: None });
-        }
-        None => true,
-    };
+    let is_marked = !list.is_alive(session) || is_marked(view, session);
+    let is_replaced = !list.is_alive(session) && list.session_of(broker).is_some();
+    let was_marked = operations
+        .drain_mut(id)
+        .is_some_and(|drain| drain.is_marked);
+    // The broker receives bundles again, in another process or after the end of the drain.
+    if is_replaced || was_marked && !is_marked {
+        return operations.finish(output, id, &Answer::Superseded { row: None });
+    }
     // The list may be ahead of the table, which must first show what the broker got before it was
     // marked.
     let has_read = view.table.next() > list.newest();

@@ -21,6 +21,8 @@ pub(super) enum Purpose {
     LeaderStarted,
     /// The leader ends a namespace that is being deleted.
     End(Namespace),
+    /// A signal is set or cleared.
+    Signal(Namespace),
     /// The leader raises the protocol version.
     Rules,
 }

@@ -8,8 +8,8 @@ pub(super) struct Leaving {
     /// Whether a command drains this broker: it takes no bundles and gives away those that it has,
     /// until its process ends or the drain is undone.
     is_drained: bool,
-    /// The session whose drain was undone. Its mark means nothing.
-    undone: Option<SessionToken>,
+    /// The session whose drain has ended, until the log shows that.
+    pub(super) undraining: Option<SessionToken>,
     closing: Option<Closing>,
 }
 
@@ -56,15 +56,15 @@ impl Leaving {
 
     /// A member list shows the live session as leaving. True if the broker begins to be drained.
     pub(super) fn on_mark(&mut self, session: SessionToken) -> bool {
-        self.undone != Some(session) && self.begin_drain()
+        self.undraining != Some(session) && self.begin_drain()
     }
 
-    /// Ends the drain; false if there is none. The session stays marked: another one must follow.
+    /// Ends the drain; false if there is none.
     pub(super) fn end_drain(&mut self, session: Option<SessionToken>) -> bool {
         let ends = self.is_drained && self.closing.is_none();
         if ends {
             self.is_drained = false;
-            self.undone = session;
+            self.undraining = session;
         }
         ends
     }

@@ -284,7 +284,7 @@ impl Machine {
             Event::Load(load) => self.destinations.observe(&load),
             Event::Constrain(constraints) => self.destinations.constrain(*constraints),
             Event::Close { deadline } => self.on_close(deadline),
-            Event::EndDrain => self.undo_drain(),
+            Event::EndDrain => self.end_drain(),
             Event::FenceRejected { bundle, fence } => {
                 self.bundles.on_fence_rejected(&self.view, &bundle, fence)
             }

@@ -30,8 +30,7 @@ pub(super) struct Membership<'a> {
 impl Membership<'_> {
     /// Asks for a session, if one is needed and the name is free.
     pub(super) fn register(&mut self) {
-        let has_session = self.session.token().is_some() && !self.session.is_outdated;
-        if has_session || !self.reads {
+        if self.session.token().is_some() || !self.reads {
             return;
         }
         if self.session.name_is_taken(self.me, self.members.list()) {

@@ -214,6 +214,12 @@ impl Operations {
         })
     }
 
+    /// The sessions that are to be drained, and have not been seen marked.
+    pub(super) fn unmarked_drains(&self) -> impl Iterator<Item = SessionToken> {
+        let is_marked = |id| self.drains.get(&id).is_some_and(|drain| drain.is_marked);
+        (self.drains()).filter_map(move |(id, _, session)| (!is_marked(id)).then_some(session))
+    }
+
     /// The entry of an operation has ended. Returns what the operation is about.
     pub(super) fn on_entry(&mut self, id: OperationId, accepted: bool) -> Option<Subject> {
         let operation = self.all.get_mut(&id)?;

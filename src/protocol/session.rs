@@ -16,8 +16,6 @@ pub(super) struct Session {
     past: BTreeSet<SessionToken>,
     /// The member list that says whether another process has this broker's name.
     pub(super) asks_for_name: Option<u64>,
-    /// Whether a new session is to replace the live one.
-    pub(super) is_outdated: bool,
     /// Whether the log has told of any session. Some registries write nothing there.
     pub(super) is_in_log: bool,
     /// The position of the last membership record that was read.
@@ -70,12 +68,10 @@ pub(super) struct Alive {
 impl Session {
     pub(super) fn begin(&mut self, alive: Alive) {
         self.alive = Some(alive);
-        self.is_outdated = false;
     }
 
     /// Ends the live session; false if there is none.
     pub(super) fn end(&mut self) -> bool {
-        self.is_outdated = false;
         let ended = self.alive.take();
         self.past
             .extend(ended.as_ref().map(|alive| alive.holder.session));

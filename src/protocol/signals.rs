@@ -4,7 +4,8 @@
 //! Signals are ordinary log entries, so they work on every engine, reach brokers that start later,
 //! and record their author. A broker treats an unknown signal as an unused namespace.
 
-use crate::ids::{BrokerId, Namespace};
+use crate::ids::{BrokerId, Namespace, SessionToken};
+use crate::log::Members;
 use crate::state::{Phase, View};
 use crate::table::Table;
 use std::sync::OnceLock;
@@ -41,6 +42,47 @@ pub fn end_of_drain(broker: &BrokerId) -> Option<Namespace> {
 #[must_use]
 pub fn drain_check(broker: &BrokerId) -> Option<Namespace> {
     to_broker("check-drain", broker)
+}
+
+/// A signal about one session. The leader removes it when the session has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SessionSignal {
+    /// The session's drain has ended. The registry cannot remove its mark, so this overrides it.
+    Undrained,
+}
+
+impl SessionSignal {
+    const fn prefix(self) -> &'static str {
+        match self {
+            Self::Undrained => "deedbook-signals/undrained-",
+        }
+    }
+
+    /// The signal that a namespace represents, and its session.
+    pub(crate) fn parse(namespace: &Namespace) -> Option<(Self, SessionToken)> {
+        [Self::Undrained].into_iter().find_map(|signal| {
+            let token = namespace.as_str().strip_prefix(signal.prefix())?;
+            Some((signal, SessionToken::new(token.parse().ok()?)))
+        })
+    }
+
+    pub(crate) fn namespace(self, session: SessionToken) -> Namespace {
+        let name = Namespace::new(format!("{}{}", self.prefix(), session.get()));
+        name.expect("the name is valid")
+    }
+
+    pub(crate) fn is_set(self, table: &Table, session: SessionToken) -> bool {
+        table.namespace(&self.namespace(session)) == Some(Phase::Live)
+    }
+}
+
+/// Corrects a member list of the registry, in which a session stays marked as draining after its
+/// drain has ended.
+#[doc(hidden)]
+#[must_use]
+pub fn apply_undrains(mut members: Members, table: &Table) -> Members {
+    members.retain_draining(|session| !SessionSignal::Undrained.is_set(table, session));
+    members
 }
 
 fn to_broker(signal: &str, broker: &BrokerId) -> Option<Namespace> {

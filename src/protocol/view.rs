@@ -6,7 +6,7 @@ use super::members::MemberList;
 use super::session::{Addressee, Session};
 use super::startup::Startup;
 use crate::clock::{Tick, UnixTime};
-use crate::ids::{BrokerId, BundleId, Fence, Holder, Namespace, SessionToken};
+use crate::ids::{BrokerId, BundleId, Fence, Holder, Namespace, Position, SessionToken};
 use crate::log::SessionEnd;
 use crate::state::{OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, View};
 use crate::table::{Error, Table};
@@ -152,6 +152,13 @@ impl BrokerView {
     /// Whether the ownership with this fence is still the current one.
     pub(super) fn has_fence(&self, bundle: &BundleId, fence: Fence) -> bool {
         self.table.get(bundle).is_some_and(|row| row.fence == fence)
+    }
+
+    /// The version of a namespace: that of its most recently changed bundle, or zero if it is
+    /// absent.
+    pub(super) fn version_of(&self, namespace: &Namespace) -> Position {
+        let versions = self.table.rows_of(namespace).map(|(_, row)| row.version);
+        versions.max().unwrap_or_default()
     }
 
     /// Whether the namespace exists and is not being deleted.

@@ -2,9 +2,7 @@
 
 use crate::held_hooks::Hooks;
 use crate::scene::*;
-use crate::support::by_hand::ByHand;
 use deedbook::ids::{BundleId, SessionToken};
-use deedbook::planner::AtRandom;
 use deedbook::protocol::{Answer, Refused, Request};
 use deedbook::sim::Cluster;
 use deedbook::state::State;
@@ -41,18 +39,6 @@ fn a_drain_and_a_closing_end_once_others_serve() {
             assert!(["b", "c"].into_iter().find_map(served).is_some(), "{index}");
         }
     }
-}
-
-/// Its members know the session as leaving, so the broker begins another one.
-#[test]
-fn a_drain_is_undone_in_a_new_session() {
-    let mut own = ByHand::new(Box::new(AtRandom::default()), &["b"]);
-    own.mark_own();
-    assert!(!own.protocol.is_destination(&broker("a")));
-    let before = own.protocol.session().unwrap();
-    own.end_drain();
-    assert!(own.protocol.session().unwrap() > before);
-    assert!(own.protocol.is_destination(&broker("a")));
 }
 
 /// The bundles that a broker holds or is promised, as the whole log says.

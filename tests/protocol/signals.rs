@@ -6,6 +6,8 @@ use deedbook::ids::Namespace;
 use deedbook::planner::Strategy;
 use deedbook::protocol::{Answer, Protocol, Request, signals};
 use deedbook::sim::Cluster;
+use deedbook::testing::{HookFault, HookKind};
+use std::time::Duration;
 
 /// What a round reads at one broker, without any load.
 struct At<'a>(&'a Cluster, &'a str);
@@ -59,21 +61,62 @@ fn no_leader_balances_while_balancing_is_off() {
     assert!(plans(&mut cluster));
 }
 
-#[test]
-fn a_drained_broker_gets_bundles_again_after_the_signal() {
-    let mut cluster = owned_by(&["a", "b"], &["a", "b"]);
-    let drain = Request::Drain {
-        broker: broker("a"),
+fn drain(name: &str) -> Request {
+    Request::Drain {
+        broker: broker(name),
         expected: None,
-    };
-    done(&mut cluster, drain);
-    let refused = change(&mut cluster, "b", &bundle(0, 2), transfer("a"));
-    assert!(matches!(refused, Answer::Refused(_)), "{refused:?}");
+    }
+}
 
-    let signal = signals::end_of_drain(&broker("a")).unwrap();
-    done(&mut cluster, create(&signal));
+/// Ends the drain of a broker, as the command does.
+fn undrain(cluster: &mut Cluster, name: &str) {
+    let signal = signals::end_of_drain(&broker(name)).unwrap();
+    done(cluster, create(&signal));
+    done(cluster, delete(&signal));
+}
+
+#[test]
+fn undrain_makes_a_broker_a_destination_until_the_next_drain() {
+    let mut cluster = owned_by(&["a", "b"], &["a", "b"]);
+    for _ in 0..3 {
+        done(&mut cluster, drain("a"));
+        assert_eq!(owner(&cluster, &bundle(0, 2)).as_deref(), Some("b"));
+        let refused = change(&mut cluster, "b", &bundle(0, 2), transfer("a"));
+        assert!(matches!(refused, Answer::Refused(_)), "{refused:?}");
+
+        undrain(&mut cluster, "a");
+        let moved = change(&mut cluster, "b", &bundle(0, 2), transfer("a"));
+        assert!(matches!(moved, Answer::Done { .. }), "{moved:?}");
+    }
+}
+
+#[test]
+fn undrain_keeps_the_session_and_cancels_the_remaining_handovers() {
+    let builder = Cluster::builder(1).rules(2);
+    let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a", "a"]);
+    let fences = |cluster: &Cluster| [0, 1].map(|i| cluster.is_mine(&broker("a"), &bundle(i, 2)));
+    let (before, session) = (fences(&cluster), cluster.members().session_of(&broker("a")));
+    cluster.break_hooks(HookFault::takes(seconds(30)).in_hook(HookKind::Prepare));
+    let drained = cluster.ask(&broker("b"), drain("a"));
     cluster.advance(seconds(10)).unwrap();
-    done(&mut cluster, delete(&signal));
-    let moved = change(&mut cluster, "b", &bundle(0, 2), transfer("a"));
-    assert!(matches!(moved, Answer::Done { .. }), "{moved:?}");
+
+    undrain(&mut cluster, "a");
+    assert_eq!(outcome(&mut cluster, drained), "superseded");
+    assert_eq!(unserved_during(&mut cluster, seconds(120)), Duration::ZERO);
+    assert_eq!(fences(&cluster), before);
+    assert_eq!(cluster.members().session_of(&broker("a")), session);
+}
+
+#[test]
+fn undrained_broker_hands_over_on_close_and_leaves_no_signal() {
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    done(&mut cluster, drain("a"));
+    undrain(&mut cluster, "a");
+    done(&mut cluster, request(&bundle(0, 1), transfer("a")));
+    cluster.close(&broker("a"), seconds(10));
+    until_owned(&mut cluster, seconds(2), &bundle(0, 1), "b");
+
+    cluster.advance(config().monitor_interval * 2).unwrap();
+    let namespaces = cluster.table().facts().namespaces.keys();
+    assert!(namespaces.eq([&namespace()]));
 }

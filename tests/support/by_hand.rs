@@ -102,26 +102,6 @@ impl ByHand {
         self.join(&BrokerId::new(name).unwrap());
     }
 
-    /// Lets it hear that the members know its session as leaving.
-    pub(crate) fn mark_own(&mut self) {
-        let own = self.protocol.session().unwrap().session;
-        let mut sessions = self.members.sessions().clone();
-        sessions.get_mut(&own).unwrap().draining = true;
-        self.members = Members::new(sessions, None, self.members.newest());
-        let position = self.protocol.table().next();
-        let broker = BrokerId::new("z").unwrap();
-        self.step(Input::Tail(TailItem::Payload {
-            position,
-            payload: Payload::Member(Member::Joined { broker }),
-        }));
-    }
-
-    /// Ends a drain of it.
-    pub(crate) fn end_drain(&mut self) {
-        let effects = self.protocol.end_drain(NOW);
-        self.carry_out(effects);
-    }
-
     /// Ends its session; it begins another one.
     pub(crate) fn lose_session(&mut self) -> Vec<Arc<Entry>> {
         let session = self.protocol.session().unwrap().session;

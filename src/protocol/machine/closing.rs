@@ -2,6 +2,7 @@
 
 use super::Machine;
 use crate::clock::Tick;
+use crate::protocol::drain;
 use crate::protocol::event::{Command, Event, RegistryCall};
 use crate::protocol::io::{CloseReport, RegistryAnswer};
 use crate::protocol::leaving::Phase;
@@ -28,7 +29,7 @@ impl Machine {
         self.output
             .set(view.now.after(time - time / 4), Timer::CloseHurry);
         if let Some(session) = view.session.token() {
-            self.output.call(RegistryCall::Drain(session));
+            drain::mark(view, &mut self.appends, &mut self.output, session);
             self.membership().list_members();
         }
     }

@@ -6,7 +6,7 @@ use crate::log::{AppendRefused, Member};
 use crate::protocol::appends::Resolution;
 use crate::protocol::event::Command;
 use crate::protocol::lane::Purpose;
-use crate::protocol::signals::end_of_drain;
+use crate::protocol::signals::{SessionSignal, end_of_drain};
 use crate::protocol::timers::Timer;
 use crate::state::{Entry, Fact, Rejection};
 use crate::table::{Error, Table};
@@ -76,11 +76,22 @@ impl Machine {
             Some(Fact::NamespaceCreated(namespace)) => {
                 self.look_ups.touch_namespace(namespace);
                 if end_of_drain(&self.view.me).as_ref() == Some(namespace) {
-                    self.undo_drain();
+                    self.end_drain();
                 }
             }
             Some(Fact::RulesRaised(_)) => self.on_rules(),
             Some(Fact::LeaderStarted(_)) | None => {}
+        }
+        if let Some(
+            Fact::NamespaceCreated(namespace)
+            | Fact::NamespaceMarked(namespace)
+            | Fact::NamespaceEnded(namespace),
+        ) = fact
+            && SessionSignal::parse(namespace).is_some()
+            && self.view.caught_up
+        {
+            self.announce_drains();
+            self.membership().list_members_at_once();
         }
     }
 
@@ -127,6 +138,11 @@ impl Machine {
             self.publish_peers();
             self.touch_own();
             self.election().follow();
+            // A list that arrived earlier lacks the signals of the log.
+            let mut namespaces = self.view.table.facts().namespaces.keys();
+            if namespaces.any(|namespace| SessionSignal::parse(namespace).is_some()) {
+                self.membership().list_members_at_once();
+            }
         }
     }
 
@@ -209,6 +225,8 @@ impl Machine {
                     self.output.set(again, Timer::Reconcile(bundle));
                 }
             },
+            // The next member list retries it.
+            Purpose::Signal(_) => {}
             Purpose::Marker if matches!(resolution, Resolution::Refused(_)) => {}
             Purpose::Marker => self.touch_own(),
             Purpose::LeaderStarted => self.on_leader_started(&resolution),

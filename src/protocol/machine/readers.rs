@@ -6,7 +6,6 @@ use crate::ids::{BrokerId, BundleId, Epoch, Holder, Namespace, Position};
 use crate::log::Members;
 use crate::planner::{Avoided, Constraints, Placement};
 use crate::protocol::answer::{Answer, Refused};
-use crate::protocol::commands::version_of;
 use crate::protocol::config::Config;
 use crate::protocol::counters::Counters;
 use crate::protocol::drain;
@@ -293,7 +292,7 @@ impl Protocol {
     /// [`Position::ZERO`] if it does not exist.
     #[must_use]
     pub fn version_of(&self, namespace: &Namespace) -> Position {
-        version_of(&self.machine.view, namespace)
+        self.machine.view.version_of(namespace)
     }
 
     /// The broker's counters since it started.

@@ -5,10 +5,10 @@ use crate::clock::Tick;
 use crate::ids::{Holder, SessionToken};
 use crate::log::Members;
 use crate::protocol::appends::Resolution;
-use crate::protocol::drain;
 use crate::protocol::event::RegistryCall;
 use crate::protocol::given_away::GivenAway;
 use crate::protocol::io::RegistryAnswer;
+use crate::protocol::signals::apply_undrains;
 use crate::registry::Error;
 use std::time::Duration;
 
@@ -71,6 +71,7 @@ impl Machine {
     fn on_members(&mut self, request: u64, result: Result<Members, Error>) {
         let (members, output) = (&mut self.view.members, &mut self.output);
         let read_to = self.view.table.next();
+        let result = result.map(|list| apply_undrains(list, &self.view.table));
         let Some(news) = members.on_answer(request, result, read_to, output) else {
             return;
         };
@@ -103,7 +104,7 @@ impl Machine {
                 self.touch_own();
             }
         }
-        drain::mark_members(&self.operations, &self.view, &mut self.output);
+        self.announce_drains();
         if news.changed {
             self.look_ups.touch_all();
             // What was assigned to a broker that is gone need not wait for the next round in turn.

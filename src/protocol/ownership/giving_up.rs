@@ -61,6 +61,18 @@ impl Ownership<'_> {
         }
     }
 
+    /// Withdraws the offers that a drain has made.
+    pub(in crate::protocol) fn cancel_handovers(&mut self) {
+        let table = &self.view.table;
+        for (bundle, _) in table.offers() {
+            if let Some(row) = table.get(bundle)
+                && self.bundles.tried.contains_key(bundle)
+            {
+                self.call_off(bundle, row);
+            }
+        }
+    }
+
     /// The bundle's hook has sent no heartbeat for too long. The broker continues without it, as
     /// if it had failed: it does not say "mine" of what it gives up, and the fence stops late
     /// writes. The bundle's next hook here still waits for this one.
