@@ -1,6 +1,6 @@
 //! Assigning a free bundle to a broker.
 
-use crate::scene::*;
+use super::scene::*;
 use crate::support::by_hand::ByHand;
 use deedbook::ids::Position;
 use deedbook::planner::InTurn;

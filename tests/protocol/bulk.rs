@@ -1,6 +1,6 @@
 //! Many changes share an entry, and the pace of the log bounds what is under way.
 
-use crate::scene::*;
+use super::scene::*;
 use crate::support::by_hand::ByHand;
 use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
 use deedbook::log::{Payload, codec};
@@ -156,7 +156,7 @@ fn what_a_lost_session_left_free_is_assigned_by_the_next_one() {
 fn a_key_that_is_located_at_a_broker_in_doubt_gets_an_owner_later() {
     let mut config = config();
     config.bundles_on_demand = Some(4);
-    let mut cluster = cluster_with(Cluster::builder(1).config(config), &["a"]);
+    let mut cluster = cluster_with(seeded(1).config(config), &["a"]);
     cluster.cut_registry(&broker("a"), seconds(20));
     cluster.advance(seconds(15)).unwrap();
     let ticket = locate(&mut cluster, "a", &bundle(2, 4));

@@ -1,6 +1,6 @@
 //! A broker closes in order.
 
-use crate::scene::*;
+use super::scene::*;
 use deedbook::protocol::{Action, Answer};
 use deedbook::sim::Cluster;
 use deedbook::state::{Record, State};

@@ -49,7 +49,7 @@ fn look_ups_are_counted_by_outcome_and_those_that_had_to_wait_once() {
 fn a_refused_look_up_counts_as_a_look_up() {
     let mut config = config();
     config.waiting_max = 0;
-    let mut cluster = cluster_with(Cluster::builder(1).config(config), &["a"]);
+    let mut cluster = cluster_with(seeded(1).config(config), &["a"]);
     let bundle = bundle(0, 1);
     let refused = answer(&mut cluster, "a", Request::Owner { bundle });
     assert_eq!(refused, Answer::Refused(Refused::TooMany));

@@ -1,6 +1,6 @@
 //! Which broker may get a bundle: others are refused before anything is appended, and never placed.
 
-use crate::scene::*;
+use super::scene::*;
 use crate::support::by_hand::ByHand;
 use deedbook::ids::{BundleId, KeyRange, Namespace};
 use deedbook::planner::{Allowed, AtRandom, Barred, Constraints};
@@ -24,7 +24,7 @@ fn only(name: &str) -> Constraints {
 fn only_b() -> Cluster {
     let mut config = Config::default();
     config.constraints = only("b");
-    cluster_with(Cluster::builder(1).config(config), &["a", "b", "c"])
+    cluster_with(seeded(1).config(config), &["a", "b", "c"])
 }
 
 fn locate_in(cluster: &mut Cluster, name: &str, namespace: &Namespace) -> Answer {
@@ -50,6 +50,7 @@ fn a_destination_that_is_not_allowed_is_refused_before_anything_is_written() {
     assert_eq!(cluster.end(), end);
     let assigned = change(&mut cluster, "a", &bundle, assign("b"));
     assert!(matches!(assigned, Answer::Done { .. }), "{assigned:?}");
+    cluster.advance(seconds(1)).unwrap();
     let end = cluster.end();
     assert_eq!(
         change(&mut cluster, "b", &bundle, transfer("a")),

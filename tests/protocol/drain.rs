@@ -1,7 +1,7 @@
 //! A broker is drained on request.
 
+use super::scene::*;
 use crate::held_hooks::Hooks;
-use crate::scene::*;
 use deedbook::ids::{BundleId, SessionToken};
 use deedbook::protocol::{Answer, Refused, Request};
 use deedbook::sim::Cluster;

@@ -1,6 +1,6 @@
 //! The leader's clean-up round: a dead broker loses its bundles, a slow one keeps them.
 
-use crate::scene::*;
+use super::scene::*;
 use deedbook::ids::Epoch;
 use deedbook::protocol::Action;
 use deedbook::sim::{Cluster, Delays, Span};
@@ -59,7 +59,9 @@ fn a_living_broker_that_is_slow_is_left_alone() {
     cluster.advance(seconds(53)).unwrap();
     assert_eq!([&moved, &divided].map(|bundle| row(&cluster, bundle)), rows);
     until_owned(&mut cluster, seconds(5), &moved, "c");
-    until(&mut cluster, seconds(5), &divided, State::Deleted);
+    // The children may have to be prepared, which is slow too.
+    let limit = seconds(if PREPARES { 60 } else { 5 });
+    until(&mut cluster, limit, &divided, State::Deleted);
 }
 
 /// The destination lives, but does not take the bundle that it is promised.
@@ -69,7 +71,7 @@ fn a_promise_that_is_not_kept_goes_to_another() {
         tail: Span::millis(300, 400),
         ..Delays::default()
     };
-    let mut cluster = cluster_with(Cluster::builder(1).delays(delays), &["a", "b", "c"]);
+    let mut cluster = cluster_with(seeded(1).delays(delays), &["a", "b", "c"]);
     create(&mut cluster, 1);
     cluster.advance(seconds(2)).unwrap();
     let bundle = bundle(0, 1);
@@ -91,7 +93,7 @@ fn a_promise_ages_although_another_of_its_entry_is_kept() {
         tail: Span::millis(300, 400),
         ..Delays::default()
     };
-    let mut cluster = cluster_with(Cluster::builder(1).delays(delays), &["a", "b", "c"]);
+    let mut cluster = cluster_with(seeded(1).delays(delays), &["a", "b", "c"]);
     create(&mut cluster, 2);
     cluster.advance(seconds(2)).unwrap();
     cluster.slow_tail(&broker("b"), seconds(600));
@@ -147,7 +149,7 @@ fn an_override_that_loses_the_race_is_written_again() {
         log: Span::millis(300, 400),
         ..Delays::default()
     };
-    let mut cluster = cluster_with(Cluster::builder(1).delays(delays), &["a", "b"]);
+    let mut cluster = cluster_with(seeded(1).delays(delays), &["a", "b"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
     let author = cluster.members().leader_holder().unwrap().1;
@@ -231,7 +233,7 @@ fn the_last_one_standing_takes_everything() {
 #[test]
 fn a_leader_that_was_not_told_finds_out() {
     for seed in 0..20 {
-        let mut builder = Cluster::builder(seed);
+        let mut builder = seeded(seed);
         for name in ["a", "b"] {
             builder = builder.broker(broker(name));
         }
@@ -324,14 +326,11 @@ fn a_hundred_orphans_are_healed_a_few_at_once() {
     let in_flight_max = 10;
     let mut config = config();
     config.overrides_max = in_flight_max;
-    let brokers = cluster_with(Cluster::builder(1).config(config), &["a", "b", "c"]);
+    let brokers = cluster_with(seeded(1).config(config), &["a", "b", "c"]);
     let mut cluster = own(brokers, &owners);
     cluster.crash(&broker("c"));
-    let of_c = |cluster: &Cluster| {
-        (0..100)
-            .filter(|index| owner(cluster, &bundle(*index, 100)).as_deref() == Some("c"))
-            .count()
-    };
+    let dead = row(&cluster, &bundle(0, 100)).record;
+    let of_c = |cluster: &Cluster| cluster.table().held_by(dead.holder().unwrap()).count();
     let mut left = of_c(&cluster);
     let limit = cluster.now().after(seconds(200));
     while left > 0 && cluster.now() < limit {

@@ -1,8 +1,8 @@
 //! Which broker serves a key: now, or as soon as that is known.
 
-use crate::scene::*;
+use super::scene::*;
 use deedbook::protocol::{Action, Answer, Refused, Request};
-use deedbook::sim::{Cluster, Delays, Span};
+use deedbook::sim::{Delays, Span};
 use deedbook::state::{Record, State};
 
 fn server(answer: &Answer) -> &str {
@@ -95,7 +95,7 @@ fn a_look_up_waits_until_the_destination_serves() {
         log: Span::millis(500, 600),
         ..Delays::default()
     };
-    let builder = Cluster::builder(1).delays(delays);
+    let builder = seeded(1).delays(delays);
     let mut cluster = cluster_with(builder, &["a", "b"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -121,6 +121,7 @@ fn in_a_transfer_the_new_owner_is_named_once_it_serves() {
     slow_hooks(&mut cluster, "a", 5_000);
     slow_hooks(&mut cluster, "b", 5_000);
     let moved = ask(&mut cluster, "c", &bundle, transfer("b"));
+    until(&mut cluster, seconds(6), &bundle, State::Releasing);
     cluster.advance(seconds(1)).unwrap();
     let ticket = locate(&mut cluster, "c", &bundle);
     let answer = wait(&mut cluster, ticket);
@@ -207,7 +208,7 @@ fn a_lost_race_to_assign_is_answered_by_its_winner() {
 fn a_namespace_is_created_on_demand() {
     let mut config = config();
     config.bundles_on_demand = Some(4);
-    let mut cluster = cluster_with(Cluster::builder(1).config(config), &["a", "b"]);
+    let mut cluster = cluster_with(seeded(1).config(config), &["a", "b"]);
     let end = cluster.end();
     let parts = [0, 1, 2, 3].map(|index| bundle(index, 4));
     let asked: Vec<_> = (0..100)
@@ -240,7 +241,8 @@ fn without_demand_a_namespace_that_is_not_there_is_refused() {
 /// an answer in time.
 #[test]
 fn a_destination_that_cannot_write_is_not_named() {
-    for from_owner in [true, false] {
+    // With offers, the owner keeps a bundle whose destination cannot write.
+    for from_owner in [!PREPARES, false] {
         let mut cluster = cluster(&["a", "b"]);
         create(&mut cluster, 1);
         let bundle = bundle(0, 1);

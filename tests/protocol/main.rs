@@ -10,6 +10,42 @@
     reason = "tests may stop at the first surprise"
 )]
 
+/// The protocol version of a scenario that sets none. `Channel::join` announces this one.
+const VERSION: u32 = deedbook::state::RULES_VERSION;
+
+/// The scenarios that apply to every protocol version, again under the first.
+#[path = "."]
+#[allow(
+    clippy::duplicate_mod,
+    dead_code,
+    reason = "the same tests run under another version"
+)]
+mod version_1 {
+    const VERSION: u32 = 1;
+
+    mod assign;
+    mod balance;
+    mod closing;
+    mod counting;
+    mod destinations;
+    mod drain;
+    mod leader;
+    mod look_ups;
+    mod mine;
+    mod move_away;
+    mod namespaces;
+    mod replay;
+    mod roll_out;
+    mod scene;
+    mod sessions;
+    mod signals;
+    mod split;
+    mod splitting;
+    mod system;
+    mod takeover;
+    mod uncertain;
+}
+
 mod assign;
 mod avoidance;
 mod avoidance_limits;

@@ -1,6 +1,6 @@
 //! Which broker says "mine", in each state of a bundle.
 
-use crate::scene::*;
+use super::scene::*;
 use deedbook::protocol::{Action, Mine, NotMine};
 use deedbook::sim::Cluster;
 use deedbook::state::State;

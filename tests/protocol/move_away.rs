@@ -1,6 +1,6 @@
 //! An owned bundle moves to another broker, or is unloaded.
 
-use crate::scene::*;
+use super::scene::*;
 use deedbook::protocol::{Action, Answer, Refused};
 use deedbook::state::{Record, State};
 
@@ -33,7 +33,8 @@ fn the_source_lets_go_before_the_destination_begins() {
         "clients can be sent there"
     );
     let written = cluster.end().get() - end.get();
-    assert_eq!(written, 3, "Releasing, Assigning, Owned");
+    let offer = u64::from(PREPARES);
+    assert_eq!(written, offer + 3, "Releasing, Assigning, Owned");
 }
 
 #[test]
@@ -64,12 +65,13 @@ fn a_client_that_asks_the_same_meanwhile_gets_the_same_answer() {
         .into_iter()
         .map(|ticket| wait(&mut cluster, ticket))
         .collect();
-    assert!(
-        answers.iter().all(|answer| *answer == answers[0]),
-        "{answers:?}"
-    );
-    assert!(matches!(answers[0], Answer::Done { .. }));
-    assert_eq!(cluster.end().get() - end.get(), 3);
+    let fence = Some(row(&cluster, &bundle).fence);
+    let is_done =
+        |answer: &Answer| matches!(answer, Answer::Done { fence: own, .. } if *own == fence);
+    assert!(answers.iter().all(is_done), "{answers:?}");
+    // With offers, the broker that joined late adds a probe and its answer.
+    let entries = if PREPARES { 6 } else { 3 };
+    assert_eq!(cluster.end().get() - end.get(), entries);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Namespaces are created and deleted.
 
-use crate::scene::*;
+use super::scene::*;
 use crate::support::by_hand::ByHand;
 use deedbook::ids::Position;
 use deedbook::log::{AppendError, Doubt, Refusal};

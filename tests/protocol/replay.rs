@@ -1,6 +1,6 @@
 //! What a broker does with changes that it reads late: from a snapshot, or all at once.
 
-use crate::scene::*;
+use super::scene::*;
 use deedbook::protocol::{Action, Answer};
 use deedbook::sim::Cluster;
 use deedbook::state::State;

@@ -1,8 +1,8 @@
 //! A rolling restart as a whole, and the leader's loop beside a simulated cluster.
 
+use super::scene::*;
 use crate::avoidance::drain_a;
 use crate::held_hooks::{HAND_OVER, Hooks};
-use crate::scene::*;
 use deedbook::balance::{ByCount, LeaderBalancer, MergeStep, Reported, RoundInput};
 use deedbook::protocol::Protocol;
 use deedbook::sim::Cluster;

@@ -9,6 +9,9 @@ use deedbook::sim::{Builder, Cluster, HookPlan, Outcome, Span};
 use deedbook::state::{Body, Change, Entry, Record, Row, State};
 use std::time::Duration;
 
+/// Whether transfers, splits and merges are prepared under the protocol version under test.
+pub(crate) const PREPARES: bool = super::VERSION >= 2;
+
 pub(crate) const NAMESPACE: &str = "t/n";
 
 pub(crate) fn seconds(seconds: u64) -> Duration {
@@ -41,9 +44,14 @@ pub(crate) fn config() -> Config {
     Config::default()
 }
 
+/// A builder whose brokers announce the protocol version under test.
+pub(crate) fn seeded(seed: u64) -> Builder {
+    Cluster::builder(seed).rules(super::VERSION)
+}
+
 /// A cluster of these brokers, which are ready.
 pub(crate) fn cluster(brokers: &[&str]) -> Cluster {
-    cluster_with(Cluster::builder(1), brokers)
+    cluster_with(seeded(1), brokers)
 }
 
 pub(crate) fn cluster_with(mut builder: Builder, brokers: &[&str]) -> Cluster {

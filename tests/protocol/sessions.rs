@@ -1,6 +1,6 @@
 //! Sessions are certain, in doubt, lost and begun again.
 
-use crate::scene::*;
+use super::scene::*;
 use crate::support::by_hand::ByHand;
 use deedbook::clock::Tick;
 use deedbook::ids::{Epoch, Position, SessionToken};
@@ -20,13 +20,7 @@ use std::time::Duration;
 fn a_lost_session_is_doubted_released_and_begun_anew() {
     let mut patient = config();
     patient.reclaim_grace = seconds(10);
-    let mut cluster = own(
-        cluster_with(
-            deedbook::sim::Cluster::builder(1).config(patient),
-            &["a", "b"],
-        ),
-        &["b"],
-    );
+    let mut cluster = own(cluster_with(seeded(1).config(patient), &["a", "b"]), &["b"]);
     let bundle = bundle(0, 1);
     let first = row(&cluster, &bundle).fence;
     assert!(cluster.is_mine(&broker("b"), &bundle).is_some());

@@ -1,6 +1,6 @@
 //! Signals of operators: all leaders heed them.
 
-use crate::scene::*;
+use super::scene::*;
 use deedbook::balance::{LeaderBalancer, Reported, RoundInput};
 use deedbook::ids::Namespace;
 use deedbook::planner::Strategy;

@@ -1,6 +1,6 @@
 //! Bundles of system namespaces, which other ones need to work, are taken over and given away last.
 
-use crate::scene::*;
+use super::scene::*;
 use deedbook::ids::{BundleId, KeyRange, Namespace, Position};
 use deedbook::protocol::{Action, Answer, Request};
 use deedbook::sim::Cluster;

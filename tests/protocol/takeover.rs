@@ -1,6 +1,6 @@
 //! When a leader takes over whose own session is in doubt, and that no two brokers serve meanwhile.
 
-use crate::scene::*;
+use super::scene::*;
 use deedbook::protocol::Config;
 use deedbook::sim::Cluster;
 use std::time::Duration;
@@ -56,7 +56,7 @@ fn a_broker_that_comes_back_in_time_keeps_its_bundles() {
     let config = Config::default();
     let mut config = config;
     config.reclaim_grace = seconds(60);
-    let cluster = cluster_with(Cluster::builder(1).config(config), &["a", "b", "c"]);
+    let cluster = cluster_with(seeded(1).config(config), &["a", "b", "c"]);
     let [dies, _] = followers(&cluster);
     let mut cluster = own(cluster, &[dies]);
     let bundle = bundle(0, 1);
@@ -80,7 +80,7 @@ fn within_the_drift_bound_no_broker_serves_what_is_taken_over() {
     for seed in 0..40 {
         let mut config = Config::default();
         config.drift = 0.2;
-        let builder = Cluster::builder(seed).config(config);
+        let builder = seeded(seed).config(config);
         let mut cluster = own(cluster_with(builder, &["a", "b"]), &["b"]);
         let bundle = bundle(0, 1);
         let before = row(&cluster, &bundle).fence;
@@ -104,10 +104,7 @@ fn within_the_drift_bound_no_broker_serves_what_is_taken_over() {
 #[test]
 fn a_dead_broker_is_replaced_within_its_session_and_a_second() {
     for seed in 0..30 {
-        let mut cluster = own(
-            cluster_with(Cluster::builder(seed), &["a", "b", "c"]),
-            &["a"],
-        );
+        let mut cluster = own(cluster_with(seeded(seed), &["a", "b", "c"]), &["a"]);
         cluster.advance(Duration::from_millis(seed * 111)).unwrap();
         cluster.crash(&broker("a"));
         let unserved = unserved_during(&mut cluster, seconds(30));
@@ -123,7 +120,7 @@ fn an_owner_that_is_cut_off_is_silent_in_time_however_its_session_ends() {
         let mut config = Config::default();
         (config.drift, config.expiry_margin) = (0.2, Duration::ZERO);
         let mut cluster = own(
-            cluster_with(Cluster::builder(seed).config(config), &["a", "b"]),
+            cluster_with(seeded(seed).config(config), &["a", "b"]),
             &["b"],
         );
         cluster.cut_registry(&broker("b"), seconds(300));
@@ -147,14 +144,14 @@ fn with_the_word_of_a_supervisor_a_new_process_serves_at_once() {
         cluster.restart(&broker("a"));
         unserved_during(&mut cluster, seconds(30))
     };
-    assert!(unserved(Cluster::builder(1).supervised()) < seconds(1));
-    assert!(unserved(Cluster::builder(1)) > seconds(6));
+    assert!(unserved(seeded(1).supervised()) < seconds(1));
+    assert!(unserved(seeded(1)) > seconds(6));
 }
 
 #[test]
 fn a_restart_does_not_lengthen_the_outage() {
     let outage = |restart_after: Option<u64>| {
-        let mut cluster = own(cluster_with(Cluster::builder(1), &["a", "b"]), &["b"]);
+        let mut cluster = own(cluster_with(seeded(1), &["a", "b"]), &["b"]);
         cluster.crash(&broker("b"));
         let before = unserved_during(&mut cluster, seconds(restart_after.unwrap_or(0)));
         if restart_after.is_some() {

@@ -1,6 +1,6 @@
 //! Lookups at a broker that is not certain of its session: it does not name itself.
 
-use crate::scene::*;
+use super::scene::*;
 use crate::support::by_hand::ByHand;
 use deedbook::clock::Tick;
 use deedbook::ids::{BundleId, SessionToken};
