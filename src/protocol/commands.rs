@@ -11,10 +11,10 @@ use super::lane::Purpose;
 use super::operations::Operations;
 use super::output::Output;
 use super::ownership::releasing;
-use super::signals::probe;
 use super::view::BrokerView;
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position};
 use crate::state::{Body, Change, OFFERS_SINCE, Offer, Phase, Record, Row, View, change_both};
+use crate::table::Destination;
 
 /// Begins commands: changes the operations, and appends.
 pub(super) struct Commands<'a> {
@@ -323,7 +323,8 @@ impl<'a> Commands<'a> {
             .is_some_and(|owner| owner.broker == destination)
         {
             // Only the owner may withdraw a probe.
-            let offer = offer.filter(|offer| offer.destination() != Some(probe()));
+            let is_probed = self.view.table.destination(bundle) == Some(Destination::Probe);
+            let offer = offer.filter(|_| !is_probed);
             return match offer.or(self.view.merge_before(bundle)) {
                 Some(_) => Ok(Plan::Append(row.record.clone(), goal)),
                 None => Err(Refused::OwnerAlready {

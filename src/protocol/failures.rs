@@ -5,13 +5,12 @@
 //! of the others.
 
 use super::output::Output;
-use super::signals::unassigned;
 use super::timers::Timer;
 use super::view::BrokerView;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence, IdMap};
 use crate::state::Record;
-use crate::table::RowChange;
+use crate::table::{RowChange, Transition};
 use std::time::Duration;
 
 /// The bundles that have not been served since an attempt failed.
@@ -136,11 +135,10 @@ impl Failures {
     /// Follows the attempts of other brokers in the log.
     pub(super) fn on_change(&mut self, view: &BrokerView, output: &mut Output, change: &RowChange) {
         let bundle = &change.bundle;
-        let [before, after] =
-            [&change.before, &change.after].map(|row| row.as_ref().map(|row| &row.record));
-        if let (Some(Record::Assigning { destination }), Some(Record::Assigning { .. })) =
-            (before, after)
-            && ![&view.me, unassigned()].contains(&destination)
+        let after = change.after.as_ref().map(|row| &row.record);
+        if let Transition::Reassigned { from, to: Some(_) } =
+            Transition::of(change, None, None, &view.table)
+            && *from != view.me
         {
             let failure = self.entry(bundle, view.now);
             failure.attempts = failure.attempts.saturating_add(1);

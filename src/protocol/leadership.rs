@@ -1,14 +1,13 @@
 //! What this broker knows as the elected leader.
 
 use super::output::Output;
-use super::signals::unassigned;
 use super::timers::Timer;
 use super::view::BrokerView;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Epoch, Holder, IdMap, Namespace, Position};
 use crate::log::Members;
 use crate::state::{Phase, Record, Row};
-use crate::table::RowChange;
+use crate::table::{Destination, RowChange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -87,7 +86,7 @@ impl Leadership {
         {
             // The broker that assigned the bundle did not know that its destination is gone.
             let later = view.now.after(view.config.retry_interval);
-            let at = if destination == unassigned() {
+            let at = if Destination::of(destination).broker().is_none() {
                 view.now
             } else {
                 later

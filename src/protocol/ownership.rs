@@ -14,12 +14,12 @@ use super::lane::Purpose;
 use super::output::Output;
 use super::preparations::Preparations;
 use super::session::Addressee;
-use super::signals::unassigned;
 use super::timers::Timer;
 use super::view::BrokerView;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Cuts, Holder, SessionToken};
 use crate::state::{Body, Record, Row, View};
+use crate::table::Destination;
 
 mod giving_up;
 mod offers;
@@ -201,7 +201,7 @@ impl Ownership<'_> {
             Addressee::Earlier if view.members.list().is_none() => self.reconcile_later(bundle),
             Addressee::Earlier => {
                 let destination = self.place_elsewhere(bundle);
-                let destination = destination.unwrap_or_else(|| unassigned().clone());
+                let destination = destination.unwrap_or_else(|| Destination::UNASSIGNED.name());
                 self.promise(bundle, row, Some(destination));
             }
             // The record of this session may still be ahead. It precedes the session's first

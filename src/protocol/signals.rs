@@ -7,7 +7,7 @@
 use crate::ids::{BrokerId, Namespace, SessionToken};
 use crate::log::Members;
 use crate::state::{Phase, View};
-use crate::table::Table;
+use crate::table::{Destination, Table};
 use std::sync::OnceLock;
 
 /// The tenant of all signals.
@@ -90,21 +90,12 @@ fn to_broker(signal: &str, broker: &BrokerId) -> Option<Namespace> {
     Namespace::new(format!("{TENANT}/{signal}-{name}")).ok()
 }
 
-/// The destination of a probe: an offer that moves nothing. The owner withdraws it as soon as it
-/// serves the bundle, which tells other brokers that its hooks have ended.
+/// The name of [`Destination::Probe`].
 #[doc(hidden)]
 #[must_use]
 pub fn probe() -> &'static BrokerId {
     static NAME: OnceLock<BrokerId> = OnceLock::new();
-    NAME.get_or_init(|| BrokerId::new(format!("{TENANT}:probe")).expect("the name is valid"))
-}
-
-/// The destination of a bundle that needs a new fencing token and has no other broker to go to. No
-/// member has this name, so the leader reassigns the bundle. Unlike a free bundle, it is not
-/// forgotten if its broker fails meanwhile.
-pub(super) fn unassigned() -> &'static BrokerId {
-    static NAME: OnceLock<BrokerId> = OnceLock::new();
-    NAME.get_or_init(|| BrokerId::new(format!("{TENANT}:unassigned")).expect("the name is valid"))
+    NAME.get_or_init(|| Destination::Probe.name())
 }
 
 /// Whether a namespace is a signal.

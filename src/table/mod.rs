@@ -6,6 +6,7 @@
 //! same table and the same [`Digest`], whichever snapshot it starts from. A [`Reader`] keeps a
 //! table up to date with a log. A [`Feed`] is for readers that apply entries themselves.
 
+mod destination;
 mod digest;
 mod error;
 mod feed;
@@ -15,10 +16,15 @@ mod reader;
 mod rows;
 mod slots;
 mod times;
+mod transition;
 
+#[doc(hidden)]
+pub use destination::Destination;
 pub use digest::Digest;
 pub use error::Error;
 pub use feed::{Feed, FeedItem, Replay};
 pub use fold::{Applied, RowChange, Table, Tally};
 pub use reader::{Reader, ReaderEvent};
 pub use times::Times;
+#[doc(hidden)]
+pub use transition::Transition;

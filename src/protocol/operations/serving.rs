@@ -2,7 +2,8 @@
 //!
 //! Usually `Owned` in the log means served. But the children of a split and a merged bundle are
 //! owned from their creation, and a slow `acquire` is confirmed before it ends. If this broker is
-//! the owner, it knows more. Otherwise it sends a [probe].
+//! the owner, it knows more. Otherwise it sends a
+//! [probe](Destination::Probe).
 
 use super::Operations;
 use crate::ids::{BundleId, Fence};
@@ -11,9 +12,9 @@ use crate::protocol::appends::Appends;
 use crate::protocol::bundles::Bundles;
 use crate::protocol::goal::{Goal, OperationId, Subject};
 use crate::protocol::output::Output;
-use crate::protocol::signals::probe;
 use crate::protocol::view::BrokerView;
 use crate::state::{Offer, Record, Row};
+use crate::table::Destination;
 
 /// An operation that is complete in the log.
 #[derive(Debug)]
@@ -132,13 +133,15 @@ impl Wait {
         ) {
             (Record::Assigning { .. } | Record::Releasing { .. }, _) => true,
             _ if holder.is_some() && holder == view.holder() => !bundles.serves(bundle, row.fence),
-            (Record::Owned { .. }, Some(destination)) if destination == Some(probe()) => {
+            (Record::Owned { .. }, Some(destination))
+                if destination.map(Destination::of) == Some(Destination::Probe) =>
+            {
                 self.probed = Some(row.fence);
                 true
             }
             (Record::Owned { .. }, None) if view.has_offers() && self.probed != Some(row.fence) => {
                 if view.is_live(bundle.namespace()) {
-                    let destination = probe().clone();
+                    let destination = Destination::Probe.name();
                     appends.append_step(bundle, row, Record::Assigning { destination });
                 }
                 true

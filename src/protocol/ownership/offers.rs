@@ -5,8 +5,8 @@ use super::{Ownership, releasing};
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::hook::Origin;
 use crate::protocol::preparations::Readiness;
-use crate::protocol::signals::probe;
 use crate::state::{Body, Offer, Record, Row, change_both};
+use crate::table::Destination;
 
 impl Ownership<'_> {
     /// Does this broker's part of the bundle's offer, or of its end.
@@ -32,7 +32,9 @@ impl Ownership<'_> {
                 self.take_offer(bundle, row, &owner.broker);
             }
             _ if owner != session => {}
-            Offer::Transfer { destination } if destination == probe() => {
+            Offer::Transfer { destination }
+                if Destination::of(destination) == Destination::Probe =>
+            {
                 if self.bundles.serves(bundle, row.fence) {
                     self.call_off(bundle, row);
                 }

@@ -4,9 +4,9 @@ use super::{Ownership, releasing};
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::bundles::Stage;
 use crate::protocol::failures::Backoff;
-use crate::protocol::signals::unassigned;
 use crate::protocol::timers::Timer;
 use crate::state::{Row, State};
+use crate::table::Destination;
 
 impl Ownership<'_> {
     /// `acquire` has failed, or storage has rejected the fence and the bundle is released.
@@ -28,7 +28,7 @@ impl Ownership<'_> {
         if next.is_some() || must_go && !is_splitting {
             self.pass_on(bundle, row, next);
         } else if backoff.needs_new_fence && !is_splitting {
-            self.pass_on(bundle, row, Some(unassigned().clone()));
+            self.pass_on(bundle, row, Some(Destination::UNASSIGNED.name()));
         } else {
             // The bundle stays assigned here. If it were freed, a crash would end the retries.
             self.bundles.failures.end_backoff(bundle);

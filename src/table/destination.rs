@@ -1,0 +1,105 @@
+//! Where a bundle is going: to a broker, or to one of the reserved names.
+//!
+//! The log stores a destination as a broker name. No member has a reserved name, so a release that
+//! does not know one treats it as a dead broker. The names are stored; keep them stable.
+
+use crate::ids::BrokerId;
+use std::fmt;
+
+const PREFIX: &str = "deedbook-signals:";
+
+/// The meaning of the destination of a record or an offer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Destination<'a> {
+    /// A broker.
+    Broker(&'a BrokerId),
+    /// An offer that moves nothing. The owner withdraws it as soon as it serves the bundle, which
+    /// tells other brokers that its hooks have ended.
+    Probe,
+    /// The bundle must be served, and waits for the leader to choose a broker.
+    Unassigned {
+        /// How many brokers in a row have died while they were opening the bundle.
+        crashes: u32,
+    },
+    /// An operator keeps the bundle out of service.
+    Suspended,
+}
+
+impl<'a> Destination<'a> {
+    /// The bundle waits for the leader, without a delay.
+    pub const UNASSIGNED: Self = Self::Unassigned { crashes: 0 };
+
+    /// Decodes a stored destination.
+    #[must_use]
+    #[inline]
+    pub fn of(name: &'a BrokerId) -> Self {
+        match name.as_str().strip_prefix(PREFIX) {
+            None => Self::Broker(name),
+            Some("probe") => Self::Probe,
+            Some("suspended") => Self::Suspended,
+            Some(other) => {
+                let crashes = other.strip_prefix("unassigned-");
+                let crashes = crashes.and_then(|count| count.parse().ok()).unwrap_or(0);
+                Self::Unassigned { crashes }
+            }
+        }
+    }
+
+    /// The name under which it is stored.
+    #[must_use]
+    pub fn name(self) -> BrokerId {
+        let name = match self {
+            Self::Broker(broker) => return broker.clone(),
+            Self::Probe => format!("{PREFIX}probe"),
+            Self::Unassigned { crashes: 0 } => format!("{PREFIX}unassigned"),
+            Self::Unassigned { crashes } => format!("{PREFIX}unassigned-{crashes}"),
+            Self::Suspended => format!("{PREFIX}suspended"),
+        };
+        BrokerId::new(name).expect("reserved names are valid")
+    }
+
+    /// The broker, unless the name is reserved.
+    #[must_use]
+    pub const fn broker(self) -> Option<&'a BrokerId> {
+        match self {
+            Self::Broker(broker) => Some(broker),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Destination<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Broker(broker) => broker.fmt(f),
+            Self::Probe => f.write_str("(probe)"),
+            Self::Unassigned { .. } => f.write_str("(no broker yet)"),
+            Self::Suspended => f.write_str("(out of service)"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_names_are_stable() {
+        for (name, destination) in [
+            ("deedbook-signals:probe", Destination::Probe),
+            ("deedbook-signals:unassigned", Destination::UNASSIGNED),
+            (
+                "deedbook-signals:unassigned-12",
+                Destination::Unassigned { crashes: 12 },
+            ),
+            ("deedbook-signals:suspended", Destination::Suspended),
+        ] {
+            let name = BrokerId::new(name).unwrap();
+            assert_eq!(Destination::of(&name), destination);
+            assert_eq!(destination.name(), name);
+        }
+        let broker = BrokerId::new("probe:8080").unwrap();
+        assert_eq!(Destination::of(&broker).broker(), Some(&broker));
+    }
+}

@@ -1,0 +1,198 @@
+//! What a change of a row means. The log uses the same records for several purposes: `Assigning`,
+//! for example, is an assignment, an offer, a merge or a probe. This is the one place that tells
+//! them apart.
+
+use super::destination::Destination;
+use super::fold::{RowChange, Table};
+use crate::ids::{BrokerId, BundleId};
+use crate::state::{Offer, Record};
+
+/// The meaning of a change of one bundle. A destination of `None` means that it becomes free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Transition<'a> {
+    /// It was created with its namespace.
+    Created,
+    /// A bundle that was free, unassigned or suspended got a destination.
+    Assigned { to: Option<Destination<'a>> },
+    /// The broker that it was assigned to passed it on.
+    PassedOn {
+        from: &'a BrokerId,
+        to: Option<Destination<'a>>,
+    },
+    /// The leader took the assignment away from a broker.
+    Reassigned {
+        from: &'a BrokerId,
+        to: Option<Destination<'a>>,
+    },
+    /// The broker that it was assigned to became its owner.
+    Confirmed { owner: &'a BrokerId },
+    /// A transfer was offered. The owner still serves.
+    Offered {
+        from: &'a BrokerId,
+        to: &'a BrokerId,
+    },
+    /// A merge with a neighbour was offered.
+    MergeOffered { with: &'a BundleId },
+    /// An offer was withdrawn.
+    Withdrawn,
+    /// The owner was asked to confirm that it serves the bundle.
+    ProbeSent,
+    /// The owner confirmed that.
+    ProbeAnswered,
+    /// The owner was asked to release it.
+    Releasing {
+        from: &'a BrokerId,
+        to: Option<Destination<'a>>,
+    },
+    /// The owner finished releasing it.
+    Released {
+        from: &'a BrokerId,
+        to: Option<Destination<'a>>,
+    },
+    /// The leader took it from a dead session.
+    TakenOver {
+        from: &'a BrokerId,
+        to: Option<Destination<'a>>,
+    },
+    /// A newer session of its holder took it over.
+    Reclaimed { owner: &'a BrokerId },
+    /// The owner was asked to split it.
+    SplitStarted,
+    /// Another session, or none, continues its split.
+    SplitTakenOver,
+    /// Its split was cancelled.
+    SplitCancelled,
+    /// Its children replaced it.
+    Split,
+    /// A merged bundle replaced it.
+    Merged { into: &'a BundleId },
+    /// A split or a merge created it.
+    Derived { owner: &'a BrokerId },
+    /// It left the table.
+    Removed,
+    /// Several changes that a snapshot has combined into one.
+    Skipped,
+}
+
+impl<'a> Transition<'a> {
+    /// Decodes a change by the table right after its entry. `previous` is the offer that the bundle
+    /// had before; without it, the answer to a probe reads as [`Withdrawn`](Self::Withdrawn). The
+    /// author is unknown after a jump to a snapshot.
+    #[must_use]
+    pub fn of(
+        change: &'a RowChange,
+        previous: Option<&Offer>,
+        author: Option<&BrokerId>,
+        table: &'a Table,
+    ) -> Self {
+        use Record::{Assigning, Deleted, Free, Owned, Releasing, Splitting};
+        let Some(after) = change.after.as_ref().map(|row| &row.record) else {
+            return Self::Removed;
+        };
+        let before = change.before.as_ref().map_or(&Deleted, |row| &row.record);
+        let (bundle, to) = (&change.bundle, after.destination().map(Destination::of));
+        match (before, after) {
+            (Deleted, Free) => Self::Created,
+            (Deleted, Owned { owner }) => Self::Derived {
+                owner: &owner.broker,
+            },
+            (Free, Assigning { .. }) => Self::Assigned { to },
+            (Assigning { destination }, Assigning { .. } | Free) => {
+                match Destination::of(destination).broker() {
+                    None => Self::Assigned { to },
+                    Some(from) if author == Some(from) => Self::PassedOn { from, to },
+                    Some(from) => Self::Reassigned { from, to },
+                }
+            }
+            (Assigning { destination }, Owned { owner }) if *destination == owner.broker => {
+                Self::Confirmed { owner: destination }
+            }
+            (Owned { owner }, Owned { owner: next }) if owner == next => {
+                Self::of_offer(bundle, &owner.broker, previous, table)
+            }
+            (Owned { owner: old }, Owned { owner })
+            | (Releasing { source: old, .. }, Releasing { source: owner, .. })
+                if old.broker == owner.broker =>
+            {
+                Self::Reclaimed {
+                    owner: &owner.broker,
+                }
+            }
+            (Owned { owner }, Releasing { source, .. }) if owner == source => Self::Releasing {
+                from: &owner.broker,
+                to,
+            },
+            (Releasing { source, .. }, Assigning { .. } | Free)
+                if author == Some(&source.broker) =>
+            {
+                Self::Released {
+                    from: &source.broker,
+                    to,
+                }
+            }
+            (Owned { owner } | Releasing { source: owner, .. }, Assigning { .. } | Free) => {
+                Self::TakenOver {
+                    from: &owner.broker,
+                    to,
+                }
+            }
+            (Owned { .. }, Splitting { .. }) => Self::SplitStarted,
+            (Splitting { .. }, Splitting { .. }) => Self::SplitTakenOver,
+            (Splitting { .. }, Owned { .. }) => Self::SplitCancelled,
+            (Splitting { .. }, Deleted) => Self::Split,
+            (Owned { .. }, Deleted) => table
+                .at_key(bundle.namespace(), bundle.range().lower())
+                .map_or(Self::Skipped, |(into, _)| Self::Merged { into }),
+            _ => Self::Skipped,
+        }
+    }
+
+    /// Decodes a change that keeps the owner.
+    fn of_offer(
+        bundle: &BundleId,
+        from: &'a BrokerId,
+        previous: Option<&Offer>,
+        table: &'a Table,
+    ) -> Self {
+        let previous = previous.and_then(Offer::destination).map(Destination::of);
+        match (table.destination(bundle), table.merge_partner(bundle)) {
+            (Some(Destination::Broker(to)), _) => Self::Offered { from, to },
+            (Some(_), _) => Self::ProbeSent,
+            (None, Some(with)) => Self::MergeOffered { with },
+            (None, None) if previous == Some(Destination::Probe) => Self::ProbeAnswered,
+            (None, None) => Self::Withdrawn,
+        }
+    }
+}
+
+impl Table {
+    /// Where a bundle is going, according to its offer or its record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn destination(&self, bundle: &BundleId) -> Option<Destination<'_>> {
+        let name = match self.offer(bundle) {
+            Some(offer) => offer.destination(),
+            None => self.get(bundle)?.record.destination(),
+        };
+        name.map(Destination::of)
+    }
+
+    /// The other part of the merge that is offered for a bundle. The table keeps that offer with
+    /// the left part.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn merge_partner(&self, bundle: &BundleId) -> Option<&BundleId> {
+        if let Some(Offer::Merge { right }) = self.offer(bundle) {
+            return Some(right);
+        }
+        let key = bundle.range().lower().checked_sub(1)?;
+        let (left, row) = self.at_key(bundle.namespace(), key)?;
+        let is_part = matches!(self.offer(left)?, Offer::Merge { right } if right == bundle);
+        (is_part && self.get(bundle)?.version == row.version).then_some(left)
+    }
+}
+
+#[cfg(test)]
+mod tests;
