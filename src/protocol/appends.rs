@@ -3,13 +3,15 @@
 //! A lane sends its next entry when an earlier one was read. So the log's own pace bounds what is
 //! in flight, and the slower the log is, the more changes share an entry.
 
-use super::event::Command;
-use super::lane::{Content, Item, Lane, Purpose};
-use super::output::Output;
-use super::timers::Timer;
-use super::view::BrokerView;
+pub(super) mod lane;
+
 use crate::ids::{BundleId, EntryId, Epoch, IdMap, Namespace, Position};
 use crate::log::{AppendError, AppendRefused, AppendResult, Guard};
+use crate::protocol::appends::lane::{Content, Item, Lane, Purpose};
+use crate::protocol::io::event::Command;
+use crate::protocol::io::output::Output;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::session::view::BrokerView;
 use crate::state::{Body, Change, Entry, Record, Rejection, Resolved, Row, View, resolve_changes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,11 +27,11 @@ pub const ENTRIES_UNDER_WAY_MAX: usize = 3 * SHARED_MAX + SINGLE_MAX;
 
 /// What the live session appends.
 #[derive(Debug, Default)]
-pub(super) struct Appends {
+pub(crate) struct Appends {
     /// The counter of the session's last entry.
     counter: u64,
     lanes: Lanes,
-    under_way: BTreeMap<EntryId, UnderWay>,
+    in_flight: BTreeMap<EntryId, InFlight>,
     /// The version of each bundle for which this broker's next step is in flight: one step for each
     /// version.
     steps: IdMap<BundleId, Position>,
@@ -80,7 +82,7 @@ impl Lanes {
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct InFlight {
     entry: Arc<Entry>,
     guard: Guard,
     kind: Kind,
@@ -96,7 +98,7 @@ struct UnderWay {
 
 /// What became of an entry.
 #[derive(Clone, Debug)]
-pub(super) enum Resolution {
+pub(crate) enum Resolution {
     /// It counts.
     Accepted { position: Position },
     /// It is in the log and does not count.
@@ -109,24 +111,24 @@ pub(super) enum Resolution {
 
 impl Appends {
     /// Forgets all entries in flight, as their session is over. They may still be read.
-    pub(super) fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         *self = Self::default();
     }
 
     /// How many changes of the leader are in flight.
-    pub(super) fn override_count(&self) -> usize {
+    pub(crate) fn override_count(&self) -> usize {
         self.overridden.len()
     }
 
     /// Whether a change of the leader is in flight for the bundle.
-    pub(super) fn overrides(&self, bundle: &BundleId) -> bool {
+    pub(crate) fn overrides(&self, bundle: &BundleId) -> bool {
         self.overridden.contains_key(bundle)
     }
 
     /// Appends an entry in the name of the live session. The leader's entries are left out if the
     /// same is in flight.
-    pub(super) fn append(&mut self, body: Body, epoch: Option<Epoch>, purpose: Purpose) {
-        let (kind, is_under_way) = match &purpose {
+    pub(crate) fn append(&mut self, body: Body, epoch: Option<Epoch>, purpose: Purpose) {
+        let (kind, is_in_flight) = match &purpose {
             Purpose::End(name) | Purpose::Signal(name) => (
                 Kind::Single,
                 self.namespaces.insert(name.clone(), ()).is_some(),
@@ -139,13 +141,13 @@ impl Appends {
             Purpose::LeaderStarted => (Kind::Leader, false),
             _ => (Kind::Single, false),
         };
-        if !is_under_way {
+        if !is_in_flight {
             self.push(kind, Content::Body(body), epoch, purpose);
         }
     }
 
     /// Sets a signal, unless it exists. One that is being deleted needs another call later.
-    pub(super) fn set_signal(&mut self, view: &BrokerView, signal: Namespace) {
+    pub(crate) fn set_signal(&mut self, view: &BrokerView, signal: Namespace) {
         if view.table.namespace(&signal).is_none() {
             let body = Body::CreateNamespace {
                 namespace: signal.clone(),
@@ -157,7 +159,7 @@ impl Appends {
     }
 
     /// Clears a signal, if it is set.
-    pub(super) fn clear_signal(&mut self, view: &BrokerView, signal: Namespace) {
+    pub(crate) fn clear_signal(&mut self, view: &BrokerView, signal: Namespace) {
         if view.is_live(&signal) {
             let body = Body::DeleteNamespace {
                 namespace: signal.clone(),
@@ -168,12 +170,12 @@ impl Appends {
     }
 
     /// Appends the change of a command.
-    pub(super) fn append_change(&mut self, change: Change, purpose: Purpose) {
+    pub(crate) fn append_change(&mut self, change: Change, purpose: Purpose) {
         self.push(Kind::Beginning, Content::Change(change), None, purpose);
     }
 
     /// Appends a change of the leader.
-    pub(super) fn append_override(&mut self, change: Change, epoch: Epoch) {
+    pub(crate) fn append_override(&mut self, change: Change, epoch: Epoch) {
         self.overridden.insert(change.bundle.clone(), ());
         let purpose = Purpose::Override {
             bundle: change.bundle.clone(),
@@ -183,7 +185,7 @@ impl Appends {
     }
 
     /// Appends this broker's next step with a bundle, once for each version of its row.
-    pub(super) fn append_step(&mut self, bundle: &BundleId, row: &Row, next: Record) {
+    pub(crate) fn append_step(&mut self, bundle: &BundleId, row: &Row, next: Record) {
         if let Some(purpose) = self.begin_step(bundle, row) {
             let is_in_flight = row.record.state().is_in_flight();
             let kind = if is_in_flight {
@@ -201,7 +203,7 @@ impl Appends {
     }
 
     /// The purpose for a step with this version of a bundle; none if one is in flight.
-    pub(super) fn begin_step(&mut self, bundle: &BundleId, row: &Row) -> Option<Purpose> {
+    pub(crate) fn begin_step(&mut self, bundle: &BundleId, row: &Row) -> Option<Purpose> {
         let before = self.steps.insert(bundle.clone(), row.version);
         (before != Some(row.version)).then(|| Purpose::Step(bundle.clone()))
     }
@@ -215,7 +217,7 @@ impl Appends {
     }
 
     /// Sends as much as the lanes have room for. Without a session nothing is appended.
-    pub(super) fn send(&mut self, view: &BrokerView, output: &mut Output) {
+    pub(crate) fn send(&mut self, view: &BrokerView, output: &mut Output) {
         let Some(author) = view.holder() else {
             return self.forget();
         };
@@ -235,7 +237,7 @@ impl Appends {
                     entry: Arc::clone(&entry),
                     guard,
                 });
-                let under_way = UnderWay {
+                let in_flight = InFlight {
                     entry,
                     guard,
                     kind,
@@ -244,7 +246,7 @@ impl Appends {
                     in_doubt: false,
                     jumped: false,
                 };
-                self.under_way.insert(id, under_way);
+                self.in_flight.insert(id, in_flight);
             }
         }
         if !self.ended.is_empty() && self.lanes.of(Kind::Single).room == SINGLE_MAX {
@@ -253,7 +255,7 @@ impl Appends {
     }
 
     /// A namespace has ended at this position.
-    pub(super) fn on_namespace_ended(&mut self, namespace: &Namespace, position: Position) {
+    pub(crate) fn on_namespace_ended(&mut self, namespace: &Namespace, position: Position) {
         self.ended.insert(namespace.clone(), position);
     }
 
@@ -276,8 +278,8 @@ impl Appends {
     }
 
     /// Sends an entry again, if it is still in flight.
-    pub(super) fn resend(&self, id: EntryId, output: &mut Output) {
-        if let Some(UnderWay { entry, guard, .. }) = self.under_way.get(&id) {
+    pub(crate) fn resend(&self, id: EntryId, output: &mut Output) {
+        if let Some(InFlight { entry, guard, .. }) = self.in_flight.get(&id) {
             output.push(Command::Append {
                 entry: Arc::clone(entry),
                 guard: *guard,
@@ -287,28 +289,28 @@ impl Appends {
 
     /// Takes the answer to an append. Returns what became of the entry, if the answer says so:
     /// mostly that is known only when the entry is read.
-    pub(super) fn on_answer(
+    pub(crate) fn on_answer(
         &mut self,
         view: &BrokerView,
         output: &mut Output,
         id: EntryId,
         result: AppendResult,
     ) -> Option<Resolution> {
-        let under_way = self.under_way.get_mut(&id)?;
+        let in_flight = self.in_flight.get_mut(&id)?;
         match result {
             Ok(appended) => {
-                under_way.position = Some(appended.position);
+                in_flight.position = Some(appended.position);
                 // The table may have jumped past it: then it will not be read.
-                under_way.passed(view)
+                in_flight.passed(view)
             }
             // Of a refused attempt nothing is in the log, but the one before may have arrived.
             Err(AppendError::Refused(refusal))
-                if refusal == AppendRefused::Fenced || !under_way.in_doubt =>
+                if refusal == AppendRefused::Fenced || !in_flight.in_doubt =>
             {
                 Some(Resolution::Refused(refusal))
             }
             Err(_) => {
-                under_way.in_doubt = true;
+                in_flight.in_doubt = true;
                 let again = view.now.after(view.config.retry_interval);
                 output.set(again, Timer::Resend(id));
                 None
@@ -317,10 +319,10 @@ impl Appends {
     }
 
     /// The table has jumped: returns the entries that it jumped past, and what became of them.
-    pub(super) fn on_jump(&mut self, view: &BrokerView) -> Vec<(EntryId, Resolution)> {
+    pub(crate) fn on_jump(&mut self, view: &BrokerView) -> Vec<(EntryId, Resolution)> {
         self.jumped = view.table.next().previous();
-        let under_way = self.under_way.iter_mut();
-        under_way
+        let in_flight = self.in_flight.iter_mut();
+        in_flight
             .filter_map(|(id, entry)| {
                 entry.jumped = true;
                 Some((*id, entry.passed(view)?))
@@ -330,43 +332,43 @@ impl Appends {
 
     /// Ends the wait for an entry. Returns what became of its parts, but for those that only failed
     /// with another one: they are appended again.
-    pub(super) fn resolve(
+    pub(crate) fn resolve(
         &mut self,
         view: &BrokerView,
         id: EntryId,
         resolution: Resolution,
     ) -> Vec<(Purpose, Resolution)> {
-        let Some(mut under_way) = self.under_way.remove(&id) else {
+        let Some(mut in_flight) = self.in_flight.remove(&id) else {
             return Vec::new();
         };
-        let lane = self.lanes.of(under_way.kind);
+        let lane = self.lanes.of(in_flight.kind);
         lane.room += 1;
         let resolution = match resolution {
             // A log recognises a repeated entry for as long as it has the first one. What was read
             // is the second attempt; the first may have counted and been compacted away.
-            Resolution::Rejected(_) if under_way.in_doubt && under_way.jumped => Resolution::Passed,
+            Resolution::Rejected(_) if in_flight.in_doubt && in_flight.jumped => Resolution::Passed,
             resolution => resolution,
         };
         match resolution {
             Resolution::Accepted { .. } => lane.grow(),
             Resolution::Rejected(Rejection::StaleVersion { .. })
-                if under_way.purposes.len() == 1 =>
+                if in_flight.purposes.len() == 1 =>
             {
                 lane.grow()
             }
             // Something else was removed meanwhile.
             Resolution::Rejected(Rejection::StaleView { .. }) => {
-                let mut body = under_way.entry.body.clone();
+                let mut body = in_flight.entry.body.clone();
                 if self.refresh(view, &mut body)
                     && let Some(purpose) =
-                        (under_way.purposes).pop_if(|it| matches!(it, Purpose::Operation(_)))
+                        (in_flight.purposes).pop_if(|it| matches!(it, Purpose::Operation(_)))
                 {
                     self.append(body, None, purpose);
                 }
             }
             _ => {}
         }
-        let ended = under_way.into_parts(view, &resolution, &mut self.lanes);
+        let ended = in_flight.into_parts(view, &resolution, &mut self.lanes);
         for (purpose, _) in &ended {
             match purpose {
                 Purpose::Step(bundle) => _ = self.steps.remove(bundle),
@@ -381,7 +383,7 @@ impl Appends {
     }
 }
 
-impl UnderWay {
+impl InFlight {
     /// What became of each of its parts. Of a shared entry that did not count, each change is
     /// judged alone by the table, which has read that entry. Those that would count go back to the
     /// front of their lane.

@@ -1,12 +1,15 @@
 //! Which broker gets a bundle.
 
-use super::answer::Refused;
-use super::config::Config;
-use super::handovers::Handovers;
-use super::view::BrokerView;
+pub(super) mod failures;
+pub(super) mod handovers;
+
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{AvoidReason, ClusterLoad, Constrained, Constraints, Placement};
+use crate::protocol::destinations::handovers::Handovers;
+use crate::protocol::io::answer::Refused;
+use crate::protocol::io::config::Config;
+use crate::protocol::session::view::BrokerView;
 use crate::state::{Offer, Row};
 use crate::table::RowChange;
 use siphasher::sip::SipHasher13;
@@ -14,15 +17,15 @@ use std::collections::VecDeque;
 
 /// Chooses brokers for bundles, and checks those that a command names.
 #[derive(Debug)]
-pub(super) struct Destinations {
+pub(crate) struct Destinations {
     placement: Constrained,
-    pub(super) handovers: Handovers,
+    pub(crate) handovers: Handovers,
     /// The recent choices, oldest first. Placement counts them, but they may never reach the log.
     chosen: VecDeque<(Tick, BundleId)>,
 }
 
 impl Destinations {
-    pub(super) fn new(placement: Box<dyn Placement>, config: &Config) -> Self {
+    pub(crate) fn new(placement: Box<dyn Placement>, config: &Config) -> Self {
         Self {
             placement: Constrained::new(placement, config.constraints.clone()),
             handovers: Handovers::new(config.clone()),
@@ -30,20 +33,20 @@ impl Destinations {
         }
     }
 
-    pub(super) const fn constraints(&self) -> &Constraints {
+    pub(crate) const fn constraints(&self) -> &Constraints {
         self.placement.constraints()
     }
 
-    pub(super) fn constrain(&mut self, constraints: Constraints) {
+    pub(crate) fn constrain(&mut self, constraints: Constraints) {
         self.placement.constrain(constraints);
     }
 
-    pub(super) fn observe(&mut self, load: &ClusterLoad) {
+    pub(crate) fn observe(&mut self, load: &ClusterLoad) {
         self.placement.observe(load);
     }
 
     /// Takes in a change of the table, with its author if that is known.
-    pub(super) fn on_change(
+    pub(crate) fn on_change(
         &mut self,
         view: &BrokerView,
         author: Option<&BrokerId>,
@@ -57,7 +60,7 @@ impl Destinations {
     }
 
     /// Takes in a new member list.
-    pub(super) fn on_members(&mut self, view: &BrokerView) {
+    pub(crate) fn on_members(&mut self, view: &BrokerView) {
         if let Some(members) = view.members.list() {
             self.handovers.on_members(view.now, members, &view.table);
         }
@@ -86,7 +89,7 @@ impl Destinations {
     }
 
     /// A broker for the bundle, other than `without`; none if no broker may have it.
-    pub(super) fn place(
+    pub(crate) fn place(
         &mut self,
         view: &BrokerView,
         bundle: &BundleId,
@@ -96,14 +99,14 @@ impl Destinations {
     }
 
     /// A broker for the bundle, other than its current owner or destination.
-    pub(super) fn place_anew(&mut self, view: &BrokerView, bundle: &BundleId) -> Option<BrokerId> {
+    pub(crate) fn place_anew(&mut self, view: &BrokerView, bundle: &BundleId) -> Option<BrokerId> {
         let row = view.table.get(bundle)?;
         let holder = row.record.holder().map(|holder| &holder.broker);
         self.place(view, bundle, row.record.destination().or(holder))
     }
 
     /// Another broker than this one for the bundle; `rather_not` only if no third may have it.
-    pub(super) fn place_elsewhere(
+    pub(crate) fn place_elsewhere(
         &mut self,
         view: &BrokerView,
         bundle: &BundleId,
@@ -119,7 +122,7 @@ impl Destinations {
 
     /// A new destination for an offer of this broker that makes no progress, if it is time: one
     /// that is not avoided, and if possible has not had the offer.
-    pub(super) fn redirect(&mut self, view: &BrokerView, bundle: &BundleId) -> Option<BrokerId> {
+    pub(crate) fn redirect(&mut self, view: &BrokerView, bundle: &BundleId) -> Option<BrokerId> {
         let tried = self.handovers.to_redirect(view.now, bundle)?;
         let mut usable = view.destinations(Some(&view.me)).into_owned();
         usable.retain(|broker| Some(broker) != tried.last() && self.is_usable(view, broker));
@@ -140,7 +143,7 @@ impl Destinations {
     /// The broker after this one in the bundle's ring: a fixed order of all brokers, different for
     /// each bundle. Brokers that pass a bundle along it try every broker before they try one twice,
     /// without knowing where it has been. Avoided brokers come last until all have had an attempt.
-    pub(super) fn next_in_ring(
+    pub(crate) fn next_in_ring(
         &mut self,
         view: &BrokerView,
         bundle: &BundleId,
@@ -183,7 +186,7 @@ impl Destinations {
     }
 
     /// Checks that some broker other than `owner` may have the bundle.
-    pub(super) fn check_elsewhere(
+    pub(crate) fn check_elsewhere(
         &self,
         view: &BrokerView,
         bundle: &BundleId,
@@ -194,7 +197,7 @@ impl Destinations {
 
     /// Whether a handover would probably leave the bundle unserved: all other brokers that may
     /// have it fail to acquire, and none of them is due for a probe.
-    pub(super) fn would_strand(&self, view: &BrokerView, bundle: &BundleId) -> bool {
+    pub(crate) fn would_strand(&self, view: &BrokerView, bundle: &BundleId) -> bool {
         use AvoidReason::{AcquireFails, AcquireHangs};
         let cannot_acquire = |broker: &BrokerId| {
             let avoided = self.handovers.verdict(view.now, broker);
@@ -233,7 +236,7 @@ impl Destinations {
     }
 
     /// Returns the broker if it may have the bundle.
-    pub(super) fn check(
+    pub(crate) fn check(
         &self,
         view: &BrokerView,
         bundle: &BundleId,

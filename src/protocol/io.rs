@@ -1,5 +1,16 @@
 //! Requests to a broker, answers of the registry, and what a broker reports about itself.
 
+pub(super) mod answer;
+pub(super) mod ask;
+pub(super) mod config;
+pub(super) mod counters;
+pub(super) mod event;
+pub(super) mod hook;
+pub(super) mod output;
+pub(super) mod startup;
+pub(super) mod timers;
+pub(super) mod touched;
+
 use crate::clock::Tick;
 use crate::ids::{
     BrokerId, BundleId, Cuts, Epoch, Fence, Holder, Namespace, Position, SessionToken,
@@ -14,14 +25,14 @@ pub struct Ticket(pub u64);
 /// A response from the registry. `sent_at` is when the request was sent.
 #[derive(Debug)]
 pub enum RegistryAnswer {
-    /// To [`Effect::Register`](super::Effect::Register).
+    /// To [`Effect::Register`](crate::protocol::Effect::Register).
     Registered {
         /// When it was asked.
         sent_at: Tick,
         /// The new session.
         result: Result<SessionToken, registry::Error>,
     },
-    /// To [`Effect::Renew`](super::Effect::Renew).
+    /// To [`Effect::Renew`](crate::protocol::Effect::Renew).
     Renewed {
         /// When it was asked.
         sent_at: Tick,
@@ -30,14 +41,14 @@ pub enum RegistryAnswer {
         /// Whether the session is still alive.
         result: Result<(), registry::Error>,
     },
-    /// To [`Effect::ListMembers`](super::Effect::ListMembers).
+    /// To [`Effect::ListMembers`](crate::protocol::Effect::ListMembers).
     Members {
         /// The request.
         request: u64,
         /// The list.
         result: Result<Members, registry::Error>,
     },
-    /// To [`Effect::Campaign`](super::Effect::Campaign).
+    /// To [`Effect::Campaign`](crate::protocol::Effect::Campaign).
     Campaigned {
         /// The session.
         session: SessionToken,
@@ -56,7 +67,7 @@ pub enum Request {
         /// The boundaries of its bundles; `None` for a single bundle.
         cuts: Option<Cuts>,
         /// The version that the client saw, as returned by
-        /// [`Protocol::version_of`](super::Protocol::version_of): [`Position::ZERO`] if the
+        /// [`Protocol::version_of`](crate::protocol::Protocol::version_of): [`Position::ZERO`] if the
         /// namespace did not exist. `None` matches any version.
         expected: Option<Position>,
     },
@@ -148,7 +159,7 @@ pub struct Wait {
     /// When this leader first saw it dead, by its own clock.
     pub since: Tick,
     /// When the leader takes over its bundles. Bundles in flight are taken over earlier, by the
-    /// [grace period](super::Config::reclaim_grace) for the broker's return.
+    /// [grace period](crate::protocol::Config::reclaim_grace) for the broker's return.
     pub until: Tick,
 }
 

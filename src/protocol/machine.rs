@@ -3,38 +3,37 @@
 //! It takes each event to the part that it is about, and says what else follows from it. A part
 //! borrows what it uses, and no more: the constructors at the end of this file say what that is.
 
-use super::answer::Answer;
-use super::appends::Appends;
-use super::ask::Ask;
-use super::awaiting_members::AwaitingMembers;
-use super::bundles::Bundles;
-use super::clean_up::CleanUp;
-use super::commands::Commands;
-use super::config::Config;
-use super::destinations::Destinations;
-use super::drain;
-use super::election::Election;
-use super::event::{Command, Event};
-use super::given_away::GivenAway;
-use super::holdings::Publisher;
-use super::io::Ticket;
-use super::leadership::Leadership;
-use super::leaving::Phase;
-use super::look_ups::{LookUps, WaitingLookUps};
-use super::membership::Membership;
-use super::operations::Operations;
-use super::output::Output;
-use super::ownership::Ownership;
-use super::preparations::Preparations;
-use super::requests::Requests;
-use super::startup::Startup;
-use super::timers::Timer;
-use super::view::BrokerView;
-use super::wanted::Wanted;
 use crate::clock::{Tick, UnixTime};
 use crate::ids::{BrokerId, BundleId};
 use crate::log::{Payload, TailItem};
 use crate::planner::Placement;
+use crate::protocol::appends::Appends;
+use crate::protocol::destinations::Destinations;
+use crate::protocol::io::Ticket;
+use crate::protocol::io::answer::Answer;
+use crate::protocol::io::ask::Ask;
+use crate::protocol::io::config::Config;
+use crate::protocol::io::event::{Command, Event};
+use crate::protocol::io::output::Output;
+use crate::protocol::io::startup::Startup;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::leader::Leadership;
+use crate::protocol::leader::cleanup::Cleanup;
+use crate::protocol::leader::election::Election;
+use crate::protocol::ownership::Ownership;
+use crate::protocol::ownership::bundles::Bundles;
+use crate::protocol::ownership::holdings::Publisher;
+use crate::protocol::ownership::preparations::Preparations;
+use crate::protocol::requests::Requests;
+use crate::protocol::requests::awaiting_members::AwaitingMembers;
+use crate::protocol::requests::deferred::DeferredAssignments;
+use crate::protocol::requests::drain;
+use crate::protocol::requests::given_away::GivenAway;
+use crate::protocol::requests::operations::Operations;
+use crate::protocol::requests::waiting_lookups::WaitingLookups;
+use crate::protocol::session::leaving::Phase;
+use crate::protocol::session::membership::Membership;
+use crate::protocol::session::view::BrokerView;
 use crate::table::RowChange;
 use std::time::Duration;
 use std::vec::Drain;
@@ -59,9 +58,9 @@ pub(crate) struct Machine {
     /// The routing table, for other threads.
     publisher: Publisher,
     operations: Operations,
-    look_ups: WaitingLookUps,
+    lookups: WaitingLookups,
     awaiting_members: AwaitingMembers,
-    wanted: Wanted,
+    deferred: DeferredAssignments,
     /// Only the elected leader has one.
     leadership: Option<Leadership>,
     /// What it hands over while it closes.
@@ -86,9 +85,9 @@ impl Machine {
             preparations: Preparations::default(),
             publisher: Publisher::default(),
             operations: Operations::default(),
-            look_ups: WaitingLookUps::default(),
+            lookups: WaitingLookups::default(),
             awaiting_members: AwaitingMembers::default(),
-            wanted: Wanted::default(),
+            deferred: DeferredAssignments::default(),
             leadership: None,
             given_away: GivenAway::default(),
             output: Output::default(),
@@ -133,7 +132,7 @@ impl Machine {
     }
 
     pub(crate) const fn set_time_of_day(&mut self, now: Tick, time: UnixTime) {
-        self.view.told_time = Some((now, time));
+        self.view.wall_clock = Some((now, time));
     }
 
     /// Appends as many entries as may be in flight.
@@ -142,7 +141,7 @@ impl Machine {
             Timer::Hook(id) | Timer::Confirm(id) => self.bundles.runs.get(id).is_some(),
             Timer::Deadline(ticket) => {
                 self.operations.has(ticket)
-                    || self.look_ups.has(ticket)
+                    || self.lookups.has(ticket)
                     || self.awaiting_members.has(ticket)
             }
             _ => true,
@@ -188,7 +187,7 @@ impl Machine {
             if let Some(bundle) = self.bundles.next_touched() {
                 self.ownership().reconcile(&bundle);
                 // This broker names itself once it serves, and that depends on its hooks.
-                self.look_ups.touch(&bundle);
+                self.lookups.touch(&bundle);
                 self.operations.touch(&bundle);
             } else if let Some(bundle) = self.next_in_line() {
                 self.bundles.touch(&bundle);
@@ -202,8 +201,8 @@ impl Machine {
                     output,
                     &bundle,
                 );
-            } else if let Some(bundle) = self.look_ups.next_touched() {
-                self.look_ups().check_bundle(&bundle);
+            } else if let Some(bundle) = self.lookups.next_touched() {
+                self.requests().check_lookups(&bundle);
             } else {
                 drain::check_all(&mut self.operations, &self.view, &mut self.output);
                 if !self.operations.has_touched() {
@@ -236,7 +235,7 @@ impl Machine {
             self.bundles.touch(bundle);
         }
         self.bundles.touch_served();
-        self.look_ups.touch_all();
+        self.lookups.touch_all();
         self.touch_offers();
     }
 
@@ -303,7 +302,7 @@ impl Machine {
             Timer::Register => self.membership().register_if_due(),
             Timer::Renew => self.membership().renew_if_due(),
             Timer::Members => self.membership().list_members_if_due(),
-            Timer::CleanUp => self.clean_up(),
+            Timer::Cleanup => self.cleanup(),
             Timer::Deadline(ticket) => self.requests().time_out(ticket),
             Timer::Hook(id) | Timer::Confirm(id) => {
                 self.bundles.check_hook(&self.view, &mut self.output, id)
@@ -330,22 +329,22 @@ impl Machine {
     }
 
     /// Plans a clean-up round, if this broker leads.
-    fn plan_clean_up(&mut self, wait: Duration) {
+    fn plan_cleanup(&mut self, wait: Duration) {
         if self.leadership.is_some() {
-            self.output.set(self.view.now.after(wait), Timer::CleanUp);
+            self.output.set(self.view.now.after(wait), Timer::Cleanup);
         }
     }
 
-    fn clean_up(&mut self) {
+    fn cleanup(&mut self) {
         if let Some(leadership) = &mut self.leadership {
-            let mut clean_up = CleanUp {
+            let mut cleanup = Cleanup {
                 view: &self.view,
                 leadership,
                 destinations: &mut self.destinations,
                 appends: &mut self.appends,
                 output: &mut self.output,
             };
-            clean_up.run();
+            cleanup.run();
         }
     }
 
@@ -384,24 +383,16 @@ impl Machine {
         }
     }
 
-    fn look_ups(&mut self) -> LookUps<'_> {
-        self.requests().look_ups
-    }
-
     fn requests(&mut self) -> Requests<'_> {
         Requests {
-            look_ups: LookUps {
-                waiting: &mut self.look_ups,
-                wanted: &mut self.wanted,
-                holdings: &self.publisher.holdings,
-                commands: Commands {
-                    view: &self.view,
-                    operations: &mut self.operations,
-                    destinations: &mut self.destinations,
-                    appends: &mut self.appends,
-                    output: &mut self.output,
-                },
-            },
+            view: &self.view,
+            holdings: &self.publisher.holdings,
+            operations: &mut self.operations,
+            lookups: &mut self.lookups,
+            deferred: &mut self.deferred,
+            destinations: &mut self.destinations,
+            appends: &mut self.appends,
+            output: &mut self.output,
             awaiting_members: &mut self.awaiting_members,
         }
     }

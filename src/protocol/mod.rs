@@ -17,100 +17,69 @@
 //
 // # A transfer, step by step
 //
-// A client asks broker A, the owner, to move a bundle to broker B. Each line names a broker, and
-// the event of its step. `Ownership::reconcile` is in `ownership.rs`, and so on.
+// A client asks broker A, the owner, to move a bundle to broker B. Each line names a broker and the
+// event of its step.
 //
-// 1. A, `Event::Ask`: `Requests::begin` → `Commands::begin` → `plan` checks the command against
-//    the row. `Operations::add` notes the goal "owned by B", and `Appends::send` sends the first
-//    entry, *Releasing to B*.
-// 2. A, `Event::Tail`: `Machine::on_entry` applies the entry to the table and touches the
-//    bundle; `Ownership::reconcile` runs `Hook::Release`.
-// 3. A, `Event::HookDone`: `Bundles::on_hook_done` touches the bundle; `Ownership::reconcile`
-//    appends the second entry, *Assigning to B*, whose position is B's fence.
-// 4. B, `Event::Tail`: B reads that it is assigned the bundle; `Ownership::reconcile` runs
-//    `Hook::Acquire`.
-// 5. B, `Event::HookDone`: `Ownership::reconcile` appends the third entry, *Owned by B*.
-// 6. A, `Event::Tail`: `Operations::check_bundle` finds the goal reached, and gives the
-//    answer. B reads the same, and `Holdings::is_mine` says yes.
+// 1. A, `Event::Ask`: `Requests::begin_command` checks the command against the row, records the
+//    goal "owned by B", and appends an *offer to B*. A continues to serve.
+// 2. B, `Event::Tail`: `Machine::on_entry` applies the entry and touches the bundle.
+//    `Ownership::follow_offer` runs `prepare`.
+// 3. B, `Event::HookDone`: B appends *Releasing to B*.
+// 4. A, `Event::Tail`: `Ownership::reconcile` stops serving and runs `release`.
+// 5. A, `Event::HookDone`: A appends *Assigning to B*. Its position is B's fencing token.
+// 6. B, `Event::Tail`: `Ownership::reconcile` runs `acquire`.
+// 7. B, `Event::HookDone`: B appends *Owned by B*.
+// 8. A, `Event::Tail`: `Operations::check_bundle` finds the goal reached, and answers. B reads the
+//    same entry, and serves.
 //
-// Under protocol version 2 the first entry is an offer, and A continues
-// serving. B reads it and prepares (`ownership/offers.rs`). When that is done, B
-// appends *Releasing to B*, and the transfer continues with step 2.
+// Protocol version 1 has no offers: A appends *Releasing to B* itself.
 //
 // # Parts
 //
-// `Machine` (`machine.rs`) takes each event to its part, and alone reaches all of them. A part
-// is a struct of borrows: `&mut` for what it changes, and `&BrokerView` for what all parts read.
+// `Machine` takes each event to its part. A part is a struct of borrows: `&mut` for what it
+// changes, and `&BrokerView` for what all parts read. Each folder imports only those above it.
 //
-// | part | its job | changes, beside the output |
-// | --- | --- | --- |
-// | `Membership` | session and member list | `Session`, `MemberList` |
-// | `Ownership` | hooks, and this broker's next step with a bundle | `Bundles`, `Preparations`, `Appends`, `Publisher` |
-// | `Requests` over `LookUps` over `Commands` | what is asked, until it is answered | `Operations`, `WaitingLookUps`, `AwaitingMembers`, `Appends` |
-// | `Election`, `CleanUp` | leading: orphans, old parents of splits, deleted namespaces | `Leadership`, `Appends` |
+// | folder | job |
+// | --- | --- |
+// | `signals` | cluster-wide flags, stored as reserved namespaces |
+// | `io` | events, commands, timers, configuration and result types |
+// | `session` | this broker's session, the member list, and `BrokerView` |
+// | `appends` | entries from their creation until they are read back |
+// | `destinations` | the ranking of brokers, and the failure tracker behind it |
+// | `ownership` | hooks, and this broker's next step with each bundle |
+// | `requests` | commands and lookups, until they are answered |
+// | `leader` | elections, takeovers and cleanup |
+// | `machine` | dispatch of events |
 //
-// `Output` collects commands, timers and counters.
+// `table::Transition` and `table::Destination` decode rows. No part does that by itself.
 
-mod answer;
 mod appends;
-mod arrivals;
-mod ask;
-mod awaiting_members;
-mod bundles;
-mod clean_up;
-mod commands;
-mod config;
-mod counters;
 mod destinations;
-mod drain;
-mod election;
-mod event;
-mod failures;
-mod given_away;
-mod goal;
-mod handovers;
-mod holdings;
-mod hook;
-mod hook_runs;
 mod io;
-mod lane;
-mod leadership;
-mod leaving;
-mod look_ups;
+mod leader;
 mod machine;
-mod members;
-mod membership;
-mod operations;
-mod output;
 mod ownership;
-mod preparations;
 mod requests;
 mod session;
 pub mod signals;
-mod startup;
-mod timers;
-mod touched;
-mod unserved;
-mod view;
-mod wanted;
 
 pub use crate::planner::{AtRandom, Placement};
-pub use answer::{Answer, Refused};
 pub use appends::ENTRIES_UNDER_WAY_MAX;
-pub use config::Config;
-pub use counters::{Counters, HookTimes};
 #[doc(hidden)]
-pub use handovers::Handovers;
-pub use holdings::Holdings;
-pub(crate) use holdings::Server;
-pub use hook::{Hook, HookId, HookResult, Origin, OverdueHook, Preparation};
+pub use destinations::handovers::Handovers;
+pub use io::answer::{Answer, Refused};
+pub use io::config::Config;
+pub use io::counters::{Counters, HookTimes};
+pub use io::hook::{Hook, HookId, HookResult, Origin, OverdueHook, Preparation};
 pub use io::{Action, CloseReport, Merge, Mine, NotMine, RegistryAnswer, Request, Ticket, Wait};
 pub use machine::Protocol;
-pub use unserved::UnservedBundle;
+pub use ownership::holdings::Holdings;
+pub(crate) use ownership::holdings::Server;
+pub use ownership::unserved::UnservedBundle;
 
 pub use crate::compat::protocol::{Effect, Input};
 
-pub(crate) use ask::Ask;
-pub(crate) use event::{Command, Event, RegistryCall};
-pub(crate) use hook::HookEnd;
-pub(crate) use startup::Startup;
+pub(crate) use io::ask::Ask;
+pub(crate) use io::event::{Command, Event, RegistryCall};
+pub(crate) use io::hook::HookEnd;
+pub(crate) use io::startup::Startup;

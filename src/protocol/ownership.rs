@@ -3,38 +3,43 @@
 //! [`Ownership::reconcile`] decides from two things alone: the bundle's row in the table, and the
 //! [stage](Stage) of its hooks.
 
-use super::appends::Appends;
-use super::bundles::{Bundles, Stage};
-use super::destinations::Destinations;
-use super::drain;
-use super::event::Command;
-use super::holdings::{Hold, Holding, Publisher};
-use super::hook::Hook;
-use super::lane::Purpose;
-use super::output::Output;
-use super::preparations::Preparations;
-use super::session::Addressee;
-use super::timers::Timer;
-use super::view::BrokerView;
+pub(super) mod arrivals;
+pub(super) mod bundles;
+mod giving_up;
+pub(super) mod holdings;
+pub(super) mod hook_runs;
+mod offers;
+pub(super) mod preparations;
+mod retrying;
+mod splitting;
+pub(super) mod unserved;
+
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Cuts, Holder, SessionToken};
+use crate::protocol::appends::Appends;
+use crate::protocol::appends::lane::Purpose;
+use crate::protocol::destinations::Destinations;
+use crate::protocol::io::event::Command;
+use crate::protocol::io::hook::Hook;
+use crate::protocol::io::output::Output;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::ownership::bundles::{Bundles, Stage};
+use crate::protocol::ownership::holdings::{Hold, Holding, Publisher};
+use crate::protocol::ownership::preparations::Preparations;
+use crate::protocol::session::Addressee;
+use crate::protocol::session::view::BrokerView;
 use crate::state::{Body, Record, Row, View};
 use crate::table::Destination;
 
-mod giving_up;
-mod offers;
-mod retrying;
-mod splitting;
-
 /// Reconciles bundles: changes their stages, runs hooks, appends, and publishes what is served.
-pub(super) struct Ownership<'a> {
-    pub(super) view: &'a BrokerView,
-    pub(super) bundles: &'a mut Bundles,
-    pub(super) preparations: &'a mut Preparations,
-    pub(super) destinations: &'a mut Destinations,
-    pub(super) appends: &'a mut Appends,
-    pub(super) publisher: &'a mut Publisher,
-    pub(super) output: &'a mut Output,
+pub(crate) struct Ownership<'a> {
+    pub(crate) view: &'a BrokerView,
+    pub(crate) bundles: &'a mut Bundles,
+    pub(crate) preparations: &'a mut Preparations,
+    pub(crate) destinations: &'a mut Destinations,
+    pub(crate) appends: &'a mut Appends,
+    pub(crate) publisher: &'a mut Publisher,
+    pub(crate) output: &'a mut Output,
 }
 
 /// What a row wants of this broker.
@@ -55,7 +60,7 @@ enum Want {
 
 impl Ownership<'_> {
     /// Brings a bundle one step closer to what its row wants: runs a hook, or appends.
-    pub(super) fn reconcile(&mut self, bundle: &BundleId) {
+    pub(crate) fn reconcile(&mut self, bundle: &BundleId) {
         let row = self.view.table.get(bundle);
         if !self.view.caught_up {
             return self.publish(bundle, row);
@@ -122,12 +127,12 @@ impl Ownership<'_> {
         }
         match want {
             Want::Nothing => {}
-            Want::Take => self.take_promised(bundle, row, since),
+            Want::Take => self.accept_assignment(bundle, row, since),
             Want::Serve if leaving.hands_over() => self.hand_over(bundle, row),
             // It is handed over in a moment, so the process does not begin to serve it.
             Want::Serve if leaving.is_closing() => {}
             Want::Divide(_) if leaving.is_leaving() && self.view.has_offers() => {
-                self.call_off(bundle, row)
+                self.cancel_change(bundle, row)
             }
             Want::Divide(_) if leaving.stops_serving() => {}
             Want::Serve | Want::Divide(_) => self.acquire(bundle, row, since),
@@ -180,7 +185,7 @@ impl Ownership<'_> {
     /// Takes a bundle that is assigned to this broker: acquires it first and confirms that in the
     /// log afterwards, so that the log names the broker that serves. Passes the assignment on if
     /// the broker leaves, or if an earlier process of its name may use the same fence.
-    fn take_promised(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
+    fn accept_assignment(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
         let view = self.view;
         if view.table.is_ending(bundle.namespace()) {
             return self.append_step(bundle, row, Record::Free);
@@ -188,7 +193,7 @@ impl Ownership<'_> {
         if view.leaving.is_leaving() && !self.is_last_resort(bundle) {
             if view.leaving.hands_over() {
                 let destination = self.place_elsewhere(bundle);
-                self.promise(bundle, row, destination);
+                self.reassign(bundle, row, destination);
             }
             return;
         }
@@ -202,7 +207,7 @@ impl Ownership<'_> {
             Addressee::Earlier => {
                 let destination = self.place_elsewhere(bundle);
                 let destination = destination.unwrap_or_else(|| Destination::UNASSIGNED.name());
-                self.promise(bundle, row, Some(destination));
+                self.reassign(bundle, row, Some(destination));
             }
             // The record of this session may still be ahead. It precedes the session's first
             // entry, so an empty entry shows whether the engine writes such records at all.
@@ -256,7 +261,7 @@ impl Ownership<'_> {
     fn is_last_resort(&self, bundle: &BundleId) -> bool {
         let view = self.view;
         !view.leaving.is_closing()
-            && drain::needs_owner(view, bundle)
+            && view.needs_owner(bundle)
             && (self.destinations)
                 .check_elsewhere(view, bundle, &view.me)
                 .is_err()
@@ -270,7 +275,7 @@ impl Ownership<'_> {
     }
 
     /// Assigns a bundle that no broker holds to another one, or frees it if no other may have it.
-    fn promise(&mut self, bundle: &BundleId, row: &Row, destination: Option<BrokerId>) {
+    fn reassign(&mut self, bundle: &BundleId, row: &Row, destination: Option<BrokerId>) {
         let next = destination.map_or(Record::Free, |destination| Record::Assigning {
             destination,
         });
@@ -387,7 +392,7 @@ impl Ownership<'_> {
 }
 
 /// The record with which the holder of a bundle begins to release it.
-pub(super) fn releasing(row: &Row, destination: Option<BrokerId>) -> Record {
+pub(crate) fn releasing(row: &Row, destination: Option<BrokerId>) -> Record {
     match row.record.holder() {
         Some(source) => Record::Releasing {
             source: source.clone(),

@@ -1,5 +1,10 @@
 //! The sessions of this process: the live one, and those before it.
 
+pub(super) mod leaving;
+pub(super) mod members;
+pub(super) mod membership;
+pub(super) mod view;
+
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Holder, Position, SessionToken};
 use crate::log::Members;
@@ -7,19 +12,19 @@ use std::collections::BTreeSet;
 
 /// The sessions that this process has, had, or is about to have.
 #[derive(Debug, Default)]
-pub(super) struct Session {
+pub(crate) struct Session {
     alive: Option<Alive>,
     /// When to ask for a session again if none has come. Earlier timers are leftovers.
-    pub(super) register_at: Tick,
+    pub(crate) register_at: Tick,
     /// This process's own earlier sessions. It has released what they held, so it takes that over
     /// without waiting.
     past: BTreeSet<SessionToken>,
     /// The member list that says whether another process has this broker's name.
-    pub(super) asks_for_name: Option<u64>,
+    pub(crate) asks_for_name: Option<u64>,
     /// Whether the log has told of any session. Some registries write nothing there.
-    pub(super) is_in_log: bool,
+    pub(crate) is_in_log: bool,
     /// The position of the last membership record that was read.
-    pub(super) last_record: Position,
+    pub(crate) last_record: Position,
     /// The newest session of this broker that the log tells of.
     named: Option<Named>,
     /// Where the log was read on after the last jump. Below may be sessions of this broker that it
@@ -40,7 +45,7 @@ struct Named {
 
 /// To which session of this broker a bundle is assigned. An assignment names the broker alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Addressee {
+pub(crate) enum Addressee {
     /// To the live one.
     This,
     /// To an earlier one, whose process may still run hooks for it.
@@ -53,61 +58,61 @@ pub(super) enum Addressee {
 
 /// The live session.
 #[derive(Debug)]
-pub(super) struct Alive {
-    pub(super) holder: Holder,
+pub(crate) struct Alive {
+    pub(crate) holder: Holder,
     /// When it was reported. Earlier sessions of this broker were over by then.
-    pub(super) since: Tick,
+    pub(crate) since: Tick,
     /// When to renew it next. Earlier timers are leftovers of sessions before.
-    pub(super) renew_at: Tick,
+    pub(crate) renew_at: Tick,
     /// When its lease ends, however slow this clock is.
-    pub(super) valid_until: Tick,
+    pub(crate) valid_until: Tick,
     /// The first member list that was asked for after it began, and so must contain it.
-    pub(super) listed_from: u64,
+    pub(crate) listed_from: u64,
 }
 
 impl Session {
-    pub(super) fn begin(&mut self, alive: Alive) {
+    pub(crate) fn begin(&mut self, alive: Alive) {
         self.alive = Some(alive);
     }
 
     /// Ends the live session; false if there is none.
-    pub(super) fn end(&mut self) -> bool {
+    pub(crate) fn end(&mut self) -> bool {
         let ended = self.alive.take();
         self.past
             .extend(ended.as_ref().map(|alive| alive.holder.session));
         ended.is_some()
     }
 
-    pub(super) fn alive(&self) -> Option<&Alive> {
+    pub(crate) fn alive(&self) -> Option<&Alive> {
         self.alive.as_ref()
     }
 
-    pub(super) fn alive_mut(&mut self) -> Option<&mut Alive> {
+    pub(crate) fn alive_mut(&mut self) -> Option<&mut Alive> {
         self.alive.as_mut()
     }
 
-    pub(super) fn token(&self) -> Option<SessionToken> {
+    pub(crate) fn token(&self) -> Option<SessionToken> {
         self.alive.as_ref().map(|alive| alive.holder.session)
     }
 
     /// When its lease ends.
-    pub(super) fn certain_until(&self) -> Option<Tick> {
+    pub(crate) fn certain_until(&self) -> Option<Tick> {
         self.alive.as_ref().map(|alive| alive.valid_until)
     }
 
     /// When it began, as this process knows it.
-    pub(super) fn since(&self) -> Option<Tick> {
+    pub(crate) fn since(&self) -> Option<Tick> {
         self.alive.as_ref().map(|alive| alive.since)
     }
 
     /// Whether a list asked for as `request` says that the session is over.
-    pub(super) fn is_over_by(&self, list: &Members, request: u64) -> bool {
+    pub(crate) fn is_over_by(&self, list: &Members, request: u64) -> bool {
         let alive = self.alive.as_ref();
         alive.is_some_and(|own| request >= own.listed_from && !list.is_alive(own.holder.session))
     }
 
     /// The log tells of a session of this broker.
-    pub(super) fn on_joined(&mut self, token: SessionToken) {
+    pub(crate) fn on_joined(&mut self, token: SessionToken) {
         let before = self.named.as_ref().map(|named| named.token);
         self.named = Some(Named {
             token,
@@ -118,7 +123,7 @@ impl Session {
 
     /// The table has jumped to a snapshot before `position`; `next_list` is the next member list
     /// that will be asked for.
-    pub(super) const fn on_jump(&mut self, position: Position, next_list: u64) {
+    pub(crate) const fn on_jump(&mut self, position: Position, next_list: u64) {
         self.jumped_to = SessionToken::new(position.get());
         if let Some(named) = &mut self.named {
             named.doubted_until = Some(next_list);
@@ -127,7 +132,7 @@ impl Session {
 
     /// A member list has come, asked for as `request`, that has the live session. Whether it ends a
     /// doubt.
-    pub(super) fn on_listed(&mut self, request: u64) -> bool {
+    pub(crate) fn on_listed(&mut self, request: u64) -> bool {
         let named = self.named.as_mut();
         let ended = named.and_then(|n| n.doubted_until.take_if(|list| request >= *list));
         ended.is_some()
@@ -136,24 +141,24 @@ impl Session {
     /// To which session an assignment at `position` was made. The log tells of each session where
     /// it begins, so an assignment is to the last one before it. Processes before `gone_below` are
     /// gone: the first session after them has their assignments.
-    pub(super) fn addressee(&self, position: Position, gone_below: SessionToken) -> Addressee {
+    pub(crate) fn addressee(&self, position: Position, gone_below: SessionToken) -> Addressee {
         let Some(own) = self.token() else {
             return Addressee::Unknown;
         };
-        let promised = SessionToken::at(position);
+        let assigned = SessionToken::at(position);
         let Some(named) = self.named.as_ref().filter(|named| named.token >= own) else {
             // The record of the session lies below a snapshot, and the assignment before it.
-            let is_earlier = promised < own && own < self.jumped_to;
+            let is_earlier = assigned < own && own < self.jumped_to;
             return if is_earlier {
                 Addressee::Earlier
             } else {
                 Addressee::Unknown
             };
         };
-        let is_left = promised < gone_below && named.before < gone_below;
+        let is_left = assigned < gone_below && named.before < gone_below;
         if named.token > own || named.doubted_until.is_some() {
             Addressee::PerhapsLater
-        } else if promised > own || is_left {
+        } else if assigned > own || is_left {
             Addressee::This
         } else {
             Addressee::Earlier
@@ -161,12 +166,12 @@ impl Session {
     }
 
     /// Whether it is an earlier session of this very process.
-    pub(super) fn was_mine(&self, token: SessionToken) -> bool {
+    pub(crate) fn was_mine(&self, token: SessionToken) -> bool {
         self.past.contains(&token)
     }
 
     /// Whether it is a session of an earlier process.
-    pub(super) fn is_of_predecessor(&self, token: SessionToken) -> bool {
+    pub(crate) fn is_of_predecessor(&self, token: SessionToken) -> bool {
         let first = self.past.first().copied().or(self.token());
         Some(token) < first
     }
@@ -174,7 +179,7 @@ impl Session {
     /// Whether another process has begun a session under this broker's name since this one lost its
     /// own. To register would end that one, which would then end this one's, without end. So a
     /// process that starts takes the name over, and one that lost it waits until it is free again.
-    pub(super) fn name_is_taken(&self, me: &BrokerId, list: Option<&Members>) -> bool {
+    pub(crate) fn name_is_taken(&self, me: &BrokerId, list: Option<&Members>) -> bool {
         let present = list.and_then(|list| list.session_of(me));
         let present = present.filter(|present| Some(*present) != self.token());
         let own = self.past.last();

@@ -52,6 +52,36 @@ pub(crate) fn imports_go_down(source: &Source<'_>) -> Vec<Finding> {
     findings
 }
 
+/// The parts of `protocol`. Each imports only those before it.
+const PROTOCOL_PARTS: [&str; 9] = [
+    "signals",
+    "io",
+    "session",
+    "appends",
+    "destinations",
+    "ownership",
+    "requests",
+    "leader",
+    "machine",
+];
+
+/// Imports of a later part of `protocol`.
+pub(crate) fn protocol_parts_are_ordered(source: &Source<'_>) -> Vec<Finding> {
+    let index = |path: &str, prefix| {
+        let part = path.strip_prefix(prefix)?.split(['/', '.', ':']).next()?;
+        PROTOCOL_PARTS.iter().position(|known| *known == part)
+    };
+    let Some(own) = index(source.path, "src/protocol/") else {
+        return Vec::new();
+    };
+    let paths = source.paths().into_iter();
+    let later = paths.filter(|(_, named)| index(named, "crate::protocol::") > Some(own));
+    let advice = |named| format!("`{named}` is in a later part of the protocol: pass it in");
+    later
+        .map(|(line, named)| Finding::new(source.path, line, advice(named)))
+        .collect()
+}
+
 fn is_re_export(source: &Source<'_>, line: usize) -> bool {
     let text = source.text.lines().nth(line - 1);
     text.is_some_and(|text| text.starts_with("pub use crate::compat::"))

@@ -135,6 +135,7 @@ fn check_rust(rule: &str, find: impl Fn(&Source<'_>) -> Vec<Finding>) {
 #[test]
 fn imports_go_down() {
     check_rust("imports_go_down", layers::imports_go_down);
+    check_rust("imports_go_down", layers::protocol_parts_are_ordered);
 }
 
 #[test]

@@ -2,11 +2,11 @@
 
 use super::Machine;
 use crate::clock::Tick;
-use crate::protocol::drain;
-use crate::protocol::event::{Command, Event, RegistryCall};
+use crate::protocol::io::event::{Command, Event, RegistryCall};
+use crate::protocol::io::timers::Timer;
 use crate::protocol::io::{CloseReport, RegistryAnswer};
-use crate::protocol::leaving::Phase;
-use crate::protocol::timers::Timer;
+use crate::protocol::requests::drain;
+use crate::protocol::session::leaving::Phase;
 use crate::state::State;
 
 impl Machine {
@@ -58,9 +58,9 @@ impl Machine {
             return self.close();
         }
         let is_empty = view.holder().is_none_or(|session| {
-            let mut promised = view.table.destined_to(&view.me);
+            let mut assigned = view.table.destined_to(&view.me);
             view.table.held_by(session).next().is_none()
-                && !promised.any(|(_, row)| row.record.state() == State::Assigning)
+                && !assigned.any(|(_, row)| row.record.state() == State::Assigning)
         });
         // Who restarts one broker after the other relies on that.
         if is_empty && (view.holder().is_none() || self.given_away.has_arrived(&view.table)) {

@@ -1,7 +1,7 @@
 //! Starts and ends drains in the registry and in the log.
 
 use super::Machine;
-use crate::protocol::drain;
+use crate::protocol::requests::drain;
 use crate::protocol::signals::SessionSignal;
 
 impl Machine {

@@ -4,10 +4,10 @@ use super::Machine;
 use crate::ids::{EntryId, Namespace, Position, SessionToken};
 use crate::log::{AppendRefused, Member};
 use crate::protocol::appends::Resolution;
-use crate::protocol::event::Command;
-use crate::protocol::lane::Purpose;
+use crate::protocol::appends::lane::Purpose;
+use crate::protocol::io::event::Command;
+use crate::protocol::io::timers::Timer;
 use crate::protocol::signals::{SessionSignal, end_of_drain};
-use crate::protocol::timers::Timer;
 use crate::state::{Entry, Fact, Rejection};
 use crate::table::{Error, Table};
 use std::time::Duration;
@@ -32,7 +32,7 @@ impl Machine {
                         .on_change(&self.view, Some(&entry.author.broker), change);
                     self.touch(change);
                     if entry.epoch.is_some() {
-                        self.wanted.on_override(&self.view, change);
+                        self.deferred.on_override(&self.view, change);
                     }
                 }
                 Resolution::Accepted { position }
@@ -68,13 +68,13 @@ impl Machine {
                     .on_namespace_ended(view, output, namespace.clone());
                 self.appends
                     .on_namespace_ended(namespace, view.table.next().previous());
-                self.look_ups.touch_namespace(namespace);
+                self.lookups.touch_namespace(namespace);
             }
             Some(Fact::NamespaceMarked(namespace)) => {
                 self.plan_end(namespace.clone(), Duration::ZERO)
             }
             Some(Fact::NamespaceCreated(namespace)) => {
-                self.look_ups.touch_namespace(namespace);
+                self.lookups.touch_namespace(namespace);
                 if end_of_drain(&self.view.me).as_ref() == Some(namespace) {
                     self.end_drain();
                 }
@@ -100,7 +100,7 @@ impl Machine {
         if let Some(leadership) = &mut self.leadership {
             leadership.ending.insert(namespace);
         }
-        self.plan_clean_up(wait);
+        self.plan_cleanup(wait);
     }
 
     /// A member came or went: asks for the list at once, not in turn.
@@ -174,7 +174,7 @@ impl Machine {
             horizon: self.view.table.next(),
             changes,
         });
-        self.look_ups.touch_all();
+        self.lookups.touch_all();
         for (id, resolution) in self.appends.on_jump(&self.view) {
             self.on_resolved(id, resolution);
         }
@@ -183,7 +183,7 @@ impl Machine {
             leadership.watch_all_namespaces(&self.view);
         }
         self.on_rules();
-        self.plan_clean_up(Duration::ZERO);
+        self.plan_cleanup(Duration::ZERO);
     }
 
     /// The log contains something newer than this library, so nothing after it can be trusted.
@@ -196,7 +196,7 @@ impl Machine {
     pub(super) fn stop_reading(&mut self) {
         self.publish_peers();
         self.end_session();
-        self.look_ups.touch_all();
+        self.lookups.touch_all();
     }
 
     /// It is known what became of an entry: tells the part that appended it.
@@ -264,12 +264,12 @@ impl Machine {
                     FEW_OVERRIDES
                 };
                 if self.appends.override_count() <= few {
-                    self.plan_clean_up(Duration::ZERO);
+                    self.plan_cleanup(Duration::ZERO);
                 }
             }
             // Another attempt at once would end alike.
             Resolution::Rejected(_) | Resolution::Refused(_) => {
-                self.plan_clean_up(self.view.config.retry_interval);
+                self.plan_cleanup(self.view.config.retry_interval);
             }
         }
     }

@@ -5,9 +5,9 @@ use crate::clock::Tick;
 use crate::ids::{Holder, SessionToken};
 use crate::log::Members;
 use crate::protocol::appends::Resolution;
-use crate::protocol::event::RegistryCall;
-use crate::protocol::given_away::GivenAway;
 use crate::protocol::io::RegistryAnswer;
+use crate::protocol::io::event::RegistryCall;
+use crate::protocol::requests::given_away::GivenAway;
 use crate::protocol::signals::apply_undrains;
 use crate::registry::Error;
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl Machine {
         let was_ready = self.view.is_ready();
         self.membership().on_renewed(sent_at);
         if !was_ready {
-            self.look_ups.touch_all();
+            self.lookups.touch_all();
         }
     }
 
@@ -106,21 +106,21 @@ impl Machine {
         }
         self.announce_drains();
         if news.changed {
-            self.look_ups.touch_all();
+            self.lookups.touch_all();
             // What was assigned to a broker that is gone need not wait for the next round in turn.
-            self.plan_clean_up(self.view.config.retry_interval);
+            self.plan_cleanup(self.view.config.retry_interval);
         }
         self.membership().register_if_free(request);
         self.election().follow();
         if self.view.leaving.on_members(request) {
-            let promised = self.view.table.destined_to(&self.view.me);
-            let left = self.view.held().into_iter().chain(promised);
+            let assigned = self.view.table.destined_to(&self.view.me);
+            let left = self.view.held().into_iter().chain(assigned);
             self.given_away
                 .extend(left.map(|(bundle, _)| bundle.clone()));
             self.touch_own();
         }
         if self.view.rules_to_raise().is_some() {
-            self.plan_clean_up(Duration::ZERO);
+            self.plan_cleanup(Duration::ZERO);
         }
         self.requests().begin_waiting();
     }

@@ -2,8 +2,7 @@
 
 use super::{Ownership, Want, releasing};
 use crate::ids::{BrokerId, BundleId};
-use crate::protocol::drain;
-use crate::protocol::timers::Timer;
+use crate::protocol::io::timers::Timer;
 use crate::state::{Offer, Record, Row};
 
 /// The most intervals between two offers of a bundle that no broker takes.
@@ -23,7 +22,7 @@ impl Ownership<'_> {
             return self.append_step(bundle, row, releasing(row, None));
         }
         let is_served = self.bundles.serves(bundle, row.fence);
-        let needs_owner = !view.leaving.is_closing() && drain::needs_owner(view, bundle);
+        let needs_owner = !view.leaving.is_closing() && view.needs_owner(bundle);
         let may_stay = is_served && needs_owner;
         let offered = view.table.offer(bundle).and_then(Offer::destination);
         if may_stay && offered.is_none() && self.destinations.would_strand(view, bundle) {
@@ -62,13 +61,13 @@ impl Ownership<'_> {
     }
 
     /// Withdraws the offers that a drain has made.
-    pub(in crate::protocol) fn cancel_handovers(&mut self) {
+    pub(crate) fn cancel_handovers(&mut self) {
         let table = &self.view.table;
         for (bundle, _) in table.offers() {
             if let Some(row) = table.get(bundle)
                 && self.bundles.tried.contains_key(bundle)
             {
-                self.call_off(bundle, row);
+                self.cancel_change(bundle, row);
             }
         }
     }
@@ -80,7 +79,7 @@ impl Ownership<'_> {
         let is_served = self.bundles.serves(bundle, row.fence);
         match want {
             Want::Release(destination) => self.finish_release(bundle, row, destination),
-            Want::Divide(_) if self.view.has_offers() => self.call_off(bundle, row),
+            Want::Divide(_) if self.view.has_offers() => self.cancel_change(bundle, row),
             // Protocol version 1 has no way out of a split but the end of the session.
             Want::Divide(_) if !is_served && self.bundles.runs.may_cost_session(bundle) => {
                 let session = self.view.session.token().unwrap_or_default();

@@ -3,8 +3,8 @@
 
 use super::{Ownership, releasing};
 use crate::ids::{BrokerId, BundleId};
-use crate::protocol::hook::Origin;
-use crate::protocol::preparations::Readiness;
+use crate::protocol::io::hook::Origin;
+use crate::protocol::ownership::preparations::Readiness;
 use crate::state::{Body, Offer, Record, Row, change_both};
 use crate::table::Destination;
 
@@ -36,7 +36,7 @@ impl Ownership<'_> {
                 if Destination::of(destination) == Destination::Probe =>
             {
                 if self.bundles.serves(bundle, row.fence) {
-                    self.call_off(bundle, row);
+                    self.cancel_change(bundle, row);
                 }
             }
             Offer::Transfer { destination } => self.watch_offer(bundle, row, destination),
@@ -47,7 +47,7 @@ impl Ownership<'_> {
     /// The destination prepares, and then asks the owner to release the bundle.
     fn take_offer(&mut self, bundle: &BundleId, row: &Row, from: &BrokerId) {
         if !self.may_take(bundle) {
-            return self.call_off(bundle, row);
+            return self.cancel_change(bundle, row);
         }
         if self.destinations.handovers.is_queued(bundle) {
             return;
@@ -69,7 +69,7 @@ impl Ownership<'_> {
             || self.destinations.handovers.must_give_way(view.now, bundle)
             || self.preparations.readiness(view, bundle) == Some(Readiness::Failed)
         {
-            self.call_off(bundle, row);
+            self.cancel_change(bundle, row);
         }
     }
 
@@ -83,7 +83,7 @@ impl Ownership<'_> {
             .filter(|other| other.version == row.version);
         let may_merge = view.prepares() && self.may_take(left);
         let (Some(other), Some(merged), true) = (other, left.merged_with(right), may_merge) else {
-            return self.call_off(left, row);
+            return self.cancel_change(left, row);
         };
         let parts = [(left, row), (right, other)];
         if !parts
@@ -122,7 +122,7 @@ impl Ownership<'_> {
                 self.preparations
                     .begin_queued(self.view, self.output, cause, origin)
             }
-            Some(Readiness::Failed) => self.call_off(cause, row),
+            Some(Readiness::Failed) => self.cancel_change(cause, row),
             None if !self.preparations.ask_slot(self.view, cause) => {}
             None => {
                 let bundles: Vec<_> = bundles.into_iter().collect();
@@ -152,7 +152,7 @@ impl Ownership<'_> {
     ) {
         for bundle in bundles {
             if self.bundles.is_overdue(bundle) {
-                return self.call_off(cause, row);
+                return self.cancel_change(cause, row);
             }
             self.bundles.touch_after_hook(bundle, cause);
         }
@@ -160,7 +160,7 @@ impl Ownership<'_> {
     }
 
     /// Withdraws the offer of a bundle, or gives its split up: it is owned as before.
-    pub(super) fn call_off(&mut self, bundle: &BundleId, row: &Row) {
+    pub(super) fn cancel_change(&mut self, bundle: &BundleId, row: &Row) {
         if let Some(owner) = row.record.holder().cloned() {
             self.append_step(bundle, row, Record::Owned { owner });
         }

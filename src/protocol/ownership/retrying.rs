@@ -2,9 +2,9 @@
 
 use super::{Ownership, releasing};
 use crate::ids::{BrokerId, BundleId};
-use crate::protocol::bundles::Stage;
-use crate::protocol::failures::Backoff;
-use crate::protocol::timers::Timer;
+use crate::protocol::destinations::failures::Backoff;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::ownership::bundles::Stage;
 use crate::state::{Row, State};
 use crate::table::Destination;
 
@@ -14,7 +14,7 @@ impl Ownership<'_> {
         let view = self.view;
         let is_splitting = row.record.state() == State::Splitting;
         if is_splitting && view.has_offers() {
-            return self.call_off(bundle, row);
+            return self.cancel_change(bundle, row);
         }
         let must_go = view.table.is_ending(bundle.namespace())
             || view.leaving.hands_over() && !self.is_last_resort(bundle);
@@ -74,7 +74,7 @@ impl Ownership<'_> {
     fn pass_on(&mut self, bundle: &BundleId, row: &Row, next: Option<BrokerId>) {
         match row.record.holder() {
             Some(_) => self.append_step(bundle, row, releasing(row, next)),
-            None => self.promise(bundle, row, next),
+            None => self.reassign(bundle, row, next),
         }
     }
 }

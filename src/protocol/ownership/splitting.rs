@@ -2,10 +2,10 @@
 
 use super::{Ownership, Want};
 use crate::ids::{BundleId, Cuts};
-use crate::protocol::bundles::Stage;
-use crate::protocol::event::Command;
-use crate::protocol::hook::{Hook, Origin};
-use crate::protocol::timers::Timer;
+use crate::protocol::io::event::Command;
+use crate::protocol::io::hook::{Hook, Origin};
+use crate::protocol::io::timers::Timer;
+use crate::protocol::ownership::bundles::Stage;
 use crate::state::{Entry, Record, Row, State};
 
 /// How often the `split` hook may fail before the split is cancelled.
@@ -22,7 +22,7 @@ impl Ownership<'_> {
             &Stage::SplitFailed { failures, at, .. } => {
                 // Protocol version 1 cannot cancel a split, so the hook is retried indefinitely.
                 if view.has_offers() && (failures >= SPLIT_FAILURES_MAX || !self.may_take(bundle)) {
-                    return self.call_off(bundle, row);
+                    return self.cancel_change(bundle, row);
                 }
                 let factor = 1 << (failures.min(SPLIT_FAILURES_MAX) - 1);
                 let due = at.after(view.config.retry_interval.saturating_mul(factor));
@@ -69,7 +69,7 @@ impl Ownership<'_> {
     /// The split hook is done: prepares the children, and then replaces the parent by them.
     fn finish_split(&mut self, bundle: &BundleId, row: &Row, cuts: &Cuts) {
         if self.view.prepares() && self.view.leaving.is_leaving() {
-            return self.call_off(bundle, row);
+            return self.cancel_change(bundle, row);
         }
         let parent = bundle.clone();
         if self.prepare(
@@ -84,7 +84,7 @@ impl Ownership<'_> {
 
     /// Cancels the splits of this broker that a rejected entry tried to cancel. Only the holder may
     /// cancel a split, so other brokers ask for it by trying.
-    pub(in crate::protocol) fn cancel_requested_splits(&mut self, rejected: &Entry) {
+    pub(crate) fn cancel_requested_splits(&mut self, rejected: &Entry) {
         let view = self.view;
         for change in rejected.changes() {
             if let Some(Record::Owned { owner }) = &change.next
@@ -93,7 +93,7 @@ impl Ownership<'_> {
                 && let Some(row) = view.table.get(&change.bundle)
                 && (row.record.state(), row.version) == (State::Splitting, change.expected)
             {
-                self.call_off(&change.bundle, row);
+                self.cancel_change(&change.bundle, row);
             }
         }
     }

@@ -1,0 +1,132 @@
+//! What waits to be appended: a few entries are in flight, and what comes meanwhile goes together.
+
+use crate::ids::{BrokerId, BundleId, Epoch, Namespace, first_repeated};
+use crate::log::ENTRY_BYTES_MAX;
+use crate::state::{Body, CHANGES_MAX, Change, Record};
+use std::collections::VecDeque;
+
+/// Identifies a command in flight. Several requests may share one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct OperationId(pub(crate) u64);
+
+/// Why something is appended, and so which part hears of its end.
+#[derive(Clone, Debug)]
+pub(crate) enum Purpose {
+    /// This broker's next step with a bundle.
+    Step(BundleId),
+    /// A command.
+    Operation(OperationId),
+    /// The leader's change of a bundle.
+    Override { bundle: BundleId, removes: bool },
+    /// An empty entry, by which a session learns that it has read the log up to its own start.
+    Marker,
+    /// The leader's first entry.
+    LeaderStarted,
+    /// The leader ends a namespace that is being deleted.
+    End(Namespace),
+    /// A signal is set or cleared.
+    Signal(Namespace),
+    /// The leader raises the protocol version.
+    Rules,
+}
+
+/// Something to append.
+#[derive(Debug)]
+pub(crate) struct Item {
+    pub(crate) content: Content,
+    pub(crate) epoch: Option<Epoch>,
+    pub(crate) purpose: Purpose,
+}
+
+#[derive(Debug)]
+pub(crate) enum Content {
+    /// It may share an entry with others.
+    Change(Change),
+    /// It needs an entry of its own.
+    Body(Body),
+}
+
+/// A queue with a limit for its entries in flight. Lanes do not wait for each other.
+#[derive(Debug)]
+pub(crate) struct Lane {
+    pub(crate) waiting: VecDeque<Item>,
+    /// How many more entries may be sent.
+    pub(crate) room: usize,
+    /// The most changes of the next entry.
+    changes_max: usize,
+}
+
+impl Lane {
+    pub(crate) const fn new(room: usize) -> Self {
+        Self {
+            waiting: VecDeque::new(),
+            room,
+            changes_max: CHANGES_MAX,
+        }
+    }
+
+    /// An entry of this many changes was rejected: smaller ones meet fewer rivals.
+    pub(crate) fn shrink(&mut self, rejected: usize) {
+        self.changes_max = self.changes_max.min(rejected.div_ceil(2));
+    }
+
+    /// An entry has held no change up.
+    pub(crate) fn grow(&mut self) {
+        self.changes_max = CHANGES_MAX.min(self.changes_max * 2);
+    }
+
+    /// Takes out the next entry, if there is room for one: its body, its epoch, and why each of its
+    /// parts is in it.
+    pub(crate) fn next_entry(&mut self) -> Option<(Body, Option<Epoch>, Vec<Purpose>)> {
+        let room = self.room.checked_sub(1)?;
+        let epoch = self.waiting.front()?.epoch;
+        self.room = room;
+        let count = self.fitting(epoch).max(1);
+        let (mut changes, mut purposes) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        for item in self.waiting.drain(..count) {
+            purposes.push(item.purpose);
+            match item.content {
+                Content::Change(change) => changes.push(change),
+                Content::Body(body) => return Some((body, epoch, purposes)),
+            }
+        }
+        Some((Body::Changes(changes), epoch, purposes))
+    }
+
+    /// How many of the first items can share an entry.
+    fn fitting(&self, epoch: Option<Epoch>) -> usize {
+        let most = self.changes_max.min(self.waiting.len());
+        if most == 1 {
+            return 1;
+        }
+        let changes = self
+            .waiting
+            .iter()
+            .take(most)
+            .map_while(|item| match &item.content {
+                Content::Change(change) if item.epoch == epoch => Some(change),
+                _ => None,
+            });
+        let mut bytes = 0;
+        let fitting = changes.clone().take_while(|change| {
+            bytes += bytes_max(change);
+            bytes <= ENTRY_BYTES_MAX / 2
+        });
+        let count = fitting.count();
+        first_repeated(changes.take(count).map(|change| &change.bundle))
+            .map_or(count, |(index, _)| index)
+    }
+}
+
+/// An upper bound for the bytes of a change: its names, its cuts, and room for its numbers.
+fn bytes_max(change: &Change) -> usize {
+    let name = |broker: Option<&BrokerId>| broker.map_or(0, |broker| broker.as_str().len());
+    let record = change.next.as_ref().map_or(0, |next| {
+        let cuts = match next {
+            Record::Splitting { cuts, .. } => cuts.as_slice().len(),
+            _ => 0,
+        };
+        name(next.holder().map(|holder| &holder.broker)) + name(next.destination()) + 5 * cuts
+    });
+    change.bundle.namespace().as_str().len() + record + 80
+}

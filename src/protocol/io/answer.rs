@@ -1,0 +1,245 @@
+//! How a request ends.
+
+use crate::ids::{BrokerId, BundleId, Fence, Namespace, Position, SessionToken};
+use crate::log::AppendRefused;
+use crate::planner::Barred;
+use crate::planner::split::Whole;
+use crate::state::{Rejection, Row, State};
+
+/// An answer to a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Answer {
+    /// The request completed and is in the log.
+    Done {
+        /// The position of the entry that completed it.
+        position: Position,
+        /// The fencing token of the new ownership, if there is one.
+        fence: Option<Fence>,
+    },
+    /// The broker that serves the bundle.
+    Served {
+        /// The bundle.
+        bundle: BundleId,
+        /// The broker.
+        broker: BrokerId,
+    },
+    /// No broker serves the bundle.
+    Nobody {
+        /// The bundle.
+        bundle: BundleId,
+    },
+    /// Another change came first.
+    Conflict {
+        /// Why this change was rejected.
+        rejection: Rejection,
+        /// The row after the other change; `None` if the bundle no longer exists or the conflict is
+        /// not about a bundle.
+        row: Option<Row>,
+    },
+    /// The request was accepted, but a later change superseded it before it completed.
+    Superseded {
+        /// The current row.
+        row: Option<Row>,
+    },
+    /// Nothing was appended.
+    Refused(Refused),
+    /// The request timed out. It may still take effect.
+    TimedOut {
+        /// The current row.
+        last_seen: Option<Row>,
+    },
+    /// The drain timed out while the broker still held bundles. The drain continues.
+    NotEmpty {
+        /// The bundles that it still held or was being assigned, in order.
+        left: Vec<BundleId>,
+    },
+    /// The broker lost its session. The command may have taken effect.
+    Unknown {
+        /// The current row.
+        last_seen: Option<Row>,
+    },
+    /// The broker closed before the answer was known.
+    Closed,
+}
+
+impl Answer {
+    /// Returns a label for the outcome, such as `timed_out`. Labels are stable across releases.
+    #[must_use]
+    pub const fn outcome(&self) -> &'static str {
+        match self {
+            Self::Done { .. } => "done",
+            Self::Served { .. } => "served",
+            Self::Nobody { .. } => "nobody",
+            Self::Conflict { .. } => "conflict",
+            Self::Superseded { .. } => "superseded",
+            Self::Refused(_) => "refused",
+            Self::TimedOut { .. } => "timed_out",
+            Self::NotEmpty { .. } => "not_empty",
+            Self::Unknown { .. } => "unknown",
+            Self::Closed => "closed",
+        }
+    }
+}
+
+/// Why a request was refused. Nothing was appended to the log.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Refused {
+    /// The broker has no confirmed session, or has not caught up with the log. A free bundle that
+    /// was to be located or placed is assigned once the session is confirmed.
+    #[error("this broker has no confirmed session yet, or has not caught up with the log")]
+    NotReady,
+    /// The destination is not alive, or is leaving. An unknown destination is checked with the
+    /// registry first.
+    #[error("{broker} is not alive, or about to leave")]
+    NotADestination {
+        /// The destination.
+        broker: BrokerId,
+    },
+    /// A constraint excludes the destination.
+    #[error("{broker} is not eligible, as it {rule}")]
+    Barred {
+        /// The destination.
+        broker: BrokerId,
+        /// The [constraint](crate::protocol::Config::constraints) that excludes it.
+        rule: Barred,
+    },
+    /// The broker is not a member: it has no live session.
+    #[error("{broker} has no live session")]
+    NotAMember {
+        /// The broker.
+        broker: BrokerId,
+    },
+    /// The broker's session differs from the one that the client saw.
+    #[error("{broker} has session {found}, not {expected}")]
+    OtherSession {
+        /// The broker.
+        broker: BrokerId,
+        /// What the client saw.
+        expected: SessionToken,
+        /// What it is.
+        found: SessionToken,
+    },
+    /// The destination already owns the bundle.
+    #[error("{broker} owns it already")]
+    OwnerAlready {
+        /// The owner.
+        broker: BrokerId,
+    },
+    /// No live broker is eligible for the bundle.
+    #[error("no live broker may take it")]
+    NoDestination,
+    /// The broker cannot be drained: no other broker may take one of its bundles.
+    #[error("no other broker may take {bundle}: {}", match .rule {
+        Some(rule) => format!("the first candidate {rule}"),
+        None => "no other broker is available".to_owned(),
+    })]
+    NowhereToGo {
+        /// The first such bundle.
+        bundle: BundleId,
+        /// The constraint that excludes the first other broker; `None` if there is no other broker.
+        rule: Option<Barred>,
+    },
+    /// There is no such bundle.
+    #[error("there is no {bundle}; its keys belong to {covering:?}")]
+    Absent {
+        /// The bundle.
+        bundle: BundleId,
+        /// The bundles that contain its keys.
+        covering: Vec<BundleId>,
+    },
+    /// There is no such namespace.
+    #[error("there is no namespace {namespace}")]
+    UnknownNamespace {
+        /// The namespace.
+        namespace: Namespace,
+    },
+    /// The bundle's state does not allow the command.
+    #[error("{bundle} is {state}")]
+    WrongState {
+        /// The bundle.
+        bundle: BundleId,
+        /// Its state.
+        state: State,
+    },
+    /// The cuts do not lie inside the bundle.
+    #[error("the cuts do not lie inside {bundle}")]
+    NotAPartition {
+        /// The bundle.
+        bundle: BundleId,
+    },
+    /// The bundles are not adjacent in one namespace.
+    #[error("{left} and {right} are not adjacent")]
+    NotNeighbours {
+        /// The first of them.
+        left: BundleId,
+        /// The second.
+        right: BundleId,
+    },
+    /// The bundles have different owners.
+    #[error("{left} and {right} have different owners; transfer one of them first")]
+    OwnersDiffer {
+        /// The first of them.
+        left: BundleId,
+        /// The second.
+        right: BundleId,
+    },
+    /// Fixed [partitions](crate::Partitions) cannot be split or merged.
+    #[error("{namespace} holds fixed partitions, which cannot be split or merged")]
+    FixedPartitions {
+        /// Their namespace.
+        namespace: Namespace,
+    },
+    /// The namespace exists with a different number of [partitions](crate::Partitions).
+    #[error("{namespace} already exists with {found} partitions")]
+    PartitionCount {
+        /// Their namespace.
+        namespace: Namespace,
+        /// How many it has.
+        found: usize,
+    },
+    /// The command needs a newer protocol version than the log uses.
+    #[error("this needs protocol version {needed}, which not all brokers support yet")]
+    OlderRules {
+        /// The version that the command needs.
+        needed: u32,
+    },
+    /// The split strategy found no split point.
+    #[error("{bundle} was not split: {why}")]
+    StaysWhole {
+        /// The bundle.
+        bundle: BundleId,
+        /// Why.
+        why: Whole,
+    },
+    /// The namespace's version differs from the one that the client saw.
+    #[error("{namespace} was last changed at {found}, not at {expected}")]
+    StaleNamespace {
+        /// The namespace.
+        namespace: Namespace,
+        /// What the client saw.
+        expected: Position,
+        /// The actual version; [`Position::ZERO`] if the namespace does not exist.
+        found: Position,
+    },
+    /// The bundle's version differs from the one that the client saw.
+    #[error("{bundle} was last changed at {found}, not at {expected}")]
+    StaleVersion {
+        /// The bundle.
+        bundle: BundleId,
+        /// What the client saw.
+        expected: Position,
+        /// What it is.
+        found: Position,
+    },
+    /// The log refused the entry.
+    #[error("the log refused it: {0}")]
+    Log(#[from] AppendRefused),
+    /// Too many requests are pending.
+    #[error("too many requests are pending")]
+    TooMany,
+    /// The broker is leaving.
+    #[error("this broker is leaving")]
+    Leaving,
+}

@@ -1,0 +1,66 @@
+//! All that a client can ask.
+
+use crate::ids::{BrokerId, BundleId, Position};
+use crate::protocol::io::{Action, Merge, Request};
+
+/// A request. The public [`Request`] is exhaustive, so newer kinds stand beside it.
+#[derive(Debug)]
+pub(crate) enum Ask {
+    Request(Request),
+    Merge(Merge),
+    /// A transfer to a broker that placement chooses.
+    MoveAway {
+        bundle: BundleId,
+        expected: Option<Position>,
+    },
+}
+
+impl From<Request> for Ask {
+    fn from(request: Request) -> Self {
+        Self::Request(request)
+    }
+}
+
+impl Ask {
+    /// Whether it is a lookup; all others are commands.
+    pub(crate) const fn is_look_up(&self) -> bool {
+        matches!(
+            self,
+            Self::Request(Request::Owner { .. } | Request::Locate { .. })
+        )
+    }
+
+    /// Whether it goes another way once the protocol version has offers.
+    pub(crate) const fn is_prepared(&self) -> bool {
+        match self {
+            Self::Request(Request::Bundle { action, .. }) => {
+                matches!(action, Action::Transfer { .. } | Action::Split { .. })
+            }
+            Self::Request(request) => matches!(request, Request::Drain { .. }),
+            Self::Merge(_) | Self::MoveAway { .. } => true,
+        }
+    }
+
+    /// The broker that a command names.
+    pub(crate) const fn broker(&self) -> Option<&BrokerId> {
+        match self {
+            Self::Request(Request::Drain { broker, .. }) => Some(broker),
+            Self::Request(Request::Bundle { action, .. }) => match action {
+                Action::Assign { destination } => destination.as_ref(),
+                Action::Transfer { destination } => Some(destination),
+                Action::Unload | Action::Split { .. } => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// The bundle that a command is about.
+    pub(crate) fn into_bundle(self) -> Option<BundleId> {
+        match self {
+            Self::Request(Request::Bundle { bundle, .. })
+            | Self::Merge(Merge { bundle, .. })
+            | Self::MoveAway { bundle, .. } => Some(bundle),
+            Self::Request(_) => None,
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! What a broker has counted since it started: the numbers behind its metrics.
+
+use crate::protocol::io::answer::Answer;
+use crate::state::Rejection;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A broker's counters since it started, as plain numbers for any metrics system.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Counters {
+    /// Completed lookups, by outcome.
+    pub look_ups: BTreeMap<&'static str, u64>,
+    /// Lookups that could not be answered immediately.
+    pub look_ups_deferred: u64,
+    /// Completed commands, by outcome.
+    pub commands: BTreeMap<&'static str, u64>,
+    /// Rejected entries from any broker, by reason.
+    pub conflicts: BTreeMap<&'static str, u64>,
+    /// Accepted forced changes that this broker wrote as leader.
+    pub overrides: u64,
+    /// Rows that this broker, as leader, removed from the table.
+    pub clean_ups: u64,
+    /// Completed hooks, by kind: prepare, acquire, release, split.
+    pub hooks: BTreeMap<&'static str, HookTimes>,
+}
+
+/// How long hooks of one kind took.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HookTimes {
+    /// How many have ended.
+    pub count: u64,
+    /// How many of them failed.
+    pub failed: u64,
+    /// Their total duration.
+    pub total: Duration,
+    /// Their maximum duration.
+    pub longest: Duration,
+}
+
+impl Counters {
+    pub(crate) fn count_look_up(&mut self, answer: &Answer) {
+        *self.look_ups.entry(answer.outcome()).or_default() += 1;
+    }
+
+    pub(crate) fn count_command(&mut self, answer: &Answer) {
+        *self.commands.entry(answer.outcome()).or_default() += 1;
+    }
+
+    pub(crate) fn count_rejection(&mut self, rejection: &Rejection) {
+        *self.conflicts.entry(rejection.name()).or_default() += 1;
+    }
+
+    /// A forced change counts, which `removes` its row or not.
+    pub(crate) const fn count_override(&mut self, removes: bool) {
+        if removes {
+            self.clean_ups += 1;
+        } else {
+            self.overrides += 1;
+        }
+    }
+
+    pub(crate) fn count_hook(&mut self, kind: &'static str, took: Duration, done: bool) {
+        let times = self.hooks.entry(kind).or_default();
+        times.count += 1;
+        times.failed += u64::from(!done);
+        times.total += took;
+        times.longest = times.longest.max(took);
+    }
+}

@@ -1,0 +1,110 @@
+//! The inputs and outputs of the state machine.
+
+use crate::clock::{Tick, UnixTime};
+use crate::ids::{BundleId, EntryId, Epoch, Fence, Position, SessionToken};
+use crate::log::{AppendResult, Guard, TailItem};
+use crate::planner::{ClusterLoad, Constraints};
+use crate::protocol::io::answer::Answer;
+use crate::protocol::io::ask::Ask;
+use crate::protocol::io::hook::{Hook, HookEnd, HookId, Preparation};
+use crate::protocol::io::{CloseReport, RegistryAnswer, Ticket};
+use crate::registry::Registration;
+use crate::state::Entry;
+use crate::table::{Applied, RowChange, Table};
+use std::sync::Arc;
+
+/// Everything that can happen to a broker.
+#[derive(Debug)]
+pub(crate) enum Event {
+    /// The next item of the log.
+    Tail(TailItem),
+    /// The reader fell behind the retained log, and continues from this snapshot.
+    Jumped(Box<Table>),
+    /// The log cannot be read any further.
+    ReadFailed,
+    /// The result of a [`Command::Append`].
+    Appended { id: EntryId, result: AppendResult },
+    /// The result of a call to the registry.
+    Registry(RegistryAnswer),
+    /// A client's request. Without a deadline, the configured timeout applies.
+    Ask {
+        ticket: Ticket,
+        request: Ask,
+        deadline: Option<Tick>,
+    },
+    /// The driver has called this hook, and all earlier ones. A driver that calls hooks at once
+    /// need not report it; others report at short intervals.
+    HookCalled(HookId),
+    /// The driver has held this hook back, and has now queued it behind all others.
+    HookRequeued(HookId),
+    /// An async hook was woken.
+    HookWoken(HookId),
+    /// A hook sent a heartbeat, which restarts its timeout.
+    HookProgress(HookId),
+    /// A hook ended.
+    HookDone { id: HookId, end: HookEnd },
+    /// Storage has rejected the fence with which the bundle is served.
+    FenceRejected { bundle: BundleId, fence: Fence },
+    /// The load of all brokers, for placement.
+    Load(Box<ClusterLoad>),
+    /// New constraints, which replace the old ones.
+    Constrain(Box<Constraints>),
+    /// Ends a drain of this broker.
+    EndDrain,
+    /// Hand over all bundles, and close by the deadline.
+    Close { deadline: Tick },
+    /// The wall-clock time. Entries carry it for operators; no decision depends on it.
+    TimeOfDay(UnixTime),
+    /// Time has passed.
+    Wake,
+    /// The end of a batch of events. The changes of a batch share log entries, so nothing is
+    /// appended before this.
+    Flush,
+}
+
+/// Everything that a driver does for the state machine.
+#[derive(Debug)]
+pub(crate) enum Command {
+    /// Append an entry, and answer with [`Event::Appended`].
+    Append { entry: Arc<Entry>, guard: Guard },
+    /// Call the registry.
+    Registry(RegistryCall),
+    /// Call a hook, and answer with [`Event::HookDone`].
+    RunHook { id: HookId, hook: Hook },
+    /// The bundle is no longer served, but its `release` has to wait.
+    StopServing(BundleId),
+    /// The bundle's running `split` hook is no longer needed. End it early, if that is possible.
+    CancelSplit(BundleId),
+    /// Call `prepare`, and answer with [`Event::HookDone`]; or call `cancel`.
+    Prepare(Preparation),
+    /// Answer a request.
+    Answer { ticket: Ticket, answer: Answer },
+    /// Tell listeners about an entry, in log order.
+    Applied(Applied),
+    /// Tell listeners about the net changes up to a snapshot.
+    Jumped {
+        horizon: Position,
+        changes: Vec<RowChange>,
+    },
+    /// The broker has closed.
+    Closed(CloseReport),
+}
+
+/// A call to the registry. The first four are answered with a [`RegistryAnswer`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RegistryCall {
+    /// Start a session.
+    Register(Registration),
+    /// Renew the session's lease.
+    Renew(SessionToken),
+    /// List the members. The number comes back with the answer.
+    Members(u64),
+    /// Run for leader.
+    Campaign(SessionToken),
+    /// Mark the session as draining.
+    Drain(SessionToken),
+    /// Resign as leader.
+    Resign(Epoch),
+    /// End the session.
+    Leave(SessionToken),
+}

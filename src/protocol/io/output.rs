@@ -1,0 +1,55 @@
+//! What a step leaves behind: commands, timers and counters.
+
+use crate::clock::Tick;
+use crate::protocol::io::Ticket;
+use crate::protocol::io::answer::Answer;
+use crate::protocol::io::counters::Counters;
+use crate::protocol::io::event::{Command, RegistryCall};
+use crate::protocol::io::hook::HookId;
+use crate::protocol::io::timers::{Timer, Timers};
+use std::vec::Drain;
+
+/// Where all parts write what is to be done, now or later.
+#[derive(Debug, Default)]
+pub(crate) struct Output {
+    commands: Vec<Command>,
+    hook_count: u64,
+    pub(crate) timers: Timers,
+    pub(crate) counters: Counters,
+}
+
+impl Output {
+    pub(crate) fn push(&mut self, command: Command) {
+        self.commands.push(command);
+    }
+
+    pub(crate) fn call(&mut self, call: RegistryCall) {
+        self.push(Command::Registry(call));
+    }
+
+    /// Names the next run of a hook.
+    pub(crate) const fn next_hook(&mut self) -> HookId {
+        self.hook_count += 1;
+        HookId(self.hook_count)
+    }
+
+    /// Sets a timer.
+    pub(crate) fn set(&mut self, at: Tick, timer: Timer) {
+        self.timers.set(at, timer);
+    }
+
+    pub(crate) fn answer_command(&mut self, ticket: Ticket, answer: Answer) {
+        self.counters.count_command(&answer);
+        self.push(Command::Answer { ticket, answer });
+    }
+
+    pub(crate) fn answer_lookup(&mut self, ticket: Ticket, answer: Answer) {
+        self.counters.count_look_up(&answer);
+        self.push(Command::Answer { ticket, answer });
+    }
+
+    /// Takes the commands, in order.
+    pub(crate) fn drain(&mut self) -> Drain<'_, Command> {
+        self.commands.drain(..)
+    }
+}

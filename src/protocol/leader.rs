@@ -1,0 +1,182 @@
+//! What this broker knows as the elected leader.
+
+pub(super) mod cleanup;
+pub(super) mod election;
+
+use crate::clock::Tick;
+use crate::ids::{BundleId, Epoch, Holder, IdMap, Namespace, Position};
+use crate::log::Members;
+use crate::protocol::io::output::Output;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::session::view::BrokerView;
+use crate::state::{Phase, Record, Row};
+use crate::table::{Destination, RowChange};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// An election that this broker won, and what it has seen since.
+#[derive(Debug)]
+pub(crate) struct Leadership {
+    pub(crate) epoch: Epoch,
+    /// The first member list that was asked for after its first entry was read. It acts from then
+    /// on.
+    pub(crate) acts_from: Option<u64>,
+    pub(crate) acts: bool,
+    /// When it first saw each version that rows in flight or deleted have, and how many have it.
+    first_seen: IdMap<Position, (Tick, usize)>,
+    /// When it first saw each holder dead.
+    pub(crate) dead_since: BTreeMap<Holder, Tick>,
+    /// Those of them whose process may still serve, because their lease has not run out.
+    unproven: BTreeSet<Holder>,
+    /// Whether the last round had no room for all that is due.
+    pub(crate) has_more: bool,
+    /// When the next clean-up round in turn is due.
+    pub(crate) next_round: Tick,
+    /// When a round for the namespaces that are being deleted is due, if one is planned.
+    next_ending: Tick,
+    /// The namespaces that are being deleted, and have changed since the last round.
+    pub(crate) ending: BTreeSet<Namespace>,
+    /// When a round for an assignment that gets too old is due, if one is planned.
+    next_aging: Tick,
+}
+
+impl Leadership {
+    /// A new leader, which ages what is in flight from now on.
+    pub(crate) fn begin(view: &BrokerView, output: &mut Output, epoch: Epoch) -> Self {
+        let mut leadership = Self {
+            epoch,
+            acts_from: None,
+            acts: false,
+            has_more: false,
+            first_seen: IdMap::default(),
+            dead_since: BTreeMap::new(),
+            unproven: BTreeSet::new(),
+            next_round: view.now,
+            next_ending: view.now,
+            ending: BTreeSet::new(),
+            next_aging: view.now,
+        };
+        let aging = view.table.in_flight().chain(view.table.deleted());
+        for (_, row) in aging {
+            leadership.watch_age(view, output, row);
+        }
+        leadership
+    }
+
+    /// A bundle has changed.
+    pub(crate) fn on_change(&mut self, view: &BrokerView, output: &mut Output, change: &RowChange) {
+        let ages =
+            |row: &&Row| row.record.state().is_in_flight() || matches!(row.record, Record::Deleted);
+        if let Some(row) = change.before.as_ref().filter(ages)
+            && let Some((_, count)) = self.first_seen.get_mut(&row.version)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.first_seen.remove(&row.version);
+            }
+        }
+        if let Some(row) = change.after.as_ref().filter(ages) {
+            self.watch_age(view, output, row);
+        }
+        self.watch_ending(view, output, &change.bundle);
+    }
+
+    /// Notes when this leader first sees a row that must not stay as it is.
+    fn watch_age(&mut self, view: &BrokerView, output: &mut Output, row: &Row) {
+        if let Record::Assigning { destination } = &row.record
+            && view.members.list().is_some()
+            && !view.members.has_destination(destination)
+        {
+            // The broker that assigned the bundle did not know that its destination is gone.
+            let later = view.now.after(view.config.retry_interval);
+            let at = if Destination::of(destination).broker().is_none() {
+                view.now
+            } else {
+                later
+            };
+            output.set(at, Timer::Cleanup);
+        }
+        let (_, count) = self.first_seen.entry(row.version).or_insert((view.now, 0));
+        *count += 1;
+    }
+
+    /// Plans a round if the bundle's namespace is being deleted: perhaps the next step is possible.
+    /// Many bundles change together, so one round a little later serves all of them.
+    fn watch_ending(&mut self, view: &BrokerView, output: &mut Output, bundle: &BundleId) {
+        if !view.table.is_ending(bundle.namespace()) {
+            return;
+        }
+        self.ending.insert(bundle.namespace().clone());
+        if self.next_ending <= view.now {
+            self.next_ending = view.now.after(view.config.retry_interval);
+            output.set(self.next_ending, Timer::Cleanup);
+        }
+    }
+
+    /// Lets the next round look at all namespaces that are being deleted.
+    pub(crate) fn watch_all_namespaces(&mut self, view: &BrokerView) {
+        let all = view.table.facts().namespaces.iter();
+        let deleted = all.filter(|(_, phase)| **phase == Phase::BeingDeleted);
+        self.ending
+            .extend(deleted.map(|(namespace, _)| namespace.clone()));
+    }
+
+    /// Notes which holders are not in a new member list, of those that the table knew at `read_to`,
+    /// when the list was asked for.
+    pub(crate) fn watch_members(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        list: &Members,
+        read_to: Position,
+    ) {
+        self.dead_since
+            .retain(|holder, _| !list.is_alive(holder.session));
+        for holder in view.table.holders() {
+            let is_silent = list.end_of(holder).proves_silence();
+            // A replaced session whose lease runs out is taken over like one that has just expired.
+            let has_expired = is_silent && self.unproven.remove(holder);
+            if list.is_alive(holder.session) || self.dead_since.contains_key(holder) && !has_expired
+            {
+                continue;
+            }
+            let mut held = view.table.held_by(holder);
+            if held.any(|(_, row)| row.version < read_to) {
+                self.dead_since.insert(holder.clone(), view.now);
+                self.unproven.extend((!is_silent).then(|| holder.clone()));
+                let due = view.now.after(view.takeover_delay(holder));
+                output.set(due, Timer::Cleanup);
+            }
+        }
+        self.dead_since
+            .retain(|holder, _| view.table.held_by(holder).next().is_some());
+        self.unproven
+            .retain(|holder| self.dead_since.contains_key(holder));
+    }
+
+    /// When this leader first saw a row that is in flight or deleted.
+    pub(crate) fn seen_since(&self, row: &Row) -> Option<Tick> {
+        self.first_seen.get(&row.version).map(|(since, _)| *since)
+    }
+
+    /// Whether this leader has seen the row for `limit`. If not, plans a round for when it will
+    /// have.
+    pub(crate) fn is_older(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        row: &Row,
+        limit: Duration,
+    ) -> bool {
+        let Some(since) = self.seen_since(row) else {
+            return false;
+        };
+        let is_older = view.now.since(since) >= limit;
+        let due = since.after(limit);
+        if !is_older && (self.next_aging <= view.now || due < self.next_aging) {
+            self.next_aging = due;
+            output.set(due, Timer::Cleanup);
+        }
+        is_older
+    }
+}

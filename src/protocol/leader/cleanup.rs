@@ -1,0 +1,281 @@
+//! The leader's clean-up round: orphans get an owner, the parents of old splits leave the table,
+//! deleted namespaces end, and the protocol version is raised.
+//!
+//! The leader takes bundles from dead holders only; it never interferes with one that is slow.
+//! Each change names the version that the leader saw. If another
+//! change came first, the leader reads what won and decides again.
+
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Holder, Namespace};
+use crate::protocol::appends::Appends;
+use crate::protocol::appends::lane::Purpose;
+use crate::protocol::destinations::Destinations;
+use crate::protocol::io::output::Output;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::leader::Leadership;
+use crate::protocol::ownership::releasing;
+use crate::protocol::session::view::BrokerView;
+use crate::protocol::signals::SessionSignal;
+use crate::state::{Body, Change, Offer, Phase, Record, Row, State, View};
+use std::time::Duration;
+
+/// One clean-up round: appends what the leader changes.
+pub(crate) struct Cleanup<'a> {
+    pub(crate) view: &'a BrokerView,
+    pub(crate) leadership: &'a mut Leadership,
+    pub(crate) destinations: &'a mut Destinations,
+    pub(crate) appends: &'a mut Appends,
+    pub(crate) output: &'a mut Output,
+}
+
+/// What the leader changes about one bundle.
+struct Override<'a> {
+    bundle: &'a BundleId,
+    row: &'a Row,
+    next: Option<Record>,
+}
+
+impl<'a> Cleanup<'a> {
+    /// Runs the round, and plans the next one if this was the one in turn.
+    pub(crate) fn run(&mut self) {
+        let view = self.view;
+        let is_periodic = self.leadership.next_round <= view.now;
+        if is_periodic {
+            self.leadership.next_round = view.now.after(view.config.monitor_interval);
+            self.output.set(self.leadership.next_round, Timer::Cleanup);
+            self.leadership.watch_all_namespaces(view);
+        }
+        if !self.leadership.acts || !view.is_ready() {
+            return;
+        }
+        // What finds no room is changed in the round that follows the end of one of these.
+        let in_flight = self.appends.override_count();
+        let room = view.config.overrides_max.saturating_sub(in_flight);
+        let mut overrides = self.orphans(room);
+        overrides.extend(self.stuck(room.saturating_sub(overrides.len())));
+        overrides.extend(self.old_parents(room.saturating_sub(overrides.len())));
+        self.leadership.has_more = overrides.len() >= room;
+        for change in overrides {
+            self.append(change);
+        }
+        for namespace in std::mem::take(&mut self.leadership.ending) {
+            if view.table.namespace(&namespace) == Some(Phase::BeingDeleted) {
+                self.end_namespace(namespace);
+            }
+        }
+        if is_periodic {
+            self.clear_old_signals();
+        }
+        if let Some(version) = view.rules_to_raise() {
+            let (body, epoch) = (Body::RaiseRules { version }, Some(self.leadership.epoch));
+            self.appends.append(body, epoch, Purpose::Rules);
+        }
+    }
+
+    /// Clears the signals of sessions that have ended.
+    fn clear_old_signals(&mut self) {
+        let view = self.view;
+        for namespace in view.table.facts().namespaces.keys() {
+            if let Some((_, session)) = SessionSignal::parse(namespace)
+                && (view.members.list()).is_some_and(|list| !list.is_alive(session))
+                && view.members.is_newer_than(view.version_of(namespace))
+            {
+                self.appends.clear_signal(view, namespace.clone());
+            }
+        }
+    }
+
+    fn append(&mut self, change: Override<'_>) {
+        let Override { bundle, row, next } = change;
+        let change = Change {
+            bundle: bundle.clone(),
+            expected: row.version,
+            next,
+        };
+        self.appends.append_override(change, self.leadership.epoch);
+    }
+
+    /// Bundles whose holder has been dead for long enough, at most `room` of them. Those of system
+    /// namespaces come last.
+    fn orphans(&mut self, room: usize) -> Vec<Override<'a>> {
+        let view = self.view;
+        let mut due = Vec::new();
+        for (holder, since) in &self.leadership.dead_since {
+            let delay = view.takeover_delay(holder);
+            let last = !view.holds_ordinary(holder);
+            for (bundle, row) in view.table.held_by(holder) {
+                if due.len() == room {
+                    break;
+                }
+                if view.config.is_system(bundle) && !last {
+                    continue;
+                }
+                let may_return = row.record.state() == State::Owned;
+                let grace = if may_return {
+                    view.config.reclaim_grace
+                } else {
+                    Duration::ZERO
+                };
+                let wait = delay.saturating_add(grace);
+                if view.now.since(*since) < wait {
+                    self.output.set(since.after(wait), Timer::Cleanup);
+                } else if !self.appends.overrides(bundle) {
+                    due.push((bundle, row));
+                }
+            }
+        }
+        // Entries whose bundles are in order cost less to build and to apply.
+        due.sort_by_key(|(bundle, _)| *bundle);
+        let due = due.into_iter();
+        due.map(|(bundle, row)| {
+            let next = Some(self.without_holder(bundle, row));
+            Override { bundle, row, next }
+        })
+        .collect()
+    }
+
+    /// What a bundle becomes whose holder is gone.
+    fn without_holder(&mut self, bundle: &BundleId, row: &Row) -> Record {
+        match &row.record {
+            Record::Splitting { cuts, .. } => Record::Splitting {
+                source: self.new_source(bundle, row.record.holder()),
+                cuts: cuts.clone(),
+            },
+            Record::Releasing {
+                destination: None, ..
+            } => Record::Free,
+            _ if self.view.table.is_ending(bundle.namespace()) => Record::Free,
+            record => {
+                let offer = self.view.table.offer(bundle).and_then(Offer::destination);
+                let chosen = record.destination().or(offer);
+                let alive = chosen.filter(|broker| self.view.is_destination(broker));
+                let destination = match alive {
+                    Some(destination) => Some(destination.clone()),
+                    None => self.destinations.place(self.view, bundle, None),
+                };
+                destination.map_or(Record::Free, |destination| Record::Assigning {
+                    destination,
+                })
+            }
+        }
+    }
+
+    /// A live session to finish a split; if possible of another broker than the last one, whose
+    /// hook may hang.
+    fn new_source(&mut self, bundle: &BundleId, last: Option<&Holder>) -> Option<Holder> {
+        let mut place = |without| self.destinations.place(self.view, bundle, without);
+        let broker = place(last.map(|last| &last.broker)).or_else(|| place(None))?;
+        let session = self.view.members.list()?.session_of(&broker)?;
+        Some(Holder::new(broker, session))
+    }
+
+    /// Assignments that are not confirmed or cannot be, and splits without a holder: at most
+    /// `room`.
+    fn stuck(&mut self, room: usize) -> Vec<Override<'a>> {
+        if room == 0 {
+            return Vec::new();
+        }
+        let in_flight = self.view.table.in_flight();
+        let without_holder: Vec<_> = in_flight
+            .filter(|(bundle, row)| {
+                row.record.holder().is_none() && !self.appends.overrides(bundle)
+            })
+            .collect();
+        let mut overrides = Vec::new();
+        for (bundle, row) in without_holder {
+            if overrides.len() == room {
+                break;
+            }
+            let next = match &row.record {
+                Record::Assigning { destination } => self.instead_of(bundle, row, destination),
+                Record::Splitting { cuts, .. } => {
+                    let source = self.new_source(bundle, None);
+                    source.map(|source| Record::Splitting {
+                        source: Some(source),
+                        cuts: cuts.clone(),
+                    })
+                }
+                _ => None,
+            };
+            if next.is_some() {
+                overrides.push(Override { bundle, row, next });
+            }
+        }
+        overrides
+    }
+
+    /// What replaces an assignment to `destination`; none if the assignment remains.
+    fn instead_of(
+        &mut self,
+        bundle: &BundleId,
+        row: &Row,
+        destination: &BrokerId,
+    ) -> Option<Record> {
+        let view = self.view;
+        // A live broker may be running hooks for the bundle, even if it is leaving. It passes the
+        // bundle on by itself.
+        let is_alive = view.members.list()?.session_of(destination).is_some();
+        let limit = view.config.in_flight_limit;
+        if is_alive && !self.leadership.is_older(view, self.output, row, limit) {
+            return None;
+        }
+        if !view.is_live(bundle.namespace()) {
+            return Some(Record::Free);
+        }
+        match self.destinations.place(view, bundle, Some(destination)) {
+            Some(destination) => Some(Record::Assigning { destination }),
+            None if !is_alive => Some(Record::Free),
+            // No other broker may have it, so the assignment remains.
+            None => None,
+        }
+    }
+
+    /// Parents whose split was long enough ago, at most `room` of them: they leave the table.
+    fn old_parents(&mut self, room: usize) -> Vec<Override<'a>> {
+        let view = self.view;
+        let mut overrides = Vec::new();
+        let mut next_due: Option<Tick> = None;
+        for (bundle, row) in view.table.deleted() {
+            if overrides.len() == room {
+                break;
+            }
+            let Some(since) = self.leadership.seen_since(row) else {
+                continue;
+            };
+            let due = since.after(view.config.tombstone_delay);
+            if view.now < due {
+                next_due = Some(next_due.map_or(due, |earlier| earlier.min(due)));
+            } else if !self.appends.overrides(bundle) {
+                let next = None;
+                overrides.push(Override { bundle, row, next });
+            }
+        }
+        if let Some(due) = next_due {
+            self.output.set(due, Timer::Cleanup);
+        }
+        overrides
+    }
+
+    /// Ends a namespace that is being deleted, if no broker holds any of its bundles; if not,
+    /// unloads those that are owned.
+    fn end_namespace(&mut self, namespace: Namespace) {
+        let view = self.view;
+        let mut rows = view.table.rows_of(&namespace);
+        if rows.all(|(_, row)| matches!(row.record.state(), State::Free | State::Deleted)) {
+            drop(rows);
+            let purpose = Purpose::End(namespace.clone());
+            self.appends.append(
+                Body::EndNamespace { namespace },
+                Some(self.leadership.epoch),
+                purpose,
+            );
+            return;
+        }
+        for (bundle, row) in view.table.rows_of(&namespace) {
+            if row.record.state() == State::Owned {
+                let next = releasing(row, None);
+                self.appends.append_step(bundle, row, next);
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Becoming the leader, and ceasing to be it.
+
+use crate::ids::Epoch;
+use crate::protocol::appends::Appends;
+use crate::protocol::appends::lane::Purpose;
+use crate::protocol::io::event::RegistryCall;
+use crate::protocol::io::output::Output;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::leader::Leadership;
+use crate::protocol::session::view::BrokerView;
+use crate::state::Body;
+
+/// Follows elections: changes the leadership, and appends the leader's first entry.
+pub(crate) struct Election<'a> {
+    pub(crate) view: &'a BrokerView,
+    pub(crate) leadership: &'a mut Option<Leadership>,
+    pub(crate) appends: &'a mut Appends,
+    pub(crate) output: &'a mut Output,
+}
+
+impl Election<'_> {
+    /// Keeps or loses the leadership, or runs for it, as the member list says.
+    pub(crate) fn follow(&mut self) {
+        let Some(list) = self.view.members.list() else {
+            return;
+        };
+        let leader = list.leader();
+        if let Some(leadership) = self.leadership {
+            if leader.is_some_and(|leader| leader.epoch > leadership.epoch) {
+                *self.leadership = None;
+                return;
+            }
+            let listed = self.view.members.answered();
+            if !leadership.acts && leadership.acts_from.is_some_and(|from| listed >= from) {
+                leadership.acts = true;
+                self.output.set(self.view.now, Timer::Cleanup);
+            }
+            return;
+        }
+        let Some(token) = self.view.session.token() else {
+            return;
+        };
+        if self.view.leaving.is_closing() || !self.view.is_ready() {
+            return;
+        }
+        match leader {
+            None => self.output.call(RegistryCall::Campaign(token)),
+            // It was elected, and the answer or its first entry was lost.
+            Some(leader) if leader.session == token => self.begin(leader.epoch),
+            Some(_) => {}
+        }
+    }
+
+    /// Leads in `epoch`, unless this broker leads in that one or a later one.
+    pub(crate) fn begin(&mut self, epoch: Epoch) {
+        let present = self.leadership.as_ref().map(|present| present.epoch);
+        if present.is_some_and(|present| present >= epoch) {
+            return;
+        }
+        *self.leadership = Some(Leadership::begin(self.view, self.output, epoch));
+        let (body, purpose) = (Body::LeaderStarted, Purpose::LeaderStarted);
+        self.appends.append(body, Some(epoch), purpose);
+    }
+}

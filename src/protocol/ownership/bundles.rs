@@ -1,0 +1,301 @@
+//! The bundles that this process has open, and the stage of their hooks.
+
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Cuts, Fence, IdMap, KeyRange};
+use crate::protocol::destinations::failures::Failures;
+use crate::protocol::io::event::Command;
+use crate::protocol::io::hook::{Hook, HookEnd, HookId};
+use crate::protocol::io::output::Output;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::io::touched::Touched;
+use crate::protocol::ownership::hook_runs::HookRuns;
+use crate::protocol::session::view::BrokerView;
+use crate::state::{Row, State};
+use crate::table::RowChange;
+use std::collections::BTreeSet;
+
+/// The stage of each open bundle, and the bundles to reconcile.
+#[derive(Debug, Default)]
+pub(crate) struct Bundles {
+    stages: IdMap<BundleId, Stage>,
+    pub(crate) runs: HookRuns,
+    pub(crate) failures: Failures,
+    /// The last try to give each bundle away.
+    pub(crate) tried: IdMap<BundleId, Try>,
+    touched: Touched,
+    /// For a bundle whose hook runs, the bundles that wait for its end.
+    awaited: IdMap<BundleId, Vec<BundleId>>,
+    /// Bundles that are still open here although other bundles have their keys by now.
+    replaced: BTreeSet<BundleId>,
+    /// Bundles whose `acquire` waits for a release or for a free slot, and since when.
+    pub(crate) delayed: IdMap<BundleId, (Fence, Tick)>,
+}
+
+/// A try to give a bundle away.
+#[derive(Debug, Default)]
+pub(crate) struct Try {
+    pub(crate) destination: Option<BrokerId>,
+    /// How many tries there were, with this one.
+    pub(crate) count: u32,
+    /// When the next one may begin.
+    pub(crate) next_at: Tick,
+}
+
+/// The stage of a bundle's hooks, which run one at a time. A bundle without a stage is not open.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// `acquire` runs. The keys have been waiting for this broker since `since`.
+    Acquiring { fence: Fence, since: Tick },
+    /// The bundle is served.
+    Acquired { fence: Fence },
+    /// It is served, and `split` runs, after this many failures.
+    Splitting {
+        fence: Fence,
+        cuts: Cuts,
+        failures: u32,
+    },
+    /// It is served, and `split` has failed.
+    SplitFailed {
+        fence: Fence,
+        failures: u32,
+        at: Tick,
+    },
+    /// It is served, and ready to be divided.
+    Split { fence: Fence, cuts: Cuts },
+    /// It is no longer served, and `release` waits for a free slot.
+    Stopped { fence: Fence },
+    /// `release` runs.
+    Releasing,
+}
+
+impl Stage {
+    pub(crate) const fn is_running(&self) -> bool {
+        matches!(
+            self,
+            Self::Acquiring { .. } | Self::Splitting { .. } | Self::Releasing
+        )
+    }
+
+    /// The fence with which the bundle is served.
+    pub(crate) const fn fence(&self) -> Option<Fence> {
+        match self {
+            Self::Acquired { fence }
+            | Self::Splitting { fence, .. }
+            | Self::SplitFailed { fence, .. }
+            | Self::Split { fence, .. } => Some(*fence),
+            Self::Acquiring { .. } | Self::Stopped { .. } | Self::Releasing => None,
+        }
+    }
+}
+
+impl Bundles {
+    /// Marks the bundle: it is reconciled before the step ends.
+    pub(crate) fn touch(&mut self, bundle: &BundleId) {
+        self.touched.extend([bundle.clone()]);
+    }
+
+    /// Marks all open bundles.
+    pub(crate) fn touch_served(&mut self) {
+        self.touched.extend(self.stages.keys().cloned());
+    }
+
+    /// Marks `waiting` when the hook of `bundle` ends, if one runs.
+    pub(crate) fn touch_after_hook(&mut self, bundle: &BundleId, waiting: &BundleId) {
+        if self.stage(bundle).is_some_and(Stage::is_running) {
+            self.wait_for(bundle.clone(), waiting);
+        }
+    }
+
+    fn wait_for(&mut self, bundle: BundleId, waiting: &BundleId) {
+        self.awaited
+            .entry(bundle)
+            .or_default()
+            .push(waiting.clone());
+    }
+
+    /// Marks a bundle whose hook has ended or timed out, and all that waited for it.
+    fn touch_with_waiting(&mut self, bundle: BundleId) {
+        if !self.awaited.is_empty() {
+            self.touched
+                .extend(self.awaited.remove(&bundle).unwrap_or_default());
+        }
+        self.touched.extend([bundle]);
+    }
+
+    pub(crate) fn next_touched(&mut self) -> Option<BundleId> {
+        self.touched.pop_first()
+    }
+
+    /// The bundle's row has changed.
+    pub(crate) fn on_change(&mut self, view: &BrokerView, output: &mut Output, change: &RowChange) {
+        let bundle = &change.bundle;
+        self.touch(bundle);
+        self.failures.on_change(view, output, change);
+        let is_gone = matches!(
+            Row::state_of(change.after.as_ref()),
+            State::Deleted | State::Init
+        );
+        if is_gone && self.stages.contains_key(bundle) {
+            self.replaced.insert(bundle.clone());
+        }
+    }
+
+    /// Whether a replaced bundle that shares keys with this one has yet to be released. If so, this
+    /// one is reconciled again after that. An overdue hook holds up no other bundle.
+    pub(crate) fn awaits_release(&mut self, bundle: &BundleId) -> bool {
+        if self.replaced.is_empty() {
+            return false;
+        }
+        // The greatest bundle that can share a key with it.
+        let last = KeyRange::new(bundle.range().upper() - 1, u32::MAX).unwrap_or(KeyRange::FULL);
+        let below = self
+            .replaced
+            .range(..=BundleId::new(bundle.namespace().clone(), last));
+        let open = below
+            .rev()
+            .take_while(|other| other.namespace() == bundle.namespace())
+            .find(|other| *other != bundle && other.overlaps(bundle) && !self.is_overdue(other));
+        let open = open.cloned();
+        open.map(|open| self.wait_for(open, bundle)).is_some()
+    }
+
+    pub(crate) fn stage(&self, bundle: &BundleId) -> Option<&Stage> {
+        self.stages.get(bundle)
+    }
+
+    pub(crate) fn set_stage(&mut self, bundle: &BundleId, stage: Stage) {
+        self.stages.insert(bundle.clone(), stage);
+    }
+
+    /// Whether the bundle is served with this fence.
+    pub(crate) fn serves(&self, bundle: &BundleId, fence: Fence) -> bool {
+        self.stage(bundle).and_then(Stage::fence) == Some(fence)
+            && self.failures.backoff(bundle, fence).is_none()
+    }
+
+    pub(crate) fn is_overdue(&self, bundle: &BundleId) -> bool {
+        self.runs.is_overdue(bundle)
+    }
+
+    /// Whether nothing is open, except for bundles with an overdue hook.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.stages.len() == self.runs.overdue_count()
+    }
+
+    /// Whether the application may still flush writes of a bundle whose hook is not overdue.
+    pub(crate) fn may_flush(&self) -> bool {
+        let mut stages = self.stages.iter();
+        stages.any(|(bundle, stage)| {
+            !matches!(stage, Stage::Acquiring { .. }) && !self.is_overdue(bundle)
+        })
+    }
+
+    /// Starts a hook. The bundle is in `stage` until the hook ends.
+    pub(crate) fn run_hook(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        hook: Hook,
+        stage: Stage,
+    ) {
+        let id = output.next_hook();
+        let due = view.now.after(view.config.hook_limit);
+        let confirm_at = match stage {
+            Stage::Acquiring { since, .. } => Some(view.config.confirm_at(since)),
+            _ => None,
+        };
+        if let Some(at) = confirm_at {
+            output.set(at, Timer::Confirm(id));
+        }
+        // If that timer comes first it sets this one, which most hooks never need.
+        if confirm_at.is_none_or(|at| due < at) {
+            output.set(due, Timer::Hook(id));
+        }
+        self.runs.start(view.now, id, &hook);
+        self.set_stage(hook.bundle(), stage);
+        output.push(Command::RunHook { id, hook });
+    }
+
+    /// A timer of a hook is due.
+    pub(crate) fn check_hook(&mut self, view: &BrokerView, output: &mut Output, id: HookId) {
+        let Some(bundle) = self.runs.get(id).map(|run| run.bundle.clone()) else {
+            return;
+        };
+        if !self.runs.check(view, output, id) {
+            return self.touch(&bundle);
+        }
+        if let Some(&Stage::Acquiring { fence, since }) = self.stage(&bundle)
+            && view.has_fence(&bundle, fence)
+        {
+            let error = format!(
+                "timed out after {:?} without a heartbeat",
+                view.config.hook_limit
+            );
+            self.failures.count(view, &bundle, since, error);
+        }
+        self.touch_with_waiting(bundle);
+    }
+
+    /// Storage has rejected the fence with which the bundle is served.
+    pub(crate) fn on_fence_rejected(&mut self, view: &BrokerView, bundle: &BundleId, fence: Fence) {
+        if self.serves(bundle, fence) && view.has_fence(bundle, fence) {
+            self.failures.on_rejected(view, bundle, fence);
+            self.touch(bundle);
+        }
+    }
+
+    /// A hook has ended: the bundle continues to its next stage.
+    pub(crate) fn on_hook_done(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        id: HookId,
+        end: HookEnd,
+    ) {
+        let Some(run) = self.runs.end(id) else {
+            return;
+        };
+        let bundle = run.bundle;
+        output
+            .counters
+            .count_hook(run.kind, view.now.since(run.since), end.is_ok());
+        let next = match (self.stages.get(&bundle).cloned(), end) {
+            (Some(Stage::Acquiring { fence, .. }), Ok(())) => {
+                if self.failures.get(&bundle).is_some() && view.has_fence(&bundle, fence) {
+                    self.failures.on_served(&bundle);
+                }
+                Some(Stage::Acquired { fence })
+            }
+            (Some(Stage::Acquiring { fence, since }), Err(error)) => {
+                if view.has_fence(&bundle, fence) {
+                    self.failures
+                        .on_failed(view, &bundle, (fence, since), error);
+                }
+                None
+            }
+            (Some(Stage::Splitting { fence, cuts, .. }), Ok(())) => {
+                Some(Stage::Split { fence, cuts })
+            }
+            (
+                Some(Stage::Splitting {
+                    fence, failures, ..
+                }),
+                Err(_),
+            ) => Some(Stage::SplitFailed {
+                fence,
+                failures: failures.saturating_add(1),
+                at: view.now,
+            }),
+            // A release ends even if its hook fails: the fence stops late writes.
+            _ => None,
+        };
+        match next {
+            Some(next) => self.set_stage(&bundle, next),
+            None => {
+                self.stages.remove(&bundle);
+                self.replaced.remove(&bundle);
+            }
+        }
+        self.touch_with_waiting(bundle);
+    }
+}

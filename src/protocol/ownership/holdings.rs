@@ -1,0 +1,251 @@
+//! The routing table: who holds each bundle, for threads that must not wait.
+//!
+//! Each step of the protocol publishes what has changed, and readers take no lock. A change of
+//! ownership is a store to an atomic in the bundle's [`Slot`]. A split, a merge or a deletion
+//! replaces the [`Layout`] of its namespace with a copy.
+
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Fence, KeyRange, Namespace, SessionToken, SharedIdMap};
+use crate::protocol::io::{Mine, NotMine};
+use crate::sync::atomic::{AtomicU64, Ordering};
+use layout::{Layout, Slot};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+mod layout;
+
+/// The bundles that a broker's session holds. Any thread can query it without blocking, even during
+/// a protocol step.
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::clock::Tick;
+/// use deedbook::protocol::{AtRandom, Config, Mine, Protocol};
+///
+/// let broker = "broker-1:8080".parse().unwrap();
+/// let (protocol, _) =
+///     Protocol::start(broker, Config::default(), Box::new(AtRandom::default()), Tick::ZERO);
+/// let holdings = protocol.holdings();
+/// let bundle = "acme/orders/0x00000000_0xffffffff".parse().unwrap();
+/// // It has no session yet.
+/// let said = std::thread::spawn(move || holdings.is_mine(&bundle, || Tick::ZERO));
+/// assert_eq!(said.join().unwrap(), Mine::Unknown);
+/// ```
+#[derive(Debug, Default)]
+pub struct Holdings {
+    /// The broker's session; 0 without one.
+    session: AtomicU64,
+    /// When the lease of that session ends, in nanoseconds of the broker's clock; 0 while the
+    /// broker may not act.
+    certain_until: AtomicU64,
+    layouts: SharedIdMap<Namespace, Layout>,
+    /// The live sessions of other brokers.
+    peers: SharedIdMap<SessionToken, BrokerId>,
+}
+
+/// Which session holds a bundle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Holding {
+    /// This broker's session if it holds the bundle, or another one that serves it. Otherwise 0.
+    pub(crate) session: SessionToken,
+    /// The stage of the bundle, if this broker holds it.
+    pub(crate) hold: Option<Hold>,
+}
+
+/// The stage of a bundle that this broker holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hold {
+    Acquiring,
+    Served(Fence),
+    Releasing,
+}
+
+/// Who serves a key.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Server {
+    /// This broker, in the bundle with this range.
+    Me(KeyRange, Fence),
+    Peer(BrokerId),
+}
+
+impl Holdings {
+    /// Returns whether the broker owns the bundle now. The answer is never "yes" without a
+    /// confirmed session (invariant I3). `clock` returns the broker's time, and is called last, to
+    /// prove that the lease was still valid during the other reads.
+    #[must_use]
+    pub fn is_mine(&self, bundle: &BundleId, clock: impl FnOnce() -> Tick) -> Mine {
+        self.check_lease(self.get(bundle), clock)
+    }
+
+    /// Returns who serves a key, if any broker does. It names this broker exactly when
+    /// [`is_mine`](Self::is_mine) says yes.
+    #[inline]
+    pub(crate) fn server_of(
+        &self,
+        namespace: &Namespace,
+        key: u32,
+        clock: impl FnOnce() -> Tick,
+    ) -> Option<Server> {
+        let layouts = self.layouts.pin();
+        let slot = layouts.get(namespace)?.at_key(key)?;
+        let holding = slot.load();
+        if holding.hold.is_none() {
+            let peers = self.peers.pin();
+            return Some(Server::Peer(peers.get(&holding.session)?.thread_copy()));
+        }
+        match self.check_lease(holding, clock) {
+            Mine::Yes { fence } => Some(Server::Me(slot.range, fence)),
+            _ => None,
+        }
+    }
+
+    /// Whether the session serves the bundle, regardless of its lease.
+    pub(crate) fn serves(&self, bundle: &BundleId, session: SessionToken) -> bool {
+        let holding = self.get(bundle);
+        holding.session == session && matches!(holding.hold, Some(Hold::Served(_)))
+    }
+
+    fn get(&self, bundle: &BundleId) -> Holding {
+        let layouts = self.layouts.pin();
+        let layout = layouts.get(bundle.namespace());
+        let slot = layout.and_then(|layout| layout.get(bundle.range()));
+        slot.map(Slot::load).unwrap_or_default()
+    }
+
+    #[inline]
+    fn check_lease(&self, holding: Holding, clock: impl FnOnce() -> Tick) -> Mine {
+        // A new session is stored before its lease. So a thread that reads the new lease here also
+        // reads the new session, and does not count what the old one held.
+        let certain_until = self.certain_until.load(Ordering::Acquire);
+        let session = self.session.load(Ordering::Acquire);
+        if clock().nanos() >= certain_until {
+            return Mine::Unknown;
+        }
+        match holding.hold.filter(|_| holding.session.get() == session) {
+            None => Mine::No(NotMine::NotHeld),
+            Some(Hold::Acquiring) => Mine::No(NotMine::Acquiring),
+            Some(Hold::Releasing) => Mine::No(NotMine::LettingGo),
+            Some(Hold::Served(fence)) => Mine::Yes { fence },
+        }
+    }
+}
+
+/// The only writer of [`Holdings`].
+#[derive(Debug, Default)]
+pub(crate) struct Publisher {
+    pub(crate) holdings: Arc<Holdings>,
+    /// The bundles that this step has added or, with `None`, removed.
+    reshaped: BTreeMap<Namespace, BTreeMap<KeyRange, Option<Holding>>>,
+}
+
+impl Publisher {
+    /// Publishes who holds a bundle; `None` if it no longer exists. A new bundle becomes visible at
+    /// the [end of the step](Self::end_step).
+    pub(crate) fn set(&mut self, bundle: &BundleId, holding: Option<Holding>) {
+        let layouts = self.holdings.layouts.pin();
+        let layout = layouts.get(bundle.namespace());
+        let slot = layout.and_then(|layout| layout.get(bundle.range()));
+        if let Some(slot) = slot {
+            slot.store(holding.unwrap_or_default());
+        }
+        if slot.is_some() != holding.is_some() {
+            let changes = self.reshaped.entry(bundle.namespace().clone());
+            changes.or_default().insert(bundle.range(), holding);
+        }
+    }
+
+    /// Publishes the live sessions of other brokers.
+    pub(crate) fn set_peers(&mut self, live: &BTreeMap<SessionToken, &BrokerId>) {
+        let peers = self.holdings.peers.pin();
+        peers.retain(|session, _| live.contains_key(session));
+        for (session, broker) in live {
+            peers.get_or_insert_with(*session, || BrokerId::clone(broker));
+        }
+    }
+
+    /// Publishes the added and removed bundles, the broker's session and the end of its lease.
+    pub(crate) fn end_step(&mut self, session: SessionToken, certain_until: Tick) {
+        let holdings = &*self.holdings;
+        while let Some((namespace, changes)) = self.reshaped.pop_first() {
+            let (layouts, guard) = (&holdings.layouts, holdings.layouts.guard());
+            match Layout::changed(layouts.get(&namespace, &guard), changes) {
+                Some(layout) => layouts.insert(namespace, layout, &guard),
+                None => layouts.remove(&namespace, &guard),
+            };
+            // The map would otherwise keep dozens of old layouts, which may have megabytes each.
+            papaya::Guard::flush(&guard);
+        }
+        if holdings.session.load(Ordering::Relaxed) != session.get() {
+            holdings.certain_until.store(0, Ordering::Release);
+            holdings.session.store(session.get(), Ordering::Release);
+        }
+        // Even a store of the same value would take the cache line away from all readers.
+        let until = certain_until.nanos();
+        if holdings.certain_until.load(Ordering::Relaxed) != until {
+            holdings.certain_until.store(until, Ordering::Release);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEASE: Tick = Tick::from_nanos(10);
+
+    fn bundle(lower: u32, upper: u32) -> BundleId {
+        let range = KeyRange::new(lower, upper).unwrap();
+        BundleId::new("acme/orders".parse().unwrap(), range)
+    }
+
+    fn holding(session: u64, hold: Option<Hold>) -> Option<Holding> {
+        let session = SessionToken::new(session);
+        Some(Holding { session, hold })
+    }
+
+    #[test]
+    fn keys_follow_a_split_and_an_ended_namespace_leaves_nothing() {
+        let (mut publisher, me) = (Publisher::default(), SessionToken::new(1));
+        let (holdings, peer) = (Arc::clone(&publisher.holdings), "b".parse().unwrap());
+        let server = |key| holdings.server_of(bundle(0, 1).namespace(), key, || Tick::ZERO);
+        let served = |fence| holding(1, Some(Hold::Served(Fence::new(fence))));
+        let here = |bundle: BundleId, fence| Some(Server::Me(bundle.range(), Fence::new(fence)));
+        publisher.set_peers(&BTreeMap::from([(SessionToken::new(2), &peer)]));
+        publisher.set(&bundle(0, 10), served(7));
+        publisher.set(&bundle(10, 20), served(8));
+        publisher.end_step(me, LEASE);
+        assert_eq!(server(9), here(bundle(0, 10), 7));
+
+        publisher.set(&bundle(0, 10), None);
+        assert_eq!(server(9), None);
+        publisher.set(&bundle(0, 5), served(9));
+        publisher.set(&bundle(5, 10), holding(2, None));
+        publisher.end_step(me, LEASE);
+        assert_eq!(server(4), here(bundle(0, 5), 9));
+        assert_eq!(server(5), Some(Server::Peer(peer)));
+        assert_eq!(server(10), here(bundle(10, 20), 8));
+        assert_eq!(server(20), None);
+
+        publisher.set_peers(&BTreeMap::new());
+        assert_eq!(server(5), None);
+        for (lower, upper) in [(0, 5), (5, 10), (10, 20)] {
+            publisher.set(&bundle(lower, upper), None);
+        }
+        publisher.end_step(me, LEASE);
+        assert!(holdings.layouts.is_empty());
+    }
+
+    #[test]
+    fn what_an_earlier_session_held_is_not_the_new_ones() {
+        let mut publisher = Publisher::default();
+        let (holdings, fence) = (Arc::clone(&publisher.holdings), Fence::new(7));
+        let ask = |at| holdings.is_mine(&bundle(0, 10), || Tick::from_nanos(at));
+        publisher.set(&bundle(0, 10), holding(1, Some(Hold::Served(fence))));
+        publisher.end_step(SessionToken::new(1), LEASE);
+        assert_eq!(ask(9), Mine::Yes { fence });
+        assert_eq!(ask(10), Mine::Unknown);
+        publisher.end_step(SessionToken::new(2), Tick::from_nanos(30));
+        assert_eq!(ask(20), Mine::No(NotMine::NotHeld));
+    }
+}

@@ -1,0 +1,180 @@
+//! The running `acquire`, `release` and `split` hooks: their timeouts, and how many may run.
+
+use crate::clock::Tick;
+use crate::ids::{BundleId, IdMap};
+use crate::protocol::io::config::Config;
+use crate::protocol::io::hook::{Hook, HookId, OverdueHook};
+use crate::protocol::io::output::Output;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::io::touched::WaitList;
+use crate::protocol::session::view::BrokerView;
+use std::collections::BTreeMap;
+
+/// The hooks that have been started and have not ended.
+#[derive(Debug, Default)]
+pub(crate) struct HookRuns {
+    running: IdMap<HookId, Run>,
+    /// The bundles whose hook has timed out.
+    overdue: BTreeMap<BundleId, HookId>,
+    /// The position of the last hook that the driver reported as called, and when. The driver calls
+    /// hooks in order, so later ones were still in its queue at that time.
+    called: (u64, Tick),
+    /// The hooks that the driver has queued again, by their new position.
+    requeued: IdMap<HookId, HookId>,
+    /// The bundles whose next hook waits for [`Config::hooks_max`].
+    waiting: WaitList,
+}
+
+/// A running hook.
+#[derive(Debug)]
+pub(crate) struct Run {
+    pub(crate) bundle: BundleId,
+    pub(crate) kind: &'static str,
+    /// Its position in the driver's queue: its own id, or an unused later one if it was requeued.
+    position: HookId,
+    /// When it was called.
+    pub(crate) since: Tick,
+    /// Its last heartbeat.
+    alive_at: Tick,
+    /// Whether the broker has ended a session because of it.
+    has_cost_session: bool,
+}
+
+impl HookRuns {
+    /// Whether another hook may start. Overdue hooks do not count, or they could block all others.
+    fn has_slot(&self, view: &BrokerView) -> bool {
+        self.running.len() - self.overdue.len() < view.config.hooks_max || view.leaving.is_ending()
+    }
+
+    /// Whether a hook of the bundle may start now. If not, the bundle waits for a slot.
+    pub(crate) fn ask_slot(&mut self, view: &BrokerView, bundle: &BundleId) -> bool {
+        let has_slot = self.has_slot(view);
+        if !has_slot {
+            self.waiting.push(bundle);
+        }
+        has_slot
+    }
+
+    /// The next waiting bundle, if a slot is free.
+    pub(crate) fn next_in_line(&mut self, view: &BrokerView) -> Option<BundleId> {
+        self.has_slot(view).then(|| self.waiting.pop())?
+    }
+
+    pub(crate) fn start(&mut self, now: Tick, id: HookId, hook: &Hook) {
+        let run = Run {
+            bundle: hook.bundle().clone(),
+            kind: hook.kind(),
+            position: id,
+            since: now,
+            alive_at: now,
+            has_cost_session: false,
+        };
+        self.running.insert(id, run);
+    }
+
+    pub(crate) fn end(&mut self, id: HookId) -> Option<Run> {
+        let run = self.running.remove(&id)?;
+        self.overdue.remove(&run.bundle);
+        self.requeued.remove(&run.position);
+        Some(run)
+    }
+
+    pub(crate) fn get(&self, id: HookId) -> Option<&Run> {
+        self.running.get(&id)
+    }
+
+    /// The running hooks, in no particular order.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Run> {
+        self.running.values()
+    }
+
+    /// The driver has just called this hook. It reports only some calls: those in between followed
+    /// the previous report closely.
+    pub(crate) fn on_called(&mut self, now: Tick, id: HookId) {
+        let HookId(position) = self.get(id).map_or(id, |run| run.position);
+        let (previous, at) = self.called;
+        if position <= previous {
+            return;
+        }
+        for between in (previous..position).map(HookId) {
+            let id = self.requeued.get(&between).unwrap_or(&between);
+            if let Some(run) = self.running.get_mut(id) {
+                (run.since, run.alive_at) = (run.since.max(at), run.alive_at.max(at));
+            }
+        }
+        self.called = (position, now);
+    }
+
+    /// The driver has moved a hook that it had not called yet to the end of its queue.
+    pub(crate) fn on_requeued(&mut self, now: Tick, id: HookId, position: HookId) {
+        if let Some(run) = self.running.get_mut(&id) {
+            (run.position, run.alive_at) = (position, now);
+            self.requeued.insert(position, id);
+        }
+    }
+
+    /// An explicit heartbeat restarts the hook's timeout.
+    pub(crate) fn on_progress(&mut self, now: Tick, id: HookId) {
+        if let Some(run) = self.running.get_mut(&id) {
+            run.alive_at = now;
+        }
+    }
+
+    /// A wake-up of an async hook counts as a heartbeat, but not forever: a retry loop is woken
+    /// too.
+    pub(crate) fn on_woken(&mut self, config: &Config, now: Tick, id: HookId) {
+        let is_young = |run: &Run| {
+            now.since(run.since).saturating_add(config.hook_limit) <= config.prepare_limit
+        };
+        if self.get(id).is_some_and(is_young) {
+            self.on_progress(now, id);
+        }
+    }
+
+    /// Checks a hook's timeout. True if it has just become overdue.
+    pub(crate) fn check(&mut self, view: &BrokerView, output: &mut Output, id: HookId) -> bool {
+        let Some(run) = self.running.get(&id) else {
+            return false;
+        };
+        // A queued hook times out only if the driver's queue has stalled.
+        let (last_called, at) = self.called;
+        let alive_at = if run.position.0 >= last_called {
+            run.alive_at.max(at)
+        } else {
+            run.alive_at
+        };
+        let due = alive_at.after(view.config.hook_limit);
+        if view.now < due {
+            output.set(due, Timer::Hook(id));
+            return false;
+        }
+        self.overdue.insert(run.bundle.clone(), id).is_none()
+    }
+
+    pub(crate) fn is_overdue(&self, bundle: &BundleId) -> bool {
+        self.overdue.contains_key(bundle)
+    }
+
+    pub(crate) fn overdue_count(&self) -> usize {
+        self.overdue.len()
+    }
+
+    /// The overdue hooks, ordered by bundle.
+    pub(crate) fn overdue(&self, now: Tick) -> impl Iterator<Item = OverdueHook> {
+        let runs = self.overdue.values().filter_map(|id| self.running.get(id));
+        runs.map(move |run| OverdueHook {
+            kind: run.kind,
+            bundle: run.bundle.clone(),
+            running_for: now.since(run.since),
+        })
+    }
+
+    /// Whether the broker may end its session to get rid of the bundle's overdue hook. True once.
+    pub(crate) fn may_cost_session(&mut self, bundle: &BundleId) -> bool {
+        let run = self
+            .overdue
+            .get(bundle)
+            .and_then(|id| self.running.get_mut(id));
+        run.is_some_and(|run| !std::mem::replace(&mut run.has_cost_session, true))
+    }
+}

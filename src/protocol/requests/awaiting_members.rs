@@ -1,0 +1,81 @@
+//! Commands that name a broker which this one does not know: it may have joined a moment ago, so
+//! they wait for a new member list before they are refused. And commands that come while the leader
+//! is about to raise the protocol version: they wait for that, so that they are prepared.
+
+use crate::ids::BundleId;
+use crate::protocol::io::Ticket;
+use crate::protocol::io::ask::Ask;
+use crate::protocol::session::view::BrokerView;
+use std::collections::BTreeMap;
+
+/// The commands that wait for a member list.
+#[derive(Debug, Default)]
+pub(crate) struct AwaitingMembers(BTreeMap<Ticket, Waiting>);
+
+#[derive(Debug)]
+struct Waiting {
+    request: Ask,
+    /// The first member list that was asked for after the command came, if it needs one.
+    listed_from: Option<u64>,
+}
+
+/// Whether a command has to wait.
+pub(crate) fn must_wait(view: &BrokerView, request: &Ask) -> bool {
+    needs_list(view, request) || awaits_rules(view, request)
+}
+
+/// Whether a command names a broker that is not in the member list.
+fn needs_list(view: &BrokerView, request: &Ask) -> bool {
+    let list = view.members.list();
+    let is_unknown = |name| list.is_none_or(|list| list.session_of(name).is_none());
+    request.broker().is_some_and(is_unknown)
+}
+
+fn awaits_rules(view: &BrokerView, request: &Ask) -> bool {
+    request.is_prepared() && view.rules_to_raise().is_some()
+}
+
+impl AwaitingMembers {
+    pub(crate) fn has(&self, ticket: Ticket) -> bool {
+        self.0.contains_key(&ticket)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Lets a command wait. Returns whether it needs a new member list, which the caller asks for.
+    pub(crate) fn wait(&mut self, view: &BrokerView, ticket: Ticket, request: Ask) -> bool {
+        let listed_from = needs_list(view, &request).then(|| view.members.next_request());
+        let waiting = Waiting {
+            request,
+            listed_from,
+        };
+        self.0.insert(ticket, waiting);
+        listed_from.is_some()
+    }
+
+    /// Takes out the commands that have nothing more to wait for.
+    pub(crate) fn take(&mut self, view: &BrokerView) -> Vec<(Ticket, Ask)> {
+        let listed = view.members.answered();
+        let all = std::mem::take(&mut self.0).into_iter();
+        let (due, left): (BTreeMap<_, _>, _) = all.partition(|(_, waiting)| {
+            waiting.listed_from <= Some(listed) && !awaits_rules(view, &waiting.request)
+        });
+        self.0 = left;
+        let due = due.into_iter();
+        due.map(|(ticket, waiting)| (ticket, waiting.request))
+            .collect()
+    }
+
+    /// Lets a command go. Returns the bundle that it is about, if it is about one.
+    pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Option<BundleId>> {
+        let waiting = self.0.remove(&ticket)?;
+        Some(waiting.request.into_bundle())
+    }
+
+    /// Takes out all commands.
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Ticket> + use<> {
+        std::mem::take(&mut self.0).into_keys()
+    }
+}

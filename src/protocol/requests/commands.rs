@@ -1,0 +1,369 @@
+//! Commands: each is checked first, then its entry is appended and an operation follows it.
+
+use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position};
+use crate::protocol::appends::lane::OperationId;
+use crate::protocol::appends::lane::Purpose;
+use crate::protocol::io::answer::Refused;
+use crate::protocol::io::ask::Ask;
+use crate::protocol::io::{Action, Merge, Request, Ticket};
+use crate::protocol::ownership::releasing;
+use crate::protocol::requests::Requests;
+use crate::protocol::requests::drain;
+use crate::protocol::requests::goal::{Goal, Subject};
+use crate::state::{Body, Change, OFFERS_SINCE, Offer, Phase, Record, Row, View, change_both};
+use crate::table::Destination;
+
+/// What a checked command needs.
+enum Plan {
+    /// Append this record, then follow the goal.
+    Append(Record, Goal),
+    /// The change is in flight: follow the goal.
+    Follow(Goal),
+}
+
+impl<'a> Requests<'a> {
+    /// Begins a command, or joins the same one that is in flight.
+    pub(crate) fn begin_command(&mut self, ticket: Ticket, request: Ask) -> Result<(), Refused> {
+        if self.view.leaving.is_closing() {
+            return Err(Refused::Leaving);
+        }
+        if !self.view.is_ready() {
+            return Err(Refused::NotReady);
+        }
+        let id = match request {
+            Ask::Request(request) => self.begin_request(request)?,
+            Ask::Merge(merge) => Some(self.merge(&merge)?),
+            Ask::MoveAway { bundle, expected } => {
+                let destination = self.destinations.place_anew(self.view, &bundle);
+                let destination = destination.ok_or(Refused::NoDestination)?;
+                Some(self.change_bundle(&bundle, expected, Action::Transfer { destination })?)
+            }
+        };
+        if let Some(id) = id {
+            self.operations.join(id, ticket);
+            self.operations.check(self.view, self.output, id);
+            drain::check_all(self.operations, self.view, self.output);
+        }
+        Ok(())
+    }
+
+    fn begin_request(&mut self, request: Request) -> Result<Option<OperationId>, Refused> {
+        let id = match request {
+            Request::CreateNamespace {
+                namespace,
+                cuts,
+                expected,
+            } => {
+                self.check_namespace(&namespace, expected)?;
+                self.create(namespace, cuts)
+            }
+            Request::DeleteNamespace {
+                namespace,
+                expected,
+            } => {
+                self.check_namespace(&namespace, expected)?;
+                self.delete(namespace)?
+            }
+            Request::Drain { broker, expected } => {
+                let view = self.view;
+                let id = drain::begin(self.operations, self.destinations, view, broker, expected)?;
+                drain::mark_members(self.operations, view, self.appends, self.output);
+                id
+            }
+            Request::Bundle {
+                bundle,
+                expected,
+                action,
+            } => self.change_bundle(&bundle, expected, action)?,
+            // Lookups do not come here.
+            Request::Owner { .. } | Request::Locate { .. } => return Ok(None),
+        };
+        Ok(Some(id))
+    }
+
+    fn check_namespace(
+        &self,
+        namespace: &Namespace,
+        expected: Option<Position>,
+    ) -> Result<(), Refused> {
+        match expected.map(|expected| (expected, self.view.version_of(namespace))) {
+            Some((expected, found)) if expected != found => Err(Refused::StaleNamespace {
+                namespace: namespace.clone(),
+                expected,
+                found,
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    fn create(&mut self, namespace: Namespace, cuts: Option<Cuts>) -> OperationId {
+        let subject = Subject::Created(namespace.clone());
+        let applied = self.view.table.next().previous();
+        let body = Body::CreateNamespace {
+            namespace,
+            cuts,
+            applied,
+        };
+        self.append(subject, body)
+    }
+
+    fn delete(&mut self, namespace: Namespace) -> Result<OperationId, Refused> {
+        let subject = Subject::Deleted(namespace.clone());
+        if let Some(id) = self.operations.find(&subject) {
+            return Ok(id);
+        }
+        match self.view.table.facts().namespaces.get(&namespace) {
+            None => Err(Refused::UnknownNamespace { namespace }),
+            Some(Phase::BeingDeleted) => Ok(self.operations.add(subject, true)),
+            Some(Phase::Live) => {
+                let applied = self.view.table.next().previous();
+                let body = Body::DeleteNamespace { namespace, applied };
+                Ok(self.append(subject, body))
+            }
+        }
+    }
+
+    /// The row of a bundle, if it has the version that the client saw.
+    fn row(&self, bundle: &BundleId, expected: Option<Position>) -> Result<&'a Row, Refused> {
+        let Some(row) = self.view.table.get(bundle) else {
+            return Err(Refused::Absent {
+                bundle: bundle.clone(),
+                covering: self.view.table.covering(bundle),
+            });
+        };
+        if let Some(expected) = expected.filter(|expected| *expected != row.version) {
+            return Err(Refused::StaleVersion {
+                bundle: bundle.clone(),
+                expected,
+                found: row.version,
+            });
+        }
+        Ok(row)
+    }
+
+    /// Offers two neighbours to their owner.
+    fn merge(&mut self, merge: &Merge) -> Result<OperationId, Refused> {
+        check_resizable(&merge.bundle)?;
+        if !self.view.has_offers() {
+            return Err(Refused::OlderRules {
+                needed: OFFERS_SINCE,
+            });
+        }
+        let mut parts = [
+            (&merge.bundle, self.row(&merge.bundle, merge.expected)?),
+            (&merge.neighbour, self.row(&merge.neighbour, None)?),
+        ];
+        parts.sort_unstable_by_key(|(bundle, _)| *bundle);
+        let [left, right] = parts.map(|(bundle, _)| bundle.clone());
+        if left.merged_with(&right).is_none() {
+            return Err(Refused::NotNeighbours { left, right });
+        }
+        let [owner, other] = parts.map(|(bundle, row)| match &row.record {
+            Record::Owned { owner } => Ok(owner),
+            record => Err(Refused::WrongState {
+                bundle: bundle.clone(),
+                state: record.state(),
+            }),
+        });
+        let owner = owner?;
+        if owner != other? {
+            return Err(Refused::OwnersDiffer { left, right });
+        }
+        let goal = Goal::Merged(right.clone());
+        if let Some(id) = self.operations.find_of_bundle(&left, &goal) {
+            return Ok(id);
+        }
+        let is_offered = self.view.table.offer(&left) == Some(&Offer::Merge { right });
+        let subject = Subject::Bundle(left, goal);
+        if is_offered {
+            return Ok(self.operations.add(subject, true));
+        }
+        let destination = owner.broker.clone();
+        let changes = change_both(parts, &Record::Assigning { destination });
+        Ok(self.append(subject, Body::Changes(changes)))
+    }
+
+    fn change_bundle(
+        &mut self,
+        bundle: &BundleId,
+        expected: Option<Position>,
+        action: Action,
+    ) -> Result<OperationId, Refused> {
+        let row = self.row(bundle, expected)?;
+        // Two placements might choose two brokers: the first choice counts for all requests.
+        if let (Action::Assign { destination: None }, Record::Free) = (&action, &row.record)
+            && let Some(id) = self.operations.assignment_of(bundle)
+        {
+            return Ok(id);
+        }
+        let (goal, next) = match self.plan(bundle, row, action)? {
+            Plan::Append(next, goal) => (goal, Some(next)),
+            Plan::Follow(goal) => (goal, None),
+        };
+        if let Some(id) = self.operations.find_of_bundle(bundle, &goal) {
+            return Ok(id);
+        }
+        let subject = Subject::Bundle(bundle.clone(), goal);
+        if next.is_none() {
+            return Ok(self.operations.add(subject, true));
+        }
+        let change = Change {
+            bundle: bundle.clone(),
+            expected: row.version,
+            next,
+        };
+        let id = self.operations.add(subject, false);
+        self.appends.append_change(change, Purpose::Operation(id));
+        Ok(id)
+    }
+
+    /// Appends the entry of a new operation.
+    fn append(&mut self, subject: Subject, body: Body) -> OperationId {
+        let id = self.operations.add(subject, false);
+        let purpose = Purpose::Operation(id);
+        self.appends.append(body, None, purpose);
+        id
+    }
+
+    /// Checks a command against the row: what to append, or that the change is in flight.
+    fn plan(&mut self, bundle: &BundleId, row: &Row, action: Action) -> Result<Plan, Refused> {
+        let wrong_state = || Refused::WrongState {
+            bundle: bundle.clone(),
+            state: row.record.state(),
+        };
+        match (action, &row.record) {
+            (Action::Assign { destination }, Record::Free) => {
+                let destination = match destination {
+                    Some(destination) => self.destinations.check(self.view, bundle, destination)?,
+                    None => (self.destinations.place(self.view, bundle, None))
+                        .ok_or(Refused::NoDestination)?,
+                };
+                let next = Record::Assigning {
+                    destination: destination.clone(),
+                };
+                Ok(Plan::Append(next, Goal::OwnedBy(destination)))
+            }
+            (
+                Action::Assign {
+                    destination: wanted,
+                },
+                Record::Assigning { destination },
+            ) if wanted.as_ref().is_none_or(|wanted| wanted == destination) => {
+                Ok(Plan::Follow(Goal::OwnedBy(destination.clone())))
+            }
+            (Action::Transfer { destination }, Record::Owned { .. }) => {
+                self.plan_transfer(bundle, row, destination)
+            }
+            (Action::Transfer { destination }, Record::Splitting { source, .. }) => {
+                let owner = source.clone().filter(|owner| owner.broker == destination);
+                let owner = owner
+                    .filter(|_| self.view.has_offers())
+                    .ok_or_else(wrong_state)?;
+                Ok(Plan::Append(Record::Owned { owner }, Goal::Undivided))
+            }
+            (
+                Action::Transfer {
+                    destination: wanted,
+                },
+                record,
+            ) if record.destination() == Some(&wanted) => Ok(Plan::Follow(Goal::OwnedBy(wanted))),
+            (Action::Unload, Record::Owned { .. }) => {
+                Ok(Plan::Append(releasing(row, None), Goal::Unloaded))
+            }
+            (
+                Action::Unload,
+                Record::Releasing {
+                    destination: None, ..
+                },
+            ) => Ok(Plan::Follow(Goal::Unloaded)),
+            (Action::Split { cuts }, Record::Owned { owner }) => {
+                check_resizable(bundle)?;
+                if !cuts.divide(bundle.range()) {
+                    return Err(Refused::NotAPartition {
+                        bundle: bundle.clone(),
+                    });
+                }
+                let next = Record::Splitting {
+                    source: Some(owner.clone()),
+                    cuts: cuts.clone(),
+                };
+                Ok(Plan::Append(next, Goal::Divided(cuts)))
+            }
+            (Action::Split { cuts }, Record::Splitting { cuts: chosen, .. }) if cuts == *chosen => {
+                Ok(Plan::Follow(Goal::Divided(cuts)))
+            }
+            _ => Err(wrong_state()),
+        }
+    }
+
+    /// Plans the transfer of an owned bundle.
+    fn plan_transfer(
+        &self,
+        bundle: &BundleId,
+        row: &Row,
+        destination: BrokerId,
+    ) -> Result<Plan, Refused> {
+        let offer = self.view.table.offer(bundle);
+        let goal = Goal::OwnedBy(destination.clone());
+        if row
+            .record
+            .holder()
+            .is_some_and(|owner| owner.broker == destination)
+        {
+            // Only the owner may withdraw a probe.
+            let is_probed = self.view.table.destination(bundle) == Some(Destination::Probe);
+            let offer = offer.filter(|_| !is_probed);
+            return match offer.or(self.view.merge_before(bundle)) {
+                Some(_) => Ok(Plan::Append(row.record.clone(), goal)),
+                None => Err(Refused::OwnerAlready {
+                    broker: destination,
+                }),
+            };
+        }
+        if offer.and_then(Offer::destination) == Some(&destination) {
+            return Ok(Plan::Follow(goal));
+        }
+        let destination = self.destinations.check(self.view, bundle, destination)?;
+        let next = if self.view.has_offers() {
+            Record::Assigning { destination }
+        } else {
+            releasing(row, Some(destination))
+        };
+        Ok(Plan::Append(next, goal))
+    }
+
+    /// Creates a namespace for a lookup, unless that is pending.
+    pub(crate) fn create_on_demand(&mut self, namespace: Namespace, cuts: Option<Cuts>) {
+        let subject = Subject::Created(namespace.clone());
+        if self.operations.find(&subject).is_none() {
+            self.create(namespace, cuts);
+        }
+    }
+
+    /// Assigns a free bundle whose command has ended without it: to the broker that was meant, or
+    /// else by placement.
+    pub(crate) fn assign_again(
+        &mut self,
+        bundle: &BundleId,
+        destination: Option<BrokerId>,
+    ) -> Result<(), Refused> {
+        let assigned = self.change_bundle(bundle, None, Action::Assign { destination });
+        assigned
+            .map(drop)
+            .or_else(|_| self.assign_on_demand(bundle))
+    }
+
+    /// Assigns a free bundle for a lookup, unless that is pending; placement chooses the broker.
+    pub(crate) fn assign_on_demand(&mut self, bundle: &BundleId) -> Result<(), Refused> {
+        let action = Action::Assign { destination: None };
+        self.change_bundle(bundle, None, action).map(|_| ())
+    }
+}
+
+fn check_resizable(bundle: &BundleId) -> Result<(), Refused> {
+    let namespace = bundle.namespace().clone();
+    if namespace.is_fixed() {
+        return Err(Refused::FixedPartitions { namespace });
+    }
+    Ok(())
+}

@@ -1,0 +1,165 @@
+//! Draining brokers on request: the drained broker hands over its bundles, and the broker that was
+//! asked answers when others serve them.
+//!
+//! The member list says which session is drained. So every broker knows it, whichever leads, and
+//! only the drained broker has to act.
+
+use crate::ids::{BrokerId, BundleId, SessionToken};
+use crate::protocol::appends::Appends;
+use crate::protocol::appends::lane::OperationId;
+use crate::protocol::destinations::Destinations;
+use crate::protocol::io::answer::{Answer, Refused};
+use crate::protocol::io::event::RegistryCall;
+use crate::protocol::io::output::Output;
+use crate::protocol::requests::goal::Subject;
+use crate::protocol::requests::operations::Operations;
+use crate::protocol::session::view::BrokerView;
+use crate::protocol::signals::SessionSignal;
+
+/// Begins to drain a broker, unless that is in progress. Refuses if a bundle has nowhere to go.
+pub(crate) fn begin(
+    operations: &mut Operations,
+    destinations: &Destinations,
+    view: &BrokerView,
+    broker: BrokerId,
+    expected: Option<SessionToken>,
+) -> Result<OperationId, Refused> {
+    let members = view.members.list();
+    let Some(session) = members.and_then(|list| list.session_of(&broker)) else {
+        return Err(Refused::NotAMember { broker });
+    };
+    if let Some(expected) = expected.filter(|expected| *expected != session) {
+        return Err(Refused::OtherSession {
+            broker,
+            expected,
+            found: session,
+        });
+    }
+    check_destinations(destinations, view, &broker)?;
+    let left = left_at(view, &broker);
+    let subject = Subject::Drained(broker, session);
+    if let Some(id) = operations.find(&subject) {
+        return Ok(id);
+    }
+    let id = operations.add(subject, true);
+    if let Some(drain) = operations.drain_mut(id) {
+        drain.given_away.extend(left);
+    }
+    Ok(id)
+}
+
+/// Checks that other brokers may take all bundles of a broker.
+pub(crate) fn check_destinations(
+    destinations: &Destinations,
+    view: &BrokerView,
+    broker: &BrokerId,
+) -> Result<(), Refused> {
+    let left = left_at(view, broker);
+    let mut left = left.iter().filter(|bundle| view.needs_owner(bundle));
+    left.try_for_each(|bundle| destinations.check_elsewhere(view, bundle, broker))
+}
+
+/// Marks the sessions that are being drained and are not marked yet. Only the member list confirms
+/// a mark, so the broker tries again after each list that lacks it.
+pub(crate) fn mark_members(
+    operations: &Operations,
+    view: &BrokerView,
+    appends: &mut Appends,
+    output: &mut Output,
+) {
+    let Some(list) = view.members.list() else {
+        return;
+    };
+    let own = view.session.token().filter(|_| view.leaving.is_leaving());
+    for session in operations.unmarked_drains().chain(own) {
+        if list.is_alive(session) && !is_marked(view, session) {
+            mark(view, appends, output, session);
+        }
+    }
+}
+
+/// Marks a session as draining.
+pub(crate) fn mark(
+    view: &BrokerView,
+    appends: &mut Appends,
+    output: &mut Output,
+    session: SessionToken,
+) {
+    if SessionSignal::Undrained.is_set(&view.table, session) {
+        appends.clear_signal(view, SessionSignal::Undrained.namespace(session));
+    } else {
+        output.call(RegistryCall::Drain(session));
+    }
+}
+
+fn is_marked(view: &BrokerView, session: SessionToken) -> bool {
+    let info = (view.members.list()).and_then(|list| list.sessions().get(&session));
+    info.is_some_and(|info| info.draining) && !SessionSignal::Undrained.is_set(&view.table, session)
+}
+
+/// Answers the drains whose broker is empty, once others serve what it had.
+pub(crate) fn check_all(operations: &mut Operations, view: &BrokerView, output: &mut Output) {
+    if !operations.has_drains() {
+        return;
+    }
+    let open: Vec<_> = operations.drains().collect();
+    for (id, broker, session) in open {
+        check(operations, view, output, id, &broker, session);
+    }
+}
+
+fn check(
+    operations: &mut Operations,
+    view: &BrokerView,
+    output: &mut Output,
+    id: OperationId,
+    broker: &BrokerId,
+    session: SessionToken,
+) {
+    let Some(list) = view.members.list() else {
+        return;
+    };
+    let is_marked = !list.is_alive(session) || is_marked(view, session);
+    let is_replaced = !list.is_alive(session) && list.session_of(broker).is_some();
+    let was_marked = operations
+        .drain_mut(id)
+        .is_some_and(|drain| drain.is_marked);
+    // The broker receives bundles again, in another process or after the end of the drain.
+    if is_replaced || was_marked && !is_marked {
+        return operations.finish(output, id, &Answer::Superseded { row: None });
+    }
+    // The list may be ahead of the table, which must first show what the broker got before it was
+    // marked.
+    let has_read = view.table.next() > list.newest();
+    let Some(drain) = operations.drain_mut(id).filter(|_| is_marked && has_read) else {
+        return;
+    };
+    if !std::mem::replace(&mut drain.is_marked, true) {
+        drain.given_away.extend(left_at(view, broker));
+    }
+    if has_nothing(view, broker) && drain.given_away.has_arrived(&view.table) {
+        let mut moved = std::mem::take(&mut drain.given_away.arrived);
+        if !operations.is_slow(view, id) {
+            moved.clear();
+        }
+        let (position, fence) = (view.table.next().previous(), None);
+        operations.finish_when_served(output, id, Answer::Done { position, fence }, moved);
+    }
+}
+
+fn has_nothing(view: &BrokerView, broker: &BrokerId) -> bool {
+    let mut held = view.table.holders().filter(|held| held.broker == *broker);
+    held.all(|holder| view.table.held_by(holder).next().is_none())
+        && view.table.destined_to(broker).next().is_none()
+}
+
+/// The bundles that a broker holds or is assigned, in order.
+pub(crate) fn left_at(view: &BrokerView, broker: &BrokerId) -> Vec<BundleId> {
+    let held = view.table.holders().filter(|held| held.broker == *broker);
+    let held = held.flat_map(|holder| view.table.held_by(holder));
+    let left = held.chain(view.table.destined_to(broker));
+    let mut left: Vec<BundleId> = left.map(|(bundle, _)| bundle.clone()).collect();
+    left.sort_unstable();
+    left.dedup();
+    left
+}

@@ -1,0 +1,116 @@
+//! What a command is about, and when it is complete.
+
+use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace, Position, SessionToken};
+use crate::state::{Offer, Record, Row, State};
+use crate::table::Table;
+
+/// What a command is about. Two commands with equal subjects are one operation.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Subject {
+    /// A bundle, and what becomes of it.
+    Bundle(BundleId, Goal),
+    /// A namespace that is created.
+    Created(Namespace),
+    /// A namespace that is deleted.
+    Deleted(Namespace),
+    /// A broker that is drained, in this session.
+    Drained(BrokerId, SessionToken),
+}
+
+impl Subject {
+    /// The bundle under which lookups wait for it.
+    pub(crate) fn looked_up(&self) -> Option<BundleId> {
+        match self {
+            Self::Bundle(bundle, _) => Some(bundle.clone()),
+            Self::Created(namespace) => Some(BundleId::new(namespace.clone(), KeyRange::FULL)),
+            Self::Deleted(_) | Self::Drained(..) => None,
+        }
+    }
+
+    /// The bundle that it is about, if it is about one.
+    pub(crate) const fn bundle(&self) -> Option<&BundleId> {
+        match self {
+            Self::Bundle(bundle, _) => Some(bundle),
+            Self::Created(_) | Self::Deleted(_) | Self::Drained(..) => None,
+        }
+    }
+}
+
+/// What a command wants of a bundle.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Goal {
+    OwnedBy(BrokerId),
+    Unloaded,
+    Divided(Cuts),
+    /// Its split is cancelled.
+    Undivided,
+    /// With this bundle, which follows it.
+    Merged(BundleId),
+}
+
+/// How far a goal is.
+pub(crate) enum Progress {
+    /// It is reached, by the entry at this position; [`Position::ZERO`] if the row is gone.
+    Complete(Position),
+    OnTheWay,
+    /// Another change took over.
+    Superseded,
+}
+
+impl Goal {
+    /// How far the goal is, as the table and the bundle's row in it say.
+    pub(crate) fn progress(&self, table: &Table, bundle: &BundleId, row: Option<&Row>) -> Progress {
+        match (self, table.offer(bundle)) {
+            (Self::OwnedBy(broker), Some(Offer::Transfer { destination }))
+                if broker == destination =>
+            {
+                return Progress::OnTheWay;
+            }
+            (Self::Merged(with), Some(Offer::Merge { right })) if with == right => {
+                return Progress::OnTheWay;
+            }
+            _ => {}
+        }
+        let Some(row) = row else {
+            return match self {
+                Self::Divided(_) | Self::Unloaded => Progress::Complete(Position::ZERO),
+                Self::OwnedBy(_) | Self::Undivided | Self::Merged(_) => Progress::Superseded,
+            };
+        };
+        let complete = Progress::Complete(row.version);
+        match (self, &row.record) {
+            (Self::OwnedBy(broker), record) => match record.state() {
+                State::Owned if record.holder().is_some_and(|h| h.broker == *broker) => complete,
+                State::Assigning | State::Releasing if record.destination() == Some(broker) => {
+                    Progress::OnTheWay
+                }
+                _ => Progress::Superseded,
+            },
+            (Self::Unloaded, Record::Free) => complete,
+            (
+                Self::Unloaded,
+                Record::Releasing {
+                    destination: None, ..
+                },
+            ) => Progress::OnTheWay,
+            (Self::Divided(_), Record::Deleted) => complete,
+            (Self::Divided(cuts), Record::Splitting { cuts: other, .. }) if cuts == other => {
+                Progress::OnTheWay
+            }
+            (Self::Undivided, Record::Owned { .. }) => complete,
+            (Self::Undivided, Record::Splitting { .. }) => Progress::OnTheWay,
+            // One entry has deleted both.
+            (Self::Merged(right), Record::Deleted)
+                if table.get(right) == Some(row)
+                    && bundle
+                        .merged_with(right)
+                        .is_some_and(|both| Row::version_of(table.get(&both)) >= row.version) =>
+            {
+                complete
+            }
+            (Self::Unloaded | Self::Divided(_) | Self::Undivided | Self::Merged(_), _) => {
+                Progress::Superseded
+            }
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Lookups: which broker serves a bundle or a key, now or as soon as that is known.
+//!
+//! A lookup that has to wait is checked again after each change of its bundle's row and of the
+//! members, and when this broker has a valid lease again. It never waits for another lookup: it
+//! begins what it needs itself.
+
+use crate::clock::Tick;
+use crate::ids::{BundleId, Cuts, KeyRange, Namespace};
+use crate::protocol::io::Ticket;
+use crate::protocol::io::answer::{Answer, Refused};
+use crate::protocol::ownership::holdings::Holdings;
+use crate::protocol::requests::Requests;
+use crate::protocol::requests::waiting_lookups::Question;
+use crate::protocol::session::view::BrokerView;
+use crate::state::{Record, Row, View};
+
+impl Requests<'_> {
+    /// Answers a new lookup, or lets it wait.
+    pub(crate) fn begin_lookup(&mut self, ticket: Ticket, question: Question) {
+        if !self.look_up(ticket, question) {
+            self.output.counters.look_ups_deferred += 1;
+        }
+    }
+
+    /// Whether the lookup is answered; if not, it waits.
+    fn look_up(&mut self, ticket: Ticket, question: Question) -> bool {
+        let answer = self.try_answer(&question);
+        let answered = answer.is_some();
+        if let (Some(Answer::Refused(Refused::NotReady)), Question::Locate(namespace, key)) =
+            (&answer, &question)
+        {
+            self.deferred.add_key(self.view, namespace, *key);
+        }
+        match answer {
+            Some(answer) => self.output.answer_lookup(ticket, answer),
+            None => {
+                let bundle = question.bundle(self.view);
+                self.lookups.wait(ticket, question, bundle);
+            }
+        }
+        answered
+    }
+
+    /// Answers the lookups of a bundle, as far as that is possible.
+    pub(crate) fn check_lookups(&mut self, bundle: &BundleId) {
+        for (ticket, question) in self.lookups.take(bundle) {
+            self.look_up(ticket, question);
+        }
+    }
+
+    /// Ends the lookups of a bundle: what they wait for does not happen.
+    pub(crate) fn end_lookups(&mut self, bundle: &BundleId, answer: &Answer) {
+        for (ticket, _) in self.lookups.take(bundle) {
+            self.output.answer_lookup(ticket, answer.clone());
+        }
+    }
+
+    /// The answer; none while the lookup has to wait.
+    fn try_answer(&mut self, question: &Question) -> Option<Answer> {
+        let view = self.view;
+        if !view.reads() {
+            return Some(Answer::Unknown { last_seen: None });
+        }
+        if !view.caught_up {
+            return Some(Answer::Refused(Refused::NotReady));
+        }
+        match question {
+            Question::Owner(bundle) => match view.table.get(bundle) {
+                Some(row) if row.record != Record::Deleted => {
+                    server_of(view, self.holdings, (bundle, row), || view.now)
+                }
+                _ => Some(Answer::Refused(Refused::Absent {
+                    bundle: bundle.clone(),
+                    covering: view.table.covering(bundle),
+                })),
+            },
+            Question::Locate(namespace, key) => {
+                let Some((bundle, row)) = view.table.at_key(namespace, *key) else {
+                    return self.create_for_lookup(namespace);
+                };
+                match server_of(view, self.holdings, (bundle, row), || view.now) {
+                    Some(Answer::Nobody { .. }) => self.assign_for_lookup(bundle, row),
+                    answer => answer,
+                }
+            }
+        }
+    }
+
+    /// There is no such namespace: creates it, if the configuration says so, and waits.
+    fn create_for_lookup(&mut self, namespace: &Namespace) -> Option<Answer> {
+        let view = self.view;
+        let namespace = namespace.clone();
+        let refused = match view.config.bundles_on_demand {
+            None => Refused::UnknownNamespace { namespace },
+            Some(_) if view.leaving.is_closing() => Refused::Leaving,
+            Some(_) if !view.is_ready() => Refused::NotReady,
+            Some(parts) => {
+                let cuts = Cuts::even(KeyRange::FULL, parts);
+                self.create_on_demand(namespace, cuts);
+                return None;
+            }
+        };
+        Some(Answer::Refused(refused))
+    }
+
+    /// No broker serves the bundle: assigns it if it is free, and waits.
+    fn assign_for_lookup(&mut self, bundle: &BundleId, row: &Row) -> Option<Answer> {
+        let view = self.view;
+        if row.record != Record::Free {
+            return None;
+        }
+        if !view.is_live(bundle.namespace()) {
+            let bundle = bundle.clone();
+            return Some(Answer::Nobody { bundle });
+        }
+        let assigned = if view.leaving.is_closing() {
+            Err(Refused::Leaving)
+        } else if !view.is_ready() {
+            Err(Refused::NotReady)
+        } else {
+            self.assign_on_demand(bundle)
+        };
+        assigned.err().map(Answer::Refused)
+    }
+}
+
+/// The broker that serves a bundle, if a lookup would name one at once.
+pub(crate) fn served_at(
+    view: &BrokerView,
+    holdings: &Holdings,
+    bundle: &BundleId,
+    clock: impl FnOnce() -> Tick,
+) -> Option<Answer> {
+    if !view.reads() || !view.caught_up {
+        return None;
+    }
+    let answer = server_of(view, holdings, (bundle, view.table.get(bundle)?), clock)?;
+    matches!(answer, Answer::Served { .. }).then_some(answer)
+}
+
+/// The broker that serves a bundle, as its row says; none while a lookup has to wait, because the
+/// bundle is on its way. A broker is named only if it lives: otherwise the leader finds another one
+/// first. This broker names itself only when it would say of the bundle that it is its own, as
+/// [`Holdings::is_mine`] does. `clock` is read only for that.
+fn server_of(
+    view: &BrokerView,
+    holdings: &Holdings,
+    (bundle, row): (&BundleId, &Row),
+    clock: impl FnOnce() -> Tick,
+) -> Option<Answer> {
+    let server = match &row.record {
+        Record::Owned { owner: server }
+        | Record::Splitting {
+            source: Some(server),
+            ..
+        } => server,
+        Record::Assigning { .. }
+        | Record::Releasing {
+            destination: Some(_),
+            ..
+        }
+        | Record::Splitting { source: None, .. } => return None,
+        Record::Free
+        | Record::Releasing {
+            destination: None, ..
+        }
+        | Record::Deleted => {
+            return Some(Answer::Nobody {
+                bundle: bundle.clone(),
+            });
+        }
+    };
+    let serves = if server.broker == view.me {
+        // What an earlier session of this broker held may be another broker's by now.
+        let is_held = view.holder() == Some(server) && holdings.serves(bundle, server.session);
+        is_held && view.is_certain(clock())
+    } else {
+        view.members.list()?.is_alive(server.session)
+    };
+    serves.then(|| Answer::Served {
+        bundle: bundle.clone(),
+        broker: server.broker.clone(),
+    })
+}

@@ -1,0 +1,338 @@
+//! Commands in flight: shared by all who ask for the same, and followed until they are complete.
+
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position, SessionToken};
+use crate::protocol::appends::lane::OperationId;
+use crate::protocol::io::Ticket;
+use crate::protocol::io::answer::Answer;
+use crate::protocol::io::output::Output;
+use crate::protocol::io::touched::Touched;
+use crate::protocol::requests::given_away::GivenAway;
+use crate::protocol::requests::goal::{Goal, Progress, Subject};
+use crate::protocol::session::view::BrokerView;
+use crate::state::{Phase, State};
+use serving::{Finishing, Wait};
+use std::collections::{BTreeMap, BTreeSet};
+
+mod serving;
+
+/// The commands in flight.
+#[derive(Debug, Default)]
+pub(crate) struct Operations {
+    count: u64,
+    all: IdMap<OperationId, Operation>,
+    by_bundle: IdMap<BundleId, Vec<OperationId>>,
+    /// The first one about each namespace or broker.
+    by_subject: IdMap<Subject, OperationId>,
+    by_ticket: IdMap<Ticket, OperationId>,
+    /// Those that drain a broker, and how far each is.
+    drains: BTreeMap<OperationId, Drain>,
+    /// Those that wait for each bundle to be served.
+    waits: IdMap<BundleId, Vec<Wait>>,
+    /// Bundles whose operations are to be checked.
+    touched: Touched,
+}
+
+/// How far a drain is.
+#[derive(Debug, Default)]
+pub(crate) struct Drain {
+    /// Whether a member list has shown that the broker leaves. It gets no more bundles since.
+    pub(crate) is_marked: bool,
+    pub(crate) given_away: GivenAway,
+}
+
+#[derive(Debug)]
+struct Operation {
+    subject: Subject,
+    /// Whether its entry counts. Until then the row says nothing about it.
+    accepted: bool,
+    tickets: BTreeSet<Ticket>,
+    /// When it was first checked.
+    since: Option<Tick>,
+    /// Whether it joined a change of unknown age.
+    joined_late: bool,
+    finishing: Option<Finishing>,
+}
+
+impl Operations {
+    /// Marks the operations of a bundle: they are checked before the step ends.
+    pub(crate) fn touch(&mut self, bundle: &BundleId) {
+        if self.by_bundle.contains_key(bundle) || self.waits.contains_key(bundle) {
+            self.touched.extend([bundle.clone()]);
+        }
+    }
+
+    pub(crate) fn next_touched(&mut self) -> Option<BundleId> {
+        self.touched.pop_first()
+    }
+
+    pub(crate) const fn has_touched(&self) -> bool {
+        !self.touched.is_empty()
+    }
+
+    pub(crate) fn has(&self, ticket: Ticket) -> bool {
+        self.by_ticket.contains_key(&ticket)
+    }
+
+    /// Whether an operation has taken so long that an `Owned` row may not be served yet.
+    pub(crate) fn is_slow(&self, view: &BrokerView, id: OperationId) -> bool {
+        self.all.get(&id).is_some_and(|operation| {
+            let took = view.now.since(operation.since.unwrap_or(view.now));
+            operation.joined_late || view.config.may_have_confirmed_early(took)
+        })
+    }
+
+    pub(crate) fn subject(&self, id: OperationId) -> Option<&Subject> {
+        self.all.get(&id).map(|operation| &operation.subject)
+    }
+
+    /// How many requests wait.
+    pub(crate) fn waiting(&self) -> usize {
+        self.by_ticket.len()
+    }
+
+    pub(crate) fn find(&self, subject: &Subject) -> Option<OperationId> {
+        self.by_subject.get(subject).copied()
+    }
+
+    pub(crate) fn find_of_bundle(&self, bundle: &BundleId, goal: &Goal) -> Option<OperationId> {
+        self.find_goal(bundle, |other| other == goal)
+    }
+
+    /// The assignment of the bundle that is in flight, to any broker.
+    pub(crate) fn assignment_of(&self, bundle: &BundleId) -> Option<OperationId> {
+        self.find_goal(bundle, |goal| matches!(goal, Goal::OwnedBy(_)))
+    }
+
+    fn find_goal(&self, bundle: &BundleId, is_it: impl Fn(&Goal) -> bool) -> Option<OperationId> {
+        let mut ids = self.by_bundle.get(bundle)?.iter();
+        let found = ids.find(|id| {
+            let subject = self.all.get(id).map(|operation| &operation.subject);
+            matches!(subject, Some(Subject::Bundle(_, goal)) if is_it(goal))
+        });
+        found.copied()
+    }
+
+    /// Adds an operation; `accepted` if it needs no entry of its own.
+    pub(crate) fn add(&mut self, subject: Subject, accepted: bool) -> OperationId {
+        self.count += 1;
+        let id = OperationId(self.count);
+        if let Some(bundle) = subject.bundle() {
+            self.by_bundle.entry(bundle.clone()).or_default().push(id);
+        } else {
+            self.by_subject.entry(subject.clone()).or_insert(id);
+        }
+        if let Subject::Drained(..) = subject {
+            self.drains.insert(id, Drain::default());
+        }
+        let operation = Operation {
+            subject,
+            accepted,
+            tickets: BTreeSet::new(),
+            since: None,
+            joined_late: false,
+            finishing: None,
+        };
+        self.all.insert(id, operation);
+        id
+    }
+
+    /// Lets a request wait for an operation.
+    pub(crate) fn join(&mut self, id: OperationId, ticket: Ticket) {
+        if let Some(operation) = self.all.get_mut(&id) {
+            operation.tickets.insert(ticket);
+            self.by_ticket.insert(ticket, id);
+        }
+    }
+
+    /// Lets a request go, and returns what it was about. The operation continues.
+    pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Subject> {
+        let id = self.by_ticket.remove(&ticket)?;
+        let operation = self.all.get_mut(&id)?;
+        operation.tickets.remove(&ticket);
+        Some(operation.subject.clone())
+    }
+
+    fn remove(&mut self, id: OperationId) -> BTreeSet<Ticket> {
+        let Some(operation) = self.all.remove(&id) else {
+            return BTreeSet::new();
+        };
+        self.drains.remove(&id);
+        if self.by_subject.get(&operation.subject) == Some(&id) {
+            self.by_subject.remove(&operation.subject);
+        }
+        if let Some(bundle) = operation.subject.bundle()
+            && let Some(ids) = self.by_bundle.get_mut(bundle)
+        {
+            ids.retain(|other| *other != id);
+            if ids.is_empty() {
+                self.by_bundle.remove(bundle);
+            }
+        }
+        for ticket in &operation.tickets {
+            self.by_ticket.remove(ticket);
+        }
+        operation.tickets
+    }
+
+    /// Ends all operations. Returns the requests that wait, and the bundle of each.
+    pub(crate) fn drain(&mut self) -> Vec<(Ticket, Option<BundleId>)> {
+        let tickets: BTreeSet<Ticket> = self.by_ticket.keys().copied().collect();
+        let waiting = tickets
+            .into_iter()
+            .filter_map(|ticket| Some((ticket, self.leave(ticket)?.bundle().cloned())));
+        let waiting = waiting.collect();
+        *self = Self {
+            count: self.count,
+            ..Self::default()
+        };
+        waiting
+    }
+
+    /// What the operations are about whose entry has not been read.
+    pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = &Subject> {
+        let open = self.all.iter().filter(|(_, operation)| !operation.accepted);
+        let in_order: BTreeMap<_, _> = open.collect();
+        in_order.into_values().map(|operation| &operation.subject)
+    }
+
+    pub(crate) fn has_drains(&self) -> bool {
+        !self.drains.is_empty()
+    }
+
+    pub(crate) fn drain_mut(&mut self, id: OperationId) -> Option<&mut Drain> {
+        self.drains.get_mut(&id)
+    }
+
+    /// The brokers that are being drained.
+    pub(crate) fn drains(
+        &self,
+    ) -> impl Iterator<Item = (OperationId, BrokerId, SessionToken)> + use<'_> {
+        let drains = self.drains.keys();
+        drains.filter_map(|id| match &self.all.get(id)?.subject {
+            Subject::Drained(broker, session) => Some((*id, broker.clone(), *session)),
+            Subject::Bundle(..) | Subject::Created(_) | Subject::Deleted(_) => None,
+        })
+    }
+
+    /// The sessions that are to be drained, and have not been seen marked.
+    pub(crate) fn unmarked_drains(&self) -> impl Iterator<Item = SessionToken> {
+        let is_marked = |id| self.drains.get(&id).is_some_and(|drain| drain.is_marked);
+        (self.drains()).filter_map(move |(id, _, session)| (!is_marked(id)).then_some(session))
+    }
+
+    /// The entry of an operation has ended. Returns what the operation is about.
+    pub(crate) fn on_entry(&mut self, id: OperationId, accepted: bool) -> Option<Subject> {
+        let operation = self.all.get_mut(&id)?;
+        operation.accepted = accepted;
+        Some(operation.subject.clone())
+    }
+
+    /// Answers the operations of a bundle that are complete.
+    pub(crate) fn check_bundle(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        bundle: &BundleId,
+    ) {
+        match self.by_bundle.get(bundle).map_or(&[][..], Vec::as_slice) {
+            &[id] => self.check(view, output, id),
+            ids => Vec::from(ids)
+                .into_iter()
+                .for_each(|id| self.check(view, output, id)),
+        }
+    }
+
+    /// Answers an operation if its bundle's row says that it is complete or superseded.
+    pub(crate) fn check(&mut self, view: &BrokerView, output: &mut Output, id: OperationId) {
+        if let Some(operation) = self
+            .all
+            .get_mut(&id)
+            .filter(|operation| operation.since.is_none())
+        {
+            operation.since = Some(view.now);
+            operation.joined_late = operation.accepted && operation.subject.bundle().is_some();
+        }
+        let Some(Operation {
+            subject: Subject::Bundle(bundle, goal),
+            accepted: true,
+            finishing: None,
+            ..
+        }) = self.all.get(&id)
+        else {
+            return;
+        };
+        let row = view.table.get(bundle);
+        match goal.progress(&view.table, bundle, row) {
+            Progress::OnTheWay => {}
+            Progress::Complete(position) => {
+                // If the row is gone, the last entry read has completed it.
+                let read = view.table.next().previous();
+                let position = if position == Position::ZERO {
+                    read
+                } else {
+                    position
+                };
+                let owned = row.filter(|row| row.record.state() == State::Owned);
+                let fence = owned.map(|row| row.fence);
+                let opened = match goal {
+                    Goal::OwnedBy(owner)
+                        if self.is_slow(view, id) || *owner == view.me && view.confirms_first() =>
+                    {
+                        vec![bundle.clone()]
+                    }
+                    Goal::Divided(cuts) => bundle.children(cuts).collect(),
+                    Goal::Merged(right) => Vec::from_iter(bundle.merged_with(right)),
+                    Goal::OwnedBy(_) | Goal::Unloaded | Goal::Undivided => Vec::new(),
+                };
+                self.finish_when_served(output, id, Answer::Done { position, fence }, opened);
+            }
+            Progress::Superseded => {
+                let row = row.cloned();
+                self.finish(output, id, &Answer::Superseded { row });
+            }
+        }
+    }
+
+    /// A namespace has ended: answers its deletion.
+    pub(crate) fn on_namespace_ended(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        namespace: Namespace,
+    ) {
+        if let Some(id) = self.find(&Subject::Deleted(namespace)) {
+            self.finish_done(output, id, view.table.next().previous());
+        }
+    }
+
+    /// The table has jumped: answers the deletions of namespaces that ended below the snapshot.
+    pub(crate) fn on_jump(&mut self, view: &BrokerView, output: &mut Output) {
+        let namespaces = &view.table.facts().namespaces;
+        let is_over = |operation: &Operation| {
+            matches!(&operation.subject, Subject::Deleted(namespace)
+                if operation.accepted && namespaces.get(namespace) != Some(&Phase::BeingDeleted))
+        };
+        let over = self.all.iter();
+        let over: BTreeSet<OperationId> = over
+            .filter(|(_, operation)| is_over(operation))
+            .map(|(id, _)| *id)
+            .collect();
+        for id in over {
+            self.finish_done(output, id, view.table.next().previous());
+        }
+    }
+
+    /// Ends an operation that is not about an ownership.
+    pub(crate) fn finish_done(&mut self, output: &mut Output, id: OperationId, position: Position) {
+        let fence = None;
+        self.finish(output, id, &Answer::Done { position, fence });
+    }
+
+    /// Ends an operation, and answers all requests that wait for it.
+    pub(crate) fn finish(&mut self, output: &mut Output, id: OperationId, answer: &Answer) {
+        for ticket in self.remove(id) {
+            output.answer_command(ticket, answer.clone());
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The last part of a command: waiting until the bundles that it created or moved are served.
+//!
+//! Usually `Owned` in the log means served. But the children of a split and a merged bundle are
+//! owned from their creation, and a slow `acquire` is confirmed before it ends. If this broker is
+//! the owner, it knows more. Otherwise it sends a
+//! [probe](Destination::Probe).
+
+use super::Operations;
+use crate::ids::{BundleId, Fence};
+use crate::protocol::appends::Appends;
+use crate::protocol::appends::lane::OperationId;
+use crate::protocol::io::answer::Answer;
+use crate::protocol::io::output::Output;
+use crate::protocol::ownership::bundles::Bundles;
+use crate::protocol::requests::goal::{Goal, Subject};
+use crate::protocol::session::view::BrokerView;
+use crate::state::{Offer, Record, Row};
+use crate::table::Destination;
+
+/// An operation that is complete in the log.
+#[derive(Debug)]
+pub(super) struct Finishing {
+    answer: Answer,
+    /// How many of its bundles are not known to be served.
+    missing: usize,
+}
+
+/// An operation's wait for one bundle.
+#[derive(Debug)]
+pub(super) struct Wait {
+    operation: OperationId,
+    /// The fence of the owner that has a probe to answer.
+    probed: Option<Fence>,
+}
+
+impl Operations {
+    /// Answers once all these bundles are served.
+    pub(crate) fn finish_when_served(
+        &mut self,
+        output: &mut Output,
+        id: OperationId,
+        answer: Answer,
+        bundles: Vec<BundleId>,
+    ) {
+        let waited_for = self
+            .all
+            .get_mut(&id)
+            .filter(|operation| !operation.tickets.is_empty());
+        let Some(operation) = waited_for.filter(|_| !bundles.is_empty()) else {
+            return self.finish(output, id, &answer);
+        };
+        let missing = bundles.len();
+        operation.finishing = Some(Finishing { answer, missing });
+        self.drains.remove(&id);
+        for bundle in bundles {
+            let wait = Wait {
+                operation: id,
+                probed: None,
+            };
+            self.waits.entry(bundle.clone()).or_default().push(wait);
+            self.touched.extend([bundle]);
+        }
+    }
+
+    /// Ends the operations that depend on this bundle's hooks, as far as possible.
+    pub(crate) fn check_served(
+        &mut self,
+        view: &BrokerView,
+        bundles: &Bundles,
+        appends: &mut Appends,
+        output: &mut Output,
+        bundle: &BundleId,
+    ) {
+        let row = view.table.get(bundle);
+        // The retry may be on this broker again, so the row alone does not show the failure.
+        if row.is_some_and(|row| bundles.failures.backoff(bundle, row.fence).is_some())
+            && let Some(id) = self.find_of_bundle(bundle, &Goal::OwnedBy(view.me.clone()))
+        {
+            self.finish(output, id, &Answer::Superseded { row: row.cloned() });
+        }
+        let Some(mut waits) = self.waits.remove(bundle) else {
+            return;
+        };
+        waits.retain_mut(|wait| {
+            let id = wait.operation;
+            let Some(operation) = self.all.get_mut(&id) else {
+                return false;
+            };
+            let Some(Finishing { answer, missing }) = &mut operation.finishing else {
+                return false;
+            };
+            if let (Subject::Bundle(_, Goal::OwnedBy(_)), Answer::Done { fence, .. }) =
+                (&operation.subject, &*answer)
+                && *fence != row.map(|row| row.fence)
+            {
+                *answer = Answer::Superseded { row: row.cloned() };
+            } else if row.is_some_and(|row| wait.is_open(view, bundles, appends, (bundle, row))) {
+                return true;
+            }
+            // A caller that reads up to this position must know the version that the probe left.
+            if let (Answer::Done { position, .. }, Some(_)) = (&mut *answer, wait.probed) {
+                *position = Row::version_of(row).max(*position);
+            }
+            *missing -= 1;
+            if *missing == 0 {
+                let answer = answer.clone();
+                self.finish(output, id, &answer);
+            }
+            false
+        });
+        if !waits.is_empty() {
+            self.waits.insert(bundle.clone(), waits);
+        }
+    }
+}
+
+impl Wait {
+    /// Whether the bundle may still be unserved. Sends a probe if only its owner knows.
+    fn is_open(
+        &mut self,
+        view: &BrokerView,
+        bundles: &Bundles,
+        appends: &mut Appends,
+        (bundle, row): (&BundleId, &Row),
+    ) -> bool {
+        let holder = row.record.holder();
+        // This offer may have replaced the probe without showing on the bundle.
+        if view.merge_before(bundle).is_some() {
+            self.probed = None;
+        }
+        match (
+            &row.record,
+            view.table.offer(bundle).map(Offer::destination),
+        ) {
+            (Record::Assigning { .. } | Record::Releasing { .. }, _) => true,
+            _ if holder.is_some() && holder == view.holder() => !bundles.serves(bundle, row.fence),
+            (Record::Owned { .. }, Some(destination))
+                if destination.map(Destination::of) == Some(Destination::Probe) =>
+            {
+                self.probed = Some(row.fence);
+                true
+            }
+            (Record::Owned { .. }, None) if view.has_offers() && self.probed != Some(row.fence) => {
+                if view.is_live(bundle.namespace()) {
+                    let destination = Destination::Probe.name();
+                    appends.append_step(bundle, row, Record::Assigning { destination });
+                }
+                true
+            }
+            // A later command has replaced the probe, or is in its way.
+            (Record::Owned { .. }, Some(_)) | (Record::Splitting { .. }, _) => {
+                self.probed = None;
+                view.has_offers()
+            }
+            // The probe is answered, the bundle is gone, or the protocol version has no probes.
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The lookups that wait for an answer.
+
+use crate::ids::{BundleId, IdMap, KeyRange, Namespace};
+use crate::protocol::io::Ticket;
+use crate::protocol::session::view::BrokerView;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a lookup asks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Question {
+    Owner(BundleId),
+    Locate(Namespace, u32),
+}
+
+impl Question {
+    /// The bundle that it is about, as the table is; one of all keys if there is no such namespace.
+    pub(crate) fn bundle(&self, view: &BrokerView) -> BundleId {
+        match self {
+            Self::Owner(bundle) => bundle.clone(),
+            Self::Locate(namespace, key) => match view.table.at_key(namespace, *key) {
+                Some((bundle, _)) => bundle.clone(),
+                None => BundleId::new(namespace.clone(), KeyRange::FULL),
+            },
+        }
+    }
+}
+
+/// The lookups that wait.
+#[derive(Debug, Default)]
+pub(crate) struct WaitingLookups {
+    waiting: BTreeMap<Ticket, (Question, BundleId)>,
+    by_bundle: IdMap<BundleId, BTreeSet<Ticket>>,
+    /// Bundles whose lookups are to be checked.
+    touched: BTreeSet<BundleId>,
+}
+
+impl WaitingLookups {
+    /// Marks the lookups of a bundle: they are checked before the step ends.
+    #[inline]
+    pub(crate) fn touch(&mut self, bundle: &BundleId) {
+        if self.by_bundle.contains_key(bundle) {
+            self.touched.insert(bundle.clone());
+        }
+    }
+
+    pub(crate) fn touch_all(&mut self) {
+        self.touched.extend(self.by_bundle.keys().cloned());
+    }
+
+    pub(crate) fn next_touched(&mut self) -> Option<BundleId> {
+        self.touched.pop_first()
+    }
+
+    /// The keys that are to be served.
+    pub(crate) fn located(&self) -> impl Iterator<Item = (&Namespace, u32)> {
+        self.waiting
+            .values()
+            .filter_map(|(question, _)| match question {
+                Question::Locate(namespace, key) => Some((namespace, *key)),
+                Question::Owner(_) => None,
+            })
+    }
+
+    /// Marks the lookups that wait for a namespace.
+    pub(crate) fn touch_namespace(&mut self, namespace: &Namespace) {
+        self.touch(&BundleId::new(namespace.clone(), KeyRange::FULL));
+    }
+
+    pub(crate) fn has(&self, ticket: Ticket) -> bool {
+        self.waiting.contains_key(&ticket)
+    }
+
+    /// How many wait.
+    pub(crate) fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
+    pub(crate) fn wait(&mut self, ticket: Ticket, question: Question, bundle: BundleId) {
+        let tickets = self.by_bundle.entry(bundle.clone()).or_default();
+        tickets.insert(ticket);
+        self.waiting.insert(ticket, (question, bundle));
+    }
+
+    /// Lets a lookup go.
+    pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Question> {
+        let (question, bundle) = self.waiting.remove(&ticket)?;
+        if let Some(tickets) = self.by_bundle.get_mut(&bundle) {
+            tickets.remove(&ticket);
+            if tickets.is_empty() {
+                self.by_bundle.remove(&bundle);
+            }
+        }
+        Some(question)
+    }
+
+    /// Takes out the lookups of a bundle.
+    pub(crate) fn take(&mut self, bundle: &BundleId) -> Vec<(Ticket, Question)> {
+        let tickets = self.by_bundle.get(bundle).cloned().unwrap_or_default();
+        let taken = tickets.into_iter();
+        taken
+            .filter_map(|ticket| Some((ticket, self.leave(ticket)?)))
+            .collect()
+    }
+
+    /// Takes out all lookups.
+    pub(crate) fn drain(&mut self) -> Vec<(Ticket, Question)> {
+        let all = std::mem::take(self).waiting;
+        all.into_iter()
+            .map(|(ticket, (question, _))| (ticket, question))
+            .collect()
+    }
+}

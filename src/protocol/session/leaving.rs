@@ -1,0 +1,125 @@
+//! Whether this broker leaves: because its process closes, or because it is drained.
+
+use crate::ids::SessionToken;
+
+/// How far this broker has left.
+#[derive(Debug, Default)]
+pub(crate) struct Leaving {
+    /// Whether a command drains this broker: it takes no bundles and gives away those that it has,
+    /// until its process ends or the drain is undone.
+    is_drained: bool,
+    /// The session whose drain has ended, until the log shows that.
+    pub(crate) undraining: Option<SessionToken>,
+    closing: Option<Closing>,
+}
+
+#[derive(Debug)]
+struct Closing {
+    /// The first member list that was asked for after closing began. Bundles are handed over from
+    /// then on: a broker that left meanwhile must not get one.
+    listed_from: u64,
+    /// Whether that list has come.
+    hands_over: bool,
+    phase: Phase,
+}
+
+/// The phases of closing, in order. A broker that has handed everything over skips the middle ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    /// Handovers are prepared.
+    Preparing,
+    /// There is no time left to prepare them.
+    Hurrying,
+    /// There is no time left for the log: all bundles are released, whatever their rows say.
+    Releasing,
+    /// The remaining releases start, regardless of the limit on concurrent hooks.
+    Ending,
+    Closed,
+}
+
+impl Leaving {
+    /// Begins to close; `next_list` is the next member list that will be asked for.
+    pub(crate) fn begin_closing(&mut self, next_list: u64) {
+        self.closing = Some(Closing {
+            listed_from: next_list,
+            hands_over: false,
+            phase: Phase::Preparing,
+        });
+    }
+
+    /// Begins to be drained; false if it is already, or closes.
+    pub(crate) fn begin_drain(&mut self) -> bool {
+        let begins = !self.is_leaving();
+        self.is_drained |= begins;
+        begins
+    }
+
+    /// A member list shows the live session as leaving. True if the broker begins to be drained.
+    pub(crate) fn on_mark(&mut self, session: SessionToken) -> bool {
+        self.undraining != Some(session) && self.begin_drain()
+    }
+
+    /// Ends the drain; false if there is none.
+    pub(crate) fn end_drain(&mut self, session: Option<SessionToken>) -> bool {
+        let ends = self.is_drained && self.closing.is_none();
+        if ends {
+            self.is_drained = false;
+            self.undraining = session;
+        }
+        ends
+    }
+
+    /// A member list has come; true if bundles are handed over from this one on.
+    pub(crate) fn on_members(&mut self, request: u64) -> bool {
+        let Some(closing) = &mut self.closing else {
+            return false;
+        };
+        let begins = !closing.hands_over && request >= closing.listed_from;
+        closing.hands_over |= begins;
+        begins
+    }
+
+    /// Moves a closing broker on to a later phase.
+    pub(crate) fn enter(&mut self, phase: Phase) {
+        if let Some(closing) = &mut self.closing {
+            closing.phase = closing.phase.max(phase);
+        }
+    }
+
+    fn has_reached(&self, phase: Phase) -> bool {
+        self.closing
+            .as_ref()
+            .is_some_and(|closing| closing.phase >= phase)
+    }
+
+    pub(crate) fn hurries(&self) -> bool {
+        self.has_reached(Phase::Hurrying)
+    }
+
+    pub(crate) fn stops_serving(&self) -> bool {
+        self.has_reached(Phase::Releasing)
+    }
+
+    pub(crate) fn is_ending(&self) -> bool {
+        self.has_reached(Phase::Ending)
+    }
+
+    pub(crate) const fn is_closing(&self) -> bool {
+        self.closing.is_some()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.has_reached(Phase::Closed)
+    }
+
+    /// Whether this broker takes no more bundles.
+    pub(crate) const fn is_leaving(&self) -> bool {
+        self.is_drained || self.closing.is_some()
+    }
+
+    /// Whether it hands its bundles over.
+    pub(crate) fn hands_over(&self) -> bool {
+        let closing = self.closing.as_ref();
+        closing.map_or(self.is_drained, |closing| closing.hands_over)
+    }
+}

@@ -1,0 +1,191 @@
+//! The members as the registry lists them, and the lists that are in flight.
+
+use crate::clock::Tick;
+use crate::ids::{BrokerId, Position};
+use crate::log::Members;
+use crate::protocol::io::event::RegistryCall;
+use crate::protocol::io::output::Output;
+use crate::registry::Error;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The members as last listed, and the requests for lists.
+#[derive(Debug, Default)]
+pub(crate) struct MemberList {
+    list: Option<Members>,
+    /// Those of them that may get bundles, by name.
+    destinations: Vec<BrokerId>,
+    /// The newest request that was answered.
+    answered: u64,
+    /// How far the table had read when that request was sent.
+    answered_at: Position,
+    requests: u64,
+    /// When a list last showed that a broker has begun to leave, still hands over its bundles, or
+    /// is gone.
+    pub(crate) last_departure: Option<Tick>,
+    /// The longest time between two departures since a broker joined between two of them.
+    pub(crate) restart_gap: Option<Duration>,
+    /// Whether a broker has joined since the last departure.
+    has_arrival: bool,
+    /// Whether the log has shown a session of this broker.
+    has_joined: bool,
+    /// When it last showed another one. No list shows this broker's own departure.
+    restarted_at: Option<Tick>,
+    /// When to ask in turn again. Earlier timers are leftovers of sessions before.
+    pub(crate) ask_at: Tick,
+    /// The list asked for because a member came or went, until it comes.
+    hurried: Option<u64>,
+    /// Whether another member came or went since then.
+    again: bool,
+    /// How far the table had read when each open request was sent.
+    read_to: BTreeMap<u64, Position>,
+}
+
+/// What a new list brings.
+pub(crate) struct NewList {
+    /// How far the table had read when the list was asked for.
+    pub(crate) read_to: Position,
+    /// Whether it differs from the list before.
+    pub(crate) changed: bool,
+    /// Whether a session that could get bundles leaves, or is over.
+    pub(crate) has_departure: bool,
+    /// Whether a new session can get bundles.
+    has_arrival: bool,
+}
+
+impl MemberList {
+    pub(crate) fn list(&self) -> Option<&Members> {
+        self.list.as_ref()
+    }
+
+    /// Whether a broker may get bundles: it lives, and does not leave.
+    pub(crate) fn has_destination(&self, broker: &BrokerId) -> bool {
+        self.destinations.binary_search(broker).is_ok()
+    }
+
+    pub(crate) fn destinations(&self) -> &[BrokerId] {
+        &self.destinations
+    }
+
+    /// Whether the list was asked for after the entry at `position` was read. Then it has every
+    /// live broker that the entry names.
+    pub(crate) fn is_newer_than(&self, position: Position) -> bool {
+        position < self.answered_at
+    }
+
+    /// Whether the list shows every arrival and departure that was read in the log.
+    pub(crate) const fn is_current(&self) -> bool {
+        self.list.is_some() && self.hurried.is_none()
+    }
+
+    /// The newest request that was answered.
+    pub(crate) const fn answered(&self) -> u64 {
+        self.answered
+    }
+
+    /// The number that the next request will have.
+    pub(crate) const fn next_request(&self) -> u64 {
+        self.requests + 1
+    }
+
+    /// Asks for a list; `read_to` is how far the table has read. Returns the request's number.
+    pub(crate) fn request(&mut self, read_to: Position, output: &mut Output) -> u64 {
+        self.requests += 1;
+        let request = self.requests;
+        self.read_to.insert(request, read_to);
+        output.call(RegistryCall::Members(request));
+        request
+    }
+
+    /// Asks for a list at once, since a member came or went. Until the answer is there, all that
+    /// come and go cause one more request together: a backlog must not flood the registry.
+    pub(crate) fn request_at_once(&mut self, read_to: Position, output: &mut Output) {
+        if self.hurried.is_some() {
+            self.again = true;
+        } else {
+            self.hurried = Some(self.request(read_to, output));
+        }
+    }
+
+    /// Asks for the list whose turn it is.
+    pub(crate) fn request_in_turn(&mut self, read_to: Position, output: &mut Output) {
+        // If the answer to a hurried request was lost, this one replaces it.
+        (self.hurried, self.again) = (None, false);
+        self.request(read_to, output);
+    }
+
+    /// Takes a list, unless it failed or a newer one is known.
+    pub(crate) fn on_answer(
+        &mut self,
+        request: u64,
+        result: Result<Members, Error>,
+        read_to_now: Position,
+        output: &mut Output,
+    ) -> Option<NewList> {
+        let read_to = self.read_to.remove(&request);
+        if self.hurried == Some(request) {
+            self.hurried = None;
+            if std::mem::take(&mut self.again) {
+                self.request_at_once(read_to_now, output);
+            }
+        }
+        let (Ok(list), Some(read_to)) = (result, read_to) else {
+            return None;
+        };
+        if request < self.answered {
+            return None;
+        }
+        // Older requests that were never answered are useless from here on.
+        self.read_to.retain(|open, _| *open > request);
+        self.answered = request;
+        let changed = self.list.as_ref() != Some(&list);
+        let stays = |session| {
+            list.sessions()
+                .get(session)
+                .is_some_and(|info| !info.draining)
+        };
+        let mut before = self.list.iter().flat_map(Members::sessions);
+        let has_departure = before.any(|(session, info)| !info.draining && !stays(session));
+        let is_new = |session| {
+            self.list
+                .iter()
+                .all(|old| !old.sessions().contains_key(session))
+        };
+        let mut after = list.sessions().iter();
+        let has_arrival = after.any(|(session, info)| !info.draining && is_new(session));
+        self.answered_at = read_to;
+        let staying = list.sessions().values().filter(|info| !info.draining);
+        self.destinations = staying.map(|info| info.broker.clone()).collect();
+        self.destinations.sort();
+        self.list = Some(list);
+        Some(NewList {
+            read_to,
+            changed,
+            has_departure,
+            has_arrival,
+        })
+    }
+
+    /// Records that the log shows a session of this broker.
+    pub(crate) fn on_own_join(&mut self, now: Tick) {
+        self.restarted_at = std::mem::replace(&mut self.has_joined, true).then_some(now);
+    }
+
+    /// Records who has come and gone. `is_leaving`: a broker that is not a destination still holds
+    /// bundles.
+    pub(crate) fn note_changes(&mut self, now: Tick, news: &NewList, is_leaving: bool) {
+        if news.has_departure {
+            let last = self.last_departure.max(self.restarted_at);
+            let gap = last.map(|last| now.since(last));
+            if std::mem::take(&mut self.has_arrival) {
+                self.restart_gap = gap;
+            } else {
+                self.restart_gap = self.restart_gap.and(self.restart_gap.max(gap));
+            }
+        }
+        if news.has_departure || is_leaving {
+            self.last_departure = Some(now);
+        }
+        self.has_arrival |= news.has_arrival;
+    }
+}

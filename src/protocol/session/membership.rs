@@ -1,0 +1,152 @@
+//! This broker as a member: it registers, renews its session and lists the other members.
+
+use crate::clock::Tick;
+use crate::ids::{BrokerId, Holder, Position, SessionToken};
+use crate::log::Members;
+use crate::protocol::io::config::Config;
+use crate::protocol::io::event::RegistryCall;
+use crate::protocol::io::output::Output;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::session::members::MemberList;
+use crate::protocol::session::{Alive, Session};
+use crate::registry::Registration;
+use std::time::Duration;
+
+/// Keeps the session and the member list: changes these two, and nothing else.
+pub(crate) struct Membership<'a> {
+    pub(crate) me: &'a BrokerId,
+    pub(crate) config: &'a Config,
+    pub(crate) registration: Registration,
+    pub(crate) now: Tick,
+    /// Whether the log is read.
+    pub(crate) reads: bool,
+    /// How far the table has read.
+    pub(crate) read_to: Position,
+    pub(crate) session: &'a mut Session,
+    pub(crate) members: &'a mut MemberList,
+    pub(crate) output: &'a mut Output,
+}
+
+impl Membership<'_> {
+    /// Asks for a session, if one is needed and the name is free.
+    pub(crate) fn register(&mut self) {
+        if self.session.token().is_some() || !self.reads {
+            return;
+        }
+        if self.session.name_is_taken(self.me, self.members.list()) {
+            return self.ask_for_name(self.config.renew_interval());
+        }
+        self.output.call(RegistryCall::Register(self.registration));
+        // If no answer comes, ask again once a session begun by this request would be over.
+        self.register_after(self.config.session_ttl);
+    }
+
+    pub(crate) fn register_if_due(&mut self) {
+        if self.session.register_at <= self.now {
+            self.register();
+        }
+    }
+
+    /// Plans to register after a while, and not before.
+    pub(crate) fn register_after(&mut self, wait: Duration) {
+        self.session.register_at = self.now.after(wait);
+        self.output.set(self.session.register_at, Timer::Register);
+    }
+
+    /// Asks for a member list, to see whether this broker's name is free. Registers when the list
+    /// says so, or after a while.
+    pub(crate) fn ask_for_name(&mut self, wait: Duration) {
+        let request = self.members.request(self.read_to, self.output);
+        self.session.asks_for_name = Some(request);
+        self.register_after(wait);
+    }
+
+    /// A member list has come, asked for as `request`: it may say that the name is free.
+    pub(crate) fn register_if_free(&mut self, request: u64) {
+        let asked = self.session.asks_for_name;
+        if asked.is_some_and(|asked| request >= asked) {
+            self.session.asks_for_name = None;
+            if !self.session.name_is_taken(self.me, self.members.list()) {
+                self.register();
+            }
+        }
+    }
+
+    /// Begins the session that a request sent at `sent_at` has given.
+    pub(crate) fn begin_session(&mut self, token: SessionToken, sent_at: Tick) {
+        self.session.begin(Alive {
+            holder: Holder::new(self.me.clone(), token),
+            since: self.now,
+            renew_at: sent_at,
+            valid_until: sent_at.after(self.config.certain_for()),
+            listed_from: self.members.next_request(),
+        });
+        self.renew_after(sent_at);
+        self.list_members_in_turn();
+    }
+
+    pub(crate) fn renew_if_due(&mut self) {
+        let alive = self.session.alive();
+        let due = alive.filter(|alive| alive.renew_at <= self.now);
+        if let Some(token) = due.map(|alive| alive.holder.session) {
+            self.output.call(RegistryCall::Renew(token));
+            // Renew in turn, whatever becomes of this request: it may get no answer.
+            self.renew_after(self.now);
+        }
+    }
+
+    fn renew_after(&mut self, begin: Tick) {
+        let at = begin.after(self.config.renew_interval());
+        if let Some(alive) = self.session.alive_mut() {
+            alive.renew_at = at;
+            self.output.set(at, Timer::Renew);
+        }
+    }
+
+    /// A renewal sent at `sent_at` was accepted.
+    pub(crate) fn on_renewed(&mut self, sent_at: Tick) {
+        let valid_until = sent_at.after(self.config.certain_for());
+        if let Some(alive) = self.session.alive_mut() {
+            alive.valid_until = alive.valid_until.max(valid_until);
+        }
+    }
+
+    /// Lists the members. Returns the request's number.
+    pub(crate) fn list_members(&mut self) -> u64 {
+        self.members.request(self.read_to, self.output)
+    }
+
+    /// Lists the members at once, since one came or went.
+    pub(crate) fn list_members_at_once(&mut self) {
+        self.members.request_at_once(self.read_to, self.output);
+    }
+
+    /// Lists the members, and again in turn.
+    fn list_members_in_turn(&mut self) {
+        if self.session.token().is_some() {
+            self.members.request_in_turn(self.read_to, self.output);
+            self.members.ask_at = self.now.after(self.config.renew_interval());
+            self.output.set(self.members.ask_at, Timer::Members);
+        }
+    }
+
+    /// Lists the members ahead of their turn if a session may expire before it.
+    pub(crate) fn list_members_at_expiry(&mut self) {
+        let Some(left) = self.members.list().and_then(Members::next_expiry) else {
+            return;
+        };
+        let at = self
+            .now
+            .after(left.mul_f64(1.0 + self.config.drift.max(0.0)));
+        if at < self.members.ask_at {
+            self.members.ask_at = at;
+            self.output.set(at, Timer::Members);
+        }
+    }
+
+    pub(crate) fn list_members_if_due(&mut self) {
+        if self.members.ask_at <= self.now {
+            self.list_members_in_turn();
+        }
+    }
+}

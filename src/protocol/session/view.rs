@@ -1,0 +1,215 @@
+//! What this broker knows: all parts of the protocol read it.
+
+use crate::clock::{Tick, UnixTime};
+use crate::ids::{BrokerId, BundleId, Fence, Holder, Namespace, Position, SessionToken};
+use crate::log::SessionEnd;
+use crate::planner::heartbeat_of;
+use crate::protocol::io::config::Config;
+use crate::protocol::io::startup::Startup;
+use crate::protocol::session::leaving::Leaving;
+use crate::protocol::session::members::MemberList;
+use crate::protocol::session::{Addressee, Session};
+use crate::state::{OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, View};
+use crate::table::{Error, Table};
+use std::borrow::Cow;
+use std::time::Duration;
+
+/// What this broker knows of itself, of the log and of the members.
+#[derive(Debug)]
+pub(crate) struct BrokerView {
+    pub(crate) me: BrokerId,
+    pub(crate) config: Config,
+    pub(crate) now: Tick,
+    /// The time of day at a moment, if it was told. For people only.
+    pub(crate) wall_clock: Option<(Tick, UnixTime)>,
+    pub(crate) table: Table,
+    /// Whether the log has been read to its end once. Nothing is appended before.
+    pub(crate) caught_up: bool,
+    /// Why the log can be applied no further, if so.
+    pub(crate) stopped: Option<Error>,
+    /// Whether the log can be read no further.
+    pub(crate) read_failed: bool,
+    /// The processes of earlier sessions than this one are certainly gone: the log was opened for
+    /// writing since, which the system allows to one process at a time.
+    pub(crate) gone_below: SessionToken,
+    pub(crate) startup: Startup,
+    pub(crate) session: Session,
+    pub(crate) members: MemberList,
+    pub(crate) leaving: Leaving,
+}
+
+impl BrokerView {
+    /// The view of a broker that has read nothing.
+    pub(crate) fn new(me: BrokerId, config: Config, startup: Startup, now: Tick) -> Self {
+        Self {
+            me,
+            config,
+            now,
+            wall_clock: None,
+            table: Table::default(),
+            caught_up: false,
+            stopped: None,
+            read_failed: false,
+            gone_below: SessionToken::default(),
+            startup: Startup {
+                rules: startup.rules.clamp(1, RULES_VERSION),
+                ..startup
+            },
+            session: Session::default(),
+            members: MemberList::default(),
+            leaving: Leaving::default(),
+        }
+    }
+
+    /// The time of day, as far as it was told.
+    pub(crate) fn time_of_day(&self) -> Option<UnixTime> {
+        let (then, time) = self.wall_clock?;
+        Some(time.after(self.now.since(then)))
+    }
+
+    /// This broker with its live session.
+    pub(crate) fn holder(&self) -> Option<&Holder> {
+        self.session.alive().map(|alive| &alive.holder)
+    }
+
+    /// Whether the log is read and applied.
+    pub(crate) const fn reads(&self) -> bool {
+        self.stopped.is_none() && !self.read_failed
+    }
+
+    /// Until when this broker may act, if it may at all.
+    pub(crate) fn certain_until(&self) -> Option<Tick> {
+        let knows = self.caught_up && self.reads() && self.members.list().is_some();
+        let until = self.session.certain_until();
+        until.filter(|_| knows && !self.leaving.is_closed())
+    }
+
+    /// Whether this broker may act at `now`.
+    pub(crate) fn is_certain(&self, now: Tick) -> bool {
+        self.certain_until().is_some_and(|until| now < until)
+    }
+
+    /// Whether this broker may act.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_certain(self.now)
+    }
+
+    /// The offer to merge the bundle with its left neighbour, with which the table keeps it.
+    pub(crate) fn merge_before(&self, bundle: &BundleId) -> Option<&Offer> {
+        let key = bundle.range().lower().checked_sub(1)?;
+        let (left, _) = self.table.at_key(bundle.namespace(), key)?;
+        let offer = self.table.offer(left)?;
+        offer.destination().is_none().then_some(offer)
+    }
+
+    /// Whether this broker confirms assignments before it acquires, because it has not read the
+    /// record of its session.
+    pub(crate) fn confirms_first(&self) -> bool {
+        self.session.addressee(self.table.next(), self.gone_below) == Addressee::Unknown
+    }
+
+    /// Whether the protocol version of the log has offers and merges.
+    pub(crate) fn has_offers(&self) -> bool {
+        self.table.facts().rules_version >= OFFERS_SINCE
+    }
+
+    /// Whether this broker runs the hook `prepare`.
+    pub(crate) fn prepares(&self) -> bool {
+        self.has_offers() && self.startup.rules >= OFFERS_SINCE
+    }
+
+    /// The protocol version that the leader should raise the log to: one that all members know.
+    /// None while a dead session holds bundles, as its broker may be an older one that starts
+    /// again.
+    pub(crate) fn rules_to_raise(&self) -> Option<u32> {
+        let present = self.table.facts().rules_version;
+        let list = self
+            .members
+            .list()
+            .filter(|_| present < self.startup.rules)?;
+        let known = list
+            .sessions()
+            .keys()
+            .map(|session| list.rules_of(*session));
+        let version = known.fold(self.startup.rules, u32::min);
+        let may_raise = version > present
+            && list.sessions().values().any(|info| !info.draining)
+            && self
+                .table
+                .holders()
+                .all(|holder| list.is_alive(holder.session));
+        may_raise.then_some(version)
+    }
+
+    /// How long after a session was seen dead its bundles may be taken.
+    pub(crate) fn takeover_delay(&self, dead: &Holder) -> Duration {
+        let end = match self.members.list() {
+            Some(list) => list.end_of(dead),
+            None => SessionEnd::Unknown,
+        };
+        self.config.takeover_delay_after(end)
+    }
+
+    /// Whether the ownership with this fence is still the current one.
+    pub(crate) fn has_fence(&self, bundle: &BundleId, fence: Fence) -> bool {
+        self.table.get(bundle).is_some_and(|row| row.fence == fence)
+    }
+
+    /// The version of a namespace: that of its most recently changed bundle, or zero if it is
+    /// absent.
+    pub(crate) fn version_of(&self, namespace: &Namespace) -> Position {
+        let versions = self.table.rows_of(namespace).map(|(_, row)| row.version);
+        versions.max().unwrap_or_default()
+    }
+
+    /// Whether the namespace exists and is not being deleted.
+    pub(crate) fn is_live(&self, namespace: &Namespace) -> bool {
+        self.table.namespace(namespace) == Some(Phase::Live)
+    }
+
+    /// Whether a bundle that loses its owner needs another. Heartbeats end with their broker.
+    pub(crate) fn needs_owner(&self, bundle: &BundleId) -> bool {
+        self.is_live(bundle.namespace()) && heartbeat_of(bundle.namespace()).is_none()
+    }
+
+    /// Whether a broker may get bundles: it is a member, and does not leave.
+    pub(crate) fn is_destination(&self, broker: &BrokerId) -> bool {
+        let leaves = self.leaving.is_leaving() && *broker == self.me;
+        !leaves && self.members.has_destination(broker)
+    }
+
+    /// The brokers that may get bundles, by name, but for `without`.
+    pub(crate) fn destinations(&self, without: Option<&BrokerId>) -> Cow<'_, [BrokerId]> {
+        let mut brokers = Cow::Borrowed(self.members.destinations());
+        let leaves = self.leaving.is_leaving().then_some(&self.me);
+        for broker in without.into_iter().chain(leaves) {
+            if let Ok(index) = brokers.binary_search(broker) {
+                brokers.to_mut().remove(index);
+            }
+        }
+        brokers
+    }
+
+    /// The bundles that the live session holds, in order.
+    pub(crate) fn held(&self) -> Vec<(&BundleId, &Row)> {
+        let holder = self.holder().into_iter();
+        let mut held: Vec<_> = holder
+            .flat_map(|holder| self.table.held_by(holder))
+            .collect();
+        held.sort_unstable_by_key(|(bundle, _)| *bundle);
+        held
+    }
+
+    /// Whether a session holds a bundle outside the
+    /// [system namespaces](Config::system_namespaces).
+    pub(crate) fn holds_ordinary(&self, holder: &Holder) -> bool {
+        let mut held = self.table.held_by(holder);
+        held.any(|(bundle, _)| !self.config.is_system(bundle))
+    }
+
+    /// Whether a broker that leaves, or is gone, still holds bundles.
+    pub(crate) fn has_leaving_holder(&self) -> bool {
+        let mut holders = self.table.holders();
+        holders.any(|holder| !self.members.has_destination(&holder.broker))
+    }
+}
