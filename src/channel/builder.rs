@@ -2,7 +2,7 @@
 
 use super::cluster::Cluster;
 use super::handle::{Channel, Parts};
-use super::hooks::async_handler::{AsyncHandler, Spawn};
+use super::hooks::async_handler::{AsyncHandler, HookError, Spawn};
 use super::hooks::handler::{Ignore, OwnershipHandler};
 use super::hooks::releases::Releases;
 use super::hooks::tasks::Tasks;
@@ -10,21 +10,26 @@ use super::load::balancing::{self, BalancerHandle};
 use super::load::load_reports::{self, LoadReports};
 use super::load::splitting::OwnSplits;
 use super::observe::health::HealthReporter;
+use super::observe::problems::Problems;
 use super::observe::trace;
 use super::routing::open_bundles::{Noting, OpenBundles, Ownerships};
 use super::routing::outages::Outages;
 use super::routing::router::Router;
 use super::runtime::compaction::Compaction;
 use super::runtime::core::Core;
+use super::runtime::deferred::Deferred;
 use super::runtime::driver::Driver;
 use super::runtime::effects::Effects;
+use super::runtime::health_check::{Check, HealthCheck};
 use super::runtime::threads::{self, Threads};
 use crate::balance::{LeaderBalancer, Schedule, Splitter};
+use crate::clock::Clock;
 use crate::compactor::Policy;
 use crate::ids::BrokerId;
 use crate::protocol::{Config, Placement, Protocol, Startup};
 use crate::state::RULES_VERSION;
 use crate::sync::mpsc;
+use crate::sync::thread::JoinHandle;
 use std::fmt;
 use std::sync::Arc;
 
@@ -53,25 +58,31 @@ pub enum StartError {
 /// Configures and starts a broker. Created by [`Channel::join`].
 #[must_use = "nothing runs before it is started"]
 pub struct Builder<T = ()> {
-    broker: BrokerId,
-    cluster: Option<Cluster>,
     handler: Arc<dyn OwnershipHandler>,
     /// What the handler opens.
     open: Arc<OpenBundles<T>>,
     /// The same, without the type of the values.
     ownerships: Arc<dyn Ownerships>,
+    pub(super) settings: Settings,
+}
+
+/// All that does not depend on the type of the handler's values.
+pub(super) struct Settings {
+    broker: BrokerId,
+    cluster: Option<Cluster>,
     placement: Option<Box<dyn Placement>>,
     config: Config,
     policy: Policy,
     balancer: Option<LeaderBalancer>,
     splitter: Option<Splitter>,
     startup: Startup,
+    health_check: Option<Check>,
 }
 
 impl<T> fmt::Debug for Builder<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Builder")
-            .field("broker", &self.broker)
+            .field("broker", &self.settings.broker)
             .finish_non_exhaustive()
     }
 }
@@ -100,19 +111,22 @@ impl Builder {
         let open = Arc::<OpenBundles<()>>::default();
         Self {
             ownerships: Arc::clone(&open) as _,
-            broker,
-            cluster: None,
             handler: Arc::new(Noting {
                 handler: Ignore,
                 open: Arc::clone(&open),
             }),
             open,
-            placement: None,
-            config: Config::default(),
-            policy: Policy::default(),
-            balancer: None,
-            splitter: None,
-            startup: Startup::default(),
+            settings: Settings {
+                broker,
+                cluster: None,
+                placement: None,
+                config: Config::default(),
+                policy: Policy::default(),
+                balancer: None,
+                splitter: None,
+                startup: Startup::default(),
+                health_check: None,
+            },
         }
     }
 }
@@ -120,7 +134,7 @@ impl Builder {
 impl<T> Builder<T> {
     /// Replaces the cluster to join.
     pub fn cluster(mut self, cluster: impl Into<Cluster>) -> Self {
-        self.cluster = Some(cluster.into());
+        self.settings.cluster = Some(cluster.into());
         self
     }
 
@@ -178,17 +192,10 @@ impl<T> Builder<T> {
         open: Arc<OpenBundles<U>>,
     ) -> Builder<U> {
         Builder {
-            broker: self.broker,
-            cluster: self.cluster,
             handler,
             ownerships: Arc::clone(&open) as _,
             open,
-            placement: self.placement,
-            config: self.config,
-            policy: self.policy,
-            balancer: self.balancer,
-            splitter: self.splitter,
-            startup: self.startup,
+            settings: self.settings,
         }
     }
 
@@ -200,20 +207,20 @@ impl<T> Builder<T> {
     /// The placement runs while the broker's state is locked, so it must not call the channel,
     /// except for [`is_mine`](Channel::is_mine). If it does, or panics, the default is used.
     pub fn placement(mut self, placement: impl Placement + 'static) -> Self {
-        self.placement = Some(Box::new(placement));
+        self.settings.placement = Some(Box::new(placement));
         self
     }
 
     /// Sets timeouts and limits. Default: [`Config::default`]. The session TTL always comes from
     /// the registry.
     pub fn config(mut self, config: Config) -> Self {
-        self.config = config;
+        self.settings.config = config;
         self
     }
 
     /// Sets when this broker compacts the log while it is the leader. Default: [`Policy::default`].
     pub fn compaction(mut self, policy: Policy) -> Self {
-        self.policy = policy;
+        self.settings.policy = policy;
         self
     }
 
@@ -234,7 +241,7 @@ impl<T> Builder<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn balance(mut self, balancer: impl Into<LeaderBalancer>) -> Self {
-        self.balancer = Some(balancer.into());
+        self.settings.balancer = Some(balancer.into());
         self
     }
 
@@ -256,7 +263,7 @@ impl<T> Builder<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn split(mut self, splitter: Splitter) -> Self {
-        self.splitter = Some(splitter);
+        self.settings.splitter = Some(splitter);
         self
     }
 
@@ -265,7 +272,7 @@ impl<T> Builder<T> {
     /// log. Set 1 for as long as you may need to downgrade; that version has no prepared handovers
     /// and no merges. Default: [`RULES_VERSION`].
     pub const fn rules(mut self, version: u32) -> Self {
-        self.startup.rules = version;
+        self.settings.startup.rules = version;
         self
     }
 
@@ -276,7 +283,37 @@ impl<T> Builder<T> {
     /// This is not verified. If it is wrong, two processes may serve a bundle until the earlier one
     /// notices, and only the fencing token protects the data. Default: the broker waits.
     pub const fn predecessor_is_gone(mut self) -> Self {
-        self.startup.replaces_predecessor = true;
+        self.settings.startup.replaces_predecessor = true;
+        self
+    }
+
+    /// Ties the broker's lease to a check of the application, which runs before each heartbeat.
+    ///
+    /// While the check fails, panics, or takes longer than a quarter of the session TTL, the broker
+    /// sends no heartbeats, is not ready, and lists the reason in its
+    /// [status](crate::Status::problems). If that lasts until the session expires, other brokers
+    /// take its bundles. It joins again once the check passes. Default: no check.
+    ///
+    /// The check runs on a thread of its own and may block. Check only this process: a check of a
+    /// database that all brokers share stops all of them at once.
+    ///
+    /// # Examples
+    ///
+    /// A process whose runtime is blocked loses its bundles:
+    ///
+    /// ```
+    /// use deedbook::channel::Builder;
+    /// use tokio::runtime::Handle;
+    ///
+    /// fn tie_to(runtime: Handle, builder: Builder) -> Builder {
+    ///     builder.health_check(move || Ok(runtime.block_on(runtime.spawn(async {}))?))
+    /// }
+    /// ```
+    pub fn health_check(
+        mut self,
+        check: impl Fn() -> Result<(), HookError> + Send + Sync + 'static,
+    ) -> Self {
+        self.settings.health_check = Some(Arc::new(check));
         self
     }
 
@@ -287,41 +324,44 @@ impl<T> Builder<T> {
     ///
     /// [`StartError`] if the configuration is invalid, or a thread cannot be started.
     pub fn start(self) -> Result<Channel<T>, StartError> {
-        let Cluster {
-            log_use,
-            log,
-            registry,
-            clock,
-            loads,
-        } = self.cluster.unwrap_or_else(|| alone(&self.broker));
-        let mut config = self.config;
-        config.session_ttl = registry.ttl();
-        if let Some((field, expected)) = config.invalid_field() {
+        let (parts, thread) = self.settings.start(self.handler, self.ownerships)?;
+        let router = Router::new(Arc::clone(&parts.core), self.open);
+        Ok(Channel::new(parts, router, thread))
+    }
+}
+
+impl Settings {
+    /// Starts the broker's threads, and returns the standby thread.
+    fn start(
+        mut self,
+        handler: Arc<dyn OwnershipHandler>,
+        ownerships: Arc<dyn Ownerships>,
+    ) -> Result<(Parts, JoinHandle<()>), StartError> {
+        let cluster = self.cluster.take().unwrap_or_else(|| alone(&self.broker));
+        self.config.session_ttl = cluster.registry.ttl();
+        if let Some((field, expected)) = self.config.invalid_field() {
             return Err(StartError::Config { field, expected });
         }
-        let outages = Outages::new(&config);
-        let broker = self.broker.clone();
-        let (placement, kind) = load_reports::placement(self.placement, self.balancer.as_ref());
-        let protocol = Protocol::new(
-            self.broker,
-            config.clone(),
-            self.startup,
-            placement,
-            clock.now(),
-        );
-        let core = Arc::new(Core::new(protocol, outages, clock));
+        let (placement, kind) =
+            load_reports::placement(self.placement.take(), self.balancer.as_ref());
+        let core = Arc::new(self.core(placement, cluster.clock));
+        let (log, loads, config) = (cluster.log, cluster.loads, &self.config);
         let schedule = self.balancer.as_ref().map(LeaderBalancer::schedule);
         let report_ttl = schedule.unwrap_or(&Schedule::default()).report_ttl;
         let (sender, messages) = mpsc::channel();
         let handle = |balancer| Arc::new(BalancerHandle::new(balancer, Arc::clone(&loads), sender));
         let balancer = self.balancer.map(handle);
         let (effects, registry_calls) = Effects::new(Arc::clone(&log));
-        let compaction = Compaction::new(Arc::clone(&log), self.policy);
-        let releases = Releases::new(&core, &config, self.ownerships);
-        let health = HealthReporter::new(Arc::clone(&loads), &core.broker);
-        let (shared, plans) = (Arc::clone(&core), balancer.clone());
-        let driver = Driver::new(shared, effects, compaction, releases, health, plans);
-        let driver = Arc::new(driver);
+        let driver = Arc::new(Driver::new(
+            Arc::clone(&core),
+            effects,
+            Compaction::new(Arc::clone(&log), self.policy),
+            Releases::new(&core, config, ownerships),
+            HealthReporter::new(Arc::clone(&loads), &core.broker),
+            balancer.clone(),
+            Deferred::new(config.waiting_max),
+        ));
+        let health_check = self.health_check;
         let start_threads = || {
             let balancing = balancer.clone().map(|balancer| {
                 let core = Arc::clone(&core);
@@ -331,26 +371,34 @@ impl<T> Builder<T> {
             });
             let threads = Threads {
                 log,
-                registry,
+                registry: cluster.registry,
                 registry_calls,
-                handler: self.handler,
+                health_check: health_check.map(|check| HealthCheck::new(check, config.session_ttl)),
+                handler,
                 balancer: balancing.transpose()?,
             };
             threads.start(&driver)
         };
+        let broker = self.broker;
         let thread = start_threads().map_err(|source| {
             driver.end(|| {});
             StartError::Thread { broker, source }
         })?;
-        let router = Router::new(Arc::clone(&core), self.open);
         let parts = Parts {
             core,
             load_reports: LoadReports::new(loads, kind, report_ttl),
             balancer,
             own_splits: self.splitter.map(OwnSplits::new),
-            log_use,
+            log_use: cluster.log_use,
         };
-        Ok(Channel::new(parts, router, thread))
+        Ok((parts, thread))
+    }
+
+    fn core(&self, placement: Box<dyn Placement>, clock: Arc<dyn Clock>) -> Core {
+        let (broker, config) = (self.broker.clone(), self.config.clone());
+        let protocol = Protocol::new(broker, config, self.startup, placement, clock.now());
+        let problems = Problems::new(self.startup.rules.min(RULES_VERSION));
+        Core::new(protocol, Outages::new(&self.config), problems, clock)
     }
 }
 

@@ -40,6 +40,9 @@
 // | `Progress::error` | why the log can't be read | to copy it | |
 // | `Outages::dead` | since when owners are dead | to read or replace it | |
 // | `FailedHooks::last` | the hooks that failed last | to add or copy some | |
+// | `Cancellations::running` | the async hooks that run | to add or take one | |
+// | `Problems::unhealthy` | the error of the health check | to replace or copy it | |
+// | `Lease::state` | the deadline of the lease | to read or set it | |
 // | `OpenBundle::kept` | what keeps a value of the embedder alive | to take it out | |
 // | `Opened::waiters` | who waits for the loss of an ownership | to add or take one | |
 // | `Completion`'s state | whether a hook has ended | to note that | |

@@ -35,6 +35,13 @@ pub enum Error {
     /// The registry is unreachable or cannot write. The change may or may not have taken effect.
     #[error("the registry is unreachable: {0}")]
     Unavailable(#[from] AppendError),
+    /// The request was not sent, because the broker's
+    /// [health check](crate::channel::Builder::health_check) failed. No registry returns this.
+    #[error("the health check failed, so no heartbeats are sent: {reason}")]
+    Unhealthy {
+        /// The error of the check.
+        reason: String,
+    },
 }
 
 /// What a broker announces when it starts a session.
@@ -87,7 +94,8 @@ impl Registration {
 /// - give each election an epoch greater than any before it, and have only one leader at a time.
 ///
 /// Its member lists should also include the [protocol version](Members::with_rules) of each
-/// session, or the version is never raised, and how sessions [ended](Members::with_ends), or each
+/// session, and how sessions [ended](Members::with_ends). Without the versions the cluster stays on
+/// version 1, which brokers report as a [problem](crate::Status::problems). Without the ends each
 /// takeover waits for a whole session TTL.
 pub trait Registry: Send + Sync + Debug {
     /// How long a session lives without a renewal.

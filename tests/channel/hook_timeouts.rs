@@ -6,8 +6,9 @@ use deedbook::clock::ManualClock;
 use deedbook::protocol::Config;
 use deedbook::{
     AsyncHandler, BrokerId, BundleId, Channel, Completion, Cuts, Fence, HookError, KeyRange,
-    OwnershipHandler,
+    OwnershipHandler, Route, Served,
 };
+use parking_lot::Mutex;
 use std::sync::mpsc;
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -83,23 +84,93 @@ impl AsyncHandler for NeverOpens {
 }
 
 #[test]
-fn an_async_hook_that_keeps_waking_up_is_overdue_after_the_prepare_limit() {
+fn an_async_hook_that_keeps_waking_up_is_cancelled_after_the_prepare_limit() {
     let ((cluster, clock), (spawned, tasks)) = (manual_cluster(), mpsc::channel());
     let spawn = move |task: HookTask| spawned.send(task).unwrap();
     let a = start(Channel::join(cluster, name("a")).async_handler(NeverOpens, spawn));
     let _placing = a.place(&whole());
     let mut hook = tasks.recv_timeout(LIMIT).unwrap();
-    let mut retry_for = |minutes: u32| {
-        for _ in 0..2 * minutes {
-            assert!(
-                hook.as_mut()
-                    .poll(&mut Context::from_waker(Waker::noop()))
-                    .is_pending()
-            );
-            advance(&clock, &a, Duration::from_secs(30));
+    let mut context = Context::from_waker(Waker::noop());
+    let mut half_minutes = 0;
+    while hook.as_mut().poll(&mut context).is_pending() {
+        advance(&clock, &a, Duration::from_secs(30));
+        half_minutes += 1;
+    }
+    assert_eq!(half_minutes, 2 * 60);
+}
+
+/// Records when hooks begin and when their futures are dropped. The first call of one kind hangs.
+struct HangsOnce {
+    kind: Mutex<Option<&'static str>>,
+    events: mpsc::Sender<String>,
+}
+
+struct OnDrop(mpsc::Sender<String>, String);
+
+impl Drop for OnDrop {
+    fn drop(&mut self) {
+        let _ = self.0.send(self.1.clone());
+    }
+}
+
+impl HangsOnce {
+    async fn hook(&self, kind: &'static str) -> Result<(), HookError> {
+        if self.kind.lock().take_if(|hangs| *hangs == kind).is_some() {
+            self.events.send(format!("{kind} hangs"))?;
+            let _dropped = OnDrop(self.events.clone(), format!("{kind} is dropped"));
+            std::future::pending::<()>().await;
         }
-        a.status().overdue_hooks.len()
-    };
-    assert_eq!(retry_for(59), 0);
-    assert_eq!(retry_for(2), 1);
+        Ok(self.events.send(kind.to_owned())?)
+    }
+}
+
+impl AsyncHandler for HangsOnce {
+    type Value = ();
+
+    async fn acquire(&self, _: &BundleId, _: Fence) -> Result<(), HookError> {
+        self.hook("acquire").await
+    }
+
+    async fn release(&self, _: Served, _: Option<BrokerId>) -> Result<(), HookError> {
+        self.hook("release").await
+    }
+}
+
+#[test]
+fn an_overdue_async_hook_is_dropped_before_its_bundle_is_acquired_again() {
+    for kind in ["acquire", "release"] {
+        let ((cluster, clock), (sender, events)) = (manual_cluster(), mpsc::channel());
+        let (runtime, hooks) = (
+            runtime(),
+            HangsOnce {
+                kind: Mutex::new(Some(kind)),
+                events: sender,
+            },
+        );
+        let builder = Channel::join(cluster, name("a"));
+        let a = start(builder.async_handler(hooks, runtime.handle().clone()));
+        let (next, placed) = (|| events.recv_timeout(LIMIT).unwrap(), a.place(&whole()));
+        if kind == "release" {
+            placed.wait_result().unwrap();
+            assert_eq!(next(), "acquire");
+            let _unloading = a.unload(&whole());
+        }
+        assert_eq!(next(), format!("{kind} hangs"));
+        until(|| {
+            advance(&clock, &a, Duration::from_secs(10));
+            let route = a.route_key_within(whole().namespace(), 7, Duration::ZERO);
+            matches!(route.wait(), Route::Here(_))
+        });
+        assert_eq!(
+            [next(), next()],
+            [format!("{kind} is dropped"), "acquire".to_owned()]
+        );
+        let status = a.status();
+        assert_eq!(status.overdue_hooks, []);
+        let failed = &status.failed_hooks[0];
+        assert_eq!(
+            (failed.kind, &*failed.reason),
+            (kind, "it timed out and was cancelled")
+        );
+    }
 }

@@ -18,6 +18,7 @@ mod own_numbers;
 mod partitions;
 mod prepared;
 mod range_fences;
+mod readiness;
 mod refresh;
 mod runtimes;
 mod serving;

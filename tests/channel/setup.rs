@@ -1,7 +1,7 @@
 //! Brokers with one bundle, for tests of what the application sees.
 
 use deedbook::channel::{Builder, HookTask};
-use deedbook::clock::ManualClock;
+use deedbook::clock::{BootClock, Clock, ManualClock};
 use deedbook::ids::LogId;
 use deedbook::log::MemoryLog;
 use deedbook::registry::LogRegistry;
@@ -9,6 +9,7 @@ use deedbook::{BrokerId, BundleId, Channel, Cluster, KeyRange, Route, Served};
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
+use tokio::runtime::Runtime;
 
 /// Far more than any step takes; reaching it is a failure.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
@@ -23,11 +24,31 @@ pub(crate) fn whole() -> BundleId {
 
 /// A cluster whose clock the test advances. Its leases last for a year.
 pub(crate) fn manual_cluster() -> (Cluster, Arc<ManualClock>) {
+    manual_cluster_with(Duration::from_secs(365 * 24 * 3600))
+}
+
+/// The same with another session TTL.
+pub(crate) fn manual_cluster_with(ttl: Duration) -> (Cluster, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::default());
     let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
-    let year = Duration::from_secs(365 * 24 * 3600);
-    let registry = Arc::new(LogRegistry::new(log.clone(), clock.clone(), year));
+    let registry = Arc::new(LogRegistry::new(log.clone(), clock.clone(), ttl));
     (Cluster::on(log, registry, clock.clone()), clock)
+}
+
+/// A runtime with one thread for tasks.
+pub(crate) fn runtime() -> Runtime {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(1).build().unwrap()
+}
+
+/// Waits until a condition holds.
+#[track_caller]
+pub(crate) fn until(mut holds: impl FnMut() -> bool) {
+    let deadline = BootClock.now().after(LIMIT);
+    while !holds() {
+        assert!(BootClock.now() < deadline, "the condition never held");
+        std::thread::yield_now();
+    }
 }
 
 /// Starts a broker, and creates the namespace of [`whole`].
@@ -62,4 +83,20 @@ pub(crate) fn catch_up<T>(broker: &Channel<T>) {
     for _ in 0..2 {
         assert!(broker.owner(&absent).wait_result().is_err());
     }
+}
+
+/// Advances the clock in small steps, which the brokers follow, until a condition holds.
+#[track_caller]
+pub(crate) fn advance_until<T>(
+    clock: &ManualClock,
+    brokers: &[&Channel<T>],
+    mut holds: impl FnMut() -> bool,
+) {
+    until(|| {
+        brokers.iter().for_each(|broker| catch_up(broker));
+        holds() || {
+            clock.advance(Duration::from_millis(100));
+            false
+        }
+    });
 }

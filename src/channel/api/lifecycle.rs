@@ -8,8 +8,9 @@ use std::time::Duration;
 
 /// # Readiness and shutdown
 impl<T> Channel<T> {
-    /// Completes when the broker accepts commands: it has a valid lease and has read the log to its
-    /// end. [Abandoned](crate::pending::Abandoned) if the broker ends first.
+    /// Completes when the broker accepts commands: it has a valid lease, has read the log to its
+    /// end, and passes its [health check](crate::channel::Builder::health_check).
+    /// [Abandoned](crate::pending::Abandoned) if the broker ends first.
     ///
     /// # Examples
     ///

@@ -18,7 +18,8 @@ impl<T: Send + Sync + 'static> Channel<T> {
     ///
     /// If no broker serves the topic, its bundle is assigned, and the answer comes once a broker
     /// serves it. After `limit` the answer is [`Route::NotYet`]. That answer comes at once if the
-    /// owner is dead and no other broker can take over in time.
+    /// owner is dead and no other broker can take over in time. A broker that is not
+    /// [ready](Self::ready), for example just after its start, waits until it is.
     ///
     /// # Examples
     ///
@@ -53,14 +54,10 @@ impl<T: Send + Sync + 'static> Channel<T> {
         }
         let (completer, pending) = self.core().pending();
         let (router, namespace) = (self.router().clone(), namespace.clone());
-        let request = Request::Locate {
-            namespace: namespace.clone(),
-            key,
-        };
+        let wanted = namespace.clone();
         // Whatever the answer is, the table has it too.
-        let reply = move |_| completer.complete(router.route(&namespace, key));
-        self.core()
-            .submit(request, Some(limit), ReplyTo::Internal(Box::new(reply)));
+        let reply = move || completer.complete(router.route(&namespace, key));
+        self.parts().core.locate(wanted, key, limit, reply);
         Routing(Answer::Later(pending))
     }
 }

@@ -23,8 +23,8 @@ pub type HookTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// begins. Hooks of different bundles run concurrently. One that returns an error or panics has
 /// failed, and the [status](crate::channel::Status::failed_hooks) shows why. One that is not woken for
 /// [`Config::hook_limit`](crate::protocol::Config::hook_limit), or runs for longer than
-/// [`Config::prepare_limit`](crate::protocol::Config::prepare_limit), is overdue and loses its
-/// bundle.
+/// [`Config::prepare_limit`](crate::protocol::Config::prepare_limit), is overdue: its future is
+/// dropped, and it has failed. So a hook must be safe to cancel at any `.await`.
 ///
 /// # Examples
 ///

@@ -1,6 +1,7 @@
 //! The hooks of an embedder, which run when ownership changes.
 
 use crate::ids::{BrokerId, BundleId, Fence};
+use crate::pending::Pending;
 use crate::protocol::{Hook, HookEnd, HookId, Origin, Preparation};
 use crate::sync::Mutex;
 use crate::sync::thread::{self, ThreadId};
@@ -165,6 +166,11 @@ pub(crate) trait HookReport: Send + Sync + 'static {
     /// Gets each wake-up of an async hook.
     fn woken(&self) {}
 
+    /// Makes the hook cancellable, if its driver cancels hooks: the result ends when it is overdue.
+    fn overdue(&self) -> Option<Pending<()>> {
+        None
+    }
+
     /// Gets the end of the hook, once.
     fn end(&self, end: HookEnd);
 }
@@ -181,6 +187,7 @@ struct RunState {
     has_ended: bool,
     /// The thread that is calling the hook. If it panics, the call says so itself, with the text.
     called_on: Option<ThreadId>,
+    on_failure: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl fmt::Debug for Completion {
@@ -203,6 +210,15 @@ impl Completion {
 
     pub(crate) fn woken(&self) {
         self.0.report.woken();
+    }
+
+    pub(crate) fn overdue(&self) -> Option<Pending<()>> {
+        self.0.report.overdue()
+    }
+
+    /// Runs `undo` if the hook fails, before the failure is reported.
+    pub(crate) fn on_failure(&self, undo: impl FnOnce() + Send + 'static) {
+        self.0.state.lock().on_failure = Some(Box::new(undo));
     }
 
     /// Reports success.
@@ -242,9 +258,16 @@ impl Run<dyn HookReport> {
 
     /// Reports the end, unless that is done.
     fn end(&self, end: Result<(), &str>) {
-        if !std::mem::replace(&mut self.state.lock().has_ended, true) {
-            self.report.end(end.map_err(str::to_owned));
+        let mut state = self.state.lock();
+        if std::mem::replace(&mut state.has_ended, true) {
+            return;
         }
+        let undo = state.on_failure.take();
+        drop(state);
+        if let Some(undo) = undo.filter(|_| end.is_err()) {
+            undo();
+        }
+        self.report.end(end.map_err(str::to_owned));
     }
 }
 

@@ -5,6 +5,7 @@ use super::handler::{Completion, HookCall, HookReport, OwnershipHandler};
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
 use crate::ids::BundleId;
+use crate::pending::Pending;
 use crate::protocol::{Event, HookEnd, HookId};
 use crate::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
@@ -52,6 +53,11 @@ fn period_of(core: &Core) -> u64 {
 }
 
 impl HookRun {
+    /// A `prepare` may run beside another hook of its bundle, and the protocol cancels it itself.
+    fn can_be_overdue(&self) -> bool {
+        self.kind != "prepare"
+    }
+
     fn report_alive(&self, event: Event) {
         let period = period_of(&self.core);
         if self.alive_in.swap(period, Ordering::Relaxed) != period {
@@ -69,8 +75,16 @@ impl HookReport for HookRun {
         self.report_alive(Event::HookWoken(self.id));
     }
 
+    fn overdue(&self) -> Option<Pending<()>> {
+        self.can_be_overdue()
+            .then(|| self.core.cancellations.add(&self.bundle))
+    }
+
     fn end(&self, end: HookEnd) {
         let id = self.id;
+        if self.can_be_overdue() {
+            self.core.cancellations.remove(&self.bundle);
+        }
         if let Err(reason) = end.clone() {
             self.core.failed_hooks.note(Failure {
                 id,

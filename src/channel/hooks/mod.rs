@@ -1,6 +1,7 @@
 //! The embedder's hooks, and how they are called.
 
 pub(super) mod async_handler;
+pub(super) mod cancellations;
 pub(super) mod failed_hooks;
 pub(super) mod handler;
 pub(super) mod hook_run;

@@ -18,13 +18,16 @@ use std::task::{Context, Poll};
 /// The error of a `split` hook that was dropped or never called.
 const SPLIT_CANCELLED: &str = "the split was cancelled";
 
+/// The error of a hook that was dropped because it was overdue.
+const OVERDUE: &str = "it timed out and was cancelled";
+
 /// Runs the hooks of an [`AsyncHandler`], and keeps what they open.
 pub(crate) struct Tasks<H: AsyncHandler, S> {
     handler: Arc<H>,
     runtime: S,
     open: Arc<OpenBundles<H::Value>>,
     /// Guards the preparations. Held to add or take one.
-    prepared: Mutex<IdMap<BundleId, Prepared<H::Value>>>,
+    prepared: Arc<Mutex<IdMap<BundleId, Prepared<H::Value>>>>,
 }
 
 /// A preparation. To drop it cancels its hook.
@@ -40,7 +43,7 @@ impl<H: AsyncHandler, S: Spawn> Tasks<H, S> {
             handler: Arc::new(handler),
             runtime,
             open,
-            prepared: Mutex::default(),
+            prepared: Arc::default(),
         }
     }
 
@@ -49,27 +52,34 @@ impl<H: AsyncHandler, S: Spawn> Tasks<H, S> {
         let prepared = self.prepared.lock().remove(bundle)?;
         prepared.value.lock().take()
     }
+}
 
-    fn run(
-        &self,
-        hook: impl Future<Output = Result<(), HookError>> + Send + 'static,
-        done: Completion,
-    ) {
-        let mut hook = Caught(Box::pin(hook));
-        self.runtime.spawn(Box::pin(async move {
-            let hook = poll_fn(|context| {
-                let polled = Pin::new(&mut hook).poll(context);
-                if polled.is_pending() {
-                    done.woken();
-                }
-                polled
-            });
-            match hook.await {
-                Ok(()) => done.done(),
-                Err(reason) => done.fail(reason),
+/// Runs a hook as a task, and reports its end.
+pub(crate) fn spawn_hook(
+    runtime: &dyn Spawn,
+    hook: impl Future<Output = Result<(), HookError>> + Send + 'static,
+    done: Completion,
+) {
+    let (mut hook, overdue) = (Caught(Box::pin(hook)), done.overdue());
+    runtime.spawn(Box::pin(async move {
+        let completion = &done;
+        let hook = poll_fn(move |context| {
+            let polled = Pin::new(&mut hook).poll(context);
+            if polled.is_pending() {
+                completion.woken();
             }
-        }));
-    }
+            polled
+        });
+        let ended = match overdue {
+            Some(overdue) => unless(overdue, hook).await,
+            None => Some(hook.await),
+        };
+        match ended {
+            Some(Ok(())) => done.done(),
+            Some(Err(reason)) => done.fail(reason),
+            None => done.fail(OVERDUE),
+        }
+    }));
 }
 
 impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
@@ -84,7 +94,7 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
             open.open(bundle, fence, value);
             Ok(())
         };
-        self.run(hook, done);
+        spawn_hook(&self.runtime, hook, done);
     }
 
     fn release(&self, bundle: &BundleId, _: Fence, to: Option<&BrokerId>, done: Completion) {
@@ -92,7 +102,8 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
             return done.done();
         };
         let (handler, to) = (Arc::clone(&self.handler), to.cloned());
-        self.run(async move { handler.release(served, to).await }, done);
+        let hook = async move { handler.release(served, to).await };
+        spawn_hook(&self.runtime, hook, done);
     }
 
     fn split(&self, bundle: &BundleId, _: Fence, children: &[BundleId], done: Completion) {
@@ -105,7 +116,7 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
             let ended = unless(cancelled, handler.split(served, &children)).await;
             ended.unwrap_or_else(|| Err(SPLIT_CANCELLED.into()))
         };
-        self.run(hook, done);
+        spawn_hook(&self.runtime, hook, done);
     }
 
     fn prepare(&self, bundle: &BundleId, origin: &Origin, done: Completion) {
@@ -115,8 +126,21 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
             value: Arc::clone(&value),
             _goes_on: goes_on,
         };
-        let failed = self.prepared.lock().insert(bundle.clone(), prepared);
-        drop(failed);
+        let _earlier = self.prepared.lock().insert(bundle.clone(), prepared);
+        // No `cancel` follows a failure.
+        let (all, own, name) = (
+            Arc::clone(&self.prepared),
+            Arc::clone(&value),
+            bundle.clone(),
+        );
+        done.on_failure(move || {
+            let mut all = all.lock();
+            let is_own = all
+                .get(&name)
+                .is_some_and(|last| Arc::ptr_eq(&last.value, &own));
+            let _failed = is_own.then(|| all.remove(&name));
+            drop(all);
+        });
         let (handler, bundle, origin) = (Arc::clone(&self.handler), bundle.clone(), origin.clone());
         let hook = async move {
             let ended = unless(cancelled, handler.prepare(&bundle, &origin)).await;
@@ -124,7 +148,7 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
             *value.lock() = returned;
             Ok(())
         };
-        self.run(hook, done);
+        spawn_hook(&self.runtime, hook, done);
     }
 
     fn cancel(&self, bundle: &BundleId) {
@@ -157,9 +181,9 @@ pub(crate) fn polled_once(handler: impl AsyncHandler) -> impl OwnershipHandler {
 }
 
 /// A hook whose error or panic becomes a text.
-struct Caught<F>(Pin<Box<F>>);
+pub(crate) struct Caught<F: ?Sized>(pub(crate) Pin<Box<F>>);
 
-impl<F: Future<Output = Result<(), HookError>>> Future for Caught<F> {
+impl<F: Future<Output = Result<(), HookError>> + ?Sized> Future for Caught<F> {
     type Output = Result<(), String>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -172,7 +196,7 @@ impl<F: Future<Output = Result<(), HookError>>> Future for Caught<F> {
 }
 
 /// The text of an error and of all that caused it.
-fn with_causes(error: &dyn Error) -> String {
+pub(crate) fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -181,4 +205,47 @@ fn with_causes(error: &dyn Error) -> String {
         cause = error.source();
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::channel::hooks::async_handler::HookTask;
+    use crate::channel::routing::open_bundles::Noting;
+    use crate::ids::KeyRange;
+    use std::sync::mpsc;
+    use std::task::Waker;
+
+    struct Refuses;
+
+    impl AsyncHandler for Refuses {
+        type Value = ();
+
+        async fn acquire(&self, _: &BundleId, _: Fence) -> Result<(), HookError> {
+            Err("refused".into())
+        }
+
+        async fn prepare(&self, _: &BundleId, _: &Origin) -> Result<Option<()>, HookError> {
+            Err("refused".into())
+        }
+    }
+
+    #[test]
+    fn failed_hooks_leave_no_state() {
+        let run =
+            |mut hook: HookTask| _ = hook.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        let handler = Tasks::new(Refuses, run, Arc::default());
+        let open = Arc::default();
+        let hooks = Noting { handler, open };
+        let bundle = BundleId::new("acme/orders".parse().unwrap(), KeyRange::FULL);
+        let (source, (ends, _ended)) = ("a".parse().unwrap(), mpsc::channel());
+        hooks.prepare(
+            &bundle,
+            &Origin::Transfer { source },
+            Completion::new(ends.clone()),
+        );
+        hooks.acquire(&bundle, Fence::new(1), Completion::new(ends));
+        assert!(hooks.handler.prepared.lock().is_empty());
+        assert_eq!(hooks.open.all(), []);
+    }
 }

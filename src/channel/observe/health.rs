@@ -3,6 +3,7 @@
 //! The log does not hold this, so it goes through the load store, which every engine has. A report
 //! consists of labels only, and is published under a name of its own beside the broker's load.
 
+use super::trace;
 use crate::balance::LoadStore;
 use crate::channel::hooks::failed_hooks::FailedHook;
 use crate::channel::runtime::core::Core;
@@ -47,6 +48,8 @@ pub struct Health {
     pub drain_checked: Option<Position>,
     /// Why it cannot be emptied. Set only in answer to that signal, or while it is drained.
     pub drain_refusal: Option<String>,
+    /// The first 100 [problems](crate::Status::problems) of the broker itself.
+    pub problems: Vec<String>,
 }
 
 impl Health {
@@ -88,6 +91,9 @@ impl Health {
         labels.extend(checked.map(|at| ("drain-checked".to_owned(), at)));
         let refusal = self.drain_refusal.clone();
         labels.extend(refusal.map(|text| ("drain-refusal".to_owned(), text)));
+        for (index, problem) in self.problems.iter().take(LISTED_MAX).enumerate() {
+            labels.insert(format!("problem-{index:03}"), short(problem));
+        }
         for (index, unserved) in self.unserved.iter().enumerate() {
             let UnservedBundle {
                 bundle,
@@ -114,10 +120,12 @@ impl Health {
         let unserved = labels
             .iter()
             .filter(|(key, _)| key.starts_with("unserved-"));
+        let problems = labels.iter().filter(|(key, _)| key.starts_with("problem-"));
         let checked = labels.get("drain-checked").and_then(|at| at.parse().ok());
         Some(Self {
             drain_checked: checked.map(Position::new),
             drain_refusal: labels.get("drain-refusal").cloned(),
+            problems: problems.map(|(_, text)| text.clone()).collect(),
             unserved_count: count.parse().ok()?,
             unserved: unserved
                 .filter_map(|(_, value)| parse_unserved(value))
@@ -167,6 +175,7 @@ pub(crate) struct HealthReporter {
     drain_asked: Option<Position>,
     /// Whether the broker was not a destination when it last looked.
     is_leaving: bool,
+    problems: Vec<String>,
 }
 
 impl HealthReporter {
@@ -178,6 +187,7 @@ impl HealthReporter {
             drain_signal: drain_check(broker),
             drain_asked: None,
             is_leaving: false,
+            problems: Vec::new(),
         }
     }
 
@@ -195,6 +205,17 @@ impl HealthReporter {
         let has_changed = std::mem::replace(&mut self.is_leaving, is_leaving) != is_leaving;
         if has_changed || protocol.may_have_unserved() {
             self.check_soon(now);
+        }
+    }
+
+    /// Emits an event for each new problem, and plans a report if any has come or gone.
+    pub(crate) fn update_problems(&mut self, core: &Core, now: Tick) {
+        let problems = core.problems.list(&core.protocol.read());
+        for problem in problems.iter().filter(|new| !self.problems.contains(new)) {
+            trace::problem(&core.broker, problem);
+        }
+        if problems != self.problems {
+            (self.problems, self.due) = (problems, Some(now));
         }
     }
 
@@ -228,6 +249,7 @@ impl HealthReporter {
             unserved_count,
             unserved,
             last_failure,
+            problems: self.problems.clone(),
             drain_checked: self.drain_asked,
             drain_refusal: refused.flatten().map(|refused| refused.to_string()),
         };
@@ -262,6 +284,7 @@ mod tests {
             ),
             ("drain-checked", "41".to_owned()),
             ("drain-refusal", "no other broker may take it".to_owned()),
+            ("problem-000", "the health check failed".to_owned()),
             ("unserved-000", format!("{BUNDLE}\nb:1\n3000\n4\ndisk full")),
             ("unserved-001", format!("{BUNDLE}\na:1\n900\n0")),
         ];

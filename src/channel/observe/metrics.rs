@@ -68,6 +68,7 @@ macro_rules! define {
 
 define! {
     READY = Gauge "deedbook_ready": "1 while the broker accepts commands";
+    PROBLEMS = Gauge "deedbook_problems": "problems that the status of this broker lists";
     OWNED = Gauge "deedbook_owned_bundles": "bundles that this broker holds";
     UNSERVED = Gauge "deedbook_unserved_bundles":
         "bundles that this broker is opening or releasing, or that brokers have failed to open";
@@ -191,6 +192,7 @@ impl Samples {
 
     fn of_bundles(&mut self, status: &Status) {
         self.add(&READY, f64::from(u8::from(status.ready)));
+        self.add(&PROBLEMS, status.problems.len() as f64);
         self.add(&OWNED, status.held as f64);
         self.add(&UNSERVED, status.unserved.len() as f64);
         let longest = status.unserved.first().map(|first| first.unserved_for);

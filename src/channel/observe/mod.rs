@@ -3,6 +3,7 @@
 pub(super) mod follower;
 pub(super) mod health;
 pub(super) mod metrics;
+pub(super) mod problems;
 pub(super) mod status;
 pub(super) mod subscription;
 pub(super) mod trace;

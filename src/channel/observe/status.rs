@@ -21,8 +21,12 @@ pub struct Status {
     pub broker: BrokerId,
     /// Its current session.
     pub session: Option<SessionToken>,
-    /// Whether it accepts commands: it has a valid lease and has caught up with the log.
+    /// Whether it accepts commands: it has a valid lease, has caught up with the log, and passes
+    /// its [health check](crate::channel::Builder::health_check).
     pub ready: bool,
+    /// What is wrong with its setup or its application, one sentence each: a failed health check,
+    /// for example.
+    pub problems: Vec<String>,
     /// The age of the session.
     pub session_age: Option<Duration>,
     /// The leader, as far as this broker knows.
@@ -83,6 +87,7 @@ impl Status {
             broker: protocol.broker().clone(),
             session: protocol.session().map(|holder| holder.session),
             ready,
+            problems: core.problems.list(&protocol),
             epoch: protocol.epoch(),
             next,
             unapplied: core.progress.next().get().saturating_sub(next.get()),

@@ -239,6 +239,16 @@ pub(crate) fn alone(broker: &BrokerId) {
     emit!(WARN, "deedbook.broker.alone", broker = broker);
 }
 
+/// The status lists a new problem.
+pub(crate) fn problem(broker: &BrokerId, text: &str) {
+    emit!(
+        WARN,
+        "deedbook.broker.problem",
+        broker = broker,
+        text = text
+    );
+}
+
 /// The log can't be read any further.
 pub(crate) fn read_failed(error: &Error) {
     emit!(ERROR, "deedbook.log.unreadable", error = error);

@@ -36,8 +36,11 @@ pub(crate) trait Ownerships: Send + Sync {
     /// Says where reports of rejected fences go.
     fn connect(&self, reject_fence: RejectFence);
 
-    /// Tells background work whether the broker's lease is in doubt.
-    fn set_in_doubt(&self, is_in_doubt: bool);
+    /// Records whether the broker's lease is in doubt. Returns whether that is a change.
+    fn set_in_doubt(&self, is_in_doubt: bool) -> bool;
+
+    /// Tells background work of such a change.
+    fn notify_all(&self);
 
     /// Ends the ownership of a bundle. True if it has no requests in flight. Otherwise the last of
     /// them calls what `on_idle` returns.
@@ -148,10 +151,12 @@ impl<T: Send + Sync> Ownerships for OpenBundles<T> {
         let _ = self.broker.reject_fence.set(reject_fence);
     }
 
-    fn set_in_doubt(&self, is_in_doubt: bool) {
-        if self.broker.is_in_doubt.swap(is_in_doubt, Ordering::SeqCst) != is_in_doubt {
-            self.for_each(Opened::notify);
-        }
+    fn set_in_doubt(&self, is_in_doubt: bool) -> bool {
+        self.broker.is_in_doubt.swap(is_in_doubt, Ordering::SeqCst) != is_in_doubt
+    }
+
+    fn notify_all(&self) {
+        self.for_each(Opened::notify);
     }
 
     fn end(&self, bundle: &BundleId, on_idle: &dyn Fn() -> Box<dyn Fn() + Send + Sync>) -> bool {
@@ -197,6 +202,8 @@ impl<H: OwnershipHandler> OwnershipHandler for Noting<H> {
     fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
         // It counts only once the hook has ended: until then the broker does not serve the bundle.
         self.open.open(bundle.clone(), fence, ());
+        let (open, failed) = (Arc::clone(&self.open), bundle.clone());
+        done.on_failure(move || drop(open.close(&failed)));
         self.handler.acquire(bundle, fence, done);
     }
 

@@ -1,17 +1,20 @@
 //! What the threads of a broker and its handles share.
 
+use super::deferred::Retry;
 use super::listeners::Listeners;
 use super::progress::Progress;
 use super::queue::{Message, Queue};
 use super::replies::{Replies, ReplyTo};
 use super::shutdown::Shutdown;
 use crate::channel::commands::results::{LookUpResult, look_up_result};
+use crate::channel::hooks::cancellations::Cancellations;
 use crate::channel::hooks::failed_hooks::FailedHooks;
+use crate::channel::observe::problems::Problems;
 use crate::channel::routing::outages::Outages;
 use crate::clock::Clock;
 use crate::ids::{BrokerId, BundleId, Namespace, Position};
 use crate::pending::{self, Completer, Pending};
-use crate::protocol::{Answer, Ask, Event, Holdings, Mine, Protocol};
+use crate::protocol::{Answer, Ask, Event, Holdings, Mine, Protocol, Refused, Request};
 use crate::sync::ReentrantLock;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
@@ -38,13 +41,20 @@ pub(crate) struct Core {
     pub(crate) progress: Progress,
     pub(crate) outages: Outages,
     pub(crate) failed_hooks: FailedHooks,
+    pub(crate) cancellations: Cancellations,
+    pub(crate) problems: Problems,
     /// A step has panicked: the broker serves nothing from then on.
     is_poisoned: AtomicBool,
     has_ended: AtomicBool,
 }
 
 impl Core {
-    pub(crate) fn new(protocol: Protocol, outages: Outages, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(
+        protocol: Protocol,
+        outages: Outages,
+        problems: Problems,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         Self {
             broker: protocol.broker().clone(),
             holdings: protocol.holdings(),
@@ -57,6 +67,8 @@ impl Core {
             progress: Progress::default(),
             outages,
             failed_hooks: FailedHooks::default(),
+            cancellations: Cancellations::default(),
+            problems,
             is_poisoned: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
         }
@@ -84,6 +96,32 @@ impl Core {
             request: request.into(),
             deadline,
         }));
+    }
+
+    /// Has the bundle of a key assigned, and calls `then` when a broker serves it, the lookup
+    /// fails, or the timeout elapses. A broker that is not ready waits until it is.
+    pub(crate) fn locate(
+        self: &Arc<Self>,
+        namespace: Namespace,
+        key: u32,
+        timeout: Duration,
+        then: impl FnOnce() + Send + 'static,
+    ) {
+        let (core, deadline) = (Arc::clone(self), self.clock.now().after(timeout));
+        let request = Request::Locate { namespace, key };
+        let again = request.clone();
+        let reply = move |answer| {
+            if !matches!(answer, Answer::Refused(Refused::NotReady)) {
+                return then();
+            }
+            let later = Arc::clone(&core);
+            let submit = Box::new(move || {
+                let left = deadline.since(later.clock.now());
+                later.submit(again, Some(left), ReplyTo::Internal(Box::new(|_| then())));
+            });
+            core.queue.push(Message::Defer(Retry { deadline, submit }));
+        };
+        self.submit(request, Some(timeout), ReplyTo::Internal(Box::new(reply)));
     }
 
     /// Whether the protocol is still stepped.
@@ -141,7 +179,11 @@ impl Core {
 
     /// Whether commands are taken.
     pub(crate) fn is_ready(&self) -> bool {
-        self.is_running() && self.protocol.read().is_ready(self.clock.now())
+        self.is_ready_with(&self.protocol.read())
+    }
+
+    fn is_ready_with(&self, protocol: &Protocol) -> bool {
+        self.is_running() && protocol.is_ready(self.clock.now()) && self.problems.health().is_ok()
     }
 
     /// Completes once commands are taken; abandoned if they never will be.
@@ -149,7 +191,7 @@ impl Core {
         // The protocol takes no step while this is held, so that none is missed between check and
         // wait.
         let protocol = self.protocol.read();
-        if self.is_running() && protocol.is_ready(self.clock.now()) {
+        if self.is_ready_with(&protocol) {
             return pending::ready(());
         }
         self.replies.wait_ready(|| self.pending())

@@ -2,7 +2,9 @@
 
 use super::compaction::{Compaction, LogState};
 use super::core::Core;
+use super::deferred::Deferred;
 use super::effects::Effects;
+use super::lease::Lease;
 use super::queue::Message;
 use crate::channel::hooks::handler::HookCall;
 use crate::channel::hooks::releases::Releases;
@@ -25,6 +27,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct Driver {
     pub(crate) core: Arc<Core>,
+    pub(crate) lease: Arc<Lease>,
     /// Guards what only the driving thread uses; none once the broker has ended, so that no thread
     /// that is held up keeps the log. The driving thread holds it for its whole batch, and locks
     /// everything else inside.
@@ -41,7 +44,10 @@ struct Stepper {
     /// The balancer, if this broker has one.
     balancer: Option<Arc<BalancerHandle>>,
     trace: StateTrace,
-    was_ready: bool,
+    lease: Arc<Lease>,
+    /// The deadline of the lease after the last step, if the broker was ready.
+    ready_until: Option<Tick>,
+    deferred: Deferred,
     /// The epoch in which this broker acted as leader after the last step.
     acting_epoch: Option<Epoch>,
     /// Callers that wait until this broker may get bundles again.
@@ -62,7 +68,9 @@ impl Driver {
         releases: Releases,
         health: HealthReporter,
         balancer: Option<Arc<BalancerHandle>>,
+        deferred: Deferred,
     ) -> Self {
+        let lease = Arc::new(Lease::new(Arc::clone(&releases.open)));
         let stepper = Stepper {
             effects,
             compaction,
@@ -70,7 +78,9 @@ impl Driver {
             health,
             balancer,
             trace: StateTrace::new(core.broker.clone()),
-            was_ready: false,
+            lease: Arc::clone(&lease),
+            ready_until: None,
+            deferred,
             acting_epoch: None,
             drain_ends: Vec::new(),
             commands: Vec::new(),
@@ -80,6 +90,7 @@ impl Driver {
         core.queue.push(Message::Step(Event::Wake));
         Self {
             core,
+            lease,
             stepper: Mutex::new(Some(stepper)),
         }
     }
@@ -117,6 +128,7 @@ impl Driver {
     /// the queues of its threads. One that has closed waits for its last calls of the registry.
     pub(crate) fn end(&self, wait_for_registry: impl FnOnce()) -> End {
         self.core.queue.close();
+        self.lease.end();
         let mut stepper = self.stepper.lock().take()?;
         stepper.effects.registry_calls = None;
         if stepper.end.is_some() {
@@ -152,6 +164,10 @@ impl Stepper {
                     Event::EndDrain
                 }
                 Message::Idle(id) => self.call_release(id),
+                Message::Defer(retry) => {
+                    self.deferred.add(retry);
+                    Event::Wake
+                }
                 Message::Stop => return ControlFlow::Break(None),
             };
             // The registry answers every few seconds, and before the first entry.
@@ -205,6 +221,7 @@ impl Stepper {
             balancer.note_entry(now, &protocol, position, &entry);
         }
         let is_ready = protocol.is_ready(now);
+        let ready_until = protocol.certain_until().filter(|_| is_ready);
         let acting_epoch = protocol.acting_epoch();
         let next = protocol.table().next();
         drop(protocol);
@@ -212,8 +229,11 @@ impl Stepper {
             core.replies.answer_applied(next);
         }
         self.start_commands(core)?;
-        if is_ready != mem::replace(&mut self.was_ready, is_ready) {
-            self.releases.open.set_in_doubt(!is_ready);
+        if ready_until != mem::replace(&mut self.ready_until, ready_until) {
+            self.lease.set(ready_until);
+        }
+        if is_from_registry {
+            self.health.update_problems(core, now);
         }
         if trace::EMITS {
             self.trace.update(&core.protocol.read(), is_ready);
@@ -278,8 +298,8 @@ impl Stepper {
         ControlFlow::Continue(())
     }
 
-    /// Compacts the log and reports the broker's health, if it is time. Returns the next timer.
-    fn end_batch(&mut self, core: &Core, now: Tick) -> Option<Tick> {
+    /// Does the work that is due beside the protocol. Returns the next timer.
+    fn end_batch(&mut self, core: &Arc<Core>, now: Tick) -> Option<Tick> {
         let protocol = core.protocol.read();
         let table = protocol.table();
         let state = LogState {
@@ -287,13 +307,19 @@ impl Stepper {
             next: table.next(),
             rows: u64::try_from(table.row_count()).unwrap_or(u64::MAX),
         };
-        // Background work must learn at once that the lease has run out.
-        let lease = protocol.certain_until().filter(|_| self.was_ready);
         let wake = protocol.next_wake();
         self.health.watch(now, &protocol);
+        let overdue = (!core.cancellations.is_empty()).then(|| protocol.overdue_hooks(now));
         drop(protocol);
+        for hook in overdue.into_iter().flatten() {
+            core.cancellations.remove(&hook.bundle);
+        }
+        if self.ready_until.is_some() {
+            self.deferred.submit_all();
+        }
         self.compaction.check(now, state);
-        [wake, lease, self.health.run(core, now)]
+        let (retry, report) = (self.deferred.submit_due(now), self.health.run(core, now));
+        [wake, self.ready_until, retry, report]
             .into_iter()
             .flatten()
             .min()

@@ -2,8 +2,11 @@
 
 pub(super) mod compaction;
 pub(super) mod core;
+pub(super) mod deferred;
 pub(super) mod driver;
 pub(super) mod effects;
+pub(super) mod health_check;
+pub(super) mod lease;
 pub(super) mod listeners;
 pub(super) mod progress;
 pub(super) mod queue;

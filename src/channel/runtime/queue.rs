@@ -4,6 +4,7 @@
 //! a hook that returns at once costs no switch of threads. If hooks keep the driver thread busy,
 //! the standby thread takes the events meanwhile.
 
+use super::deferred::Retry;
 use crate::channel::hooks::handler::HookCall;
 use crate::clock::{BootClock, Clock, Tick};
 use crate::log::{Payload, TailItem};
@@ -37,6 +38,8 @@ pub(crate) enum Message {
     Step(Event),
     /// The last request in flight that this release waited for has ended.
     Idle(HookId),
+    /// A request is to be submitted again once the broker is ready.
+    Defer(Retry),
     /// The log can't be read any further.
     ReadFailed(Error),
     /// A drain of this broker ends. Tells the caller once the broker may get bundles again.

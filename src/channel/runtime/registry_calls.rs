@@ -1,14 +1,26 @@
 //! The thread that calls the registry, which may wait for a disk or a network.
 
 use super::core::Core;
+use super::health_check::HealthCheck;
 use super::queue::Message;
 use crate::protocol::{Event, RegistryAnswer, RegistryCall};
-use crate::registry::Registry;
+use crate::registry::{Error, Registry};
 use crate::sync::mpsc::Receiver;
 
 /// Makes the calls in order, until their sender is dropped.
-pub(crate) fn run(core: &Core, registry: &dyn Registry, calls: &Receiver<RegistryCall>) {
+pub(crate) fn run(
+    core: &Core,
+    registry: &dyn Registry,
+    mut health_check: Option<HealthCheck>,
+    calls: &Receiver<RegistryCall>,
+) {
     for call in calls {
+        if let Some(check) = &mut health_check
+            && matches!(call, RegistryCall::Register(_) | RegistryCall::Renew(_))
+        {
+            let error = check.run().err().map(|reason| Error::Unhealthy { reason });
+            core.problems.set_unhealthy(error);
+        }
         if let Some(answer) = make(core, registry, &call) {
             core.queue.push(Message::Step(Event::Registry(answer)));
         }
@@ -16,14 +28,14 @@ pub(crate) fn run(core: &Core, registry: &dyn Registry, calls: &Receiver<Registr
 }
 
 fn make(core: &Core, registry: &dyn Registry, call: &RegistryCall) -> Option<RegistryAnswer> {
-    let sent_at = core.clock.now();
+    let (sent_at, health) = (core.clock.now(), core.problems.health());
     match *call {
         RegistryCall::Register(registration) => {
-            let result = registry.register_with(&core.broker, registration);
+            let result = health.and_then(|()| registry.register_with(&core.broker, registration));
             Some(RegistryAnswer::Registered { sent_at, result })
         }
         RegistryCall::Renew(session) => {
-            let result = registry.renew(session);
+            let result = health.and_then(|()| registry.renew(session));
             Some(RegistryAnswer::Renewed {
                 sent_at,
                 session,
@@ -35,7 +47,7 @@ fn make(core: &Core, registry: &dyn Registry, call: &RegistryCall) -> Option<Reg
             Some(RegistryAnswer::Members { request, result })
         }
         RegistryCall::Campaign(session) => {
-            let result = registry.campaign(session);
+            let result = health.and_then(|()| registry.campaign(session));
             Some(RegistryAnswer::Campaigned { session, result })
         }
         // These have no answer: the next list of members shows what they did.

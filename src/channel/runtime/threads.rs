@@ -1,6 +1,7 @@
 //! Starts the threads of a broker, and ends them.
 
 use super::driver::Driver;
+use super::health_check::HealthCheck;
 use super::queue::Job;
 use super::registry_calls;
 use super::tail;
@@ -23,6 +24,7 @@ pub(crate) struct Threads {
     pub(crate) log: Arc<dyn EventLog>,
     pub(crate) registry: Arc<dyn Registry>,
     pub(crate) registry_calls: Receiver<RegistryCall>,
+    pub(crate) health_check: Option<HealthCheck>,
     pub(crate) handler: Arc<dyn OwnershipHandler>,
     /// The balancer's thread, which runs already.
     pub(crate) balancer: Option<JoinHandle<()>>,
@@ -40,9 +42,17 @@ impl Threads {
         let (registry_runs, registry_ended) = mpsc::channel::<()>();
         let core = Arc::clone(&driver.core);
         spawn("deedbook-registry", move || {
-            registry_calls::run(&core, &*self.registry, &self.registry_calls);
+            registry_calls::run(
+                &core,
+                &*self.registry,
+                self.health_check,
+                &self.registry_calls,
+            );
             drop((self.registry, registry_runs));
         })?;
+
+        let (lease, clock) = (Arc::clone(&driver.lease), Arc::clone(&driver.core.clock));
+        spawn("deedbook-lease", move || lease.watch(&*clock))?;
 
         let (wake_tail, woken) = mpsc::channel();
         let (core, wake) = (Arc::clone(&driver.core), wake_tail.clone());

@@ -1,0 +1,51 @@
+//! Problems of a broker that the log does not show.
+
+use crate::protocol::Protocol;
+use crate::registry::Error;
+use crate::sync::Mutex;
+
+/// Finds what is wrong with this broker's setup or its application.
+#[derive(Debug)]
+pub(crate) struct Problems {
+    /// The protocol version that the broker announces.
+    rules: u32,
+    /// Guards the error of the last health check. Held to replace or copy it.
+    unhealthy: Mutex<Option<Error>>,
+}
+
+impl Problems {
+    pub(crate) fn new(rules: u32) -> Self {
+        Self {
+            rules,
+            unhealthy: Mutex::default(),
+        }
+    }
+
+    /// The result of the last health check.
+    pub(crate) fn health(&self) -> Result<(), Error> {
+        self.unhealthy.lock().clone().map_or(Ok(()), Err)
+    }
+
+    /// One sentence for each problem.
+    pub(crate) fn list(&self, protocol: &Protocol) -> Vec<String> {
+        let mut problems = Vec::from_iter(self.health().err().map(|error| error.to_string()));
+        let own = protocol.members().zip(protocol.session());
+        let Some((members, own)) = own.filter(|(members, own)| members.is_alive(own.session))
+        else {
+            return problems;
+        };
+        let version = protocol.table().facts().rules_version;
+        if members.rules_of(own.session).max(version) < self.rules {
+            problems.push(format!(
+                "the registry does not list protocol versions, so the cluster stays on version \
+                 {version}; implement `Registry::register_with` and `Members::with_rules`, or \
+                 start brokers with `rules({version})`"
+            ));
+        }
+        problems
+    }
+
+    pub(crate) fn set_unhealthy(&self, error: Option<Error>) {
+        *self.unhealthy.lock() = error;
+    }
+}

@@ -1,0 +1,53 @@
+//! The application's health check, which gates the broker's heartbeats.
+
+use crate::channel::hooks::async_handler::HookError;
+use crate::channel::hooks::handler::panicked;
+use crate::channel::hooks::tasks::with_causes;
+use crate::pending::{self, Pending};
+use crate::sync::thread;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The check itself. It may block.
+pub(crate) type Check = Arc<dyn Fn() -> Result<(), HookError> + Send + Sync>;
+
+/// Runs the check on another thread, so that one that hangs holds up no call to the registry.
+pub(crate) struct HealthCheck {
+    check: Check,
+    timeout: Duration,
+    /// The last run. No other one starts before it has returned.
+    last: Option<Pending<Result<(), String>>>,
+}
+
+impl HealthCheck {
+    pub(crate) fn new(check: Check, session_ttl: Duration) -> Self {
+        Self {
+            check,
+            // Shorter than the interval of heartbeats, so that they do not queue up.
+            timeout: session_ttl / 4,
+            last: None,
+        }
+    }
+
+    /// Returns why the application is unhealthy, if it is.
+    pub(crate) fn run(&mut self) -> Result<(), String> {
+        let timeout = self.timeout;
+        let timed_out = || format!("it did not return within {timeout:?}");
+        if self.last.as_ref().is_some_and(|last| last.get().is_none()) {
+            return Err(timed_out());
+        }
+        let ((completer, result), check) = (pending::channel(), Arc::clone(&self.check));
+        let run = move || {
+            completer.complete(match catch_unwind(AssertUnwindSafe(|| check())) {
+                Ok(result) => result.map_err(|error| with_causes(&*error)),
+                Err(panic) => Err(panicked(&*panic)),
+            });
+        };
+        let thread = thread::Builder::new().name("deedbook-health".to_owned());
+        let spawned = thread.spawn(run);
+        spawned.map_err(|error| format!("it could not start: {error}"))?;
+        let result = self.last.insert(result).wait_for(timeout);
+        result.and_then(Result::ok).ok_or_else(timed_out)?
+    }
+}

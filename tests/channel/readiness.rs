@@ -1,0 +1,153 @@
+//! Brokers that are starting, unhealthy or blocked.
+
+use crate::setup::*;
+use deedbook::channel::{Health, Loss, NotServed};
+use deedbook::clock::BootClock;
+use deedbook::ids::{Epoch, LogId, SessionToken};
+use deedbook::log::{Members, MemoryLog};
+use deedbook::registry::{Error, Registry};
+use deedbook::{BrokerId, Channel, Cluster, Route};
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Starts a broker whose health check fails while the flag is set.
+fn checked(cluster: &Cluster, is_broken: &Arc<AtomicBool>) -> Channel {
+    let is_broken = Arc::clone(is_broken);
+    let check = move || match is_broken.load(Ordering::SeqCst) {
+        true => Err("disk is read-only".into()),
+        false => Ok(()),
+    };
+    let builder = Channel::join(cluster.clone(), name("a"));
+    builder.health_check(check).start().unwrap()
+}
+
+#[test]
+fn an_unhealthy_broker_says_why_loses_its_bundles_and_joins_again() {
+    let ((cluster, clock), is_broken) = (manual_cluster_with(MINUTE), Arc::default());
+    let a = checked(&cluster, &is_broken);
+    assert!(a.wait_ready(LIMIT));
+    a.ensure_namespace(whole().namespace(), None)
+        .wait_result()
+        .unwrap();
+    let lost = here(&a, 7).lost();
+    let b = start(Channel::join(cluster.clone(), name("b")));
+
+    is_broken.store(true, Ordering::SeqCst);
+    let reports = || Health::of_members(&cluster.loads().profiles(), &b.members());
+    advance_until(&clock, &[&a, &b], || !reports().is_empty());
+    let expected = ["the health check failed, so no heartbeats are sent: disk is read-only"];
+    let status = a.status();
+    assert!(!status.ready);
+    assert_eq!(status.problems, expected);
+    assert_eq!(reports()[&name("a")].problems, expected);
+    advance_until(&clock, &[&a, &b], || b.served().len() == 1);
+    assert!(lost.wait_for(LIMIT).is_some() && a.served().is_empty());
+
+    is_broken.store(false, Ordering::SeqCst);
+    advance_until(&clock, &[&a, &b], || a.is_ready());
+    assert_eq!(a.status().problems, [""; 0]);
+}
+
+#[test]
+fn a_blocked_runtime_fails_the_health_check() {
+    let (runtime, (unblock, blocked)) = (runtime(), mpsc::channel::<()>());
+    runtime.spawn(async move { blocked.recv() });
+    let (cluster, clock) = manual_cluster_with(Duration::from_millis(400));
+    let handle = runtime.handle().clone();
+    let check = move || Ok(handle.block_on(handle.spawn(async {}))?);
+    let a = Channel::join(cluster, name("a"))
+        .health_check(check)
+        .start()
+        .unwrap();
+    until(|| !a.status().problems.is_empty());
+    assert!(a.status().problems[0].ends_with("it did not return within 100ms"));
+    assert_eq!(a.status().session, None);
+    drop(unblock);
+    advance_until(&clock, &[&a], || a.is_ready());
+}
+
+#[test]
+fn route_within_waits_until_the_broker_is_ready_or_the_timeout_elapses() {
+    let ((cluster, clock), is_broken) = (manual_cluster(), Arc::new(AtomicBool::new(true)));
+    let b = start(Channel::join(cluster.clone(), name("b")));
+    let a = checked(&cluster, &is_broken);
+    let route = |timeout| a.route_key_within(whole().namespace(), 7, timeout);
+    let (short, mut long) = (route(Duration::from_secs(2)), pin!(route(1000 * MINUTE)));
+    catch_up(&a);
+    clock.advance(Duration::from_secs(2));
+    catch_up(&a);
+    assert!(matches!(
+        short.wait(),
+        Route::NotYet {
+            why: NotServed::InDoubt,
+            ..
+        }
+    ));
+    let mut context = Context::from_waker(Waker::noop());
+    assert!(long.as_mut().poll(&mut context).is_pending());
+
+    is_broken.store(false, Ordering::SeqCst);
+    advance_until(&clock, &[&a, &b], || a.is_ready());
+    assert!(!matches!(long.wait(), Route::NotYet { .. }));
+}
+
+#[test]
+fn lost_completes_while_a_read_blocks_the_driver() {
+    let log = Arc::new(MemoryLog::new(LogId::new(7), Arc::new(BootClock)));
+    let cluster = Cluster::embedded(log, Arc::new(BootClock), Duration::from_secs(1));
+    let a = start(Channel::join(cluster, name("a")));
+    let served = here(&a, 7);
+    let loss = a.read(|_| served.lost().wait_for(LIMIT));
+    assert_eq!(loss, Some(Ok(Loss::InDoubt)));
+}
+
+/// A registry with only the required methods.
+#[derive(Debug)]
+struct Minimal(Arc<dyn Registry>);
+
+impl Registry for Minimal {
+    fn ttl(&self) -> Duration {
+        self.0.ttl()
+    }
+    fn register(&self, broker: &BrokerId) -> Result<SessionToken, Error> {
+        self.0.register(broker)
+    }
+    fn renew(&self, session: SessionToken) -> Result<(), Error> {
+        self.0.renew(session)
+    }
+    fn members(&self) -> Result<Members, Error> {
+        self.0.members()
+    }
+    fn campaign(&self, session: SessionToken) -> Result<Option<Epoch>, Error> {
+        self.0.campaign(session)
+    }
+    fn drain(&self, session: SessionToken) -> Result<(), Error> {
+        self.0.drain(session)
+    }
+    fn resign(&self, epoch: Epoch) -> Result<(), Error> {
+        self.0.resign(epoch)
+    }
+    fn leave(&self, session: SessionToken) -> Result<(), Error> {
+        self.0.leave(session)
+    }
+}
+
+#[test]
+fn a_registry_that_drops_what_a_broker_announces_is_a_problem() {
+    let (full, clock) = manual_cluster();
+    let registry = Arc::new(Minimal(Arc::clone(full.registry())));
+    let minimal = Cluster::on(Arc::clone(full.log()), registry, clock);
+    let a = start(Channel::join(minimal.clone(), name("a")));
+    assert!(a.status().problems[0].contains("stays on version 1"));
+    let b = start(Channel::join(minimal.clone(), name("b")).rules(1));
+    let c = start(Channel::join(full, name("c")));
+    assert_eq!(
+        [b.status().problems.len(), c.status().problems.len()],
+        [0, 0]
+    );
+}
