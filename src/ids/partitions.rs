@@ -6,6 +6,9 @@ use super::{BundleId, Cuts, Error, KeyRange, Namespace};
 /// and operator without a setting. Stored; keep stable.
 const SUFFIX: &str = "~fixed";
 
+/// Precedes the index in the namespace of a job's partition. Stored; keep stable.
+const JOB: &str = "~job-";
+
 /// The most partitions of a namespace.
 pub(crate) const PARTITIONS_MAX: u32 = 65_536;
 
@@ -44,6 +47,14 @@ impl Namespace {
     /// Whether it holds [`Partitions`].
     pub(crate) fn is_fixed(&self) -> bool {
         self.as_str().ends_with(SUFFIX)
+    }
+
+    /// The job and the index, if this is the namespace of a job's partition.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn job(&self) -> Option<(&str, u32)> {
+        let (job, index) = self.as_str().strip_suffix(SUFFIX)?.rsplit_once(JOB)?;
+        Some((job, index.parse().ok()?))
     }
 }
 

@@ -1,7 +1,9 @@
 //! The members of a cluster, in the order of the log: who registered, who left, who leads.
 
-use crate::ids::{BrokerId, Epoch, Holder, Position, SessionToken};
+use super::metadata::Metadata;
+use crate::ids::{BrokerId, Epoch, Holder, Namespace, Position, SessionToken};
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// A membership record. Its position is the session token or the epoch that it issues.
@@ -79,8 +81,8 @@ impl SessionEnd {
 
 /// The fold of all membership records up to a position: the live sessions and the leader.
 ///
-/// A registry may add information that is not in the records: the protocol version of each session,
-/// and how sessions ended. Comparisons of two lists ignore it.
+/// A registry may add information that is not in the records: the protocol version and metadata of
+/// each session, and how sessions ended. Comparisons of two lists ignore it.
 #[derive(Clone, Debug, Default, Eq)]
 pub struct Members {
     sessions: BTreeMap<SessionToken, MemberInfo>,
@@ -90,6 +92,7 @@ pub struct Members {
     rules: BTreeMap<SessionToken, u32>,
     ended: BTreeMap<SessionToken, SessionEnd>,
     next_expiry: Option<Duration>,
+    metadata: BTreeMap<BrokerId, Metadata>,
 }
 
 impl PartialEq for Members {
@@ -122,6 +125,22 @@ impl Members {
         self
     }
 
+    /// Adds the text that each live session was
+    /// [registered with](crate::registry::Registry::register_with_metadata).
+    #[must_use]
+    pub fn with_metadata(
+        mut self,
+        texts: impl IntoIterator<Item = (SessionToken, impl AsRef<str>)>,
+    ) -> Self {
+        for (session, text) in texts {
+            if let Some(info) = self.sessions.get(&session) {
+                let metadata = Metadata::parse(text.as_ref());
+                self.metadata.insert(info.broker.clone(), metadata);
+            }
+        }
+        self
+    }
+
     /// Adds how sessions ended.
     #[must_use]
     pub fn with_ends(mut self, ends: impl IntoIterator<Item = (SessionToken, SessionEnd)>) -> Self {
@@ -147,6 +166,32 @@ impl Members {
     #[must_use]
     pub fn rules_of(&self, session: SessionToken) -> u32 {
         self.rules.get(&session).copied().unwrap_or(1)
+    }
+
+    /// Where a member listens: the address that it announced, or else its name.
+    #[must_use]
+    pub fn address_of<'a>(&'a self, broker: &'a BrokerId) -> &'a str {
+        let address = self.metadata_of(broker).address.as_deref();
+        address.unwrap_or(broker.as_str())
+    }
+
+    /// Whether a member takes bundles of a namespace. One that named no namespaces takes all,
+    /// except the partitions of jobs that it does not run.
+    #[must_use]
+    pub fn serves(&self, broker: &BrokerId, namespace: &Namespace) -> bool {
+        self.metadata_of(broker).serves(namespace)
+    }
+
+    /// Whether a member is a guest, and not a broker that is leaving. Both are draining.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_guest(&self, broker: &BrokerId) -> bool {
+        self.metadata_of(broker).is_guest
+    }
+
+    pub(crate) fn metadata_of(&self, broker: &BrokerId) -> &Metadata {
+        static NONE: LazyLock<Metadata> = LazyLock::new(Metadata::default);
+        self.metadata.get(broker).unwrap_or_else(|| &NONE)
     }
 
     /// How a dead session ended.
@@ -210,6 +255,7 @@ impl Members {
         match member {
             Member::Opened => {
                 self.sessions.clear();
+                self.metadata.clear();
                 self.leader = None;
             }
             Member::Joined { broker } => {
@@ -248,7 +294,9 @@ impl Members {
     }
 
     fn end(&mut self, session: SessionToken) {
-        self.sessions.remove(&session);
+        if let Some(info) = self.sessions.remove(&session) {
+            self.metadata.remove(&info.broker);
+        }
         self.leader = self.leader.filter(|leader| leader.session != session);
     }
 }

@@ -13,6 +13,7 @@ pub mod exclusive;
 pub mod file;
 mod member;
 mod memory;
+mod metadata;
 mod read_ahead;
 mod replayed;
 #[doc(hidden)]
@@ -30,6 +31,7 @@ pub use error::Indeterminate as Doubt;
 pub use error::{AppendError, AppendRefused, Indeterminate, ReadError, SnapshotError, TrimError};
 pub use member::{Leader, Member, MemberInfo, Members, SessionEnd};
 pub use memory::MemoryLog;
+pub(crate) use metadata::Metadata;
 pub(crate) use read_ahead::ReadAhead;
 pub use replayed::{Entries, Replayed, ReplayedEntry};
 pub(crate) use stored::{StoredName, StoredState};

@@ -2,7 +2,7 @@
 
 use super::{Error, Registration, Registry};
 use crate::ids::{BrokerId, Epoch, SessionToken};
-use crate::log::Members;
+use crate::log::{Members, Metadata};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,7 +64,19 @@ impl Registry for GuestRegistry {
         broker: &BrokerId,
         registration: Registration,
     ) -> Result<SessionToken, Error> {
-        self.0.register_with(broker, registration.as_guest())
+        self.register_with_metadata(broker, registration, "")
+    }
+
+    fn register_with_metadata(
+        &self,
+        broker: &BrokerId,
+        registration: Registration,
+        metadata: &str,
+    ) -> Result<SessionToken, Error> {
+        let mut metadata = Metadata::parse(metadata);
+        metadata.is_guest = true;
+        self.0
+            .register_with_metadata(broker, registration.as_guest(), &metadata.to_string())
     }
 
     fn renew(&self, session: SessionToken) -> Result<(), Error> {

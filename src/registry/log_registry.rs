@@ -50,8 +50,8 @@ struct State {
     members: Members,
     /// When each lease runs out. That of a replaced session runs on, but cannot be renewed.
     leases: BTreeMap<SessionToken, Tick>,
-    /// The newest rules that each live session knows.
-    rules: BTreeMap<SessionToken, u32>,
+    /// The protocol version and the metadata that each live session has announced.
+    announced: BTreeMap<SessionToken, (u32, String)>,
     /// How sessions ended, and when that is forgotten.
     ended: BTreeMap<SessionToken, (SessionEnd, Tick)>,
 }
@@ -100,7 +100,7 @@ impl LogRegistry {
             self.write(state, Member::Left { session })?;
         }
         if (is_alive || how.proves_silence()) && state.leases.remove(&session).is_some() {
-            state.rules.remove(&session);
+            state.announced.remove(&session);
             let forgotten = self
                 .clock
                 .now()
@@ -122,7 +122,7 @@ impl LogRegistry {
             },
         )?;
         if let Some(earlier) = earlier {
-            state.rules.remove(&earlier);
+            state.announced.remove(&earlier);
         }
         let session = SessionToken::at(position);
         state.leases.insert(session, end);
@@ -154,10 +154,21 @@ impl Registry for LogRegistry {
         broker: &BrokerId,
         registration: Registration,
     ) -> Result<SessionToken, Error> {
+        self.register_with_metadata(broker, registration, "")
+    }
+
+    fn register_with_metadata(
+        &self,
+        broker: &BrokerId,
+        registration: Registration,
+        metadata: &str,
+    ) -> Result<SessionToken, Error> {
         // No member list comes in between.
         let state = &mut *self.state.lock();
         let session = self.join(state, broker)?;
-        state.rules.insert(session, registration.rules);
+        state
+            .announced
+            .insert(session, (registration.rules, metadata.to_owned()));
         if registration.is_guest {
             self.write(state, Member::Draining { session })?;
         }
@@ -182,7 +193,16 @@ impl Registry for LogRegistry {
             .map(|(session, (how, _))| (*session, *how));
         let next_expiry = state.leases.values().min();
         let left = next_expiry.map(|end| end.since(self.clock.now()));
-        let members = state.members.clone().with_rules(state.rules.clone());
+        let announced = state.announced.iter();
+        let rules = announced
+            .clone()
+            .map(|(session, (rules, _))| (*session, *rules));
+        let metadata = announced.map(|(session, (_, text))| (*session, text));
+        let members = state
+            .members
+            .clone()
+            .with_rules(rules)
+            .with_metadata(metadata);
         Ok(members.with_ends(ends).with_next_expiry(left))
     }
 

@@ -127,6 +127,23 @@ pub trait Registry: Send + Sync + Debug {
         Ok(session)
     }
 
+    /// Starts a session with an opaque text of at most 64 KiB, in which the broker announces its
+    /// address and what it serves. Store it atomically with the session, and
+    /// [list](Members::with_metadata) it. The default drops it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`].
+    fn register_with_metadata(
+        &self,
+        broker: &BrokerId,
+        registration: Registration,
+        metadata: &str,
+    ) -> Result<SessionToken, Error> {
+        let _ = metadata;
+        self.register_with(broker, registration)
+    }
+
     /// Renews a session for another [`ttl`](Registry::ttl).
     ///
     /// # Errors

@@ -5,7 +5,7 @@
 //! | `id` | layout version, base of positions, log id | written once |
 //! | `log/<name>` | a sealed payload | written once; its create revision is the position |
 //! | `member/<broker>` | the newest rules that it knows; nothing for 1 | its mod revision is the session's token |
-//! | `alive/<broker>` | | the same, on the session's lease |
+//! | `alive/<broker>` | the session's metadata; may be empty | the same, on the session's lease |
 //! | `draining/<broker>` | | there while the session drains |
 //! | `ended/<broker>` | a session, and `expired` or `closed` | on a lease; without it the end is unknown |
 //! | `ended/<session>/replaced` | a session, and `replaced` | on a lease; written before it is replaced |

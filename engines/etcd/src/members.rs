@@ -27,7 +27,8 @@ const LEASE_POLL: Duration = Duration::from_millis(200);
 pub(crate) struct MemberKeys {
     /// The last session of each broker, alive or not.
     listed: BTreeMap<SessionToken, BrokerId>,
-    alive: BTreeSet<SessionToken>,
+    /// The live sessions, with their metadata.
+    alive: BTreeMap<SessionToken, String>,
     draining: BTreeSet<BrokerId>,
     /// The leader according to its key, alive or not.
     leader: Option<Leader>,
@@ -72,7 +73,10 @@ impl MemberKeys {
                 .listed
                 .insert(keys.session(&kv), broker("member", &kv)?);
         }
-        found.alive = next().iter().map(|kv| keys.session(kv)).collect();
+        for kv in next() {
+            let metadata = kv.value_str().unwrap_or_default().to_owned();
+            found.alive.insert(keys.session(&kv), metadata);
+        }
         for kv in next() {
             found.draining.insert(broker("draining", &kv)?);
         }
@@ -104,7 +108,7 @@ impl MemberKeys {
     pub(crate) fn expired(&self) -> Vec<(&SessionToken, &BrokerId)> {
         let listed = self.listed.iter();
         listed
-            .filter(|(session, _)| !self.alive.contains(session))
+            .filter(|(session, _)| !self.alive.contains_key(session))
             .collect()
     }
 
@@ -113,12 +117,16 @@ impl MemberKeys {
             let draining = self.draining.contains(&broker);
             (session, MemberInfo { broker, draining })
         };
-        let is_alive = |(session, _): &(SessionToken, BrokerId)| self.alive.contains(session);
+        let is_alive = |(session, _): &(SessionToken, BrokerId)| self.alive.contains_key(session);
         let listed = self.listed.into_iter().filter(is_alive);
         let sessions: BTreeMap<_, _> = listed.map(info).collect();
-        let is_running_out = !self.leased.is_subset(&self.alive);
+        let is_running_out = self
+            .leased
+            .iter()
+            .any(|session| !self.alive.contains_key(session));
         Members::new(sessions, self.leader, self.newest)
             .with_rules(self.rules)
+            .with_metadata(self.alive)
             .with_ends(self.ended)
             .with_next_expiry(is_running_out.then_some(LEASE_POLL))
     }

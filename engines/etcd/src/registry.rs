@@ -190,6 +190,7 @@ impl EtcdRegistry {
         self,
         broker: BrokerId,
         registration: Registration,
+        metadata: String,
     ) -> Result<SessionToken, Problem> {
         self.watch_replaced_lease(&broker).await?;
         // If the broker's last session has expired, that is written before its keys are replaced.
@@ -208,7 +209,7 @@ impl EtcdRegistry {
             when: Vec::new(),
             with: vec![
                 TxnOp::put(self.keys.of("member", &broker), rules, None),
-                TxnOp::put(self.keys.of("alive", &broker), "", Some(alive)),
+                TxnOp::put(self.keys.of("alive", &broker), metadata, Some(alive)),
                 mark,
             ],
         };
@@ -388,7 +389,17 @@ impl Registry for EtcdRegistry {
         broker: &BrokerId,
         registration: Registration,
     ) -> Result<SessionToken, Error> {
-        let session = self.call(|registry| registry.begin(broker.clone(), registration))?;
+        self.register_with_metadata(broker, registration, "")
+    }
+
+    fn register_with_metadata(
+        &self,
+        broker: &BrokerId,
+        registration: Registration,
+        metadata: &str,
+    ) -> Result<SessionToken, Error> {
+        let (broker, metadata) = (broker.clone(), metadata.to_owned());
+        let session = self.call(|registry| registry.begin(broker, registration, metadata))?;
         self.watcher.get_or_init(|| {
             let (mut task, keys) = (JoinSet::new(), self.keys.clone());
             let watch = Self::new(Arc::clone(&self.link), keys).watch_leases();

@@ -36,6 +36,19 @@ fn rules_belong_to_a_session_and_not_to_its_name() {
 }
 
 #[test]
+fn metadata_is_listed_with_its_session_and_ends_with_it() {
+    let etcd = Etcd::one();
+    let [writer, reader] = [(); 2].map(|()| etcd.connect(sessions_of(3600)).registry());
+    let (broker, text) = ("a:1".parse().unwrap(), "version 1\naddress 10.0.0.7:80");
+    writer
+        .register_with_metadata(&broker, Registration::default(), text)
+        .unwrap();
+    assert_eq!(reader.members().unwrap().address_of(&broker), "10.0.0.7:80");
+    writer.register(&broker).unwrap();
+    assert_eq!(reader.members().unwrap().address_of(&broker), "a:1");
+}
+
+#[test]
 fn only_a_session_that_its_broker_closed_counts_as_closed() {
     let etcd = Etcd::one();
     let [writer, reader] = [(); 2].map(|()| etcd.connect(sessions_of(3600)).registry());

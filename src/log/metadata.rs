@@ -1,0 +1,125 @@
+//! What a member announces about itself: where it listens, and what it serves.
+//!
+//! Registries store it as opaque text. Stored; keep stable:
+//!
+//! | line | meaning |
+//! | --- | --- |
+//! | `version 1` | comes first. A member that announces nothing has an empty text |
+//! | `guest` | it is not a broker |
+//! | `address ADDRESS` | where it listens |
+//! | `namespaces A B ...` | it serves only these, which may be none |
+//! | `job NAME COUNT` | it runs the partitions below `COUNT` of this job |
+//!
+//! Readers skip lines that they do not know.
+
+use crate::ids::Namespace;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+const HEADER: &str = "version 1";
+
+/// The metadata of a session.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Metadata {
+    pub(crate) is_guest: bool,
+    /// Without whitespace.
+    pub(crate) address: Option<String>,
+    /// `None` stands for all, except those of jobs.
+    pub(crate) namespaces: Option<BTreeSet<Namespace>>,
+    /// The number of partitions of each job.
+    pub(crate) jobs: BTreeMap<String, u32>,
+}
+
+impl Metadata {
+    /// The longest text that a registry has to store.
+    pub(crate) const BYTES_MAX: usize = 64 << 10;
+
+    /// A text of another version counts as empty.
+    pub(crate) fn parse(text: &str) -> Self {
+        let (mut metadata, mut lines) = (Self::default(), text.lines());
+        if lines.next() != Some(HEADER) {
+            return metadata;
+        }
+        for line in lines {
+            match line.split(' ').collect::<Vec<_>>().as_slice() {
+                ["guest"] => metadata.is_guest = true,
+                ["address", address] => metadata.address = Some((*address).to_owned()),
+                ["namespaces", names @ ..] => {
+                    let names = names.iter().filter_map(|name| name.parse().ok());
+                    metadata.namespaces = Some(names.collect());
+                }
+                ["job", name, count] => {
+                    let count = count.parse().unwrap_or(0);
+                    metadata.jobs.insert((*name).to_owned(), count);
+                }
+                _ => {}
+            }
+        }
+        metadata
+    }
+
+    pub(crate) fn serves(&self, namespace: &Namespace) -> bool {
+        let is_listed = |names: &BTreeSet<_>| names.contains(namespace);
+        match namespace.job() {
+            _ if self.is_guest => false,
+            Some((job, index)) => self.jobs.get(job).is_some_and(|count| index < *count),
+            None => self.namespaces.as_ref().is_none_or(is_listed),
+        }
+    }
+}
+
+impl fmt::Display for Metadata {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if *self == Self::default() {
+            return Ok(());
+        }
+        f.write_str(HEADER)?;
+        if self.is_guest {
+            f.write_str("\nguest")?;
+        }
+        if let Some(address) = &self.address {
+            write!(f, "\naddress {address}")?;
+        }
+        if let Some(names) = &self.namespaces {
+            f.write_str("\nnamespaces")?;
+            names.iter().try_for_each(|name| write!(f, " {name}"))?;
+        }
+        let mut jobs = self.jobs.iter();
+        jobs.try_for_each(|(name, count)| write!(f, "\njob {name} {count}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOLDEN: &str = "version 1\naddress 10.0.0.7:80\nnamespaces a/b a/c\njob shop/outbox 2";
+
+    fn served(text: &str) -> [bool; 4] {
+        let names = [
+            "a/b",
+            "a/d",
+            "shop/outbox~job-1~fixed",
+            "shop/outbox~job-2~fixed",
+        ];
+        names.map(|name| Metadata::parse(text).serves(&name.parse().unwrap()))
+    }
+
+    #[test]
+    fn version_1_is_written_and_read_as_documented() {
+        for text in [GOLDEN, "", "version 1\nguest", "version 1\nnamespaces"] {
+            assert_eq!(Metadata::parse(text).to_string(), text);
+        }
+        assert_eq!(served(GOLDEN), [true, false, true, false]);
+        assert_eq!(served(""), [true, true, false, false]);
+        assert_eq!(served("version 1\nnamespaces"), [false; 4]);
+        assert_eq!(served("version 1\nguest"), [false; 4]);
+    }
+
+    #[test]
+    fn unknown_lines_and_versions_are_skipped() {
+        let extended = Metadata::parse(&format!("{GOLDEN}\nzone a"));
+        assert_eq!(extended, Metadata::parse(GOLDEN));
+        assert_eq!(Metadata::parse("version 2\nguest"), Metadata::default());
+    }
+}
