@@ -4,9 +4,13 @@
 //! dropped without a result, the waiting side gets [`Abandoned`], which means that the outcome is
 //! unknown.
 
+mod on_drop;
 mod polling;
+mod wait_list;
 
+pub(crate) use on_drop::OnDrop;
 pub(crate) use polling::{poll_before, poll_while};
+pub(crate) use wait_list::WaitList;
 
 use crate::sync::{Condvar, LockId, Mutex};
 use std::fmt;
@@ -40,7 +44,7 @@ pub struct Abandoned;
 /// assert_eq!(pending.wait(), Err(Abandoned));
 /// ```
 #[must_use = "a result that is not read is lost"]
-pub struct Pending<T>(Arc<Shared<T>>);
+pub struct Pending<T>(Arc<Shared<T>>, Option<Arc<OnDrop>>);
 
 /// The side that provides the result, once.
 pub struct Completer<T>(Option<Arc<Shared<T>>>);
@@ -125,7 +129,7 @@ fn channel_with<T>(
         changed: Condvar::new(),
         needs,
     });
-    (Completer(Some(Arc::clone(&shared))), Pending(shared))
+    (Completer(Some(Arc::clone(&shared))), Pending(shared, None))
 }
 
 /// Creates an already completed result.
@@ -239,6 +243,13 @@ impl<T: Clone> Shared<T> {
                 State::Waiting(_) => self.changed.wait(&mut state),
             }
         }
+    }
+}
+
+impl<T> Pending<T> {
+    /// Keeps `guard` until the last clone is dropped.
+    pub(crate) fn guarded(self, guard: OnDrop) -> Self {
+        Self(self.0, Some(Arc::new(guard)))
     }
 }
 
@@ -395,7 +406,7 @@ impl<T: Clone> Future for Pending<T> {
 
 impl<T> Clone for Pending<T> {
     fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+        Self(Arc::clone(&self.0), self.1.clone())
     }
 }
 

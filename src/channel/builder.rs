@@ -1,59 +1,20 @@
-//! Starting a broker.
+//! Configuring a broker.
 
 use super::cluster::Cluster;
-use super::handle::{Channel, Parts};
+use super::handle::Channel;
 use super::hooks::async_handler::{AsyncHandler, HookError, Spawn};
 use super::hooks::handler::{Ignore, OwnershipHandler};
-use super::hooks::releases::Releases;
 use super::hooks::tasks::Tasks;
-use super::load::balancing::{self, BalancerHandle};
-use super::load::load_reports::{self, LoadReports};
-use super::load::splitting::OwnSplits;
-use super::observe::health::HealthReporter;
-use super::observe::problems::Problems;
-use super::observe::trace;
 use super::routing::open_bundles::{Noting, OpenBundles, Ownerships};
-use super::routing::outages::Outages;
 use super::routing::router::Router;
-use super::runtime::compaction::Compaction;
-use super::runtime::core::Core;
-use super::runtime::deferred::Deferred;
-use super::runtime::driver::Driver;
-use super::runtime::effects::Effects;
-use super::runtime::health_check::{Check, HealthCheck};
-use super::runtime::threads::{self, Threads};
-use crate::balance::{LeaderBalancer, Schedule, Splitter};
-use crate::clock::Clock;
+use super::settings::{Settings, StartError};
+use crate::balance::{LeaderBalancer, Splitter};
 use crate::compactor::Policy;
 use crate::ids::BrokerId;
-use crate::protocol::{Config, Placement, Protocol, Startup};
+use crate::protocol::{Config, Placement};
 use crate::state::RULES_VERSION;
-use crate::sync::mpsc;
-use crate::sync::thread::JoinHandle;
 use std::fmt;
 use std::sync::Arc;
-
-/// An error from starting a broker.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum StartError {
-    /// A field of the [`Config`] is invalid.
-    #[error("invalid configuration: `{field}` must be {expected}")]
-    Config {
-        /// The name of the field.
-        field: &'static str,
-        /// The values that are allowed.
-        expected: &'static str,
-    },
-    /// A thread could not be spawned.
-    #[error("cannot start a thread for {broker}: {source}")]
-    Thread {
-        /// The broker.
-        broker: BrokerId,
-        /// The error of the operating system.
-        source: std::io::Error,
-    },
-}
 
 /// Configures and starts a broker. Created by [`Channel::join`].
 #[must_use = "nothing runs before it is started"]
@@ -64,19 +25,6 @@ pub struct Builder<T = ()> {
     /// The same, without the type of the values.
     ownerships: Arc<dyn Ownerships>,
     pub(super) settings: Settings,
-}
-
-/// All that does not depend on the type of the handler's values.
-pub(super) struct Settings {
-    broker: BrokerId,
-    cluster: Option<Cluster>,
-    placement: Option<Box<dyn Placement>>,
-    config: Config,
-    policy: Policy,
-    balancer: Option<LeaderBalancer>,
-    splitter: Option<Splitter>,
-    startup: Startup,
-    health_check: Option<Check>,
 }
 
 impl<T> fmt::Debug for Builder<T> {
@@ -104,6 +52,34 @@ impl Channel {
     pub fn join(cluster: impl Into<Cluster>, broker: BrokerId) -> Builder {
         Builder::new(broker).cluster(cluster).rules(RULES_VERSION)
     }
+
+    /// Returns a builder for a guest: a proxy or a tool that never owns a bundle and never leads.
+    /// It can [find owners](Self::find_owner), have bundles assigned, and issue every command. Give
+    /// each guest a name that no other member uses.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::{Channel, Cluster};
+    /// use std::time::Duration;
+    ///
+    /// let (cluster, timeout) = (Cluster::memory(), Duration::from_secs(10));
+    /// let builder = Channel::join(cluster.clone(), "pod-7".parse()?);
+    /// let broker = builder.address("10.0.0.7:80").start()?;
+    /// assert!(broker.wait_ready(timeout));
+    /// let rooms = "game/rooms".parse()?;
+    /// broker.ensure_namespace(&rooms, None).wait_result()?;
+    ///
+    /// let gateway = Channel::guest(cluster, "gateway-1".parse()?).start()?;
+    /// let owner = gateway.find_owner(&rooms, 42, timeout).wait_result()?;
+    /// assert_eq!(owner.address(), "10.0.0.7:80");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn guest(cluster: impl Into<Cluster>, name: BrokerId) -> Builder {
+        let mut builder = Self::join(cluster, name);
+        builder.settings.metadata.is_guest = true;
+        builder
+    }
 }
 
 impl Builder {
@@ -116,17 +92,7 @@ impl Builder {
                 open: Arc::clone(&open),
             }),
             open,
-            settings: Settings {
-                broker,
-                cluster: None,
-                placement: None,
-                config: Config::default(),
-                policy: Policy::default(),
-                balancer: None,
-                splitter: None,
-                startup: Startup::default(),
-                health_check: None,
-            },
+            settings: Settings::new(broker),
         }
     }
 }
@@ -197,6 +163,14 @@ impl<T> Builder<T> {
             open,
             settings: self.settings,
         }
+    }
+
+    /// Sets the address at which clients and proxies reach this broker, so that its name need not
+    /// be one. Members learn it when the broker joins: see [`Channel::find_owner`] and
+    /// [`Members::address_of`](crate::log::Members::address_of). Default: the broker's name.
+    pub fn address(mut self, address: impl fmt::Display) -> Self {
+        self.settings.metadata.address = Some(address.to_string());
+        self
     }
 
     /// Sets the placement, which chooses a broker within the [constraints](Config::constraints)
@@ -328,82 +302,4 @@ impl<T> Builder<T> {
         let router = Router::new(Arc::clone(&parts.core), self.open);
         Ok(Channel::new(parts, router, thread))
     }
-}
-
-impl Settings {
-    /// Starts the broker's threads, and returns the standby thread.
-    fn start(
-        mut self,
-        handler: Arc<dyn OwnershipHandler>,
-        ownerships: Arc<dyn Ownerships>,
-    ) -> Result<(Parts, JoinHandle<()>), StartError> {
-        let cluster = self.cluster.take().unwrap_or_else(|| alone(&self.broker));
-        self.config.session_ttl = cluster.registry.ttl();
-        if let Some((field, expected)) = self.config.invalid_field() {
-            return Err(StartError::Config { field, expected });
-        }
-        let (placement, kind) =
-            load_reports::placement(self.placement.take(), self.balancer.as_ref());
-        let core = Arc::new(self.core(placement, cluster.clock));
-        let (log, loads, config) = (cluster.log, cluster.loads, &self.config);
-        let schedule = self.balancer.as_ref().map(LeaderBalancer::schedule);
-        let report_ttl = schedule.unwrap_or(&Schedule::default()).report_ttl;
-        let (sender, messages) = mpsc::channel();
-        let handle = |balancer| Arc::new(BalancerHandle::new(balancer, Arc::clone(&loads), sender));
-        let balancer = self.balancer.map(handle);
-        let (effects, registry_calls) = Effects::new(Arc::clone(&log));
-        let driver = Arc::new(Driver::new(
-            Arc::clone(&core),
-            effects,
-            Compaction::new(Arc::clone(&log), self.policy),
-            Releases::new(&core, config, ownerships),
-            HealthReporter::new(Arc::clone(&loads), &core.broker),
-            balancer.clone(),
-            Deferred::new(config.waiting_max),
-        ));
-        let health_check = self.health_check;
-        let start_threads = || {
-            let balancing = balancer.clone().map(|balancer| {
-                let core = Arc::clone(&core);
-                threads::spawn("deedbook-balance", move || {
-                    balancing::run(&core, &balancer, &messages)
-                })
-            });
-            let threads = Threads {
-                log,
-                registry: cluster.registry,
-                registry_calls,
-                health_check: health_check.map(|check| HealthCheck::new(check, config.session_ttl)),
-                handler,
-                balancer: balancing.transpose()?,
-            };
-            threads.start(&driver)
-        };
-        let broker = self.broker;
-        let thread = start_threads().map_err(|source| {
-            driver.end(|| {});
-            StartError::Thread { broker, source }
-        })?;
-        let parts = Parts {
-            core,
-            load_reports: LoadReports::new(loads, kind, report_ttl),
-            balancer,
-            own_splits: self.splitter.map(OwnSplits::new),
-            log_use: cluster.log_use,
-        };
-        Ok((parts, thread))
-    }
-
-    fn core(&self, placement: Box<dyn Placement>, clock: Arc<dyn Clock>) -> Core {
-        let (broker, config) = (self.broker.clone(), self.config.clone());
-        let protocol = Protocol::new(broker, config, self.startup, placement, clock.now());
-        let problems = Problems::new(self.startup.rules.min(RULES_VERSION));
-        Core::new(protocol, Outages::new(&self.config), problems, clock)
-    }
-}
-
-/// A cluster of its own for a broker that was started without one.
-fn alone(broker: &BrokerId) -> Cluster {
-    trace::alone(broker);
-    Cluster::memory()
 }

@@ -2,7 +2,7 @@
 //!
 //! Start a broker with [`Channel::join`] on a [`Cluster`], and give it an [`OwnershipHandler`] or
 //! an [`AsyncHandler`] that opens and closes bundles. [`Channel::route_within`] tells where each
-//! request goes. A [`Follower`] reads ownership without joining the cluster.
+//! request goes. A proxy joins as a [guest](Channel::guest), and a [`Follower`] only reads.
 
 // All decisions are made in `protocol`. This module feeds it events and carries
 // out its commands. One thread at a time does that, the one that *drives*. ARCHITECTURE.md shows
@@ -35,7 +35,7 @@
 // | `Queue::state` | the events, the hooks, and who drives | to add or take some | |
 // | `SharedReader::reader` | the place in the log | while entries are read; only the tail thread waits for it | the log's locks, `Queue::state` |
 // | `Replies::waiting` | callers that wait | to add or take one | |
-// | `Shutdown::state` | callers of `close`, and its report | to add or take them | |
+// | `Shutdown::state` | callers of `close`, and its report | to add or take them | `Shutdown::watchers` |
 // | `Listeners::list` | the listeners | to add one, or to take all out before they are called | |
 // | `Progress::error` | why the log can't be read | to copy it | |
 // | `Outages::dead` | since when owners are dead | to read or replace it | |
@@ -63,11 +63,12 @@ mod load;
 mod observe;
 mod routing;
 mod runtime;
+mod settings;
 
 // After `builder`, so that rustdoc shows `Channel::join` first.
 mod api;
 
-pub use builder::{Builder, StartError};
+pub use builder::Builder;
 pub use cluster::Cluster;
 pub use commands::admin::{BrokerCommand, NamespaceCommand};
 pub use commands::bulk::{BulkCommand, BulkResult};
@@ -92,7 +93,9 @@ pub use observe::health::Health;
 pub use observe::metrics::{METRICS, Metric, MetricKind, Sample};
 pub use observe::status::Status;
 pub use observe::subscription::{NextUpdate, Subscription, SubscriptionConfig, Update};
+pub use routing::location::Location;
 pub use routing::outages::NotServed;
 pub use routing::route::Routing;
 pub use routing::router::Route;
 pub use routing::served::{Loss, Served};
+pub use settings::StartError;

@@ -10,35 +10,8 @@ use std::time::Duration;
 /// A [`Channel`](crate::channel::Channel) with this registry never owns a bundle and never becomes
 /// the leader. It can still look up owners, subscribe, and issue every command.
 ///
-/// Give each guest a unique name that no broker uses.
-///
-/// # Examples
-///
-/// ```
-/// use deedbook::channel::{Channel, Cluster};
-/// use deedbook::clock::BootClock;
-/// use deedbook::ids::{BundleId, KeyRange};
-/// use deedbook::registry::GuestRegistry;
-/// use std::sync::Arc;
-/// use std::time::Duration;
-///
-/// let cluster = Cluster::memory();
-/// let broker = Channel::join(cluster.clone(), "broker-1:8080".parse()?).start()?;
-/// let limit = Duration::from_secs(10);
-/// assert!(broker.wait_ready(limit));
-///
-/// let registry = GuestRegistry::new(Arc::clone(cluster.registry()));
-/// let as_guest = Cluster::on(Arc::clone(cluster.log()), Arc::new(registry), Arc::new(BootClock));
-/// let guest = Channel::join(as_guest, "alice@desk".parse()?).start()?;
-/// assert!(guest.wait_ready(limit));
-///
-/// let bundle = BundleId::new("acme/orders".parse()?, KeyRange::FULL);
-/// guest.create_namespace(bundle.namespace(), None).wait_result()?;
-/// let placed = guest.place(&bundle).wait_result()?; // only the broker can get it
-/// broker.refresh(placed.position).wait()?; // the guest may have read of it first
-/// assert_eq!(broker.owned(), [bundle]);
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
+/// [`Channel::guest`](crate::Channel::guest) uses it. Give each guest a unique name that no broker
+/// uses.
 #[derive(Clone, Debug)]
 pub struct GuestRegistry(Arc<dyn Registry>);
 

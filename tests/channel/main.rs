@@ -17,6 +17,7 @@ mod log_in_files;
 mod own_numbers;
 mod partitions;
 mod prepared;
+mod proxies;
 mod range_fences;
 mod readiness;
 mod refresh;

@@ -145,6 +145,12 @@ fn a_registry_that_drops_what_a_broker_announces_is_a_problem() {
     let a = start(Channel::join(minimal.clone(), name("a")));
     assert!(a.status().problems[0].contains("stays on version 1"));
     let b = start(Channel::join(minimal.clone(), name("b")).rules(1));
+    let d = start(
+        Channel::join(minimal, name("d"))
+            .rules(1)
+            .address("10.0.0.7:80"),
+    );
+    assert!(d.status().problems[0].contains("does not list this broker's address"));
     let c = start(Channel::join(full, name("c")));
     assert_eq!(
         [b.status().problems.len(), c.status().problems.len()],

@@ -57,4 +57,10 @@ impl<T> Channel<T> {
         core.queue.push(Message::Step(Event::Close { deadline }));
         pending
     }
+
+    /// Completes when the broker has ended: after [`close`](Self::close), a panic, or the drop of
+    /// its last handle. Select on it in loops that should end with the broker.
+    pub fn closed(&self) -> Pending<()> {
+        self.core().shutdown.watch()
+    }
 }

@@ -7,7 +7,7 @@ use crate::channel::handle::Channel;
 use crate::channel::load::balancing::{BalancerHandle, Balancing};
 use crate::channel::load::splitting::{OwnSplits, Splitting};
 use crate::channel::observe::subscription::{Subscription, SubscriptionConfig};
-use crate::channel::runtime::listeners::Interest;
+use crate::channel::runtime::listeners::{Interest, Notice};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position, Topic};
 use crate::pending::{self, Pending};
 use crate::planner::split::Topics;
@@ -231,14 +231,8 @@ impl<T> Channel<T> {
     #[must_use = "dropped, it ends"]
     pub fn watch(&self, bundle: &BundleId) -> Subscription {
         let (subscription, mut sender) = Subscription::new(&SubscriptionConfig::default());
-        let watched = bundle.clone();
-        self.core().listeners.add_keeping(move |notice| {
-            Interest::stays_if(if notice.change.bundle == watched {
-                sender.send(notice.shared())
-            } else {
-                sender.is_wanted()
-            })
-        });
-        subscription
+        let listeners = &self.core().listeners;
+        let send = move |notice: &Notice<'_>| Interest::stays_if(sender.send(notice.shared()));
+        subscription.guarded(listeners.add_for(bundle, send))
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::channel::commands::results::LookUpResult;
 use crate::channel::handle::Channel;
+use crate::channel::routing::location::Location;
 use crate::channel::routing::outages::NotServed;
 use crate::channel::routing::route::{Answer, Routing};
 use crate::channel::routing::router::Route;
@@ -10,6 +11,7 @@ use crate::channel::runtime::replies::ReplyTo;
 use crate::ids::{BundleId, Namespace, Topic};
 use crate::pending::{self, Pending};
 use crate::protocol::{Mine, Request};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// # Routing
@@ -44,10 +46,7 @@ impl<T: Send + Sync + 'static> Channel<T> {
         let route = self.route_key(namespace, key);
         let is_worth_a_wait = match &route {
             Route::Here(_) | Route::Elsewhere { .. } => false,
-            Route::NotYet { why, retry_after } => match why {
-                NotServed::OwnerDead { .. } => *retry_after <= limit,
-                _ => self.core().is_running(),
-            },
+            Route::NotYet { why, retry_after } => why.is_worth_a_wait(*retry_after, limit),
         };
         if !is_worth_a_wait {
             return Routing(Answer::Known(route));
@@ -59,6 +58,44 @@ impl<T: Send + Sync + 'static> Channel<T> {
         let reply = move || completer.complete(router.route(&namespace, key));
         self.parts().core.locate(wanted, key, limit, reply);
         Routing(Answer::Later(pending))
+    }
+
+    /// Finds the broker that serves a key, for forwarding a request or a connection to it. Like
+    /// [`route_key_within`](Self::route_key_within), it has the bundle assigned and waits if
+    /// necessary. After the channel has ended, it fails with [`NotServed::Closed`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::{Channel, HookError, Namespace};
+    /// use std::time::Duration;
+    ///
+    /// async fn follow(gateway: Channel, rooms: Namespace, key: u32) -> Result<(), HookError> {
+    ///     loop {
+    ///         let owner = gateway.find_owner(&rooms, key, Duration::from_secs(15));
+    ///         let owner = owner.result().await?;
+    ///         println!("forward to {}", owner.address());
+    ///         owner.moved().await?;
+    ///     }
+    /// }
+    /// ```
+    pub fn find_owner(
+        &self,
+        namespace: &Namespace,
+        key: u32,
+        timeout: Duration,
+    ) -> Pending<Result<Location, NotServed>> {
+        let core = &self.parts().core;
+        match Location::find(core, namespace, key) {
+            Err((why, retry_after)) if why.is_worth_a_wait(retry_after, timeout) => {}
+            known => return pending::ready(known.map_err(|(why, _)| why)),
+        }
+        let (completer, pending) = core.pending();
+        let (asked, wanted) = (Arc::clone(core), namespace.clone());
+        core.locate(namespace.clone(), key, timeout, move || {
+            completer.complete(Location::find(&asked, &wanted, key).map_err(|(why, _)| why));
+        });
+        pending
     }
 }
 

@@ -3,10 +3,9 @@
 use crate::channel::handle::Channel;
 use crate::channel::observe::status::Status;
 use crate::channel::observe::subscription::{Subscription, SubscriptionConfig};
-use crate::channel::runtime::listeners::Interest;
 use crate::ids::{BundleId, Position};
 use crate::log::Members;
-use crate::pending::{Completer, Pending};
+use crate::pending::Pending;
 use crate::state::Row;
 use crate::table::Table;
 
@@ -67,33 +66,14 @@ impl<T> Channel<T> {
 
     /// Completes with the first row of a bundle that `wanted` accepts. It is called with the
     /// current row and with every later one; `None` stands for an absent bundle.
+    ///
+    /// The wait costs nothing when other bundles change, and dropping the result ends it.
     pub fn wait_until(
         &self,
         bundle: &BundleId,
         wanted: impl Fn(Option<&Row>) -> bool + Send + 'static,
     ) -> Pending<Option<Row>> {
-        let (completer, pending) = self.core().pending();
-        let watched = bundle.clone();
-        // No entry is applied while this is held, so that no change is missed in between.
-        let protocol = self.core().protocol.read();
-        let row = protocol.table().get(bundle);
-        if wanted(row) {
-            completer.complete(row.cloned());
-            return pending;
-        }
-        let mut completer = Some(completer);
-        self.core().listeners.add(move |change| {
-            let row = change.after.as_ref();
-            if change.bundle != watched || !wanted(row) {
-                // The listener ends with the last caller that waits.
-                return Interest::stays_if(completer.as_ref().is_some_and(Completer::is_wanted));
-            }
-            if let Some(completer) = completer.take() {
-                completer.complete(row.cloned());
-            }
-            Interest::Ends
-        });
-        pending
+        self.core().wait_until(bundle, wanted, |row| row.cloned())
     }
 
     /// Completes when this broker's table has read the log up to a position, such as that of a

@@ -17,10 +17,10 @@ use crate::table::{Error, Feed, FeedItem, ReaderEvent, Table};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A read-only view of a cluster's log that does not join the cluster, for proxies, tools and
-/// tests.
+/// A read-only view of a cluster's log that does not join the cluster, for tools and tests.
 ///
-/// Its table may lag behind the log, but never contradicts it.
+/// Its table may lag behind the log, but never contradicts it. It cannot have a bundle assigned, so
+/// a proxy joins as a [guest](crate::Channel::guest) instead.
 ///
 /// # Examples
 ///

@@ -1,5 +1,6 @@
 //! Problems of a broker that the log does not show.
 
+use crate::log::Metadata;
 use crate::protocol::Protocol;
 use crate::registry::Error;
 use crate::sync::Mutex;
@@ -9,14 +10,17 @@ use crate::sync::Mutex;
 pub(crate) struct Problems {
     /// The protocol version that the broker announces.
     rules: u32,
+    /// What else it announces.
+    pub(crate) metadata: Metadata,
     /// Guards the error of the last health check. Held to replace or copy it.
     unhealthy: Mutex<Option<Error>>,
 }
 
 impl Problems {
-    pub(crate) fn new(rules: u32) -> Self {
+    pub(crate) fn new(rules: u32, metadata: Metadata) -> Self {
         Self {
             rules,
+            metadata,
             unhealthy: Mutex::default(),
         }
     }
@@ -41,6 +45,16 @@ impl Problems {
                  {version}; implement `Registry::register_with` and `Members::with_rules`, or \
                  start brokers with `rules({version})`"
             ));
+        }
+        if !self.metadata.is_guest
+            && self.metadata != Metadata::default()
+            && *members.metadata_of(&own.broker) == Metadata::default()
+        {
+            problems.push(
+                "the registry does not list this broker's address, namespaces and jobs; implement \
+                 `Registry::register_with_metadata` and `Members::with_metadata`"
+                    .to_owned(),
+            );
         }
         problems
     }

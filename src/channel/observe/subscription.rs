@@ -5,6 +5,7 @@
 //! reaches the marker. So memory is bounded, and the last state of every bundle arrives.
 
 use crate::ids::id_hash;
+use crate::pending::OnDrop;
 use crate::receive::{Closed, Listener, MemoryLimit, QUEUE_SIZE_MAX, Queue, QueueStatus, Take};
 use crate::sync::Mutex;
 use crate::table::RowChange;
@@ -85,6 +86,8 @@ impl Default for SubscriptionConfig {
 /// ```
 pub struct Subscription {
     queue: Queue<Item>,
+    /// Removes its listener, if that gets the changes of one bundle only.
+    guard: Option<OnDrop>,
 }
 
 /// An item of the queue.
@@ -127,7 +130,13 @@ impl Subscription {
             queue: queue.clone(),
             gap: None,
         };
-        (Self { queue }, sender)
+        let guard = None;
+        (Self { queue, guard }, sender)
+    }
+
+    pub(crate) fn guarded(mut self, guard: OnDrop) -> Self {
+        self.guard = Some(guard);
+        self
     }
 
     /// Returns the next update, if one is available.

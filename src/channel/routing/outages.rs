@@ -3,6 +3,7 @@
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Holder};
 use crate::log::Members;
+use crate::pending::Abandoned;
 use crate::protocol::{Config, Protocol, UnservedBundle};
 use crate::state::{Record, Row};
 use crate::sync::Mutex;
@@ -43,6 +44,23 @@ pub enum NotServed {
     /// The queried broker has closed, and knew of no other broker that serves the topic.
     #[error("this broker has closed")]
     Closed,
+}
+
+impl NotServed {
+    /// Whether the reason may pass within the timeout.
+    pub(crate) fn is_worth_a_wait(&self, retry_after: Duration, timeout: Duration) -> bool {
+        match self {
+            Self::OwnerDead { .. } => retry_after <= timeout,
+            Self::Closed => false,
+            _ => true,
+        }
+    }
+}
+
+impl From<Abandoned> for NotServed {
+    fn from(_: Abandoned) -> Self {
+        Self::Closed
+    }
 }
 
 /// Since when the owners of bundles are dead, as this broker learned it.

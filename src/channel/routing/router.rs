@@ -76,7 +76,8 @@ impl<T> Route<T> {
     pub(crate) const fn closed() -> Self {
         Self::NotYet {
             why: NotServed::Closed,
-            retry_after: Duration::ZERO,
+            // Not zero, so that a loop that retries does not spin.
+            retry_after: Duration::from_secs(1),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A bundle that this broker serves, as requests and background work see it.
 
 use crate::ids::{BundleId, Fence};
-use crate::pending::{self, Completer, Pending};
+use crate::pending::{self, Pending, WaitList};
 use crate::sync::Mutex;
 use std::fmt;
 use std::mem;
@@ -55,37 +55,6 @@ struct Waiters {
     /// Whether the last `split` hook is no longer needed.
     is_split_cancelled: bool,
     split_cancelled: WaitList<()>,
-}
-
-/// Callers that wait for the same answer. Each has a channel of its own: a shared one would keep
-/// the waker, and so the task, of every request that has ever waited.
-struct WaitList<T>(Vec<Completer<T>>);
-
-impl<T> Default for WaitList<T> {
-    fn default() -> Self {
-        Self(Vec::new())
-    }
-}
-
-impl<T: Copy> WaitList<T> {
-    /// Adds a caller. Also returns callers that no longer wait, to be dropped outside the lock.
-    fn add(&mut self) -> (Pending<T>, Vec<Completer<T>>) {
-        let mut gone = Vec::new();
-        if self.0.len() == self.0.capacity() {
-            gone.extend(self.0.extract_if(.., |waiter| !waiter.is_wanted()));
-            // This keeps the cost of the scans constant per caller.
-            self.0.reserve(self.0.len());
-        }
-        let (completer, pending) = pending::channel();
-        self.0.push(completer);
-        (pending, gone)
-    }
-
-    fn complete(self, answer: T) {
-        for waiter in self.0 {
-            waiter.complete(answer);
-        }
-    }
 }
 
 /// Passes a rejected fence on to the protocol.

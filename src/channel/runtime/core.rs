@@ -1,7 +1,7 @@
 //! What the threads of a broker and its handles share.
 
 use super::deferred::Retry;
-use super::listeners::Listeners;
+use super::listeners::{Interest, Listeners};
 use super::progress::Progress;
 use super::queue::{Message, Queue};
 use super::replies::{Replies, ReplyTo};
@@ -15,6 +15,7 @@ use crate::clock::Clock;
 use crate::ids::{BrokerId, BundleId, Namespace, Position};
 use crate::pending::{self, Completer, Pending};
 use crate::protocol::{Answer, Ask, Event, Holdings, Mine, Protocol, Refused, Request};
+use crate::state::Row;
 use crate::sync::ReentrantLock;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
@@ -175,6 +176,31 @@ impl Core {
         let refused = self.replies.add_position(position, completer);
         drop(protocol);
         drop(refused);
+    }
+
+    /// Completes with the `result` for the first row of a bundle that `wanted` accepts.
+    pub(crate) fn wait_until<R: Send + 'static>(
+        &self,
+        bundle: &BundleId,
+        wanted: impl Fn(Option<&Row>) -> bool + Send + 'static,
+        result: fn(Option<&Row>) -> R,
+    ) -> Pending<R> {
+        let (completer, pending) = self.pending();
+        // No entry is applied while this is held, so that no change is missed in between.
+        let protocol = self.protocol.read();
+        let row = protocol.table().get(bundle);
+        if wanted(row) {
+            completer.complete(result(row));
+            return pending;
+        }
+        let mut completer = Some(completer);
+        pending.guarded(self.listeners.add_for(bundle, move |notice| {
+            let row = notice.change.after.as_ref();
+            if let Some(completer) = completer.take_if(|_| wanted(row)) {
+                completer.complete(result(row));
+            }
+            Interest::stays_if(completer.is_some())
+        }))
     }
 
     /// Whether commands are taken.

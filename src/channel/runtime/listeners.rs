@@ -1,8 +1,11 @@
 //! Listeners that hear of each change of the table.
 
+use crate::ids::{BundleId, IdMap};
+use crate::pending::OnDrop;
 use crate::sync::Mutex;
 use crate::table::RowChange;
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -43,14 +46,30 @@ pub(crate) struct Listeners {
     /// Guards the list. [`notify`](Listeners::notify) takes the list out while it calls the
     /// listeners, so that a listener may add another one. The table may be locked outside it, never
     /// inside.
-    list: Mutex<List>,
+    list: Arc<Mutex<List>>,
 }
 
 #[derive(Default)]
 struct List {
     listeners: Vec<Listener>,
+    /// The listeners of single bundles, by number. They stay in the list while they are called, so
+    /// that they can be removed meanwhile. Only the notifying thread locks one.
+    by_bundle: IdMap<BundleId, BTreeMap<u64, Arc<Mutex<Listener>>>>,
+    added: u64,
     /// No change follows.
     is_closed: bool,
+}
+
+impl List {
+    /// The caller drops the result outside the lock.
+    fn remove(&mut self, bundle: &BundleId, number: u64) -> Option<Arc<Mutex<Listener>>> {
+        let listeners = self.by_bundle.get_mut(bundle)?;
+        let removed = listeners.remove(&number);
+        if listeners.is_empty() {
+            self.by_bundle.remove(bundle);
+        }
+        removed
+    }
 }
 
 impl Listeners {
@@ -70,24 +89,57 @@ impl Listeners {
         }
     }
 
+    /// Adds a listener for one bundle, which costs nothing when others change. Dropping the result
+    /// removes it.
+    pub(crate) fn add_for(
+        &self,
+        bundle: &BundleId,
+        listener: impl FnMut(&Notice<'_>) -> Interest + Send + 'static,
+    ) -> OnDrop {
+        let mut list = self.list.lock();
+        list.added += 1;
+        let (number, bundle) = (list.added, bundle.clone());
+        if !list.is_closed {
+            let listeners = list.by_bundle.entry(bundle.clone()).or_default();
+            listeners.insert(number, Arc::new(Mutex::new(Box::new(listener))));
+        }
+        let list = Arc::clone(&self.list);
+        OnDrop::new(move || {
+            let _removed = list.lock().remove(&bundle, number);
+        })
+    }
+
     /// Calls all listeners with each change. The table has the changes already, and no lock is
     /// held. A listener that panics is dropped; the others go on.
     pub(crate) fn notify<'a>(&self, changes: impl IntoIterator<Item = &'a RowChange>) {
-        let mut listeners = mem::take(&mut self.list.lock().listeners);
-        if listeners.is_empty() {
+        let mut list = self.list.lock();
+        let (mut listeners, has_single) =
+            (mem::take(&mut list.listeners), !list.by_bundle.is_empty());
+        drop(list);
+        if listeners.is_empty() && !has_single {
             return;
         }
         for change in changes {
             let shared = OnceCell::new();
             let notice = Notice { change, shared };
-            listeners.retain_mut(|listener| {
-                let interest = catch_unwind(AssertUnwindSafe(|| listener(&notice)));
-                matches!(interest, Ok(Interest::Stays))
-            });
+            listeners.retain_mut(|listener| stays(listener, &notice));
+            if has_single {
+                self.notify_single(&notice);
+            }
         }
         let mut list = self.list.lock();
         listeners.append(&mut list.listeners);
         list.listeners = listeners;
+    }
+
+    fn notify_single(&self, notice: &Notice<'_>) {
+        let bundle = &notice.change.bundle;
+        let listeners = self.list.lock().by_bundle.get(bundle).cloned();
+        for (number, listener) in listeners.into_iter().flatten() {
+            if !stays(&mut listener.lock(), notice) {
+                let _removed = self.list.lock().remove(bundle, number);
+            }
+        }
     }
 
     /// Drops all listeners: no change follows.
@@ -99,6 +151,12 @@ impl Listeners {
         let list = mem::replace(&mut *self.list.lock(), closed);
         drop(list);
     }
+}
+
+/// Calls a listener, and returns whether it stays.
+fn stays(listener: &mut Listener, notice: &Notice<'_>) -> bool {
+    let interest = catch_unwind(AssertUnwindSafe(|| listener(notice)));
+    matches!(interest, Ok(Interest::Stays))
 }
 
 impl fmt::Debug for Listeners {

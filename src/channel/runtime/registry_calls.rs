@@ -31,7 +31,10 @@ fn make(core: &Core, registry: &dyn Registry, call: &RegistryCall) -> Option<Reg
     let (sent_at, health) = (core.clock.now(), core.problems.health());
     match *call {
         RegistryCall::Register(registration) => {
-            let result = health.and_then(|()| registry.register_with(&core.broker, registration));
+            let metadata = core.problems.metadata.to_string();
+            let register =
+                |()| registry.register_with_metadata(&core.broker, registration, &metadata);
+            let result = health.and_then(register);
             Some(RegistryAnswer::Registered { sent_at, result })
         }
         RegistryCall::Renew(session) => {

@@ -1,6 +1,6 @@
 //! The state of a graceful shutdown, and the callers that wait for its report.
 
-use crate::pending::Completer;
+use crate::pending::{self, Completer, Pending, WaitList};
 use crate::protocol::CloseReport;
 use crate::sync::Mutex;
 use std::mem;
@@ -10,6 +10,8 @@ use std::mem;
 pub(crate) struct Shutdown {
     /// Guards the state. No caller is answered while it is held.
     state: Mutex<State>,
+    /// Guards those who wait for the end, however it comes. It is locked inside `state`.
+    watchers: Mutex<WaitList<()>>,
 }
 
 #[derive(Debug, Default)]
@@ -38,6 +40,17 @@ impl Shutdown {
         }
     }
 
+    /// Completes when the broker has ended.
+    pub(crate) fn watch(&self) -> Pending<()> {
+        let state = self.state.lock();
+        if let State::Ended(_) = *state {
+            return pending::ready(());
+        }
+        let (pending, _gone) = self.watchers.lock().add();
+        drop(state);
+        pending
+    }
+
     /// Records that the last handle is gone. Returns whether a `close` is in progress.
     pub(crate) fn detach(&self) -> bool {
         let mut state = self.state.lock();
@@ -64,7 +77,9 @@ impl Shutdown {
             return;
         }
         let before = mem::replace(&mut *state, State::Ended(report.cloned()));
+        let watchers = mem::take(&mut *self.watchers.lock());
         drop(state);
+        watchers.complete(());
         if let State::Closing(callers) | State::Detached(callers) = before {
             answer(callers, report);
         }
