@@ -3,7 +3,7 @@
 use crate::channel::observe::trace;
 use crate::clock::Tick;
 use crate::compactor::{self, Compactor, Counters, End, Policy, Report};
-use crate::ids::{Epoch, Position};
+use crate::ids::Epoch;
 use crate::log::EventLog;
 use crate::pending::Pending;
 use crate::state::Entry;
@@ -17,8 +17,9 @@ pub(crate) struct Compaction {
     /// Its thread starts with the first compaction.
     compactor: Option<Compactor>,
     running: Option<Pending<Result<Report, compactor::Error>>>,
-    /// The horizon of the newest snapshot, as far as this leader knows.
-    horizon: Position,
+    /// How many records had been read when the last attempt began, and the last successful one.
+    requested_at: u64,
+    compacted_at: u64,
     snapshot_rows: u64,
     /// How many more changes than entries were read since the last attempt began.
     more_changes: u64,
@@ -30,8 +31,8 @@ pub(crate) struct Compaction {
 pub(crate) struct LogState {
     /// The epoch in which this broker leads.
     pub(crate) epoch: Option<Epoch>,
-    /// The next position to read.
-    pub(crate) next: Position,
+    /// How many records were read. Positions do not tell: some engines skip many at a restart.
+    pub(crate) records: u64,
     /// Rows in the table.
     pub(crate) rows: u64,
 }
@@ -43,7 +44,8 @@ impl Compaction {
             policy,
             compactor: None,
             running: None,
-            horizon: Position::ZERO.next(),
+            requested_at: 0,
+            compacted_at: 0,
             snapshot_rows: 0,
             more_changes: 0,
             last_attempt: None,
@@ -68,7 +70,7 @@ impl Compaction {
                 trace::compacted(result);
             }
             if let Some(Ok(report)) = answer {
-                self.horizon = report.horizon_after;
+                self.compacted_at = self.requested_at;
                 self.snapshot_rows = report.rows_after;
             }
         }
@@ -78,14 +80,14 @@ impl Compaction {
             return;
         };
         let counters = Counters {
-            entries: state.next.get().saturating_sub(self.horizon.get()) + self.more_changes,
+            entries: state.records.saturating_sub(self.compacted_at) + self.more_changes,
             bytes: None,
             snapshot_rows: self.snapshot_rows,
             rows: state.rows,
             last_attempt: *self.last_attempt.get_or_insert(now),
         };
         if self.running.is_none() && self.policy.due(&counters, now).is_some() {
-            self.more_changes = 0;
+            (self.requested_at, self.more_changes) = (state.records, 0);
             self.request(epoch);
         }
     }

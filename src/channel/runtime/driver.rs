@@ -304,7 +304,7 @@ impl Stepper {
         let table = protocol.table();
         let state = LogState {
             epoch: protocol.epoch(),
-            next: table.next(),
+            records: core.progress.records(),
             rows: u64::try_from(table.row_count()).unwrap_or(u64::MAX),
         };
         let wake = protocol.next_wake();

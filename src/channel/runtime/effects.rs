@@ -2,6 +2,7 @@
 
 use super::core::Core;
 use super::queue::Message;
+use super::registry_calls::Lanes;
 use crate::channel::hooks::handler::HookCall;
 use crate::log::{Append, AppendError, EventLog, Indeterminate};
 use crate::protocol::{Event, RegistryCall};
@@ -12,24 +13,25 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct Effects {
     log: Arc<dyn EventLog>,
-    /// The registry's thread ends when this is dropped.
-    pub(crate) registry_calls: Option<Sender<RegistryCall>>,
+    /// The registry's threads end when this is dropped.
+    pub(crate) registry_calls: Option<Lanes<Sender<RegistryCall>>>,
     /// Gathered until the end of the batch.
     pub(crate) hooks: Vec<HookCall>,
 }
 
 impl Effects {
-    /// Also returns what the registry's thread receives.
-    pub(crate) fn new(log: Arc<dyn EventLog>) -> (Self, Receiver<RegistryCall>) {
-        let (sender, calls) = mpsc::channel();
-        (
-            Self {
-                log,
-                registry_calls: Some(sender),
-                hooks: Vec::new(),
-            },
-            calls,
-        )
+    /// Also returns what the registry's threads receive.
+    pub(crate) fn new(log: Arc<dyn EventLog>) -> (Self, Lanes<Receiver<RegistryCall>>) {
+        let ((renew, renewals), (call, others)) = (mpsc::channel(), mpsc::channel());
+        let effects = Self {
+            log,
+            registry_calls: Some(Lanes {
+                renewals: renew,
+                others: call,
+            }),
+            hooks: Vec::new(),
+        };
+        (effects, Lanes { renewals, others })
     }
 
     /// Submits an entry. The thread that has the log's answer adds it to the queue.
@@ -43,7 +45,11 @@ impl Effects {
     }
 
     pub(crate) fn call_registry(&self, call: RegistryCall) {
-        if let Some(calls) = &self.registry_calls {
+        if let Some(lanes) = &self.registry_calls {
+            let calls = match call {
+                RegistryCall::Renew(_) => &lanes.renewals,
+                _ => &lanes.others,
+            };
             // The thread keeps its receiver until the sender is dropped.
             let _ = calls.send(call);
         }

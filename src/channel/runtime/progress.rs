@@ -17,6 +17,7 @@ pub(crate) const STOP_CHECK: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     next: AtomicU64,
+    records: AtomicU64,
     /// In nanoseconds of the log's clock; 0 before the first time.
     at_end: AtomicU64,
     /// Guards the error. Held to copy it.
@@ -27,6 +28,11 @@ impl Progress {
     /// The next position to read.
     pub(crate) fn next(&self) -> Position {
         Position::new(self.next.load(Ordering::Acquire))
+    }
+
+    /// How many records were read, including those of the first replay.
+    pub(crate) fn records(&self) -> u64 {
+        self.records.load(Ordering::Acquire)
     }
 
     /// When the reader last reached the end of the log.
@@ -42,6 +48,10 @@ impl Progress {
 
     pub(crate) fn note_next(&self, next: Position) {
         self.next.fetch_max(next.get(), Ordering::AcqRel);
+    }
+
+    pub(crate) fn note_records(&self, count: u64) {
+        self.records.fetch_add(count, Ordering::AcqRel);
     }
 
     pub(crate) fn note_end(&self, at: Option<Tick>) {

@@ -1,24 +1,34 @@
-//! The thread that calls the registry, which may wait for a disk or a network.
+//! The threads that call the registry, which may wait for a disk or a network. Renewals have their
+//! own, so that they never wait behind an election or an expiry.
 
 use super::core::Core;
 use super::health_check::HealthCheck;
 use super::queue::Message;
 use crate::protocol::{Event, RegistryAnswer, RegistryCall};
 use crate::registry::{Error, Registry};
+use crate::sync::Mutex;
 use crate::sync::mpsc::Receiver;
+
+/// One thing for the renewals, and one for all other calls.
+#[derive(Debug)]
+pub(crate) struct Lanes<T> {
+    pub(crate) renewals: T,
+    pub(crate) others: T,
+}
 
 /// Makes the calls in order, until their sender is dropped.
 pub(crate) fn run(
     core: &Core,
     registry: &dyn Registry,
-    mut health_check: Option<HealthCheck>,
+    health_check: Option<&Mutex<HealthCheck>>,
     calls: &Receiver<RegistryCall>,
 ) {
     for call in calls {
-        if let Some(check) = &mut health_check
+        if let Some(check) = health_check
             && matches!(call, RegistryCall::Register(_) | RegistryCall::Renew(_))
         {
-            let error = check.run().err().map(|reason| Error::Unhealthy { reason });
+            let result = check.lock().run();
+            let error = result.err().map(|reason| Error::Unhealthy { reason });
             core.problems.set_unhealthy(error);
         }
         if let Some(answer) = make(core, registry, &call) {

@@ -133,6 +133,11 @@ impl Reader {
 
     fn add(&mut self, item: FeedItem) {
         self.is_at_end = matches!(item, FeedItem::Tail(TailItem::CaughtUp { .. }));
+        self.core.progress.note_records(match &item {
+            FeedItem::Tail(_) => u64::from(!self.is_at_end),
+            FeedItem::Jump(_) if self.has_caught_up => 0,
+            FeedItem::Jump(_) => self.feed.tally().records,
+        });
         let (next, input) = match item {
             FeedItem::Tail(item) => (item.next(), Event::Tail(item)),
             FeedItem::Jump(table) => (table.next(), Event::Jumped(table)),

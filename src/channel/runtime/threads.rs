@@ -3,13 +3,14 @@
 use super::driver::Driver;
 use super::health_check::HealthCheck;
 use super::queue::Job;
-use super::registry_calls;
+use super::registry_calls::{self, Lanes};
 use super::tail;
 use crate::channel::hooks::handler::OwnershipHandler;
 use crate::channel::hooks::hook_run;
 use crate::log::EventLog;
 use crate::protocol::RegistryCall;
 use crate::registry::Registry;
+use crate::sync::Mutex;
 use crate::sync::mpsc::{self, Receiver};
 use crate::sync::thread::{self, JoinHandle};
 use std::io;
@@ -23,7 +24,7 @@ const REGISTRY_END_WAIT: Duration = Duration::from_secs(2);
 pub(crate) struct Threads {
     pub(crate) log: Arc<dyn EventLog>,
     pub(crate) registry: Arc<dyn Registry>,
-    pub(crate) registry_calls: Receiver<RegistryCall>,
+    pub(crate) registry_calls: Lanes<Receiver<RegistryCall>>,
     pub(crate) health_check: Option<HealthCheck>,
     pub(crate) handler: Arc<dyn OwnershipHandler>,
     /// The balancer's thread, which runs already.
@@ -40,16 +41,18 @@ impl Threads {
     /// Fails if a thread cannot be spawned.
     pub(crate) fn start(self, driver: &Arc<Driver>) -> io::Result<JoinHandle<()>> {
         let (registry_runs, registry_ended) = mpsc::channel::<()>();
-        let core = Arc::clone(&driver.core);
-        spawn("deedbook-registry", move || {
-            registry_calls::run(
-                &core,
-                &*self.registry,
-                self.health_check,
-                &self.registry_calls,
-            );
-            drop((self.registry, registry_runs));
-        })?;
+        let health_check = self.health_check.map(|check| Arc::new(Mutex::new(check)));
+        let start_lane = |name, calls: Receiver<RegistryCall>, runs| {
+            let (core, registry) = (Arc::clone(&driver.core), Arc::clone(&self.registry));
+            let check = health_check.clone();
+            spawn(name, move || {
+                registry_calls::run(&core, &*registry, check.as_deref(), &calls);
+                drop((registry, runs));
+            })
+        };
+        let Lanes { renewals, others } = self.registry_calls;
+        start_lane("deedbook-heartbeat", renewals, registry_runs.clone())?;
+        start_lane("deedbook-registry", others, registry_runs)?;
 
         let (lease, clock) = (Arc::clone(&driver.lease), Arc::clone(&driver.core.clock));
         spawn("deedbook-lease", move || lease.watch(&*clock))?;
