@@ -27,3 +27,4 @@ mod setup;
 mod stress;
 mod subscriptions;
 mod write_back;
+mod write_back_stress;
