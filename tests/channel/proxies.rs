@@ -49,7 +49,7 @@ fn a_guest_that_has_just_started_has_a_bundle_assigned_and_follows_its_moves() {
 
 #[test]
 fn moved_completes_when_a_silent_owner_is_replaced() {
-    let (cluster, clock) = manual_cluster_with(Duration::from_secs(10));
+    let (cluster, clock) = manual_cluster_with(Duration::from_secs(60));
     let (a, gateway) = (broker(&cluster, "a"), gateway(&cluster));
     let find = || {
         gateway
@@ -60,6 +60,7 @@ fn moved_completes_when_a_silent_owner_is_replaced() {
     let (moved, b) = (find().moved(), broker(&cluster, "b"));
     drop(a);
     advance_until(&clock, &[&b, &gateway], || moved.get() == Some(Ok(())));
+    advance_until(&clock, &[&b, &gateway], || b.served().len() == 1);
     assert_eq!(find().address(), "b.svc:80");
 }
 

@@ -95,6 +95,8 @@ pub(crate) fn advance_until<T>(
     until(|| {
         brokers.iter().for_each(|broker| catch_up(broker));
         holds() || {
+            // The threads that renew sessions have no other way to keep up.
+            std::thread::park_timeout(Duration::from_millis(1));
             clock.advance(Duration::from_millis(100));
             false
         }

@@ -54,14 +54,15 @@ impl<T> Channel<T> {
             cuts,
             expected: None,
         };
-        let asked = Arc::clone(&core);
-        // Another broker may create the namespace at the same time.
+        let (asked, namespace) = (Arc::clone(&core), namespace.clone());
+        // Another broker may create it at the same time, or a snapshot may skip the entry.
         let reply = move |answer| {
             let result = command_result(answer).or_else(|error| match &error {
                 CommandError::Conflict {
-                    rejection: Rejection::NamespaceExists { namespace },
+                    rejection: Rejection::NamespaceExists { .. },
                     ..
-                } => existing(&asked, namespace).ok_or(error),
+                }
+                | CommandError::Superseded { .. } => existing(&asked, &namespace).ok_or(error),
                 _ => Err(error),
             });
             completer.complete(result);

@@ -45,8 +45,9 @@ struct Stepper {
     balancer: Option<Arc<BalancerHandle>>,
     trace: StateTrace,
     lease: Arc<Lease>,
-    /// The deadline of the lease after the last step, if the broker was ready.
-    ready_until: Option<Tick>,
+    was_ready: bool,
+    /// The deadline of the lease after the last step, unless it was in doubt.
+    lease_until: Option<Tick>,
     deferred: Deferred,
     /// The epoch in which this broker acted as leader after the last step.
     acting_epoch: Option<Epoch>,
@@ -79,7 +80,8 @@ impl Driver {
             balancer,
             trace: StateTrace::new(core.broker.clone()),
             lease: Arc::clone(&lease),
-            ready_until: None,
+            was_ready: false,
+            lease_until: None,
             deferred,
             acting_epoch: None,
             drain_ends: Vec::new(),
@@ -221,7 +223,8 @@ impl Stepper {
             balancer.note_entry(now, &protocol, position, &entry);
         }
         let is_ready = protocol.is_ready(now);
-        let ready_until = protocol.certain_until().filter(|_| is_ready);
+        self.was_ready = is_ready;
+        let lease_until = protocol.certain_until().filter(|until| now < *until);
         let acting_epoch = protocol.acting_epoch();
         let next = protocol.table().next();
         drop(protocol);
@@ -229,8 +232,8 @@ impl Stepper {
             core.replies.answer_applied(next);
         }
         self.start_commands(core)?;
-        if ready_until != mem::replace(&mut self.ready_until, ready_until) {
-            self.lease.set(ready_until);
+        if lease_until != mem::replace(&mut self.lease_until, lease_until) {
+            self.lease.set(lease_until);
         }
         if is_from_registry {
             self.health.update_problems(core, now);
@@ -314,12 +317,12 @@ impl Stepper {
         for hook in overdue.into_iter().flatten() {
             core.cancellations.remove(&hook.bundle);
         }
-        if self.ready_until.is_some() {
+        if self.was_ready {
             self.deferred.submit_all();
         }
         self.compaction.check(now, state);
         let (retry, report) = (self.deferred.submit_due(now), self.health.run(core, now));
-        [wake, self.ready_until, retry, report]
+        [wake, self.lease_until, retry, report]
             .into_iter()
             .flatten()
             .min()
