@@ -115,6 +115,15 @@ impl Appends {
         *self = Self::default();
     }
 
+    pub(crate) fn has_in_flight(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
+    /// Whether the log has acknowledged an entry that has not been read yet.
+    pub(crate) fn has_acknowledged(&self) -> bool {
+        (self.in_flight.values()).any(|entry| entry.position.is_some())
+    }
+
     /// How many changes of the leader are in flight.
     pub(crate) fn override_count(&self) -> usize {
         self.overridden.len()
@@ -144,6 +153,11 @@ impl Appends {
         if !is_in_flight {
             self.push(kind, Content::Body(body), epoch, purpose);
         }
+    }
+
+    /// Appends an empty entry, unless one is in flight.
+    pub(crate) fn append_marker(&mut self) {
+        self.append(Body::Changes(Vec::new()), None, Purpose::Marker);
     }
 
     /// Sets a signal, unless it exists. One that is being deleted needs another call later.
@@ -376,7 +390,7 @@ impl Appends {
                 Purpose::End(name) | Purpose::Signal(name) => _ = self.namespaces.remove(name),
                 Purpose::Rules => self.raises_rules = false,
                 Purpose::Marker => self.has_marker = false,
-                Purpose::Operation(_) | Purpose::LeaderStarted => {}
+                Purpose::Operation(_) | Purpose::Steering | Purpose::LeaderStarted => {}
             }
         }
         ended

@@ -2,9 +2,10 @@
 
 pub(super) mod cleanup;
 pub(super) mod election;
+mod upkeep;
 
 use crate::clock::Tick;
-use crate::ids::{BundleId, Epoch, Holder, IdMap, Namespace, Position};
+use crate::ids::{BundleId, Epoch, Holder, IdMap, Namespace, Position, SessionToken};
 use crate::log::Members;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
@@ -22,6 +23,10 @@ pub(crate) struct Leadership {
     /// on.
     pub(crate) acts_from: Option<u64>,
     pub(crate) acts: bool,
+    /// How far it had read when it was elected.
+    began_at: Position,
+    /// The newest ended session that the table listed at an earlier time, and that time.
+    pub(crate) ended: Option<(SessionToken, Tick)>,
     /// When it first saw each version that rows in flight or deleted have, and how many have it.
     first_seen: IdMap<Position, (Tick, usize)>,
     /// When it first saw each holder dead.
@@ -47,6 +52,8 @@ impl Leadership {
             epoch,
             acts_from: None,
             acts: false,
+            began_at: view.table.next(),
+            ended: None,
             has_more: false,
             first_seen: IdMap::default(),
             dead_since: BTreeMap::new(),
@@ -157,6 +164,13 @@ impl Leadership {
     /// When this leader first saw a row that is in flight or deleted.
     pub(crate) fn seen_since(&self, row: &Row) -> Option<Tick> {
         self.first_seen.get(&row.version).map(|(since, _)| *since)
+    }
+
+    /// Whether a broker that is gone now may have been alive when it was assigned this row. A lease
+    /// lasts at least two thirds of its TTL from any moment of its broker's life.
+    pub(crate) fn may_have_reached(&self, view: &BrokerView, row: &Row) -> bool {
+        let age = self.seen_since(row).map(|since| view.now.since(since));
+        row.version < self.began_at || age >= Some(view.config.session_ttl / 2)
     }
 
     /// Whether this leader has seen the row for `limit`. If not, plans a round for when it will

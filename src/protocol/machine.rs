@@ -43,6 +43,7 @@ mod draining;
 mod log;
 mod readers;
 mod registry;
+mod stalls;
 
 pub use readers::Protocol;
 
@@ -165,6 +166,7 @@ impl Machine {
             if !self.view.leaving.is_closed() {
                 self.reconcile();
                 self.close_if_empty();
+                self.leave_if_isolated();
             }
         }
         let session = self.view.session.token().unwrap_or_default();
@@ -177,7 +179,7 @@ impl Machine {
     fn reconcile(&mut self) {
         self.touch_last_bundles();
         self.destinations
-            .handovers
+            .tracker
             .admit(self.view.now, |bundle, to| {
                 if *to == self.view.me {
                     self.bundles.touch(bundle);
@@ -192,11 +194,12 @@ impl Machine {
             } else if let Some(bundle) = self.next_in_line() {
                 self.bundles.touch(&bundle);
             } else if let Some(bundle) = self.operations.next_touched() {
+                self.requests().steer(&bundle);
                 let (view, output) = (&self.view, &mut self.output);
                 self.operations.check_bundle(view, output, &bundle);
                 self.operations.check_served(
                     view,
-                    &self.bundles,
+                    (&self.bundles, &self.destinations.tracker.failures),
                     &mut self.appends,
                     output,
                     &bundle,
@@ -219,8 +222,9 @@ impl Machine {
     }
 
     /// Marks all that depends on a bundle's row: it is reconciled before the step ends.
-    fn touch(&mut self, change: &RowChange) {
-        self.bundles.on_change(&self.view, &mut self.output, change);
+    fn on_change(&mut self, author: Option<&BrokerId>, change: &RowChange) {
+        self.destinations.on_change(&self.view, author, change);
+        self.bundles.on_change(&self.view, author, change);
         if let Some(leadership) = &mut self.leadership {
             leadership.on_change(&self.view, &mut self.output, change);
         }
@@ -275,9 +279,10 @@ impl Machine {
             } => self.on_request(ticket, request, deadline),
             Event::HookDone { id, end } => {
                 let (view, output) = (&self.view, &mut self.output);
+                let failures = &mut self.destinations.tracker.failures;
                 match self.preparations.on_hook_done(view, output, id, &end) {
                     Some(cause) => self.bundles.touch(&cause),
-                    None => self.bundles.on_hook_done(view, output, id, end),
+                    None => self.bundles.on_hook_done(view, failures, output, id, end),
                 }
             }
             Event::Load(load) => self.destinations.observe(&load),
@@ -285,7 +290,9 @@ impl Machine {
             Event::Close { deadline } => self.on_close(deadline),
             Event::EndDrain => self.end_drain(),
             Event::FenceRejected { bundle, fence } => {
-                self.bundles.on_fence_rejected(&self.view, &bundle, fence)
+                let failures = &mut self.destinations.tracker.failures;
+                self.bundles
+                    .on_fence_rejected(&self.view, failures, &bundle, fence)
             }
             Event::Wake
             | Event::HookCalled(_)
@@ -305,7 +312,9 @@ impl Machine {
             Timer::Cleanup => self.cleanup(),
             Timer::Deadline(ticket) => self.requests().time_out(ticket),
             Timer::Hook(id) | Timer::Confirm(id) => {
-                self.bundles.check_hook(&self.view, &mut self.output, id)
+                let failures = &mut self.destinations.tracker.failures;
+                self.bundles
+                    .check_hook(&self.view, failures, &mut self.output, id)
             }
             Timer::GiveUp(session) if self.view.session.token() == Some(session) => {
                 self.end_session()
@@ -313,7 +322,6 @@ impl Machine {
             Timer::GiveUp(_) => {}
             Timer::Resend(id) => self.appends.resend(id, &mut self.output),
             Timer::Reconcile(bundle) => self.bundles.touch(&bundle),
-            Timer::Settle(bundle) => self.bundles.failures.settle(self.view.now, &bundle),
             Timer::CloseHurry => self.enter_phase(Phase::Hurrying),
             Timer::CloseReserve => self.enter_phase(Phase::Releasing),
             Timer::CloseEnd => self.close(),
@@ -350,7 +358,7 @@ impl Machine {
 
     fn membership(&mut self) -> Membership<'_> {
         Membership {
-            reads: self.view.reads(),
+            reads: self.view.reads() && self.view.log.left_at.is_none(),
             read_to: self.view.table.next(),
             me: &self.view.me,
             registration: self.view.startup.registration(),
@@ -387,6 +395,7 @@ impl Machine {
         Requests {
             view: &self.view,
             holdings: &self.publisher.holdings,
+            queued: &mut self.bundles.runs.waiting,
             operations: &mut self.operations,
             lookups: &mut self.lookups,
             deferred: &mut self.deferred,

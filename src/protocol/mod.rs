@@ -68,6 +68,8 @@ pub use appends::ENTRIES_UNDER_WAY_MAX;
 #[doc(hidden)]
 pub use destinations::handovers::Handovers;
 pub use io::answer::{Answer, Refused};
+#[doc(hidden)]
+pub use io::ask::Intervention;
 pub use io::config::Config;
 pub use io::counters::{Counters, HookTimes};
 pub use io::hook::{Hook, HookId, HookResult, Origin, OverdueHook, Preparation};

@@ -17,8 +17,7 @@ pub(super) mod unserved;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Cuts, Holder, SessionToken};
 use crate::protocol::appends::Appends;
-use crate::protocol::appends::lane::Purpose;
-use crate::protocol::destinations::Destinations;
+use crate::protocol::destinations::{Destinations, Rank};
 use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::Hook;
 use crate::protocol::io::output::Output;
@@ -28,7 +27,7 @@ use crate::protocol::ownership::holdings::{Hold, Holding, Publisher};
 use crate::protocol::ownership::preparations::Preparations;
 use crate::protocol::session::Addressee;
 use crate::protocol::session::view::BrokerView;
-use crate::state::{Body, Record, Row, View};
+use crate::state::{Record, Row, State, View};
 use crate::table::Destination;
 
 /// Reconciles bundles: changes their stages, runs hooks, appends, and publishes what is served.
@@ -69,9 +68,6 @@ impl Ownership<'_> {
         self.preparations
             .cancel_outdated(self.view, self.output, bundle);
         let is_overdue = self.bundles.is_overdue(bundle);
-        if !self.bundles.tried.is_empty() && !is_overdue && !matches!(want, Want::Serve) {
-            self.bundles.tried.remove(bundle);
-        }
         let delayed =
             (!self.bundles.delayed.is_empty()).then(|| self.bundles.delayed.remove(bundle));
         let is_same = |(fence, _): &(_, _)| row.is_some_and(|row| row.fence == *fence);
@@ -83,7 +79,7 @@ impl Ownership<'_> {
         match (stage, row) {
             (Some(_), Some(row)) if is_overdue => self.while_overdue(bundle, row, want),
             (Some(Stage::Acquiring { fence, since }), Some(row))
-                if matches!(want, Want::Take) && row.fence == fence =>
+                if matches!(want, Want::Take | Want::Serve) && row.fence == fence =>
             {
                 self.confirm_if_due(bundle, row, since);
             }
@@ -120,8 +116,12 @@ impl Ownership<'_> {
     /// The bundle is not open here. If it is to be, its keys have been waiting since `since`.
     fn while_idle(&mut self, bundle: &BundleId, row: &Row, want: Want, since: Tick) {
         let leaving = &self.view.leaving;
+        // It would claim bundles that it cannot serve.
+        if self.view.log.is_stalled() {
+            return;
+        }
         if matches!(want, Want::Take | Want::Serve | Want::Divide(_))
-            && let Some(backoff) = self.bundles.failures.backoff(bundle, row.fence)
+            && let Some(backoff) = self.bundles.backoff(bundle, row.fence)
         {
             return self.after_failure(bundle, row, backoff);
         }
@@ -131,10 +131,12 @@ impl Ownership<'_> {
             Want::Serve if leaving.hands_over() => self.hand_over(bundle, row),
             // It is handed over in a moment, so the process does not begin to serve it.
             Want::Serve if leaving.is_closing() => {}
-            Want::Divide(_) if leaving.is_leaving() && self.view.has_offers() => {
+            // A split whose holders keep dying is cancelled, so that the bundle can back off.
+            Want::Divide(_)
+                if self.view.has_offers() && (leaving.is_leaving() || self.has_failed(bundle)) =>
+            {
                 self.cancel_change(bundle, row)
             }
-            Want::Divide(_) if leaving.stops_serving() => {}
             Want::Serve | Want::Divide(_) => self.acquire(bundle, row, since),
             Want::Release(destination) => self.finish_release(bundle, row, destination),
             Want::TakeOver(session) => self.take_over(bundle, row, session),
@@ -192,8 +194,8 @@ impl Ownership<'_> {
         }
         if view.leaving.is_leaving() && !self.is_last_resort(bundle) {
             if view.leaving.hands_over() {
-                let destination = self.place_elsewhere(bundle);
-                self.reassign(bundle, row, destination);
+                let next = self.next_to_try(bundle, Some(&view.me));
+                self.pass_on(bundle, row, next);
             }
             return;
         }
@@ -203,18 +205,18 @@ impl Ownership<'_> {
         match view.session.addressee(row.version, view.gone_below) {
             Addressee::This => self.acquire(bundle, row, since),
             Addressee::PerhapsLater => self.reconcile_later(bundle),
-            Addressee::Earlier if view.members.list().is_none() => self.reconcile_later(bundle),
+            Addressee::Earlier if !view.session.began_before(row.version) => {
+                self.pass_on(bundle, row, view.after_crash(bundle));
+            }
             Addressee::Earlier => {
-                let destination = self.place_elsewhere(bundle);
-                let destination = destination.unwrap_or_else(|| Destination::UNASSIGNED.name());
-                self.reassign(bundle, row, Some(destination));
+                let next = self.next_to_try(bundle, Some(&view.me));
+                self.pass_on(bundle, row, next);
             }
             // The record of this session may still be ahead. It precedes the session's first
             // entry, so an empty entry shows whether the engine writes such records at all.
             Addressee::Unknown if is_unread && !has_written => {
                 if !view.session.is_in_log {
-                    self.appends
-                        .append(Body::Changes(Vec::new()), None, Purpose::Marker);
+                    self.appends.append_marker();
                 }
                 self.reconcile_later(bundle);
             }
@@ -225,9 +227,12 @@ impl Ownership<'_> {
 
     fn acquire(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
         let fence = row.fence;
+        if self.view.leaving.stops_serving() {
+            return;
+        }
         if self.bundles.awaits_release(bundle) || !self.bundles.runs.ask_slot(self.view, bundle) {
             self.bundles.delayed.insert(bundle.clone(), (fence, since));
-            if row.record.holder().is_none() && !self.confirm_if_due(bundle, row, since) {
+            if !self.confirm_if_due(bundle, row, since) && row.record.holder().is_none() {
                 self.output.set(
                     self.view.config.confirm_at(since),
                     Timer::Reconcile(bundle.clone()),
@@ -236,6 +241,7 @@ impl Ownership<'_> {
             return;
         }
         self.preparations.on_acquire(self.output, bundle);
+        self.on_return(bundle);
         let hook = Hook::Acquire {
             bundle: bundle.clone(),
             fence,
@@ -243,13 +249,22 @@ impl Ownership<'_> {
         self.run_hook(hook, Stage::Acquiring { fence, since });
     }
 
-    /// Confirms an assignment before `acquire` has ended, if the leader would soon reassign it.
+    /// Confirms an assignment before `acquire` has ended, if the leader would soon reassign it, and
+    /// then marks the bundle as still being opened.
     fn confirm_if_due(&mut self, bundle: &BundleId, row: &Row, since: Tick) -> bool {
-        let is_due = self.view.now >= self.view.config.confirm_at(since);
-        if is_due {
-            self.confirm(bundle, row);
+        let (view, table) = (self.view, &self.view.table);
+        if view.now < view.config.confirm_at(since) {
+            return false;
         }
-        is_due
+        let has_offer = || table.offer(bundle).is_some() || table.merge_partner(bundle).is_some();
+        match row.record.state() {
+            State::Assigning => self.confirm(bundle, row),
+            State::Owned if view.has_offers() && view.needs_owner(bundle) && !has_offer() => {
+                self.append_step(bundle, row, assigning(Some(Destination::Opening.name())));
+            }
+            _ => {}
+        }
+        true
     }
 
     /// Whether this broker takes bundles of this namespace.
@@ -257,14 +272,23 @@ impl Ownership<'_> {
         !self.view.leaving.is_leaving() && !self.view.table.is_ending(bundle.namespace())
     }
 
-    /// Whether this broker must serve the bundle even if it is drained: no other may have it.
-    fn is_last_resort(&self, bundle: &BundleId) -> bool {
+    /// Whether this broker may go on trying to serve a bundle that it has.
+    fn may_keep(&self, bundle: &BundleId) -> bool {
         let view = self.view;
-        !view.leaving.is_closing()
-            && view.needs_owner(bundle)
-            && (self.destinations)
-                .check_elsewhere(view, bundle, &view.me)
-                .is_err()
+        self.may_take(bundle) || view.leaving.is_standby() && view.needs_owner(bundle)
+    }
+
+    /// Whether this broker takes an assignment although it is drained: the bundle has failed
+    /// elsewhere, or no other broker is likely to open it.
+    fn is_last_resort(&self, bundle: &BundleId) -> bool {
+        let better = || (self.destinations).check_any(self.view, bundle, None, Rank::CannotPrepare);
+        self.may_keep(bundle) && (self.has_failed(bundle) || better().is_err())
+    }
+
+    /// Whether an attempt has failed since the bundle was last served.
+    fn has_failed(&self, bundle: &BundleId) -> bool {
+        let failure = self.destinations.tracker.failures.get(bundle);
+        failure.is_some_and(|failure| failure.is_unserved())
     }
 
     /// Says in the log that this broker owns a bundle that was assigned to it.
@@ -274,14 +298,6 @@ impl Ownership<'_> {
         }
     }
 
-    /// Assigns a bundle that no broker holds to another one, or frees it if no other may have it.
-    fn reassign(&mut self, bundle: &BundleId, row: &Row, destination: Option<BrokerId>) {
-        let next = destination.map_or(Record::Free, |destination| Record::Assigning {
-            destination,
-        });
-        self.append_step(bundle, row, next);
-    }
-
     /// The process has released the bundle: it goes to its destination, or is free.
     fn finish_release(&mut self, bundle: &BundleId, row: &Row, destination: Option<BrokerId>) {
         // A child that was never acquired here may still have unflushed keys in its parent.
@@ -289,11 +305,7 @@ impl Ownership<'_> {
             return;
         }
         let live = !self.view.table.is_ending(bundle.namespace());
-        let next = match destination.filter(|_| live) {
-            Some(destination) => Record::Assigning { destination },
-            None => Record::Free,
-        };
-        self.append_step(bundle, row, next);
+        self.append_step(bundle, row, assigning(destination.filter(|_| live)));
     }
 
     /// Takes over a bundle that an older session of this broker holds. The broker waits for nothing
@@ -321,7 +333,15 @@ impl Ownership<'_> {
             self.output.set(due, Timer::Reconcile(bundle.clone()));
             return;
         }
+        let has_died = !view.session.was_mine(older.session) && view.needs_owner(bundle);
         let next = match &row.record {
+            Record::Owned { .. } if has_died && view.is_opening(bundle) => {
+                releasing(row, view.after_crash(bundle))
+            }
+            // The log does not show whether it died in `acquire`. After an assignment it will.
+            Record::Owned { .. } if has_died && row.is_unconfirmed() => {
+                releasing(row, view.or_unassigned(bundle, None))
+            }
             Record::Owned { .. } => Record::Owned { owner: session },
             Record::Releasing { destination, .. } => Record::Releasing {
                 source: session,
@@ -339,12 +359,8 @@ impl Ownership<'_> {
     /// The broker that serves the bundle next, if its row names one other than this.
     fn next_server(&self, row: &Row) -> Option<BrokerId> {
         let holder = row.record.holder().map(|holder| &holder.broker);
-        let next = row.record.destination().or(holder);
+        let next = Destination::of(row.record.destination().or(holder)?).broker();
         next.filter(|broker| **broker != self.view.me).cloned()
-    }
-
-    fn place_elsewhere(&mut self, bundle: &BundleId) -> Option<BrokerId> {
-        self.destinations.place_elsewhere(self.view, bundle, None)
     }
 
     fn append_step(&mut self, bundle: &BundleId, row: &Row, next: Record) {
@@ -391,13 +407,20 @@ impl Ownership<'_> {
     }
 }
 
-/// The record with which the holder of a bundle begins to release it.
+/// The record that sends a bundle to a destination, after a release if it has a holder.
 pub(crate) fn releasing(row: &Row, destination: Option<BrokerId>) -> Record {
     match row.record.holder() {
         Some(source) => Record::Releasing {
             source: source.clone(),
             destination,
         },
-        None => Record::Free,
+        None => assigning(destination),
     }
+}
+
+/// The record of a bundle without a holder.
+pub(crate) fn assigning(destination: Option<BrokerId>) -> Record {
+    destination.map_or(Record::Free, |destination| Record::Assigning {
+        destination,
+    })
 }

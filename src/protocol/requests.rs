@@ -8,6 +8,7 @@ pub(super) mod given_away;
 pub(super) mod goal;
 pub(super) mod lookups;
 pub(super) mod operations;
+mod steering;
 pub(super) mod waiting_lookups;
 
 use crate::clock::Tick;
@@ -18,6 +19,7 @@ use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::ask::Ask;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
+use crate::protocol::io::touched::WaitList;
 use crate::protocol::io::{Request, Ticket};
 use crate::protocol::ownership::holdings::Holdings;
 use crate::protocol::requests::awaiting_members::{AwaitingMembers, must_wait};
@@ -32,6 +34,8 @@ use crate::state::Rejection;
 pub(crate) struct Requests<'a> {
     pub(crate) view: &'a BrokerView,
     pub(crate) holdings: &'a Holdings,
+    /// The bundles that wait for a slot to run a hook.
+    pub(crate) queued: &'a mut WaitList,
     pub(crate) operations: &'a mut Operations,
     pub(crate) lookups: &'a mut WaitingLookups,
     pub(crate) deferred: &'a mut DeferredAssignments,

@@ -1,6 +1,7 @@
 //! The sessions of this process: the live one, and those before it.
 
 pub(super) mod leaving;
+pub(super) mod log_health;
 pub(super) mod members;
 pub(super) mod membership;
 pub(super) mod view;
@@ -168,6 +169,17 @@ impl Session {
     /// Whether it is an earlier session of this very process.
     pub(crate) fn was_mine(&self, token: SessionToken) -> bool {
         self.past.contains(&token)
+    }
+
+    /// Whether this process has had its name since before `position`.
+    pub(crate) fn began_before(&self, position: Position) -> bool {
+        (self.past.first()).is_some_and(|first| *first < SessionToken::at(position))
+    }
+
+    /// Forgets the earlier sessions that hold nothing. The first and the last are still compared.
+    pub(crate) fn prune(&mut self, is_holder: impl Fn(SessionToken) -> bool) {
+        let ends = [self.past.first().copied(), self.past.last().copied()];
+        (self.past).retain(|token| ends.contains(&Some(*token)) || is_holder(*token));
     }
 
     /// Whether it is a session of an earlier process.

@@ -6,7 +6,7 @@
 
 use crate::ids::{BrokerId, Namespace, SessionToken};
 use crate::log::Members;
-use crate::state::{Phase, View};
+use crate::state::{FORGET_SESSIONS, Phase, View};
 use crate::table::{Destination, Table};
 use std::sync::OnceLock;
 
@@ -49,21 +49,30 @@ pub fn drain_check(broker: &BrokerId) -> Option<Namespace> {
 pub(crate) enum SessionSignal {
     /// The session's drain has ended. The registry cannot remove its mark, so this overrides it.
     Undrained,
+    /// The session is drained, but serves what no other broker can. Closing brokers and guests have
+    /// the same mark in the registry, and do not set this.
+    Standby,
+    /// The table has forgotten the authors of the sessions up to this one.
+    Forgotten,
 }
 
 impl SessionSignal {
     const fn prefix(self) -> &'static str {
         match self {
             Self::Undrained => "deedbook-signals/undrained-",
+            Self::Standby => "deedbook-signals/standby-",
+            Self::Forgotten => FORGET_SESSIONS,
         }
     }
 
     /// The signal that a namespace represents, and its session.
     pub(crate) fn parse(namespace: &Namespace) -> Option<(Self, SessionToken)> {
-        [Self::Undrained].into_iter().find_map(|signal| {
-            let token = namespace.as_str().strip_prefix(signal.prefix())?;
-            Some((signal, SessionToken::new(token.parse().ok()?)))
-        })
+        [Self::Undrained, Self::Standby, Self::Forgotten]
+            .into_iter()
+            .find_map(|signal| {
+                let token = namespace.as_str().strip_prefix(signal.prefix())?;
+                Some((signal, SessionToken::new(token.parse().ok()?)))
+            })
     }
 
     pub(crate) fn namespace(self, session: SessionToken) -> Namespace {

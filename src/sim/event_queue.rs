@@ -48,6 +48,11 @@ impl<E> EventQueue<E> {
         self.events.pop_first().map(|(_, event)| event)
     }
 
+    /// Cancels the events for which `keep` returns `false`.
+    pub(super) fn retain(&mut self, keep: impl Fn(&E) -> bool) {
+        self.events.retain(|_, event| keep(event));
+    }
+
     /// Moves time to `until`.
     pub(super) fn pass(&mut self, until: Tick) {
         self.clock.set(until);

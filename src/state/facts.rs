@@ -5,13 +5,18 @@ use super::view::Phase;
 use crate::ids::{BrokerId, Epoch, Holder, Namespace, Position, SessionToken};
 use std::collections::BTreeMap;
 
+/// Creating a namespace with this prefix and a session token removes the sessions up to that one
+/// from the [`Facts`]. Stored; keep stable.
+pub(crate) const FORGET_SESSIONS: &str = "deedbook-signals/forget-sessions-";
+
 /// The table's metadata: the state of the fold other than its rows. Every snapshot and the digest
 /// include all of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// The namespaces, each with its phase.
     pub namespaces: BTreeMap<Namespace, Phase>,
-    /// The newest session in which each broker has written an entry.
+    /// The newest session in which each broker has written an entry. The leader removes old
+    /// ones when many of their brokers are gone.
     pub sessions: BTreeMap<BrokerId, SessionToken>,
     /// The newest epoch in which a leader has written an entry.
     pub epoch: Epoch,
@@ -55,6 +60,10 @@ impl Facts {
         match fact {
             Some(Fact::NamespaceCreated(namespace)) => {
                 self.namespaces.insert(namespace.clone(), Phase::Live);
+                let newest = namespace.as_str().strip_prefix(FORGET_SESSIONS);
+                if let Some(newest) = newest.and_then(|token| token.parse::<u64>().ok()) {
+                    self.sessions.retain(|_, session| session.get() > newest);
+                }
             }
             Some(Fact::NamespaceMarked(namespace)) => {
                 self.namespaces

@@ -65,6 +65,7 @@ mod view;
 
 pub use effect::{Accepted, Fact, Verdict};
 pub use entry::{Body, CHANGES_MAX, Change, Entry, PARTS_MAX, Signature};
+pub(crate) use facts::FORGET_SESSIONS;
 pub use facts::Facts;
 pub use offer::Offer;
 pub(crate) use offer::change_both;

@@ -240,6 +240,12 @@ impl Row {
         holds && matches!(self.record.state(), State::Owned | State::Splitting)
     }
 
+    /// Whether the entry that chose its holder is its last change, so that the log has no evidence
+    /// that the holder has ever served it.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.fence == Fence::at(self.version)
+    }
+
     /// The version of a row; zero if the row is absent.
     #[must_use]
     pub fn version_of(row: Option<&Self>) -> Position {

@@ -17,6 +17,9 @@ pub enum Destination<'a> {
     /// An offer that moves nothing. The owner withdraws it as soon as it serves the bundle, which
     /// tells other brokers that its hooks have ended.
     Probe,
+    /// A probe that the owner sends itself when it confirms the bundle before `acquire` has ended.
+    /// If it dies before it withdraws this one, the bundle may be the cause.
+    Opening,
     /// The bundle must be served, and waits for the leader to choose a broker.
     Unassigned {
         /// How many brokers in a row have died while they were opening the bundle.
@@ -37,6 +40,7 @@ impl<'a> Destination<'a> {
         match name.as_str().strip_prefix(PREFIX) {
             None => Self::Broker(name),
             Some("probe") => Self::Probe,
+            Some("opening") => Self::Opening,
             Some("suspended") => Self::Suspended,
             Some(other) => {
                 let crashes = other.strip_prefix("unassigned-");
@@ -52,11 +56,18 @@ impl<'a> Destination<'a> {
         let name = match self {
             Self::Broker(broker) => return broker.clone(),
             Self::Probe => format!("{PREFIX}probe"),
+            Self::Opening => format!("{PREFIX}opening"),
             Self::Unassigned { crashes: 0 } => format!("{PREFIX}unassigned"),
             Self::Unassigned { crashes } => format!("{PREFIX}unassigned-{crashes}"),
             Self::Suspended => format!("{PREFIX}suspended"),
         };
         BrokerId::new(name).expect("reserved names are valid")
+    }
+
+    /// Whether it is an offer that the owner withdraws once it serves the bundle.
+    #[must_use]
+    pub const fn is_probe(self) -> bool {
+        matches!(self, Self::Probe | Self::Opening)
     }
 
     /// The broker, unless the name is reserved.
@@ -73,7 +84,7 @@ impl fmt::Display for Destination<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Broker(broker) => broker.fmt(f),
-            Self::Probe => f.write_str("(probe)"),
+            Self::Probe | Self::Opening => f.write_str("(probe)"),
             Self::Unassigned { .. } => f.write_str("(no broker yet)"),
             Self::Suspended => f.write_str("(out of service)"),
         }
@@ -88,6 +99,7 @@ mod tests {
     fn stored_names_are_stable() {
         for (name, destination) in [
             ("deedbook-signals:probe", Destination::Probe),
+            ("deedbook-signals:opening", Destination::Opening),
             ("deedbook-signals:unassigned", Destination::UNASSIGNED),
             (
                 "deedbook-signals:unassigned-12",

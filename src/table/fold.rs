@@ -7,6 +7,7 @@ mod view;
 pub use replay::Tally;
 pub(super) use replay::{OnChange, Replaying};
 
+use super::crashes::Crashes;
 use super::digest::Digest;
 use super::error::Error;
 use super::index::Indexes;
@@ -52,6 +53,7 @@ pub struct Table {
     sessions: IdMap<BrokerId, SessionToken>,
     rows: Rows,
     offers: IdMap<BundleId, Offer>,
+    crashes: Crashes,
     /// Built on first use, then kept up to date.
     indexes: OnceLock<Indexes>,
     /// A reused buffer for the rows that an entry changes.
@@ -94,6 +96,7 @@ impl Default for Table {
             rows: Rows::default(),
             indexes: OnceLock::new(),
             offers: IdMap::default(),
+            crashes: Crashes::default(),
             resolved: Resolved::default(),
             next: Position::ZERO.next(),
         }
@@ -131,6 +134,7 @@ impl Table {
             if row.version >= horizon {
                 return Err(Error::FromTheFuture { bundle });
             }
+            table.note_crashes(&bundle, &row);
             table.rows.place(bundle, row);
         }
         let found = table.rows.index_all();
@@ -227,6 +231,9 @@ impl Table {
             self.begin(fact);
         }
         for (bundle, after) in resolved.rows.drain(..) {
+            if let Some(after) = &after {
+                self.note_crashes(&bundle, after);
+            }
             if !self.offers.is_empty() {
                 self.offers.remove(&bundle);
             }
@@ -243,6 +250,15 @@ impl Table {
         self.offers.extend(resolved.offers.drain(..));
         self.resolved = resolved;
         Ok(Some(Ok(fact)))
+    }
+
+    /// Follows the count of crashes, before a row is replaced.
+    #[inline]
+    fn note_crashes(&mut self, bundle: &BundleId, after: &Row) {
+        if self.crashes.concerns(bundle, &after.record) {
+            let before = Row::state_of(self.get(bundle));
+            (self.crashes).note(bundle, (before, self.offers.get(bundle)), after);
+        }
     }
 
     /// Whether the author's session and epoch are the latest that the table knows.
@@ -268,6 +284,9 @@ impl Table {
         match fact {
             Fact::NamespaceCreated(namespace) => {
                 self.rows.set_phase(namespace, Some(Phase::Live));
+                if self.sessions.len() != self.facts.sessions.len() {
+                    self.sessions = self.facts.sessions.clone().into_iter().collect();
+                }
             }
             Fact::NamespaceMarked(namespace) => {
                 self.rows.set_phase(namespace, Some(Phase::BeingDeleted));

@@ -6,6 +6,7 @@
 //! same table and the same [`Digest`], whichever snapshot it starts from. A [`Reader`] keeps a
 //! table up to date with a log. A [`Feed`] is for readers that apply entries themselves.
 
+mod crashes;
 mod destination;
 mod digest;
 mod error;

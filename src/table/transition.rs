@@ -5,7 +5,7 @@
 use super::destination::Destination;
 use super::fold::{RowChange, Table};
 use crate::ids::{BrokerId, BundleId};
-use crate::state::{Offer, Record};
+use crate::state::{Offer, Record, Row};
 
 /// The meaning of a change of one bundle. A destination of `None` means that it becomes free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,9 +161,18 @@ impl<'a> Transition<'a> {
             (Some(Destination::Broker(to)), _) => Self::Offered { from, to },
             (Some(_), _) => Self::ProbeSent,
             (None, Some(with)) => Self::MergeOffered { with },
-            (None, None) if previous == Some(Destination::Probe) => Self::ProbeAnswered,
+            (None, None) if previous.is_some_and(Destination::is_probe) => Self::ProbeAnswered,
             (None, None) => Self::Withdrawn,
         }
+    }
+}
+
+impl<'a> Destination<'a> {
+    /// Like [`Table::destination`], for a caller that has the row.
+    #[inline]
+    pub(crate) fn of_row(table: &'a Table, bundle: &BundleId, row: &'a Row) -> Option<Self> {
+        let offered = || table.offer(bundle)?.destination();
+        row.record.destination().or_else(offered).map(Self::of)
     }
 }
 
@@ -172,11 +181,7 @@ impl Table {
     #[doc(hidden)]
     #[must_use]
     pub fn destination(&self, bundle: &BundleId) -> Option<Destination<'_>> {
-        let name = match self.offer(bundle) {
-            Some(offer) => offer.destination(),
-            None => self.get(bundle)?.record.destination(),
-        };
-        name.map(Destination::of)
+        Destination::of_row(self, bundle, self.get(bundle)?)
     }
 
     /// The other part of the merge that is offered for a bundle. The table keeps that offer with

@@ -41,6 +41,8 @@ fn it_is_owned_once_its_hook_has_ended() {
     assert_eq!(state(&cluster, &bundle), State::Assigning);
     assert_eq!(cluster.is_mine(&broker("b"), &bundle), None);
     let answer = wait(&mut cluster, ticket);
+    // The owner reads its own confirmation.
+    cluster.advance(seconds(1)).unwrap();
     let served = cluster.is_mine(&broker("b"), &bundle);
     assert!(served.is_some());
     assert!(matches!(answer, Answer::Done { fence, .. } if fence == served));

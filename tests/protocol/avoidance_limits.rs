@@ -99,13 +99,13 @@ fn reference_mode_sends_no_probe() {
 }
 
 #[test]
-fn a_drain_risks_one_bundle_on_a_broker_that_cannot_acquire() {
+fn drain_keeps_its_bundles_until_a_probe_of_the_only_destination_succeeds() {
     let mut cluster = scene(&["a", "c"], &["a"; 8]);
     break_c(&mut cluster, HookKind::Acquire, 300, 8);
     drain_a(&mut cluster);
     cluster.advance(seconds(290)).unwrap();
-    assert_eq!(held(&cluster, "a"), 7);
-    // The probe is confirmed late, so it counts as a success only after 90 s more.
-    cluster.advance(seconds(150)).unwrap();
+    assert_eq!(held(&cluster, "a"), 8);
+    // The probes are at 10, 30, 70, 150 and 310 s.
+    cluster.advance(seconds(40)).unwrap();
     assert_eq!(held(&cluster, "c"), 8);
 }

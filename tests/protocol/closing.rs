@@ -3,7 +3,7 @@
 use super::scene::*;
 use deedbook::protocol::{Action, Answer};
 use deedbook::sim::Cluster;
-use deedbook::state::{Record, State};
+use deedbook::state::Record;
 
 fn has_closed(name: &str) -> impl Fn(&Cluster) -> bool {
     let name = broker(name);
@@ -62,7 +62,7 @@ fn everything_is_handed_over_before_it_ends() {
 /// No broker is left to take anything: promised and owned bundles become free, and none is owned
 /// afterwards.
 #[test]
-fn the_last_broker_leaves_everything_free() {
+fn last_broker_leaves_its_bundles_wanted() {
     let mut cluster = owned_by(&["a"], &["a", "a"]);
     let [owned, promised] = [0, 1].map(|index| bundle(index, 2));
     change(&mut cluster, "a", &promised, Action::Unload);
@@ -74,8 +74,7 @@ fn the_last_broker_leaves_everything_free() {
     write(&mut cluster, author, None, &promised, next).unwrap();
     let end = cluster.end();
     assert!(cluster.advance_until(seconds(5), has_closed("a")).unwrap());
-    assert_eq!(state(&cluster, &owned), State::Free);
-    assert_eq!(state(&cluster, &promised), State::Free);
+    assert!(is_unassigned(&cluster, &owned) && is_unassigned(&cluster, &promised));
     assert!(cluster.close_report(&broker("a")).unwrap().left.is_empty());
     let claims = lines(&cluster, &["log ", "=> Owned"]);
     let late = |line: &&String| {

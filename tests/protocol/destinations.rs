@@ -118,8 +118,9 @@ fn a_broker_that_constraints_exclude_is_not_chosen() {
     cluster.advance(seconds(1)).unwrap();
     cluster.crash(&broker("b"));
     for bundle in &all {
-        until(&mut cluster, seconds(100), bundle, State::Free);
+        until_unassigned(&mut cluster, seconds(100), bundle);
     }
+    cluster.advance(seconds(1)).unwrap();
     let ticket = locate(&mut cluster, "a", &all[0]);
     let answer = wait(&mut cluster, ticket);
     assert_eq!(answer, Answer::Refused(Refused::NoDestination));

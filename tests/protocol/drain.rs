@@ -100,7 +100,7 @@ fn a_late_reader_calls_no_broker_empty() {
 }
 
 #[test]
-fn a_broker_that_is_emptied_gets_nothing_and_may_lead_on() {
+fn drained_broker_may_lead_and_is_only_the_last_resort() {
     let mut cluster = owned_by(&["a", "b"], &["a", "b", "b", "b"]);
     let first = leader(&cluster).unwrap();
     let other = if first == "a" { "b" } else { "a" };
@@ -124,10 +124,8 @@ fn a_broker_that_is_emptied_gets_nothing_and_may_lead_on() {
     wait(&mut cluster, ticket);
     cluster.advance(seconds(1)).unwrap();
     assert_eq!(owner(&cluster, &bundle).as_deref(), Some(other));
-    // As leader it gives nothing to itself either, though there is no other broker.
     cluster.crash(&broker(other));
-    cluster.advance(seconds(120)).unwrap();
-    assert_eq!(state(&cluster, &bundle), State::Free);
+    until_owned(&mut cluster, seconds(15), &bundle, &first);
 }
 
 #[test]
@@ -155,7 +153,8 @@ fn what_is_left_when_the_time_is_over_is_listed_and_goes_later() {
     let mut left = vec![bundle(0, 3), bundle(2, 3)];
     left.sort();
     assert_eq!(wait(&mut cluster, ticket), Answer::NotEmpty { left });
-    cluster.advance(seconds(30)).unwrap();
+    // One release for the trial, and one for the rest.
+    cluster.advance(seconds(40)).unwrap();
     assert_eq!(load(&cluster, "a"), []);
     let again = answer(&mut cluster, "b", drain("a"));
     assert!(matches!(again, Answer::Done { .. }), "{again:?}");
@@ -234,7 +233,7 @@ fn the_only_broker_cannot_be_drained_but_closes() {
     assert!(cluster.is_mine(&broker("a"), &bundle).is_some());
     cluster.close(&broker("a"), seconds(30));
     cluster.advance(seconds(1)).unwrap();
-    assert_eq!(state(&cluster, &bundle), State::Free);
+    assert!(is_unassigned(&cluster, &bundle));
 }
 
 #[test]

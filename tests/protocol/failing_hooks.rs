@@ -91,7 +91,7 @@ fn a_drain_ends_only_when_its_bundles_are_served() {
     assert!(cluster.outcome(ticket).is_none());
     set_failing(&mut cluster, "b", 0);
     assert_eq!(outcome(&mut cluster, ticket), "done");
-    assert!(cluster.is_mine(&broker("b"), &bundle(0, 1)).is_some());
+    assert_eq!(owner(&cluster, &bundle(0, 1)).as_deref(), Some("b"));
 }
 
 fn split(cluster: &mut Cluster) -> deedbook::protocol::Ticket {
@@ -178,7 +178,8 @@ fn a_bundle_that_needs_a_new_fence_survives_another_crash() {
             assert!(cluster.advance_until(seconds(2), has_changed).unwrap());
         }
         cluster.restart(&broker("a"));
-        until_owned(&mut cluster, seconds(3), &bundle, "a");
+        // After a second death during `acquire` it backs off for up to one and a half leases.
+        until_owned(&mut cluster, seconds(3 + 15), &bundle, "a");
     }
 }
 

@@ -81,7 +81,7 @@ fn an_orphan_is_served_when_its_only_allowed_broker_returns_and_an_unloaded_bund
     ask(&mut cluster, "a", &unloaded, Action::Unload);
     until(&mut cluster, seconds(1), &unloaded, State::Free);
     cluster.crash(&broker("a"));
-    until(&mut cluster, seconds(60), &orphan, State::Free);
+    until_unassigned(&mut cluster, seconds(60), &orphan);
     cluster.advance(seconds(1)).unwrap();
     cluster.crash(&broker(&leader(&cluster).unwrap()));
     cluster.advance(seconds(60)).unwrap();

@@ -126,6 +126,10 @@ fn in_a_transfer_the_new_owner_is_named_once_it_serves() {
     let ticket = locate(&mut cluster, "c", &bundle);
     let answer = wait(&mut cluster, ticket);
     assert_eq!(server(&answer), "b");
+    // The owner reads its own confirmation.
+    cluster
+        .advance(std::time::Duration::from_millis(100))
+        .unwrap();
     assert!(cluster.is_mine(&broker("b"), &bundle).is_some());
     assert!(matches!(wait(&mut cluster, moved), Answer::Done { .. }));
 }

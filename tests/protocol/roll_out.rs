@@ -106,7 +106,8 @@ fn a_drain_that_all_refuse_backs_off_and_keeps_the_balancer_still() {
         drop(hooks.held());
         assert_eq!(round(&mut cluster, &mut balancer, Vec::new()), 0);
     }
-    assert_eq!(hooks.origins().len(), 20);
+    // At 0, 1, 3, 7, 15 and 31 s, and then every 30 s.
+    assert_eq!(hooks.origins().len(), 11);
     assert!(cluster.is_mine(&broker("a"), &bundle(0, 5)).is_some());
 }
 

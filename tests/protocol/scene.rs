@@ -166,6 +166,17 @@ pub(crate) fn state(cluster: &Cluster, bundle: &BundleId) -> State {
     Row::state_of(cluster.table().get(bundle))
 }
 
+/// Whether the bundle is wanted, and waits for a broker.
+pub(crate) fn is_unassigned(cluster: &Cluster, bundle: &BundleId) -> bool {
+    let destination = broker("deedbook-signals:unassigned");
+    row(cluster, bundle).record == Record::Assigning { destination }
+}
+
+pub(crate) fn until_unassigned(cluster: &mut Cluster, limit: Duration, bundle: &BundleId) {
+    let came = cluster.advance_until(limit, |cluster| is_unassigned(cluster, bundle));
+    assert!(came.unwrap(), "{:?}", row(cluster, bundle));
+}
+
 /// The broker that owns the bundle, as the whole log says.
 pub(crate) fn owner(cluster: &Cluster, bundle: &BundleId) -> Option<String> {
     match cluster.table().get(bundle)?.record {

@@ -1,8 +1,8 @@
 //! Whole clusters from fixed seeds: no fault breaks an invariant, and after the faults the cluster
 //! becomes quiet.
 //!
-//! `DEEDBOOK_SEEDS=100..200 cargo test --test sim chosen -- --nocapture` runs other seeds,
-//! as `deedbook simulate --chaos --seed 100` runs one.
+//! `DEEDBOOK_SEEDS=100..200 cargo test --test sim chosen -- --nocapture` runs other seeds, and
+//! prints one line for each that fails. A single seed prints its whole trace.
 
 use deedbook::ids::{BrokerId, LogId};
 use deedbook::log::MemberLog;
@@ -61,12 +61,21 @@ fn chosen_seeds() -> std::ops::Range<u64> {
 #[test]
 fn chosen() {
     let steps = std::env::var("DEEDBOOK_STEPS").map_or(STEPS, |steps| steps.parse().unwrap());
+    let prints_trace = chosen_seeds().count() == 1;
+    let mut failed = Vec::new();
     for seed in chosen_seeds() {
-        match Chaos::new(seed, steps).run(|_| {}) {
-            Ok(report) => println!("seed {seed}: {report:?}"),
-            Err(failure) => panic!("{failure}"),
+        let result = Chaos::new(seed, steps).run(|line| {
+            if prints_trace {
+                println!("{line}");
+            }
+        });
+        if let Err(failure) = result {
+            let seconds = Duration::from_nanos(failure.at.nanos()).as_secs();
+            println!("seed {seed}, after {seconds} s: {}", failure.violation);
+            failed.push(seed);
         }
     }
+    assert!(failed.is_empty(), "{} seeds fail: {failed:?}", failed.len());
 }
 
 #[test]

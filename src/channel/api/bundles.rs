@@ -7,11 +7,12 @@ use crate::channel::handle::Channel;
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
 use crate::pending::Pending;
 use crate::state::{Record, View};
+use crate::table::Destination;
 
 /// # Moving bundles
 impl<T> Channel<T> {
-    /// Assigns a free bundle to the broker that placement chooses, and completes when that broker
-    /// serves it. To choose the broker, call
+    /// Assigns a bundle to the broker that placement chooses, unless it has one, and completes when
+    /// it is served. It then stays wanted until it is unloaded. To choose the broker, call
     /// [`on(bundle).assign(broker)`](crate::channel::Command::assign).
     ///
     /// # Examples
@@ -180,14 +181,17 @@ impl<T> Channel<T> {
         }
     }
 
-    /// Assigns all free bundles of a namespace to the brokers that placement chooses.
+    /// [Places](Self::place) the bundles of a namespace that are neither served nor suspended.
     pub fn place_namespace(&self, namespace: &Namespace) -> Pending<BulkResult> {
-        let free = self.read(|table| {
-            let free = table
-                .rows_of(namespace)
-                .filter(|(_, row)| row.record == Record::Free);
-            self.on_all(free.map(|(bundle, _)| bundle.clone()))
+        let (protocol, now) = (self.core().protocol.read(), self.core().clock.now());
+        let table = protocol.table();
+        let unserved = table.rows_of(namespace).filter(|(bundle, row)| {
+            row.record != Record::Deleted
+                && table.destination(bundle) != Some(Destination::Suspended)
+                && protocol.served_at(bundle, || now).is_none()
         });
-        free.place()
+        let command = self.on_all(unserved.map(|(bundle, _)| bundle.clone()));
+        drop(protocol);
+        command.place()
     }
 }

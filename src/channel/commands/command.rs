@@ -7,7 +7,7 @@ use crate::channel::runtime::replies::ReplyTo;
 use crate::ids::{BrokerId, BundleId, Cuts, Position};
 use crate::pending::{self, Pending};
 use crate::planner::split::{SplitStrategy, TopicLoad};
-use crate::protocol::{Action, Ask, Merge, Request};
+use crate::protocol::{Action, Ask, Intervention, Merge, Request};
 use std::time::Duration;
 
 /// A command with an optional expected version and timeout.
@@ -47,9 +47,9 @@ impl<'a, Subject, Seen> Command<'a, Subject, Seen> {
     }
 
     /// Asks the protocol for what `request` makes of the subject and the expected version.
-    pub(crate) fn submit(
+    pub(crate) fn submit<R: Into<Ask>>(
         self,
-        request: impl FnOnce(Subject, Option<Seen>) -> Request,
+        request: impl FnOnce(Subject, Option<Seen>) -> R,
     ) -> Pending<CommandResult> {
         let (completer, pending) = self.core.pending();
         let request = request(self.subject, self.expected);
@@ -83,8 +83,8 @@ impl BundleCommand<'_> {
         })
     }
 
-    /// Assigns a free bundle to the broker that placement chooses, and completes when it serves the
-    /// bundle. To choose the broker, use [`assign`](Self::assign).
+    /// Assigns the bundle to the broker that placement chooses, unless it has one, and completes
+    /// when it is served. To choose the broker, use [`assign`](Self::assign).
     pub fn place(self) -> Pending<CommandResult> {
         self.change(Action::Assign { destination: None })
     }
@@ -101,14 +101,7 @@ impl BundleCommand<'_> {
 
     /// Like [`transfer`](Self::transfer), to another broker that placement chooses.
     pub fn move_away(self) -> Pending<CommandResult> {
-        let (completer, pending) = self.core.pending();
-        let (bundle, expected) = (self.subject, self.expected);
-        self.core.submit(
-            Ask::MoveAway { bundle, expected },
-            self.within,
-            ReplyTo::Command(completer),
-        );
-        pending
+        self.submit(|bundle, expected| Ask::MoveAway { bundle, expected })
     }
 
     /// Takes a bundle from its owner. Completes when the bundle is free.
@@ -173,15 +166,49 @@ impl BundleCommand<'_> {
     /// Merges this bundle with an adjacent one of the same owner, and completes when the merged
     /// bundle is served.
     pub fn merge(self, neighbour: BundleId) -> Pending<CommandResult> {
-        let (completer, pending) = self.core.pending();
-        let merge = Merge {
-            bundle: self.subject,
-            expected: self.expected,
-            neighbour,
-        };
-        self.core
-            .submit(Ask::Merge(merge), self.within, ReplyTo::Command(completer));
-        pending
+        self.submit(|bundle, expected| {
+            Ask::Merge(Merge {
+                bundle,
+                expected,
+                neighbour,
+            })
+        })
+    }
+
+    /// Moves the bundle to a broker whatever its state, and completes when that broker serves it.
+    ///
+    /// It skips `prepare`, cancels a split and an `acquire` in progress, and waits for `release` no
+    /// longer than [`close_reserve`](crate::protocol::Config::close_reserve). **Writes that the old
+    /// owner has not flushed by then may be lost.** The old owner still stops serving first, so the
+    /// command cannot complete while it is unreachable and has a lease.
+    pub fn force_transfer(self, destination: BrokerId) -> Pending<CommandResult> {
+        self.intervene(Intervention::Transfer(destination))
+    }
+
+    /// Frees the bundle whatever its state, with the same risk as
+    /// [`force_transfer`](Self::force_transfer). The next lookup assigns it again.
+    pub fn force_unload(self) -> Pending<CommandResult> {
+        self.intervene(Intervention::Unload)
+    }
+
+    /// Takes the bundle out of service until it is [resumed](Self::resume), also across restarts.
+    /// Completes when its owner has released it. Lookups and `place` are then
+    /// [refused](crate::protocol::Refused::Suspended).
+    pub fn suspend(self) -> Pending<CommandResult> {
+        self.intervene(Intervention::Suspend)
+    }
+
+    /// Returns a [suspended](Self::suspend) bundle to service, and completes when it is served.
+    pub fn resume(self) -> Pending<CommandResult> {
+        self.intervene(Intervention::Resume)
+    }
+
+    fn intervene(self, intervention: Intervention) -> Pending<CommandResult> {
+        self.submit(|bundle, expected| Ask::Intervene {
+            bundle,
+            expected,
+            intervention,
+        })
     }
 
     fn change(self, action: Action) -> Pending<CommandResult> {

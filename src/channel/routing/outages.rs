@@ -7,6 +7,7 @@ use crate::pending::Abandoned;
 use crate::protocol::{Config, Protocol, UnservedBundle};
 use crate::state::{Record, Row};
 use crate::sync::Mutex;
+use crate::table::Destination;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -21,6 +22,9 @@ pub enum NotServed {
     /// [`locate`](crate::Channel::locate) assign it.
     #[error("its bundle has no owner yet")]
     Free,
+    /// An operator has [suspended](crate::channel::Command::suspend) its bundle.
+    #[error("its bundle is suspended until an operator resumes it")]
+    Suspended,
     /// Its bundle is being moved to a broker, or that broker is opening it.
     #[error("its bundle is being moved or opened")]
     OnItsWay,
@@ -105,6 +109,11 @@ impl Outages {
             _ if !protocol.is_ready(now) => NotServed::InDoubt,
             None => NotServed::NoNamespace,
             Some(Record::Free) => NotServed::Free,
+            Some(record)
+                if record.destination().map(Destination::of) == Some(Destination::Suspended) =>
+            {
+                NotServed::Suspended
+            }
             Some(record) => {
                 let dead = record
                     .holder()

@@ -18,12 +18,14 @@ pub(crate) enum Purpose {
     Operation(OperationId),
     /// The leader's change of a bundle.
     Override { bundle: BundleId, removes: bool },
-    /// An empty entry, by which a session learns that it has read the log up to its own start.
+    /// An empty entry. Reading it back shows that the log works, and has been read up to it.
     Marker,
     /// The leader's first entry.
     LeaderStarted,
     /// The leader ends a namespace that is being deleted.
     End(Namespace),
+    /// A step of a steered command. The row shows its outcome.
+    Steering,
     /// A signal is set or cleared.
     Signal(Namespace),
     /// The leader raises the protocol version.

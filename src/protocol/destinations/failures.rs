@@ -1,211 +1,245 @@
-//! Bundles that brokers have failed to open, and the backoff before the next attempt.
+//! The failed attempts to open each bundle, on any broker.
 //!
-//! A broker whose `acquire` fails keeps the assignment during the backoff, and then passes it on.
-//! So the pending retry is in the log and survives crashes, and every broker can count the attempts
-//! of the others.
+//! An attempt fails if its hook returns an error, times out, or takes its process down. Each case
+//! ends in a transition that all brokers read, so all of them count it. Only a retry on the same
+//! broker leaves no trace in the log.
 
 use crate::clock::Tick;
-use crate::ids::{BundleId, Fence, IdMap};
-use crate::protocol::io::output::Output;
-use crate::protocol::io::timers::Timer;
-use crate::protocol::session::view::BrokerView;
-use crate::state::Record;
-use crate::table::{RowChange, Transition};
-use std::time::Duration;
+use crate::ids::{BrokerId, BundleId, Fence, IdMap};
+use crate::protocol::io::config::Config;
+use crate::state::Row;
+use crate::table::{Destination, Transition};
 
-/// The bundles that have not been served since an attempt failed.
+/// The bundles whose last handover has failed, or may still fail.
 #[derive(Debug, Default)]
 pub(crate) struct Failures(IdMap<BundleId, Failure>);
 
-/// The failed attempts to open one bundle, on all brokers.
-#[derive(Debug)]
+/// What is known about the failures of one bundle.
+#[derive(Debug, Default)]
 pub(crate) struct Failure {
+    /// How many attempts to open it have failed. A failed `prepare` is not one: its keys are served.
     pub(crate) attempts: u32,
-    /// When the first attempt began, as far as this broker knows.
+    /// When the first of them began, as far as this broker knows.
     pub(crate) since: Tick,
     /// The error of the last attempt on this broker.
     pub(crate) error: Option<String>,
-    /// Set while this broker holds the bundle but must not open it.
-    pub(crate) backoff: Option<Backoff>,
-    /// When the bundle's row last changed.
+    /// The brokers at which it has failed, the most recent one last.
+    pub(crate) brokers: Vec<BrokerId>,
+    /// When its row last changed.
     changed_at: Tick,
-    /// Set while another broker owns the bundle but may still be opening it: when to conclude that
-    /// it has succeeded.
-    settles_at: Option<Tick>,
-    /// Whether that broker took long to confirm, which suggests that its hook still runs.
-    was_slow: bool,
+    /// The fencing token of the last counted attempt.
+    counted: Fence,
+    /// Set while it has an owner whose `acquire` may still fail.
+    confirmation: Option<Confirmation>,
 }
 
-/// The wait after a failure on this broker.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Backoff {
-    pub(crate) fence: Fence,
-    pub(crate) until: Tick,
-    /// Storage has rejected the fencing token, so another attempt needs a new one.
-    pub(crate) needs_new_fence: bool,
+struct Confirmation {
+    /// When to conclude that the hook has succeeded.
+    settles_at: Tick,
+    /// Whether it took so long that the hook is probably still running.
+    is_late: bool,
+}
+
+/// A change of a bundle, as the tracker sees it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Observed<'a> {
+    pub(super) now: Tick,
+    pub(super) transition: Transition<'a>,
+    pub(super) author: Option<&'a BrokerId>,
+    /// The row before the change.
+    pub(super) before: Option<&'a Row>,
+    /// Whether it ends an assignment that [took long](Config::may_have_confirmed_early).
+    pub(super) is_late: bool,
+}
+
+impl<'a> Observed<'a> {
+    /// The broker that has died while opening the bundle, if the change says so.
+    pub(super) const fn crashed(&self) -> Option<&'a BrokerId> {
+        use Transition::{PassedOn, Reassigned, Releasing, TakenOver};
+        match self.transition {
+            PassedOn { from, to }
+            | Reassigned { from, to }
+            | Releasing { from, to }
+            | TakenOver { from, to }
+                if matches!(to, Some(Destination::Unassigned { crashes: 1.. })) =>
+            {
+                Some(from)
+            }
+            _ => None,
+        }
+    }
 }
 
 impl Failure {
-    /// The bundle moves on. If another broker owned it and may have failed, that was an attempt.
-    fn resume(&mut self, now: Tick) {
-        if self.settles_at.take().is_some() {
-            self.attempts = self.attempts.saturating_add(1);
-            if !self.was_slow {
-                // It may have been served meanwhile.
-                (self.since, self.error) = (now, None);
-            }
+    /// Whether its keys have not been served since an attempt failed.
+    pub(crate) const fn is_unserved(&self) -> bool {
+        self.attempts > 0 && self.confirmation.is_none()
+    }
+
+    fn add_broker(&mut self, broker: &BrokerId) {
+        self.brokers.retain(|other| other != broker);
+        self.brokers.push(broker.clone());
+    }
+
+    fn count(&mut self, broker: &BrokerId, fence: Fence, since: Tick) {
+        // After a quick confirmation, the bundle may have been served meanwhile.
+        let was_served = self.confirmation.take().is_some_and(|last| !last.is_late);
+        if self.attempts == 0 || was_served {
+            (self.since, self.error) = (since, None);
         }
+        (self.attempts, self.counted) = (self.attempts.saturating_add(1), fence);
+        self.add_broker(broker);
     }
 }
 
 impl Failures {
     pub(crate) fn get(&self, bundle: &BundleId) -> Option<&Failure> {
-        self.0
-            .get(bundle)
-            .filter(|failure| failure.settles_at.is_none())
+        self.0.get(bundle)
     }
 
-    /// The bundles that are certainly not served, in no particular order.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&BundleId, &Failure)> {
-        self.0
-            .iter()
-            .filter(|(_, failure)| failure.settles_at.is_none())
+    /// The bundles that have not been served since an attempt failed, in no particular order.
+    pub(crate) fn unserved(&self) -> impl Iterator<Item = &BundleId> {
+        let all = self.0.iter();
+        all.filter_map(|(bundle, failure)| failure.is_unserved().then_some(bundle))
     }
 
-    /// The backoff of this broker for the ownership with this fence.
-    pub(crate) fn backoff(&self, bundle: &BundleId, fence: Fence) -> Option<Backoff> {
-        self.0
-            .get(bundle)?
-            .backoff
-            .filter(|backoff| backoff.fence == fence)
+    /// Whether a bundle has failed at several brokers, which blames the bundle instead of them.
+    pub(super) fn is_broken(&self, bundle: &BundleId) -> bool {
+        self.get(bundle)
+            .is_some_and(|failure| failure.brokers.len() > 1 && failure.confirmation.is_none())
     }
 
-    /// Records that an attempt on this broker, which began at `since`, has failed or timed out.
-    pub(crate) fn count(
-        &mut self,
-        view: &BrokerView,
-        bundle: &BundleId,
-        since: Tick,
-        error: String,
-    ) -> &mut Failure {
-        let failure = self.entry(bundle, since);
-        failure.attempts = failure.attempts.saturating_add(1);
-        (failure.error, failure.changed_at) = (Some(error), view.now);
-        failure
+    /// Whether a bundle has failed at no other broker than this one.
+    pub(super) fn fails_only_at(&self, bundle: &BundleId, broker: &BrokerId) -> bool {
+        (self.get(bundle)).is_none_or(|failure| failure.brokers.iter().all(|at| at == broker))
     }
 
-    /// `acquire` has failed on this broker.
+    /// Whether the owner confirmed the bundle so late that it may still be opening it.
+    pub(crate) fn may_be_opening(&self, bundle: &BundleId) -> bool {
+        let confirmation = self.get(bundle).and_then(|failure| failure.confirmation);
+        confirmation.is_some_and(|confirmation| confirmation.is_late)
+    }
+
+    /// Counts an attempt of this broker that began at `since`. Returns the number of attempts.
     pub(crate) fn on_failed(
         &mut self,
-        view: &BrokerView,
         bundle: &BundleId,
-        (fence, since): (Fence, Tick),
+        (broker, fence): (&BrokerId, Fence),
+        since: Tick,
         error: String,
-    ) {
-        let failure = self.count(view, bundle, since, error);
-        failure.backoff = Some(Backoff {
-            fence,
-            until: view.now.after(backoff_after(view, failure.attempts)),
-            needs_new_fence: false,
-        });
+    ) -> u32 {
+        let failure = self.0.entry(bundle.clone()).or_default();
+        // This broker knows that it has not served the bundle since it confirmed it.
+        failure.confirmation = None;
+        failure.count(broker, fence, since);
+        failure.error = Some(error);
+        failure.attempts
     }
 
-    /// Storage has rejected the fencing token of a bundle that this broker serves.
-    pub(crate) fn on_rejected(&mut self, view: &BrokerView, bundle: &BundleId, fence: Fence) {
-        let error = format!("storage rejected fencing token {fence}");
-        self.count(view, bundle, view.now, error).backoff = Some(Backoff {
-            fence,
-            until: view.now.after(view.config.retry_interval),
-            needs_new_fence: true,
-        });
-    }
-
-    /// This broker tries again.
-    pub(crate) fn end_backoff(&mut self, bundle: &BundleId) {
-        if let Some(failure) = self.0.get_mut(bundle) {
-            failure.backoff = None;
-        }
-    }
-
-    /// This broker serves the bundle.
-    pub(crate) fn on_served(&mut self, bundle: &BundleId) {
-        self.0.remove(bundle);
-    }
-
-    /// Follows the attempts of other brokers in the log.
-    pub(crate) fn on_change(&mut self, view: &BrokerView, output: &mut Output, change: &RowChange) {
-        let bundle = &change.bundle;
-        let after = change.after.as_ref().map(|row| &row.record);
-        if let Transition::Reassigned { from, to: Some(_) } =
-            Transition::of(change, None, None, &view.table)
-            && *from != view.me
-        {
-            let failure = self.entry(bundle, view.now);
-            failure.attempts = failure.attempts.saturating_add(1);
-        }
-        if self.0.is_empty() {
-            return;
-        }
-        let Some(failure) = self.0.get_mut(bundle) else {
-            return;
-        };
-        let waited = view
-            .now
-            .since(std::mem::replace(&mut failure.changed_at, view.now));
-        match after {
-            Some(Record::Assigning { .. } | Record::Releasing { .. }) => failure.resume(view.now),
-            Some(record)
-                if record
-                    .holder()
-                    .is_some_and(|holder| holder.broker == view.me) => {}
-            Some(Record::Owned { .. }) if failure.settles_at.is_some() && failure.was_slow => {}
-            Some(Record::Owned { .. }) if failure.settles_at.is_none() => {
-                // A broker that cannot tell whether an assignment is meant for its session confirms
-                // at once, and may still fail.
-                failure.was_slow = view.config.may_have_confirmed_early(waited);
-                let at = view.now.after(if failure.was_slow {
-                    view.config.hook_limit.saturating_mul(2)
-                } else {
-                    view.config.in_flight_limit
-                });
-                failure.settles_at = Some(at);
-                output.set(at, Timer::Settle(bundle.clone()));
-            }
-            _ => _ = self.0.remove(bundle),
-        }
-    }
-
-    /// Forgets a bundle that another broker has owned for longer than its hook may take.
-    pub(crate) fn settle(&mut self, now: Tick, bundle: &BundleId) {
-        let settles_at = self.0.get(bundle).and_then(|failure| failure.settles_at);
-        if settles_at.is_some_and(|at| at <= now) {
+    /// The bundle is served, or no longer has to be.
+    pub(crate) fn forget(&mut self, bundle: &BundleId) {
+        if !self.0.is_empty() {
             self.0.remove(bundle);
         }
     }
 
-    fn entry(&mut self, bundle: &BundleId, since: Tick) -> &mut Failure {
-        self.0.entry(bundle.clone()).or_insert(Failure {
-            attempts: 0,
-            since,
-            error: None,
-            backoff: None,
-            changed_at: since,
-            settles_at: None,
-            was_slow: false,
-        })
+    /// An offer has ended without a handover.
+    pub(super) fn on_offer_failed(&mut self, bundle: &BundleId, broker: &BrokerId) {
+        let failure = self.0.entry(bundle.clone()).or_default();
+        if failure.confirmation.is_some() {
+            *failure = Failure::default();
+        }
+        failure.add_broker(broker);
+    }
+
+    /// Follows the attempts of all brokers in the log.
+    pub(super) fn observe(&mut self, config: &Config, bundle: &BundleId, change: Observed<'_>) {
+        use Transition::{Assigned, PassedOn, Reassigned, Released, Releasing, TakenOver};
+        let (now, mut is_late, mut confirmation) = (change.now, change.is_late, None);
+        if let Some(failure) = self.0.get_mut(bundle) {
+            // Handovers to a drained broker are not timed elsewhere.
+            let took = now.since(std::mem::replace(&mut failure.changed_at, now));
+            is_late |= failure.is_unserved() && config.may_have_confirmed_early(took);
+            confirmation = failure.confirmation;
+        }
+        let failed = match change.transition {
+            Assigned { to } | PassedOn { to, .. } | Reassigned { to, .. } | Released { to, .. }
+                if !is_wanted(to) =>
+            {
+                None
+            }
+            PassedOn { from, .. } | Reassigned { from, .. } => Some(from),
+            _ if change.crashed().is_some() => change.crashed(),
+            Releasing { from, to } if confirmation.is_some() => {
+                (change.author == Some(from) && is_wanted(to)).then_some(from)
+            }
+            Releasing { to, .. } | TakenOver { to, .. } if !is_wanted(to) => None,
+            TakenOver { .. } if confirmation.is_some() => None,
+            // The previous holder had inherited the split too.
+            Transition::SplitTakenOver => {
+                let before = change.before.filter(|row| row.is_unconfirmed());
+                let Some(holder) = before.and_then(|row| row.record.holder()) else {
+                    return;
+                };
+                Some(&holder.broker)
+            }
+            Transition::Confirmed { .. }
+                if is_late || self.get(bundle).is_some_and(Failure::is_unserved) =>
+            {
+                // Even a quick confirmation may precede `acquire`, if the broker has not read the
+                // record of its session.
+                let wait = match is_late {
+                    true => config.hook_limit.saturating_mul(2),
+                    false => config.in_flight_limit,
+                };
+                let settles_at = now.after(wait);
+                let failure = self.0.entry(bundle.clone()).or_default();
+                failure.confirmation = Some(Confirmation {
+                    settles_at,
+                    is_late,
+                });
+                return;
+            }
+            Assigned { .. }
+            | Releasing { .. }
+            | Released { .. }
+            | TakenOver { .. }
+            | Transition::Offered { .. }
+            | Transition::Withdrawn
+            | Transition::ProbeSent
+            | Transition::Reclaimed { .. } => return,
+            _ => None,
+        };
+        let Some(broker) = failed else {
+            return self.forget(bundle);
+        };
+        let fence = change.before.map(|row| row.fence).unwrap_or_default();
+        let failure = self.0.entry(bundle.clone()).or_default();
+        failure.changed_at = now;
+        if failure.counted != fence || failure.confirmation.is_some() {
+            failure.count(broker, fence, now);
+        }
+    }
+
+    /// Forgets the bundles that have been owned for long enough, and the brokers that are gone.
+    pub(super) fn expire(&mut self, now: Tick, is_member: impl Fn(&BrokerId) -> bool) {
+        self.0.retain(|_, failure| {
+            // The latest one may be restarting.
+            let latest = failure.brokers.pop();
+            failure.brokers.retain(&is_member);
+            failure.brokers.extend(latest);
+            failure
+                .confirmation
+                .is_none_or(|last| now < last.settles_at)
+        });
     }
 }
 
-/// The backoff after this many failed attempts. The second attempt follows at once, because one
-/// broken broker is the common case. The longest backoff ends before the leader would reassign the
-/// bundle.
-fn backoff_after(view: &BrokerView, attempts: u32) -> Duration {
-    let retry = view.config.retry_interval;
-    let longest = (view.config.in_flight_limit / 2).clamp(retry, retry.saturating_mul(20));
-    match attempts.checked_sub(2) {
-        Some(doublings) => (retry / 8)
-            .saturating_mul(1 << doublings.min(8))
-            .min(longest),
-        None => Duration::ZERO,
-    }
+/// Whether a bundle with this destination still has to be served.
+fn is_wanted(to: Option<Destination<'_>>) -> bool {
+    to.is_some_and(|to| to != Destination::Suspended)
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,5 @@
-//! The handovers of the whole cluster, as the log shows them: which are in flight, and which
-//! brokers fail to complete them.
+//! The failure tracker. It follows the handovers of the whole cluster in the log: which are in
+//! flight, and which brokers and [bundles](Failures) fail to complete them.
 //!
 //! Every broker follows this by itself, so it needs no report and survives a change of leader.
 //!
@@ -9,17 +9,21 @@
 //! | a destination answers none of its offers for long | `prepare` hangs |
 //! | the destination passes an assignment on | `acquire` failed |
 //! | the leader takes an assignment away, or it is confirmed late and given up | `acquire` hangs |
+//! | an assignment waits for the leader with a count of crashes | the destination died |
 
+mod crashes;
 mod health;
 mod stalled;
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap, Position, SessionToken};
 use crate::log::Members;
-use crate::planner::{AvoidReason, Avoided};
+use crate::planner::{AvoidReason, Avoided, Stall};
+use crate::protocol::destinations::failures::{Failures, Observed};
 use crate::protocol::io::config::Config;
-use crate::state::{Offer, Phase, Record, Row, View};
-use crate::table::{RowChange, Table};
+use crate::state::{Phase, Record, Row, State, View};
+use crate::table::{Destination, RowChange, Table, Transition};
+use crashes::CrashedBrokers;
 use health::DestinationHealth;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,12 +33,11 @@ use std::time::Duration;
 pub struct Handovers {
     config: Config,
     brokers: IdMap<BrokerId, DestinationHealth>,
+    crashed: CrashedBrokers,
     watched: IdMap<BundleId, Watch>,
     /// The offers that wait for [`Config::cluster_prepares_max`], oldest first.
     queue: BTreeSet<(Position, BundleId)>,
-    /// The broker at which each bundle failed last; `None` once it has failed at several, which
-    /// blames the bundle instead of them.
-    failed_at: IdMap<BundleId, Option<BrokerId>>,
+    pub(crate) failures: Failures,
     /// The slowest recent prepare that succeeded.
     slowest_prepare: Option<Duration>,
     /// The bundle whose offer was last redirected only to learn how long prepares take.
@@ -51,11 +54,11 @@ struct Watch {
     is_timed: bool,
     /// The position of the first offer: a redirected one keeps its place in the queue.
     order: Position,
-    /// The destinations of the offers that this one has replaced.
-    tried: Vec<BrokerId>,
+    /// How many offers this one has replaced.
+    redirects: u32,
     was_prepared: bool,
     is_probe: bool,
-    /// Whether a [broken](Handovers::is_broken) bundle is being passed on. Unless it succeeds, that
+    /// Whether a [broken](Failures::is_broken) bundle is being passed on. Unless it succeeds, that
     /// says nothing about the destination: it is not a probe, and does not delay one.
     is_retry: bool,
 }
@@ -77,9 +80,10 @@ impl Handovers {
         Self {
             config,
             brokers: IdMap::default(),
+            crashed: CrashedBrokers::default(),
             watched: IdMap::default(),
             queue: BTreeSet::new(),
-            failed_at: IdMap::default(),
+            failures: Failures::default(),
             slowest_prepare: None,
             trial: None,
         }
@@ -98,28 +102,33 @@ impl Handovers {
         let others_are_quick = || self.brokers.values().any(|of| of.acquires_quickly);
         let health = self.brokers.get(broker)?;
         let stall = health.stall(now, &self.config, self.slowest_prepare);
-        health.avoided(now, stall, others_are_quick)
+        let avoided = health.avoided(now, stall, others_are_quick);
+        self.crashed.avoided(now, broker).or(avoided)
     }
 
-    /// Whether a bundle has failed at several brokers since its last successful handover.
-    fn is_broken(&self, bundle: &BundleId) -> bool {
-        self.failed_at.get(bundle) == Some(&None)
+    fn stall(&self, now: Tick, broker: &BrokerId) -> Option<Stall> {
+        (self.brokers.get(broker)?).stall(now, &self.config, self.slowest_prepare)
     }
 
-    /// Returns the broken bundles that brokers are passing on.
+    /// Returns the bundles that have not been served since an attempt to open them failed.
     #[must_use]
     pub fn retried(&self) -> BTreeSet<BundleId> {
-        let is_retried = |of: &&BundleId| self.watched.get(*of).is_some_and(|of| of.is_retry);
-        self.failed_at.keys().filter(is_retried).cloned().collect()
+        self.failures.unserved().cloned().collect()
     }
 
-    /// Notes that placement has chosen a broker, which may be avoided.
-    pub(crate) fn on_probe(&mut self, now: Tick, bundle: &BundleId, broker: &BrokerId) {
-        if !self.is_broken(bundle)
+    /// Notes that the ranking has chosen a broker, which is a probe if that broker is avoided.
+    pub(crate) fn on_chosen(&mut self, now: Tick, bundle: &BundleId, broker: &BrokerId) {
+        if !self.failures.is_broken(bundle)
             && let Some(health) = self.brokers.get_mut(broker)
         {
             health.on_probe(now);
+            self.crashed.on_probe(now, broker);
         }
+    }
+
+    /// Whether a handover is the probe of an avoided broker.
+    pub(crate) fn is_probe(&self, bundle: &BundleId) -> bool {
+        self.watched.get(bundle).is_some_and(|watch| watch.is_probe)
     }
 
     /// Whether an offer has to wait for other prepares in the cluster.
@@ -128,8 +137,11 @@ impl Handovers {
         watch.is_some_and(|watch| watch.stage == Stage::Queued)
     }
 
-    /// Takes in the members. A broker starts each session with a clean record.
+    /// Takes in the members. A broker starts each session with a clean record, except for its
+    /// crashes.
     pub fn on_members(&mut self, now: Tick, members: &Members, table: &Table) {
+        (self.failures).expire(now, |broker| members.session_of(broker).is_some());
+        self.crashed.expire(now, &self.config);
         let staying = members.sessions().iter().filter(|(_, of)| !of.draining);
         let staying: IdMap<_, _> = staying
             .map(|(session, of)| (&of.broker, *session))
@@ -152,8 +164,9 @@ impl Handovers {
             if let Some(row) = table
                 .get(bundle)
                 .filter(|_| !self.watched.contains_key(bundle))
+                && let Some(watch) = self.begin(now, bundle, row, table, None)
             {
-                self.begin(now, bundle, row, table, None);
+                watch.is_probe = false;
             }
         }
     }
@@ -168,19 +181,38 @@ impl Handovers {
         table: &Table,
     ) {
         let bundle = &change.bundle;
-        let row = change.after.as_ref();
         let mut watch = self.watched.remove(bundle);
+        let observed = Observed {
+            now,
+            transition: Transition::of(change, None, author, table),
+            author,
+            before: change.before.as_ref(),
+            is_late: watch.as_ref().is_some_and(|watch| {
+                watch.stage == Stage::Assigned
+                    && self.config.may_have_confirmed_early(now.since(watch.since))
+            }),
+        };
+        let row = change.after.as_ref();
         if let Some(watch) = &mut watch {
-            if let (Some(author), Some(row)) = (author, row) {
-                self.judge(now, author, (bundle, row), table, watch);
-            }
+            let stall = self.stall(now, &watch.to);
             self.end(bundle, watch);
+            let is_live = || table.namespace(bundle.namespace()) == Some(Phase::Live);
+            if let (Some(_), Some(row)) = (author, row)
+                && let Some(fault) = self.judge(observed, row, watch, stall)
+                && is_live()
+            {
+                self.blame(now, bundle, watch, fault);
+            }
         }
+        if let (Some(broker), Some(before), Some(row)) = (observed.crashed(), observed.before, row)
+            && author.is_some()
+            && self.failures.fails_only_at(bundle, broker)
+        {
+            (self.crashed).on_crash((now, &self.config), broker, (before.version, row.version));
+        }
+        self.failures.observe(&self.config, bundle, observed);
         if let Some(watch) = row.and_then(|row| self.begin(now, bundle, row, table, watch)) {
             watch.is_timed = author.is_some();
-        }
-        if row.is_none_or(|row| row.record == Record::Deleted) {
-            self.failed_at.remove(bundle);
         }
     }
 
@@ -226,12 +258,14 @@ impl Handovers {
         };
         let redirected = last.as_ref().filter(|of| of.stage == Stage::Offered);
         let order = redirected.map_or(row.version, |of| of.order);
-        let replaced = redirected.filter(|of| of.to != *to).into_iter();
-        let tried = replaced.flat_map(|of| of.tried.iter().chain([&of.to]));
-        let tried = tried.cloned().collect();
+        let replaced = redirected.filter(|last| last.to != *to);
+        let redirects = replaced.map_or(0, |last| last.redirects + 1);
+        if let Some(last) = replaced {
+            self.failures.on_offer_failed(bundle, &last.to);
+        }
         let same = last.filter(|of| of.to == *to);
         let is_retry = stage != Stage::Offered
-            && self.is_broken(bundle)
+            && self.failures.is_broken(bundle)
             && same.as_ref().is_none_or(|of| of.is_retry);
         let is_probe = same.as_ref().map(|of| of.is_probe);
         let is_probe = is_probe.unwrap_or_else(|| !is_retry && self.verdict(now, to).is_some());
@@ -255,7 +289,7 @@ impl Handovers {
             since: now,
             is_timed: false,
             order,
-            tried,
+            redirects,
             was_prepared: same.is_some_and(|of| of.was_prepared),
             is_probe,
             is_retry,
@@ -278,87 +312,80 @@ impl Handovers {
         }
     }
 
-    /// Credits or blames the destination for the step that has ended a stage.
+    /// Credits the destination for the step that has ended a stage, or returns its fault.
     fn judge(
         &mut self,
-        now: Tick,
-        author: &BrokerId,
-        (bundle, row): (&BundleId, &Row),
-        table: &Table,
+        change: Observed<'_>,
+        row: &Row,
         watch: &mut Watch,
-    ) {
-        let took = now.since(watch.since);
+        stall: Option<Stall>,
+    ) -> Option<AvoidReason> {
+        use Transition::{Confirmed, Offered, PassedOn, Reassigned, Releasing, TakenOver};
+        let (now, took) = (change.now, change.now.since(watch.since));
         // A reader that is behind the member list sees the steps of earlier sessions.
-        let is_current = |of: &&mut DestinationHealth| of.session <= SessionToken::at(row.version);
-        let Some(health) = self.brokers.get_mut(&watch.to).filter(is_current) else {
-            return;
-        };
-        let stall = health.stall(now, &self.config, self.slowest_prepare);
-        let by_destination = *author == watch.to;
-        let next = heading(bundle, row, table);
-        let goes_on = next.is_some_and(|(to, _)| *to == watch.to);
-        let is_held = row.record.holder().is_some_and(|of| of.broker == watch.to);
-        let fault = match watch.stage {
-            Stage::Offered if goes_on => {
-                if by_destination && matches!(row.record, Record::Releasing { .. }) {
-                    (health.answered_at, watch.was_prepared) = (now, true);
-                    for slowest in [&mut self.slowest_prepare, &mut health.slowest_prepare] {
-                        let fading = slowest.map(|slowest| slowest / 16 * 15);
-                        *slowest = fading.max(watch.is_timed.then_some(took));
-                    }
+        let health = self.brokers.get_mut(&watch.to);
+        let health = health.filter(|health| health.session <= SessionToken::at(row.version))?;
+        let by_destination = change.author == Some(&watch.to);
+        let same = Some(Destination::Broker(&watch.to));
+        match (watch.stage, change.transition) {
+            (Stage::Offered, Releasing { to, .. }) if to == same && by_destination => {
+                (health.answered_at, watch.was_prepared) = (now, true);
+                for slowest in [&mut self.slowest_prepare, &mut health.slowest_prepare] {
+                    let fading = slowest.map(|slowest| slowest / 16 * 15);
+                    *slowest = fading.max(watch.is_timed.then_some(took));
                 }
-                return;
             }
-            Stage::Offered if stall.is_some() => AvoidReason::PrepareHangs,
-            Stage::Offered if by_destination && next.is_none() => {
+            (Stage::Offered, Releasing { to, .. } | TakenOver { to, .. }) if to == same => {}
+            (Stage::Offered, Offered { to, .. }) if *to == watch.to => {}
+            (Stage::Offered, _) if stall.is_some() => return Some(AvoidReason::PrepareHangs),
+            (Stage::Offered, Transition::Withdrawn) if by_destination => {
                 health.answered_at = now;
-                AvoidReason::PrepareFails
+                return Some(AvoidReason::PrepareFails);
             }
             // A destination confirms at half the limit, whether or not `acquire` has ended.
-            Stage::Assigned if is_held && took >= self.config.in_flight_limit / 5 * 2 => {
-                health.arriving -= usize::from(!watch.is_retry);
+            (Stage::Assigned, Confirmed { .. }) if change.is_late => {
                 health.on_late_confirmation(now, now.after(unproven_for(&self.config)));
                 (watch.stage, watch.since) = (Stage::Unproven, now);
-                return;
             }
-            Stage::Assigned if is_held => {
-                self.failed_at.remove(bundle);
-                return health.on_success(watch.was_prepared);
+            (Stage::Assigned, Confirmed { .. }) => {
+                health.on_success(watch.was_prepared);
+                self.crashed.on_success(&watch.to);
             }
-            Stage::Assigned if goes_on => return,
-            Stage::Assigned if by_destination => AvoidReason::AcquireFails,
-            Stage::Assigned => AvoidReason::AcquireHangs,
-            Stage::Unproven
-                if by_destination
-                    && matches!(row.record, Record::Releasing { .. })
-                    && took < unproven_for(&self.config) =>
+            (Stage::Assigned, _) if change.crashed().is_some() => {}
+            (Stage::Assigned, PassedOn { .. }) => return Some(AvoidReason::AcquireFails),
+            (Stage::Assigned, Reassigned { .. }) => return Some(AvoidReason::AcquireHangs),
+            (Stage::Unproven, Releasing { .. })
+                if by_destination && took < unproven_for(&self.config) =>
             {
-                AvoidReason::AcquireHangs
+                return Some(AvoidReason::AcquireHangs);
             }
-            _ => return,
-        };
-        if table.namespace(bundle.namespace()) != Some(Phase::Live) {
-            return;
+            _ => {}
         }
-        let last = self.failed_at.entry(bundle.clone());
-        let last = last.or_insert_with(|| Some(watch.to.clone()));
-        last.take_if(|last| *last != watch.to);
-        if last.is_some() || watch.is_probe || fault == AvoidReason::PrepareHangs {
+        None
+    }
+
+    /// Counts a fault against the destination, unless the bundle has failed elsewhere too.
+    fn blame(&mut self, now: Tick, bundle: &BundleId, watch: &Watch, fault: AvoidReason) {
+        if watch.stage == Stage::Offered {
+            self.failures.on_offer_failed(bundle, &watch.to);
+        }
+        let is_alone = self.failures.fails_only_at(bundle, &watch.to);
+        if (is_alone || watch.is_probe || fault == AvoidReason::PrepareHangs)
+            && let Some(health) = self.brokers.get_mut(&watch.to)
+        {
             health.on_failure(now, &self.config, fault, watch.is_probe);
         }
     }
 }
 
-/// Returns where a bundle is going, and how far it is.
+/// Returns the broker to which a bundle is going, and how far it is.
 fn heading<'a>(bundle: &BundleId, row: &'a Row, table: &'a Table) -> Option<(&'a BrokerId, Stage)> {
-    match &row.record {
-        Record::Assigning { destination } => Some((destination, Stage::Assigned)),
-        Record::Releasing { destination, .. } => Some((destination.as_ref()?, Stage::Releasing)),
-        _ => Some((
-            table.offer(bundle).and_then(Offer::destination)?,
-            Stage::Offered,
-        )),
-    }
+    let stage = match row.record.state() {
+        State::Assigning => Stage::Assigned,
+        State::Releasing => Stage::Releasing,
+        _ => Stage::Offered,
+    };
+    Some((Destination::of_row(table, bundle, row)?.broker()?, stage))
 }
 
 /// For how long after a late confirmation a hung `acquire` may still show.

@@ -163,6 +163,12 @@ pub enum Refused {
         /// Its state.
         state: State,
     },
+    /// An operator keeps the bundle out of service.
+    #[error("{bundle} is suspended until an operator resumes it")]
+    Suspended {
+        /// The bundle.
+        bundle: BundleId,
+    },
     /// The cuts do not lie inside the bundle.
     #[error("the cuts do not lie inside {bundle}")]
     NotAPartition {

@@ -13,6 +13,26 @@ pub(crate) enum Ask {
         bundle: BundleId,
         expected: Option<Position>,
     },
+    /// A command that works in every state of the bundle.
+    Intervene {
+        bundle: BundleId,
+        expected: Option<Position>,
+        intervention: Intervention,
+    },
+}
+
+/// What an operator does to a bundle, whatever its state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Intervention {
+    /// Move it to this broker, without waiting for its hooks.
+    Transfer(BrokerId),
+    /// Free it, without waiting for its hooks.
+    Unload,
+    /// Keep it out of service.
+    Suspend,
+    /// Return it to service.
+    Resume,
 }
 
 impl From<Request> for Ask {
@@ -38,6 +58,7 @@ impl Ask {
             }
             Self::Request(request) => matches!(request, Request::Drain { .. }),
             Self::Merge(_) | Self::MoveAway { .. } => true,
+            Self::Intervene { .. } => false,
         }
     }
 
@@ -50,6 +71,10 @@ impl Ask {
                 Action::Transfer { destination } => Some(destination),
                 Action::Unload | Action::Split { .. } => None,
             },
+            Self::Intervene {
+                intervention: Intervention::Transfer(broker),
+                ..
+            } => Some(broker),
             _ => None,
         }
     }
@@ -59,7 +84,8 @@ impl Ask {
         match self {
             Self::Request(Request::Bundle { bundle, .. })
             | Self::Merge(Merge { bundle, .. })
-            | Self::MoveAway { bundle, .. } => Some(bundle),
+            | Self::MoveAway { bundle, .. }
+            | Self::Intervene { bundle, .. } => Some(bundle),
             Self::Request(_) => None,
         }
     }

@@ -30,7 +30,8 @@ pub struct Config {
     /// The interval of the leader's periodic cleanup. Default: 60 s.
     pub monitor_interval: Duration,
     /// How long a bundle may stay assigned to a broker that does not confirm it, before the leader
-    /// reassigns it. Default: 30 s.
+    /// reassigns it. Also how long a broker may fail to use the log before it resigns and is no
+    /// longer ready. Default: 30 s.
     pub in_flight_limit: Duration,
     /// How long a bundle stays in the table after it was split or merged. Default: 3600 s.
     pub tombstone_delay: Duration,
@@ -66,7 +67,8 @@ pub struct Config {
     /// How many lookups and commands may wait at once. The broker refuses more. Default: 100,000.
     pub waiting_max: usize,
     /// The time that [`close`](crate::Channel::close) keeps for releasing the bundles that it could
-    /// not hand over, and for ending the session. Default: 2 s.
+    /// not hand over, and for ending the session. Also how long a forced command waits for
+    /// `release`. Default: 2 s.
     pub close_reserve: Duration,
     /// The time to live of a session's lease. A channel takes it from the registry. Default: 10 s.
     pub session_ttl: Duration,
@@ -182,15 +184,39 @@ impl Config {
         since.after(self.in_flight_limit / 2)
     }
 
-    /// Whether an assignment that took this long may have been confirmed before it was served.
+    /// Whether an assignment that took this long may have been confirmed before it was served. It
+    /// allows for an observer that has seen the assignment later than its broker.
     pub(crate) fn may_have_confirmed_early(&self, took: Duration) -> bool {
-        took >= self.in_flight_limit / 4
+        took >= self.in_flight_limit / 5 * 2
+    }
+
+    /// The backoff after this many failed attempts. The second attempt follows at once, because one
+    /// broken broker is the common case. The longest backoff ends before the leader would reassign
+    /// the bundle.
+    pub(crate) fn backoff(&self, attempts: u32) -> Duration {
+        let retry = self.retry_interval;
+        let longest = (self.in_flight_limit / 2).clamp(retry, retry.saturating_mul(20));
+        doubled(retry / 8, attempts, 8).min(longest)
+    }
+
+    /// The backoff after this many attempts that took their process down. Each of those interrupts
+    /// the broker's other bundles for about a lease, which is therefore the unit.
+    pub(crate) fn crash_backoff(&self, crashes: u32) -> Duration {
+        doubled(self.session_ttl, crashes, 5)
     }
 
     /// Whether the bundle is of a [system namespace](Self::system_namespaces).
     pub(crate) fn is_system(&self, bundle: &BundleId) -> bool {
         self.system_namespaces.contains(bundle.namespace())
     }
+}
+
+/// Zero after the first failure and `first` after the second, which then doubles.
+fn doubled(first: Duration, failures: u32, doublings_max: u32) -> Duration {
+    let doublings = failures.checked_sub(2);
+    doublings.map_or(Duration::ZERO, |count| {
+        first.saturating_mul(1 << count.min(doublings_max))
+    })
 }
 
 #[cfg(test)]

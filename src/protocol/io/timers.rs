@@ -33,8 +33,6 @@ pub(crate) enum Timer {
     Resend(EntryId),
     /// Reconcile a bundle again.
     Reconcile(BundleId),
-    /// Forget the failures of a bundle that another broker owns.
-    Settle(BundleId),
     /// The time for closing is nearly over: no handover is prepared any more.
     CloseHurry,
     /// The time for closing is over, but for its reserve.

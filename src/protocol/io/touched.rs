@@ -30,23 +30,34 @@ impl Touched {
     }
 }
 
-/// A first-in, first-out queue that holds each bundle at most once.
+/// A first-in, first-out queue that holds each bundle at most once. Urgent bundles come first.
 #[derive(Debug, Default)]
 pub(crate) struct WaitList {
     order: VecDeque<BundleId>,
-    members: IdMap<BundleId, ()>,
+    urgent: VecDeque<BundleId>,
+    /// Whether each is urgent. The two queues may still list a bundle that has left.
+    members: IdMap<BundleId, bool>,
 }
 
 impl WaitList {
     pub(crate) fn push(&mut self, bundle: &BundleId) {
-        if self.members.insert(bundle.clone(), ()).is_none() {
+        self.members.entry(bundle.clone()).or_insert_with(|| {
             self.order.push_back(bundle.clone());
+            false
+        });
+    }
+
+    /// Moves a bundle ahead of all that are not urgent, if it is waiting.
+    pub(crate) fn prioritize(&mut self, bundle: &BundleId) {
+        if let Some(is_urgent @ false) = self.members.get_mut(bundle) {
+            *is_urgent = true;
+            self.urgent.push_back(bundle.clone());
         }
     }
 
     pub(crate) fn pop(&mut self) -> Option<BundleId> {
-        let bundle = self.order.pop_front()?;
-        self.members.remove(&bundle);
-        Some(bundle)
+        let mut all =
+            std::iter::from_fn(|| self.urgent.pop_front().or_else(|| self.order.pop_front()));
+        all.find(|bundle| self.members.remove(bundle).is_some())
     }
 }

@@ -9,14 +9,15 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Holder, Namespace};
 use crate::protocol::appends::Appends;
 use crate::protocol::appends::lane::Purpose;
-use crate::protocol::destinations::Destinations;
+use crate::protocol::destinations::{Destinations, Rank};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::leader::Leadership;
-use crate::protocol::ownership::releasing;
+use crate::protocol::ownership::{assigning, releasing};
 use crate::protocol::session::view::BrokerView;
-use crate::protocol::signals::SessionSignal;
-use crate::state::{Body, Change, Offer, Phase, Record, Row, State, View};
+use crate::state::{Body, Change, Phase, Record, Row, State, View};
+use crate::table::Destination;
+use siphasher::sip::SipHasher13;
 use std::time::Duration;
 
 /// One clean-up round: appends what the leader changes.
@@ -65,23 +66,12 @@ impl<'a> Cleanup<'a> {
         }
         if is_periodic {
             self.clear_old_signals();
+            self.forget_old_sessions();
+            self.wake_stalled_holders();
         }
         if let Some(version) = view.rules_to_raise() {
             let (body, epoch) = (Body::RaiseRules { version }, Some(self.leadership.epoch));
             self.appends.append(body, epoch, Purpose::Rules);
-        }
-    }
-
-    /// Clears the signals of sessions that have ended.
-    fn clear_old_signals(&mut self) {
-        let view = self.view;
-        for namespace in view.table.facts().namespaces.keys() {
-            if let Some((_, session)) = SessionSignal::parse(namespace)
-                && (view.members.list()).is_some_and(|list| !list.is_alive(session))
-                && view.members.is_newer_than(view.version_of(namespace))
-            {
-                self.appends.clear_signal(view, namespace.clone());
-            }
         }
     }
 
@@ -136,6 +126,7 @@ impl<'a> Cleanup<'a> {
 
     /// What a bundle becomes whose holder is gone.
     fn without_holder(&mut self, bundle: &BundleId, row: &Row) -> Record {
+        let view = self.view;
         match &row.record {
             Record::Splitting { cuts, .. } => Record::Splitting {
                 source: self.new_source(bundle, row.record.holder()),
@@ -145,25 +136,27 @@ impl<'a> Cleanup<'a> {
                 destination: None, ..
             } => Record::Free,
             _ if self.view.table.is_ending(bundle.namespace()) => Record::Free,
-            record => {
-                let offer = self.view.table.offer(bundle).and_then(Offer::destination);
-                let chosen = record.destination().or(offer);
-                let alive = chosen.filter(|broker| self.view.is_destination(broker));
-                let destination = match alive {
-                    Some(destination) => Some(destination.clone()),
-                    None => self.destinations.place(self.view, bundle, None),
-                };
-                destination.map_or(Record::Free, |destination| Record::Assigning {
-                    destination,
-                })
-            }
+            _ if view.is_opening(bundle) => assigning(view.after_crash(bundle)),
+            _ => match view.table.destination(bundle) {
+                Some(Destination::Broker(next)) if view.is_destination(next) => {
+                    assigning(Some(next.clone()))
+                }
+                Some(next @ (Destination::Suspended | Destination::Unassigned { .. })) => {
+                    assigning(Some(next.name()))
+                }
+                _ => assigning(view.or_unassigned(bundle, self.choose(bundle, None))),
+            },
         }
+    }
+
+    fn choose(&mut self, bundle: &BundleId, except: Option<&BrokerId>) -> Option<BrokerId> {
+        (self.destinations).choose(self.view, bundle, except, Rank::Standby)
     }
 
     /// A live session to finish a split; if possible of another broker than the last one, whose
     /// hook may hang.
     fn new_source(&mut self, bundle: &BundleId, last: Option<&Holder>) -> Option<Holder> {
-        let mut place = |without| self.destinations.place(self.view, bundle, without);
+        let mut place = |except| self.choose(bundle, except);
         let broker = place(last.map(|last| &last.broker)).or_else(|| place(None))?;
         let session = self.view.members.list()?.session_of(&broker)?;
         Some(Holder::new(broker, session))
@@ -212,22 +205,34 @@ impl<'a> Cleanup<'a> {
         destination: &BrokerId,
     ) -> Option<Record> {
         let view = self.view;
+        let config = &view.config;
         // A live broker may be running hooks for the bundle, even if it is leaving. It passes the
         // bundle on by itself.
         let is_alive = view.members.list()?.session_of(destination).is_some();
-        let limit = view.config.in_flight_limit;
-        if is_alive && !self.leadership.is_older(view, self.output, row, limit) {
+        let is_live = view.is_live(bundle.namespace());
+        let wait = match Destination::of(destination) {
+            _ if is_alive => config.in_flight_limit,
+            Destination::Unassigned { crashes } if is_live => {
+                with_jitter(config.crash_backoff(crashes), bundle, crashes)
+            }
+            _ => Duration::ZERO,
+        };
+        if !self.leadership.is_older(view, self.output, row, wait) {
             return None;
         }
-        if !view.is_live(bundle.namespace()) {
-            return Some(Record::Free);
-        }
-        match self.destinations.place(view, bundle, Some(destination)) {
-            Some(destination) => Some(Record::Assigning { destination }),
-            None if !is_alive => Some(Record::Free),
-            // No other broker may have it, so the assignment remains.
-            None => None,
-        }
+        let next = match Destination::of(destination) {
+            _ if !is_live => None,
+            Destination::Suspended => return None,
+            Destination::Broker(_) if !is_alive && self.leadership.may_have_reached(view, row) => {
+                view.after_crash(bundle)
+            }
+            Destination::Broker(_) if !is_alive => {
+                view.or_unassigned(bundle, self.choose(bundle, None))
+            }
+            // If no other broker may have it, the assignment remains.
+            _ => Some(self.choose(bundle, Some(destination))?),
+        };
+        Some(assigning(next))
     }
 
     /// Parents whose split was long enough ago, at most `room` of them: they leave the table.
@@ -278,4 +283,14 @@ impl<'a> Cleanup<'a> {
             }
         }
     }
+}
+
+/// Adds up to half of a backoff. Bundles that were being opened together are then tried apart, which
+/// shows which of them kills its broker. There are few steps, because each needs a round.
+fn with_jitter(backoff: Duration, bundle: &BundleId, crashes: u32) -> Duration {
+    if backoff.is_zero() {
+        return backoff;
+    }
+    let step = SipHasher13::new().hash(format!("{bundle} {crashes}").as_bytes()) % 8;
+    backoff.saturating_add(backoff / 16 * step as u32)
 }

@@ -30,6 +30,7 @@ impl Machine {
             .set(view.now.after(time - time / 4), Timer::CloseHurry);
         if let Some(session) = view.session.token() {
             drain::mark(view, &mut self.appends, &mut self.output, session);
+            self.bundles.tried.clear();
             self.membership().list_members();
         }
     }
@@ -63,7 +64,7 @@ impl Machine {
                 && !assigned.any(|(_, row)| row.record.state() == State::Assigning)
         });
         // Who restarts one broker after the other relies on that.
-        if is_empty && (view.holder().is_none() || self.given_away.has_arrived(&view.table)) {
+        if is_empty && (view.holder().is_none() || self.given_away.has_arrived(view)) {
             self.close();
         }
     }

@@ -9,7 +9,7 @@ use crate::protocol::io::event::Command;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::signals::{SessionSignal, end_of_drain};
 use crate::state::{Entry, Fact, Rejection};
-use crate::table::{Error, Table};
+use crate::table::{Destination, Error, Table};
 use std::time::Duration;
 
 /// While more of its changes are in flight, a leader with nothing left over begins no round.
@@ -28,24 +28,43 @@ impl Machine {
         let resolution = match &applied.outcome {
             Ok(changes) => {
                 for change in changes {
-                    self.destinations
-                        .on_change(&self.view, Some(&entry.author.broker), change);
-                    self.touch(change);
-                    if entry.epoch.is_some() {
-                        self.deferred.on_override(&self.view, change);
-                    }
+                    self.on_change(Some(&entry.author.broker), change);
                 }
                 Resolution::Accepted { position }
             }
             Err(rejection) => {
                 self.output.counters.count_rejection(rejection);
-                self.ownership().cancel_requested_splits(entry);
+                self.repeat_requests(entry);
                 Resolution::Rejected(rejection.clone())
             }
         };
         self.on_fact(applied.fact.as_ref());
         self.output.push(Command::Applied(applied));
         self.on_resolved(entry.id(), resolution);
+    }
+
+    /// Repeats the changes of a rejected entry that only this broker may make. Commands request them
+    /// in this way.
+    fn repeat_requests(&mut self, rejected: &Entry) {
+        for change in rejected
+            .changes()
+            .iter()
+            .filter(|_| rejected.epoch.is_none())
+        {
+            let row = self.view.table.get(&change.bundle);
+            let Some(row) = row.filter(|row| row.version == change.expected).cloned() else {
+                continue;
+            };
+            let destination = row.record.destination().map(Destination::of);
+            if row.record.holder().is_some() || destination.is_none_or(|to| to.broker().is_some()) {
+                self.ownership().repeat_request(change, &row);
+            } else if let Some(leadership) = &self.leadership
+                && !self.appends.overrides(&change.bundle)
+            {
+                self.appends
+                    .append_override(change.clone(), leadership.epoch);
+            }
+        }
     }
 
     /// The protocol version may have been raised.
@@ -92,6 +111,9 @@ impl Machine {
         {
             self.announce_drains();
             self.membership().list_members_at_once();
+            if self.view.leaving.is_standby() {
+                self.touch_own();
+            }
         }
     }
 
@@ -135,6 +157,7 @@ impl Machine {
     pub(super) fn on_caught_up(&mut self) {
         if !self.view.caught_up {
             self.view.caught_up = true;
+            self.view.log.on_round_trip();
             self.publish_peers();
             self.touch_own();
             self.election().follow();
@@ -167,8 +190,7 @@ impl Machine {
             self.membership().list_members_at_once();
         }
         for change in &changes {
-            self.destinations.on_change(&self.view, None, change);
-            self.touch(change);
+            self.on_change(None, change);
         }
         self.output.push(Command::Jumped {
             horizon: self.view.table.next(),
@@ -181,6 +203,9 @@ impl Machine {
         self.operations.on_jump(&self.view, &mut self.output);
         if let Some(leadership) = &mut self.leadership {
             leadership.watch_all_namespaces(&self.view);
+        }
+        if self.view.leaving.is_standby() {
+            self.touch_own();
         }
         self.on_rules();
         self.plan_cleanup(Duration::ZERO);
@@ -202,6 +227,7 @@ impl Machine {
     /// It is known what became of an entry: tells the part that appended it.
     pub(super) fn on_resolved(&mut self, id: EntryId, resolution: Resolution) {
         for (purpose, resolution) in self.appends.resolve(&self.view, id, resolution) {
+            self.note_outcome(&resolution);
             // The first part of a fenced entry ends the session, and the others with it.
             if self.view.holder().is_some() {
                 self.on_part_resolved(purpose, resolution);
@@ -225,8 +251,8 @@ impl Machine {
                     self.output.set(again, Timer::Reconcile(bundle));
                 }
             },
-            // The next member list retries it.
-            Purpose::Signal(_) => {}
+            // Their authors try again later.
+            Purpose::Signal(_) | Purpose::Steering => {}
             Purpose::Marker if matches!(resolution, Resolution::Refused(_)) => {}
             Purpose::Marker => self.touch_own(),
             Purpose::LeaderStarted => self.on_leader_started(&resolution),

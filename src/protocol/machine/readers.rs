@@ -5,12 +5,14 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch, Holder, Namespace, Position};
 use crate::log::Members;
 use crate::planner::{Avoided, Constraints, Placement};
+use crate::protocol::destinations::failures::Failures;
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::config::Config;
 use crate::protocol::io::counters::Counters;
 use crate::protocol::io::hook::{OverdueHook, Preparation};
 use crate::protocol::io::startup::Startup;
 use crate::protocol::io::{Mine, Wait};
+use crate::protocol::ownership::bundles::Bundles;
 use crate::protocol::ownership::holdings::Holdings;
 use crate::protocol::ownership::unserved::{self, UnservedBundle};
 use crate::protocol::requests::drain;
@@ -64,7 +66,7 @@ impl Protocol {
     pub fn place_elsewhere(&mut self, bundle: &BundleId) -> Option<BrokerId> {
         self.machine
             .destinations
-            .place_anew(&self.machine.view, bundle)
+            .choose_other(&self.machine.view, bundle)
     }
 
     /// When the next [`Input::Wake`](crate::protocol::Input::Wake) is due.
@@ -201,12 +203,12 @@ impl Protocol {
     /// The brokers that receive no bundles at `now`, because their hooks fail or hang.
     #[must_use]
     pub fn avoided(&self, now: Tick) -> BTreeMap<BrokerId, Avoided> {
-        self.machine.destinations.handovers.avoided(now)
+        self.machine.destinations.tracker.avoided(now)
     }
 
-    /// The bundles that have failed at several brokers, and are still being passed on.
+    /// The bundles that have not been served since an attempt to open them failed.
     pub(crate) fn retried(&self) -> BTreeSet<BundleId> {
-        self.machine.destinations.handovers.retried()
+        self.machine.destinations.tracker.retried()
     }
 
     /// The constraints on placement.
@@ -216,10 +218,10 @@ impl Protocol {
     }
 
     /// Whether commands are accepted: the lease is valid at `now`, and the broker has caught up
-    /// with the log and has not closed.
+    /// with the log, can use it, and has not closed.
     #[must_use]
     pub fn is_ready(&self, now: Tick) -> bool {
-        self.machine.view.is_certain(now)
+        self.machine.view.is_certain(now) && !self.machine.view.log.is_stalled()
     }
 
     /// Whether the log has been read to its end once.
@@ -229,10 +231,14 @@ impl Protocol {
 
     /// Whether [`unserved`](Self::unserved) may list something. Cheap.
     pub(crate) fn may_have_unserved(&self) -> bool {
-        let bundles = &self.machine.bundles;
-        bundles.runs.all().next().is_some()
-            || bundles.failures.all().next().is_some()
-            || !bundles.delayed.is_empty()
+        let (bundles, failures) = self.hooks();
+        let mut candidates = unserved::candidates(&self.machine.view, bundles, failures);
+        candidates.next().is_some()
+    }
+
+    const fn hooks(&self) -> (&Bundles, &Failures) {
+        let failures = &self.machine.destinations.tracker.failures;
+        (&self.machine.bundles, failures)
     }
 
     /// When the lease runs out unless it is renewed, if the broker may act at all.
@@ -243,12 +249,12 @@ impl Protocol {
     /// The bundles that this broker is opening, is releasing or knows to have failed, the longest
     /// unserved first.
     pub(crate) fn unserved(&self, now: Tick) -> Vec<UnservedBundle> {
-        unserved::all(&self.machine.view, &self.machine.bundles, now)
+        unserved::all(&self.machine.view, self.hooks(), now)
     }
 
     /// The same for one bundle.
     pub(crate) fn unserved_bundle(&self, now: Tick, bundle: &BundleId) -> Option<UnservedBundle> {
-        unserved::one(&self.machine.view, &self.machine.bundles, now, bundle)
+        unserved::one(&self.machine.view, self.hooks(), now, bundle, None)
     }
 
     /// The error that stopped the broker from applying entries, if any.

@@ -7,9 +7,11 @@ use crate::log::Members;
 use crate::protocol::appends::Resolution;
 use crate::protocol::io::RegistryAnswer;
 use crate::protocol::io::event::RegistryCall;
+use crate::protocol::io::timers::Timer;
 use crate::protocol::requests::given_away::GivenAway;
 use crate::protocol::signals::apply_undrains;
 use crate::registry::Error;
+use crate::table::Destination;
 use std::time::Duration;
 
 impl Machine {
@@ -82,6 +84,16 @@ impl Machine {
         self.destinations.on_members(&self.view);
         self.membership().list_members_at_expiry();
         self.touch_offers();
+        self.check_log();
+        let view = &self.view;
+        (self.preparations.arrivals.proven_to).retain(|source| view.is_standby(source));
+        if news.has_arrival {
+            // The new broker may take what the others did not.
+            for (bundle, last) in &mut self.bundles.tried {
+                last.next_at = view.now;
+                self.output.set(view.now, Timer::Reconcile(bundle.clone()));
+            }
+        }
         let Some(list) = self.view.members.list() else {
             return;
         };
@@ -95,6 +107,7 @@ impl Machine {
         let own = self.view.session.token();
         if let Some((own, info)) = own.and_then(|own| Some((own, list.sessions().get(&own)?))) {
             let is_marked = info.draining;
+            self.view.leaving.is_broker |= !is_marked;
             let is_certain = self.view.session.on_listed(request);
             // The list says how an earlier session of this broker ended.
             let is_earlier =
@@ -119,7 +132,10 @@ impl Machine {
                 .extend(left.map(|(bundle, _)| bundle.clone()));
             self.touch_own();
         }
-        if self.view.rules_to_raise().is_some() {
+        // Constraints, load and avoidance change without an event.
+        let unassigned = Destination::UNASSIGNED.name();
+        let has_waiting = self.view.table.destined_to(&unassigned).next().is_some();
+        if has_waiting || self.view.rules_to_raise().is_some() {
             self.plan_cleanup(Duration::ZERO);
         }
         self.requests().begin_waiting();
@@ -167,6 +183,9 @@ impl Machine {
 
     fn forget_session(&mut self) {
         if self.view.session.end() {
+            let table = &self.view.table;
+            (self.view.session).prune(|token| table.holders().any(|it| it.session == token));
+            self.view.leaving.is_isolated = false;
             self.leadership = None;
             self.requests().on_session_lost();
             self.appends.forget();

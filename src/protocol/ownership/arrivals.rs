@@ -1,7 +1,11 @@
 //! Prepared bundles take turns. If all asked to be released at once, each would pause until the
 //! brokers have worked through all the others.
+//!
+//! From a drained broker they arrive one at a time, until this broker has served one of them. So a
+//! broker that cannot acquire interrupts one bundle, which then goes back.
 
 use crate::ids::{BrokerId, BundleId, IdMap};
+use crate::protocol::ownership::bundles::Stage;
 use std::collections::VecDeque;
 
 /// The most prepared bundles on their way from one broker to this one.
@@ -14,20 +18,30 @@ pub(crate) struct Arrivals {
     bundles: IdMap<BundleId, (BrokerId, bool)>,
     /// A source with slow hooks holds up no other.
     sources: IdMap<BrokerId, Source>,
+    /// The drained brokers from which this one has acquired a bundle.
+    pub(crate) proven_to: Vec<BrokerId>,
 }
 
 #[derive(Debug, Default)]
 struct Source {
     arriving: usize,
     waiting: VecDeque<BundleId>,
+    is_trial: bool,
+}
+
+impl Source {
+    const fn has_room(&self) -> bool {
+        self.arriving < if self.is_trial { 1 } else { ARRIVING_MAX }
+    }
 }
 
 impl Arrivals {
     /// Whether it is the bundle's turn. If not, it waits for it.
-    pub(crate) fn ask_turn(&mut self, bundle: &BundleId, from: &BrokerId) -> bool {
+    pub(crate) fn ask_turn(&mut self, bundle: &BundleId, from: &BrokerId, is_drain: bool) -> bool {
         let (_, has_turn) = self.bundles.entry(bundle.clone()).or_insert_with(|| {
             let source = self.sources.entry(from.clone()).or_default();
-            let has_turn = source.arriving < ARRIVING_MAX;
+            source.is_trial = is_drain && !self.proven_to.contains(from);
+            let has_turn = source.has_room();
             if has_turn {
                 source.arriving += 1;
             } else {
@@ -38,17 +52,39 @@ impl Arrivals {
         *has_turn
     }
 
-    /// The bundle has arrived, or does not come. Returns the one that gets its turn.
-    pub(crate) fn end_turn(&mut self, bundle: &BundleId) -> Option<BundleId> {
-        self.bundles.get(bundle).filter(|(_, has_turn)| *has_turn)?;
-        let (from, _) = self.bundles.remove(bundle)?;
-        let source = self.sources.get_mut(&from)?;
-        let next = source.waiting.pop_front();
-        match &next {
-            Some(next) => _ = self.bundles.insert(next.clone(), (from, true)),
-            None if source.arriving == 1 => _ = self.sources.remove(&from),
-            None => source.arriving -= 1,
+    /// The bundle has arrived, or does not come. Returns those that get their turn.
+    pub(crate) fn end_turn(
+        &mut self,
+        bundle: &BundleId,
+        stage: impl FnOnce() -> Option<Stage>,
+    ) -> Vec<BundleId> {
+        let mut admitted = Vec::new();
+        let Some((from, true)) = self.bundles.get(bundle).cloned() else {
+            return admitted;
+        };
+        let Some(source) = self.sources.get_mut(&from) else {
+            return admitted;
+        };
+        match source.is_trial.then(stage).flatten() {
+            Some(Stage::Acquiring { .. }) => return admitted,
+            Some(Stage::Acquired { .. }) => {
+                source.is_trial = false;
+                self.proven_to.push(from.clone());
+            }
+            _ => {}
         }
-        next
+        self.bundles.remove(bundle);
+        source.arriving -= 1;
+        while source.has_room()
+            && let Some(next) = source.waiting.pop_front()
+        {
+            source.arriving += 1;
+            self.bundles.insert(next.clone(), (from.clone(), true));
+            admitted.push(next);
+        }
+        if source.arriving == 0 {
+            self.sources.remove(&from);
+        }
+        admitted
     }
 }

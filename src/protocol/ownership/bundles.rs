@@ -11,15 +11,17 @@ use crate::protocol::io::touched::Touched;
 use crate::protocol::ownership::hook_runs::HookRuns;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Row, State};
-use crate::table::RowChange;
+use crate::table::{RowChange, Transition};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// The stage of each open bundle, and the bundles to reconcile.
 #[derive(Debug, Default)]
 pub(crate) struct Bundles {
     stages: IdMap<BundleId, Stage>,
     pub(crate) runs: HookRuns,
-    pub(crate) failures: Failures,
+    /// The bundles that this broker has, but must not open yet.
+    pub(crate) backoffs: IdMap<BundleId, Backoff>,
     /// The last try to give each bundle away.
     pub(crate) tried: IdMap<BundleId, Try>,
     touched: Touched,
@@ -34,11 +36,19 @@ pub(crate) struct Bundles {
 /// A try to give a bundle away.
 #[derive(Debug, Default)]
 pub(crate) struct Try {
-    pub(crate) destination: Option<BrokerId>,
-    /// How many tries there were, with this one.
-    pub(crate) count: u32,
+    /// The wait after it.
+    pub(crate) wait: Duration,
     /// When the next one may begin.
     pub(crate) next_at: Tick,
+}
+
+/// The wait after a failure on this broker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Backoff {
+    fence: Fence,
+    pub(crate) until: Tick,
+    /// Storage has rejected the fencing token, so another attempt needs a new one.
+    pub(crate) needs_new_fence: bool,
 }
 
 /// The stage of a bundle's hooks, which run one at a time. A bundle without a stage is not open.
@@ -127,10 +137,28 @@ impl Bundles {
     }
 
     /// The bundle's row has changed.
-    pub(crate) fn on_change(&mut self, view: &BrokerView, output: &mut Output, change: &RowChange) {
+    pub(crate) fn on_change(
+        &mut self,
+        view: &BrokerView,
+        by: Option<&BrokerId>,
+        change: &RowChange,
+    ) {
         let bundle = &change.bundle;
         self.touch(bundle);
-        self.failures.on_change(view, output, change);
+        if !self.backoffs.is_empty()
+            && (self.backoffs.get(bundle)).is_some_and(|last| !view.has_fence(bundle, last.fence))
+        {
+            self.backoffs.remove(bundle);
+        }
+        // A forced command has made this broker give the bundle up while its hook runs.
+        if by == Some(&view.me)
+            && self.stage(bundle).is_some_and(Stage::is_running)
+            && let Transition::Released { .. } | Transition::PassedOn { .. } =
+                Transition::of(change, None, by, &view.table)
+        {
+            self.runs.expire(bundle);
+            self.touch_with_waiting(bundle.clone());
+        }
         let is_gone = matches!(
             Row::state_of(change.after.as_ref()),
             State::Deleted | State::Init
@@ -170,7 +198,29 @@ impl Bundles {
     /// Whether the bundle is served with this fence.
     pub(crate) fn serves(&self, bundle: &BundleId, fence: Fence) -> bool {
         self.stage(bundle).and_then(Stage::fence) == Some(fence)
-            && self.failures.backoff(bundle, fence).is_none()
+            && self.backoff(bundle, fence).is_none()
+    }
+
+    /// The backoff for the ownership with this fence.
+    pub(crate) fn backoff(&self, bundle: &BundleId, fence: Fence) -> Option<Backoff> {
+        let backoff = self.backoffs.get(bundle).copied();
+        backoff.filter(|backoff| backoff.fence == fence)
+    }
+
+    /// Starts the backoff after this many failed attempts.
+    pub(crate) fn back_off(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        fence: Fence,
+        attempts: u32,
+    ) {
+        let backoff = Backoff {
+            fence,
+            until: view.now.after(view.config.backoff(attempts)),
+            needs_new_fence: false,
+        };
+        self.backoffs.insert(bundle.clone(), backoff);
     }
 
     pub(crate) fn is_overdue(&self, bundle: &BundleId) -> bool {
@@ -217,7 +267,13 @@ impl Bundles {
     }
 
     /// A timer of a hook is due.
-    pub(crate) fn check_hook(&mut self, view: &BrokerView, output: &mut Output, id: HookId) {
+    pub(crate) fn check_hook(
+        &mut self,
+        view: &BrokerView,
+        failures: &mut Failures,
+        output: &mut Output,
+        id: HookId,
+    ) {
         let Some(bundle) = self.runs.get(id).map(|run| run.bundle.clone()) else {
             return;
         };
@@ -231,15 +287,28 @@ impl Bundles {
                 "timed out after {:?} without a heartbeat",
                 view.config.hook_limit
             );
-            self.failures.count(view, &bundle, since, error);
+            failures.on_failed(&bundle, (&view.me, fence), since, error);
         }
         self.touch_with_waiting(bundle);
     }
 
     /// Storage has rejected the fence with which the bundle is served.
-    pub(crate) fn on_fence_rejected(&mut self, view: &BrokerView, bundle: &BundleId, fence: Fence) {
+    pub(crate) fn on_fence_rejected(
+        &mut self,
+        view: &BrokerView,
+        failures: &mut Failures,
+        bundle: &BundleId,
+        fence: Fence,
+    ) {
         if self.serves(bundle, fence) && view.has_fence(bundle, fence) {
-            self.failures.on_rejected(view, bundle, fence);
+            let error = format!("storage rejected fencing token {fence}");
+            failures.on_failed(bundle, (&view.me, fence), view.now, error);
+            let backoff = Backoff {
+                fence,
+                until: view.now.after(view.config.retry_interval),
+                needs_new_fence: true,
+            };
+            self.backoffs.insert(bundle.clone(), backoff);
             self.touch(bundle);
         }
     }
@@ -248,11 +317,12 @@ impl Bundles {
     pub(crate) fn on_hook_done(
         &mut self,
         view: &BrokerView,
+        failures: &mut Failures,
         output: &mut Output,
         id: HookId,
         end: HookEnd,
     ) {
-        let Some(run) = self.runs.end(id) else {
+        let Some((run, was_overdue)) = self.runs.end(id) else {
             return;
         };
         let bundle = run.bundle;
@@ -261,15 +331,19 @@ impl Bundles {
             .count_hook(run.kind, view.now.since(run.since), end.is_ok());
         let next = match (self.stages.get(&bundle).cloned(), end) {
             (Some(Stage::Acquiring { fence, .. }), Ok(())) => {
-                if self.failures.get(&bundle).is_some() && view.has_fence(&bundle, fence) {
-                    self.failures.on_served(&bundle);
+                if failures.get(&bundle).is_some() && view.has_fence(&bundle, fence) {
+                    failures.forget(&bundle);
                 }
                 Some(Stage::Acquired { fence })
             }
             (Some(Stage::Acquiring { fence, since }), Err(error)) => {
                 if view.has_fence(&bundle, fence) {
-                    self.failures
-                        .on_failed(view, &bundle, (fence, since), error);
+                    let attempts = match failures.get(&bundle) {
+                        // Its timeout was counted.
+                        Some(failure) if was_overdue => failure.attempts,
+                        _ => failures.on_failed(&bundle, (&view.me, fence), since, error),
+                    };
+                    self.back_off(view, &bundle, fence, attempts);
                 }
                 None
             }

@@ -1,17 +1,22 @@
 //! This broker gives a bundle up: because it leaves, or because the bundle's hook does not end.
 
-use super::{Ownership, Want, releasing};
+use super::{Ownership, Want, assigning};
 use crate::ids::{BrokerId, BundleId};
+use crate::protocol::destinations::Rank;
 use crate::protocol::io::timers::Timer;
-use crate::state::{Offer, Record, Row};
+use crate::state::{Change, Record, Row};
+use crate::table::Destination;
 
-/// The most intervals between two offers of a bundle that no broker takes.
-const BACK_OFF_MAX: u32 = 30;
+/// The longest wait between two offers of a bundle that no broker takes, in retry intervals.
+const OFFER_INTERVALS_MAX: u32 = 30;
+
+/// The shortest and the longest wait, in retry intervals, before a drained broker gives away a
+/// bundle that has come back. Each such attempt interrupts its keys.
+const RETURN_INTERVALS: (u32, u32) = (10, 3600);
 
 impl Ownership<'_> {
     /// Hands an owned bundle over to another broker. What is served is offered first. Bundles of
-    /// system namespaces go last. If no other broker may have it, a closing broker frees it, and a
-    /// drained one keeps serving it, also while no other broker can acquire it.
+    /// system namespaces go last. A drained broker keeps what no other broker is likely to open.
     pub(super) fn hand_over(&mut self, bundle: &BundleId, row: &Row) {
         let view = self.view;
         let is_early = |holder| view.config.is_system(bundle) && view.holds_ordinary(holder);
@@ -19,44 +24,60 @@ impl Ownership<'_> {
             return;
         }
         if !view.is_live(bundle.namespace()) {
-            return self.append_step(bundle, row, releasing(row, None));
+            return self.pass_on(bundle, row, None);
         }
-        let is_served = self.bundles.serves(bundle, row.fence);
-        let needs_owner = !view.leaving.is_closing() && view.needs_owner(bundle);
-        let may_stay = is_served && needs_owner;
-        let offered = view.table.offer(bundle).and_then(Offer::destination);
-        if may_stay && offered.is_none() && self.destinations.would_strand(view, bundle) {
-            self.reconcile_later(bundle);
-        } else if !view.has_offers() || view.leaving.hurries() || !is_served {
-            let handovers = &self.destinations.handovers;
-            let offered = offered.filter(|broker| {
-                view.is_destination(broker) && handovers.verdict(view.now, broker).is_none()
-            });
-            match offered.cloned().or_else(|| self.place_elsewhere(bundle)) {
-                // A new session has taken the bundle over from the previous one.
-                None if needs_owner && self.bundles.stage(bundle).is_none() => {
-                    self.acquire(bundle, row, view.now);
+        let (is_served, may_keep) = (
+            self.bundles.serves(bundle, row.fence),
+            self.may_keep(bundle),
+        );
+        let prepares = is_served && view.has_offers() && !view.leaving.hurries();
+        let offered = view.table.destination(bundle).and_then(Destination::broker);
+        if let Some(offered) = offered.filter(|_| prepares) {
+            return self.redirect(bundle, row, offered);
+        }
+        // Destinations must know that the bundle can come back.
+        let is_unannounced = may_keep && !view.is_standby(&view.me);
+        if is_served && (is_unannounced || (prepares || may_keep) && !self.may_try(bundle)) {
+            return;
+        }
+        let can_serve = may_keep && !self.bundles.is_overdue(bundle);
+        let worst = match can_serve {
+            true => Rank::CannotPrepare,
+            false => Rank::CannotAcquire,
+        };
+        let offered = offered.filter(|broker| {
+            view.is_destination(broker) && self.destinations.rank(view, broker) == Rank::Healthy
+        });
+        let offered = offered.cloned();
+        match offered.or_else(|| self.destinations.choose(view, bundle, None, worst)) {
+            Some(destination) => {
+                self.delay_next_try(bundle, (1, OFFER_INTERVALS_MAX));
+                match prepares {
+                    true => self.append_step(bundle, row, assigning(Some(destination))),
+                    false => self.pass_on(bundle, row, Some(destination)),
                 }
-                None if needs_owner => self.reconcile_later(bundle),
-                destination => self.append_step(bundle, row, releasing(row, destination)),
             }
-        } else if offered.is_some() {
-            // Each member list brings the broker back to its offers.
-            if let Some(destination) = self.destinations.redirect(view, bundle) {
-                self.append_step(bundle, row, Record::Assigning { destination });
+            // A new session has taken the bundle over from the previous one.
+            None if can_serve && self.bundles.stage(bundle).is_none() => {
+                self.acquire(bundle, row, view.now);
             }
-        } else if self.may_try(bundle) {
-            match self.try_elsewhere(bundle) {
-                Some(destination) => {
-                    self.append_step(bundle, row, Record::Assigning { destination })
-                }
-                None if may_stay => {
-                    // Nothing was tried, so a later close need not wait for a backoff.
-                    self.bundles.tried.remove(bundle);
-                    self.reconcile_later(bundle);
-                }
-                None => self.append_step(bundle, row, releasing(row, None)),
-            }
+            None if can_serve => self.reconcile_later(bundle),
+            None => match self.next_to_try(bundle, Some(&view.me)) {
+                None if may_keep => self.reconcile_later(bundle),
+                next => self.pass_on(bundle, row, next),
+            },
+        }
+    }
+
+    /// Sends an offer that makes no progress to a healthy broker. Each member list brings the broker
+    /// back to its offers.
+    fn redirect(&mut self, bundle: &BundleId, row: &Row, offered: &BrokerId) {
+        let (view, destinations) = (self.view, &mut *self.destinations);
+        if destinations.tracker.should_redirect(view.now, bundle)
+            && let Some(next) = destinations.choose(view, bundle, Some(offered), Rank::Healthy)
+        {
+            destinations.tracker.on_redirect(bundle);
+            self.append_step(bundle, row, assigning(Some(next)));
         }
     }
 
@@ -69,6 +90,27 @@ impl Ownership<'_> {
             {
                 self.cancel_change(bundle, row);
             }
+        }
+        self.bundles.tried.clear();
+    }
+
+    /// Repeats a rejected change that only this broker may make: it ends this broker's release,
+    /// assignment or split. That is how other brokers ask for it.
+    pub(crate) fn repeat_request(&mut self, change: &Change, row: &Row) {
+        let view = self.view;
+        let is_holder = view.holder().is_some() && row.record.holder() == view.holder();
+        let is_mine = match (&row.record, &change.next) {
+            (Record::Splitting { .. }, Some(Record::Owned { .. })) => {
+                is_holder && view.has_offers()
+            }
+            (Record::Releasing { .. }, Some(Record::Assigning { .. } | Record::Free)) => is_holder,
+            (Record::Assigning { destination }, Some(Record::Assigning { .. } | Record::Free)) => {
+                *destination == view.me
+            }
+            _ => false,
+        };
+        if let Some(next) = change.next.clone().filter(|_| is_mine) {
+            self.append_step(&change.bundle, row, next);
         }
     }
 
@@ -103,19 +145,22 @@ impl Ownership<'_> {
         due.is_none()
     }
 
-    /// A broker for the bundle, if possible another one than at the last try.
-    fn try_elsewhere(&mut self, bundle: &BundleId) -> Option<BrokerId> {
+    /// Doubles the wait before the next try, within these numbers of retry intervals. It never
+    /// shortens it.
+    fn delay_next_try(&mut self, bundle: &BundleId, (least, most): (u32, u32)) {
+        let intervals = |count| self.view.config.retry_interval.saturating_mul(count);
         let last = self.bundles.tried.entry(bundle.clone()).or_default();
-        last.destination =
-            self.destinations
-                .place_elsewhere(self.view, bundle, last.destination.as_ref());
-        last.count = last.count.saturating_add(1);
-        last.next_at = self.view.now.after(
-            self.view
-                .config
-                .retry_interval
-                .saturating_mul(last.count.min(BACK_OFF_MAX)),
-        );
-        last.destination.clone()
+        let doubled = last.wait.saturating_mul(2);
+        last.wait = last
+            .wait
+            .max(doubled.clamp(intervals(least), intervals(most)));
+        last.next_at = self.view.now.after(last.wait);
+    }
+
+    /// The bundle is acquired. If this broker had given it away, the next try can wait.
+    pub(super) fn on_return(&mut self, bundle: &BundleId) {
+        if self.bundles.tried.contains_key(bundle) {
+            self.delay_next_try(bundle, RETURN_INTERVALS);
+        }
     }
 }

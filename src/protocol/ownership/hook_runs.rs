@@ -22,7 +22,7 @@ pub(crate) struct HookRuns {
     /// The hooks that the driver has queued again, by their new position.
     requeued: IdMap<HookId, HookId>,
     /// The bundles whose next hook waits for [`Config::hooks_max`].
-    waiting: WaitList,
+    pub(crate) waiting: WaitList,
 }
 
 /// A running hook.
@@ -72,11 +72,21 @@ impl HookRuns {
         self.running.insert(id, run);
     }
 
-    pub(crate) fn end(&mut self, id: HookId) -> Option<Run> {
+    /// Returns the hook that has ended, and whether it was overdue.
+    pub(crate) fn end(&mut self, id: HookId) -> Option<(Run, bool)> {
         let run = self.running.remove(&id)?;
-        self.overdue.remove(&run.bundle);
+        let was_overdue = self.overdue.remove(&run.bundle).is_some();
         self.requeued.remove(&run.position);
-        Some(run)
+        Some((run, was_overdue))
+    }
+
+    /// Makes the running hook of a bundle overdue at once.
+    pub(crate) fn expire(&mut self, bundle: &BundleId) {
+        if !self.is_overdue(bundle)
+            && let Some((id, _)) = self.running.iter().find(|(_, run)| run.bundle == *bundle)
+        {
+            self.overdue.insert(bundle.clone(), *id);
+        }
     }
 
     pub(crate) fn get(&self, id: HookId) -> Option<&Run> {

@@ -3,6 +3,7 @@
 
 use super::{Ownership, releasing};
 use crate::ids::{BrokerId, BundleId};
+use crate::protocol::destinations::Rank;
 use crate::protocol::io::hook::Origin;
 use crate::protocol::ownership::preparations::Readiness;
 use crate::state::{Body, Offer, Record, Row, change_both};
@@ -16,10 +17,13 @@ impl Ownership<'_> {
             self.while_offered(bundle, row, offer);
         }
         let destination = row.and_then(|row| row.record.destination());
-        if destination.or(offer.and_then(Offer::destination)) != Some(&self.view.me)
-            && let Some(next) = self.preparations.arrivals.end_turn(bundle)
-        {
-            self.bundles.touch(&next);
+        if destination.or(offer.and_then(Offer::destination)) != Some(&self.view.me) {
+            let stage = || {
+                (self.bundles.stage(bundle).cloned()).filter(|_| !self.bundles.is_overdue(bundle))
+            };
+            for next in self.preparations.arrivals.end_turn(bundle, stage) {
+                self.bundles.touch(&next);
+            }
         }
     }
 
@@ -32,9 +36,7 @@ impl Ownership<'_> {
                 self.take_offer(bundle, row, &owner.broker);
             }
             _ if owner != session => {}
-            Offer::Transfer { destination }
-                if Destination::of(destination) == Destination::Probe =>
-            {
+            Offer::Transfer { destination } if Destination::of(destination).is_probe() => {
                 if self.bundles.serves(bundle, row.fence) {
                     self.cancel_change(bundle, row);
                 }
@@ -49,12 +51,15 @@ impl Ownership<'_> {
         if !self.may_take(bundle) {
             return self.cancel_change(bundle, row);
         }
-        if self.destinations.handovers.is_queued(bundle) {
+        if self.destinations.tracker.is_queued(bundle) {
             return;
         }
         let source = from.clone();
         if self.prepare(bundle, row, [bundle.clone()], &Origin::Transfer { source })
-            && self.preparations.arrivals.ask_turn(bundle, from)
+            && self
+                .preparations
+                .arrivals
+                .ask_turn(bundle, from, self.view.is_standby(from))
         {
             self.append_step(bundle, row, releasing(row, Some(self.view.me.clone())));
         }
@@ -65,8 +70,13 @@ impl Ownership<'_> {
         let view = self.view;
         self.preparations.watch(view, bundle, row);
         let is_gone = view.members.is_newer_than(row.version) && !view.is_destination(destination);
+        // A drain risks only a probe on a broker that fails to acquire.
+        let is_risky = view.leaving.is_standby()
+            && self.destinations.rank(view, destination) == Rank::CannotAcquire
+            && !self.destinations.tracker.is_probe(bundle);
         if is_gone
-            || self.destinations.handovers.must_give_way(view.now, bundle)
+            || is_risky
+            || self.destinations.tracker.must_give_way(view.now, bundle)
             || self.preparations.readiness(view, bundle) == Some(Readiness::Failed)
         {
             self.cancel_change(bundle, row);

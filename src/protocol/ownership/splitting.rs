@@ -6,7 +6,7 @@ use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::{Hook, Origin};
 use crate::protocol::io::timers::Timer;
 use crate::protocol::ownership::bundles::Stage;
-use crate::state::{Entry, Record, Row, State};
+use crate::state::{Record, Row};
 
 /// How often the `split` hook may fail before the split is cancelled.
 const SPLIT_FAILURES_MAX: u32 = 5;
@@ -79,22 +79,6 @@ impl Ownership<'_> {
             &Origin::Split { parent },
         ) {
             self.append_step(bundle, row, Record::Deleted);
-        }
-    }
-
-    /// Cancels the splits of this broker that a rejected entry tried to cancel. Only the holder may
-    /// cancel a split, so other brokers ask for it by trying.
-    pub(crate) fn cancel_requested_splits(&mut self, rejected: &Entry) {
-        let view = self.view;
-        for change in rejected.changes() {
-            if let Some(Record::Owned { owner }) = &change.next
-                && view.holder() == Some(owner)
-                && view.has_offers()
-                && let Some(row) = view.table.get(&change.bundle)
-                && (row.record.state(), row.version) == (State::Splitting, change.expected)
-            {
-                self.cancel_change(&change.bundle, row);
-            }
         }
     }
 }

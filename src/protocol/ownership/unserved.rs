@@ -1,10 +1,11 @@
 //! Bundles that have an owner or a destination, but whose keys nobody serves.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::{BrokerId, BundleId, IdMap};
+use crate::protocol::destinations::failures::Failures;
 use crate::protocol::ownership::bundles::{Bundles, Stage};
-use crate::protocol::ownership::hook_runs::Run;
 use crate::protocol::session::view::BrokerView;
+use crate::table::Destination;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,74 +16,86 @@ use std::time::Duration;
 pub struct UnservedBundle {
     /// The bundle.
     pub bundle: BundleId,
-    /// The broker that is to serve it now, or that is still releasing it.
+    /// The broker that is releasing it or is to serve it now. While it waits for a broker, the last
+    /// one that failed.
     pub broker: BrokerId,
     /// How long it has been unserved, over all attempts that the reporting broker has seen.
     pub unserved_for: Duration,
     /// How many attempts to open it have failed, on any broker.
     pub failed_attempts: u32,
-    /// The error of the last failed attempt on the reporting broker.
+    /// The error of the last failed attempt on the reporting broker, or how many brokers have died
+    /// while opening it.
     pub error: Option<String>,
 }
 
 /// All that this broker knows of, the longest unserved first.
-pub(crate) fn all(view: &BrokerView, bundles: &Bundles, now: Tick) -> Vec<UnservedBundle> {
-    let running = bundles.runs.all().map(|run| &run.bundle);
-    let failed = bundles.failures.all().map(|(bundle, _)| bundle);
-    let candidates: BTreeSet<_> = running
-        .chain(failed)
-        .chain(bundles.delayed.keys())
-        .collect();
-    let mut all: Vec<_> = candidates
-        .into_iter()
-        .filter_map(|bundle| one(view, bundles, now, bundle))
-        .collect();
-    let is_listed = |bundle| all.binary_search_by(|one| one.bundle.cmp(bundle)).is_ok();
-    let unlisted = bundles.runs.all().filter(|run| !is_listed(&run.bundle));
-    let mut released: Vec<_> = unlisted
-        .filter_map(|run| releasing(view, now, run))
-        .collect();
-    released.sort_unstable_by(|a, b| a.bundle.cmp(&b.bundle));
-    all.extend(released);
+pub(crate) fn all(
+    view: &BrokerView,
+    (bundles, failures): (&Bundles, &Failures),
+    now: Tick,
+) -> Vec<UnservedBundle> {
+    let candidates = BTreeSet::from_iter(candidates(view, bundles, failures));
+    let releases = bundles.runs.all().filter(|run| run.kind == "release");
+    let releases: IdMap<_, _> = releases.map(|run| (&run.bundle, run.since)).collect();
+    let describe = |bundle| {
+        let released_since = releases.get(bundle).copied();
+        one(view, (bundles, failures), now, bundle, released_since)
+    };
+    let mut all = Vec::from_iter(candidates.into_iter().filter_map(describe));
     all.sort_by_key(|unserved| Reverse(unserved.unserved_for));
     all
 }
 
-/// The bundle of a running `release`, if this broker still holds it: its next owner has to wait.
-fn releasing(view: &BrokerView, now: Tick, run: &Run) -> Option<UnservedBundle> {
-    let holder = view.table.get(&run.bundle)?.record.holder()?;
-    (run.kind == "release" && holder.broker == view.me).then(|| UnservedBundle {
-        bundle: run.bundle.clone(),
-        broker: view.me.clone(),
-        unserved_for: now.since(run.since),
-        failed_attempts: 0,
-        error: None,
-    })
+/// The bundles that may be unserved, some of them twice.
+pub(crate) fn candidates<'a>(
+    view: &'a BrokerView,
+    bundles: &'a Bundles,
+    failures: &'a Failures,
+) -> impl Iterator<Item = &'a BundleId> {
+    let is_waiting = |bundle: &&BundleId| view.table.destination(bundle).is_some();
+    (bundles.runs.all().map(|run| &run.bundle))
+        .chain(bundles.delayed.keys())
+        .chain(failures.unserved())
+        .chain(view.table.crashed().filter(is_waiting))
 }
 
+/// Describes a bundle if it is unserved. `released_since` is when its running `release` began.
 pub(crate) fn one(
     view: &BrokerView,
-    bundles: &Bundles,
+    (bundles, failures): (&Bundles, &Failures),
     now: Tick,
     bundle: &BundleId,
+    released_since: Option<Tick>,
 ) -> Option<UnservedBundle> {
     let row = view.table.get(bundle)?;
     let holder = row.record.holder().map(|holder| &holder.broker);
-    let broker = row.record.destination().or(holder)?;
     let opening = match bundles.stage(bundle) {
         Some(&Stage::Acquiring { fence, since }) => Some((fence, since)),
         _ => bundles.delayed.get(bundle).copied(),
     };
     let opening = opening.filter(|(fence, _)| *fence == row.fence);
-    let failure = bundles.failures.get(bundle);
-    let since = failure
-        .map(|failure| failure.since)
-        .or(opening.map(|(_, since)| since))?;
+    let failure = failures.get(bundle);
+    let failure = failure.filter(|it| it.is_unserved() || it.attempts > 0 && opening.is_some());
+    let destination = row.record.destination().map(Destination::of);
+    let crashes = match destination {
+        Some(Destination::Suspended) => return None,
+        Some(_) => view.table.crashes(bundle),
+        None => 0,
+    };
+    // A process that has just started cannot know since when a bundle crashes.
+    let since = (failure.map(|failure| failure.since))
+        .or(opening.map(|(_, since)| since))
+        .or(released_since.filter(|_| holder == Some(&view.me)))
+        .or(view.session.since().filter(|_| crashes > 0))?;
+    let last_failed = || failure.and_then(|failure| failure.brokers.last());
+    let broker = holder.or(destination.and_then(Destination::broker));
+    let crashed =
+        (crashes > 1).then(|| format!("{crashes} brokers in a row died while opening it"));
     Some(UnservedBundle {
         bundle: bundle.clone(),
-        broker: broker.clone(),
+        broker: broker.or_else(last_failed).unwrap_or(&view.me).clone(),
         unserved_for: now.since(since),
-        failed_attempts: failure.map_or(0, |failure| failure.attempts),
-        error: failure.and_then(|failure| failure.error.clone()),
+        failed_attempts: failure.map_or(0, |failure| failure.attempts).max(crashes),
+        error: crashed.or(failure.and_then(|failure| failure.error.clone())),
     })
 }

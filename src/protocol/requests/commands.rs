@@ -3,13 +3,14 @@
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position};
 use crate::protocol::appends::lane::OperationId;
 use crate::protocol::appends::lane::Purpose;
+use crate::protocol::destinations::Rank;
 use crate::protocol::io::answer::Refused;
 use crate::protocol::io::ask::Ask;
 use crate::protocol::io::{Action, Merge, Request, Ticket};
-use crate::protocol::ownership::releasing;
+use crate::protocol::ownership::{assigning, releasing};
 use crate::protocol::requests::Requests;
 use crate::protocol::requests::drain;
-use crate::protocol::requests::goal::{Goal, Subject};
+use crate::protocol::requests::goal::{Goal, Reach, Subject};
 use crate::state::{Body, Change, OFFERS_SINCE, Offer, Phase, Record, Row, View, change_both};
 use crate::table::Destination;
 
@@ -19,6 +20,8 @@ enum Plan {
     Append(Record, Goal),
     /// The change is in flight: follow the goal.
     Follow(Goal),
+    /// The next step is not this command's: steer towards the goal when that is possible.
+    Steer(Goal),
 }
 
 impl<'a> Requests<'a> {
@@ -34,10 +37,15 @@ impl<'a> Requests<'a> {
             Ask::Request(request) => self.begin_request(request)?,
             Ask::Merge(merge) => Some(self.merge(&merge)?),
             Ask::MoveAway { bundle, expected } => {
-                let destination = self.destinations.place_anew(self.view, &bundle);
+                let destination = self.destinations.choose_other(self.view, &bundle);
                 let destination = destination.ok_or(Refused::NoDestination)?;
                 Some(self.change_bundle(&bundle, expected, Action::Transfer { destination })?)
             }
+            Ask::Intervene {
+                bundle,
+                expected,
+                intervention,
+            } => Some(self.intervene(&bundle, expected, intervention)?),
         };
         if let Some(id) = id {
             self.operations.join(id, ticket);
@@ -124,7 +132,11 @@ impl<'a> Requests<'a> {
     }
 
     /// The row of a bundle, if it has the version that the client saw.
-    fn row(&self, bundle: &BundleId, expected: Option<Position>) -> Result<&'a Row, Refused> {
+    pub(super) fn row(
+        &self,
+        bundle: &BundleId,
+        expected: Option<Position>,
+    ) -> Result<&'a Row, Refused> {
         let Some(row) = self.view.table.get(bundle) else {
             return Err(Refused::Absent {
                 bundle: bundle.clone(),
@@ -199,6 +211,7 @@ impl<'a> Requests<'a> {
         let (goal, next) = match self.plan(bundle, row, action)? {
             Plan::Append(next, goal) => (goal, Some(next)),
             Plan::Follow(goal) => (goal, None),
+            Plan::Steer(goal) => return Ok(self.begin_steering(bundle.clone(), goal, Reach::Idle)),
         };
         if let Some(id) = self.operations.find_of_bundle(bundle, &goal) {
             return Ok(id);
@@ -232,24 +245,8 @@ impl<'a> Requests<'a> {
             state: row.record.state(),
         };
         match (action, &row.record) {
-            (Action::Assign { destination }, Record::Free) => {
-                let destination = match destination {
-                    Some(destination) => self.destinations.check(self.view, bundle, destination)?,
-                    None => (self.destinations.place(self.view, bundle, None))
-                        .ok_or(Refused::NoDestination)?,
-                };
-                let next = Record::Assigning {
-                    destination: destination.clone(),
-                };
-                Ok(Plan::Append(next, Goal::OwnedBy(destination)))
-            }
-            (
-                Action::Assign {
-                    destination: wanted,
-                },
-                Record::Assigning { destination },
-            ) if wanted.as_ref().is_none_or(|wanted| wanted == destination) => {
-                Ok(Plan::Follow(Goal::OwnedBy(destination.clone())))
+            (Action::Assign { destination }, _) => {
+                (self.plan_assignment(bundle, row, destination)?).ok_or_else(wrong_state)
             }
             (Action::Transfer { destination }, Record::Owned { .. }) => {
                 self.plan_transfer(bundle, row, destination)
@@ -296,6 +293,48 @@ impl<'a> Requests<'a> {
         }
     }
 
+    /// Plans an assignment; none if the bundle's state does not allow it. One that has already
+    /// happened succeeds, because a wanted bundle is assigned without a request after a restart.
+    fn plan_assignment(
+        &mut self,
+        bundle: &BundleId,
+        row: &Row,
+        named: Option<BrokerId>,
+    ) -> Result<Option<Plan>, Refused> {
+        let view = self.view;
+        let next = row.record.destination().map(Destination::of);
+        Ok(Some(match (&row.record, next, named) {
+            (Record::Free, _, named) => {
+                let destination = match named {
+                    Some(named) => self.destinations.check(view, bundle, named)?,
+                    None => (self
+                        .destinations
+                        .choose(view, bundle, None, Rank::CannotAcquire))
+                    .ok_or(Refused::NoDestination)?,
+                };
+                let goal = Goal::OwnedBy(destination.clone());
+                Plan::Append(Record::Assigning { destination }, goal)
+            }
+            (_, Some(Destination::Suspended), _) => {
+                let bundle = bundle.clone();
+                return Err(Refused::Suspended { bundle });
+            }
+            (Record::Assigning { .. }, Some(Destination::Broker(next)), named)
+                if named.as_ref().is_none_or(|named| named == next) =>
+            {
+                Plan::Follow(Goal::OwnedBy(next.clone()))
+            }
+            (Record::Assigning { .. }, Some(Destination::Unassigned { .. }), Some(named)) => {
+                Plan::Steer(Goal::OwnedBy(self.destinations.check(view, bundle, named)?))
+            }
+            (Record::Owned { owner }, _, Some(named)) if owner.broker == named => {
+                Plan::Steer(Goal::OwnedBy(named))
+            }
+            (Record::Deleted, ..) | (.., Some(_)) => return Ok(None),
+            (.., None) => Plan::Steer(Goal::Served),
+        }))
+    }
+
     /// Plans the transfer of an owned bundle.
     fn plan_transfer(
         &self,
@@ -310,12 +349,18 @@ impl<'a> Requests<'a> {
             .holder()
             .is_some_and(|owner| owner.broker == destination)
         {
-            // Only the owner may withdraw a probe.
-            let is_probed = self.view.table.destination(bundle) == Some(Destination::Probe);
-            let offer = offer.filter(|_| !is_probed);
-            return match offer.or(self.view.merge_before(bundle)) {
-                Some(_) => Ok(Plan::Append(row.record.clone(), goal)),
-                None => Err(Refused::OwnerAlready {
+            return match self.view.table.destination(bundle) {
+                // A withdrawal by the destination would read as a failure of its `prepare`.
+                Some(Destination::Broker(next)) if *next == self.view.me => Ok(Plan::Append(
+                    assigning(Some(Destination::Probe.name())),
+                    goal,
+                )),
+                Some(Destination::Broker(_)) => Ok(Plan::Append(row.record.clone(), goal)),
+                _ if self.view.table.merge_partner(bundle).is_some() => {
+                    Ok(Plan::Append(row.record.clone(), goal))
+                }
+                // Only the owner may withdraw a probe.
+                _ => Err(Refused::OwnerAlready {
                     broker: destination,
                 }),
             };

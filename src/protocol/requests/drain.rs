@@ -7,7 +7,7 @@
 use crate::ids::{BrokerId, BundleId, SessionToken};
 use crate::protocol::appends::Appends;
 use crate::protocol::appends::lane::OperationId;
-use crate::protocol::destinations::Destinations;
+use crate::protocol::destinations::{Destinations, Rank};
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
@@ -56,7 +56,9 @@ pub(crate) fn check_destinations(
 ) -> Result<(), Refused> {
     let left = left_at(view, broker);
     let mut left = left.iter().filter(|bundle| view.needs_owner(bundle));
-    left.try_for_each(|bundle| destinations.check_elsewhere(view, bundle, broker))
+    left.try_for_each(|bundle| {
+        destinations.check_any(view, bundle, Some(broker), Rank::CannotAcquire)
+    })
 }
 
 /// Marks the sessions that are being drained and are not marked yet. Only the member list confirms
@@ -137,7 +139,7 @@ fn check(
     if !std::mem::replace(&mut drain.is_marked, true) {
         drain.given_away.extend(left_at(view, broker));
     }
-    if has_nothing(view, broker) && drain.given_away.has_arrived(&view.table) {
+    if has_nothing(view, broker) && drain.given_away.has_arrived(view) {
         let mut moved = std::mem::take(&mut drain.given_away.arrived);
         if !operations.is_slow(view, id) {
             moved.clear();

@@ -1,8 +1,9 @@
 //! What a leaving broker gives away, until others own it.
 
 use crate::ids::BundleId;
-use crate::state::{Row, State};
-use crate::table::Table;
+use crate::protocol::session::view::BrokerView;
+use crate::state::Record;
+use crate::table::Destination;
 use std::collections::BTreeSet;
 
 /// The bundles that a leaving broker had.
@@ -17,11 +18,19 @@ impl GivenAway {
         self.in_flight.extend(bundles);
     }
 
-    /// Whether none of them is in flight any more: another broker owns it, or it is free.
-    pub(crate) fn has_arrived(&mut self, table: &Table) -> bool {
+    /// Whether none of them is on its way to a broker any more. One that waits for the leader counts
+    /// as on its way, except for a broker that closes and cannot wait for a successor.
+    pub(crate) fn has_arrived(&mut self, view: &BrokerView) -> bool {
         while let Some(bundle) = self.in_flight.first() {
-            let state = Row::state_of(table.get(bundle));
-            if matches!(state, State::Assigning | State::Releasing) {
+            let record = view.table.get(bundle).map(|row| &row.record);
+            let is_on_its_way = match record {
+                Some(Record::Assigning { destination }) => match Destination::of(destination) {
+                    Destination::Unassigned { .. } => !view.leaving.is_closing(),
+                    other => other.broker().is_some(),
+                },
+                other => matches!(other, Some(Record::Releasing { .. })),
+            };
+            if is_on_its_way {
                 return false;
             }
             self.arrived.extend(self.in_flight.pop_first());

@@ -1,8 +1,9 @@
 //! What a command is about, and when it is complete.
 
+use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace, Position, SessionToken};
 use crate::state::{Offer, Record, Row, State};
-use crate::table::Table;
+use crate::table::{Destination, Table};
 
 /// What a command is about. Two commands with equal subjects are one operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -40,12 +41,35 @@ impl Subject {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Goal {
     OwnedBy(BrokerId),
+    /// By any broker.
+    Served,
     Unloaded,
+    Suspended,
     Divided(Cuts),
     /// Its split is cancelled.
     Undivided,
     /// With this bundle, which follows it.
     Merged(BundleId),
+}
+
+/// The state of a command that takes several steps to set its bundle on the way to its goal.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Steering {
+    pub(crate) reach: Reach,
+    pub(crate) since: Tick,
+    /// The version of the row for which the last step was appended, and when.
+    pub(crate) sent: Option<(Position, Tick)>,
+}
+
+/// What a steered command may interrupt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// Nothing: it acts only on a bundle that no broker has.
+    Idle,
+    /// Everything but a `release`.
+    AfterRelease,
+    /// Everything.
+    Forced,
 }
 
 /// How far a goal is.
@@ -74,7 +98,7 @@ impl Goal {
         let Some(row) = row else {
             return match self {
                 Self::Divided(_) | Self::Unloaded => Progress::Complete(Position::ZERO),
-                Self::OwnedBy(_) | Self::Undivided | Self::Merged(_) => Progress::Superseded,
+                _ => Progress::Superseded,
             };
         };
         let complete = Progress::Complete(row.version);
@@ -85,6 +109,12 @@ impl Goal {
                     Progress::OnTheWay
                 }
                 _ => Progress::Superseded,
+            },
+            (Self::Served, Record::Owned { .. } | Record::Splitting { .. }) => complete,
+            (Self::Served | Self::Suspended, _) => match table.destination(bundle) {
+                Some(Destination::Suspended) if *self == Self::Suspended => complete,
+                Some(Destination::Suspended) | None => Progress::Superseded,
+                Some(_) => Progress::OnTheWay,
             },
             (Self::Unloaded, Record::Free) => complete,
             (

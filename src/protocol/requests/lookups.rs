@@ -6,6 +6,7 @@
 
 use crate::clock::Tick;
 use crate::ids::{BundleId, Cuts, KeyRange, Namespace};
+use crate::protocol::destinations::Rank;
 use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::ownership::holdings::Holdings;
@@ -13,6 +14,7 @@ use crate::protocol::requests::Requests;
 use crate::protocol::requests::waiting_lookups::Question;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row, View};
+use crate::table::Destination;
 
 impl Requests<'_> {
     /// Answers a new lookup, or lets it wait.
@@ -35,6 +37,7 @@ impl Requests<'_> {
             Some(answer) => self.output.answer_lookup(ticket, answer),
             None => {
                 let bundle = question.bundle(self.view);
+                self.queued.prioritize(&bundle);
                 self.lookups.wait(ticket, question, bundle);
             }
         }
@@ -66,6 +69,10 @@ impl Requests<'_> {
         }
         match question {
             Question::Owner(bundle) => match view.table.get(bundle) {
+                Some(_) if self.check_available(bundle).is_err() => {
+                    let bundle = bundle.clone();
+                    Some(Answer::Nobody { bundle })
+                }
                 Some(row) if row.record != Record::Deleted => {
                     server_of(view, self.holdings, (bundle, row), || view.now)
                 }
@@ -80,9 +87,28 @@ impl Requests<'_> {
                 };
                 match server_of(view, self.holdings, (bundle, row), || view.now) {
                     Some(Answer::Nobody { .. }) => self.assign_for_lookup(bundle, row),
+                    None => self.check_available(bundle).err().map(Answer::Refused),
                     answer => answer,
                 }
             }
+        }
+    }
+
+    /// Checks that a lookup has something to wait for.
+    fn check_available(&self, bundle: &BundleId) -> Result<(), Refused> {
+        let view = self.view;
+        let any = || {
+            self.destinations
+                .check_any(view, bundle, None, Rank::Standby)
+        };
+        match view.table.destination(bundle) {
+            Some(Destination::Suspended) => Err(Refused::Suspended {
+                bundle: bundle.clone(),
+            }),
+            Some(Destination::Unassigned { .. }) if view.is_ready() && any().is_err() => {
+                Err(Refused::NoDestination)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -90,7 +116,7 @@ impl Requests<'_> {
     fn create_for_lookup(&mut self, namespace: &Namespace) -> Option<Answer> {
         let view = self.view;
         let namespace = namespace.clone();
-        let refused = match view.config.bundles_on_demand {
+        let refused = match (view.config.bundles_on_demand).filter(|_| !namespace.is_fixed()) {
             None => Refused::UnknownNamespace { namespace },
             Some(_) if view.leaving.is_closing() => Refused::Leaving,
             Some(_) if !view.is_ready() => Refused::NotReady,

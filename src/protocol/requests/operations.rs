@@ -8,7 +8,7 @@ use crate::protocol::io::answer::Answer;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::touched::Touched;
 use crate::protocol::requests::given_away::GivenAway;
-use crate::protocol::requests::goal::{Goal, Progress, Subject};
+use crate::protocol::requests::goal::{Goal, Progress, Steering, Subject};
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Phase, State};
 use serving::{Finishing, Wait};
@@ -51,6 +51,7 @@ struct Operation {
     since: Option<Tick>,
     /// Whether it joined a change of unknown age.
     joined_late: bool,
+    steering: Option<Steering>,
     finishing: Option<Finishing>,
 }
 
@@ -107,8 +108,12 @@ impl Operations {
     fn find_goal(&self, bundle: &BundleId, is_it: impl Fn(&Goal) -> bool) -> Option<OperationId> {
         let mut ids = self.by_bundle.get(bundle)?.iter();
         let found = ids.find(|id| {
-            let subject = self.all.get(id).map(|operation| &operation.subject);
-            matches!(subject, Some(Subject::Bundle(_, goal)) if is_it(goal))
+            // One that is finishing has passed its goal, and the bundle may have changed since.
+            self.all.get(id).is_some_and(|operation| {
+                operation.finishing.is_none()
+                    && operation.steering.is_none()
+                    && matches!(&operation.subject, Subject::Bundle(_, goal) if is_it(goal))
+            })
         });
         found.copied()
     }
@@ -131,10 +136,34 @@ impl Operations {
             tickets: BTreeSet::new(),
             since: None,
             joined_late: false,
+            steering: None,
             finishing: None,
         };
         self.all.insert(id, operation);
         id
+    }
+
+    /// The steered operations of a bundle.
+    pub(crate) fn steered(&self, bundle: &BundleId) -> Vec<(OperationId, Goal, Steering)> {
+        let ids = self.by_bundle.get(bundle).into_iter().flatten();
+        let steered = ids.filter_map(|id| match self.all.get(id)? {
+            Operation {
+                subject: Subject::Bundle(_, goal),
+                steering: Some(steering),
+                ..
+            } => Some((*id, goal.clone(), *steering)),
+            _ => None,
+        });
+        steered.collect()
+    }
+
+    /// Updates the steering of an operation. With `None`, the operation follows its row from now on.
+    pub(crate) fn set_steering(&mut self, id: OperationId, steering: Option<Steering>) {
+        if let Some(operation) = self.all.get_mut(&id) {
+            let last = std::mem::replace(&mut operation.steering, steering);
+            operation.accepted = steering.is_none();
+            operation.joined_late = last.is_some_and(|last| last.sent.is_none());
+        }
     }
 
     /// Lets a request wait for an operation.
@@ -145,12 +174,17 @@ impl Operations {
         }
     }
 
-    /// Lets a request go, and returns what it was about. The operation continues.
+    /// Lets a request go, and returns what it was about. The operation continues, unless it is
+    /// steered or only waits.
     pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Subject> {
         let id = self.by_ticket.remove(&ticket)?;
         let operation = self.all.get_mut(&id)?;
         operation.tickets.remove(&ticket);
-        Some(operation.subject.clone())
+        let subject = operation.subject.clone();
+        if operation.steering.is_some() || matches!(subject, Subject::Bundle(_, Goal::Served)) {
+            self.remove(id);
+        }
+        Some(subject)
     }
 
     fn remove(&mut self, id: OperationId) -> BTreeSet<Ticket> {
@@ -281,9 +315,10 @@ impl Operations {
                     {
                         vec![bundle.clone()]
                     }
+                    Goal::Served => vec![bundle.clone()],
                     Goal::Divided(cuts) => bundle.children(cuts).collect(),
                     Goal::Merged(right) => Vec::from_iter(bundle.merged_with(right)),
-                    Goal::OwnedBy(_) | Goal::Unloaded | Goal::Undivided => Vec::new(),
+                    _ => Vec::new(),
                 };
                 self.finish_when_served(output, id, Answer::Done { position, fence }, opened);
             }

@@ -10,6 +10,10 @@ pub(crate) struct Leaving {
     is_drained: bool,
     /// The session whose drain has ended, until the log shows that.
     pub(crate) undraining: Option<SessionToken>,
+    /// Whether a member list has shown this process without the mark. A guest always has it.
+    pub(crate) is_broker: bool,
+    /// Whether the session is about to end, because this broker alone cannot use the log.
+    pub(crate) is_isolated: bool,
     closing: Option<Closing>,
 }
 
@@ -97,7 +101,7 @@ impl Leaving {
     }
 
     pub(crate) fn stops_serving(&self) -> bool {
-        self.has_reached(Phase::Releasing)
+        self.has_reached(Phase::Releasing) || self.is_isolated
     }
 
     pub(crate) fn is_ending(&self) -> bool {
@@ -115,6 +119,11 @@ impl Leaving {
     /// Whether this broker takes no more bundles.
     pub(crate) const fn is_leaving(&self) -> bool {
         self.is_drained || self.closing.is_some()
+    }
+
+    /// Whether it is drained, but still serves what no other broker can.
+    pub(crate) const fn is_standby(&self) -> bool {
+        self.is_drained && self.is_broker && self.closing.is_none()
     }
 
     /// Whether it hands its bundles over.

@@ -50,7 +50,7 @@ pub(crate) struct NewList {
     /// Whether a session that could get bundles leaves, or is over.
     pub(crate) has_departure: bool,
     /// Whether a new session can get bundles.
-    has_arrival: bool,
+    pub(crate) has_arrival: bool,
 }
 
 impl MemberList {

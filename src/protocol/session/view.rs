@@ -2,16 +2,17 @@
 
 use crate::clock::{Tick, UnixTime};
 use crate::ids::{BrokerId, BundleId, Fence, Holder, Namespace, Position, SessionToken};
-use crate::log::SessionEnd;
+use crate::log::{Members, SessionEnd};
 use crate::planner::heartbeat_of;
 use crate::protocol::io::config::Config;
 use crate::protocol::io::startup::Startup;
 use crate::protocol::session::leaving::Leaving;
+use crate::protocol::session::log_health::LogHealth;
 use crate::protocol::session::members::MemberList;
 use crate::protocol::session::{Addressee, Session};
+use crate::protocol::signals::SessionSignal;
 use crate::state::{OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, View};
-use crate::table::{Error, Table};
-use std::borrow::Cow;
+use crate::table::{Destination, Error, Table};
 use std::time::Duration;
 
 /// What this broker knows of itself, of the log and of the members.
@@ -36,6 +37,7 @@ pub(crate) struct BrokerView {
     pub(crate) session: Session,
     pub(crate) members: MemberList,
     pub(crate) leaving: Leaving,
+    pub(crate) log: LogHealth,
 }
 
 impl BrokerView {
@@ -58,6 +60,7 @@ impl BrokerView {
             session: Session::default(),
             members: MemberList::default(),
             leaving: Leaving::default(),
+            log: LogHealth::default(),
         }
     }
 
@@ -89,17 +92,9 @@ impl BrokerView {
         self.certain_until().is_some_and(|until| now < until)
     }
 
-    /// Whether this broker may act.
+    /// Whether this broker may act, and can append.
     pub(crate) fn is_ready(&self) -> bool {
-        self.is_certain(self.now)
-    }
-
-    /// The offer to merge the bundle with its left neighbour, with which the table keeps it.
-    pub(crate) fn merge_before(&self, bundle: &BundleId) -> Option<&Offer> {
-        let key = bundle.range().lower().checked_sub(1)?;
-        let (left, _) = self.table.at_key(bundle.namespace(), key)?;
-        let offer = self.table.offer(left)?;
-        offer.destination().is_none().then_some(offer)
+        self.is_certain(self.now) && !self.log.is_stalled()
     }
 
     /// Whether this broker confirms assignments before it acquires, because it has not read the
@@ -178,16 +173,46 @@ impl BrokerView {
         !leaves && self.members.has_destination(broker)
     }
 
-    /// The brokers that may get bundles, by name, but for `without`.
-    pub(crate) fn destinations(&self, without: Option<&BrokerId>) -> Cow<'_, [BrokerId]> {
-        let mut brokers = Cow::Borrowed(self.members.destinations());
-        let leaves = self.leaving.is_leaving().then_some(&self.me);
-        for broker in without.into_iter().chain(leaves) {
-            if let Ok(index) = brokers.binary_search(broker) {
-                brokers.to_mut().remove(index);
-            }
-        }
-        brokers
+    /// Whether a member takes the bundles of this one's namespace.
+    pub(crate) fn serves(&self, broker: &BrokerId, bundle: &BundleId) -> bool {
+        (self.members.list()).is_some_and(|list| list.serves(broker, bundle.namespace()))
+    }
+
+    /// Whether the log shows that a broker is drained, and serves what no other broker can.
+    pub(crate) fn is_standby(&self, broker: &BrokerId) -> bool {
+        let session = || self.members.list()?.session_of(broker);
+        !self.is_destination(broker)
+            && session().is_some_and(|session| SessionSignal::Standby.is_set(&self.table, session))
+    }
+
+    /// The drained brokers that serve what no other broker can.
+    pub(crate) fn standbys(&self) -> impl Iterator<Item = &BrokerId> {
+        let all = self.members.list().into_iter().flat_map(Members::sessions);
+        let others = all.filter_map(|(_, info)| info.draining.then_some(&info.broker));
+        let others = others.filter(|broker| **broker != self.me && self.is_standby(broker));
+        others.chain(self.leaving.is_standby().then_some(&self.me))
+    }
+
+    /// The next destination of a bundle: the chosen broker, or else the leader's queue. `None` if
+    /// the bundle needs no owner.
+    pub(crate) fn or_unassigned(
+        &self,
+        bundle: &BundleId,
+        to: Option<BrokerId>,
+    ) -> Option<BrokerId> {
+        to.or_else(|| (self.needs_owner(bundle)).then(|| Destination::UNASSIGNED.name()))
+    }
+
+    /// The next destination of a bundle whose broker has died while opening it.
+    pub(crate) fn after_crash(&self, bundle: &BundleId) -> Option<BrokerId> {
+        let crashes = self.table.crashes(bundle).saturating_add(1);
+        (self.needs_owner(bundle)).then(|| Destination::Unassigned { crashes }.name())
+    }
+
+    /// Whether the log shows that the owner of a bundle is still opening it.
+    pub(crate) fn is_opening(&self, bundle: &BundleId) -> bool {
+        let offered = self.table.offer(bundle).and_then(Offer::destination);
+        offered.map(Destination::of) == Some(Destination::Opening)
     }
 
     /// The bundles that the live session holds, in order.

@@ -17,7 +17,7 @@ use crate::planner::split::{TopicLoad, Topics};
 use crate::planner::{
     BrokerLoad, ClusterLoad, LoadReport, Mode, Profiles, Settings, Strategy, Traffic,
 };
-use crate::protocol::{Answer, Protocol, Request, Ticket};
+use crate::protocol::{Answer, Ask, Protocol, Request, Ticket};
 use crate::sim::dice::{Dice, Span};
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,7 +127,7 @@ impl SimulatedCluster {
             let ticket = self.next_ticket();
             match step {
                 MergeStep::Move(transfer) => self.submit(&broker, ticket, transfer.request(), None),
-                MergeStep::Merge(merge) => self.submit_merge(&broker, ticket, merge),
+                MergeStep::Merge(merge) => self.submit_ask(&broker, ticket, Ask::Merge(merge)),
             }
         }
         for command in due {

@@ -41,9 +41,12 @@ impl BrokenHooks {
         self.changed_at = now;
     }
 
-    /// Ends all faults.
-    pub(super) fn clear(&mut self, now: Tick) {
-        self.faults.clear();
+    /// Makes the faults that `keep` selects permanent, and ends the others.
+    pub(super) fn make_permanent(&mut self, now: Tick, keep: impl Fn(&HookFault) -> bool) {
+        self.faults.retain_mut(|injected| {
+            injected.until = NEVER;
+            keep(&injected.fault)
+        });
         (self.changed_at, self.storage_cut) = (now, now);
     }
 

@@ -14,6 +14,7 @@ use super::faults::Faults;
 use super::handlers::{Handlers, MakeHandler};
 use super::history::History;
 use super::network::{Delays, Engine, Guards};
+use super::permanent_faults::PermanentFaults;
 use super::state::{Balancing, LoadReports, SimulatedCluster, Upgrade};
 use super::store::Store;
 use super::trace::Trace;
@@ -28,7 +29,7 @@ use crate::registry::LogRegistry;
 use crate::sim::dice::{Dice, Span};
 use crate::sim::event_queue::EventQueue;
 use crate::state::RULES_VERSION;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +51,7 @@ pub struct Builder {
     upgrade: Option<Span>,
     repeat: Option<String>,
     handlers: BTreeMap<BrokerId, MakeHandler>,
+    async_brokers: BTreeSet<BrokerId>,
     log: Option<MakeLog>,
     on_disk: bool,
     rules: u32,
@@ -73,6 +75,7 @@ impl SimulatedCluster {
             upgrade: None,
             repeat: None,
             handlers: BTreeMap::new(),
+            async_brokers: BTreeSet::new(),
             log: None,
             on_disk: false,
             rules: 1,
@@ -126,13 +129,21 @@ impl Builder {
     }
 
     /// Like [`handled_by`](Self::handled_by), for async hooks. There is no runtime, so a hook fails
-    /// unless it completes on its first poll.
+    /// unless it completes on its first poll. One that a [fault](super::HookFault) holds up is
+    /// dropped when it is overdue, as in a channel.
     pub fn handled_async_by<H: AsyncHandler>(
         self,
         broker: BrokerId,
         mut make: impl FnMut() -> H + Send + 'static,
     ) -> Self {
-        self.handled_by(broker, move || polled_once(make()))
+        self.with_async_hooks(broker.clone())
+            .handled_by(broker, move || polled_once(make()))
+    }
+
+    /// Makes a broker drop its overdue hooks.
+    pub(super) fn with_async_hooks(mut self, broker: BrokerId) -> Self {
+        self.async_brokers.insert(broker);
+        self
     }
 
     /// Sets the timeouts and limits of all brokers. Default: [`Config::default`].
@@ -282,7 +293,8 @@ impl Builder {
             disk,
             nodes: Vec::new(),
             brokers: BTreeMap::new(),
-            lost: None,
+            async_brokers: self.async_brokers,
+            permanent: PermanentFaults::default(),
             history,
             trace: Trace::default(),
             answers: Answers::default(),

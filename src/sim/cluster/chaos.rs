@@ -75,8 +75,9 @@ pub struct ChaosReport {
 }
 
 impl Chaos {
-    /// Creates the run for a seed: faults are injected for `steps` events, and then the cluster
-    /// must recover.
+    /// Creates the run for a seed: faults are injected for `steps` events. Then some of them
+    /// become permanent, and the healthy brokers must serve all that they may. Finally all faults
+    /// end, and the cluster must recover.
     #[must_use]
     pub const fn new(seed: u64, steps: u64) -> Self {
         Self {
@@ -147,8 +148,11 @@ impl Chaos {
             tell(cluster);
             cluster.event_count() >= steps
         });
+        let brokers = cluster.brokers.len();
         let trouble = Duration::from_nanos(cluster.now().nanos());
-        let result = result.and_then(|_| cluster.heal(&mut tell));
+        let result = result
+            .and_then(|_| cluster.check_liveness(&mut tell))
+            .and_then(|()| cluster.heal(&mut tell));
         tell(&cluster);
         let rest = result?;
         let (written, refused) = cluster.writes();
@@ -157,7 +161,7 @@ impl Chaos {
             events: cluster.event_count(),
             trouble,
             rest,
-            brokers: cluster.brokers.len(),
+            brokers,
             bundles: cluster.table().row_count(),
             entries: cluster.end().get().saturating_sub(1),
             faults: cluster.fault_counts().clone(),
@@ -268,8 +272,12 @@ impl Chaos {
         if upgrades {
             builder = builder.upgrade(span(ttl / 20, ttl));
         }
-        for number in 1..=1 + dice.below(9) {
+        let (brokers, is_async) = (1 + dice.below(9), dice.per_mille(500));
+        for number in 1..=brokers {
             if let Ok(name) = BrokerId::new(format!("b{number}")) {
+                if is_async {
+                    builder = builder.with_async_hooks(name.clone());
+                }
                 builder = builder.broker(name);
             }
         }

@@ -1,9 +1,11 @@
 //! What a test does to a cluster: it starts and stops brokers, and causes faults.
 
+use super::broken_hooks::NEVER;
 use super::event::SWEEP_INTERVAL;
 use super::handlers::HookPlan;
 use super::node::Life;
 use super::node_id::NodeId;
+use super::permanent_faults::PermanentFaults;
 use super::state::SimulatedCluster;
 use crate::ids::BrokerId;
 use crate::log::{Append, AppendResult, Guard};
@@ -54,7 +56,15 @@ impl SimulatedCluster {
         if let Some(id) = self.running(broker) {
             let deadline = self.node(id).clock.local(self.now()).after(limit);
             self.node_mut(id).is_closing = true;
+            self.availability.disturb(self.now());
             self.deliver(id, protocol::Event::Close { deadline });
+        }
+    }
+
+    /// Ends a drain of a broker, as [`end_drain`](crate::Channel::end_drain) does.
+    pub fn end_drain(&mut self, broker: &BrokerId) {
+        if let Some(id) = self.running(broker) {
+            self.deliver(id, protocol::Event::EndDrain);
         }
     }
 
@@ -78,7 +88,8 @@ impl SimulatedCluster {
     pub fn cut_log(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
         if let Some(id) = self.running(broker) {
-            self.node_mut(id).link.log_cut = until;
+            let link = &mut self.node_mut(id).link;
+            (link.tail_cut, link.appends_cut) = (until, until);
         }
     }
 
@@ -166,9 +177,14 @@ impl SimulatedCluster {
     /// Ends all faults but the [hook faults](Self::break_hooks).
     pub(super) fn end_cluster_faults(&mut self) {
         self.faults = None;
+        self.permanent = PermanentFaults::default();
         for index in 0..self.nodes.len() {
             let id = NodeId(index);
-            if std::mem::take(&mut self.node_mut(id).link).hooks_stuck {
+            let link = std::mem::take(&mut self.node_mut(id).link);
+            if link.tail_cut == NEVER {
+                self.read_soon(id);
+            }
+            if link.hooks_stuck {
                 self.end_node(id, "is killed");
                 let broker = self.node(id).broker.clone();
                 self.add_broker(&broker);

@@ -30,6 +30,7 @@ impl SimulatedCluster {
             Event::Resume(id) => self.resume(id),
             Event::Kill(id) => self.end_node(id, "is killed"),
             Event::Start(broker) => self.start_again(broker),
+            Event::Place(id) => self.place_free_bundles(id),
             Event::Operate => self.operate(),
             Event::Balance => self.balance(),
             Event::Upgrade => self.upgrade_next(),
@@ -42,7 +43,7 @@ impl SimulatedCluster {
 
     /// Starts a broker, but not before its process that is closing or paused has ended.
     fn start_again(&mut self, broker: BrokerId) {
-        if self.lost.as_ref() == Some(&broker) {
+        if self.permanent.down.contains(&broker) {
             return;
         }
         let before = self.brokers.get(&broker).map(|id| self.node(*id));
@@ -89,7 +90,7 @@ impl SimulatedCluster {
         if self.workload.is_some() {
             self.work_in_background();
         }
-        if !self.broken_hooks.is_empty() {
+        if !self.broken_hooks.is_empty() || !self.permanent.healthy.is_empty() {
             self.orphans.suspend(now);
         }
         if self.nodes.iter().any(|node| node.life == Life::Running) {

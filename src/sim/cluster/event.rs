@@ -51,6 +51,8 @@ pub(super) enum Event {
     Kill(NodeId),
     /// A broker starts, unless it runs.
     Start(BrokerId),
+    /// A process that has become ready places all free bundles.
+    Place(NodeId),
     /// The operator gives a command.
     Operate,
     /// The leader balances.

@@ -23,6 +23,7 @@ pub enum HookKind {
 pub(super) enum Behavior {
     Fails,
     Panics,
+    Crashes,
     Hangs,
     Retries,
     Takes(Duration),
@@ -80,6 +81,12 @@ impl HookFault {
         Self::new(Behavior::Panics)
     }
 
+    /// Hooks kill their process, as if it ran out of memory. A supervisor restarts the broker after
+    /// a quarter of a session's time to live.
+    pub const fn crashes() -> Self {
+        Self::new(Behavior::Crashes)
+    }
+
     /// Hooks hang until the fault ends.
     pub const fn hangs() -> Self {
         Self::new(Behavior::Hangs)
@@ -128,6 +135,13 @@ impl HookFault {
                 .as_ref()
                 .zip(bundle)
                 .is_none_or(|(keys, bundle)| keys.overlaps(bundle))
+    }
+
+    /// Whether it spares a broker, or at least some of its keys.
+    pub(super) fn spares(&self, broker: &BrokerId) -> bool {
+        self.broker
+            .as_ref()
+            .map_or(self.keys.is_some(), |only| only != broker)
     }
 
     /// Whether it affects hooks of this kind.

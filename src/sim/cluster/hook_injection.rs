@@ -12,8 +12,8 @@ use crate::protocol::HookId;
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// Makes hooks fail, panic, hang, retry or run slowly from now on. If several faults apply to a
-    /// hook, the newest one wins.
+    /// Makes hooks fail, panic, crash, hang, retry or run slowly from now on. If several faults
+    /// apply to a hook, the newest one wins.
     pub fn break_hooks(&mut self, fault: HookFault) {
         let now = self.now();
         let what = format_args!("{fault}");
@@ -31,13 +31,39 @@ impl SimulatedCluster {
 
     /// Ends all hook faults. Hooks that were held up continue.
     pub(super) fn repair_hooks(&mut self) {
-        self.broken_hooks.clear(self.queue.now());
+        self.make_hook_faults_permanent(|_| false, 0);
+    }
+
+    /// Makes the hook faults that `keep` selects permanent, and ends the others. Hooks that those
+    /// have held up continue, except `stuck_per_mille` of the async ones, which never do.
+    pub(super) fn make_hook_faults_permanent(
+        &mut self,
+        keep: impl Fn(&HookFault) -> bool,
+        stuck_per_mille: u64,
+    ) {
+        let now = self.queue.now();
+        self.broken_hooks.make_permanent(now, keep);
         for (index, node) in self.nodes.iter_mut().enumerate() {
             for (hook, running) in &mut node.hooks {
-                if let Some(held) = &mut running.held {
-                    held.until = Tick::ZERO;
-                    let event = Event::HeldHook(NodeId(index), *hook);
-                    self.queue.schedule(Duration::ZERO, event);
+                let Some(held) = &mut running.held else {
+                    continue;
+                };
+                let fault =
+                    self.broken_hooks
+                        .find(now, &node.broker, &running.bundle, running.kind);
+                let may_stick = node.is_async && stuck_per_mille > 0;
+                match held.behavior {
+                    Behavior::Takes(_) if fault.is_some() => {}
+                    Behavior::Hangs | Behavior::Retries
+                        if fault.is_some() || may_stick && self.dice.per_mille(stuck_per_mille) =>
+                    {
+                        held.until = NEVER;
+                    }
+                    _ => {
+                        held.until = Tick::ZERO;
+                        let event = Event::HeldHook(NodeId(index), *hook);
+                        self.queue.schedule(Duration::ZERO, event);
+                    }
                 }
             }
         }
@@ -59,6 +85,13 @@ impl SimulatedCluster {
             Behavior::Panics => {
                 self.do_counter_work_until_panic(id, hook);
                 self.fail_hook(id, hook, "it panicked: an injected fault");
+            }
+            Behavior::Crashes => {
+                let dies_after = self.dice.between(self.delays.hook);
+                self.queue.schedule(dies_after, Event::Kill(id));
+                let start = Event::Start(self.node(id).broker.clone());
+                self.queue
+                    .schedule(dies_after + self.config.session_ttl / 4, start);
             }
             Behavior::Hangs | Behavior::Retries | Behavior::Takes(_) => {
                 if let Some(running) = self.node_mut(id).hooks.get_mut(&hook) {
@@ -95,10 +128,10 @@ impl SimulatedCluster {
                 self.call_hook(id, hook);
             }
             Some(held) => {
-                if held.behavior == Behavior::Retries {
-                    self.wake_hook(id, hook);
-                } else {
-                    self.report_progress(id, hook);
+                match held.behavior {
+                    Behavior::Retries => self.wake_hook(id, hook),
+                    Behavior::Takes(_) => self.report_progress(id, hook),
+                    _ => {}
                 }
                 self.schedule_held(id, hook, held);
             }

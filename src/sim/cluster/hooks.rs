@@ -109,8 +109,37 @@ impl SimulatedCluster {
         }
     }
 
-    /// Fails a hook by a fault. The embedder's handler still gets to drop what it holds.
+    /// Fails a hook by a fault.
     pub(super) fn fail_hook(&mut self, id: NodeId, hook: HookId, error: &str) {
+        self.skip_hook(id, hook);
+        self.end_hook(id, hook, Err(error.to_owned()));
+    }
+
+    /// Drops the overdue hooks of a process and reports them as failed, if they are async. A
+    /// channel does the same.
+    pub(super) fn drop_overdue_hooks(&mut self, id: NodeId) {
+        if !self.node(id).is_async {
+            return;
+        }
+        for overdue in self.node(id).protocol.overdue_hooks(self.clock(id)) {
+            let Some((&hook, running)) = self.node_mut(id).hooks.iter_mut().find(|(_, running)| {
+                running.bundle == overdue.bundle
+                    && running.kind != HookKind::Prepare
+                    && !running.is_dropped
+            }) else {
+                continue;
+            };
+            running.is_dropped = true;
+            if running.held.take().is_some() {
+                self.skip_hook(id, hook);
+            }
+            self.trace_node(id, format_args!("drops overdue hook {}", hook.0));
+            self.end_hook_after(id, hook, Err("it was overdue".to_owned()), Duration::ZERO);
+        }
+    }
+
+    /// Leaves out the work of a hook. The embedder's handler still gets to drop what it holds.
+    fn skip_hook(&mut self, id: NodeId, hook: HookId) {
         let Some(running) = self.node(id).hooks.get(&hook).cloned() else {
             return;
         };
@@ -124,7 +153,6 @@ impl SimulatedCluster {
             HookCall::Preparation(_) => _ = self.node_mut(id).cache.cancel(&running.bundle),
             HookCall::Hook(_, Hook::Split { .. }) => {}
         }
-        self.end_hook(id, hook, Err(error.to_owned()));
     }
 
     /// Ends a hook, after the time that hooks of this broker take.

@@ -22,7 +22,6 @@ fn unavailable() -> AppendError {
 
 impl SimulatedCluster {
     pub(super) fn send_append(&mut self, id: NodeId, append: Append) {
-        self.note_append(id, &append.entry);
         let now = self.queue.now();
         let link = self.node(id).link.clone();
         let fate = link.append(now, &mut self.dice);

@@ -13,6 +13,7 @@
 //! | `counters`, `counter_cache`, `counter_storage` | their application |
 //! | `faults`, `fault_injection`, `hook_fault`, `broken_hooks`, `hook_injection`, `disk`, `disk_faults` | what goes wrong |
 //! | `control`, `requests`, `commands`, `inspect`, `quiesce` | what a test calls |
+//! | `liveness`, `permanent_faults`, `maintenance` | the phase of a chaos run in which faults never end |
 //! | `checkers`, `service` | what must hold |
 
 mod balancing;
@@ -43,14 +44,17 @@ mod hook_injection;
 mod hooks;
 mod inspect;
 mod key_map;
+mod liveness;
 mod load_reports;
 mod local_clock;
+mod maintenance;
 mod messages;
 mod network;
 mod node;
 mod node_id;
 mod operator;
 mod outcome;
+mod permanent_faults;
 mod processes;
 mod quiesce;
 mod requests;

@@ -1,5 +1,6 @@
 //! How long messages take, and which are lost.
 
+use super::broken_hooks::NEVER;
 use crate::clock::Tick;
 use crate::sim::dice::{Dice, Span};
 use std::time::Duration;
@@ -85,8 +86,12 @@ pub(super) struct Link {
     pub(super) registry_cut: Tick,
     /// Appends and their answers are lost or refused, each by chance.
     pub(super) appends_lost: Tick,
-    /// The log is out of reach: the process reads nothing, and no append arrives.
-    pub(super) log_cut: Tick,
+    /// No append arrives.
+    pub(super) appends_cut: Tick,
+    /// The log refuses every append.
+    pub(super) appends_refused: Tick,
+    /// The process reads nothing.
+    pub(super) tail_cut: Tick,
     /// The tail is late.
     pub(super) tail_slow: Tick,
     /// The tail repeats entries.
@@ -97,13 +102,46 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn is_sound(&self, now: Tick) -> bool {
-        let log = self.appends_lost.max(self.tail_slow).max(self.log_cut);
-        !self.hooks_stuck && self.registry_cut.max(log) <= now
+        let appends = self
+            .appends_lost
+            .max(self.appends_cut)
+            .max(self.appends_refused);
+        let tail = self.tail_slow.max(self.tail_cut);
+        !self.hooks_stuck && self.registry_cut.max(appends).max(tail) <= now
+    }
+
+    /// The same link if its current faults never end. A slow or lossy connection fails completely,
+    /// because no bound on recovery holds for one that works by chance.
+    pub(super) fn made_permanent(&self, now: Tick) -> Self {
+        let permanent = |until: Tick| if now < until { NEVER } else { Tick::ZERO };
+        Self {
+            registry_cut: permanent(self.registry_cut),
+            appends_cut: permanent(self.appends_cut.max(self.appends_lost)),
+            tail_cut: permanent(self.tail_cut.max(self.tail_slow)),
+            ..Self::default()
+        }
+    }
+
+    /// What the process cannot use at all, for the trace.
+    pub(super) fn missing(&self, now: Tick) -> String {
+        let parts = [
+            ("registry", self.registry_cut),
+            ("appends", self.appends_cut.max(self.appends_refused)),
+            ("reads", self.tail_cut),
+        ];
+        let missing = parts.iter().filter(|(_, until)| now < *until);
+        missing
+            .map(|(name, _)| *name)
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     pub(super) fn append(&self, now: Tick, dice: &mut Dice) -> Fate {
-        if now < self.log_cut {
+        if now < self.appends_cut {
             return Fate::Lost;
+        }
+        if now < self.appends_refused {
+            return Fate::Refused;
         }
         if now >= self.appends_lost {
             return Fate::Answered;

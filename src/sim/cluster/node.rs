@@ -49,8 +49,8 @@ pub(super) struct Node {
     pub(super) was_ready: bool,
     /// Whether it was asked to close.
     pub(super) is_closing: bool,
-    /// Whether it was leaving while it knew no other broker that could take its bundles.
-    pub(super) had_no_heir: bool,
+    /// Whether its hooks are async, so that an overdue one can be dropped.
+    pub(super) is_async: bool,
     /// How it closed, if it did.
     pub(super) closed: Option<CloseReport>,
     /// The events that came while it stood still.

@@ -2,10 +2,11 @@
 
 use super::event::Event;
 use super::state::SimulatedCluster;
-use super::workload::draw_merge;
+use super::workload::{draw_bundle, draw_merge};
 use crate::ids::BrokerId;
-use crate::protocol::Request;
+use crate::protocol::{Ask, Intervention, Request};
 use crate::sim::dice::Span;
+use crate::table::Destination;
 
 impl SimulatedCluster {
     /// Gives the operator's next command, and schedules the one after it.
@@ -26,11 +27,35 @@ impl SimulatedCluster {
         if self.upgrade.rules > 1 && self.dice.per_mille(100) {
             if let Some(merge) = draw_merge(&mut self.dice, table) {
                 let ticket = self.next_ticket();
-                self.submit_merge(&broker, ticket, merge);
+                self.submit_ask(&broker, ticket, Ask::Merge(merge));
             }
+        } else if workload.closing_per_mille > 0 && self.dice.per_mille(20) {
+            self.intervene_once(&brokers, &broker);
         } else if let Some(request) = workload.draw(&mut self.dice, table, &brokers) {
             self.ask_and_forget(&broker, request);
         }
+    }
+
+    /// Forces a bundle to move, or suspends or resumes one.
+    fn intervene_once(&mut self, brokers: &[BrokerId], asked: &BrokerId) {
+        let table = &self.history.table;
+        let suspended = Destination::Suspended.name();
+        let suspended = table
+            .destined_to(&suspended)
+            .map(|(bundle, _)| bundle)
+            .min();
+        let Some((bundle, _)) = draw_bundle(&mut self.dice, table) else {
+            return;
+        };
+        let destination = self.dice.pick(brokers).cloned();
+        let (bundle, how) = match (self.dice.below(4), suspended, destination) {
+            (0 | 1, Some(suspended), _) => (suspended.clone(), Intervention::Resume),
+            (0, ..) => (bundle, Intervention::Suspend),
+            (1 | 2, _, Some(destination)) => (bundle, Intervention::Transfer(destination)),
+            _ => (bundle, Intervention::Unload),
+        };
+        let ticket = self.intervene(asked, &bundle, how);
+        self.requests.remove(&ticket);
     }
 
     /// Drains a broker, kills its process, and starts it again later.
@@ -60,9 +85,7 @@ impl SimulatedCluster {
         if self.dice.per_mille(300) {
             return self.drain_one(brokers, broker);
         }
-        let now = self.now();
-        let what = format_args!("closes {broker}");
-        self.trace.line(now, format_args!("operator"), what);
+        self.trace_operator(format_args!("closes {broker}"));
         let limit = self.dice.between(Span::millis(100, 30_000));
         self.close(&broker, limit);
         let back = limit + self.dice.between(Span::millis(0, 30_000));

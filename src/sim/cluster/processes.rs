@@ -3,7 +3,6 @@
 use super::counter_cache::Cache;
 use super::event::Event;
 use super::local_clock::LocalClock;
-use super::network::Link;
 use super::node::{Life, Node};
 use super::node_id::NodeId;
 use super::outcome::Outcome;
@@ -87,13 +86,13 @@ impl SimulatedCluster {
             feed,
             log,
             is_older,
-            link: Link::default(),
+            link: self.permanent.link(broker),
             reads: false,
             recent: VecDeque::new(),
             wakes_at: None,
             was_ready: false,
             is_closing: false,
-            had_no_heir: false,
+            is_async: self.async_brokers.contains(broker),
             closed: None,
             mailbox: Vec::new(),
             memory: BTreeMap::new(),
@@ -103,7 +102,7 @@ impl SimulatedCluster {
         });
         self.brokers.insert(broker.clone(), id);
         self.handlers.start(id, broker);
-        self.orphans.disturb(self.queue.now());
+        self.note_process_change();
         self.trace_node(id, format_args!("starts"));
         self.run_effects(id, effects);
         self.read_soon(id);
@@ -129,7 +128,13 @@ impl SimulatedCluster {
         for ticket in self.answers.ended(id) {
             self.finish_request(ticket, Outcome::Lost);
         }
+        self.note_process_change();
+    }
+
+    /// A process has started or ended, so the bounds on recovery count from now.
+    fn note_process_change(&mut self) {
         self.orphans.disturb(self.queue.now());
+        self.availability.disturb(self.queue.now());
     }
 
     pub(super) fn pause_node(&mut self, id: NodeId, time: Duration) {

@@ -7,7 +7,9 @@ use super::node::Life;
 use super::node_id::NodeId;
 use super::state::SimulatedCluster;
 use crate::ids::{BrokerId, Holder};
+use crate::protocol::signals::apply_undrains;
 use crate::state::{Phase, State};
+use crate::table::Destination;
 use std::time::Duration;
 
 impl SimulatedCluster {
@@ -40,9 +42,6 @@ impl SimulatedCluster {
     /// whose bundles must find new owners. Then checks that all brokers serve lookups. Gives the
     /// time until the cluster was quiet. `look` sees the cluster at each event.
     pub(super) fn heal(&mut self, look: &mut dyn FnMut(&Self)) -> Result<Duration, Box<Failure>> {
-        if !self.broken_hooks.is_empty() {
-            self.live_with_broken_hooks(look)?;
-        }
         self.end_workload();
         self.end_faults();
         self.end_upgrade();
@@ -65,20 +64,21 @@ impl SimulatedCluster {
         let Some(broker) = lost.filter(|_| running.len() > 1) else {
             return;
         };
-        // There may be several processes of that name.
-        for id in (0..self.nodes.len()).map(NodeId) {
-            if self.node(id).broker == broker {
-                self.end_node(id, "is gone for good");
-            }
-        }
-        self.lost = Some(broker);
+        self.take_down(&broker);
     }
 
     /// Waits until the cluster is quiet, and stays so until the leader must have checked everything
     /// once more.
     fn wait_until_quiet(&mut self, look: &mut dyn FnMut(&Self)) -> Result<Duration, Box<Failure>> {
         let began = self.now();
-        let limit = self.quiet_limit();
+        let crashes = self
+            .table()
+            .crashed()
+            .map(|bundle| self.table().crashes(bundle));
+        let backoff = self
+            .config
+            .crash_backoff(crashes.max().map_or(0, |most| most + 1));
+        let limit = self.quiet_limit() + backoff * 2;
         let round = self.config.monitor_interval * 2;
         let mut since = None;
         loop {
@@ -116,7 +116,7 @@ impl SimulatedCluster {
                     row.record.holder().is_some_and(is_alive) && table.offer(bundle).is_none()
                 }
                 State::Free | State::Deleted => true,
-                _ => false,
+                _ => table.destination(bundle) == Some(Destination::Suspended),
             };
             if !is_quiet {
                 return Err(Violation::NotAtRest {
@@ -160,8 +160,8 @@ impl SimulatedCluster {
     /// Checks that draining brokers have no bundles left.
     fn check_drained(&self) -> Result<(), Violation> {
         let table = self.table();
-        let sessions = self.members().sessions().iter();
-        for (session, info) in sessions.filter(|(_, info)| info.draining) {
+        let members = apply_undrains(self.members().clone(), table);
+        for (session, info) in members.sessions().iter().filter(|(_, info)| info.draining) {
             let holder = Holder::new(info.broker.clone(), *session);
             let mut left = table
                 .held_by(&holder)

@@ -3,8 +3,8 @@
 use super::outcome::Outcome;
 use super::state::{Asked, SimulatedCluster};
 use crate::clock::Tick;
-use crate::ids::BrokerId;
-use crate::protocol::{Merge, Request, Ticket};
+use crate::ids::{BrokerId, BundleId};
+use crate::protocol::{Ask, Intervention, Merge, Request, Ticket};
 use std::time::Duration;
 
 impl SimulatedCluster {
@@ -30,7 +30,28 @@ impl SimulatedCluster {
     pub fn ask_merge(&mut self, broker: &BrokerId, merge: Merge) -> Ticket {
         let ticket = self.next_ticket();
         self.requests.insert(ticket, Asked::default());
-        self.submit_merge(broker, ticket, merge);
+        self.submit_ask(broker, ticket, Ask::Merge(merge));
+        ticket
+    }
+
+    /// Sends a forced command to a broker, or one that suspends or resumes a bundle.
+    #[doc(hidden)]
+    pub fn intervene(&mut self, broker: &BrokerId, bundle: &BundleId, how: Intervention) -> Ticket {
+        let ticket = self.next_ticket();
+        self.requests.insert(ticket, Asked::default());
+        self.retries.reset(bundle);
+        if matches!(how, Intervention::Transfer(_) | Intervention::Unload) {
+            self.handovers.force(bundle);
+        }
+        if how == Intervention::Unload {
+            self.availability.force_unload(bundle);
+        }
+        let request = Ask::Intervene {
+            bundle: bundle.clone(),
+            expected: None,
+            intervention: how,
+        };
+        self.submit_ask(broker, ticket, request);
         ticket
     }
 

@@ -16,6 +16,8 @@ pub(super) struct RunningHook {
     pub(super) fence: Fence,
     /// The fault that holds it up, until its work begins.
     pub(super) held: Option<Held>,
+    /// Whether it was dropped, and its failure is about to be reported.
+    pub(super) is_dropped: bool,
 }
 
 /// How a fault holds a hook up.
@@ -38,6 +40,7 @@ impl RunningHook {
             bundle: hook.bundle().clone(),
             fence,
             held: None,
+            is_dropped: false,
         }
     }
 
@@ -48,6 +51,7 @@ impl RunningHook {
             bundle,
             fence: Fence::default(),
             held: None,
+            is_dropped: false,
         }
     }
 }

@@ -1,29 +1,20 @@
-//! Judges the service as users do: feeds the checkers of availability and of retries, and lets a
-//! cluster live with its broken hooks.
+//! Judges the service as users do: feeds the checkers of availability and of retries.
 
-use super::checkers::{Conditions, Orphans, Violation, Work, frees};
-use super::event::{Event, SWEEP_INTERVAL};
-use super::failure::Failure;
+use super::checkers::{Conditions, Orphans, Violation, Work};
 use super::hook_fault::{Behavior, HookKind};
 use super::node::{Life, Node};
 use super::node_id::NodeId;
 use super::state::SimulatedCluster;
 use crate::clock::Tick;
-use crate::ids::BundleId;
+use crate::ids::{BrokerId, BundleId, Holder, Namespace};
+use crate::planner::Constraints;
 use crate::protocol::{Action, Config, Request};
-use crate::sim::dice::Span;
 use crate::state::{Entry, OFFERS_SINCE, Phase, Record, View};
 use crate::table::Applied;
 use std::time::Duration;
 
-/// Longer than any run.
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
-
 /// The longest backoff, in retry intervals.
 const BACKOFF_INTERVALS: u32 = 20;
-
-/// For how many retry intervals a cluster with broken hooks is watched at least.
-const WATCHED_INTERVALS: u32 = 50;
 
 impl SimulatedCluster {
     /// Notes what a request allows: work on its bundle, and perhaps that the bundle stays free.
@@ -33,34 +24,8 @@ impl SimulatedCluster {
         };
         self.retries.reset(bundle);
         let row = self.node(id).protocol.table().get(bundle);
-        if let (Action::Unload, Some(row)) = (action, row)
-            && row.record.holder().is_some()
-        {
+        if let (Action::Unload, Some(row)) = (action, row) {
             self.availability.may_free(bundle, row.version);
-        }
-    }
-
-    /// Notes whether a process is leaving and knows no broker that could take its bundles.
-    pub(super) fn note_members(&mut self, id: NodeId) {
-        let node = self.node_mut(id);
-        let all = || {
-            node.protocol
-                .members()
-                .into_iter()
-                .flat_map(|list| list.sessions().values())
-        };
-        let leaves = node.is_closing || all().any(|own| own.broker == node.broker && own.draining);
-        let has_heir = all().any(|member| node.protocol.is_destination(&member.broker));
-        node.had_no_heir |= leaves && !has_heir;
-    }
-
-    /// Notes the bundles that the last broker frees when it leaves.
-    pub(super) fn note_append(&mut self, id: NodeId, entry: &Entry) {
-        let had_no_heir = self.node(id).had_no_heir;
-        for change in entry.changes().iter().filter(|_| had_no_heir) {
-            if change.next.as_ref().is_some_and(frees) {
-                self.availability.may_free(&change.bundle, change.expected);
-            }
         }
     }
 
@@ -105,32 +70,59 @@ impl SimulatedCluster {
     }
 
     /// Returns how many bundles wait for an owner although a healthy broker could serve them.
-    fn check_availability(&mut self, calm_since: Tick) -> Result<usize, Violation> {
+    pub(super) fn check_availability(&mut self, calm_since: Tick) -> Result<usize, Violation> {
         let calm_since = calm_since.max(self.broken_hooks.changed_at());
-        let running = self.nodes.iter().filter(|node| node.life == Life::Running);
-        let running: Vec<&Node> = running.collect();
         let mut availability = std::mem::take(&mut self.availability);
+        let running = self.running_nodes();
         let result = availability.check(self.now(), calm_since, |bundle| {
-            let is_live = self.table().namespace(bundle.namespace()) == Some(Phase::Live);
-            let serves = |node: &&Node| node.is_mine(self.now(), bundle).is_some();
-            let waits = is_live
-                && !running.iter().any(serves)
-                && !self.is_tied_by_split(bundle)
-                && running.iter().any(|node| self.is_healthy(node, bundle));
+            let waits =
+                self.server_of(&running, bundle).is_none() && self.can_be_served(&running, bundle);
             waits.then(|| self.availability_bound(&running, bundle))
         });
         self.availability = availability;
         result
     }
 
-    /// Whether a process may get a bundle, and would acquire it.
-    fn is_healthy(&self, node: &Node, bundle: &BundleId) -> bool {
+    pub(super) fn running_nodes(&self) -> Vec<&Node> {
+        let running = self.nodes.iter().filter(|node| node.life == Life::Running);
+        running.collect()
+    }
+
+    /// The process that serves a bundle now.
+    pub(super) fn server_of<'a>(
+        &self,
+        running: &[&'a Node],
+        bundle: &BundleId,
+    ) -> Option<&'a Node> {
+        let serves = |node: &&Node| node.is_mine(self.now(), bundle).is_some();
+        running.iter().copied().find(serves)
+    }
+
+    /// Whether the bundle has a healthy broker, and all brokers know that it may have the bundle.
+    pub(super) fn can_be_served(&self, running: &[&Node], bundle: &BundleId) -> bool {
+        let is_allowed = |broker: &BrokerId| {
+            let mut constraints = running.iter().map(|node| node.protocol.constraints());
+            constraints.all(|constraints| allows(constraints, broker, bundle.namespace()))
+        };
+        self.table().namespace(bundle.namespace()) == Some(Phase::Live)
+            && !self.is_tied_by_split(bundle)
+            && (running.iter())
+                .any(|node| self.is_healthy(node, bundle) && is_allowed(&node.broker))
+    }
+
+    /// Whether a process would acquire a bundle. One that is draining counts, as the last resort.
+    pub(super) fn is_healthy(&self, node: &Node, bundle: &BundleId) -> bool {
         let mut faults = self.broken_hooks.of(&node.broker, Some(bundle));
         let mut held_up = node.hooks.values().filter(|hook| hook.held.is_some());
-        node.protocol.is_destination(&node.broker)
-            && *node.protocol.constraints() == Default::default()
+        self.is_connected(node)
+            && !node.is_closing
             && !faults.any(|fault| fault.affects_kind(HookKind::Acquire))
-            && !held_up.any(|hook| hook.bundle.overlaps(bundle))
+            && (node.is_async || !held_up.any(|hook| hook.bundle.overlaps(bundle)))
+    }
+
+    /// Whether a process can use the log and the registry.
+    pub(super) fn is_connected(&self, node: &Node) -> bool {
+        node.link.is_sound(self.now()) && !(node.is_older && self.rules_are_raised())
     }
 
     /// Whether protocol version 1, which cannot cancel a split, ties a bundle to a broken broker.
@@ -149,7 +141,9 @@ impl SimulatedCluster {
     }
 
     /// How long a bundle may be unserved: the time of a failover, and a visit to each broker with a
-    /// fault and to a healthy one. A visit is a backoff, a `release` and an `acquire`.
+    /// fault and to a healthy one. A visit is a backoff, a `release` and an `acquire`. A broker
+    /// without log or registry costs another failover, because it may also be the leader. Each
+    /// failover may restart the backoff of a bundle during whose `acquire` brokers have died.
     fn availability_bound(&self, running: &[&Node], bundle: &BundleId) -> Duration {
         let config = &self.config;
         // With a limit on concurrent hooks, those of all other bundles may come first.
@@ -163,62 +157,59 @@ impl SimulatedCluster {
             let faults = self
                 .broken_hooks
                 .of(&node.broker, (!is_limited).then_some(bundle));
-            faults
-                .map(|fault| time_wasted(fault.behavior, config))
+            let held_up = (node.hooks.values())
+                .filter(|hook| is_limited || hook.bundle.overlaps(bundle))
+                .filter_map(|hook| Some(hook.held?.behavior));
+            let behaviors = faults.map(|fault| fault.behavior).chain(held_up);
+            behaviors
+                .map(|behavior| time_wasted(behavior, config))
                 .max()
         });
         let visits: Duration = broken.chain([Duration::ZERO]).map(visit).sum();
-        Orphans::bound(config) + visits.mul_f64(1.0 + config.drift)
+        let cut_off = running.iter().filter(|node| !self.is_connected(node));
+        let failovers = cut_off.fold(1, |count, _| count + 1);
+        let backoff = config.crash_backoff(self.table().crashes(bundle)) / 2 * 3;
+        let failover = Orphans::bound(config) + backoff.mul_f64(1.0 + config.drift);
+        // A holder that cannot read has to notice that, and to wait for another leader.
+        let is_cut_off = |holder: &Holder| {
+            (running.iter()).any(|node| node.broker == holder.broker && !self.is_connected(node))
+        };
+        let row = self.table().get(bundle);
+        let isolation = match row
+            .and_then(|row| row.record.holder())
+            .is_some_and(is_cut_off)
+        {
+            true => config.hook_limit + config.in_flight_limit * 2 + Orphans::bound(config),
+            false => Duration::ZERO,
+        };
+        failover * failovers + (isolation + visits).mul_f64(1.0 + config.drift)
     }
+}
 
-    /// Ends all faults but those of hooks, stops the operator and the balancer, and waits until
-    /// every bundle is served that can be. In half of the runs no client asks meanwhile.
-    pub(super) fn live_with_broken_hooks(
-        &mut self,
-        look: &mut dyn FnMut(&Self),
-    ) -> Result<(), Box<Failure>> {
-        let between = |min, max| Span { min, max };
-        let (never, ttl) = (between(YEAR, YEAR), self.config.session_ttl);
-        let clients_ask = self.dice.per_mille(500);
-        if let Some(workload) = &mut self.workload {
-            (workload.every, workload.balance_every) = (never, never);
-            workload.clients_every = if clients_ask {
-                between(ttl / 10, ttl / 2)
-            } else {
-                never
-            };
-        }
-        self.end_cluster_faults();
-        self.end_upgrade();
-        for broker in self.brokers.keys() {
-            let start = Event::Start(broker.clone());
-            self.queue.schedule(Duration::ZERO, start);
-        }
-        let mut watched = self
-            .now()
-            .after(self.config.retry_interval * WATCHED_INTERVALS);
-        if self.dice.per_mille(100) {
-            // Long enough for a bundle to hang on every broker in turn.
-            let brokers = u32::try_from(self.brokers.len()).unwrap_or(0);
-            watched = watched.after(self.config.hook_limit * brokers);
-        }
-        // Brokers that keep losing their sessions from here on do so by their own fault.
-        let settled = self.now().after(self.quiet_limit());
-        loop {
-            self.pass_time(SWEEP_INTERVAL, look)?;
-            match self.check_availability(self.orphans.calm_since().min(settled)) {
-                Ok(0) if self.now() >= watched => return Ok(()),
-                Ok(_) => {}
-                Err(violation) => return Err(Box::new(self.failure(violation))),
+/// Whether a broker may certainly have a namespace's bundles, at least as a secondary. `false`
+/// under constraints that this check does not model.
+fn allows(constraints: &Constraints, broker: &BrokerId, namespace: &Namespace) -> bool {
+    let is_modelled = constraints.drained.is_empty()
+        && constraints.anti_affinity.is_empty()
+        && constraints.versions.is_empty()
+        && constraints.topics_max.is_none();
+    let mut primaries = constraints.allowed.values().flat_map(|list| &list.primary);
+    is_modelled
+        && match constraints.allowed.get(namespace) {
+            Some(list) => {
+                list.primary.contains(broker)
+                    || list.secondary.contains(broker) && list.primaries_min > 0
             }
+            // An entry may name a host.
+            None => !primaries.any(|entry| broker.as_str().starts_with(entry.as_str())),
         }
-    }
 }
 
 /// How long one broken hook can keep a bundle from being served.
 fn time_wasted(behavior: Behavior, config: &Config) -> Duration {
     match behavior {
         Behavior::Fails | Behavior::Panics => Duration::ZERO,
+        Behavior::Crashes => Orphans::bound(config),
         Behavior::Hangs => config.hook_limit,
         Behavior::Retries => config.prepare_limit.max(config.hook_limit),
         Behavior::Takes(time) => time,

@@ -5,6 +5,7 @@ use super::failure::Failure;
 use super::outcome::Outcome;
 use super::state::SimulatedCluster;
 use crate::ids::{BrokerId, BundleId};
+use crate::protocol::signals::apply_undrains;
 use crate::protocol::{Action, Answer, Request, Ticket};
 use crate::sim::dice::Span;
 use crate::state::{Phase, State};
@@ -82,7 +83,8 @@ impl SimulatedCluster {
 
     /// Whether a broker may get bundles.
     fn is_candidate(&self, broker: &BrokerId) -> bool {
-        let mut sessions = self.members().sessions().values();
+        let members = apply_undrains(self.members().clone(), self.table());
+        let mut sessions = members.sessions().values();
         sessions.any(|info| info.broker == *broker && !info.draining)
     }
 

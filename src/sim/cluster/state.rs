@@ -16,6 +16,7 @@ use super::network::{Delays, Engine, Guards};
 use super::node::Node;
 use super::node_id::NodeId;
 use super::outcome::Outcome;
+use super::permanent_faults::PermanentFaults;
 use super::store::Store;
 use super::trace::Trace;
 use super::workload::Workload;
@@ -87,8 +88,9 @@ pub struct SimulatedCluster {
     pub(super) nodes: Vec<Node>,
     /// The newest process of each broker.
     pub(super) brokers: BTreeMap<BrokerId, NodeId>,
-    /// The broker that never comes back, if there is one.
-    pub(super) lost: Option<BrokerId>,
+    /// The brokers whose hooks are async, so that an overdue one can be dropped.
+    pub(super) async_brokers: BTreeSet<BrokerId>,
+    pub(super) permanent: PermanentFaults,
     pub(super) history: History,
     pub(super) trace: Trace,
     pub(super) answers: Answers,

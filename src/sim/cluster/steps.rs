@@ -10,14 +10,14 @@ use super::state::SimulatedCluster;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
 use crate::log::{Append, TailItem};
-use crate::protocol::{self, Answer, Ask, Merge, Request, Ticket};
+use crate::protocol::{self, Answer, Ask, Request, Ticket};
 use crate::state::OFFERS_SINCE;
 use std::time::Duration;
 
 /// What a step may change about the bundles that a process serves.
 struct Before {
     session: Option<SessionToken>,
-    ready: bool,
+    has_lease: bool,
 }
 
 impl SimulatedCluster {
@@ -50,15 +50,17 @@ impl SimulatedCluster {
         self.deliver(id, ask);
     }
 
-    /// Gives a broker a request to merge.
-    pub(super) fn submit_merge(&mut self, broker: &BrokerId, ticket: Ticket, merge: Merge) {
+    /// Gives a broker a command that is not a [`Request`].
+    pub(super) fn submit_ask(&mut self, broker: &BrokerId, ticket: Ticket, request: Ask) {
         let Some(id) = self.running(broker) else {
             return self.finish_request(ticket, Outcome::Lost);
         };
         self.expect_answer(id, ticket, self.config.command_limit);
-        self.retries.reset(&merge.bundle);
-        self.retries.reset(&merge.neighbour);
-        let (request, deadline) = (Ask::Merge(merge), None);
+        if let Ask::Merge(merge) = &request {
+            self.retries.reset(&merge.bundle);
+            self.retries.reset(&merge.neighbour);
+        }
+        let deadline = None;
         self.step(
             id,
             protocol::Event::Ask {
@@ -111,7 +113,7 @@ impl SimulatedCluster {
 
     /// Takes a step, which may change whether the process serves the `touched` bundles.
     fn step_by(&mut self, id: NodeId, mut touched: Vec<BundleId>, event: protocol::Event) {
-        let command = Command::of(&event);
+        let command = Command::of(&event, self.node(id).protocol.table());
         let changes_members = matches!(
             event,
             protocol::Event::Registry(_) | protocol::Event::Close { .. }
@@ -121,14 +123,11 @@ impl SimulatedCluster {
         let now = node.clock.local(truth);
         let before = Before {
             session: node.protocol.session().map(|holder| holder.session),
-            ready: node.protocol.is_ready(now),
+            has_lease: node.protocol.certain_until() > Some(now),
         };
         let machine = &mut node.protocol.machine;
         let mut effects: Vec<_> = machine.step(now, event).collect();
         effects.extend(machine.step(now, protocol::Event::Flush));
-        if changes_members {
-            self.note_members(id);
-        }
         if let Some(command) = command {
             self.outcomes.asked(command, &effects);
         }
@@ -152,6 +151,7 @@ impl SimulatedCluster {
             check_routes(self.node(id), now, (!all).then_some(&touched));
         }
         self.update_served(id, &before, jumped, touched);
+        self.drop_overdue_hooks(id);
         self.wake_when_due(id);
     }
 
@@ -162,8 +162,11 @@ impl SimulatedCluster {
         let now = node.clock.local(truth);
         let session = node.protocol.session().map(|holder| holder.session);
         let ready = node.protocol.is_ready(now);
+        let has_lease = node.protocol.certain_until() > Some(now);
+        let is_first_ready = ready && !node.was_ready;
         node.was_ready |= ready;
-        let added: Vec<_> = if jumped || session != before.session || ready != before.ready {
+        let added: Vec<_> = if jumped || session != before.session || has_lease != before.has_lease
+        {
             node.refresh(truth);
             node.serves.clone().into_iter().collect()
         } else {
@@ -184,6 +187,9 @@ impl SimulatedCluster {
             self.availability.served(bundle);
         }
         self.check_owners(id, added);
+        if is_first_ready && self.permanent.places_at_startup {
+            self.queue.schedule(Duration::ZERO, Event::Place(id));
+        }
     }
 
     /// Checks all bundles that all processes serve, as after a step.

@@ -1,5 +1,6 @@
 //! Processes that read their tail of the log.
 
+use super::broken_hooks::NEVER;
 use super::event::Event;
 use super::node::Life;
 use super::node_id::NodeId;
@@ -19,11 +20,11 @@ impl SimulatedCluster {
     pub(super) fn read_soon(&mut self, id: NodeId) {
         let now = self.queue.now();
         let node = self.node(id);
-        if node.reads || node.life != Life::Running {
+        if node.reads || node.life != Life::Running || node.link.tail_cut == NEVER {
             return;
         }
         let slow = node.link.tail_slow > now;
-        let cut_for = node.link.log_cut.since(now);
+        let cut_for = node.link.tail_cut.since(now);
         let mut delay = self.dice.between(self.delays.tail);
         if slow {
             delay *= 200;
@@ -35,7 +36,7 @@ impl SimulatedCluster {
 
     pub(super) fn read(&mut self, id: NodeId) {
         self.node_mut(id).reads = false;
-        if self.node(id).link.log_cut > self.queue.now() {
+        if self.node(id).link.tail_cut > self.queue.now() {
             return self.read_soon(id);
         }
         let burst = 1 + self.dice.below(BURST_MAX);

@@ -24,9 +24,7 @@ impl SimulatedCluster {
             return;
         };
         self.upgrade.older.remove(&broker);
-        let now = self.now();
-        let what = format_args!("upgrades {broker}");
-        self.trace.line(now, format_args!("operator"), what);
+        self.trace_operator(format_args!("upgrades {broker}"));
         if self.dice.per_mille(300) {
             return self.restart(&broker);
         }
@@ -35,7 +33,7 @@ impl SimulatedCluster {
         self.queue.schedule(limit, Event::Start(broker));
     }
 
-    fn rules_are_raised(&self) -> bool {
+    pub(super) fn rules_are_raised(&self) -> bool {
         self.table().facts().rules_version == RULES_VERSION
     }
 

@@ -2,6 +2,7 @@
 
 use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace, Position};
 use crate::planner::split::{self, SplitAlgorithm};
+use crate::protocol::signals::is_signal;
 use crate::protocol::{Action, Merge, Request};
 use crate::sim::dice::{Dice, Span};
 use crate::state::Row;
@@ -153,5 +154,5 @@ pub(super) fn draw_bundle(dice: &mut Dice, table: &Table) -> Option<(BundleId, R
     let count = u64::try_from(table.row_count()).unwrap_or(0);
     let index = usize::try_from(dice.below(count)).unwrap_or(0);
     let (bundle, row) = table.rows().nth(index)?;
-    Some((bundle.clone(), row.clone()))
+    (!is_signal(bundle.namespace())).then(|| (bundle.clone(), row.clone()))
 }

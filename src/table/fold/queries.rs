@@ -8,6 +8,16 @@ use crate::table::slots::SlotId;
 use std::ops::Bound;
 
 impl Table {
+    /// How many brokers in a row have died while opening a bundle that is not served yet.
+    pub(crate) fn crashes(&self, bundle: &BundleId) -> u32 {
+        self.crashes.get(bundle)
+    }
+
+    /// The bundles for which [`crashes`](Self::crashes) is not zero, in no particular order.
+    pub(crate) fn crashed(&self) -> impl Iterator<Item = &BundleId> {
+        self.crashes.bundles()
+    }
+
     /// The next position to read.
     #[must_use]
     pub fn next(&self) -> Position {

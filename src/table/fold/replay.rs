@@ -137,7 +137,7 @@ impl Table {
     ) -> Option<bool> {
         let (number, change) = entry.only_change()?;
         let (bundle, signature) = (change.bundle, entry.signature());
-        if change.next.is_none() || !self.is_current(signature) {
+        if self.crashes.concerns(bundle, change.next.as_ref()?) || !self.is_current(signature) {
             return None;
         }
         let Some(slot) = self.rows.find(&mut replaying.hints, number, bundle) else {

@@ -3,7 +3,7 @@
 use super::Transition::*;
 use super::*;
 use crate::ids::{Cuts, Epoch, Holder, KeyRange, Position, SessionToken};
-use crate::state::{Body, Change, Entry, Row};
+use crate::state::{Body, Change, Entry};
 
 /// Two bundles of one namespace, under protocol version 2.
 struct Log {

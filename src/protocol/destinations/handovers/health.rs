@@ -13,7 +13,7 @@ const FAILURES_MAX: u32 = 3;
 const PROBE_INTERVALS_MIN: u32 = 10;
 
 /// The longest wait for a probe, in retry intervals.
-const PROBE_INTERVALS_MAX: u32 = 3600;
+pub(super) const PROBE_INTERVALS_MAX: u32 = 3600;
 
 /// A destination has stalled when it takes this many times as long as the slowest recent prepare.
 const STALL_FACTOR: u32 = 4;

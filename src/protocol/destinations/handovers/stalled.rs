@@ -2,30 +2,29 @@
 
 use super::{Handovers, Stage, Watch};
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::BundleId;
 use crate::planner::{AvoidReason, Stall};
 
 impl Handovers {
-    /// Returns the brokers that have had the offer of a bundle, the current one last, if a leaving
-    /// owner should redirect it. Each redirect doubles the time for the next offer, so a slow
-    /// prepare completes eventually.
+    /// Whether a leaving owner should redirect the offer of a bundle. Each redirect doubles the time
+    /// for the next offer, so a slow prepare completes eventually.
     ///
     /// While it is unknown how long prepares take, one bundle goes from broker to broker to find
     /// out, and the others are redirected once at most.
-    pub(crate) fn to_redirect(&self, now: Tick, bundle: &BundleId) -> Option<Vec<BrokerId>> {
-        let watch = self.watched.get(bundle)?;
-        let factor = 2_u32.saturating_pow(watch.tried.len() as u32);
-        let time = self.config.hook_limit.saturating_mul(factor);
+    pub(crate) fn should_redirect(&self, now: Tick, bundle: &BundleId) -> bool {
+        let Some(watch) = self.watched.get(bundle) else {
+            return false;
+        };
+        let time = (self.config.hook_limit).saturating_mul(2_u32.saturating_pow(watch.redirects));
         if watch.stage != Stage::Offered || now.since(watch.since) < time {
-            return None;
+            return false;
         }
         let is_trial = self.slowest_prepare.is_none()
             && self.running_trial().is_none_or(|trial| trial == bundle);
-        let is_avoided = self
-            .verdict(now, &watch.to)
-            .is_some_and(|of| of.stall != Some(Stall::Unmeasured) || watch.tried.is_empty());
-        let tried = watch.tried.iter().chain([&watch.to]);
-        (is_trial || is_avoided).then(|| tried.cloned().collect())
+        let is_avoided = self.verdict(now, &watch.to).is_some_and(|avoided| {
+            avoided.stall != Some(Stall::Unmeasured) || watch.redirects == 0
+        });
+        is_trial || is_avoided
     }
 
     /// Notes that this broker redirects an offer.

@@ -9,12 +9,13 @@ use super::Operations;
 use crate::ids::{BundleId, Fence};
 use crate::protocol::appends::Appends;
 use crate::protocol::appends::lane::OperationId;
+use crate::protocol::destinations::failures::Failures;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::output::Output;
 use crate::protocol::ownership::bundles::Bundles;
 use crate::protocol::requests::goal::{Goal, Subject};
 use crate::protocol::session::view::BrokerView;
-use crate::state::{Offer, Record, Row};
+use crate::state::{Record, Row};
 use crate::table::Destination;
 
 /// An operation that is complete in the log.
@@ -66,14 +67,14 @@ impl Operations {
     pub(crate) fn check_served(
         &mut self,
         view: &BrokerView,
-        bundles: &Bundles,
+        (bundles, failures): (&Bundles, &Failures),
         appends: &mut Appends,
         output: &mut Output,
         bundle: &BundleId,
     ) {
         let row = view.table.get(bundle);
         // The retry may be on this broker again, so the row alone does not show the failure.
-        if row.is_some_and(|row| bundles.failures.backoff(bundle, row.fence).is_some())
+        if row.is_some_and(|row| bundles.backoff(bundle, row.fence).is_some())
             && let Some(id) = self.find_of_bundle(bundle, &Goal::OwnedBy(view.me.clone()))
         {
             self.finish(output, id, &Answer::Superseded { row: row.cloned() });
@@ -89,13 +90,34 @@ impl Operations {
             let Some(Finishing { answer, missing }) = &mut operation.finishing else {
                 return false;
             };
-            if let (Subject::Bundle(_, Goal::OwnedBy(_)), Answer::Done { fence, .. }) =
-                (&operation.subject, &*answer)
-                && *fence != row.map(|row| row.fence)
-            {
-                *answer = Answer::Superseded { row: row.cloned() };
-            } else if row.is_some_and(|row| wait.is_open(view, bundles, appends, (bundle, row))) {
-                return true;
+            // These commands did not cause the `acquire`, so they need not outwait a later offer.
+            let is_observer = matches!(
+                operation.subject,
+                Subject::Drained(..) | Subject::Bundle(_, Goal::Served)
+            );
+            let is_moving_on = is_observer
+                && row.is_some_and(|row| has_later_change(view, bundle, row))
+                && !failures.may_be_opening(bundle);
+            let current = row
+                .filter(|row| row.record.holder().is_some())
+                .map(|row| row.fence);
+            match (&operation.subject, &mut *answer) {
+                (Subject::Bundle(_, Goal::OwnedBy(_)), Answer::Done { fence, .. })
+                    if *fence != row.map(|row| row.fence) =>
+                {
+                    *answer = Answer::Superseded { row: row.cloned() };
+                }
+                _ if !is_moving_on
+                    && row
+                        .is_some_and(|row| wait.is_open(view, bundles, appends, (bundle, row))) =>
+                {
+                    return true;
+                }
+                (Subject::Bundle(_, Goal::Served), Answer::Done { fence, .. }) => match current {
+                    Some(_) => *fence = current,
+                    None => *answer = Answer::Superseded { row: row.cloned() },
+                },
+                _ => {}
             }
             // A caller that reads up to this position must know the version that the probe left.
             if let (Answer::Done { position, .. }, Some(_)) = (&mut *answer, wait.probed) {
@@ -125,18 +147,16 @@ impl Wait {
     ) -> bool {
         let holder = row.record.holder();
         // This offer may have replaced the probe without showing on the bundle.
-        if view.merge_before(bundle).is_some() {
+        if view.table.merge_partner(bundle).is_some() {
             self.probed = None;
         }
-        match (
-            &row.record,
-            view.table.offer(bundle).map(Offer::destination),
-        ) {
-            (Record::Assigning { .. } | Record::Releasing { .. }, _) => true,
+        let destination = view.table.destination(bundle);
+        match (&row.record, view.table.offer(bundle)) {
+            (Record::Assigning { .. } | Record::Releasing { .. }, _) => {
+                destination != Some(Destination::Suspended)
+            }
             _ if holder.is_some() && holder == view.holder() => !bundles.serves(bundle, row.fence),
-            (Record::Owned { .. }, Some(destination))
-                if destination.map(Destination::of) == Some(Destination::Probe) =>
-            {
+            (Record::Owned { .. }, _) if destination.is_some_and(Destination::is_probe) => {
                 self.probed = Some(row.fence);
                 true
             }
@@ -155,5 +175,14 @@ impl Wait {
             // The probe is answered, the bundle is gone, or the protocol version has no probes.
             _ => false,
         }
+    }
+}
+
+/// Whether a transfer, merge or split of an owned bundle is being prepared.
+fn has_later_change(view: &BrokerView, bundle: &BundleId, row: &Row) -> bool {
+    match (&row.record, view.table.offer(bundle)) {
+        (Record::Splitting { source, .. }, _) => source.is_some(),
+        (_, Some(_)) => !(view.table.destination(bundle)).is_some_and(Destination::is_probe),
+        (_, None) => false,
     }
 }

@@ -1,32 +1,67 @@
 //! While a healthy broker may serve a key, the key is served within a bound, whether or not a
 //! client asks for it.
 //!
-//! This applies from a bundle's first assignment until it is freed on purpose: by an `unload`, or
-//! by a leaving broker that has nobody to hand it to.
+//! This applies to a wanted bundle: from its first assignment or `place` until an operator unloads
+//! it.
 
 use super::Violation;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Position};
 use crate::state::{Record, Row};
-use crate::table::Applied;
+use crate::table::{Applied, Destination};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The bundles that must be served.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Availability {
-    /// Each with the time since which it was seen unserved beside a healthy broker.
-    wanted: BTreeMap<BundleId, Option<Tick>>,
+    /// Each with its outage, if it was seen unserved beside a healthy broker.
+    wanted: BTreeMap<BundleId, Option<Outage>>,
     /// The versions of rows that may be freed on purpose.
     may_free: BTreeSet<(BundleId, Position)>,
+    /// The bundles that a forced command may free in any version.
+    forced: BTreeSet<BundleId>,
     /// When to check next.
     pub(in crate::sim) due: Tick,
+    disturbed: Tick,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Outage {
+    since: Tick,
+    /// The largest bound so far. A fault that has ended may already have used up its share.
+    allowed: Duration,
 }
 
 impl Availability {
+    /// The bundles that must be served.
+    pub(in crate::sim) fn wanted(&self) -> impl Iterator<Item = &BundleId> {
+        self.wanted.keys()
+    }
+
+    /// When a process last started, began to close or ended, or the operator acted. Unlike a change
+    /// of members, this is nothing that brokers can cause themselves.
+    pub(in crate::sim) const fn disturbed(&self) -> Tick {
+        self.disturbed
+    }
+
+    pub(in crate::sim) const fn disturb(&mut self, now: Tick) {
+        self.disturbed = now;
+    }
+
+    /// The bundle must be served from now on.
+    pub(in crate::sim) fn want(&mut self, bundle: &BundleId) {
+        self.wanted.entry(bundle.clone()).or_default();
+    }
+
     /// Allows the change that follows this version of a row to free the bundle for good.
     pub(in crate::sim) fn may_free(&mut self, bundle: &BundleId, version: Position) {
         self.may_free.insert((bundle.clone(), version));
+    }
+
+    /// Allows any change to free the bundle for good.
+    pub(in crate::sim) fn force_unload(&mut self, bundle: &BundleId) {
+        self.forced.insert(bundle.clone());
     }
 
     /// Follows an entry of the history.
@@ -39,20 +74,21 @@ impl Availability {
     }
 
     fn changed(&mut self, bundle: &BundleId, version: Position, next: Option<&Record>) {
-        let may_free = self.may_free.remove(&(bundle.clone(), version));
+        let may_free =
+            self.may_free.remove(&(bundle.clone(), version)) || self.forced.contains(bundle);
+        let next =
+            next.filter(|it| it.destination().map(Destination::of) != Some(Destination::Suspended));
         match next {
             Some(record) if frees(record) && !may_free => {}
-            Some(record) if !frees(record) && *record != Record::Deleted => {
-                self.wanted.entry(bundle.clone()).or_default();
-            }
+            Some(record) if !frees(record) && *record != Record::Deleted => self.want(bundle),
             _ => _ = self.wanted.remove(bundle),
         }
     }
 
     /// A process serves the bundle.
     pub(in crate::sim) fn served(&mut self, bundle: &BundleId) {
-        if let Some(since) = self.wanted.get_mut(bundle) {
-            *since = None;
+        if let Some(outage) = self.wanted.get_mut(bundle) {
+            *outage = None;
         }
     }
 
@@ -65,12 +101,17 @@ impl Availability {
         bound: impl Fn(&BundleId) -> Option<Duration>,
     ) -> Result<usize, Violation> {
         let mut waiting = 0;
-        for (bundle, since) in &mut self.wanted {
+        for (bundle, outage) in &mut self.wanted {
             let Some(allowed) = bound(bundle) else {
-                *since = None;
+                *outage = None;
                 continue;
             };
-            let waited = now.since(calm_since.max(*since.get_or_insert(now)));
+            let outage = outage.get_or_insert(Outage {
+                since: now,
+                allowed,
+            });
+            outage.allowed = outage.allowed.max(allowed);
+            let (waited, allowed) = (now.since(calm_since.max(outage.since)), outage.allowed);
             if waited > allowed {
                 return Err(Violation::Unavailable {
                     bundle: bundle.clone(),
@@ -85,7 +126,7 @@ impl Availability {
 }
 
 /// Whether a record leaves its bundle without a next owner.
-pub(in crate::sim) const fn frees(record: &Record) -> bool {
+const fn frees(record: &Record) -> bool {
     matches!(
         record,
         Record::Free

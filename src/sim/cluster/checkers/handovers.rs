@@ -22,7 +22,11 @@ pub(in crate::sim) trait Truth {
 
 /// The bundles of each live process, from the call of `acquire` to the end of `release`.
 #[derive(Debug, Default)]
-pub(in crate::sim) struct Handovers(BTreeMap<NodeId, BTreeMap<BundleId, Holding>>);
+pub(in crate::sim) struct Handovers {
+    holdings: BTreeMap<NodeId, BTreeMap<BundleId, Holding>>,
+    /// The bundles whose hooks a forced command may have cut short.
+    forced: Vec<BundleId>,
+}
 
 #[derive(Debug)]
 struct Holding {
@@ -51,7 +55,10 @@ impl Handovers {
         fence: Fence,
         truth: &impl Truth,
     ) -> Result<(), Violation> {
-        for (&holder, holdings) in &self.0 {
+        if self.is_forced(bundle) {
+            return Ok(());
+        }
+        for (&holder, holdings) in &self.holdings {
             let blocking = overlapping(holdings, bundle).find(|(_, holding)| {
                 let counts = holder == node
                     || holding.has_served
@@ -71,6 +78,15 @@ impl Handovers {
         Ok(())
     }
 
+    /// An operator forces a bundle to move. Its hooks may overlap from now on.
+    pub(in crate::sim) fn force(&mut self, bundle: &BundleId) {
+        self.forced.push(bundle.clone());
+    }
+
+    fn is_forced(&self, bundle: &BundleId) -> bool {
+        self.forced.iter().any(|forced| forced.overlaps(bundle))
+    }
+
     /// A process calls `acquire`.
     pub(in crate::sim) fn acquires(
         &mut self,
@@ -87,7 +103,7 @@ impl Handovers {
             deadline: None,
             was_overdue: false,
         };
-        let holdings = self.0.entry(node).or_default();
+        let holdings = self.holdings.entry(node).or_default();
         holdings.insert(bundle.clone(), holding);
     }
 
@@ -116,14 +132,14 @@ impl Handovers {
 
     /// A `release` has ended, or an `acquire` has failed.
     pub(in crate::sim) fn dropped(&mut self, node: NodeId, bundle: &BundleId) {
-        if let Some(holdings) = self.0.get_mut(&node) {
+        if let Some(holdings) = self.holdings.get_mut(&node) {
             holdings.remove(bundle);
         }
     }
 
     /// A process has ended.
     pub(in crate::sim) fn gone(&mut self, node: NodeId) {
-        self.0.remove(&node);
+        self.holdings.remove(&node);
     }
 
     /// Checks a process that closes: it holds only bundles whose hook outlasts the close timeout.
@@ -132,7 +148,7 @@ impl Handovers {
         node: NodeId,
         truth: &impl Truth,
     ) -> Result<(), Violation> {
-        let mut holdings = self.0.get(&node).into_iter().flatten();
+        let mut holdings = self.holdings.get(&node).into_iter().flatten();
         match holdings.find(|(_, holding)| holding.deadline.is_none()) {
             Some((bundle, _)) => Err(Violation::ClosedWithoutRelease {
                 broker: truth.broker(node).clone(),
@@ -150,7 +166,9 @@ impl Handovers {
         truth: &impl Truth,
     ) -> bool {
         self.holding(node, bundle).is_some_and(|holding| {
-            !truth.is_alive(holding.session) || holding.is_overdue(truth.clock(node))
+            !truth.is_alive(holding.session)
+                || holding.is_overdue(truth.clock(node))
+                || self.is_forced(bundle)
         })
     }
 
@@ -161,7 +179,7 @@ impl Handovers {
         fence: Fence,
         truth: &impl Truth,
     ) -> Option<NodeId> {
-        self.0.keys().copied().find(|&node| {
+        self.holdings.keys().copied().find(|&node| {
             let holding = self.holding(node, bundle);
             holding.is_some_and(|holding| holding.fence == fence && holding.is_acquiring)
                 && !self.is_excused(node, bundle, truth)
@@ -174,11 +192,11 @@ impl Handovers {
     }
 
     fn holding(&self, node: NodeId, bundle: &BundleId) -> Option<&Holding> {
-        self.0.get(&node)?.get(bundle)
+        self.holdings.get(&node)?.get(bundle)
     }
 
     fn holding_mut(&mut self, node: NodeId, bundle: &BundleId) -> Option<&mut Holding> {
-        self.0.get_mut(&node)?.get_mut(bundle)
+        self.holdings.get_mut(&node)?.get_mut(bundle)
     }
 }
 

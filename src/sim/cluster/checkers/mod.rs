@@ -23,7 +23,7 @@ mod violation;
 mod whole;
 
 pub(super) use answers::Answers;
-pub(super) use availability::{Availability, frees};
+pub(super) use availability::Availability;
 pub(super) use fences::Fences;
 pub(super) use first_valid::FirstValid;
 pub(super) use handovers::{Handovers, Truth};

@@ -6,7 +6,7 @@ use crate::ids::BundleId;
 use crate::log::Members;
 use crate::protocol::Config;
 use crate::state::{Record, Row};
-use crate::table::Table;
+use crate::table::{Destination, Table};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -87,8 +87,9 @@ impl Orphans {
 
 /// Whether the bundle has no holder, and is promised to a broker.
 fn is_promised(row: &Row) -> bool {
-    matches!(
-        row.record,
-        Record::Assigning { .. } | Record::Splitting { source: None, .. }
-    )
+    match &row.record {
+        // The checker of availability judges a bundle that waits for the leader.
+        Record::Assigning { destination } => Destination::of(destination).broker().is_some(),
+        record => matches!(record, Record::Splitting { source: None, .. }),
+    }
 }

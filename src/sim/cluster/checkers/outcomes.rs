@@ -5,8 +5,8 @@
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, EntryId, Namespace};
 use crate::protocol::{self, Answer, Ask, Event, Merge, Request, Ticket};
-use crate::state::{Body, Entry, Record, Rejection};
-use crate::table::Applied;
+use crate::state::{Body, Change, Entry, Record, Rejection};
+use crate::table::{Applied, Destination, Table};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of commands that are kept.
@@ -52,7 +52,7 @@ enum About {
 
 impl Command {
     /// The command in an input; none if no single entry stands for it.
-    pub(in crate::sim) fn of(input: &Event) -> Option<Self> {
+    pub(in crate::sim) fn of(input: &Event, table: &Table) -> Option<Self> {
         let Event::Ask {
             ticket, request, ..
         } = input
@@ -61,12 +61,22 @@ impl Command {
         };
         let request = match request {
             Ask::Request(request) => request,
+            Ask::Intervene { .. } => return None,
             Ask::Merge(Merge { bundle, .. }) | Ask::MoveAway { bundle, .. } => {
                 let (ticket, about) = (*ticket, About::Bundle(bundle.clone()));
                 return Some(Self { ticket, about });
             }
         };
         let about = match request {
+            // It asks the leader, which appends the entry that counts.
+            Request::Bundle { bundle, .. }
+                if matches!(
+                    table.destination(bundle),
+                    Some(Destination::Unassigned { .. })
+                ) =>
+            {
+                return None;
+            }
             Request::Bundle { bundle, .. } => About::Bundle(bundle.clone()),
             Request::CreateNamespace { namespace, .. } => About::Created(namespace.clone()),
             Request::DeleteNamespace { namespace, .. } => About::Deleted(namespace.clone()),
@@ -79,7 +89,12 @@ impl Command {
     fn is_done_by(&self, entry: &Entry) -> bool {
         match (&self.about, &entry.body) {
             (About::Bundle(bundle), Body::Changes(changes)) => {
-                entry.epoch.is_none() && changes.iter().any(|change| change.bundle == *bundle)
+                // A command that finds its work done may only send a probe.
+                let is_own = |change: &Change| {
+                    let to = change.next.as_ref().and_then(Record::destination);
+                    change.bundle == *bundle && to.map(Destination::of) != Some(Destination::Probe)
+                };
+                entry.epoch.is_none() && changes.iter().any(is_own)
             }
             (About::Created(name), Body::CreateNamespace { namespace, .. })
             | (About::Deleted(name), Body::DeleteNamespace { namespace, .. }) => name == namespace,

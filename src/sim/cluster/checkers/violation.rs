@@ -234,6 +234,39 @@ pub enum Violation {
         /// The bound.
         allowed: Duration,
     },
+    /// A healthy broker stopped serving a bundle without a cause.
+    #[error("availability: {broker} is healthy, and stopped serving {bundle} without a cause")]
+    Interrupted {
+        /// The broker.
+        broker: BrokerId,
+        /// The bundle.
+        bundle: BundleId,
+    },
+    /// A bundle that kills its process kept other bundles from being served.
+    #[error(
+        "availability: {bundle} kills its process, and the other bundles were served only \
+         {percent} % of the time"
+    )]
+    CrashLoop {
+        /// The bundle.
+        bundle: BundleId,
+        /// How much of the time the others were served.
+        percent: u64,
+    },
+    /// A broker that cannot read its log still accepts commands, or still leads.
+    #[error("availability: {broker} has not read the log for {waited:?}, and is ready or leads")]
+    ReadyWithoutLog {
+        /// The broker.
+        broker: BrokerId,
+        /// For how long it could have known that it is behind.
+        waited: Duration,
+    },
+    /// The end of a drain ended a healthy session.
+    #[error("availability: {broker} lost its session when its drain ended")]
+    SessionReplaced {
+        /// The broker.
+        broker: BrokerId,
+    },
     /// Brokers retry a bundle too often.
     #[error("backoff: {count} {what} for {bundle} within {within:?}, without a command")]
     TooManyRetries {

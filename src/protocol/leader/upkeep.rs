@@ -1,0 +1,66 @@
+//! What the leader does only in its periodic round.
+
+use super::cleanup::Cleanup;
+use crate::protocol::io::event::RegistryCall;
+use crate::protocol::signals::SessionSignal;
+use crate::state::State;
+
+/// How many names of departed brokers the table may keep.
+const DEPARTED_MAX: usize = 32;
+
+/// For how many periodic rounds the table keeps an ended session, to reject its late entries.
+const ROUNDS_KEPT: u32 = 10;
+
+impl Cleanup<'_> {
+    /// Clears the signals of sessions that have ended.
+    pub(super) fn clear_old_signals(&mut self) {
+        let view = self.view;
+        for namespace in view.table.facts().namespaces.keys() {
+            if let Some((_, session)) = SessionSignal::parse(namespace)
+                && (view.members.list()).is_some_and(|list| !list.is_alive(session))
+                && view.members.is_newer_than(view.version_of(namespace))
+            {
+                self.appends.clear_signal(view, namespace.clone());
+            }
+        }
+    }
+
+    /// Removes the names of brokers that left long ago from the table.
+    pub(super) fn forget_old_sessions(&mut self) {
+        let view = self.view;
+        let kept = view.config.monitor_interval.saturating_mul(ROUNDS_KEPT);
+        let ended = &mut self.leadership.ended;
+        if let Some((newest, _)) = ended.take_if(|(_, since)| view.now.since(*since) >= kept) {
+            (self.appends).set_signal(view, SessionSignal::Forgotten.namespace(newest));
+        } else if let (None, Some(list)) = (&ended, view.members.list()) {
+            let sessions = view.table.facts().sessions.values().copied();
+            let departed = sessions.filter(|session| !list.is_alive(*session));
+            if departed.clone().count() > DEPARTED_MAX {
+                *ended = departed.max().map(|newest| (newest, view.now));
+            }
+        }
+    }
+
+    /// A live holder ends a release or an inherited split when its hook is overdue, at the latest, unless the hook sends
+    /// heartbeats or the holder has stopped reading. An idle broker notices that only when the
+    /// registry names a record that it has not read, so the leader causes one by resigning.
+    pub(super) fn wake_stalled_holders(&mut self) {
+        let (view, config) = (self.view, &self.view.config);
+        let Some(list) = view.members.list() else {
+            return;
+        };
+        let limit = config.hook_limit.saturating_add(config.in_flight_limit);
+        let is_stuck = view.table.in_flight().any(|(_, row)| {
+            let seen = self.leadership.seen_since(row);
+            (row.record.state() == State::Releasing
+                || row.record.holder().is_some() && row.is_unconfirmed())
+                && (1..row.version.get()).contains(&list.newest().get())
+                && row.record.holder() != view.holder()
+                && seen.is_some_and(|since| view.now.since(since) >= limit)
+        });
+        if is_stuck {
+            self.output
+                .call(RegistryCall::Resign(self.leadership.epoch));
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! A broker that cannot use the log resigns, and gives its bundles up if other brokers can use it.
+
+use super::Machine;
+use crate::log::AppendRefused;
+use crate::protocol::appends::Resolution;
+use crate::protocol::io::event::RegistryCall;
+use crate::protocol::session::log_health::Sample;
+
+impl Machine {
+    /// Checks the log's health against a new member list.
+    pub(super) fn check_log(&mut self) {
+        let view = &mut self.view;
+        let (Some(list), Some(own)) = (view.members.list(), view.session.token()) else {
+            return;
+        };
+        let (own_office, other) = match list.leader() {
+            Some(leader) if leader.session == own => (Some(leader.epoch), None),
+            leader => (None, leader.map(|leader| leader.epoch)),
+        };
+        let sample = Sample {
+            now: view.now,
+            read_to: view.table.next(),
+            newest: list.newest(),
+            other_leader: other,
+            // Until it has caught up, any progress in reading counts.
+            has_entries_in_flight: self.appends.has_in_flight() || !view.caught_up,
+            has_acknowledged: self.appends.has_acknowledged() || !view.caught_up,
+        };
+        let was_stalled = view.log.is_stalled();
+        if view.log.check(&view.config, sample) {
+            self.appends.append_marker();
+        }
+        if let Some(epoch) = own_office.filter(|_| view.log.is_stalled()) {
+            self.leadership = None;
+            self.output.call(RegistryCall::Resign(epoch));
+        }
+        // If it does not read, it cannot know what it holds.
+        let may_hold = || sample.newest >= sample.read_to || !view.held().is_empty();
+        if view.log.is_isolated(view.now, &view.config) && may_hold() {
+            view.leaving.is_isolated = true;
+            self.touch_own();
+        } else if was_stalled && !view.log.is_stalled() {
+            self.touch_own();
+        }
+    }
+
+    /// Notes what became of an entry of this broker.
+    pub(super) fn note_outcome(&mut self, resolution: &Resolution) {
+        match resolution {
+            Resolution::Refused(AppendRefused::Fenced) => {}
+            Resolution::Refused(_) => self.view.log.on_refused(self.view.now),
+            _ => {
+                if self.view.log.is_stalled() {
+                    self.touch_own();
+                }
+                self.view.log.on_round_trip();
+            }
+        }
+    }
+
+    /// Ends the session of an isolated broker once it has released everything: it cannot hand its
+    /// bundles over, and the leader takes only those of ended sessions. It registers again when it
+    /// has read something.
+    pub(super) fn leave_if_isolated(&mut self) {
+        let read_to = self.view.table.next();
+        if self.view.leaving.is_isolated && self.bundles.is_idle() {
+            self.view.log.left_at = Some(read_to);
+            self.end_session();
+        } else if (self.view.log.left_at)
+            .take_if(|at| *at < read_to)
+            .is_some()
+        {
+            self.membership().register();
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Commands that work in any state of their bundle: they append one step after another, until the
+//! row is heading for their goal.
+//!
+//! Only one party may end a release, an assignment or a split. Another broker appends that step
+//! anyway, and the party takes the rejected entry as a request to repeat it. So a live owner always
+//! stops serving before its bundle moves.
+
+use crate::ids::{BundleId, Position};
+use crate::protocol::appends::lane::{OperationId, Purpose};
+use crate::protocol::destinations::Rank;
+use crate::protocol::io::answer::{Answer, Refused};
+use crate::protocol::io::ask::Intervention;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::ownership::{assigning, releasing};
+use crate::protocol::requests::Requests;
+use crate::protocol::requests::goal::{Goal, Reach, Steering, Subject};
+use crate::state::{Change, OFFERS_SINCE, Record, Row, State};
+use crate::table::Destination;
+
+/// What a steered command does about the current row.
+enum Step {
+    Append(Record),
+    Wait,
+    /// The row is heading for the goal.
+    Follow,
+    Superseded,
+}
+
+impl Requests<'_> {
+    /// Begins an operator's intervention.
+    pub(super) fn intervene(
+        &mut self,
+        bundle: &BundleId,
+        expected: Option<Position>,
+        intervention: Intervention,
+    ) -> Result<OperationId, Refused> {
+        let (view, row) = (self.view, self.row(bundle, expected)?);
+        let (bundle, state) = (bundle.clone(), row.record.state());
+        if state == State::Deleted {
+            return Err(Refused::WrongState { bundle, state });
+        }
+        if state == State::Splitting && !view.has_offers() {
+            let needed = OFFERS_SINCE;
+            return Err(Refused::OlderRules { needed });
+        }
+        let (goal, reach) = match intervention {
+            Intervention::Transfer(broker) => {
+                let broker = self.destinations.check(view, &bundle, broker)?;
+                (Goal::OwnedBy(broker), Reach::Forced)
+            }
+            Intervention::Unload => (Goal::Unloaded, Reach::Forced),
+            Intervention::Suspend => (Goal::Suspended, Reach::AfterRelease),
+            Intervention::Resume => (Goal::Served, Reach::AfterRelease),
+        };
+        Ok(self.begin_steering(bundle, goal, reach))
+    }
+
+    pub(super) fn begin_steering(
+        &mut self,
+        bundle: BundleId,
+        goal: Goal,
+        reach: Reach,
+    ) -> OperationId {
+        let steering = Steering {
+            reach,
+            since: self.view.now,
+            sent: None,
+        };
+        let id = (self.operations).add(Subject::Bundle(bundle.clone(), goal), false);
+        self.operations.set_steering(id, Some(steering));
+        self.operations.touch(&bundle);
+        id
+    }
+
+    /// Takes the next step of each steered command of a bundle.
+    pub(crate) fn steer(&mut self, bundle: &BundleId) {
+        let view = self.view;
+        for (id, goal, steering) in self.operations.steered(bundle) {
+            let row = view.table.get(bundle);
+            let step = row.map_or(Step::Superseded, |row| match steering.sent {
+                Some((version, at))
+                    if version == row.version
+                        && view.now.since(at) < view.config.retry_interval =>
+                {
+                    Step::Wait
+                }
+                _ => self.next_step(bundle, row, &goal, steering),
+            });
+            match step {
+                Step::Append(next) => {
+                    let (bundle, expected) = (bundle.clone(), Row::version_of(row));
+                    // The party may miss the request.
+                    let again = view.now.after(view.config.retry_interval);
+                    self.output.set(again, Timer::Reconcile(bundle.clone()));
+                    let sent = Some((expected, view.now));
+                    (self.operations).set_steering(id, Some(Steering { sent, ..steering }));
+                    let change = Change {
+                        bundle,
+                        expected,
+                        next: Some(next),
+                    };
+                    self.appends.append_change(change, Purpose::Steering);
+                }
+                Step::Wait => {}
+                Step::Follow => self.operations.set_steering(id, None),
+                Step::Superseded => {
+                    let row = row.cloned();
+                    (self.operations).finish(self.output, id, &Answer::Superseded { row });
+                }
+            }
+        }
+    }
+
+    fn next_step(&mut self, bundle: &BundleId, row: &Row, goal: &Goal, steering: Steering) -> Step {
+        let view = self.view;
+        let target = match goal {
+            Goal::OwnedBy(broker) => Some(broker.clone()),
+            Goal::Suspended => Some(Destination::Suspended.name()),
+            Goal::Served => return self.step_to_serve(bundle, row, steering.reach),
+            _ => None,
+        };
+        let arrival = assigning(target.clone());
+        match &row.record {
+            record if *record == arrival => Step::Follow,
+            Record::Owned { owner } if Some(&owner.broker) == target.as_ref() => Step::Follow,
+            Record::Deleted => Step::Superseded,
+            _ if target.is_some() && !view.is_live(bundle.namespace()) => Step::Superseded,
+            Record::Free => Step::Append(arrival),
+            _ if steering.reach == Reach::Idle => match view.table.destination(bundle) {
+                Some(Destination::Unassigned { .. }) if row.record.holder().is_none() => {
+                    Step::Append(arrival)
+                }
+                _ => Step::Superseded,
+            },
+            Record::Assigning { .. } => Step::Append(arrival),
+            Record::Owned { .. } => Step::Append(releasing(row, target)),
+            Record::Splitting { source, .. } => {
+                let owner = source.clone();
+                owner.map_or(Step::Wait, |owner| Step::Append(Record::Owned { owner }))
+            }
+            Record::Releasing { .. } if steering.reach != Reach::Forced => Step::Wait,
+            // A healthy `release` gets some time to flush.
+            Record::Releasing { destination, .. } => {
+                let due = steering.since.after(view.config.close_reserve);
+                if view.now >= due {
+                    return Step::Append(assigning(destination.clone()));
+                }
+                self.output.set(due, Timer::Reconcile(bundle.clone()));
+                Step::Wait
+            }
+        }
+    }
+
+    /// The next step for a bundle that any broker may serve.
+    fn step_to_serve(&mut self, bundle: &BundleId, row: &Row, reach: Reach) -> Step {
+        let view = self.view;
+        match (&row.record, view.table.destination(bundle)) {
+            _ if !view.is_live(bundle.namespace()) => Step::Superseded,
+            (Record::Free, _) => {
+                let chosen = self.destinations.choose(view, bundle, None, Rank::Standby);
+                Step::Append(assigning(view.or_unassigned(bundle, chosen)))
+            }
+            (_, Some(Destination::Suspended)) if reach == Reach::Idle => Step::Superseded,
+            (Record::Assigning { .. }, Some(Destination::Suspended)) => {
+                Step::Append(assigning(Some(Destination::UNASSIGNED.name())))
+            }
+            (Record::Releasing { .. }, None | Some(Destination::Suspended)) => Step::Wait,
+            _ => Step::Follow,
+        }
+    }
+}
