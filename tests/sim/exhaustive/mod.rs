@@ -1,0 +1,108 @@
+//! Explores every order of events of the real protocol in small scopes.
+//!
+//! In every state each key has at most one owner, and hooks keep their order. Whenever nothing but
+//! a fault can happen, all keys are served and all commands answered, or time passes until they
+//! are. `cargo test --test sim exhaustive -- --include-ignored --nocapture` adds the larger scopes
+//! and prints the states explored.
+
+mod brokers;
+mod scope;
+mod search;
+mod world;
+
+use scope::Operation::{Cancel, Close, Drain, Merge, Split, Transfer, Undrain};
+use scope::Scope;
+
+/// Explores each scope under both protocol versions, or those that have its operations.
+fn check(scopes: impl IntoIterator<Item = Scope>) {
+    let mut failures = Vec::new();
+    for scope in scopes {
+        for version in scope.versions() {
+            match search::explore(&scope, version) {
+                Ok(states) => println!("{scope}, version {version}: {states} states"),
+                Err(failure) => failures.push(format!("{scope}, version {version}: {failure}")),
+            }
+        }
+    }
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+}
+
+#[test]
+fn a_transfer_survives_one_fault_or_a_cancellation() {
+    let transfer = || Scope::of(2).asking(0, Transfer);
+    check([
+        transfer().failures(1),
+        transfer().hangs(1),
+        transfer().crashes(1),
+        transfer().asking(1, Cancel),
+    ]);
+}
+
+#[test]
+fn a_drain_survives_one_fault() {
+    let drain = || Scope::of(2).asking(0, Drain);
+    check([drain().failures(1), drain().hangs(1)]);
+}
+
+#[test]
+fn bundles_are_served_after_a_restart() {
+    check([
+        Scope::of(1).asking(0, Close).restarting(),
+        Scope::of(1).crashes(1).restarting(),
+    ]);
+}
+
+#[test]
+fn splits_and_merges_survive_a_failed_hook() {
+    check([Split, Merge].map(|operation| Scope::of(1).asking(0, operation).failures(1)));
+}
+
+#[test]
+#[ignore = "takes minutes; part of scripts/verify --full"]
+fn two_operations_in_any_order() {
+    let pairs = [
+        (Transfer, Split),
+        (Transfer, Merge),
+        (Transfer, Drain),
+        (Transfer, Close),
+        (Drain, Close),
+        (Drain, Undrain),
+    ];
+    check(pairs.map(|(first, second)| Scope::of(2).asking(1, first).asking(0, second)));
+}
+
+#[test]
+#[ignore = "takes minutes; part of scripts/verify --full"]
+fn one_operation_with_several_faults() {
+    let two = |operation| Scope::of(2).asking(0, operation);
+    check([
+        two(Transfer).hangs(2),
+        two(Transfer).failures(1).crashes(1),
+        two(Drain).crashes(1),
+        two(Close).failures(1),
+        two(Split).crashes(1),
+        two(Merge).crashes(1),
+    ]);
+}
+
+#[test]
+#[ignore = "takes minutes; part of scripts/verify --full"]
+fn restarts_in_any_order() {
+    check([
+        Scope::of(1).crashes(2).supervised(),
+        Scope::of(1).asking(0, Split).crashes(1).supervised(),
+        Scope::of(2).crashes(1).restarting(),
+        Scope::of(2).asking(0, Close).supervised(),
+    ]);
+}
+
+#[test]
+#[ignore = "takes minutes; part of scripts/verify --full"]
+fn three_brokers() {
+    let three = |operation| Scope::of(3).asking(2, operation);
+    check([
+        three(Transfer).failures(2),
+        three(Transfer).crashes(1),
+        three(Drain).failures(1),
+    ]);
+}

@@ -1,0 +1,53 @@
+//! A breadth-first search, so that the first failure found has the shortest sequence of actions.
+
+use super::brokers::Brokers;
+use super::scope::Scope;
+use super::world::{Action, World};
+use std::collections::{HashSet, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+
+/// A scope with more states is too large, or the protocol never comes to rest in it.
+const STATES_MAX: usize = 1_000_000;
+
+/// Returns the number of states, or the first violation with the actions that lead to it.
+pub(super) fn explore(scope: &Scope, version: u32) -> Result<usize, String> {
+    let mut brokers = Brokers::new(scope.clone(), version);
+    let first = World::new(&mut brokers)?;
+    let hasher = RandomState::new();
+    let mut seen = HashSet::from([hasher.hash_one(&first)]);
+    // Each action taken, with the index of the one before it.
+    let mut taken: Vec<(Option<usize>, Action)> = Vec::new();
+    let mut queue = VecDeque::from([(first.clone(), None)]);
+    while let Some((world, last)) = queue.pop_front() {
+        for action in world.actions(&brokers) {
+            let mut next = world.clone();
+            let result = next.apply(&mut brokers, action);
+            if result.is_ok() && !seen.insert(hasher.hash_one(&next)) {
+                continue;
+            }
+            taken.push((last, action));
+            let too_many = (seen.len() > STATES_MAX).then_some("there are too many states");
+            if let Some(violation) = result.err().or(too_many) {
+                let steps = describe(&mut brokers, first, &taken);
+                return Err(format!("after {} states, {violation}:{steps}", seen.len()));
+            }
+            queue.push_back((next, Some(taken.len() - 1)));
+        }
+    }
+    Ok(seen.len())
+}
+
+/// Describes the path to the last action taken, one action a line.
+fn describe(brokers: &mut Brokers, mut world: World, taken: &[(Option<usize>, Action)]) -> String {
+    let path = std::iter::successors(taken.last(), |(before, _)| Some(&taken[(*before)?]));
+    let path: Vec<Action> = path.map(|(_, action)| *action).collect();
+    let lines = path.into_iter().rev().map(|action| {
+        let line = world.describe(brokers, action);
+        // The last action fails again.
+        let _ = world.apply(brokers, action);
+        line
+    });
+    let mut lines: Vec<String> = lines.collect();
+    lines.dedup_by(|line, before| line == before && line == "time passes");
+    format!("\n    {}", lines.join("\n    "))
+}
