@@ -109,3 +109,21 @@ fn drain_keeps_its_bundles_until_a_probe_of_the_only_destination_succeeds() {
     cluster.advance(seconds(40)).unwrap();
     assert_eq!(held(&cluster, "c"), 8);
 }
+
+#[test]
+fn cancellations_at_the_destination_do_not_count_against_it() {
+    let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+    cluster.break_hooks(HookFault::hangs().in_hook(HookKind::Prepare));
+    for _ in 0..4 {
+        ask(&mut cluster, "b", &bundle, transfer("b"));
+        cluster.advance(seconds(1)).unwrap();
+        let cancelled = change(&mut cluster, "b", &bundle, transfer("a"));
+        assert_eq!(cancelled.outcome(), "done");
+        cluster.advance(seconds(1)).unwrap();
+    }
+    let now = cluster.clock_of(&broker("a")).unwrap();
+    assert_eq!(
+        cluster.protocol(&broker("a")).unwrap().avoided(now),
+        [].into()
+    );
+}

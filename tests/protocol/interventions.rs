@@ -152,21 +152,3 @@ fn suspend_stops_a_bundle_that_kills_its_brokers() {
     cluster.advance(seconds(1_000)).unwrap();
     assert_eq!(row(&cluster, &bundle), suspended);
 }
-
-#[test]
-fn cancellations_at_the_destination_do_not_count_against_it() {
-    let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
-    cluster.break_hooks(HookFault::hangs().in_hook(HookKind::Prepare));
-    for _ in 0..if PREPARES { 4 } else { 0 } {
-        ask(&mut cluster, "b", &bundle, transfer("b"));
-        cluster.advance(seconds(1)).unwrap();
-        let cancelled = change(&mut cluster, "b", &bundle, transfer("a"));
-        assert_eq!(cancelled.outcome(), "done");
-        cluster.advance(seconds(1)).unwrap();
-    }
-    let now = cluster.clock_of(&broker("a")).unwrap();
-    assert_eq!(
-        cluster.protocol(&broker("a")).unwrap().avoided(now),
-        [].into()
-    );
-}
