@@ -67,8 +67,8 @@ pub enum Request {
         /// The boundaries of its bundles; `None` for a single bundle.
         cuts: Option<Cuts>,
         /// The version that the client saw, as returned by
-        /// [`Protocol::version_of`](crate::protocol::Protocol::version_of): [`Position::ZERO`] if the
-        /// namespace did not exist. `None` matches any version.
+        /// [`Protocol::version_of`](crate::protocol::Protocol::version_of): [`Position::ZERO`] if
+        /// the namespace did not exist. `None` matches any version.
         expected: Option<Position>,
     },
     /// Delete a namespace and all its bundles.

@@ -285,7 +285,7 @@ fn a_lost_broker_is_replaced_and_comes_back_as_another_session() {
 }
 
 #[test]
-fn closing_hands_over_and_the_last_one_frees() {
+fn close_hands_over_and_the_last_broker_leaves_the_bundles_wanted() {
     let brokers = Brokers::start(&["a", "b"], LONG);
     let a = brokers.get("a");
     let b = brokers.get("b");
@@ -316,8 +316,9 @@ fn closing_hands_over_and_the_last_one_frees() {
 
     let report = b.close(LIMIT).wait().unwrap();
     assert!(report.left.is_empty(), "{report:?}");
-    let free = b.read(|table| table.rows().all(|(_, row)| row.record == Record::Free));
-    assert!(free, "no broker is left to own them");
+    let destination = broker("deedbook-signals:unassigned");
+    let wanted = Record::Assigning { destination };
+    assert!(b.read(|table| table.rows().all(|(_, row)| row.record == wanted)));
 }
 
 #[test]

@@ -17,7 +17,8 @@ pub(crate) struct Failures(IdMap<BundleId, Failure>);
 /// What is known about the failures of one bundle.
 #[derive(Debug, Default)]
 pub(crate) struct Failure {
-    /// How many attempts to open it have failed. A failed `prepare` is not one: its keys are served.
+    /// How many attempts to open it have failed. A failed `prepare` is not one: its keys are
+    /// served.
     pub(crate) attempts: u32,
     /// When the first of them began, as far as this broker knows.
     pub(crate) since: Tick,

@@ -82,7 +82,8 @@ pub enum Origin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Preparation {
-    /// Prepare to serve a bundle; answer with [`Input::HookDone`](crate::protocol::Input::HookDone).
+    /// Prepare to serve a bundle; answer with
+    /// [`Input::HookDone`](crate::protocol::Input::HookDone).
     Begin {
         /// Names the run.
         id: HookId,

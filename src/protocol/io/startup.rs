@@ -3,7 +3,8 @@
 use crate::registry::Registration;
 use crate::state::RULES_VERSION;
 
-/// Settings of one process, as opposed to the [`Config`](crate::protocol::Config) that a cluster shares.
+/// Settings of one process, as opposed to the [`Config`](crate::protocol::Config) that a cluster
+/// shares.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Startup {
     /// The protocol version that the broker announces to the other members.

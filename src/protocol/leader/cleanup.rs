@@ -285,8 +285,8 @@ impl<'a> Cleanup<'a> {
     }
 }
 
-/// Adds up to half of a backoff. Bundles that were being opened together are then tried apart, which
-/// shows which of them kills its broker. There are few steps, because each needs a round.
+/// Adds up to half of a backoff. Bundles that were being opened together are then tried apart,
+/// which shows which of them kills its broker. There are few steps, because each needs a round.
 fn with_jitter(backoff: Duration, bundle: &BundleId, crashes: u32) -> Duration {
     if backoff.is_zero() {
         return backoff;

@@ -41,9 +41,10 @@ impl Cleanup<'_> {
         }
     }
 
-    /// A live holder ends a release or an inherited split when its hook is overdue, at the latest, unless the hook sends
-    /// heartbeats or the holder has stopped reading. An idle broker notices that only when the
-    /// registry names a record that it has not read, so the leader causes one by resigning.
+    /// A live holder ends a release or an inherited split when its hook is overdue, at the latest,
+    /// unless the hook sends heartbeats or the holder has stopped reading. An idle broker notices
+    /// that only when the registry names a record that it has not read, so the leader causes one by
+    /// resigning.
     pub(super) fn wake_stalled_holders(&mut self) {
         let (view, config) = (self.view, &self.view.config);
         let Some(list) = view.members.list() else {

@@ -43,8 +43,8 @@ impl Machine {
         self.on_resolved(entry.id(), resolution);
     }
 
-    /// Repeats the changes of a rejected entry that only this broker may make. Commands request them
-    /// in this way.
+    /// Repeats the changes of a rejected entry that only this broker may make. Commands request
+    /// them in this way.
     fn repeat_requests(&mut self, rejected: &Entry) {
         for change in rejected
             .changes()

@@ -69,8 +69,8 @@ impl Ownership<'_> {
         }
     }
 
-    /// Sends an offer that makes no progress to a healthy broker. Each member list brings the broker
-    /// back to its offers.
+    /// Sends an offer that makes no progress to a healthy broker. Each member list brings the
+    /// broker back to its offers.
     fn redirect(&mut self, bundle: &BundleId, row: &Row, offered: &BrokerId) {
         let (view, destinations) = (self.view, &mut *self.destinations);
         if destinations.tracker.should_redirect(view.now, bundle)

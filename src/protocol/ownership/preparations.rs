@@ -20,7 +20,8 @@ pub(crate) struct Preparations {
     causes: IdMap<BundleId, Cause>,
     targets: IdMap<BundleId, Target>,
     running: IdMap<HookId, BundleId>,
-    /// The causes whose next hook waits for [`prepares_max`](crate::protocol::Config::prepares_max).
+    /// The causes whose next hook waits for
+    /// [`prepares_max`](crate::protocol::Config::prepares_max).
     waiting: WaitList,
     pub(crate) arrivals: Arrivals,
 }

@@ -18,8 +18,8 @@ impl GivenAway {
         self.in_flight.extend(bundles);
     }
 
-    /// Whether none of them is on its way to a broker any more. One that waits for the leader counts
-    /// as on its way, except for a broker that closes and cannot wait for a successor.
+    /// Whether none of them is on its way to a broker any more. One that waits for the leader
+    /// counts as on its way, except for a broker that closes and cannot wait for a successor.
     pub(crate) fn has_arrived(&mut self, view: &BrokerView) -> bool {
         while let Some(bundle) = self.in_flight.first() {
             let record = view.table.get(bundle).map(|row| &row.record);

@@ -157,7 +157,8 @@ impl Operations {
         steered.collect()
     }
 
-    /// Updates the steering of an operation. With `None`, the operation follows its row from now on.
+    /// Updates the steering of an operation. With `None`, the operation follows its row from now
+    /// on.
     pub(crate) fn set_steering(&mut self, id: OperationId, steering: Option<Steering>) {
         if let Some(operation) = self.all.get_mut(&id) {
             let last = std::mem::replace(&mut operation.steering, steering);

@@ -14,7 +14,7 @@ use super::faults::Faults;
 use super::handlers::{Handlers, MakeHandler};
 use super::history::History;
 use super::network::{Delays, Engine, Guards};
-use super::permanent_faults::PermanentFaults;
+use super::permanent_state::PermanentFaults;
 use super::state::{Balancing, LoadReports, SimulatedCluster, Upgrade};
 use super::store::Store;
 use super::trace::Trace;

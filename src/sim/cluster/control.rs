@@ -5,7 +5,7 @@ use super::event::SWEEP_INTERVAL;
 use super::handlers::HookPlan;
 use super::node::Life;
 use super::node_id::NodeId;
-use super::permanent_faults::PermanentFaults;
+use super::permanent_state::PermanentFaults;
 use super::state::SimulatedCluster;
 use crate::ids::BrokerId;
 use crate::log::{Append, AppendResult, Guard};

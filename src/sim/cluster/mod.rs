@@ -55,6 +55,7 @@ mod node_id;
 mod operator;
 mod outcome;
 mod permanent_faults;
+mod permanent_state;
 mod processes;
 mod quiesce;
 mod requests;

@@ -6,30 +6,8 @@ use super::hook_fault::{HookFault, HookKind};
 use super::network::Link;
 use super::node_id::NodeId;
 use super::state::SimulatedCluster;
-use crate::clock::Tick;
 use crate::ids::BrokerId;
-use std::collections::{BTreeMap, BTreeSet};
-
-/// The permanent faults of brokers. They outlast processes. Hook faults are kept with the others.
-#[derive(Debug, Default)]
-pub(super) struct PermanentFaults {
-    /// The brokers that have no fault of their own. Empty until faults become permanent.
-    pub(super) healthy: BTreeSet<BrokerId>,
-    /// When they became permanent.
-    pub(super) since: Tick,
-    /// The brokers that never start again.
-    pub(super) down: BTreeSet<BrokerId>,
-    links: BTreeMap<BrokerId, Link>,
-    /// Whether each new process places all free bundles.
-    pub(super) places_at_startup: bool,
-}
-
-impl PermanentFaults {
-    /// The connections of a broker's next process.
-    pub(super) fn link(&self, broker: &BrokerId) -> Link {
-        self.links.get(broker).cloned().unwrap_or_default()
-    }
-}
+use std::collections::BTreeSet;
 
 impl SimulatedCluster {
     /// Ends the faults of the `healthy` brokers and of the log's disk, and makes all others

@@ -16,7 +16,7 @@ use super::network::{Delays, Engine, Guards};
 use super::node::Node;
 use super::node_id::NodeId;
 use super::outcome::Outcome;
-use super::permanent_faults::PermanentFaults;
+use super::permanent_state::PermanentFaults;
 use super::store::Store;
 use super::trace::Trace;
 use super::workload::Workload;

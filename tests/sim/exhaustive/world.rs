@@ -3,11 +3,13 @@
 //! Every append, read, registry call and hook is an action of its own. Time passes only when no
 //! other action is left, so leases are always renewed in time; chaos runs cover pauses.
 
+mod services;
+
 use super::brokers::{Brokers, Call, Event, Id, Output, RunningHook};
 use super::scope::{Faults, Operation, name};
 use deedbook::clock::Tick;
-use deedbook::ids::{Epoch, KeyRange, Position, SessionToken};
-use deedbook::log::{Guard, Member, Members, Payload, SessionEnd};
+use deedbook::ids::{KeyRange, Position, SessionToken};
+use deedbook::log::{Members, Payload, SessionEnd};
 use deedbook::protocol::Ticket;
 use std::time::Duration;
 
@@ -290,90 +292,6 @@ impl World {
         *read += 1;
         let position = Position::new(*read as u64);
         self.deliver(brokers, broker, Event::Read(position, payload))
-    }
-
-    fn append(&mut self, brokers: &mut Brokers, broker: usize) -> Result<(), Violation> {
-        let entry = self.processes[broker].appends.remove(0);
-        let members = brokers.member_lists.get(self.members);
-        let is_accepted = match brokers.payloads.get(entry).1 {
-            Guard::None => true,
-            Guard::Session(session) => members.is_alive(session),
-            Guard::Epoch(epoch) => members.leader().is_some_and(|leader| leader.epoch == epoch),
-        };
-        if !is_accepted {
-            return self.deliver(brokers, broker, Event::Fenced(entry));
-        }
-        self.log.push(entry);
-        Ok(())
-    }
-
-    fn call(&mut self, brokers: &mut Brokers, broker: usize) -> Result<(), Violation> {
-        let members = brokers.member_lists.get(self.members).clone();
-        let position = self.next_position().get();
-        let answer = match self.processes[broker].calls.remove(0) {
-            Call::Register => {
-                self.record(
-                    brokers,
-                    Member::Joined {
-                        broker: name(broker),
-                    },
-                    None,
-                );
-                Event::Registered(SessionToken::new(position))
-            }
-            Call::Members(request) => Event::Members(request, self.members),
-            Call::Campaign(session) if members.leader().is_none() && members.is_alive(session) => {
-                self.record(brokers, Member::Elected { session }, None);
-                Event::Campaigned(session, Some(Epoch::new(position)))
-            }
-            Call::Campaign(session) => Event::Campaigned(session, None),
-            Call::Drain(session) => {
-                if members
-                    .sessions()
-                    .get(&session)
-                    .is_some_and(|info| !info.draining)
-                {
-                    self.record(brokers, Member::Draining { session }, None);
-                }
-                return Ok(());
-            }
-            Call::Resign(epoch) => {
-                if members.leader().is_some_and(|leader| leader.epoch == epoch) {
-                    self.record(brokers, Member::Resigned { epoch }, None);
-                }
-                return Ok(());
-            }
-            Call::Leave(session) => {
-                self.leave(brokers, session, SessionEnd::Closed);
-                return Ok(());
-            }
-        };
-        self.deliver(brokers, broker, answer)
-    }
-
-    fn leave(&mut self, brokers: &mut Brokers, session: SessionToken, end: SessionEnd) {
-        if brokers.member_lists.get(self.members).is_alive(session) {
-            self.record(brokers, Member::Left { session }, Some((session, end)));
-        }
-    }
-
-    /// Writes a change of members to the log.
-    fn record(
-        &mut self,
-        brokers: &mut Brokers,
-        member: Member,
-        end: Option<(SessionToken, SessionEnd)>,
-    ) {
-        let position = self.next_position();
-        let mut members = brokers.member_lists.get(self.members).clone();
-        members.apply(position, &member);
-        let has_joined = matches!(member, Member::Joined { .. });
-        let version = has_joined.then_some((SessionToken::new(position.get()), brokers.version));
-        self.members = brokers
-            .member_lists
-            .add(members.with_rules(version).with_ends(end));
-        self.log
-            .push(brokers.payloads.add((Payload::Member(member), Guard::None)));
     }
 
     fn end_hook(

@@ -6,8 +6,8 @@ use crate::ids::BundleId;
 use crate::planner::{AvoidReason, Stall};
 
 impl Handovers {
-    /// Whether a leaving owner should redirect the offer of a bundle. Each redirect doubles the time
-    /// for the next offer, so a slow prepare completes eventually.
+    /// Whether a leaving owner should redirect the offer of a bundle. Each redirect doubles the
+    /// time for the next offer, so a slow prepare completes eventually.
     ///
     /// While it is unknown how long prepares take, one bundle goes from broker to broker to find
     /// out, and the others are redirected once at most.
