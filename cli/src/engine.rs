@@ -60,25 +60,49 @@ pub(crate) fn require_directory(path: &Path) -> Result<(), Error> {
     Err(Error::OnlyFiles { address })
 }
 
-/// Takes the password out of an argument that is a PostgreSQL URL, so that no output can show it.
+/// Removes the password from an argument that is an address, however it is spelled, so that no
+/// output can show it. An address that cannot be parsed is an error that does not repeat it.
 pub(crate) fn without_password(argument: OsString) -> Result<OsString, Error> {
-    let Some(text) = argument.to_str() else {
-        return Ok(argument);
+    let text = argument.to_string_lossy();
+    let is_flag = |name: &str| {
+        name.starts_with("--") && name.chars().all(|c| c.is_ascii_alphabetic() || c == '-')
     };
-    let flag = text.find('=').filter(|_| text.starts_with("--"));
-    let (flag, value) = text.split_at(flag.map_or(0, |at| at + 1));
-    match Engine::of(Path::new(value)) {
-        Ok(Engine::Postgres) => Ok(format!("{flag}{}", postgres::redact(value)?).into()),
-        _ if is_malformed_address(value) => Err(Error::MalformedAddress),
-        _ => Ok(argument),
+    let flag = text.split_once('=').filter(|(name, _)| is_flag(name));
+    let (flag, value) = text.split_at(flag.map_or(0, |(name, _)| name.len() + 1));
+    let lower = value.to_ascii_lowercase().replace(" =", "=");
+    if is_for_postgres(&lower) {
+        return Ok(format!("{flag}{}", postgres::redact(value)?).into());
     }
+    let is_quoted_url = lower.contains("://") && lower.trim_start().starts_with(['"', '\'']);
+    if !is_quoted_url && !may_hold_password(&lower) {
+        return Ok(argument);
+    }
+    if scheme(value).is_some() {
+        Engine::of(Path::new(value))?;
+    }
+    Err(Error::MalformedAddress)
 }
 
-/// Whether a text is meant as a connection string, but would be taken for a directory.
-fn is_malformed_address(text: &str) -> bool {
-    let starts = ["postgres:/", "postgresql:/", "password="];
-    let is_part = |word: &str| starts.iter().any(|start| word.starts_with(start));
-    scheme(text).is_none() && text.split_whitespace().any(is_part)
+/// Whether lower-case text contains a PostgreSQL URL or a `key=value` connection string.
+fn is_for_postgres(text: &str) -> bool {
+    let schemes = ["postgres:/", "postgresql:/", "postgres+", "postgresql+"];
+    let is_url = text.contains(":/") && schemes.iter().any(|scheme| text.contains(scheme));
+    let keys = ["host=", "hostaddr=", "dbname=", "service="];
+    let mut words = text.split(|c: char| c.is_whitespace() || matches!(c, '"' | '\''));
+    is_url || words.any(|word| keys.iter().any(|key| word.starts_with(key)))
+}
+
+/// Whether lower-case text has a password parameter or `user:password@`, with or without a scheme.
+fn may_hold_password(text: &str) -> bool {
+    let (rest, has_scheme) = text
+        .split_once("://")
+        .map_or((text, false), |(_, rest)| (rest, true));
+    let has_login = rest.rsplit_once('@').is_some_and(|(login, server)| {
+        let user = login.split_once(':').map(|(user, _)| user);
+        let is_user = |user: &str| !user.contains('/') || user.contains("//");
+        user.is_some_and(is_user) && (has_scheme || server.contains(['/', ':']))
+    });
+    has_login || text.contains("password=") || text.contains("pwd=")
 }
 
 /// The log at an address; none if the path is a directory.

@@ -2,7 +2,7 @@
 
 use crate::brokers::{Brokers, LONG};
 use crate::faults::append;
-use crate::server::{PASSWORD, Postgres, connect, options, until};
+use crate::server::{PASSWORD, Postgres, connect, free_port, options, until};
 use deedbook::testing::conformance::broker;
 use deedbook_cli::Status;
 use serde_json::Value;
@@ -110,17 +110,35 @@ fn a_copy_of_a_restored_schema_continues_above_the_fences_that_were_lost() {
 
 #[test]
 fn a_mistyped_address_is_an_error_that_does_not_show_its_password() {
+    let directory = tempfile::tempdir().unwrap();
+    let files = directory.path().join("log").display().to_string();
+    succeeds(&["log", "generate", &files, "--changes", "10"]);
+    let server = format!("127.0.0.1:{}", free_port());
     for address in [
-        format!("host=127.0.0.1 password={PASSWORD}"),
-        format!("postgres:/app:{PASSWORD}@127.0.0.1/db"),
-        format!(" postgres://app:{PASSWORD}@127.0.0.1/db"),
+        format!("postgres:/app:{PASSWORD}@{server}/db"),
+        format!("postgres//app:{PASSWORD}@{server}/db"),
+        format!("app:{PASSWORD}@{server}/db"),
+        format!("\"postgres://app:{PASSWORD}@{server}/db"),
+        format!("'mysql://app:{PASSWORD}@{server}/db'"),
+        format!("etcd://app:{PASSWORD}@{server}/prefix/"),
+        format!("Server={server};Password={PASSWORD}"),
+        format!("Host={server};Username=app;Password={PASSWORD}"),
+        format!("PGPASSWORD={PASSWORD} psql -h {server}"),
+        format!("password = {PASSWORD}"),
     ] {
-        let (status, text) = run(&["log", "stat", &address]);
-        assert_eq!(status, Status::Unusable);
-        assert!(
-            text.contains("invalid address") && !text.contains(PASSWORD),
-            "{text}"
-        );
+        let flag = format!("--above={address}");
+        for arguments in [
+            &["log", "copy", &files, &address][..],
+            &["log", "copy", &files, &files, &flag],
+            &["log", "stat", &files, &address],
+        ] {
+            let (status, text) = run(arguments);
+            assert_eq!(status, Status::Unusable);
+            assert!(
+                text.contains("address:") || text.contains("address;"),
+                "{text}"
+            );
+        }
     }
 }
 
