@@ -1,31 +1,24 @@
 
 -- Fencing ---------------------------------------------------------------------------------------
 --
--- `claim` and `guard` are for applications, in any language. Both raise SQLSTATE DB001 if the
--- caller is not the owner. Key ranges include both bounds.
-
--- The highest fence that has claimed each key, as disjoint ranges.
-create table deedbook.fences (
-    namespace text,
-    first_key bigint,
-    last_key  bigint not null,
-    fence     bigint not null,
-    primary key (namespace, first_key),
-    check (0 <= first_key and first_key <= last_key and last_key <= 4294967295)
-);
+-- `claim`, `guard` and `settle` are for applications, in any language. The first two raise SQLSTATE
+-- DB001 if the caller is not the owner. Key ranges include both bounds.
 
 -- The advisory lock of one ownership: shared by its writers, exclusive for its successor. Unlike a
 -- row lock it queues fairly, so busy writers cannot starve the successor.
-create function deedbook.gate(namespace text, first_key bigint, fence bigint) returns bigint
+create or replace function deedbook.gate(namespace text, first_key bigint, fence bigint)
+returns bigint
 language sql immutable as $$
     select hashtextextended('deedbook.fences/' || namespace || '/' || first_key::text, fence);
 $$;
 
 -- Takes a gate exclusively. Transactions that still hold it at the deadline are terminated.
-create function deedbook.close_gate(gate bigint, deadline timestamptz) returns void
-language plpgsql set lock_timeout = 0 as $$
+create or replace function deedbook.close_gate(gate bigint, deadline timestamptz) returns void
+language plpgsql set lock_timeout = 0 set jit = off as $$
 declare
     wait_ms integer;
+    holders integer[];
+    role text := current_setting('role');
 begin
     loop
         wait_ms := least(greatest(50, extract(epoch from deadline - clock_timestamp()) * 1000), 2e9);
@@ -34,21 +27,30 @@ begin
             perform pg_advisory_xact_lock(gate);
             return;
         exception when lock_not_available then
-            perform pg_terminate_backend(pid) from pg_locks
+            select array_agg(pid) into holders from pg_locks
                 where locktype = 'advisory' and granted and objsubid = 1
                 and database = deedbook.database_oid()
                 and (classid::bigint << 32 | objid::bigint) = gate;
+            begin
+                perform pg_terminate_backend(unnest(holders));
+            exception when insufficient_privilege then
+                -- After SET ROLE, only the role that logged in may end its own connections.
+                perform set_config('role', 'none', true);
+                perform pg_terminate_backend(unnest(holders));
+                perform set_config('role', role, true);
+            end;
         end;
     end loop;
 end $$;
 
 -- Makes `fence` the owner of a key range. Commit it before reading the range. It waits for the
 -- guarded transactions of earlier owners, and terminates those that take longer than `patience`.
-create function deedbook.claim(namespace text, first_key bigint, last_key bigint, fence bigint,
-    patience interval default '1 second') returns void language plpgsql as $$
+create or replace function deedbook.claim(namespace text, first_key bigint, last_key bigint,
+    fence bigint, patience interval default '1 second')
+returns void language plpgsql set jit = off as $$
 declare
     deadline timestamptz := clock_timestamp() + patience;
-    earlier deedbook.fences;
+    earlier record;
 begin
     if (first_key between 0 and last_key and last_key <= 4294967295 and fence >= 0) is not true then
         raise 'claim requires a fence, and keys in order from 0 to 4294967295'
@@ -56,27 +58,31 @@ begin
     elsif current_setting('transaction_isolation') <> 'read committed' then
         raise 'claim requires READ COMMITTED' using errcode = 'invalid_transaction_state';
     end if;
-    if current_setting('synchronous_commit') = 'off' then
-        perform set_config('synchronous_commit', 'on', true);
-    end if;
+    perform deedbook.commit_durably();
     -- A client that is paused before its COMMIT would block every claim of the namespace.
     perform set_config('idle_in_transaction_session_timeout', '2s', true);
+    -- Beside a cluster on another engine, nobody else notices a failover or restore.
+    if not exists (select from deedbook.continuous_since()) then
+        perform deedbook.resume(0);
+    end if;
     perform pg_advisory_xact_lock(deedbook.gate(namespace, -1, 0));
     -- The ranges are disjoint, so at most one begins below this one and reaches into it. Higher
     -- fences come first: a stale claim fails before it disturbs anyone.
-    for earlier in select * from deedbook.fences f
+    for earlier in select *, greatest(f.fence, ~f.fence) claimed from deedbook.fences f
         where f.namespace = claim.namespace and f.last_key >= claim.first_key
         and f.first_key <= claim.last_key
         and f.first_key >= coalesce((select max(g.first_key) from deedbook.fences g
             where g.namespace = claim.namespace and g.first_key <= claim.first_key), 0)
-        order by f.fence desc
+        order by claimed desc, f.fence
     loop
-        if earlier.fence > fence then
-            raise 'fence % is stale: fence % has claimed these keys', fence, earlier.fence
+        if earlier.claimed > fence then
+            raise 'fence % is stale: fence % has claimed these keys', fence, earlier.claimed
                 using errcode = 'DB001';
+        elsif earlier.fence = ~fence then
+            raise 'fence % is from before a failover or restore', fence using errcode = 'DB001';
         end if;
         perform deedbook.close_gate(
-            deedbook.gate(namespace, earlier.first_key, earlier.fence), deadline);
+            deedbook.gate(namespace, earlier.first_key, earlier.claimed), deadline);
         delete from deedbook.fences f
             where f.namespace = claim.namespace and f.first_key = earlier.first_key;
         if earlier.first_key < first_key then
@@ -93,18 +99,36 @@ end $$;
 
 -- Fails unless this claim still stands, and keeps it standing until the transaction ends. Call it
 -- first in every transaction that writes keys of the range.
-create function deedbook.guard(namespace text, first_key bigint, last_key bigint, fence bigint)
+create or replace function deedbook.guard(namespace text, first_key bigint, last_key bigint,
+    fence bigint)
 returns void language plpgsql as $$
 declare
     -- Unlike PERFORM, an assignment starts no executor.
     locked text := pg_advisory_xact_lock_shared(deedbook.gate(namespace, first_key, fence));
 begin
-    if current_setting('transaction_isolation') = 'read committed' then
+    if current_setting('transaction_isolation') = 'read committed' and not pg_is_in_recovery() then
         -- A new statement, so it sees a claim that committed while this one waited.
+        perform from deedbook.fences f, deedbook.continuous_since()
+            where (f.namespace, f.first_key, f.last_key, f.fence)
+            = (guard.namespace, guard.first_key, guard.last_key, guard.fence);
+    elsif pg_is_in_recovery() then
+        raise 'the server is a standby' using errcode = 'read_only_sql_transaction';
+    else
+        -- The snapshot may be older than a claim. Locking the row then fails with SQLSTATE 40001.
+        perform from deedbook.fences f, deedbook.continuous_since()
+            where (f.namespace, f.first_key, f.last_key, f.fence)
+            = (guard.namespace, guard.first_key, guard.last_key, guard.fence) for share of f;
+    end if;
+    if found then
+        return;
+    elsif deedbook.interruption(null, 0) = 'loss' then
+        raise 'fence % is from before a failover or restore', fence using errcode = 'DB001';
+    end if;
+    -- The claim is stale, or a lossless failover has not been followed by `resume` yet.
+    if current_setting('transaction_isolation') = 'read committed' then
         perform from deedbook.fences f where (f.namespace, f.first_key, f.last_key, f.fence)
             = (guard.namespace, guard.first_key, guard.last_key, guard.fence);
     else
-        -- The snapshot may be older than a claim. Locking the row then fails with SQLSTATE 40001.
         perform from deedbook.fences f where (f.namespace, f.first_key, f.last_key, f.fence)
             = (guard.namespace, guard.first_key, guard.last_key, guard.fence) for share;
     end if;
@@ -113,8 +137,22 @@ begin
     end if;
 end $$;
 
--- The guard for the Rust wrapper. Unlike SELECT, CALL is not planned and returns no row.
-create procedure deedbook.guarded(namespace text, first_key bigint, last_key bigint, fence bigint)
+-- Ends the doubt about a commit whose outcome is unknown. It waits for all open guarded
+-- transactions of this ownership, and terminates those that take longer than `patience`.
+create or replace function deedbook.settle(namespace text, first_key bigint, last_key bigint,
+    fence bigint, patience interval default '1 second') returns void language plpgsql as $$
+begin
+    perform deedbook.close_gate(
+        deedbook.gate(namespace, first_key, fence), clock_timestamp() + patience);
+    -- A commit that was terminated may not have reached the standby. This one waits until it has.
+    perform deedbook.commit_durably();
+    perform from deedbook.fences f
+        where (f.namespace, f.first_key) = (settle.namespace, settle.first_key) for key share;
+end $$;
+
+-- The guard as earlier releases call it.
+create or replace procedure deedbook.guarded(namespace text, first_key bigint, last_key bigint,
+    fence bigint)
 language plpgsql as $$
 declare
     passed text := deedbook.guard(namespace, first_key, last_key, fence);

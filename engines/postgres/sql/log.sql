@@ -1,110 +1,52 @@
-
--- The ownership log, sessions and load reports of one cluster: schema version 2.
---
--- These tables and functions are private to the engine. Each call is one READ COMMITTED transaction.
--- Writers lock the row of `head` until they commit, so positions are in commit order.
-
-create table deedbook.head (
-    one           boolean primary key default true check (one),
-    version       integer not null,
-    log           uuid    not null default gen_random_uuid(),
-    next          bigint  not null default 1,     -- position of the next record
-    floor         bigint  not null default 0,     -- records below it may have been deleted
-    newest_member bigint  not null default 0,     -- position of the newest membership record
-    leader        bigint,                         -- session of the leader
-    epoch         bigint,
-    horizon       bigint  not null default 0,     -- the published snapshot
-    attempt       bigint,
-    blocks        bigint,
-    ttl_ms        bigint  not null default 0,     -- longest session TTL at the last registration
-    recovering    boolean not null default false  -- commits may have been lost; see `resume`
-);
-insert into deedbook.head (version) values (2);
-
-create table deedbook.records (
-    position bigint primary key,
-    kind     text not null,  -- entry, joined, draining, left, elected or resigned
-    subject  bigint,         -- a session, or the epoch that was resigned
-    counter  bigint,         -- of an entry within its session
-    body     bytea,          -- an entry with its checksum, or the name of a broker that joined
-    unique (subject, counter)
-);
-
-create table deedbook.sessions (
-    token      bigint primary key,
-    broker     text not null unique,
-    rules      bigint not null,
-    ttl_ms     bigint not null,
-    draining   boolean not null default false,
-    beats      bigint not null default 0,
-    renewed_at timestamptz not null default now()  -- a hint only: expiry uses no server clock
-);
-
-create table deedbook.ended_sessions (
-    token      bigint primary key,
-    how        text not null,  -- expired, closed, or replaced while its lease may still run
-    keep_until timestamptz not null,
-    beats      bigint,         -- of a replaced session
-    ttl_ms     bigint
-);
-
-create table deedbook.blocks (
-    attempt bigint,
-    number  bigint,
-    horizon bigint not null,
-    body    bytea not null,
-    primary key (attempt, number)
-);
-
-create table deedbook.loads (
-    broker       text primary key,
-    stamp        bigint not null,  -- differs for each report
-    report       bytea not null,
-    published_at timestamptz not null default now()
-);
+-- The functions of the engine. Each call is one READ COMMITTED transaction. Writers lock the row of
+-- `head` until they commit, so positions are in commit order. Earlier releases call them too, so
+-- their arguments and results may only be extended.
 
 -- Restarts, failovers and restores --------------------------------------------------------------
 
--- Evidence that no commit was lost. PostgreSQL keeps the row of an unlogged table across a clean
--- restart only: a crash, a standby and a base backup do not have it. Restoring a dump changes
--- `writer`, and copying the database changes `database`. The xmin alone would not do: a new server
--- that was set up like the old one restores the row under the same transaction ID.
-create unlogged table deedbook.continuity (
-    started  timestamptz not null,
-    database oid not null,
-    writer   text
-);
-
-create function deedbook.database_oid() returns oid language plpgsql stable as $$
+create or replace function deedbook.database_oid() returns oid language plpgsql stable as $$
 begin
     return (select oid from pg_database where datname = current_database());
 end $$;
 
-create function deedbook.mark_continuity() returns void language sql as $$
+create or replace function deedbook.mark_continuity() returns void language sql as $$
     delete from deedbook.continuity;
     insert into deedbook.continuity values (pg_postmaster_start_time(), deedbook.database_oid());
     update deedbook.continuity set writer = concat(tableoid, '/', xmin);
+    update deedbook.lossless set database = deedbook.database_oid();
+    update deedbook.lossless set writer = concat(tableoid, '/', xmin);
 $$;
-select deedbook.mark_continuity();
+
+-- The start of the server at the last `resume`; no row if `continuity` proves nothing. It is
+-- inlined into its callers.
+create or replace function deedbook.continuous_since() returns setof timestamptz
+language sql stable as $$
+    select started from deedbook.continuity where writer = concat(tableoid, '/', xmin)
+        and database = (select oid from pg_database where datname = current_database());
+$$;
 
 -- What happened to the server since the last `resume`: nothing (null), 'restart' or 'loss'. `seen`
 -- is the highest position that the caller has read or written.
-create function deedbook.interruption(h deedbook.head, seen bigint) returns text
+create or replace function deedbook.interruption(h deedbook.head, seen bigint) returns text
 language plpgsql stable as $$
 declare
     since timestamptz;
 begin
-    select started into since from deedbook.continuity
-        where writer = concat(tableoid, '/', xmin) and database = deedbook.database_oid();
-    if not found or (not h.recovering and seen > 0 and seen >= h.floor
+    select * into since from deedbook.continuous_since();
+    if not found then
+        perform from deedbook.lossless
+            where writer = concat(tableoid, '/', xmin) and database = deedbook.database_oid();
+    end if;
+    if not found or (seen > 0 and not h.recovering and seen >= h.floor
             and not exists (select from deedbook.records where position = seen)) then
         return 'loss';
     end if;
-    return case when since <> pg_postmaster_start_time() then 'restart' end;
+    return case when since is distinct from pg_postmaster_start_time() then 'restart' end;
 end $$;
 
 -- Runs before every other call, in its transaction.
-create function deedbook.enter(log_id uuid, seen bigint) returns void language plpgsql stable as $$
+create or replace function deedbook.enter(log_id uuid, seen bigint) returns void
+language plpgsql stable as $$
 declare
     h deedbook.head;
 begin
@@ -120,21 +62,27 @@ begin
     end if;
 end $$;
 
-create function deedbook.lock_head() returns deedbook.head language plpgsql
+-- Makes this transaction wait for the disk, and for synchronous standbys. A SET clause would be
+-- undone before the commit.
+create or replace function deedbook.commit_durably() returns void language plpgsql as $$
+begin
+    if current_setting('synchronous_commit') in ('off', 'local') then
+        perform set_config('synchronous_commit', 'on', true);
+    end if;
+end $$;
+
+create or replace function deedbook.lock_head() returns deedbook.head language plpgsql
 set lock_timeout = '5s' as $$
 declare
     h deedbook.head;
 begin
-    -- A SET clause would be undone before the commit.
-    if current_setting('synchronous_commit') in ('off', 'local') then
-        perform set_config('synchronous_commit', 'on', true);
-    end if;
+    perform deedbook.commit_durably();
     select * into strict h from deedbook.head for update;
     return h;
 end $$;
 
 -- Locks `head` to append. Nothing is appended while the cluster recovers.
-create function deedbook.lock_log() returns deedbook.head language plpgsql as $$
+create or replace function deedbook.lock_log() returns deedbook.head language plpgsql as $$
 declare
     h deedbook.head := deedbook.lock_head();
 begin
@@ -145,9 +93,10 @@ begin
 end $$;
 
 -- Continues after an interruption. Positions jump to the time in microseconds, above any that were
--- lost. After a possible loss all sessions end, and the log stays closed until a broker has waited
--- out every lease and has published a snapshot, which replaces the table of every reader.
-create function deedbook.resume(seen bigint) returns void language plpgsql as $$
+-- lost. After a possible loss all claims are revoked and all sessions end. The log stays closed
+-- until a broker has waited out every lease and has published a snapshot, which replaces the table
+-- of every reader.
+create or replace function deedbook.resume(seen bigint) returns void language plpgsql as $$
 declare
     h deedbook.head := deedbook.lock_head();
     what text := deedbook.interruption(h, seen);
@@ -163,14 +112,32 @@ begin
         update deedbook.head set recovering = true, leader = null, epoch = null;
         with ended as (delete from deedbook.sessions returning token)
         insert into deedbook.ended_sessions select token, 'expired', 'infinity' from ended;
+        update deedbook.fences set fence = ~fence where fence >= 0;
     end if;
     perform deedbook.mark_continuity();
 end $$;
 
+-- For operators: states whether every acknowledged commit survives a crash or failover.
+create or replace function deedbook.declare_lossless(is_lossless boolean default true) returns void
+language sql strict as $$
+    select deedbook.resume(0);
+    delete from deedbook.lossless;
+    insert into deedbook.lossless select deedbook.database_oid() where is_lossless;
+    select deedbook.mark_continuity();
+$$;
+
+-- For operators: starts a recovery after a restore that looks like a restart or a failover.
+create or replace function deedbook.declare_loss() returns void language sql as $$
+    select deedbook.lock_head();
+    delete from deedbook.continuity;
+    update deedbook.lossless set writer = null;
+    select deedbook.resume(0);
+$$;
+
 -- The log ---------------------------------------------------------------------------------------
 
 -- Lets an unused log continue another one. False if it has been used.
-create function deedbook.begin_after(last bigint) returns boolean language plpgsql as $$
+create or replace function deedbook.begin_after(last bigint) returns boolean language plpgsql as $$
 declare
     h deedbook.head := deedbook.lock_head();
 begin
@@ -181,12 +148,9 @@ begin
     return true;
 end $$;
 
-create type deedbook.entry as (
-    session bigint, counter bigint, if_session bigint, if_epoch bigint, body bytea
-);
-
 -- One row for each entry: its position, or null if its condition does not hold.
-create function deedbook.append(entries deedbook.entry[]) returns table (at bigint, already boolean)
+create or replace function deedbook.append(entries deedbook.entry[])
+returns table (at bigint, already boolean)
 language plpgsql as $$
 declare
     h deedbook.head := deedbook.lock_log();
@@ -210,7 +174,8 @@ end $$;
 -- A page of records from a position on. The kind of the last row is 'more' if another page follows,
 -- 'trimmed' if the records are gone, and otherwise 'end', with the position of the next record.
 -- STABLE, so all of it is one snapshot.
-create function deedbook.read(first bigint) returns table (at bigint, what text, who bigint, hex text)
+create or replace function deedbook.read(first bigint)
+returns table (at bigint, what text, who bigint, hex text)
 language plpgsql stable as $$
 declare
     content bytea;
@@ -238,7 +203,7 @@ end $$;
 
 -- Deletes a portion of the records below a position, if the snapshot covers them. Returns the
 -- horizon of the snapshot, and whether any are left.
-create function deedbook.trim(below bigint, out covered bigint, out more boolean)
+create or replace function deedbook.trim(below bigint, out covered bigint, out more boolean)
 language plpgsql as $$
 begin
     covered := (deedbook.lock_head()).horizon;
@@ -253,7 +218,7 @@ end $$;
 -- Snapshots -------------------------------------------------------------------------------------
 
 -- Why a snapshot cannot be published; null if it can. Epoch 0 is the snapshot that ends a recovery.
-create function deedbook.refusal(h deedbook.head, wanted bigint, by_epoch bigint,
+create or replace function deedbook.refusal(h deedbook.head, wanted bigint, by_epoch bigint,
     out why text, out at bigint) language plpgsql as $$
 begin
     if (by_epoch = h.epoch or (by_epoch = 0 and h.recovering and wanted = h.next)) is not true then
@@ -265,7 +230,8 @@ begin
     end if;
 end $$;
 
-create function deedbook.publish(wanted bigint, by_epoch bigint, mine bigint, total bigint,
+create or replace function deedbook.publish(wanted bigint, by_epoch bigint, mine bigint,
+    total bigint,
     out why text, out at bigint) language plpgsql as $$
 declare
     h deedbook.head := deedbook.lock_head();
@@ -289,37 +255,72 @@ end $$;
 
 -- Sessions and leadership -----------------------------------------------------------------------
 
+-- Membership as of one snapshot. `number` is the epoch of the leader, or the heartbeat count of a
+-- session.
+create or replace view deedbook.members (kind, token, number, ttl_ms, rules, broker, overdue,
+    metadata) as
+    select case when draining then 'draining' else 'active' end, token, beats + coalesce(beat, 0),
+        ttl_ms, rules, broker,
+        coalesce(newest.renewed_at, s.renewed_at) + ttl_ms * interval '1 ms' < now(), metadata
+        from deedbook.sessions s left join lateral (select beat, renewed_at
+            from deedbook.heartbeats where token = s.token order by beat desc limit 1) newest on true
+    union all select how, token, beats, ttl_ms, null, null, null, null from deedbook.ended_sessions
+        where keep_until > now()
+    union all select 'leader', leader, epoch, null, null, null, null, null from deedbook.head
+        where leader is not null
+    union all select 'recovering', next, null, ttl_ms, null, null, null, null from deedbook.head
+        where recovering
+    union all select 'newest', newest_member, null, null, null, null, null, null from deedbook.head;
+
+-- The heartbeat count of a session, which stays as it is until the transaction ends. Null if the
+-- session has ended.
+create or replace function deedbook.lock_beats(session bigint) returns bigint language plpgsql
+set enable_seqscan = off set enable_sort = off set jit = off as $$
+declare
+    base bigint;
+begin
+    select beats into base from deedbook.sessions where token = session for no key update;
+    return base + coalesce(
+        (select beat from deedbook.heartbeats where token = session order by beat desc limit 1), 0);
+end $$;
+
 -- Appends a membership record. The caller holds the lock of `head`.
-create function deedbook.record_member(what text, who bigint, name text default null) returns bigint
+create or replace function deedbook.record_member(what text, who bigint, name text default null)
+returns bigint
 language sql as $$
     with moved as (update deedbook.head set next = next + 1, newest_member = next returning next)
     insert into deedbook.records select next - 1, what, who, null, convert_to(name, 'UTF8') from moved
     returning position;
 $$;
 
-create function deedbook.drain(session bigint) returns bigint language plpgsql as $$
+create or replace function deedbook.drain(session bigint) returns bigint language plpgsql as $$
 begin
     perform deedbook.lock_head();
     update deedbook.sessions set draining = true where token = session;
     return case when found then deedbook.record_member('draining', session) end;
 end $$;
 
-create function deedbook.register(name text, knows bigint, ttl bigint, is_guest boolean)
-returns bigint language plpgsql as $$
+create or replace function deedbook.register(name text, knows bigint, ttl bigint, is_guest boolean,
+    announced text default null) returns bigint language plpgsql as $$
 declare
     replaced deedbook.sessions;
+    last_beats bigint;
     session bigint;
 begin
     perform deedbook.lock_log();
+    delete from deedbook.loads where broker in (select broker from deedbook.loads
+        where published_at < now() - interval '1 hour' for update skip locked);
+    select deedbook.lock_beats(token) into last_beats from deedbook.sessions where broker = name;
     delete from deedbook.sessions where broker = name returning * into replaced;
     if found then
         update deedbook.head set leader = null, epoch = null where leader = replaced.token;
         delete from deedbook.ended_sessions where keep_until < now();
         insert into deedbook.ended_sessions values (replaced.token, 'replaced',
-            now() + replaced.ttl_ms * interval '6 ms', replaced.beats, replaced.ttl_ms);
+            now() + replaced.ttl_ms * interval '6 ms', last_beats, replaced.ttl_ms);
     end if;
     session := deedbook.record_member('joined', null, name);
-    insert into deedbook.sessions (token, broker, rules, ttl_ms) values (session, name, knows, ttl);
+    insert into deedbook.sessions (token, broker, rules, ttl_ms, metadata)
+        values (session, name, knows, ttl, announced);
     if is_guest then
         perform deedbook.drain(session);
     else
@@ -328,22 +329,35 @@ begin
     return session;
 end $$;
 
--- A heartbeat waits neither for `head` nor for the disk: whatever loses it ends all sessions.
-create function deedbook.renew(session bigint) returns void language sql as $$
-    select set_config('synchronous_commit', 'off', true);
-    update deedbook.sessions set beats = beats + 1, renewed_at = now() where token = session;
-$$;
+-- A heartbeat waits neither for `head` nor for the disk. Whatever loses it leads to `resume`, which
+-- changes every count. The settings keep a plan for a small table from being reused on a large one.
+create or replace function deedbook.renew(session bigint) returns void language plpgsql
+set enable_seqscan = off set enable_sort = off set jit = off as $$
+begin
+    perform set_config('synchronous_commit', 'off', true);
+    perform from deedbook.sessions where token = session for no key update;
+    if found then
+        update deedbook.heartbeats set beat = beat + 1, renewed_at = now()
+            where token = session and beat = (select beat from deedbook.heartbeats
+                where token = session order by beat desc limit 1);
+        if not found then
+            insert into deedbook.heartbeats values (session, 1);
+        end if;
+    end if;
+end $$;
 
 -- Ends a session. To expire one, pass the heartbeat count that has not changed for its TTL.
-create function deedbook.leave(session bigint, reason text, if_beats bigint) returns bigint
+create or replace function deedbook.leave(session bigint, reason text, if_beats bigint)
+returns bigint
 language plpgsql as $$
 declare
     ttl bigint;
 begin
     perform deedbook.lock_head();
-    delete from deedbook.sessions where token = session and beats = coalesce(if_beats, beats)
-        returning ttl_ms into ttl;
-    if not found then
+    if if_beats is null or if_beats = deedbook.lock_beats(session) then
+        delete from deedbook.sessions where token = session returning ttl_ms into ttl;
+    end if;
+    if ttl is null then
         -- It may have been replaced, which does not end its lease.
         update deedbook.ended_sessions set how = 'expired' where token = session and beats = if_beats;
         return null;
@@ -356,7 +370,7 @@ begin
     return deedbook.record_member('left', session);
 end $$;
 
-create function deedbook.campaign(session bigint, out alive boolean, out elected bigint)
+create or replace function deedbook.campaign(session bigint, out alive boolean, out elected bigint)
 language plpgsql as $$
 declare
     h deedbook.head := deedbook.lock_head();
@@ -365,42 +379,31 @@ begin
     if alive and h.leader is null then
         elected := deedbook.record_member('elected', session);
         update deedbook.head set leader = session, epoch = elected;
+    else
+        -- Nothing has changed, so the other candidates need not wait for the disk.
+        perform set_config('synchronous_commit', 'off', true);
     end if;
 end $$;
 
-create function deedbook.resign(ending bigint) returns bigint language plpgsql as $$
+create or replace function deedbook.resign(ending bigint) returns bigint language plpgsql as $$
 begin
     perform deedbook.lock_head();
     update deedbook.head set leader = null, epoch = null where epoch = ending;
     return case when found then deedbook.record_member('resigned', ending) end;
 end $$;
 
--- Membership as of one snapshot. `number` is the epoch of the leader, or the heartbeat count of a
--- session.
-create view deedbook.members (kind, token, number, ttl_ms, rules, broker, overdue) as
-    select case when draining then 'draining' else 'active' end, token, beats, ttl_ms, rules, broker,
-        renewed_at + ttl_ms * interval '1 ms' < now() from deedbook.sessions
-    union all select how, token, beats, ttl_ms, null, null, null from deedbook.ended_sessions
-        where keep_until > now()
-    union all select 'leader', leader, epoch, null, null, null, null from deedbook.head
-        where leader is not null
-    union all select 'recovering', next, null, ttl_ms, null, null, null from deedbook.head
-        where recovering
-    union all select 'newest', newest_member, null, null, null, null, null from deedbook.head;
-
 -- Load reports ----------------------------------------------------------------------------------
 
-create function deedbook.put_load(name text, new_stamp bigint, body bytea) returns void
+create or replace function deedbook.put_load(name text, new_stamp bigint, body bytea) returns void
 language sql as $$
     select set_config('synchronous_commit', 'off', true);
     insert into deedbook.loads values (name, new_stamp, body) on conflict (broker)
         do update set stamp = new_stamp, report = body, published_at = now();
-    delete from deedbook.loads where broker in (select broker from deedbook.loads
-        where published_at < now() - interval '1 hour' for update skip locked);
 $$;
 
 -- The reports of the last three minutes, without the bodies that the caller has already.
-create function deedbook.get_loads(known bigint[]) returns table (name text, number bigint, hex text)
+create or replace function deedbook.get_loads(known bigint[])
+returns table (name text, number bigint, hex text)
 language sql stable as $$
     select broker, stamp, case when stamp <> all (known) then encode(report, 'hex') end
     from deedbook.loads where published_at > now() - interval '3 minutes';

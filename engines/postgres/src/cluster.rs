@@ -58,7 +58,7 @@ impl PostgresCluster {
         let pool = Pool::new(address, CONNECTIONS_MAX, options.timeout)?;
         let thread = Arc::new(Thread::start()?);
         Ok(Arc::clone(&thread).run(async move {
-            let (id, _) = schema::open(&pool, &options).await?;
+            let id = schema::open(&pool, &options).await?;
             let database = Arc::new(Database::new(pool, id));
             let link = Link { database, thread };
             let log = Arc::new(PostgresLog::new(link.clone()));

@@ -7,9 +7,11 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use tokio_postgres::error::{Severity, SqlState};
 
-/// The SQLSTATE codes that the functions of the schema raise.
+/// The SQLSTATE codes that the engine handles. Those of class DB come from its own functions.
 pub(crate) mod code {
     pub(crate) const READ_ONLY: &str = "25006";
+    pub(crate) const NO_FUNCTION: &str = "42883";
+    pub(crate) const LOCK_TIMEOUT: &str = "55P03";
     pub(crate) const FENCED: &str = "DB001";
     pub(crate) const OTHER_LOG: &str = "DB002";
     pub(crate) const INTERRUPTED: &str = "DB003";
@@ -49,7 +51,8 @@ pub enum Error {
         /// What happened.
         message: String,
     },
-    /// A later owner has claimed keys of the bundle, or this owner never claimed it.
+    /// A later owner has claimed keys of the bundle, the server may have lost commits since this
+    /// owner claimed it, or this owner never claimed it.
     #[error("fence {fence} of {bundle} is stale or was never claimed")]
     #[non_exhaustive]
     Fenced {

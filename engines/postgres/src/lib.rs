@@ -13,6 +13,7 @@
 
 mod address;
 mod cluster;
+mod doubts;
 mod error;
 mod expiry;
 mod link;

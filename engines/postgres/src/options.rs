@@ -53,7 +53,7 @@ impl Options {
         self
     }
 
-    /// Fails if the schema does not exist, instead of creating it.
+    /// Never creates or upgrades the schema, and fails if it does not exist.
     #[must_use]
     pub const fn existing(mut self) -> Self {
         self.may_create = false;

@@ -1,25 +1,29 @@
-//! Finds, creates and prints the schema.
+//! Finds, creates, upgrades and prints the schema.
 
 use crate::address::Address;
-use crate::error::Error;
+use crate::error::{Error, code};
 use crate::options::Options;
 use crate::pool::Pool;
 use crate::sql::Row;
 use deedbook::ids::LogId;
 use std::sync::Arc;
 
-/// The version in the table `head`. Version 1 has the same tables, but no procedure `guarded`.
-const VERSION: u64 = 2;
+/// The version in the table `head`. The engine also runs on the earlier ones.
+const VERSION: u64 = 3;
+
+/// How often to try an upgrade that does not get its locks in time.
+const UPGRADE_ATTEMPTS: usize = 3;
 
 /// Tables and functions, written for the default schema.
 const OBJECTS: &str = concat!(
+    include_str!("../sql/tables.sql"),
     include_str!("../sql/log.sql"),
     include_str!("../sql/fences.sql")
 );
 
 impl Address {
-    /// The SQL that creates the schema of this address, for a migration tool. Run it in one
-    /// transaction. Without it, the first broker creates the schema.
+    /// The SQL that creates or upgrades the schema of this address, for a migration tool. Run it in
+    /// one transaction. Without it, the first broker does so.
     #[must_use]
     pub fn schema_sql(&self) -> String {
         let schema = &self.schema;
@@ -32,22 +36,39 @@ impl Address {
     }
 }
 
-/// The id of the schema's log, and its version. Creates the schema if it is missing and that is
-/// allowed.
-pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<(LogId, u64), Error> {
-    if let Some(found) = find(pool).await? {
-        return Ok(found);
-    }
+/// Returns the id of the schema's log. Creates or upgrades the schema if the options allow it.
+pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, Error> {
     let address = pool.address.to_string();
-    if !options.may_create {
-        return Err(Error::NoLog { address });
+    match find(pool).await? {
+        Some((id, version)) => {
+            let attempts = if options.may_create && version < VERSION {
+                UPGRADE_ATTEMPTS
+            } else {
+                0
+            };
+            // A role that does not own the schema keeps using the version that is there.
+            for _ in 0..attempts {
+                match apply(pool).await {
+                    Err(error) if error.has_code(code::LOCK_TIMEOUT) => {}
+                    _ => break,
+                }
+            }
+            Ok(id)
+        }
+        None if options.may_create => {
+            let created = apply(pool).await;
+            let found = find(pool).await?.map(|(id, _)| id);
+            found.ok_or_else(|| created.err().unwrap_or(Error::NoLog { address }))
+        }
+        None => Err(Error::NoLog { address }),
     }
-    // Of brokers that start together, one creates the schema and the others find it afterwards.
+}
+
+/// Runs the script. Brokers that start together take turns.
+async fn apply(pool: &Arc<Pool>) -> Result<(), Error> {
     let (schema, sql) = (&pool.address.schema, pool.address.schema_sql());
-    let create = format!("select pg_advisory_xact_lock(hashtextextended('{schema}', 0)); {sql}");
-    let created = pool.run(&create).await;
-    let found = find(pool).await?;
-    found.ok_or_else(|| created.err().unwrap_or(Error::NoLog { address }))
+    let script = format!("select pg_advisory_xact_lock(hashtextextended('{schema}', 0)); {sql}");
+    pool.run(&script).await.map(drop)
 }
 
 async fn find(pool: &Arc<Pool>) -> Result<Option<(LogId, u64)>, Error> {

@@ -2,6 +2,7 @@
 
 use crate::address::Address;
 use crate::cluster::PostgresCluster;
+use crate::doubts::Doubts;
 use crate::error::{Error, code};
 use crate::options::Options;
 use crate::pool::{Connection, Pool};
@@ -51,8 +52,7 @@ pub struct FencedStore {
     pool: Arc<Pool>,
     /// Apart from `pool`, so that claims and transactions never wait for each other's connections.
     claims: Arc<Pool>,
-    /// The statement that guards a transaction, without its arguments.
-    guard: Arc<str>,
+    doubts: Arc<Doubts>,
     options: Options,
 }
 
@@ -75,7 +75,28 @@ impl<T: Default + Send + Sync + 'static> AsyncHandler for Claiming<T> {
 /// named statement.
 #[derive(Debug)]
 #[must_use = "it rolls back unless it is committed"]
-pub struct Transaction(Connection);
+pub struct Transaction {
+    // Declared first, so that the doubt is recorded before the connection is free again.
+    outcome: Outcome,
+    connection: Connection,
+}
+
+/// Records a doubt if it is dropped between the start of a commit and its answer.
+#[derive(Debug)]
+struct Outcome {
+    doubts: Arc<Doubts>,
+    bundle: BundleId,
+    fence: Fence,
+    is_unknown: bool,
+}
+
+impl Drop for Outcome {
+    fn drop(&mut self) {
+        if self.is_unknown {
+            self.doubts.add(&self.bundle, self.fence);
+        }
+    }
+}
 
 impl FencedStore {
     /// Connects to the database at an [`Address`], and creates the schema on first use. The
@@ -87,15 +108,11 @@ impl FencedStore {
     pub async fn connect(url: &str, options: Options) -> Result<Self, Error> {
         let address: Address = url.parse()?;
         let pool = Pool::new(address.clone(), options.connections, options.timeout)?;
-        let schema = &address.schema;
-        let guard = match schema::open(&pool, &options).await? {
-            (_, 1) => format!("select {schema}.guard"),
-            _ => format!("call {schema}.guarded"),
-        };
+        schema::open(&pool, &options).await?;
         Ok(Self {
             pool,
             claims: Pool::new(address, CLAIMS_MAX, options.timeout)?,
-            guard: guard.into(),
+            doubts: Arc::default(),
             options,
         })
     }
@@ -136,20 +153,54 @@ impl FencedStore {
     /// Begins a transaction, at the database's default isolation level, that a later owner's claim
     /// cannot overtake. Write only keys of this bundle in it. The guard costs no extra round trip.
     ///
+    /// If the outcome of an earlier commit of this ownership is unknown, it first waits up to 1
+    /// second for the ownership's open transactions, and then terminates them.
+    ///
     /// # Errors
     ///
-    /// [`Error::Fenced`] if a later owner has claimed keys of the bundle, or this owner did not
-    /// claim it. That is [reported](Served::fence_rejected) to the broker, which gives the bundle
-    /// up. Other errors if the call fails.
+    /// [`Error::Fenced`] if a later owner has claimed keys of the bundle, the server may have lost
+    /// commits since the claim, or this owner did not claim it. That is
+    /// [reported](Served::fence_rejected) to the broker, which gives the bundle up. Other errors if
+    /// the call fails.
     pub async fn begin<T>(&self, served: &Served<T>) -> Result<Transaction, Error> {
         let (bundle, fence) = (served.bundle(), served.fence());
+        let (schema, arguments) = (&self.pool.address.schema, arguments(bundle, fence));
+        let settle = || self.settle(bundle, fence);
+        // The commit in doubt may hold the last connection, and another may arise during the wait.
+        self.doubts.resolve(bundle, fence, settle).await?;
         let mut connection = self.pool.lend("rollback").await?;
-        let begin = format!("begin; {}({})", self.guard, arguments(bundle, fence));
+        self.doubts.resolve(bundle, fence, settle).await?;
+        let begin = format!("begin; select {schema}.guard({arguments})");
         let begun = connection.send(&begin).await.map_err(fenced(bundle, fence));
         if let Err(Error::Fenced { .. }) = begun {
             served.fence_rejected();
         }
-        begun.map(|_| Transaction(connection))
+        begun?;
+        let outcome = Outcome {
+            doubts: Arc::clone(&self.doubts),
+            bundle: bundle.clone(),
+            fence,
+            is_unknown: false,
+        };
+        Ok(Transaction {
+            outcome,
+            connection,
+        })
+    }
+
+    async fn settle(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
+        let (schema, arguments) = (&self.claims.address.schema, arguments(bundle, fence));
+        let settle = format!("select {schema}.settle({arguments})");
+        match self.claims.run(&settle).await {
+            // Schemas before version 3 have only the part that waits.
+            Err(error) if error.has_code(code::NO_FUNCTION) => {
+                let namespace = sql::text(bundle.namespace().as_str());
+                let gate = format!("gate({namespace}, {}, {fence})", bundle.range().lower());
+                let close = format!("select {schema}.close_gate({schema}.{gate}, now() + '1s')");
+                self.claims.run(&close).await.map(drop)
+            }
+            settled => settled.map(drop),
+        }
     }
 
     /// A connection without a guard, for migrations and for reading.
@@ -188,11 +239,16 @@ impl Transaction {
     ///
     /// [`Error::Refused`] if it was rolled back, also because an earlier statement failed, or if a
     /// statement of yours has already ended it.
-    /// [`Error::Unknown`] if it may have committed: drop what you have cached of its keys.
+    /// [`Error::Unknown`] if it may have committed: drop what you have cached of its keys, and
+    /// read them again in a new transaction. That one begins only when the outcome is final. The
+    /// same holds if this future is dropped.
     pub async fn commit(mut self) -> Result<(), Error> {
+        self.outcome.is_unknown = true;
         // COMMIT alone reports success for a transaction that has failed or was rolled back.
-        self.0.send("savepoint intact; commit").await?;
-        self.0.cleanup = None;
+        let answer = self.connection.send("savepoint intact; commit").await;
+        self.outcome.is_unknown = matches!(answer, Err(Error::Unknown { .. }));
+        answer?;
+        self.connection.cleanup = None;
         Ok(())
     }
 }
@@ -201,6 +257,6 @@ impl Deref for Transaction {
     type Target = Client;
 
     fn deref(&self) -> &Client {
-        &self.0
+        &self.connection
     }
 }

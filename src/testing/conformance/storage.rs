@@ -25,6 +25,16 @@ pub trait FencedStorage: Sync {
     /// Fails if a higher fencing token has claimed any of its keys.
     fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Box<dyn Error>>;
 
+    /// What an owner does after a write whose outcome is unknown, before it reads again. When it
+    /// returns, that write has taken effect or never will. The default repeats the claim.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the storage cannot be reached.
+    fn settle(&self, bundle: &BundleId, fence: Fence) -> Result<(), Box<dyn Error>> {
+        self.claim(bundle, fence)
+    }
+
     /// The committed value of a key, if it has one.
     fn read(&self, namespace: &Namespace, key: u32) -> Option<u64>;
 
@@ -45,7 +55,8 @@ pub trait FencedStorage: Sync {
 }
 
 /// Tests that an empty storage fences stale owners: at a transfer, a split and a merge, during a
-/// slow commit, and in a race. It takes a few seconds. `docs/fencing.md` explains the rule.
+/// slow commit, and in a race. It also tests that an owner can settle its own slow commit. It takes
+/// a few seconds. `docs/fencing.md` explains the rule.
 ///
 /// # Panics
 ///
@@ -60,6 +71,7 @@ pub fn check_storage(storage: &dyn FencedStorage) {
     case("fencing/merge").merge();
     case("fencing/stale-claim").stale_claim();
     case("fencing/slow-commit").slow_commit();
+    case("fencing/unknown-commit").unknown_commit();
     case("fencing/race").race();
 }
 
@@ -155,7 +167,22 @@ impl Case<'_> {
     }
 
     fn slow_commit(&self) {
-        let (bundle, fence) = self.claim(0, u32::MAX, 10);
+        let rule = "a slow commit cannot land after the successor has claimed and read";
+        self.overtake(rule, |_| drop(self.claim(0, MIDDLE, 20)));
+    }
+
+    fn unknown_commit(&self) {
+        let rule = "a commit with an unknown outcome cannot land after its owner has settled it";
+        let owner = self.overtake(rule, |(bundle, fence)| {
+            kept("an owner can settle", self.storage.settle(bundle, *fence));
+        });
+        self.accepts(&owner, 7);
+    }
+
+    /// Stalls a write before its commit, runs `barrier`, and checks that the next read is final.
+    fn overtake(&self, rule: &str, barrier: impl FnOnce(&Owner)) -> Owner {
+        let owner = self.claim(0, u32::MAX, 10);
+        let (bundle, fence) = owner.clone();
         let (stalls, stalled) = mpsc::channel();
         let (has_read, successor_done) = mpsc::channel();
         let seen = thread::scope(|scope| {
@@ -171,14 +198,15 @@ impl Case<'_> {
                 "a write calls `before_commit`",
                 stalled.recv_timeout(PATIENCE),
             );
-            self.claim(0, MIDDLE, 20);
+            barrier(&owner);
             let seen = self.read(7);
             let _ = has_read.send(());
             seen
         });
         if self.read(7) != seen {
-            broken("a slow commit cannot land after the successor has claimed and read");
+            broken(rule);
         }
+        owner
     }
 
     /// Owners count from their caches while their successors take over, split and merge.

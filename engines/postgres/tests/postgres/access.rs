@@ -1,13 +1,11 @@
-//! Addresses, passwords, TLS, names, load reports, and the schema with its stored data.
+//! Addresses, passwords, TLS, names, load reports, and the creation of the schema.
 
 use crate::faults::append;
-use crate::fencing::serve;
 use crate::server::{PASSWORD, Postgres, connect, eventually, options, until};
 use deedbook::planner::LoadReport;
-use deedbook::table::{Reader, ReaderEvent};
 use deedbook::testing::conformance::broker;
-use deedbook::{BrokerId, BundleId, Fence};
-use deedbook_postgres::{Address, Error, FencedStore, PostgresCluster};
+use deedbook::{BrokerId, BundleId};
+use deedbook_postgres::{Address, Error, PostgresCluster};
 use std::thread;
 use std::time::Duration;
 
@@ -185,7 +183,7 @@ fn brokers_that_start_together_create_one_schema_for_each_cluster() {
         .map(|id| id.join().unwrap());
     assert!(a == b && b == c && c != other);
 
-    server.admin("update other.head set version = 3");
+    server.admin("update other.head set version = 4");
     assert!(refusal(&format!("{}?schema=other", server.url())).contains("upgrade first"));
 }
 
@@ -203,59 +201,4 @@ fn a_printed_schema_serves_a_role_that_only_has_access_to_rows() {
     );
     cluster.registry().register(&broker(1)).unwrap();
     append(&cluster, 1).unwrap();
-}
-
-#[test]
-fn a_dump_of_schema_version_1_opens() {
-    opens(include_str!("../golden/v1.sql"));
-}
-
-#[test]
-fn a_dump_of_schema_version_2_opens() {
-    opens(include_str!("../golden/v2.sql"));
-}
-
-/// Each dump is of a cluster in which `a:1` owned the lower and `b:1` the upper half of
-/// `acme/orders`, the first since before the snapshot and the second since after it. Fence 7 has
-/// claimed the lower half.
-fn opens(dump: &str) {
-    let server = Postgres::start();
-    server.script(dump);
-    server.admin("update deedbook.loads set published_at = now()");
-    let cluster = server.connect(options().existing().session_ttl(Duration::from_secs(1)));
-    until("a broker registers", || {
-        cluster.registry().register(&broker(1)).is_ok()
-    });
-    append(&cluster, 1).unwrap();
-
-    let mut reader = Reader::new(cluster.log());
-    until("the log is read", || {
-        matches!(reader.poll().unwrap(), Some(ReaderEvent::CaughtUp { .. }))
-    });
-    let owner = |(bundle, row): (&BundleId, &deedbook::state::Row)| {
-        format!("{bundle} {}", row.record.holder().unwrap().broker)
-    };
-    let expected = [
-        "acme/orders/0x00000000_0x80000000 a:1",
-        "acme/orders/0x80000000_0xffffffff b:1",
-    ];
-    assert_eq!(
-        reader.table().rows().map(owner).collect::<Vec<_>>(),
-        expected
-    );
-    assert_eq!(cluster.loads().collect().len(), 1);
-    assert_eq!(
-        cluster.loads().profiles()[&"a:1".parse().unwrap()].labels["zone"],
-        "eu"
-    );
-
-    let (_broker, served) = serve("acme/new");
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let store = FencedStore::connect(&server.url(), options().existing()).await;
-        let (store, lower) = (store.unwrap(), "acme/orders/0x00000000_0x80000000".parse());
-        let stale = store.claim(&lower.unwrap(), Fence::new(6)).await;
-        assert!(matches!(stale, Err(Error::Fenced { .. })));
-        store.claim(served.bundle(), served.fence()).await.unwrap();
-        store.begin(&served).await.unwrap().commit().await.unwrap();
-    });
 }

@@ -1,6 +1,6 @@
 //! The SQL functions `claim` and `guard`, the wrapper around them, and designs that do not work.
 
-use crate::server::{PATIENCE, Postgres, eventually, options, until};
+use crate::server::{PASSWORD, PATIENCE, Postgres, eventually, options, until};
 use deedbook::testing::conformance::{FencedStorage, check_storage};
 use deedbook::{BundleId, Channel, Cluster, Cuts, Fence, KeyRange, Namespace, Route, Served};
 use deedbook_postgres::tokio_postgres::SimpleQueryMessage;
@@ -18,11 +18,12 @@ const DATA: &str = "create table data (
 const WRITE: &str = "insert into data values (:namespace, :key, :value, :fence)
     on conflict (namespace, key) do update set value = :value, fence = :fence";
 
-/// A storage that is defined by two pieces of SQL, with variables as in `psql`.
+/// A storage that is defined by pieces of SQL, with variables as in `psql`.
 struct Design {
     store: FencedStore,
     runtime: Runtime,
     claim: String,
+    settle: String,
     /// Begins a transaction, and fails if the fence is stale.
     check: String,
 }
@@ -41,6 +42,7 @@ impl Design {
         Self {
             store,
             runtime,
+            settle: claim.clone(),
             claim,
             check,
         }
@@ -51,8 +53,9 @@ impl Design {
         let page = include_str!("../../../../docs/fencing.md");
         let mut blocks = page.split("```sql\n").skip(1);
         let mut next = || blocks.next().unwrap().split("```").next().unwrap();
-        let (claim, write) = (next(), next());
-        Self::new(server, url, claim, write.split("UPDATE").next().unwrap())
+        let (claim, write, settle) = (next(), next(), next().to_owned());
+        let design = Self::new(server, url, claim, write.split("UPDATE").next().unwrap());
+        Self { settle, ..design }
     }
 
     fn connection(&self) -> Connection {
@@ -78,6 +81,10 @@ fn fill(sql: &str, bundle: &BundleId, fence: Fence) -> String {
 impl FencedStorage for Design {
     fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Box<dyn StdError>> {
         self.run(&self.connection(), &fill(&self.claim, bundle, fence))
+    }
+
+    fn settle(&self, bundle: &BundleId, fence: Fence) -> Result<(), Box<dyn StdError>> {
+        self.run(&self.connection(), &fill(&self.settle, bundle, fence))
     }
 
     fn read(&self, namespace: &Namespace, key: u32) -> Option<u64> {
@@ -112,15 +119,26 @@ fn the_documented_sql_passes_the_suite_at_every_isolation_level_and_through_the_
     let (_pooler, pooled) = server.pooler();
     for level in ["read committed", "repeatable read", "serializable"] {
         server.set("default_transaction_isolation", level);
-        check_storage(&Design::documented(&server, &server.url()));
-        // The guard as `FencedStore` calls it.
-        let mut design = Design::documented(&server, &pooled);
-        design.check = design
-            .check
-            .replace("SELECT deedbook.guard", "CALL deedbook.guarded");
-        assert!(design.check.contains("CALL"));
-        check_storage(&design);
+        let url = if level == "read committed" {
+            &pooled
+        } else {
+            &server.url()
+        };
+        check_storage(&Design::documented(&server, url));
     }
+}
+
+#[test]
+fn the_suite_fails_an_owner_that_reads_on_after_an_unknown_commit() {
+    let server = Postgres::start();
+    // On a busy machine the read may be slower than the slow commit.
+    until("the suite fails", || {
+        let mut design = Design::documented(&server, &server.url());
+        design.settle.clear();
+        let failure = catch_unwind(AssertUnwindSafe(|| check_storage(&design))).err();
+        let failure = failure.and_then(|failure| failure.downcast::<String>().ok());
+        failure.is_some_and(|failure| failure.contains("unknown outcome"))
+    });
 }
 
 #[test]
@@ -357,4 +375,23 @@ fn a_client_paused_before_the_commit_of_its_claim_does_not_block_the_namespace()
     design.run(&other, claim).unwrap();
     design.run(&paused, "commit").unwrap_err();
     assert_eq!(server.admin("select fence from deedbook.fences"), "2");
+}
+
+#[test]
+fn a_claim_terminates_a_paused_owner_after_set_role() {
+    let server = Postgres::start();
+    server.admin(&format!(
+        "create role member login password '{PASSWORD}' in role app;
+         alter role member set role app"
+    ));
+    let design = Design::documented(&server, &server.url().replace("app:", "member:"));
+    let (paused, successor) = (design.connection(), design.connection());
+    let claim = |fence| format!("select deedbook.claim('a/b', 0, 9, {fence}, '0')");
+    design.run(&paused, &claim(1)).unwrap();
+    let guard = "begin; select deedbook.guard('a/b', 0, 9, 1)";
+    design.run(&paused, guard).unwrap();
+    let keeps_its_role = "select 1 / (current_user = 'app')::int";
+    let statements = format!("{}; {keeps_its_role}", claim(2));
+    design.run(&successor, &statements).unwrap();
+    design.run(&paused, "commit").unwrap_err();
 }

@@ -287,7 +287,15 @@ impl Postgres {
     }
 
     pub(crate) fn dump(&self) -> String {
-        output(self.command("pg_dump").args(["-ndeedbook", "-O"]))
+        self.dump_with(&[])
+    }
+
+    pub(crate) fn dump_with(&self, flags: &[&str]) -> String {
+        output(
+            self.command("pg_dump")
+                .args(["-ndeedbook", "-O"])
+                .args(flags),
+        )
     }
 
     /// Copies the files of the stopped server.

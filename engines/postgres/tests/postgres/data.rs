@@ -1,0 +1,168 @@
+//! An owner's cache stays true: after a commit with an unknown outcome, and after lost commits.
+
+use crate::fencing::serve;
+use crate::server::{Postgres, eventually, options, until};
+use deedbook::{Fence, Served};
+use deedbook_postgres::{Error, FencedStore, Options};
+use std::pin::pin;
+use std::task::{Context, Waker};
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+/// Starts a call and drops it, as a web framework does when its client leaves.
+pub(crate) fn abandon(call: impl Future) {
+    let _ = pin!(call).poll(&mut Context::from_waker(Waker::noop()));
+}
+
+/// A store that has claimed the bundle of a cluster on another engine.
+pub(crate) struct Owner {
+    pub(crate) runtime: Runtime,
+    pub(crate) store: FencedStore,
+    pub(crate) served: Served,
+    _broker: deedbook::Channel,
+}
+
+impl Owner {
+    pub(crate) fn start(url: &str, options: Options) -> Self {
+        let (runtime, (_broker, served)) = (Runtime::new().unwrap(), serve("a/b"));
+        let store = eventually("the bundle is claimed", || {
+            let store = runtime.block_on(FencedStore::connect(url, options.clone()));
+            let store = store.ok()?;
+            let claimed = runtime.block_on(store.claim(served.bundle(), served.fence()));
+            claimed.ok().map(|()| store)
+        });
+        Self {
+            runtime,
+            store,
+            served,
+            _broker,
+        }
+    }
+
+    /// Whether the guard rejects the fence, once the server answers.
+    fn is_fenced(&self) -> bool {
+        eventually("the guard answers", || {
+            match self.runtime.block_on(self.store.begin(&self.served)) {
+                Ok(_) => Some(false),
+                Err(error) => matches!(error, Error::Fenced { .. }).then_some(true),
+            }
+        })
+    }
+
+    fn claim(&self, fence: u64) -> Result<(), Error> {
+        let claim = self.store.claim(self.served.bundle(), Fence::new(fence));
+        self.runtime.block_on(claim)
+    }
+}
+
+#[test]
+fn a_commit_in_doubt_is_over_before_the_next_transaction_begins() {
+    let server = Postgres::start();
+    // As with a stalled disk, the commit cannot be cancelled.
+    server.script(
+        "create table data (value int);
+         create function stall() returns trigger language plpgsql as $$ begin loop
+             begin perform pg_sleep(600); exception when query_canceled then null; end;
+         end loop; end $$;
+         create constraint trigger stall after insert on data deferrable initially deferred
+             for each row execute function stall()",
+    );
+    let stalled = "select count(*) from pg_stat_activity where query like '%commit'
+        and state = 'active' and usename = 'app'";
+    let owner = Owner::start(&server.url(), options().timeout(Duration::from_secs(2)));
+    let begin = || {
+        eventually("a transaction begins", || {
+            owner
+                .runtime
+                .block_on(owner.store.begin(&owner.served))
+                .ok()
+        })
+    };
+    for is_abandoned in [true, false] {
+        let transaction = begin();
+        let insert = transaction.batch_execute("insert into data values (1)");
+        owner.runtime.block_on(insert).unwrap();
+        if is_abandoned {
+            let commit = owner.runtime.spawn(transaction.commit());
+            until("the commit stalls", || server.admin(stalled) == "1");
+            commit.abort();
+            let _ = owner.runtime.block_on(commit);
+        } else {
+            let outcome = owner.runtime.block_on(transaction.commit());
+            assert!(matches!(outcome, Err(Error::Unknown { .. })), "{outcome:?}");
+        }
+        let _next = begin();
+        let writers = "select count(*) from pg_locks where relation = 'data'::regclass";
+        assert_eq!(server.admin(writers), "0", "abandoned: {is_abandoned}");
+    }
+}
+
+/// No broker uses the schema, so only `claim` and `guard` can notice the loss.
+fn assert_revoked(server: &Postgres, lose: impl FnOnce()) {
+    let owner = Owner::start(&server.url(), options());
+    assert!(!owner.is_fenced());
+    lose();
+    assert!(owner.is_fenced());
+    // The first claim after the loss does not bring the others back.
+    server.admin("select deedbook.claim('other/namespace', 0, 9, 1)");
+    assert!(owner.is_fenced());
+    let fence = owner.served.fence().get();
+    for stale in [fence, fence - 1] {
+        until("the claim is rejected", || match owner.claim(stale) {
+            Ok(()) => panic!("fence {stale} has claimed"),
+            Err(error) => matches!(error, Error::Fenced { .. }),
+        });
+    }
+    owner.claim(fence + 1).unwrap();
+    server.admin(&format!(
+        "select deedbook.guard('a/b', 0, 4294967295, {})",
+        fence + 1
+    ));
+    assert!(owner.is_fenced());
+}
+
+#[test]
+fn the_guard_rejects_a_fence_from_before_a_crash() {
+    let server = Postgres::start();
+    assert_revoked(&server, || {
+        server.crash();
+        server.run();
+    });
+}
+
+#[test]
+fn the_guard_rejects_a_replaced_fence_after_a_restore_even_if_failovers_are_lossless() {
+    let server = Postgres::start();
+    assert_revoked(&server, || {
+        server.admin("select deedbook.declare_lossless()");
+        let dump = server.dump();
+        server.admin("select deedbook.claim('a/b', 0, 4294967295, 1000)");
+        server.admin("drop schema deedbook cascade");
+        server.script(&dump);
+    });
+}
+
+#[test]
+fn the_guard_rejects_a_fence_from_before_a_declared_loss() {
+    let server = Postgres::start();
+    assert_revoked(&server, || {
+        server.admin("select deedbook.declare_lossless()");
+        server.admin("select deedbook.declare_loss()");
+    });
+}
+
+#[test]
+fn a_claim_survives_a_clean_restart_and_a_crash_that_is_declared_lossless() {
+    let server = Postgres::start();
+    let owner = Owner::start(&server.url(), options());
+    server.stop();
+    server.run();
+    assert!(!owner.is_fenced());
+    for is_lossless in [true, false] {
+        server.admin(&format!("select deedbook.declare_lossless({is_lossless})"));
+        assert!(!owner.is_fenced());
+        server.crash();
+        server.run();
+        assert_eq!(owner.is_fenced(), !is_lossless);
+    }
+}

@@ -1,0 +1,136 @@
+//! Schemas of earlier releases: their dumps open, and they are upgraded under running brokers.
+
+use crate::brokers::{Brokers, LONG};
+use crate::data::abandon;
+use crate::faults::append;
+use crate::fencing::serve;
+use crate::server::{PASSWORD, Postgres, options, until};
+use deedbook::table::{Reader, ReaderEvent};
+use deedbook::testing::conformance::broker;
+use deedbook::{BundleId, Fence};
+use deedbook_postgres::{Address, Error, FencedStore, Options};
+use std::time::Duration;
+
+const VERSION_1: &str = include_str!("../golden/v1.sql");
+const VERSION_2: &str = include_str!("../golden/v2.sql");
+
+#[test]
+fn a_dump_of_schema_version_1_opens_with_and_without_an_upgrade() {
+    assert_eq!(opens(VERSION_1, options().existing()), "1");
+    assert_eq!(opens(VERSION_1, options()), "3");
+}
+
+#[test]
+fn a_dump_of_schema_version_2_opens_with_and_without_an_upgrade() {
+    assert_eq!(opens(VERSION_2, options().existing()), "2");
+    assert_eq!(opens(VERSION_2, options()), "3");
+}
+
+#[test]
+fn a_dump_of_schema_version_3_opens() {
+    assert_eq!(opens(include_str!("../golden/v3.sql"), options()), "3");
+}
+
+/// An empty schema of version 2.
+pub(crate) fn create_version_2(server: &Postgres) {
+    server.script(VERSION_2);
+    server.admin(
+        "set search_path = deedbook;
+         truncate head, records, sessions, ended_sessions, blocks, loads, fences;
+         insert into head (version) values (2); select mark_continuity()",
+    );
+}
+
+#[test]
+fn an_upgraded_schema_equals_a_new_one() {
+    let definition = |dump: Option<&str>| {
+        let server = Postgres::start();
+        dump.inspect(|dump| server.script(dump));
+        server.connect(options());
+        let dump = server.dump_with(&["--schema-only"]);
+        let lines = dump.lines().filter(|line| !line.starts_with('\\'));
+        lines.collect::<Vec<_>>().join("\n")
+    };
+    let new = definition(None);
+    assert_eq!(definition(Some(VERSION_1)), new);
+    assert_eq!(definition(Some(VERSION_2)), new);
+}
+
+#[test]
+fn an_upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
+    let server = Postgres::start();
+    create_version_2(&server);
+    server.admin(&format!(
+        "create role worker login password '{PASSWORD}'; grant usage on schema deedbook to worker;
+         grant select, insert, update, delete on all tables in schema deedbook to worker;
+         select deedbook.claim('a/b', 0, 9, 1)"
+    ));
+    // They may not upgrade the schema, so they use it as it is.
+    let brokers = Brokers::start(&server.url().replace("app:", "worker:"), LONG);
+    assert_eq!(server.admin("select version from deedbook.head"), "2");
+    let sessions = || Vec::from_iter(brokers.channels.iter().map(|at| at.status().session));
+    let before = sessions();
+
+    server.script(&server.url().parse::<Address>().unwrap().schema_sql());
+    assert_eq!(server.admin("select version from deedbook.head"), "3");
+    brokers.rotate();
+    assert_eq!(sessions(), before);
+    // The calls of the release that created version 2.
+    server.admin(
+        "set role worker; call deedbook.guarded('a/b', 0, 9, 1);
+         select deedbook.renew(deedbook.register('old:1', 2, 1000, true));
+         select deedbook.leave(token, 'expired', number) from deedbook.members
+             where broker = 'old:1'",
+    );
+    let left = "select count(*) from deedbook.members where broker = 'old:1'";
+    assert_eq!(server.admin(left), "0");
+    brokers.finish();
+}
+
+/// Each dump is of a cluster in which `a:1` owned the lower and `b:1` the upper half of
+/// `acme/orders`, the first since before the snapshot and the second since after it. Fence 7 has
+/// claimed the lower half. Returns the version of the schema afterwards.
+fn opens(dump: &str, options: Options) -> String {
+    let server = Postgres::start();
+    server.script(dump);
+    server.admin("update deedbook.loads set published_at = now()");
+    let cluster = server.connect(options.clone().session_ttl(Duration::from_secs(1)));
+    until("a broker registers", || {
+        cluster.registry().register(&broker(1)).is_ok()
+    });
+    append(&cluster, 1).unwrap();
+
+    let mut reader = Reader::new(cluster.log());
+    until("the log is read", || {
+        matches!(reader.poll().unwrap(), Some(ReaderEvent::CaughtUp { .. }))
+    });
+    let owner = |(bundle, row): (&BundleId, &deedbook::state::Row)| {
+        format!("{bundle} {}", row.record.holder().unwrap().broker)
+    };
+    let expected = [
+        "acme/orders/0x00000000_0x80000000 a:1",
+        "acme/orders/0x80000000_0xffffffff b:1",
+    ];
+    assert_eq!(
+        reader.table().rows().map(owner).collect::<Vec<_>>(),
+        expected
+    );
+    assert_eq!(cluster.loads().collect().len(), 1);
+    assert_eq!(
+        cluster.loads().profiles()[&"a:1".parse().unwrap()].labels["zone"],
+        "eu"
+    );
+
+    let (_broker, served) = serve("acme/new");
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let store = FencedStore::connect(&server.url(), options).await;
+        let (store, lower) = (store.unwrap(), "acme/orders/0x00000000_0x80000000".parse());
+        let stale = store.claim(&lower.unwrap(), Fence::new(6)).await;
+        assert!(matches!(stale, Err(Error::Fenced { .. })));
+        store.claim(served.bundle(), served.fence()).await.unwrap();
+        store.begin(&served).await.unwrap().commit().await.unwrap();
+        abandon(store.begin(&served).await.unwrap().commit());
+        store.begin(&served).await.unwrap().commit().await.unwrap();
+    });
+    server.admin("select version from deedbook.head")
+}
