@@ -2,8 +2,19 @@
 
 use super::codec;
 use crate::ids::{LogId, Position};
-use crate::storage::{self, advice};
-use std::path::PathBuf;
+use crate::storage;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+/// Advice about files does not apply to the address of a server.
+fn advice(path: &Path, kind: ErrorKind) -> &'static str {
+    let is_address = path.to_str().is_some_and(|path| path.contains("://"));
+    if is_address {
+        ""
+    } else {
+        storage::advice(kind)
+    }
+}
 
 /// Why an append was not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,13 +39,13 @@ pub enum Indeterminate {
     #[error(
         "{} could not be made durable ({kind}){}; reopen the log and append the same entry again",
         .path.display(),
-        advice(*.kind)
+        advice(.path, *.kind)
     )]
     Unsynced {
         /// What could not be made durable.
         path: PathBuf,
         /// The kind of I/O error.
-        kind: std::io::ErrorKind,
+        kind: ErrorKind,
     },
     /// The entry may have been written before the log was reopened, and those entries cannot be
     /// read.
@@ -67,25 +78,25 @@ pub enum AppendRefused {
         path: PathBuf,
     },
     /// The engine cannot be reached, or cannot write now.
-    #[error("the log cannot be written at {}: {kind}{}", .path.display(), advice(*.kind))]
+    #[error("the log cannot be written at {}: {kind}{}", .path.display(), advice(.path, *.kind))]
     Unavailable {
         /// What could not be written.
         path: PathBuf,
         /// The kind of I/O error.
-        kind: std::io::ErrorKind,
+        kind: ErrorKind,
     },
     /// An earlier sync failed, or the current segment was removed, so durability cannot be
     /// guaranteed. Reopen the log.
     #[error(
         "{} could not be made durable ({kind}){}; appends are refused until the log is reopened",
         .path.display(),
-        advice(*.kind)
+        advice(.path, *.kind)
     )]
     Poisoned {
         /// What could not be made durable.
         path: PathBuf,
         /// The kind of I/O error.
-        kind: std::io::ErrorKind,
+        kind: ErrorKind,
     },
     /// Too many appends are queued for the writer. Retry when some have completed.
     #[error("{max} appends are already pending; retry when some have completed")]
@@ -156,12 +167,12 @@ pub enum ReadError {
         found: &'static str,
     },
     /// The log cannot be read at the moment.
-    #[error("{} cannot be read: {kind}{}", .path.display(), advice(*.kind))]
+    #[error("{} cannot be read: {kind}{}", .path.display(), advice(.path, *.kind))]
     Unavailable {
         /// What could not be read.
         path: PathBuf,
         /// The kind of I/O error.
-        kind: std::io::ErrorKind,
+        kind: ErrorKind,
     },
     /// The log was closed.
     #[error("the log is closed")]
@@ -224,13 +235,13 @@ pub enum SnapshotError {
     #[error(
         "{} could not be made durable ({kind}){}; reopen the log before a snapshot of it is taken",
         .path.display(),
-        advice(*.kind)
+        advice(.path, *.kind)
     )]
     Poisoned {
         /// What could not be made durable.
         path: PathBuf,
         /// The kind of I/O error.
-        kind: std::io::ErrorKind,
+        kind: ErrorKind,
     },
     /// The log was opened read-only.
     #[error("the log was opened read-only")]
@@ -242,12 +253,12 @@ pub enum SnapshotError {
         path: PathBuf,
     },
     /// The snapshot cannot be read or written at the moment.
-    #[error("snapshot {} cannot be accessed: {kind}{}", .path.display(), advice(*.kind))]
+    #[error("snapshot {} cannot be accessed: {kind}{}", .path.display(), advice(.path, *.kind))]
     Unavailable {
         /// What could not be read or written.
         path: PathBuf,
         /// The kind of I/O error.
-        kind: std::io::ErrorKind,
+        kind: ErrorKind,
     },
     /// The log was closed.
     #[error("the log is closed")]
@@ -269,12 +280,12 @@ pub enum TrimError {
         committed: Position,
     },
     /// The log cannot be written at the moment. Trimming again later is safe.
-    #[error("{} cannot be trimmed: {kind}{}", .path.display(), advice(*.kind))]
+    #[error("{} cannot be trimmed: {kind}{}", .path.display(), advice(.path, *.kind))]
     Unavailable {
         /// What could not be removed.
         path: PathBuf,
         /// The kind of I/O error.
-        kind: std::io::ErrorKind,
+        kind: ErrorKind,
     },
     /// The snapshot that covers the entries to be trimmed cannot be read. Nothing was removed.
     #[error("nothing was trimmed, because the snapshot cannot be read: {0}")]

@@ -279,7 +279,7 @@ set enable_seqscan = off set enable_sort = off set jit = off as $$
 declare
     base bigint;
 begin
-    select beats into base from deedbook.sessions where token = session for no key update;
+    select beats into base from deedbook.sessions where token = session for update;
     return base + coalesce(
         (select beat from deedbook.heartbeats where token = session order by beat desc limit 1), 0);
 end $$;
@@ -333,16 +333,23 @@ end $$;
 -- changes every count. The settings keep a plan for a small table from being reused on a large one.
 create or replace function deedbook.renew(session bigint) returns void language plpgsql
 set enable_seqscan = off set enable_sort = off set jit = off as $$
+declare
+    newest bigint;
 begin
     perform set_config('synchronous_commit', 'off', true);
-    perform from deedbook.sessions where token = session for no key update;
+    -- This waits for `lock_beats`, but not for `drain`.
+    perform from deedbook.sessions where token = session for key share;
+    if not found then
+        return;
+    end if;
+    select beat into newest from deedbook.heartbeats where token = session
+        order by beat desc limit 1;
+    -- If a concurrent heartbeat wins, the count still changes after this one was sent.
     if found then
         update deedbook.heartbeats set beat = beat + 1, renewed_at = now()
-            where token = session and beat = (select beat from deedbook.heartbeats
-                where token = session order by beat desc limit 1);
-        if not found then
-            insert into deedbook.heartbeats values (session, 1);
-        end if;
+            where token = session and beat = newest;
+    else
+        insert into deedbook.heartbeats values (session, 1) on conflict do nothing;
     end if;
 end $$;
 

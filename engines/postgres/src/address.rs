@@ -1,25 +1,41 @@
-//! The connection URL of a cluster.
+//! The address of a cluster: its servers, its schema and how to log in.
 
+use crate::conninfo::{Environment, Parameters, in_home};
 use crate::error::Error;
 use crate::tls::Tls;
-use percent_encoding::percent_decode_str;
-use std::fmt;
+use std::fmt::{self, Write};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use tokio_postgres::Config;
-use tokio_postgres::config::TargetSessionAttrs;
 
-/// Parameters that the URL may override. The application's statements have no timeout, so without
-/// probes they would wait up to two hours for a server that has vanished.
-const DEFAULTS: &str =
-    "application_name=deedbook&keepalives_idle=10&keepalives_interval=5&tcp_user_timeout=30000";
+/// The parameters that the client takes as they are, and their defaults. The application's
+/// statements have no timeout, so without probes they would wait up to two hours for a server that
+/// has vanished.
+const PASSED: [(&str, &str); 13] = [
+    ("application_name", "deedbook"),
+    ("channel_binding", ""),
+    ("connect_timeout", ""),
+    ("dbname", ""),
+    ("keepalives", ""),
+    ("keepalives_idle", "10"),
+    ("keepalives_interval", "5"),
+    ("keepalives_retries", ""),
+    ("load_balance_hosts", ""),
+    ("options", ""),
+    ("sslnegotiation", ""),
+    ("tcp_user_timeout", "30000"),
+    ("user", ""),
+];
 
-/// A PostgreSQL connection URL: `postgres://user:password@host:5432/database?schema=orders`.
+/// A PostgreSQL connection string: `postgres://user:password@host:5432/database?schema=orders`, or
+/// `host=db dbname=shop schema=orders`.
 ///
-/// `schema` names the cluster (default `deedbook`). `sslmode`, `sslrootcert`, `sslcert` and
-/// `sslkey` work as in libpq, and the other parameters are those of [`tokio_postgres::Config`].
-/// Without a password, `PGPASSWORD` is used. Of several hosts, the writable one is chosen.
+/// `schema` names the cluster (default `deedbook`). The other parameters, the `PG*` variables,
+/// `.pgpass` and service files work as in libpq; `docs/postgres.md` lists the differences. Of
+/// several hosts, the writable one is chosen.
 ///
-/// An address prints without its password.
+/// An address prints as a URL without its password.
 ///
 /// # Examples
 ///
@@ -30,103 +46,146 @@ const DEFAULTS: &str =
 /// ```
 #[derive(Clone)]
 pub struct Address {
-    /// The settings for each host, in the order of the URL.
+    /// The settings for each host, in the given order, without the password and the TLS mode.
     pub(crate) hosts: Vec<Config>,
+    pub(crate) password: Option<Vec<u8>>,
+    pub(crate) passfile: Option<PathBuf>,
     pub(crate) tls: Tls,
+    pub(crate) target: Target,
     /// A quoted identifier.
     pub(crate) schema: String,
     redacted: String,
 }
 
+/// The kind of server to accept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    Any,
+    Writable,
+    ReadOnly,
+}
+
 impl FromStr for Address {
     type Err = Error;
 
-    fn from_str(url: &str) -> Result<Self, Error> {
-        let (scheme, rest) = url
-            .split_once("://")
-            .filter(|(scheme, _)| matches!(*scheme, "postgres" | "postgresql"))
-            .ok_or_else(|| Error::address("it must begin with postgres://"))?;
-        let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
-        // Otherwise a part of the password could be taken for a host or a database, and printed.
-        if login.contains(['@', '/', '?']) {
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        Self::parse(text, &variable)
+    }
+}
+
+impl Address {
+    fn parse(text: &str, environment: Environment<'_>) -> Result<Self, Error> {
+        let (mut parameters, redacted) = Parameters::parse(text)?;
+        parameters.complete(environment)?;
+        if parameters
+            .get("gssencmode")
+            .is_some_and(|mode| mode == "require")
+        {
             return Err(Error::address(
-                "write @, / and ? in names and passwords as %40, %2F and %3F",
+                "gssencmode=require is not supported; use sslmode",
             ));
         }
-        let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (mut tls, mut schema) = (Tls::default(), "deedbook".to_owned());
-        let (mut passed, mut shown) = (vec![DEFAULTS], Vec::new());
-        let mut is_list = true;
-        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-            let [name, value] =
-                [name, value].map(|text| percent_decode_str(text).decode_utf8_lossy());
-            if name != "password" {
-                shown.push(parameter);
-            }
-            // These refer to all hosts, which the client then tries one after the other.
-            is_list &= !matches!(&*name, "host" | "hostaddr" | "port");
-            if name == "schema" {
-                schema = value.into_owned();
-            } else if !tls.set(&name, &value)? {
-                passed.push(parameter);
-            }
+        let encoding = parameters.get("client_encoding").unwrap_or_default();
+        if !["", "auto", "utf8", "utf-8"].contains(&&*encoding.to_ascii_lowercase()) {
+            return Err(Error::address("client_encoding must be UTF8"));
         }
-        let url_of = |login: &str, place: &str, parameters: &[&str]| {
-            let at = if login.is_empty() { "" } else { "@" };
-            let mark = if parameters.is_empty() { "" } else { "?" };
-            format!(
-                "{scheme}://{login}{at}{place}{mark}{}",
-                parameters.join("&")
-            )
+        let target = match parameters.get("target_session_attrs").as_deref() {
+            None | Some("any" | "prefer-standby") => Target::Any,
+            Some("read-write" | "primary") => Target::Writable,
+            Some("read-only" | "standby") => Target::ReadOnly,
+            Some(_) => return Err(Error::invalid("target_session_attrs")),
         };
-        let user = login.split_once(':').map_or(login, |(user, _)| user);
-        let redacted = url_of(user, place, &shown);
-        if redacted.contains("password=") {
-            return Err(Error::address(
-                "begin the parameters with ?, and separate them with &",
-            ));
-        }
-        let (hosts, database) = place.split_at(place.find('/').unwrap_or(place.len()));
-        let of_host = |host| {
-            let url = url_of(login, &format!("{host}{database}"), &passed);
-            let mut config = configure(&url, &tls)?;
-            match config.get_hosts().len().max(config.get_hostaddrs().len()) {
-                0 => return Err(Error::address("it needs a host")),
-                1 if host == hosts => {}
-                _ => _ = config.target_session_attrs(TargetSessionAttrs::ReadWrite),
-            }
-            Ok(config)
-        };
-        let hosts = hosts.split(|letter| is_list && letter == ',').map(of_host);
+        let passfile = parameters.get("passfile").map(|path| PathBuf::from(&*path));
+        let password = parameters
+            .bytes("password")
+            .filter(|bytes| !bytes.is_empty());
         Ok(Self {
-            hosts: hosts.collect::<Result<_, _>>()?,
-            tls,
-            schema: quote(&schema)?,
+            hosts: hosts(&parameters)?,
+            password: password.map(<[u8]>::to_vec),
+            passfile: passfile.or_else(|| in_home(environment, ".pgpass")),
+            tls: Tls::new(&parameters, environment)?,
+            target,
+            schema: quote(parameters.bytes("schema").unwrap_or(b"deedbook"))?,
             redacted,
         })
     }
 }
 
-fn configure(url: &str, tls: &Tls) -> Result<Config, Error> {
-    let mut config: Config = url.parse().map_err(|error| {
-        // The name of an unknown parameter may be the rest of a password with an ampersand.
-        let cause = std::error::Error::source(&error).map(ToString::to_string);
-        let cause = cause.filter(|cause| cause.starts_with("invalid value"));
-        Error::address(cause.unwrap_or_else(|| "it has an unknown or malformed parameter".into()))
-    })?;
-    config.ssl_mode(tls.mode());
-    if let (None, Ok(password)) = (config.get_password(), std::env::var("PGPASSWORD")) {
-        config.password(password);
+fn hosts(parameters: &Parameters) -> Result<Vec<Config>, Error> {
+    let common = common(parameters)?;
+    let lists = ["host", "hostaddr", "port"].map(|name| parameters.get(name).unwrap_or_default());
+    let [names, ips, ports] = lists.each_ref().map(|list| Vec::from_iter(list.split(',')));
+    let count = names.len().max(ips.len());
+    let fits = |list: &[&str]| list.len() == count || list == [""];
+    if !fits(&names) || !fits(&ips) || !(fits(&ports) || ports.len() == 1) {
+        return Err(Error::address(
+            "host, hostaddr and port must list equally many entries",
+        ));
     }
-    Ok(config)
+    let host = |index: usize| {
+        let entry = |list: &[&'_ str]| {
+            list.get(index)
+                .or(list.first())
+                .map_or("", |it| it.trim())
+                .to_owned()
+        };
+        let (name, ip, port) = (entry(&names), entry(&ips), entry(&ports));
+        let mut config = common.clone();
+        let port = if port.is_empty() {
+            Ok(5432)
+        } else {
+            port.parse()
+        };
+        config.port(port.map_err(|_| Error::invalid("port"))?);
+        if !ip.is_empty() {
+            config.hostaddr(
+                ip.parse::<IpAddr>()
+                    .map_err(|_| Error::invalid("hostaddr"))?,
+            );
+        }
+        let given = [&*name, &*ip].into_iter().find(|text| !text.is_empty());
+        config.host(given.unwrap_or_else(|| default_host()));
+        Ok(config)
+    };
+    (0..count).map(host).collect()
+}
+
+/// Where builds of libpq look for the server's socket.
+fn default_host() -> &'static str {
+    match "/var/run/postgresql" {
+        _ if cfg!(not(unix)) => "localhost",
+        directory if Path::new(directory).is_dir() => directory,
+        _ => "/tmp",
+    }
+}
+
+/// The settings that all hosts share.
+fn common(parameters: &Parameters) -> Result<Config, Error> {
+    let mut list = String::new();
+    for (name, default) in PASSED {
+        let value = parameters.get(name).or_else(|| match name {
+            "application_name" => parameters.get("fallback_application_name"),
+            "keepalives_retries" => parameters.get("keepalives_count"),
+            _ => None,
+        });
+        let value = value.as_deref().unwrap_or(default);
+        if !value.is_empty() {
+            let escaped = value.replace('\\', "\\\\").replace('\'', "\\'");
+            let _ = write!(list, "{name}='{escaped}' ");
+        }
+    }
+    list.parse().map_err(|error| {
+        let cause = std::error::Error::source(&error).map(ToString::to_string);
+        Error::address(cause.unwrap_or_default().replace("_retries", "_count"))
+    })
 }
 
 /// The name is spliced into function bodies, so only plain identifiers are allowed.
-fn quote(schema: &str) -> Result<String, Error> {
-    let is_plain = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
-    if (1..=63).contains(&schema.len()) && schema.bytes().all(is_plain) {
-        return Ok(format!("\"{schema}\""));
+fn quote(schema: &[u8]) -> Result<String, Error> {
+    let is_plain = |byte: &u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
+    if (1..=63).contains(&schema.len()) && schema.iter().all(is_plain) {
+        return Ok(format!("\"{}\"", String::from_utf8_lossy(schema)));
     }
     Err(Error::address(
         "the schema must be 1 to 63 lower-case letters, digits and underscores",
@@ -142,5 +201,131 @@ impl fmt::Display for Address {
 impl fmt::Debug for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Address").field(&self.redacted).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio_postgres::config::Host;
+
+    fn parse(text: &str, variables: &[(&str, &str)]) -> Result<Address, Error> {
+        let variable = |name: &str| {
+            let found = variables.iter().find(|(known, _)| *known == name);
+            found.map(|(_, value)| (*value).to_owned())
+        };
+        Address::parse(text, &variable)
+    }
+
+    /// User, password, hosts with their ports, and database.
+    fn summary(address: &Address) -> String {
+        let server = |config: &Config| match &config.get_hosts()[0] {
+            Host::Tcp(name) => format!("{name}:{}", config.get_ports()[0]),
+            Host::Unix(path) => format!("{}:{}", path.display(), config.get_ports()[0]),
+        };
+        let servers = Vec::from_iter(address.hosts.iter().map(server)).join(",");
+        let (first, password) = (&address.hosts[0], address.password.clone());
+        let password = String::from_utf8(password.unwrap_or_default()).unwrap();
+        let (user, database) = (first.get_user().unwrap(), first.get_dbname().unwrap());
+        format!("{user} {password} {servers} {database}")
+    }
+
+    #[test]
+    fn every_spelling_gives_the_same_address_and_prints_without_the_password() {
+        for text in [
+            "postgres://app:hunter2@db/shop",
+            "\u{feff} \"postgresql://app:hunter2@db:5432/shop\"\r\n",
+            "psql 'postgresql://app:hunter2@db/shop?sslmode=require&channel_binding=require'",
+            "export DATABASE_URL=\"postgres://app:hunter2@db/shop?pgbouncer=true&ssl=true\"",
+            "spring.datasource.url = jdbc:postgresql://db/shop?user=app&password=hunter2",
+            "postgresql+psycopg://app:hunter%32@db/shop?connection_limit=5&gssencmode=disable",
+            "postgres://app:hunter2@replaced/shop?host=db&target_session_attrs=primary",
+            "host=db dbname = shop user='app' password=hunter\\2 keepalives_count=3",
+            "DSN='user=app password=hunter2 host=db port=5432 dbname=shop'",
+        ] {
+            let address = parse(text, &[]).expect(text);
+            assert_eq!(summary(&address), "app hunter2 db:5432 shop", "{text}");
+            let again = parse(&address.to_string(), &[]).expect(text);
+            assert_eq!(summary(&again), "app  db:5432 shop", "{text}");
+        }
+    }
+
+    #[test]
+    fn hosts_users_and_passwords_may_have_special_characters() {
+        for (text, expected) in [
+            ("postgres://a:p?w@[::1]:1,b/d", "a p?w ::1:1,b:5432 d"),
+            ("postgres://h/d?user=a@b&password=c@d", "a@b c@d h:5432 d"),
+            ("postgres://a@%2Frun%2Fpg/d", "a  /run/pg:5432 d"),
+            ("postgres://a@/d?host=/run/pg&port=1", "a  /run/pg:1 d"),
+            ("hostaddr=10.0.0.1 user=a dbname=d", "a  10.0.0.1:5432 d"),
+            (
+                "host=b,c port=1 user=a dbname=d password='x \\'&'",
+                "a x '& b:1,c:1 d",
+            ),
+        ] {
+            assert_eq!(summary(&parse(text, &[]).expect(text)), expected);
+        }
+    }
+
+    #[test]
+    fn the_string_overrides_its_service_which_overrides_the_variables() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let services = "[other]\nport=1\n[shop]\r\n# port=2\r\nhost=service\r\nuser=service\r\n\
+                        [last]\nport=3\n";
+        std::fs::write(file.path(), services).unwrap();
+        let variables = [
+            ("PGSERVICEFILE", file.path().to_str().unwrap()),
+            ("PGHOST", "variable"),
+            ("PGUSER", "variable"),
+            ("PGPASSWORD", "variable"),
+            ("PGDATABASE", "variable"),
+            ("PGPORT", "4"),
+        ];
+        let summary = |text| summary(&parse(text, &variables).unwrap());
+        assert_eq!(
+            summary("postgres://"),
+            "variable variable variable:4 variable"
+        );
+        assert_eq!(
+            summary("service=shop user=own"),
+            "own variable service:4 variable"
+        );
+    }
+
+    #[test]
+    fn errors_name_the_cause_but_no_part_of_a_password() {
+        for (text, cause) in [
+            ("postgres://a:hunter2@h/d?currentSchema=x", "currentSchema"),
+            (
+                "postgres://a:hunter2@h/d?sslpassword=hunter2",
+                "sslpassword",
+            ),
+            (
+                "postgres://a:hunter2@h/d?keepalives_count=x",
+                "keepalives_count",
+            ),
+            ("postgres://a:hunter2@h/d?gssencmode=require", "gssencmode"),
+            ("postgres://a:x@y?hunter2=z@h/d", "%40"),
+            ("postgres://a:hunter2/d", "port"),
+            (
+                "postgres://h/d?options=x\nB=postgres://a:hunter2@h/d",
+                "one address",
+            ),
+            ("host=h password=a hunter2", "key=value"),
+            ("host=h password=a hunter2=b", "unknown"),
+            ("host=h password='hunter2", "quote"),
+            ("host=h,password=hunter2", "separate"),
+            ("dbname=postgres://a:hunter2@h/d", "one address"),
+            ("host=a,b,c port=1,2", "equally many"),
+            ("service=absent", "PGSERVICEFILE"),
+        ] {
+            let message = parse(text, &[]).expect_err(text).to_string();
+            assert!(
+                message.contains(cause) && !message.contains("hunter2"),
+                "{message}"
+            );
+        }
+        let unchecked = parse("postgres://h", &[("PGSSLCRL", "revoked.pem")]);
+        assert!(unchecked.unwrap_err().to_string().contains("PGSSLCRL"));
     }
 }

@@ -1,13 +1,12 @@
 //! Connects to a cluster: the log, registry and load store that its brokers share.
 
 use crate::address::Address;
+use crate::connector::Connector;
 use crate::error::Error;
 use crate::link::{Database, Link, Thread};
 use crate::log::PostgresLog;
 use crate::options::Options;
-use crate::pool::Pool;
 use crate::registry::PostgresRegistry;
-use crate::schema;
 use deedbook::balance::LoadStore;
 use deedbook::balance::remote_loads::RemoteLoads;
 use deedbook::channel::Cluster;
@@ -16,9 +15,6 @@ use deedbook::log::EventLog;
 use deedbook::pending::{self, Pending};
 use deedbook::registry::Registry;
 use std::sync::Arc;
-
-/// More than the engine has calls in flight, so that a heartbeat never waits for a connection.
-const CONNECTIONS_MAX: usize = 32;
 
 /// A cluster in one schema of a PostgreSQL database. Cheap to clone. It has a thread of its own,
 /// which ends with the last clone and the last channel that uses it.
@@ -55,11 +51,11 @@ impl PostgresCluster {
         address: Address,
         options: Options,
     ) -> Result<Pending<Result<Self, Error>>, Error> {
-        let pool = Pool::new(address, CONNECTIONS_MAX, options.timeout)?;
+        let address = options.engine_address.clone().unwrap_or(address);
+        let connector = Connector::new(address, &options);
         let thread = Arc::new(Thread::start()?);
         Ok(Arc::clone(&thread).run(async move {
-            let id = schema::open(&pool, &options).await?;
-            let database = Arc::new(Database::new(pool, id));
+            let database = Arc::new(Database::open(&connector, &options).await?);
             let link = Link { database, thread };
             let log = Arc::new(PostgresLog::new(link.clone()));
             Ok(Self {

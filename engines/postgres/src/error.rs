@@ -90,6 +90,19 @@ impl Error {
         Self::Address { reason }
     }
 
+    pub(crate) fn invalid(parameter: &str) -> Self {
+        Self::address(format!("invalid value for option `{parameter}`"))
+    }
+
+    pub(crate) fn read_only(address: &impl ToString) -> Self {
+        Self::Refused {
+            address: address.to_string(),
+            kind: ErrorKind::ReadOnlyFilesystem,
+            code: Some(code::READ_ONLY.to_owned()),
+            message: "the server does not allow writes".to_owned(),
+        }
+    }
+
     pub(crate) fn refused(address: &impl ToString, kind: ErrorKind, message: &str) -> Self {
         Self::Refused {
             address: address.to_string(),
@@ -103,20 +116,23 @@ impl Error {
     pub(crate) fn of_connect(address: &impl ToString, error: &tokio_postgres::Error) -> Self {
         let cause = std::error::Error::source(error);
         let io = cause.and_then(|cause| cause.downcast_ref::<io::Error>());
-        // The client reports a standby among several hosts as "permission denied".
-        let standby = io.filter(|io| io.to_string().ends_with("does not allow writes"));
         let code = error.code().map(SqlState::code);
-        let code = code.or(standby.map(|_| code::READ_ONLY));
+        let lacks_password = cause.is_some_and(|cause| cause.to_string() == "password missing");
         let kind = match code {
             Some("53100") => ErrorKind::StorageFull,
             Some(code::READ_ONLY) => ErrorKind::ReadOnlyFilesystem,
             Some("28000" | "28P01" | "42501") => ErrorKind::PermissionDenied,
             Some("3D000" | "3F000" | "42P01" | "42883") => ErrorKind::NotFound,
             Some("53300" | "55P03" | "57P03" | code::RECOVERING) => ErrorKind::ResourceBusy,
+            None if lacks_password => ErrorKind::PermissionDenied,
+            None if error.is_closed() => ErrorKind::ConnectionAborted,
             _ => io.map_or(ErrorKind::Other, io::Error::kind),
         };
         let message = match (error.as_db_error(), cause) {
             (Some(error), _) => error.message().to_owned(),
+            _ if lacks_password => {
+                "password missing; put it into the address, PGPASSWORD or ~/.pgpass".to_owned()
+            }
             (None, Some(cause)) => format!("{error}: {cause}"),
             (None, None) => error.to_string(),
         };
@@ -157,12 +173,40 @@ impl Error {
         self.code() == Some(wanted)
     }
 
-    /// The place and the kind, which is all that errors of the library can hold.
-    pub(crate) fn parts(&self) -> (PathBuf, ErrorKind) {
+    /// Whether it is typical of a server that is down, starting, or being replaced.
+    pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Self::Refused { address, kind, .. } => (address.into(), *kind),
-            Self::Unknown { address, .. } => (address.into(), ErrorKind::TimedOut),
-            _ => ("PostgreSQL".into(), ErrorKind::Other),
+            Self::Refused {
+                code: Some(code), ..
+            } => {
+                matches!(&**code, "53300" | code::READ_ONLY)
+                    || code.starts_with("57")
+                    || code.starts_with("08")
+            }
+            Self::Refused { kind, .. } => !matches!(
+                kind,
+                ErrorKind::PermissionDenied
+                    | ErrorKind::InvalidData
+                    | ErrorKind::InvalidInput
+                    | ErrorKind::Other
+            ),
+            other => matches!(other, Self::Unknown { .. }),
+        }
+    }
+
+    /// The place and the kind, which is all that errors of the library can hold. The server's own
+    /// text is added to the place.
+    pub(crate) fn parts(&self) -> (PathBuf, ErrorKind) {
+        let place = |address: &str, message: &str| format!("{address} ({message})").into();
+        match self {
+            Self::Refused {
+                address,
+                kind,
+                message,
+                ..
+            } => (place(address, message), *kind),
+            Self::Unknown { address, message } => (place(address, message), ErrorKind::TimedOut),
+            other => (place("PostgreSQL", &other.to_string()), ErrorKind::Other),
         }
     }
 }

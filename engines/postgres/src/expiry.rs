@@ -6,6 +6,8 @@
 
 use deedbook::clock::Tick;
 use std::collections::BTreeMap;
+use std::mem::take;
+use std::ops::Range;
 use std::time::Duration;
 
 /// An observer's clock may run this much faster than that of the lease holder.
@@ -19,19 +21,61 @@ pub(crate) struct Lease {
     pub(crate) ttl: Duration,
 }
 
-/// When each lease was first seen with its current heartbeat count.
-#[derive(Debug, Default)]
-pub(crate) struct Observer(BTreeMap<Lease, Tick>);
+/// Measures how long each lease has had its current heartbeat count.
+///
+/// An outage keeps heartbeats out too, so it must not end the sessions of live brokers. It must not
+/// reset the measurement either, or repeated failures would keep a dead session alive. So the
+/// observer's own time runs at most one step across each failed or slow call.
+#[derive(Debug)]
+pub(crate) struct Observer {
+    step: Duration,
+    /// The observer's own time. It never advances faster than the clock.
+    elapsed: Duration,
+    /// When the last answer arrived.
+    answered_at: Tick,
+    has_failed: bool,
+    first_seen: BTreeMap<Lease, Duration>,
+}
 
 impl Observer {
-    /// Takes all leases of an answer that arrived at `now`. Returns the time that each has left.
-    pub(crate) fn observe(&mut self, now: Tick, leases: &[Lease]) -> Vec<(Lease, Duration)> {
-        let since = |lease: &Lease| (*lease, self.0.get(lease).copied().unwrap_or(now));
-        self.0 = leases.iter().map(since).collect();
-        let left = |(lease, since): (&Lease, &Tick)| {
-            (*lease, since.after(lease.ttl.mul_f64(DRIFT)).since(now))
+    pub(crate) const fn new(step: Duration) -> Self {
+        Self {
+            step,
+            elapsed: Duration::ZERO,
+            answered_at: Tick::ZERO,
+            has_failed: false,
+            first_seen: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) const fn note_failure(&mut self) {
+        self.has_failed = true;
+    }
+
+    /// Takes all leases of a call that lasted from its start to its answer. Returns the time that
+    /// each has left.
+    pub(crate) fn observe(
+        &mut self,
+        call: Range<Tick>,
+        leases: &[Lease],
+    ) -> Vec<(Lease, Duration)> {
+        let gap = call.end.since(self.answered_at);
+        let stalled = call.end.since(call.start).saturating_sub(self.step);
+        self.elapsed += match take(&mut self.has_failed) {
+            true => gap.min(self.step),
+            false => gap.saturating_sub(stalled),
         };
-        self.0.iter().map(left).collect()
+        self.answered_at = call.end;
+        let now = self.elapsed;
+        let since = |lease: &Lease| (*lease, self.first_seen.get(lease).copied().unwrap_or(now));
+        self.first_seen = leases.iter().map(since).collect();
+        let left = |(lease, since): (&Lease, &Duration)| {
+            (
+                *lease,
+                lease.ttl.mul_f64(DRIFT).saturating_sub(now - *since),
+            )
+        };
+        self.first_seen.iter().map(left).collect()
     }
 }
 
@@ -39,17 +83,43 @@ impl Observer {
 mod tests {
     use super::*;
 
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The time left of a lease of 10 s, after a call from one second to another.
+    fn left(observer: &mut Observer, seconds: Range<u32>, beats: u64) -> Duration {
+        let (token, ttl) = (1, SECOND * 10);
+        let [start, end] = [seconds.start, seconds.end].map(|at| Tick::ZERO.after(SECOND * at));
+        observer.observe(start..end, &[Lease { token, beats, ttl }])[0].1
+    }
+
     #[test]
     fn only_an_unchanged_count_runs_out() {
-        let mut observer = Observer::default();
-        let mut left = |millis, beats| {
-            let (token, ttl) = (1, Duration::from_secs(10));
-            let now = Tick::ZERO.after(Duration::from_millis(millis));
-            observer.observe(now, &[Lease { token, beats, ttl }])[0].1
+        let observer = &mut Observer::new(SECOND);
+        assert!(!left(observer, 0..0, 1).is_zero());
+        assert!(
+            !left(observer, 10..10, 1).is_zero(),
+            "this clock may be fast"
+        );
+        assert!(left(observer, 20..20, 2) > SECOND * 10);
+        assert!(left(observer, 31..31, 2).is_zero());
+    }
+
+    #[test]
+    fn an_outage_or_a_stall_counts_as_one_step() {
+        let observer = &mut Observer::new(SECOND);
+        left(observer, 0..0, 1);
+        observer.note_failure();
+        assert!(left(observer, 60..60, 1) > SECOND * 9);
+        assert!(left(observer, 60..120, 1) > SECOND * 8);
+    }
+
+    #[test]
+    fn a_lease_runs_out_although_every_other_call_fails() {
+        let observer = &mut Observer::new(SECOND);
+        let has_run_out = |round: u32| {
+            observer.note_failure();
+            left(observer, 2 * round..2 * round, 1).is_zero()
         };
-        assert!(!left(0, 1).is_zero());
-        assert!(!left(10_000, 1).is_zero(), "this clock may be fast");
-        assert!(left(20_000, 2) > Duration::from_secs(10));
-        assert!(left(30_200, 2).is_zero());
+        assert_eq!((0..20).position(has_run_out), Some(11));
     }
 }

@@ -12,7 +12,10 @@
 #![deny(missing_docs)]
 
 mod address;
+mod cancel;
 mod cluster;
+mod connector;
+mod conninfo;
 mod doubts;
 mod error;
 mod expiry;
@@ -20,7 +23,9 @@ mod link;
 mod loads;
 mod log;
 mod options;
+mod passfile;
 mod pool;
+mod primary;
 mod registry;
 mod schema;
 mod snapshot;
@@ -29,6 +34,7 @@ mod store;
 mod tail;
 mod tls;
 mod tools;
+mod verifier;
 
 pub use address::Address;
 pub use cluster::PostgresCluster;

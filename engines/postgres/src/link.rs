@@ -1,20 +1,43 @@
 //! The engine's calls to the database, and the thread on which they run.
 
+use crate::address::Address;
+use crate::connector::Connector;
 use crate::error::{Error, code};
+use crate::options::Options;
 use crate::pool::Pool;
+use crate::schema;
 use crate::sql::{self, Row};
 use deedbook::ids::{LogId, Position};
 use deedbook::pending::{self, Abandoned, Pending};
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
+
+/// The most writes in flight: an append, a change of membership, a snapshot and its cleanup.
+const WRITES_MAX: usize = 4;
+
+/// What a call may wait for. Calls of different lanes never wait for each other's connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    /// On a connection of its own.
+    Heartbeat,
+    /// Waits for no lock and no disk. These take turns, so an idle broker needs one connection.
+    Quick,
+    /// May wait for the lock of the log, and for the disk.
+    Write,
+}
 
 /// The schema of one log. Tasks hold this and not the [`Link`], so that they end with the link.
 #[derive(Debug)]
 pub(crate) struct Database {
-    pub(crate) pool: Arc<Pool>,
+    pool: Arc<Pool>,
+    heartbeats: Arc<Pool>,
+    quick_turns: Semaphore,
+    write_turns: Semaphore,
+    pub(crate) only_reads: bool,
     pub(crate) log: LogId,
     /// The highest position that this process has read or written. A server that lacks it has
     /// lost commits.
@@ -24,39 +47,60 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    pub(crate) fn new(pool: Arc<Pool>, log: LogId) -> Self {
-        Self {
+    pub(crate) async fn open(connector: &Arc<Connector>, options: &Options) -> Result<Self, Error> {
+        let pool = Pool::new(connector, 1 + WRITES_MAX);
+        Ok(Self {
+            log: schema::open(&pool, options).await?,
             pool,
-            log,
+            heartbeats: Pool::reserved(connector),
+            quick_turns: Semaphore::new(1),
+            write_turns: Semaphore::new(WRITES_MAX),
+            only_reads: options.only_reads,
             seen: AtomicU64::new(0),
             written: watch::Sender::default(),
-        }
+        })
+    }
+
+    pub(crate) fn address(&self) -> &Address {
+        self.pool.address()
     }
 
     pub(crate) fn schema(&self) -> &str {
-        &self.pool.address.schema
+        &self.address().schema
     }
 
     /// Runs statements in one transaction, and returns the rows of the last query. Deals with a
-    /// restart, failover or restore of the server first.
-    pub(crate) async fn run(&self, statements: &str) -> Result<Vec<Row>, Error> {
+    /// restart, failover or restore of the server first, unless it only reads.
+    pub(crate) async fn run(&self, lane: Lane, statements: &str) -> Result<Vec<Row>, Error> {
+        let (pool, _turn) = match lane {
+            Lane::Heartbeat => (&self.heartbeats, None),
+            Lane::Quick => (&self.pool, self.quick_turns.acquire().await.ok()),
+            Lane::Write => (&self.pool, self.write_turns.acquire().await.ok()),
+        };
         let (schema, log) = (self.schema(), self.log.get());
+        if self.only_reads {
+            // `enter` is called only to report another log.
+            let check = format!("select {schema}.enter('{log:032x}', 0) from {schema}.head");
+            let message = format!(
+                "set transaction read only; {check} where log <> '{log:032x}'; {statements}"
+            );
+            return pool.run(&message).await;
+        }
         let seen = self.seen.load(Ordering::Acquire);
         let entered = format!("select {schema}.enter('{log:032x}', {seen}); {statements}");
-        match self.pool.run(&entered).await {
+        match pool.run(&entered).await {
             Err(error) if error.has_code(code::INTERRUPTED) => {
-                let resume = format!("select {schema}.resume({seen})");
-                self.pool.run(&resume).await?;
-                self.pool.run(&entered).await
+                pool.run(&format!("select {schema}.resume({seen})")).await?;
+                pool.run(&entered).await
             }
             answer => answer,
         }
     }
 
     /// Calls a function of the schema.
-    pub(crate) async fn call(&self, function: &str) -> Result<Vec<Row>, Error> {
+    pub(crate) async fn call(&self, lane: Lane, function: &str) -> Result<Vec<Row>, Error> {
         let query = format!("select * from {}.{function}", self.schema());
-        self.run(&query).await
+        self.run(lane, &query).await
     }
 
     pub(crate) fn note_read(&self, position: Position) {
@@ -73,7 +117,7 @@ impl Database {
     /// The error for an answer that the functions of the schema do not give.
     pub(crate) fn unexpected(&self) -> Error {
         let message = "unexpected response; was the schema modified?";
-        Error::refused(&self.pool.address, ErrorKind::InvalidData, message)
+        Error::refused(self.address(), ErrorKind::InvalidData, message)
     }
 }
 
@@ -126,23 +170,31 @@ pub(crate) struct Link {
 
 impl Link {
     /// As [`Database::run`].
-    pub(crate) fn run(&self, statements: String) -> Result<Vec<Row>, Error> {
+    pub(crate) fn run(&self, lane: Lane, statements: String) -> Result<Vec<Row>, Error> {
         let (sender, answer) = mpsc::channel();
         let database = Arc::clone(&self.database);
-        let task = async move { sender.send(database.run(&statements).await) };
+        let task = async move { sender.send(database.run(lane, &statements).await) };
         self.thread.handle.spawn(task);
         answer.recv().map_err(|_| Abandoned)?
     }
 
+    /// Blocks the calling thread.
+    pub(crate) fn pause(&self, time: Duration) {
+        let _ = self
+            .thread
+            .run(async move { tokio::time::sleep(time).await })
+            .wait();
+    }
+
     /// Runs a query that returns exactly one row.
-    pub(crate) fn one(&self, query: String) -> Result<Row, Error> {
-        let row = self.run(query)?.pop();
+    pub(crate) fn one(&self, lane: Lane, query: String) -> Result<Row, Error> {
+        let row = self.run(lane, query)?.pop();
         row.ok_or_else(|| self.database.unexpected())
     }
 
-    /// Calls a function of the schema that returns exactly one row.
+    /// Calls a function of the schema that writes, and returns exactly one row.
     pub(crate) fn call(&self, function: &str) -> Result<Row, Error> {
         let schema = self.database.schema();
-        self.one(format!("select * from {schema}.{function}"))
+        self.one(Lane::Write, format!("select * from {schema}.{function}"))
     }
 }

@@ -1,6 +1,6 @@
 //! Load reports: one row for each broker.
 
-use crate::link::Link;
+use crate::link::{Lane, Link};
 use crate::sql::{self, Row};
 use deedbook::balance::remote_loads::{Fetched, Transport};
 use deedbook::ids::BrokerId;
@@ -25,7 +25,7 @@ impl Transport for Link {
                 if let Ok(body) = rmp_serde::to_vec_named(&Stored { load, profile }) {
                     let (name, body) = (sql::text(broker.as_str()), sql::bytes(&body));
                     let function = format!("put_load({name}, {}, {body})", sql::unique());
-                    let _ = database.call(&function).await;
+                    let _ = database.call(Lane::Quick, &function).await;
                 }
             }
         })
@@ -34,7 +34,10 @@ impl Transport for Link {
     fn fetch(&self, known: &BTreeMap<BrokerId, u64>) -> Option<Vec<Fetched>> {
         let stamps: Vec<_> = known.values().map(u64::to_string).collect();
         let (schema, stamps) = (self.database.schema(), stamps.join(","));
-        let rows = self.run(format!("select * from {schema}.get_loads('{{{stamps}}}')"));
+        let rows = self.run(
+            Lane::Quick,
+            format!("select * from {schema}.get_loads('{{{stamps}}}')"),
+        );
         let fetched = |row: &Row| Some((row.text(0)?.parse().ok()?, report_of(row)));
         Some(rows.ok()?.iter().filter_map(fetched).collect())
     }

@@ -1,7 +1,7 @@
 //! The log: rows of `records`, appended in batches.
 
 use crate::error::Error;
-use crate::link::{Database, Link};
+use crate::link::{Database, Lane, Link};
 use crate::options::SESSION_TTL_MIN;
 use crate::snapshot::{Sink, Source};
 use crate::sql::{self, Row};
@@ -63,7 +63,7 @@ async fn write_batches(database: Arc<Database>, mut queued: mpsc::Receiver<Queue
         }
         let (values, schema) = (values.join(", "), database.schema());
         let function = format!("append(array[{values}]::{schema}.entry[])");
-        let answer = database.call(&function).await;
+        let answer = database.call(Lane::Write, &function).await;
         for (index, completer) in waiting.into_iter().enumerate() {
             completer.complete(match &answer {
                 Ok(rows) => result_of(&database, rows.get(index)),

@@ -1,5 +1,10 @@
 //! Settings that are not part of the address.
 
+use crate::address::Address;
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The shortest session TTL.
@@ -14,6 +19,30 @@ pub struct Options {
     pub(crate) timeout: Duration,
     pub(crate) connections: usize,
     pub(crate) may_create: bool,
+    pub(crate) only_reads: bool,
+    pub(crate) startup_timeout: Duration,
+    pub(crate) engine_address: Option<Address>,
+    pub(crate) password: Option<PasswordSource>,
+}
+
+type Password = Result<String, Box<dyn std::error::Error + Send + Sync>>;
+
+type Fetch = dyn Fn() -> Pin<Box<dyn Future<Output = Password> + Send>> + Send + Sync;
+
+/// The application's function that returns the current password.
+#[derive(Clone)]
+pub(crate) struct PasswordSource(Arc<AssertUnwindSafe<Box<Fetch>>>);
+
+impl PasswordSource {
+    pub(crate) async fn fetch(&self) -> Password {
+        (self.0.0)().await
+    }
+}
+
+impl fmt::Debug for PasswordSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PasswordSource")
+    }
 }
 
 impl Default for Options {
@@ -23,6 +52,10 @@ impl Default for Options {
             timeout: Duration::from_secs(5),
             connections: 10,
             may_create: true,
+            only_reads: false,
+            startup_timeout: Duration::ZERO,
+            engine_address: None,
+            password: None,
         }
     }
 }
@@ -38,7 +71,8 @@ impl Options {
     }
 
     /// How long to wait for a connection, and for the answer to each call that this crate makes.
-    /// Your own statements have no timeout. Default: 5 seconds.
+    /// A call that takes longer is cancelled. Your own statements have no timeout, and are
+    /// cancelled when you drop their connection. Default: 5 seconds.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -46,10 +80,58 @@ impl Options {
     }
 
     /// The most connections that a [`FencedStore`](crate::FencedStore) opens for your statements, at
-    /// least 1. It opens up to 4 more for claims. Default: 10.
+    /// least 1. It opens up to 4 more for claims, and 1 while the server is silent. Default: 10.
     #[must_use]
     pub fn connections(mut self, count: u16) -> Self {
         self.connections = usize::from(count.max(1));
+        self
+    }
+
+    /// How long `connect` keeps trying while the server is unreachable, starting or full. Other
+    /// errors, such as a wrong password, end it at once. Default: zero, a single attempt.
+    #[must_use]
+    pub const fn startup_timeout(mut self, timeout: Duration) -> Self {
+        self.startup_timeout = timeout;
+        self
+    }
+
+    /// Another address of the same schema, for the log, heartbeats and claims. Use it to bypass a
+    /// pooler whose connections your own statements can exhaust. Default: the same address.
+    #[must_use]
+    pub fn engine_address(mut self, address: Address) -> Self {
+        self.engine_address = Some(address);
+        self
+    }
+
+    /// Calls `fetch` for the password of each new connection, such as an IAM token or the content
+    /// of a mounted secret. It overrides all other passwords. It must not block, and its future may
+    /// run on the engine's own tokio runtime.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// let options = deedbook_postgres::Options::default().password_from(|| async {
+    ///     let secret = std::fs::read_to_string("/run/secrets/password")?;
+    ///     Ok(secret.trim_end().to_owned())
+    /// });
+    /// ```
+    #[must_use]
+    pub fn password_from<F>(mut self, fetch: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<String, Box<dyn std::error::Error + Send + Sync>>>,
+        F: Send + 'static,
+    {
+        let fetch: Box<Fetch> = Box::new(move || Box::pin(fetch()));
+        self.password = Some(PasswordSource(Arc::new(AssertUnwindSafe(fetch))));
+        self
+    }
+
+    /// For inspection: nothing is written, and a standby is accepted. The list of members omits the
+    /// sessions that are overdue by the server's clock, so it must not decide a takeover.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn read_only(mut self) -> Self {
+        (self.may_create, self.only_reads) = (false, true);
         self
     }
 

@@ -1,50 +1,48 @@
 //! A small pool of connections that keep no session state.
 
 use crate::address::Address;
+use crate::connector::{Connector, Open};
 use crate::error::{Error, code};
 use crate::sql::{self, Row};
+use deedbook::clock::{BootClock, Clock, Tick};
 use parking_lot::Mutex;
 use std::fmt;
 use std::io::ErrorKind;
 use std::ops::Deref;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
-use tokio_postgres::config::LoadBalanceHosts;
-use tokio_postgres::{Client, Config, SimpleQueryMessage};
-use tokio_postgres_rustls::MakeRustlsConnect;
+use tokio::time::{sleep, timeout};
+use tokio_postgres::Client;
+use tokio_postgres::error::Severity;
 
-/// Starts an implicit transaction at the level that the functions of the schema need.
-const READ_COMMITTED: &str = "set transaction isolation level read committed";
+/// How long an unused connection stays open, and how often that is checked.
+const IDLE_MAX: Duration = Duration::from_secs(9);
+const IDLE_CHECK: Duration = Duration::from_secs(1);
 
-/// How long a host may be silent before the next one is tried as well.
-const HEAD_START: Duration = Duration::from_millis(250);
+/// How long a rollback may take before the statement ahead of it is cancelled, and how long the
+/// cancellation is repeated before the connection is closed anyway.
+const CANCEL_AFTER: Duration = Duration::from_millis(250);
+const CANCEL_FOR: Duration = Duration::from_secs(30);
 
 /// Connections to one address, opened on demand on the runtime of the caller.
 pub(crate) struct Pool {
-    pub(crate) address: Address,
-    timeout: Duration,
-    tls: MakeRustlsConnect,
+    pub(crate) connector: Arc<Connector>,
     permits: Arc<Semaphore>,
-    /// Guards the unused connections. Held only to add or take one.
-    idle: Mutex<Vec<Arc<Open>>>,
-}
-
-struct Open {
-    client: Client,
-    /// Dropping it closes the socket, even if the server does not answer.
-    _driver: JoinSet<()>,
+    idle_max: Duration,
+    /// Guards the unused connections, with the time of their last use. Never held during a call.
+    idle: Mutex<Vec<(Arc<Open>, Tick)>>,
 }
 
 /// A pooled connection. It dereferences to a [`tokio_postgres::Client`], and returns to the pool
-/// when it is dropped. A transaction that is still open then is rolled back.
+/// when it is dropped. A statement that is still running then is cancelled, and an open transaction
+/// is rolled back.
 pub struct Connection {
     open: Arc<Open>,
     pool: Arc<Pool>,
-    /// False while the state of the connection is unknown. It is then closed, which rolls back.
+    /// False while the state of the connection is unknown.
     is_reusable: bool,
     /// Where and how to roll back, if a transaction may be open.
     pub(crate) cleanup: Option<(Handle, &'static str)>,
@@ -52,18 +50,26 @@ pub struct Connection {
 }
 
 impl Pool {
-    pub(crate) fn new(
-        address: Address,
-        size: usize,
-        timeout: Duration,
-    ) -> Result<Arc<Self>, Error> {
-        Ok(Arc::new(Self {
-            tls: address.tls.connector()?,
-            address,
-            timeout,
+    pub(crate) fn new(connector: &Arc<Connector>, size: usize) -> Arc<Self> {
+        Self::with_idle_max(connector, size, IDLE_MAX)
+    }
+
+    /// One connection that stays open, so that a full server cannot lock it out.
+    pub(crate) fn reserved(connector: &Arc<Connector>) -> Arc<Self> {
+        Self::with_idle_max(connector, 1, Duration::MAX)
+    }
+
+    fn with_idle_max(connector: &Arc<Connector>, size: usize, idle_max: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            connector: Arc::clone(connector),
             permits: Arc::new(Semaphore::new(size)),
+            idle_max,
             idle: Mutex::default(),
-        }))
+        })
+    }
+
+    pub(crate) fn address(&self) -> &Address {
+        &self.connector.address
     }
 
     /// A connection for the application, which may keep the others for any time.
@@ -71,17 +77,38 @@ impl Pool {
         self: &Arc<Self>,
         rollback: &'static str,
     ) -> Result<Connection, Error> {
-        let mut connection = self.get(self.timeout).await?;
+        let mut connection = self.get(self.connector.timeout).await?;
         connection.cleanup = Some((Handle::current(), rollback));
         Ok(connection)
     }
 
+    /// Runs statements as one READ COMMITTED transaction, and returns the rows of the last one.
+    ///
+    /// They travel in a single message, so a client that is paused at any point holds no lock. The
+    /// server ends a statement just before the client gives up. Unlike a cancel request, that also
+    /// works for a client that is cut off, and never releases a commit that waits for a standby.
+    pub(crate) async fn run(self: &Arc<Self>, statements: &str) -> Result<Vec<Row>, Error> {
+        let limit = (self.connector.timeout.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
+        let message = format!(
+            "set transaction isolation level read committed; set local jit = off; \
+             set local statement_timeout = {limit}; {statements}"
+        );
+        // Each call ahead of this one has a timeout, so a long queue is no failure.
+        self.get(Duration::MAX).await?.send(&message).await
+    }
+
     async fn get(self: &Arc<Self>, wait: Duration) -> Result<Connection, Error> {
-        let Ok(Ok(permit)) = timeout(wait, Arc::clone(&self.permits).acquire_owned()).await else {
-            return Err(self.timed_out("timed out: all connections are in use"));
+        let permit = self
+            .connector
+            .watch(Arc::clone(&self.permits).acquire_owned());
+        let Ok(Ok(permit)) = timeout(wait, permit).await else {
+            let message = "timed out: all connections are in use";
+            return Err(self.connector.refused(ErrorKind::TimedOut, message));
         };
-        let open = match self.take_idle() {
-            Some(open) => open,
+        self.close_unfit();
+        let idle = self.idle.lock().pop();
+        let open = match idle {
+            Some((open, _)) => open,
             None => self.connect().await?,
         };
         Ok(Connection {
@@ -93,65 +120,23 @@ impl Pool {
         })
     }
 
-    /// Runs statements as one READ COMMITTED transaction, and returns the rows of the last one.
-    ///
-    /// They travel in a single message, so a client that is paused at any point holds no lock.
-    pub(crate) async fn run(self: &Arc<Self>, statements: &str) -> Result<Vec<Row>, Error> {
-        let message = format!("{READ_COMMITTED}; {statements}");
-        // Each call ahead of this one has a timeout, so a long queue is no failure.
-        self.get(Duration::MAX).await?.send(&message).await
-    }
-
-    fn timed_out(&self, message: &str) -> Error {
-        Error::refused(&self.address, ErrorKind::TimedOut, message)
-    }
-
-    fn take_idle(&self) -> Option<Arc<Open>> {
-        let mut idle = self.idle.lock();
-        idle.retain(|open| !open.client.is_closed());
-        idle.pop()
-    }
-
-    /// Tries the hosts in order, and takes the first connection that succeeds. An attempt that
-    /// fails, or is still silent after its head start, lets the next one begin.
-    async fn connect(&self) -> Result<Arc<Open>, Error> {
-        let mut hosts = self.address.hosts.clone();
-        let is_random = |host: &Config| host.get_load_balance_hosts() == LoadBalanceHosts::Random;
-        if hosts.iter().any(is_random) {
-            hosts.sort_by_cached_key(|_| sql::unique());
-        }
-        let head_start = HEAD_START.min(self.timeout / hosts.len() as u32);
-        let (mut hosts, mut attempts) = (hosts.into_iter(), JoinSet::new());
-        let mut failures = vec![self.timed_out("timed out while connecting")];
-        let race = async {
-            loop {
-                if let Some(mut host) = hosts.next() {
-                    // A name may have several addresses, which the client tries in turn.
-                    host.connect_timeout(
-                        *host.get_connect_timeout().unwrap_or(&(self.timeout / 2)),
-                    );
-                    let tls = self.tls.clone();
-                    attempts.spawn(async move { host.connect(tls).await });
-                }
-                match timeout(head_start, attempts.join_next()).await {
-                    Ok(Some(Ok(Ok(connected)))) => return Some(connected),
-                    Ok(Some(Ok(Err(error)))) => {
-                        failures.push(Error::of_connect(&self.address, &error));
-                    }
-                    Ok(None) => return None,
-                    _ => {}
-                }
+    async fn connect(self: &Arc<Self>) -> Result<Arc<Open>, Error> {
+        let (mut open, pool) = (self.connector.connect().await?, Arc::downgrade(self));
+        open.tasks.spawn(async move {
+            while pool.upgrade().map(|pool| pool.close_unfit()).is_some() {
+                sleep(IDLE_CHECK).await;
             }
-        };
-        let Ok(Some((client, connection))) = timeout(self.timeout, race).await else {
-            // What the primary said explains most, then what a standby said, then a closed port.
-            failures.sort_by_key(|failure| failure.code().map(|code| code != code::READ_ONLY));
-            return Err(failures.swap_remove(failures.len() - 1));
-        };
-        let mut _driver = JoinSet::new();
-        // The client reports the error of its connection.
-        _driver.spawn(async { drop(connection.await) });
-        Ok(Arc::new(Open { client, _driver }))
+        });
+        Ok(Arc::new(open))
+    }
+
+    fn close_unfit(&self) {
+        let (generation, now) = (self.connector.primary.generation(), BootClock.now());
+        self.idle.lock().retain(|(open, used_at)| {
+            open.generation == generation
+                && !open.client.is_closed()
+                && now.since(*used_at) < self.idle_max
+        });
     }
 }
 
@@ -159,32 +144,60 @@ impl Connection {
     /// Sends one message, and returns the rows of its last query.
     pub(crate) async fn send(&mut self, message: &str) -> Result<Vec<Row>, Error> {
         self.is_reusable = false;
-        let address = &self.pool.address;
-        let answer = match timeout(self.pool.timeout, self.simple_query(message)).await {
-            Ok(answer) => answer.map_err(|error| Error::of_call(address, &error)),
-            Err(_) => Err(Error::Unknown {
-                address: address.to_string(),
-                message: "timed out".to_owned(),
-            }),
+        let connector = &self.pool.connector;
+        let (address, primary) = (&connector.address, &connector.primary);
+        let call = connector.watch(self.open.client.simple_query(message));
+        let Ok(answer) = timeout(connector.timeout, call).await else {
+            if primary.is_silent() {
+                primary.suspect();
+            }
+            let (address, message) = (address.to_string(), "timed out".to_owned());
+            return Err(Error::Unknown { address, message });
         };
-        // After a failover the other connections also lead to a server that is gone or demoted.
-        match &answer {
-            Err(error)
-                if matches!(error, Error::Unknown { .. }) || error.has_code(code::READ_ONLY) =>
-            {
-                self.pool.idle.lock().clear();
-            }
-            _ => self.is_reusable = true,
+        self.is_reusable = answer.as_ref().err().is_none_or(|error| {
+            error.as_db_error().is_some_and(|error| {
+                error.parsed_severity() == Some(Severity::Error)
+                    && error.code().code() != code::READ_ONLY
+            })
+        });
+        // After a failover the other connections also lead to a server that is gone or demoted. If
+        // this one is outdated, that is known already.
+        if self.is_reusable {
+            primary.note_answer();
+        } else if self.open.generation == primary.generation() {
+            primary.suspect();
         }
-        let mut rows = Vec::new();
-        for message in answer? {
-            match message {
-                SimpleQueryMessage::RowDescription(_) => rows.clear(),
-                SimpleQueryMessage::Row(row) => rows.push(Row(row)),
-                _ => {}
+        answer
+            .map(sql::rows)
+            .map_err(|error| Error::of_call(address, &error))
+    }
+
+    /// Ends what the application has left running. The connection counts towards the size of the
+    /// pool until the server has done so.
+    async fn roll_back(mut self, rollback: &str) {
+        let (open, connector) = (Arc::clone(&self.open), Arc::clone(&self.pool.connector));
+        // The pool does not see the errors of the application's statements, so it asks.
+        let message = format!("{rollback}; show transaction_read_only");
+        let mut answer = pin!(open.client.simple_query(&message));
+        if let Ok(answer) = timeout(CANCEL_AFTER, &mut answer).await {
+            let row = answer.ok().and_then(|answer| sql::rows(answer).pop());
+            match row.as_ref().and_then(|row| row.text(0)) {
+                Some("off") => self.is_reusable = true,
+                Some(_) => connector.primary.suspect(),
+                None => {}
             }
+            return;
         }
-        Ok(rows)
+        // It is not reused afterwards, because a late cancellation could hit another statement.
+        let cancel = async {
+            loop {
+                open.canceller.cancel().await;
+                if timeout(CANCEL_AFTER * 4, &mut answer).await.is_ok() {
+                    return;
+                }
+            }
+        };
+        let _ = timeout(CANCEL_FOR, connector.watch(cancel)).await;
     }
 }
 
@@ -198,31 +211,26 @@ impl Deref for Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        if !self.is_reusable {
-            return;
+        if let Some((runtime, rollback)) = self.cleanup.take() {
+            // Otherwise the next write would run inside that transaction, and succeed uncommitted.
+            let connection = Self {
+                open: Arc::clone(&self.open),
+                pool: Arc::clone(&self.pool),
+                is_reusable: false,
+                cleanup: None,
+                permit: Arc::clone(&self.permit),
+            };
+            runtime.spawn(connection.roll_back(rollback));
+        } else if self.is_reusable {
+            let unused = (Arc::clone(&self.open), BootClock.now());
+            self.pool.idle.lock().push(unused);
         }
-        let Some((runtime, rollback)) = self.cleanup.take() else {
-            self.pool.idle.lock().push(Arc::clone(&self.open));
-            return;
-        };
-        // Otherwise the next write would run inside that transaction, and succeed uncommitted.
-        let mut connection = Self {
-            open: Arc::clone(&self.open),
-            pool: Arc::clone(&self.pool),
-            is_reusable: false,
-            cleanup: None,
-            permit: Arc::clone(&self.permit),
-        };
-        runtime.spawn(async move {
-            connection.is_reusable = connection.send(rollback).await.is_ok();
-            drop(connection);
-        });
     }
 }
 
 impl fmt::Debug for Pool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.address.fmt(f)
+        self.address().fmt(f)
     }
 }
 

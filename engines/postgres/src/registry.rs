@@ -1,9 +1,9 @@
 //! Sessions and leadership. Every change also appends a membership record, whose position is the
 //! session token or the epoch.
 
-use crate::error::Error;
+use crate::error::{Error, code};
 use crate::expiry::{Lease, Observer};
-use crate::link::Link;
+use crate::link::{Lane, Link};
 use crate::log::PostgresLog;
 use crate::sql::{self, Row};
 use deedbook::clock::{BootClock, Clock};
@@ -19,6 +19,11 @@ use std::time::Duration;
 /// How often brokers look at the heartbeats within one TTL. A takeover is later by one such step.
 const LOOKS_PER_TTL: u32 = 10;
 
+/// The pause before a failed heartbeat is sent again, and for how long at most. The broker would
+/// try again only after a third of the TTL.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_FOR: Duration = Duration::from_millis(3_500);
+
 /// The registry of a cluster on PostgreSQL.
 #[derive(Debug)]
 pub(crate) struct PostgresRegistry {
@@ -33,6 +38,8 @@ pub(crate) struct PostgresRegistry {
 pub(crate) struct Listing {
     members: Members,
     leases: Vec<Lease>,
+    /// The leases that have run out.
+    expired: Vec<Lease>,
     /// After a failover or restore: a lease that stands for all lost ones. Its token is the
     /// position at which the log continues.
     recovery: Option<Lease>,
@@ -44,7 +51,7 @@ impl Listing {
     fn parse(rows: &[Row], own_ttl: Duration) -> Option<Self> {
         let mut listing = Self::default();
         let (mut sessions, mut leader, mut newest) = (BTreeMap::new(), None, Position::ZERO);
-        let (mut rules, mut ends) = (Vec::new(), Vec::new());
+        let (mut rules, mut ends, mut metadata) = (Vec::new(), Vec::new(), Vec::new());
         for row in rows {
             let (token, beats) = (row.number(1)?, row.number(2).unwrap_or(0));
             let ttl = Duration::from_millis(row.number(3).unwrap_or(0));
@@ -55,6 +62,7 @@ impl Listing {
                     sessions.insert(session, MemberInfo { broker, draining });
                     rules.push((session, row.number(4)?.try_into().ok()?));
                     listing.leases.push(Lease { token, beats, ttl });
+                    metadata.extend(row.text(7).map(|text| (session, text)));
                     listing.overdue = listing.overdue.max(row.is_true(6).then_some(ttl));
                 }
                 "replaced" => {
@@ -77,14 +85,17 @@ impl Listing {
         }
         listing.leases.extend(listing.recovery);
         let members = Members::new(sessions, leader, newest);
-        listing.members = members.with_rules(rules).with_ends(ends);
+        listing.members = members
+            .with_rules(rules)
+            .with_ends(ends)
+            .with_metadata(metadata);
         Some(listing)
     }
 }
 
 impl PostgresRegistry {
     pub(crate) fn new(log: Arc<PostgresLog>, ttl: Duration) -> Self {
-        let observer = Mutex::default();
+        let observer = Mutex::new(Observer::new(ttl / LOOKS_PER_TTL));
         Self { log, ttl, observer }
     }
 
@@ -92,39 +103,59 @@ impl PostgresRegistry {
         &self.log.link
     }
 
-    /// Lists the members after running `first`, and ends the sessions that have expired. Also
-    /// returns the position at which the log may continue, if a recovery has waited long enough.
-    pub(crate) fn list(&self, first: &str) -> Result<(Listing, Option<Position>), Error> {
-        let database = &self.link().database;
-        let query = format!("{first} select * from {}.members", database.schema());
-        loop {
-            // An outage keeps heartbeats out too, so it must not count towards expiry.
-            let forget = |_: &Error| *self.observer.lock() = Observer::default();
-            let rows = self.link().run(query.clone()).inspect_err(forget)?;
-            let mut listing =
-                Listing::parse(&rows, self.ttl).ok_or_else(|| database.unexpected())?;
-            let left = self
-                .observer
-                .lock()
-                .observe(BootClock.now(), &listing.leases);
-            let (mut next_look, mut resumes_at) = (self.ttl / LOOKS_PER_TTL, None);
-            let mut has_changed = false;
-            for (lease, left) in left {
-                if !left.is_zero() {
-                    next_look = next_look.min(left);
-                } else if Some(lease) == listing.recovery {
-                    resumes_at = Some(Position::new(lease.token));
-                } else {
-                    // A reader without write access leaves this to the brokers.
-                    let expire = format!("leave({}, 'expired', {})", lease.token, lease.beats);
-                    has_changed |= self.change(&expire).is_ok();
-                }
-            }
-            if !has_changed {
-                listing.members = listing.members.with_next_expiry(Some(next_look));
-                return Ok((listing, resumes_at));
+    /// Lists the members after running `first`. It writes nothing itself.
+    pub(crate) fn list(&self, lane: Lane, first: &str) -> Result<Listing, Error> {
+        let (database, sent_at) = (&self.link().database, BootClock.now());
+        // Nobody may be left to end the sessions of dead brokers.
+        let filter = if database.only_reads {
+            " where overdue is not true"
+        } else {
+            ""
+        };
+        let query = format!(
+            "{first} select * from {}.members{filter}",
+            database.schema()
+        );
+        let rows = self.link().run(lane, query);
+        let mut observer = self.observer.lock();
+        let rows = rows.inspect_err(|_| observer.note_failure())?;
+        let mut listing = Listing::parse(&rows, self.ttl).ok_or_else(|| database.unexpected())?;
+        let mut next_look = self.ttl / LOOKS_PER_TTL;
+        for (lease, left) in observer.observe(sent_at..BootClock.now(), &listing.leases) {
+            if left.is_zero() {
+                listing.expired.push(lease);
+            } else {
+                next_look = next_look.min(left);
             }
         }
+        listing.members = listing.members.with_next_expiry(Some(next_look));
+        Ok(listing)
+    }
+
+    /// Ends the sessions that have expired, and lists the members.
+    fn expire_and_list(&self) -> Result<Listing, Error> {
+        let (listing, database) = (self.list(Lane::Quick, "")?, &self.link().database);
+        let expired = listing.expired.iter();
+        let expired = expired.filter(|lease| Some(**lease) != listing.recovery);
+        let values =
+            Vec::from_iter(expired.map(|lease| format!("({}, {})", lease.token, lease.beats)));
+        if values.is_empty() || database.only_reads {
+            return Ok(listing);
+        }
+        // All brokers notice at about the same time. One ends all these sessions in one commit, and
+        // the others do not queue for the lock of the log.
+        let (schema, values) = (database.schema(), values.join(", "));
+        let expire = format!(
+            "select max({schema}.leave(token, 'expired', beats)) from (values {values}) \
+             expired (token, beats) \
+             where pg_try_advisory_xact_lock(hashtextextended('{schema}', 1))"
+        );
+        // A role without write access leaves this to the brokers.
+        let Ok(row) = self.link().one(Lane::Write, expire) else {
+            return Ok(listing);
+        };
+        self.written(row.number(0));
+        self.list(Lane::Quick, "")
     }
 
     /// Calls a function that appends a membership record. None if it had nothing to change.
@@ -139,12 +170,29 @@ impl PostgresRegistry {
             .inspect(|position| database.note_written(*position))
     }
 
-    pub(crate) fn join(&self, broker: &BrokerId, of: Registration) -> Result<Position, Error> {
+    pub(crate) fn join(
+        &self,
+        broker: &BrokerId,
+        Registration {
+            rules, is_guest, ..
+        }: Registration,
+        metadata: &str,
+    ) -> Result<Position, Error> {
         let (name, ttl) = (sql::text(broker.as_str()), self.ttl.as_millis());
-        let joined = self.change(&format!(
-            "register({name}, {}, {ttl}, {})",
-            of.rules, of.is_guest
-        ));
+        let register = |more: &str| {
+            self.change(&format!(
+                "register({name}, {rules}, {ttl}, {is_guest}{more})"
+            ))
+        };
+        let announced =
+            (!metadata.is_empty()).then(|| register(&format!(", {}", sql::text(metadata))));
+        // Schemas before version 3 have no metadata. The broker reports that it is not listed.
+        let announced = announced.filter(|joined| {
+            !joined
+                .as_ref()
+                .is_err_and(|error| error.has_code(code::NO_FUNCTION))
+        });
+        let joined = announced.unwrap_or_else(|| register(""));
         joined?.ok_or_else(|| self.link().database.unexpected())
     }
 
@@ -187,16 +235,44 @@ impl Registry for PostgresRegistry {
         broker: &BrokerId,
         registration: Registration,
     ) -> Result<SessionToken, registry::Error> {
-        if let (_, Some(next)) = self.list("")? {
+        self.register_with_metadata(broker, registration, "")
+    }
+
+    fn register_with_metadata(
+        &self,
+        broker: &BrokerId,
+        registration: Registration,
+        metadata: &str,
+    ) -> Result<SessionToken, registry::Error> {
+        let listing = self.expire_and_list()?;
+        if let Some(over) = listing
+            .recovery
+            .filter(|lease| listing.expired.contains(lease))
+        {
             // If this fails, another broker was faster, or the registration is refused and retried.
-            let _ = self.recover(next);
+            let _ = self.recover(Position::new(over.token));
         }
-        Ok(SessionToken::at(self.join(broker, registration)?))
+        Ok(SessionToken::at(self.join(
+            broker,
+            registration,
+            metadata,
+        )?))
     }
 
     fn renew(&self, session: SessionToken) -> Result<(), registry::Error> {
         let (schema, token) = (self.link().database.schema(), sql::number(session.get()));
-        let (listing, _) = self.list(&format!("select {schema}.renew({token});"))?;
+        let renew = format!("select {schema}.renew({token});");
+        let deadline = BootClock.now().after(RETRY_FOR.min(self.ttl / 3));
+        let listing = loop {
+            match self.list(Lane::Heartbeat, &renew) {
+                Err(error)
+                    if error.is_transient() && BootClock.now().after(RETRY_PAUSE) < deadline =>
+                {
+                    self.link().pause(RETRY_PAUSE);
+                }
+                listing => break listing?,
+            }
+        };
         let is_alive = listing.members.is_alive(session);
         is_alive
             .then_some(())
@@ -204,7 +280,7 @@ impl Registry for PostgresRegistry {
     }
 
     fn members(&self) -> Result<Members, registry::Error> {
-        Ok(self.list("")?.0.members)
+        Ok(self.expire_and_list()?.members)
     }
 
     fn campaign(&self, session: SessionToken) -> Result<Option<Epoch>, registry::Error> {

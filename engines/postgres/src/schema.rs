@@ -5,8 +5,10 @@ use crate::error::{Error, code};
 use crate::options::Options;
 use crate::pool::Pool;
 use crate::sql::Row;
+use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::LogId;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The version in the table `head`. The engine also runs on the earlier ones.
 const VERSION: u64 = 3;
@@ -36,9 +38,25 @@ impl Address {
     }
 }
 
-/// Returns the id of the schema's log. Creates or upgrades the schema if the options allow it.
+/// Returns the id of the schema's log. Waits for the server, and creates or upgrades the schema, as
+/// far as the options allow.
 pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, Error> {
-    let address = pool.address.to_string();
+    let (began, mut pause) = (BootClock.now(), Duration::from_millis(50));
+    loop {
+        let opened = try_open(pool, options).await;
+        let left = options
+            .startup_timeout
+            .saturating_sub(BootClock.now().since(began));
+        if left.is_zero() || !opened.as_ref().is_err_and(Error::is_transient) {
+            return opened;
+        }
+        tokio::time::sleep(pause.min(left)).await;
+        pause = (pause * 2).min(Duration::from_secs(1));
+    }
+}
+
+async fn try_open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, Error> {
+    let address = pool.address().to_string();
     match find(pool).await? {
         Some((id, version)) => {
             let attempts = if options.may_create && version < VERSION {
@@ -55,6 +73,11 @@ pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, E
             }
             Ok(id)
         }
+        // Prisma's URLs have this parameter, and mean the application's tables by it.
+        None if options.may_create && pool.address().schema == "\"public\"" => Err(Error::address(
+            "schema=public would put deedbook's tables among yours; remove the parameter, name \
+             another schema, or apply the output of `deedbook log schema` yourself",
+        )),
         None if options.may_create => {
             let created = apply(pool).await;
             let found = find(pool).await?.map(|(id, _)| id);
@@ -66,13 +89,13 @@ pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, E
 
 /// Runs the script. Brokers that start together take turns.
 async fn apply(pool: &Arc<Pool>) -> Result<(), Error> {
-    let (schema, sql) = (&pool.address.schema, pool.address.schema_sql());
+    let (schema, sql) = (&pool.address().schema, pool.address().schema_sql());
     let script = format!("select pg_advisory_xact_lock(hashtextextended('{schema}', 0)); {sql}");
     pool.run(&script).await.map(drop)
 }
 
 async fn find(pool: &Arc<Pool>) -> Result<Option<(LogId, u64)>, Error> {
-    let schema = &pool.address.schema;
+    let schema = &pool.address().schema;
     let query = format!("select version, replace(log::text, '-', '') from {schema}.head");
     let rows = match pool.run(&query).await {
         Err(error) if error.has_code("42P01") => return Ok(None),
@@ -81,7 +104,7 @@ async fn find(pool: &Arc<Pool>) -> Result<Option<(LogId, u64)>, Error> {
     let parse = |head: &Row| Some((log_id(head.text(1)?)?, head.number(0)?));
     match rows.first().and_then(parse) {
         Some((_, version)) if version > VERSION => {
-            let address = pool.address.to_string();
+            let address = pool.address().to_string();
             Err(Error::NewerFormat { address, version })
         }
         found => Ok(found),

@@ -1,7 +1,7 @@
 //! Snapshots: rows of `blocks`, which stay invisible until `head` names their attempt.
 
 use crate::error::Error;
-use crate::link::Link;
+use crate::link::{Lane, Link};
 use crate::sql::{self, Row};
 use deedbook::ids::{Epoch, Position};
 use deedbook::log::{SnapshotError, SnapshotSink, SnapshotSource};
@@ -21,9 +21,10 @@ pub(crate) struct Source {
 impl Source {
     pub(crate) fn newest(link: Link) -> Result<Option<Self>, Error> {
         let schema = link.database.schema();
-        let head = link.one(format!(
-            "select horizon, attempt, blocks from {schema}.head"
-        ))?;
+        let head = link.one(
+            Lane::Quick,
+            format!("select horizon, attempt, blocks from {schema}.head"),
+        )?;
         let [Some(horizon), Some(attempt), Some(blocks)] = [0, 1, 2].map(|at| head.number(at))
         else {
             return Ok(None);
@@ -47,14 +48,24 @@ impl SnapshotSource for Source {
             return Ok(None);
         }
         let (schema, attempt) = (self.link.database.schema(), self.attempt);
-        let rows = self.link.run(format!(
-            "select encode(body, 'hex') from {schema}.blocks \
-             where attempt = {attempt} and number = {}",
-            self.unread.start
-        ))?;
-        // Newer snapshots have replaced this one. The caller starts again with the newest.
+        let rows = self.link.run(
+            Lane::Quick,
+            format!(
+                "select (select encode(body, 'hex') from {schema}.blocks \
+             where attempt = {attempt} and number = {}), attempt from {schema}.head",
+                self.unread.start
+            ),
+        )?;
         let block = rows.first().and_then(|row| row.bytes(0));
-        let block = block.ok_or_else(|| missing_block(&self.link))?;
+        let block = block.ok_or_else(|| match rows.first().and_then(|row| row.number(1)) {
+            Some(published) if published == attempt => SnapshotError::Damaged {
+                path: self.link.database.address().to_string().into(),
+                offset: self.unread.start,
+                found: "the block with this number is missing",
+            },
+            // Newer snapshots have replaced this one. The caller starts again with the newest.
+            _ => missing_block(&self.link),
+        })?;
         self.unread.start += 1;
         Ok(Some(block))
     }
@@ -62,7 +73,7 @@ impl SnapshotSource for Source {
 
 fn missing_block(link: &Link) -> SnapshotError {
     SnapshotError::Unavailable {
-        path: link.database.pool.address.to_string().into(),
+        path: link.database.address().to_string().into(),
         kind: ErrorKind::NotFound,
     }
 }
@@ -94,10 +105,13 @@ impl Sink {
             may_count: false,
         };
         let (schema, wanted) = (sink.link.database.schema(), sql::number(horizon.get()));
-        sink.check(&sink.link.one(format!(
-            "select why, at from {schema}.head h, {schema}.refusal(h, {wanted}, {})",
-            sink.epoch
-        ))?)?;
+        sink.check(&sink.link.one(
+            Lane::Quick,
+            format!(
+                "select why, at from {schema}.head h, {schema}.refusal(h, {wanted}, {})",
+                sink.epoch
+            ),
+        )?)?;
         Ok(sink)
     }
 
@@ -119,14 +133,17 @@ impl Sink {
 impl SnapshotSink for Sink {
     fn write_block(&mut self, block: &[u8]) -> Result<(), SnapshotError> {
         // Publishing flushes the blocks, and checks that none is missing.
-        self.link.run(format!(
-            "set local synchronous_commit = off; insert into {}.blocks values ({}, {}, {}, {})",
-            self.link.database.schema(),
-            self.attempt,
-            self.blocks,
-            self.horizon,
-            sql::bytes(block)
-        ))?;
+        self.link.run(
+            Lane::Write,
+            format!(
+                "set local synchronous_commit = off; insert into {}.blocks values ({}, {}, {}, {})",
+                self.link.database.schema(),
+                self.attempt,
+                self.blocks,
+                self.horizon,
+                sql::bytes(block)
+            ),
+        )?;
         self.blocks += 1;
         Ok(())
     }
@@ -150,7 +167,7 @@ impl Drop for Sink {
         let schema = database.schema();
         let delete = format!("delete from {schema}.blocks where attempt = {attempt}");
         // If this fails, the next snapshot deletes the blocks.
-        let task = async move { drop(database.run(&delete).await) };
+        let task = async move { drop(database.run(Lane::Write, &delete).await) };
         self.link.thread.handle.spawn(task);
     }
 }

@@ -6,7 +6,7 @@
 use data_encoding::HEXLOWER;
 use std::fmt::Write;
 use std::hash::{BuildHasher, RandomState};
-use tokio_postgres::SimpleQueryRow;
+use tokio_postgres::{SimpleQueryMessage, SimpleQueryRow};
 
 /// A `bigint` for a position, token, epoch or fence. Larger numbers are never issued.
 pub(crate) fn number(value: u64) -> i64 {
@@ -36,6 +36,19 @@ pub(crate) fn text(value: &str) -> String {
 /// A non-negative `bigint` that no other process picks.
 pub(crate) fn unique() -> u64 {
     RandomState::new().hash_one(()) >> 1
+}
+
+/// The rows of the last query in an answer.
+pub(crate) fn rows(answer: Vec<SimpleQueryMessage>) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for message in answer {
+        match message {
+            SimpleQueryMessage::RowDescription(_) => rows.clear(),
+            SimpleQueryMessage::Row(row) => rows.push(Row(row)),
+            _ => {}
+        }
+    }
+    rows
 }
 
 /// A row of an answer. A column that is null or absent reads as `None`.

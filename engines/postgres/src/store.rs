@@ -2,6 +2,7 @@
 
 use crate::address::Address;
 use crate::cluster::PostgresCluster;
+use crate::connector::Connector;
 use crate::doubts::Doubts;
 use crate::error::{Error, code};
 use crate::options::Options;
@@ -12,6 +13,7 @@ use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError, Serv
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio_postgres::Client;
 
@@ -107,11 +109,21 @@ impl FencedStore {
     /// [`Error`] if the address is invalid or the server cannot be used.
     pub async fn connect(url: &str, options: Options) -> Result<Self, Error> {
         let address: Address = url.parse()?;
-        let pool = Pool::new(address.clone(), options.connections, options.timeout)?;
-        schema::open(&pool, &options).await?;
+        let engine = options.engine_address.as_ref().unwrap_or(&address);
+        let claims = Pool::new(&Connector::new(engine.clone(), &options), CLAIMS_MAX);
+        let pool = Pool::new(&Connector::new(address, &options), options.connections);
+        let log = schema::open(&pool, &options).await?;
+        if options.engine_address.is_some() {
+            let found = schema::open(&claims, &options.clone().existing()).await?;
+            if found != log {
+                return Err(Error::address(
+                    "the engine's address must lead to the same database and schema",
+                ));
+            }
+        }
         Ok(Self {
             pool,
-            claims: Pool::new(address, CLAIMS_MAX, options.timeout)?,
+            claims,
             doubts: Arc::default(),
             options,
         })
@@ -127,7 +139,7 @@ impl FencedStore {
     where
         T: Default + Send + Sync + 'static,
     {
-        let cluster = PostgresCluster::start(self.pool.address.clone(), self.options.clone())?;
+        let cluster = PostgresCluster::start(self.pool.address().clone(), self.options.clone())?;
         let builder = Channel::join(cluster.result().await?, broker);
         let (hooks, runtime) = (Claiming(self.clone(), PhantomData), Handle::current());
         Ok(builder.async_handler(hooks, move |hook| drop(runtime.spawn(hook))))
@@ -144,8 +156,9 @@ impl FencedStore {
     ///
     /// [`Error::Fenced`] if a later owner has claimed any of the keys; others if the call fails.
     pub async fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
-        let schema = &self.claims.address.schema;
-        let claim = format!("select {schema}.claim({})", arguments(bundle, fence));
+        let schema = &self.claims.address().schema;
+        let (arguments, patience) = (arguments(bundle, fence), self.patience());
+        let claim = format!("select {schema}.claim({arguments}, {patience})");
         let claimed = self.claims.run(&claim).await;
         claimed.map(drop).map_err(fenced(bundle, fence))
     }
@@ -164,7 +177,7 @@ impl FencedStore {
     /// the call fails.
     pub async fn begin<T>(&self, served: &Served<T>) -> Result<Transaction, Error> {
         let (bundle, fence) = (served.bundle(), served.fence());
-        let (schema, arguments) = (&self.pool.address.schema, arguments(bundle, fence));
+        let (schema, arguments) = (&self.pool.address().schema, arguments(bundle, fence));
         let settle = || self.settle(bundle, fence);
         // The commit in doubt may hold the last connection, and another may arise during the wait.
         self.doubts.resolve(bundle, fence, settle).await?;
@@ -189,18 +202,26 @@ impl FencedStore {
     }
 
     async fn settle(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
-        let (schema, arguments) = (&self.claims.address.schema, arguments(bundle, fence));
-        let settle = format!("select {schema}.settle({arguments})");
+        let (schema, arguments) = (&self.claims.address().schema, arguments(bundle, fence));
+        let patience = self.patience();
+        let settle = format!("select {schema}.settle({arguments}, {patience})");
         match self.claims.run(&settle).await {
             // Schemas before version 3 have only the part that waits.
             Err(error) if error.has_code(code::NO_FUNCTION) => {
                 let namespace = sql::text(bundle.namespace().as_str());
                 let gate = format!("gate({namespace}, {}, {fence})", bundle.range().lower());
-                let close = format!("select {schema}.close_gate({schema}.{gate}, now() + '1s')");
+                let close =
+                    format!("select {schema}.close_gate({schema}.{gate}, now() + {patience})");
                 self.claims.run(&close).await.map(drop)
             }
             settled => settled.map(drop),
         }
+    }
+
+    /// How long to wait for open transactions, as SQL. The call must not time out before.
+    fn patience(&self) -> String {
+        let patience = Duration::from_secs(1).min(self.options.timeout / 2);
+        format!("interval '{} ms'", patience.as_millis())
     }
 
     /// A connection without a guard, for migrations and for reading.

@@ -1,7 +1,7 @@
 //! Follows the log by polling: often while it changes, and seldom while it is idle.
 
 use crate::error::{Error, code};
-use crate::link::{Database, Link};
+use crate::link::{Database, Lane, Link};
 use crate::schema::log_id;
 use crate::sql::{self, Row};
 use deedbook::clock::{BootClock, Clock, Tick};
@@ -126,7 +126,7 @@ impl PostgresTail {
 
     fn take(&mut self, rows: &[Row]) -> Result<(), ReadError> {
         self.has_more = false;
-        let path = PathBuf::from(self.link.database.pool.address.to_string());
+        let path = PathBuf::from(self.link.database.address().to_string());
         for row in rows {
             let position = Position::new(row.number(0).unwrap_or(0));
             let payload = match row.text(1) {
@@ -173,11 +173,22 @@ async fn poll(
     let mut writes = database.written.subscribe();
     let _ = timeout(interval, writes.wait_for(|written| *written > known)).await;
     let (asked_at, written) = (BootClock.now(), *writes.borrow());
-    let function = format!("read({})", sql::number(from.get()));
+    let (schema, from) = (database.schema(), sql::number(from.get()));
+    let query = if database.only_reads {
+        // The end as it will be after `resume`, so that a copy continues above all lost positions.
+        format!(
+            "select case when what <> 'end' then at when case when pg_is_in_recovery() then true \
+             else (select {schema}.interruption(h, 0) from {schema}.head h) is not null end \
+             then greatest(at, (extract(epoch from now()) * 1e6)::bigint) else at end, \
+             what, who, hex from {schema}.read({from})"
+        )
+    } else {
+        format!("select * from {schema}.read({from})")
+    };
     Page {
         asked_at,
         written,
-        rows: database.call(&function).await,
+        rows: database.run(Lane::Quick, &query).await,
     }
 }
 

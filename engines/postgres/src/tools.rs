@@ -2,11 +2,11 @@
 
 use crate::cluster::PostgresCluster;
 use crate::error::Error;
+use crate::link::Lane;
 use crate::registry::PostgresRegistry;
 use crate::sql;
 use deedbook::ids::Position;
 use deedbook::log::{AppendError, AppendRefused, Member, MemberLog, exclusive};
-use deedbook::pending;
 use deedbook::registry::{self, Registration, Registry};
 use std::sync::Arc;
 
@@ -26,19 +26,32 @@ impl PostgresCluster {
     /// observer ends a session, and a cluster without a live broker has none.
     #[doc(hidden)]
     pub fn wait_for_overdue_sessions(&self) -> Result<(), Error> {
-        let (listing, _) = self.registry.list("")?;
-        if let Some(ttl) = listing.overdue {
-            let (_never, wait) = pending::channel::<()>();
-            let _ = wait.wait_for(ttl.mul_f64(1.02));
+        if let Some(ttl) = self.registry.list(Lane::Quick, "")?.overdue {
+            self.log.link.pause(ttl.mul_f64(1.02));
         }
         Ok(())
+    }
+
+    /// Whether the cluster recovers from a crash, failover or restore, or will when a broker
+    /// connects.
+    #[doc(hidden)]
+    pub fn is_recovering(&self) -> Result<bool, Error> {
+        let schema = self.log.link.database.schema();
+        // A logical replica has no evidence of continuity either, but it has current heartbeats.
+        let query = format!(
+            "select case when recovering or pg_is_in_recovery() then recovering \
+             else {schema}.interruption(h, 0) = 'loss' \
+             and not exists (select from {schema}.members where not overdue) end \
+             from {schema}.head h"
+        );
+        Ok(self.log.link.one(Lane::Quick, query)?.is_true(0))
     }
 }
 
 fn write_member(registry: &PostgresRegistry, member: Member) -> Result<Position, AppendError> {
     let position = match member {
         Member::Opened => return Err(AppendRefused::ReadOnly.into()),
-        Member::Joined { broker } => Some(registry.join(&broker, Registration::default())?),
+        Member::Joined { broker } => Some(registry.join(&broker, Registration::default(), "")?),
         Member::Draining { session } => registry.mark_draining(session)?,
         Member::Left { session } => registry.end(session, "null")?,
         Member::Resigned { epoch } => registry.step_down(epoch)?,

@@ -330,7 +330,7 @@ CREATE FUNCTION deedbook.lock_beats(session bigint) RETURNS bigint
 declare
     base bigint;
 begin
-    select beats into base from "deedbook".sessions where token = session for no key update;
+    select beats into base from "deedbook".sessions where token = session for update;
     return base + coalesce(
         (select beat from "deedbook".heartbeats where token = session order by beat desc limit 1), 0);
 end $$;
@@ -474,16 +474,23 @@ CREATE FUNCTION deedbook.renew(session bigint) RETURNS void
     SET enable_sort TO 'off'
     SET jit TO 'off'
     AS $$
+declare
+    newest bigint;
 begin
     perform set_config('synchronous_commit', 'off', true);
-    perform from "deedbook".sessions where token = session for no key update;
+    -- This waits for `lock_beats`, but not for `drain`.
+    perform from "deedbook".sessions where token = session for key share;
+    if not found then
+        return;
+    end if;
+    select beat into newest from "deedbook".heartbeats where token = session
+        order by beat desc limit 1;
+    -- If a concurrent heartbeat wins, the count still changes after this one was sent.
     if found then
         update "deedbook".heartbeats set beat = beat + 1, renewed_at = now()
-            where token = session and beat = (select beat from "deedbook".heartbeats
-                where token = session order by beat desc limit 1);
-        if not found then
-            insert into "deedbook".heartbeats values (session, 1);
-        end if;
+            where token = session and beat = newest;
+    else
+        insert into "deedbook".heartbeats values (session, 1) on conflict do nothing;
     end if;
 end $$;
 CREATE FUNCTION deedbook.resign(ending bigint) RETURNS bigint
@@ -668,7 +675,7 @@ COPY deedbook.blocks (attempt, number, horizon, body) FROM stdin;
 1279165704186407867	5	9	\\x12a242d6000402
 \.
 COPY deedbook.continuity (started, database, writer) FROM stdin;
-2026-12-26 09:49:52.879+00	16760	16809/28738
+2026-12-26 09:49:52.879+00	17288	17337/28758
 \.
 COPY deedbook.ended_sessions (token, how, keep_until, beats, ttl_ms) FROM stdin;
 11	closed	2026-12-25 20:22:44.546034+00	\N	\N
@@ -681,13 +688,13 @@ COPY deedbook.head (one, version, log, next, floor, newest_member, leader, epoch
 t	3	73a9a71d-4d4d-4833-8837-cf3e60e27926	15	9	14	\N	\N	9	1279165704186407867	6	1000	f
 \.
 COPY deedbook.heartbeats (token, beat, renewed_at) FROM stdin;
-1	2	2026-12-26 09:53:47.128644+00
+1	2	2026-12-26 10:33:29.696901+00
 \.
 COPY deedbook.loads (broker, stamp, report, published_at) FROM stdin;
 a:1	449965754671441979	\\x82a46c6f61648ca3637075c0a66d656d6f7279c0ad6469726563745f6d656d6f7279c0ac62616e6477696474685f696ec0ad62616e6477696474685f6f7574c0a77472616666696384af6d6573736167655f726174655f696ecb0000000000000000b06d6573736167655f726174655f6f7574cb0000000000000000ad7468726f7567687075745f696ecb0000000000000000ae7468726f7567687075745f6f7574cb0000000000000000a96c6f6e675f7465726dc0a762756e646c657380ac707265616c6c6f636174656480a8736d6f6f74686564c0a361676582a47365637300a56e616e6f7300ac73696e63655f756e6c6f6164c0a770726f66696c6583a66c6162656c7381a47a6f6e65a26575a76d65747269637380ac6d6f76655f7365636f6e647380	2026-12-25 20:22:38.55714+00
 \.
 COPY deedbook.lossless (database, writer) FROM stdin;
-16760	16879/28738
+17288	17407/28758
 \.
 COPY deedbook.records ("position", kind, subject, counter, body) FROM stdin;
 9	entry	1	1885580986155013	\\x7d6fa9ff040003613a31010b61636d652f6f72646572730200fc00000080fcffffffff0003623a31000001fd0500e008edb206000000010004010101

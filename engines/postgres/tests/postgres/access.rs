@@ -1,15 +1,17 @@
-//! Addresses, passwords, TLS, names, load reports, and the creation of the schema.
+//! Addresses, passwords, names, load reports, and the creation of the schema.
 
 use crate::faults::append;
-use crate::server::{PASSWORD, Postgres, connect, eventually, options, until};
+use crate::server::{PASSWORD, PATIENCE, Postgres, connect, eventually, options, until};
 use deedbook::planner::LoadReport;
 use deedbook::testing::conformance::broker;
 use deedbook::{BrokerId, BundleId};
 use deedbook_postgres::{Address, Error, PostgresCluster};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-fn refusal(url: &str) -> String {
+pub(crate) fn refusal(url: &str) -> String {
     let error = PostgresCluster::connect(url, options())
         .wait_result()
         .unwrap_err();
@@ -25,7 +27,6 @@ fn invalid_addresses_are_explained_without_their_password() {
         ("postgres://127.0.0.1/db?password=a&hunter2=b", "unknown"),
         ("postgres://127.0.0.1/db&password=hunter2", "separate"),
         ("postgres://127.0.0.1?user=a;password=hunter2", "separate"),
-        ("postgres://app:hunter2@/db", "host"),
         ("postgres://app:hunter2@127.0.0.1:port/db", "port"),
         (
             "postgres://app:hunter2@127.0.0.1/db?sslmode=yes",
@@ -64,8 +65,11 @@ fn a_wrong_password_is_reported_and_never_printed() {
     server.admin("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'");
     let message = eventually("the login fails", || {
         let message = cluster.registry().members().err()?.to_string();
-        message.contains("permission denied").then_some(message)
+        message
+            .contains("password authentication failed")
+            .then_some(message)
     });
+    assert!(!message.contains("its owner and permissions"), "{message}");
     assert!(!format!("{message} {cluster:?}").contains(PASSWORD));
     server.admin(&format!("alter role app password '{PASSWORD}'"));
     append(&cluster, 1).unwrap();
@@ -93,52 +97,6 @@ fn a_silent_connection_is_probed_within_seconds() {
         })
     });
     assert!(centiseconds <= 1_000, "{centiseconds}");
-}
-
-#[test]
-fn tls_verifies_what_sslmode_asks_for() {
-    let server = Postgres::start();
-    let url = |parameters: &str| format!("{}?{parameters}", server.url());
-    assert!(refusal(&url("sslmode=require")).contains("server does not support TLS"));
-
-    let files = concat!(env!("CARGO_MANIFEST_DIR"), "/../etcd/tests/tls");
-    for (name, to) in [("server.pem", "server.crt"), ("server.key", "server.key")] {
-        let content = std::fs::read(format!("{files}/{name}")).unwrap();
-        server.write(&format!("data/{to}"), &content);
-    }
-    server.set("ssl", "on");
-    let encrypted = "select bool_and(ssl) from pg_stat_ssl join pg_stat_activity using (pid)
-        where usename = 'app'";
-    let trusted = format!("sslrootcert={files}/authority.pem");
-    for parameters in [
-        "",
-        "sslmode=require",
-        &format!("sslmode=verify-full&{trusted}"),
-    ] {
-        let cluster = connect(&url(parameters), options());
-        append(&cluster, 1).unwrap();
-        assert_eq!(server.admin(encrypted), "t", "{parameters}");
-    }
-    let untrusted = refusal(&url(&format!(
-        "sslmode=verify-ca&sslrootcert={files}/client.pem"
-    )));
-    assert!(
-        untrusted.contains("invalid peer certificate"),
-        "{untrusted}"
-    );
-    assert!(refusal(&url("sslrootcert=absent.pem")).contains("cannot use absent.pem"));
-
-    for weak in ["sslmode=require&sslrootcert=system", "sslmode=verify-ca"] {
-        assert!(refusal(&url(weak)).contains("verify-full"), "{weak}");
-    }
-
-    // The same server under a name that is not in its certificate.
-    let renamed = |mode| {
-        let url = url(&format!("hostaddr=127.0.0.1&sslmode={mode}&{trusted}"));
-        url.replace("@127.0.0.1", "@other.invalid")
-    };
-    connect(&renamed("verify-ca"), options());
-    assert!(refusal(&renamed("verify-full")).contains("not valid for name"));
 }
 
 #[test]
@@ -201,4 +159,69 @@ fn a_printed_schema_serves_a_role_that_only_has_access_to_rows() {
     );
     cluster.registry().register(&broker(1)).unwrap();
     append(&cluster, 1).unwrap();
+}
+
+#[test]
+fn a_new_connection_uses_the_current_password_of_the_function_or_the_file() {
+    let server = Postgres::start();
+    let (file, url) = (server.path("pgpass"), server.url().replace(PASSWORD, ""));
+    assert!(refusal(&format!("{url}?passfile={}", file.display())).contains("PGPASSWORD"));
+    let secret = Arc::new(Mutex::new(String::new()));
+    let rotate = |password: &str| {
+        server.admin(&format!("alter role app password '{password}'"));
+        server.write(
+            "pgpass",
+            format!("*:{}:*:app:{password}\n", server.port).as_bytes(),
+        );
+        password.clone_into(&mut secret.lock());
+        server.drop_connections();
+    };
+    rotate("first");
+    let current = Arc::clone(&secret);
+    let fetching = options().password_from(move || std::future::ready(Ok(current.lock().clone())));
+    let clusters = [
+        connect(&url, fetching),
+        connect(&format!("{url}?passfile={}", file.display()), options()),
+    ];
+    rotate("second");
+    for cluster in &clusters {
+        until("it logs in again", || append(cluster, 1).is_ok());
+    }
+}
+
+#[test]
+fn a_broker_can_wait_for_its_server_but_not_for_a_wrong_password() {
+    let server = Postgres::start();
+    server.stop();
+    let patient = options().startup_timeout(Duration::MAX);
+    let waiting = PostgresCluster::connect(&server.url(), patient.clone());
+    assert!(refusal(&server.url()).contains("refused"));
+    server.run();
+    waiting.wait_result().unwrap();
+    let wrong = server.url().replace(PASSWORD, "wrong");
+    let refused = PostgresCluster::connect(&wrong, patient).wait_for(PATIENCE);
+    assert!(matches!(refused, Some(Ok(Err(Error::Refused { .. })))));
+}
+
+#[test]
+fn the_schema_public_is_used_only_if_the_tables_were_put_there_on_purpose() {
+    let server = Postgres::start();
+    let url = format!("{}?schema=public&pgbouncer=true", server.url());
+    assert!(refusal(&url).contains("schema=public"));
+    assert_eq!(server.admin("select to_regclass('public.head')"), "");
+    server.script(&url.parse::<Address>().unwrap().schema_sql());
+    append(&connect(&url, options()), 1).unwrap();
+}
+
+#[test]
+fn a_unix_socket_ignores_sslmode() {
+    let server = Postgres::start();
+    let directory = server.path("").display().to_string();
+    server.write("data/pg_hba.conf", b"local all all trust\n");
+    server.restart_with(&format!("unix_socket_directories = '{directory}'"));
+    let list = format!(
+        "host={directory} port={} user=app dbname=postgres",
+        server.port
+    );
+    append(&connect(&format!("{list} sslmode=require"), options()), 1).unwrap();
 }

@@ -11,6 +11,7 @@ use deedbook::registry::GuestRegistry;
 use parking_lot::Mutex;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Weak};
 use std::thread;
@@ -78,12 +79,27 @@ pub(crate) struct World {
     processes: [Option<Process>; 3],
     addresses: [String; 3],
     session_seconds: u64,
-    server: Postgres,
+    pub(crate) server: Postgres,
+    /// Another build of the example, to start instead of this one.
+    pub(crate) program: Option<PathBuf>,
 }
 
 impl World {
     pub(crate) fn start(server: Postgres, session_seconds: u64) -> Self {
-        let cluster = server.connect(options().session_ttl(Duration::from_secs(session_seconds)));
+        Self::of_program(server, session_seconds, None)
+    }
+
+    pub(crate) fn of_program(
+        server: Postgres,
+        session_seconds: u64,
+        program: Option<PathBuf>,
+    ) -> Self {
+        let options = options().session_ttl(Duration::from_secs(session_seconds));
+        let cluster = server.connect(if program.is_some() {
+            options.existing()
+        } else {
+            options
+        });
         let guest = Arc::new(GuestRegistry::new(cluster.registry()));
         let guest = Cluster::on(cluster.log(), guest, Arc::new(BootClock));
         let mut world = Self {
@@ -95,6 +111,7 @@ impl World {
             addresses: [(); 3].map(|()| format!("127.0.0.1:{}", free_port())),
             session_seconds,
             server,
+            program,
         };
         (0..3).for_each(|index| world.run(index));
         for (name, ledger) in NAMES.into_iter().zip(&world.ledgers) {
@@ -109,7 +126,11 @@ impl World {
     }
 
     pub(crate) fn run(&mut self, index: usize) {
-        let mut command = Command::new(std::env::current_exe().unwrap());
+        let mut command = Command::new(
+            self.program
+                .clone()
+                .unwrap_or(std::env::current_exe().unwrap()),
+        );
         command.args([
             "--exact",
             "counter::be_the_service",

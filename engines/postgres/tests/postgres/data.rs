@@ -39,6 +39,15 @@ impl Owner {
         }
     }
 
+    /// Runs SQL in a guarded transaction.
+    pub(crate) fn run(&self, sql: &str) -> Result<(), Box<dyn std::error::Error>> {
+        self.runtime.block_on(async {
+            let transaction = self.store.begin(&self.served).await?;
+            transaction.batch_execute(sql).await?;
+            Ok(transaction.commit().await?)
+        })
+    }
+
     /// Whether the guard rejects the fence, once the server answers.
     fn is_fenced(&self) -> bool {
         eventually("the guard answers", || {

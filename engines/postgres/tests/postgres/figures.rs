@@ -7,10 +7,16 @@
 
 use crate::counter::World;
 use crate::fencing::serve;
-use crate::server::{Postgres, eventually, options, pass};
+use crate::footprint::{OLD_SNAPSHOT, age};
+use crate::server::{PATIENCE, Postgres, connect, eventually, options, pass, until, url};
+use crate::switchover::relay;
 use deedbook::clock::{BootClock, Clock};
-use deedbook_postgres::FencedStore;
+use deedbook::testing::conformance::broker;
+use deedbook::{Channel, Cuts, KeyRange, Route};
 use deedbook_postgres::tokio_postgres::{Client, types::Type};
+use deedbook_postgres::{FencedStore, Options};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 fn median(mut times: Vec<Duration>) -> Duration {
@@ -101,4 +107,160 @@ fn sessions_of_one_second_under_load() {
     let increments: usize = ledgers.map(|ledger| ledger.lock().acknowledged.len()).sum();
     println!("\n| sessions of 1 s lost in 10 minutes, with {increments} increments | {lost} | |");
     assert_eq!(world.violations(), [""; 0]);
+}
+
+/// Brokers with default settings, each with its own URL, that serve ten bundles each.
+fn fleet(count: u32, url: impl Fn() -> String) -> Vec<Channel> {
+    let connect = |_| connect(&url(), Options::default().startup_timeout(PATIENCE));
+    let start = |(cluster, number)| Channel::join(cluster, broker(number)).start().unwrap();
+    let clusters = Vec::from_iter((0..count).map(connect));
+    let brokers = Vec::from_iter(clusters.into_iter().zip(0..).map(start));
+    assert!(brokers.iter().all(|at| at.wait_ready(PATIENCE)));
+    let (namespace, cuts) = (
+        "a/b".parse().unwrap(),
+        Cuts::even(KeyRange::FULL, 10 * count),
+    );
+    brokers[0]
+        .ensure_namespace(&namespace, cuts)
+        .wait_result()
+        .unwrap();
+    brokers[0].place_namespace(&namespace).wait().unwrap();
+    until("all keys are served", || {
+        served(&brokers) == 10 * brokers.len()
+    });
+    brokers
+}
+
+fn served(brokers: &[Channel]) -> usize {
+    brokers.iter().map(|at| at.served().len()).sum()
+}
+
+#[test]
+#[ignore = "figures"]
+fn takeover_from_16_of_48_brokers_with_slow_commits() {
+    let server = Postgres::start();
+    server.restart_with("max_connections = 300\nfsync = on\ncommit_siblings = 0");
+    let mut brokers = fleet(48, || server.url());
+    server.set("commit_delay", "30000");
+    // The leader is among the dead.
+    brokers.sort_by_key(|at| at.status().epoch.is_some());
+    let dead = brokers.split_off(32);
+    let sessions = || Vec::from_iter(brokers.iter().map(|at| at.status().session));
+    let (before, killed) = (sessions(), BootClock.now());
+    std::thread::scope(|scope| dead.into_iter().for_each(|at| _ = scope.spawn(|| drop(at))));
+    until("all keys are served", || served(&brokers) == 480);
+    let time = BootClock.now().since(killed);
+    let lost = sessions()
+        .into_iter()
+        .zip(before)
+        .filter(|(now, then)| now != then);
+    let what = "16 of 48 brokers killed, commits of 30 ms";
+    println!(
+        "\n| {what} | all keys served after {time:.1?}; {} other sessions lost |",
+        lost.count()
+    );
+}
+
+#[test]
+#[ignore = "figures"]
+fn writes_after_a_lossless_switchover() {
+    let (primary, runtime) = (Postgres::start(), tokio::runtime::Runtime::new().unwrap());
+    primary.script("create table data (value int)");
+    primary.connect(options());
+    primary.admin("select deedbook.declare_lossless()");
+    let standby = primary.synchronous_standby();
+    let url = url(&[primary.port, standby.port]);
+    let store = runtime
+        .block_on(FencedStore::connect(&url, Options::default()))
+        .unwrap();
+    let channel = runtime
+        .block_on(store.join::<()>(broker(0)))
+        .unwrap()
+        .start()
+        .unwrap();
+    assert!(channel.wait_ready(PATIENCE));
+    let namespace = "a/b".parse().unwrap();
+    channel
+        .ensure_namespace(&namespace, None)
+        .wait_result()
+        .unwrap();
+    let write = async || {
+        let Route::Here(served) = channel.route_key(&namespace, 0) else {
+            let _ = channel
+                .route_key_within(&namespace, 0, Duration::from_millis(10))
+                .await;
+            return None;
+        };
+        let transaction = store.begin(&served).await.ok()?;
+        transaction
+            .batch_execute("insert into data values (1)")
+            .await
+            .ok()?;
+        transaction.commit().await.ok().map(|()| served.fence())
+    };
+    let fence = eventually("a write succeeds", || runtime.block_on(write()));
+    primary.stop();
+    // Long enough for two heartbeats to fail.
+    pass(Duration::from_secs(7));
+    standby.admin("select pg_promote()");
+    let promoted = BootClock.now();
+    assert_eq!(
+        eventually("a write succeeds", || runtime.block_on(write())),
+        fence
+    );
+    let time = BootClock.now().since(promoted);
+    println!("\n| lossless switchover of 7 s | a write succeeds {time:.1?} after the promotion |");
+}
+
+#[test]
+#[ignore = "figures"]
+fn failover_from_a_silent_primary() {
+    let (primary, is_silent) = (Postgres::start(), Arc::default());
+    let standby = primary.synchronous_standby();
+    let brokers = fleet(3, || url(&[relay(primary.port, &is_silent), standby.port]));
+    let sessions = || brokers.iter().map(|at| at.status().session);
+    let newest = sessions().max().unwrap();
+    is_silent.store(true, SeqCst);
+    primary.crash();
+    standby.admin("select pg_promote()");
+    let promoted = BootClock.now();
+    until("all keys are served again", || {
+        sessions().all(|session| session > newest) && served(&brokers) == 30
+    });
+    let time = BootClock.now().since(promoted);
+    println!(
+        "\n| failover from a silent primary | all keys served {time:.1?} after the promotion |"
+    );
+}
+
+#[test]
+#[ignore = "figures"]
+fn idle_brokers_under_a_snapshot_of_one_day() {
+    let server = Postgres::start();
+    server.restart_with("max_connections = 200\nshared_buffers = 128MB");
+    let _brokers = fleet(30, || server.url());
+    let cpu_nanos = || {
+        let pids = server.admin("select pid from pg_stat_activity where usename = 'app'");
+        let read = |pid| std::fs::read_to_string(format!("/proc/{pid}/schedstat")).ok();
+        let nanos = |stat: String| stat.split(' ').next()?.parse::<f64>().ok();
+        pids.lines().filter_map(read).filter_map(nanos).sum::<f64>()
+    };
+    let percent = || {
+        pass(Duration::from_secs(12));
+        let (before, began) = (cpu_nanos(), BootClock.now());
+        pass(Duration::from_secs(15));
+        (cpu_nanos() - before) / BootClock.now().since(began).as_secs_f64() / 1e7
+    };
+    let fresh = percent();
+    println!(
+        "\n| connections of an idle broker | {} |",
+        server.connections("true") as f64 / 30.0
+    );
+    let _report = server.hold(OLD_SNAPSHOT);
+    age(&server, 86_400 * 3 / 10);
+    let what = "server CPU for 30 idle brokers";
+    println!(
+        "| {what} | {fresh:.1} % of a core; {:.1} % under a day's dead rows |",
+        percent()
+    );
 }

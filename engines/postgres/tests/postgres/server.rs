@@ -5,7 +5,7 @@ use deedbook::clock::{BootClock, Clock};
 use deedbook_postgres::{Options, PostgresCluster};
 use std::cell::RefCell;
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, UdpSocket};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
@@ -313,6 +313,56 @@ impl Postgres {
         let mut backup = self.command("pg_basebackup");
         backup.args(["-R", "-N", "-cfast", "-D"]);
         output(backup.arg(standby.path("data")));
+    }
+
+    /// A running standby that has every commit that this server acknowledges.
+    pub(crate) fn synchronous_standby(&self) -> Self {
+        let standby = Self::without_data();
+        self.back_up_to(&standby);
+        standby.run();
+        self.set("synchronous_standby_names", "*");
+        let state = "select sync_state from pg_stat_replication";
+        until("the standby is synchronous", || self.admin(state) == "sync");
+        standby
+    }
+
+    /// Changes settings that need a restart.
+    pub(crate) fn restart_with(&self, settings: &str) {
+        self.stop();
+        self.write("data/postgresql.auto.conf", settings.as_bytes());
+        self.run();
+    }
+
+    /// Runs statements as the superuser, and keeps their transaction open until the result is
+    /// dropped.
+    pub(crate) fn hold(&self, sql: &str) -> Process {
+        let mut command = self.command("psql");
+        command
+            .arg("-XAtq")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
+        let mut psql = command.spawn().unwrap();
+        let script = format!("begin; {sql}; select 'held';\n");
+        psql.stdin
+            .as_mut()
+            .unwrap()
+            .write_all(script.as_bytes())
+            .unwrap();
+        let mut lines = BufReader::new(psql.stdout.as_mut().unwrap()).lines();
+        assert!(lines.any(|line| line.unwrap() == "held"));
+        Process(psql)
+    }
+
+    /// How many connections of the role `app` meet a condition on `pg_stat_activity`.
+    pub(crate) fn connections(&self, condition: &str) -> usize {
+        let all = "select count(*) from pg_stat_activity where usename = 'app'";
+        self.admin(&format!("{all} and {condition}"))
+            .parse()
+            .unwrap()
+    }
+
+    pub(crate) fn drop_connections(&self) {
+        self.admin("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'");
     }
 
     pub(crate) fn url(&self) -> String {

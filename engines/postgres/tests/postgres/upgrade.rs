@@ -1,10 +1,11 @@
 //! Schemas of earlier releases: their dumps open, and they are upgraded under running brokers.
 
 use crate::brokers::{Brokers, LONG};
+use crate::counter::World;
 use crate::data::abandon;
 use crate::faults::append;
 use crate::fencing::serve;
-use crate::server::{PASSWORD, Postgres, options, until};
+use crate::server::{PASSWORD, Postgres, options, pass, until};
 use deedbook::table::{Reader, ReaderEvent};
 use deedbook::testing::conformance::broker;
 use deedbook::{BundleId, Fence};
@@ -31,13 +32,14 @@ fn a_dump_of_schema_version_3_opens() {
     assert_eq!(opens(include_str!("../golden/v3.sql"), options()), "3");
 }
 
-/// An empty schema of version 2.
-pub(crate) fn create_version_2(server: &Postgres) {
-    server.script(VERSION_2);
+/// Creates the schema of a dump, without its log.
+fn create_empty(server: &Postgres, dump: &str) {
+    server.script(dump);
     server.admin(
         "set search_path = deedbook;
-         truncate head, records, sessions, ended_sessions, blocks, loads, fences;
-         insert into head (version) values (2); select mark_continuity()",
+         truncate records, sessions, ended_sessions, blocks, loads, fences;
+         with old as (delete from head returning version) insert into head (version) table old;
+         select mark_continuity()",
     );
 }
 
@@ -59,7 +61,7 @@ fn an_upgraded_schema_equals_a_new_one() {
 #[test]
 fn an_upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
     let server = Postgres::start();
-    create_version_2(&server);
+    create_empty(&server, VERSION_2);
     server.admin(&format!(
         "create role worker login password '{PASSWORD}'; grant usage on schema deedbook to worker;
          grant select, insert, update, delete on all tables in schema deedbook to worker;
@@ -85,6 +87,40 @@ fn an_upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
     let left = "select count(*) from deedbook.members where broker = 'old:1'";
     assert_eq!(server.admin(left), "0");
     brokers.finish();
+}
+
+/// Build the example `counter` of an earlier release, and name it in `EARLIER_COUNTER`.
+#[test]
+#[ignore = "needs a program of an earlier release"]
+fn an_upgrade_under_load_keeps_the_sessions_of_an_earlier_release() {
+    let Some(program) = std::env::var_os("EARLIER_COUNTER") else {
+        return println!("EARLIER_COUNTER is not set");
+    };
+    for dump in [VERSION_1, VERSION_2] {
+        let server = Postgres::start();
+        create_empty(&server, dump);
+        let mut world = World::of_program(server, 10, Some(program.clone().into()));
+        let before = world.operator.members().sessions().clone();
+        world.server.connect(options());
+        assert_eq!(world.server.admin("select version from deedbook.head"), "3");
+        pass(Duration::from_secs(12));
+        world.progress();
+        assert_eq!(*world.operator.members().sessions(), before);
+        // Earlier brokers end the dead session and take over; then they are replaced one by one.
+        world.program = None;
+        let owner = world.owner();
+        for (index, signal) in [
+            (owner, "KILL"),
+            ((owner + 1) % 3, "TERM"),
+            ((owner + 2) % 3, "KILL"),
+        ] {
+            world.end(index, signal);
+            world.progress();
+            world.run(index);
+        }
+        world.progress();
+        assert_eq!(world.violations(), [""; 0]);
+    }
 }
 
 /// Each dump is of a cluster in which `a:1` owned the lower and `b:1` the upper half of

@@ -1,0 +1,227 @@
+//! Opens connections: finds the right host, and logs in with the current credentials.
+
+use crate::address::{Address, Target};
+use crate::cancel::Canceller;
+use crate::error::{Error, code};
+use crate::options::{Options, PasswordSource};
+use crate::primary::{Primary, SILENCE};
+use crate::{passfile, sql};
+use std::collections::VecDeque;
+use std::io::ErrorKind;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tokio_postgres::config::{Host, LoadBalanceHosts, SslMode};
+use tokio_postgres::{Client, Config};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+/// How long a host may be silent before the next one is tried as well.
+const HEAD_START: Duration = Duration::from_millis(250);
+
+/// How long a connection stays open once there is a new primary. A pooler may have moved it there,
+/// and then its transaction can still finish.
+const GRACE: Duration = Duration::from_millis(250);
+
+const IDENTIFY: &str = "select (extract(epoch from pg_postmaster_start_time()) * 1e6)::bigint, \
+    current_setting('transaction_read_only')::boolean";
+
+/// Connects to one address, on the runtime of the caller.
+pub(crate) struct Connector {
+    pub(crate) address: Address,
+    pub(crate) timeout: Duration,
+    pub(crate) primary: Arc<Primary>,
+    password: Option<PasswordSource>,
+    only_reads: bool,
+    /// The host that was reached last, which is tried first.
+    preferred: AtomicUsize,
+}
+
+/// An open connection.
+pub(crate) struct Open {
+    pub(crate) client: Client,
+    pub(crate) generation: u64,
+    /// Dropping them closes the socket, even if the server does not answer.
+    pub(crate) tasks: JoinSet<()>,
+    pub(crate) canceller: Canceller,
+}
+
+impl Connector {
+    pub(crate) fn new(address: Address, options: &Options) -> Arc<Self> {
+        Arc::new(Self {
+            primary: Primary::of(&address),
+            address,
+            timeout: options.timeout,
+            password: options.password.clone(),
+            only_reads: options.only_reads,
+            preferred: AtomicUsize::default(),
+        })
+    }
+
+    pub(crate) fn refused(&self, kind: ErrorKind, message: &str) -> Error {
+        Error::refused(&self.address, kind, message)
+    }
+
+    /// Awaits a call. While the server answers nobody, it looks for a new primary, whose discovery
+    /// closes the connection of the call.
+    pub(crate) async fn watch<T>(self: &Arc<Self>, call: impl Future<Output = T>) -> T {
+        let mut call = pin!(call);
+        loop {
+            if let Ok(answer) = timeout(SILENCE, &mut call).await {
+                return answer;
+            }
+            let turn = Arc::clone(&self.primary.search).try_acquire_owned();
+            if let (true, Ok(turn)) = (self.primary.is_silent(), turn) {
+                let connector = Arc::clone(self);
+                tokio::spawn(async move { drop((connector.connect().await, turn)) });
+            }
+        }
+    }
+
+    pub(crate) async fn connect(self: &Arc<Self>) -> Result<Open, Error> {
+        let target = self.address.target;
+        if self.address.hosts.len() == 1 || self.only_reads && target != Target::Any {
+            return self.race(target).await;
+        }
+        match self.race(Target::Writable).await {
+            Err(error) if self.only_reads && error.has_code(code::READ_ONLY) => {
+                self.race(Target::Any).await
+            }
+            open => open,
+        }
+    }
+
+    /// Tries the hosts in order, and takes the first connection that succeeds. An attempt that
+    /// fails, or is still silent after its head start, lets the next one begin. As long as one host
+    /// is silent, the others are tried again: one of them may be about to be promoted.
+    async fn race(self: &Arc<Self>, target: Target) -> Result<Open, Error> {
+        let mut failures = vec![self.refused(ErrorKind::TimedOut, "timed out while connecting")];
+        let race = async {
+            let (tls, hosts) = (self.address.tls.connector()?, self.hosts().await?);
+            let head_start = HEAD_START.min(self.timeout / hosts.len() as u32);
+            let (mut waiting, mut failed, mut attempts) = (hosts, Vec::new(), JoinSet::new());
+            loop {
+                if let Some((index, host)) = waiting.pop_front() {
+                    let (connector, tls) = (Arc::clone(self), tls.clone());
+                    attempts.spawn(async move {
+                        (connector.attempt(&host, tls, target).await, index, host)
+                    });
+                }
+                match timeout(head_start, attempts.join_next()).await {
+                    Ok(Some(Ok((Ok(open), index, _)))) => {
+                        self.preferred.store(index, Ordering::Relaxed);
+                        return Ok(Some(open));
+                    }
+                    Ok(Some(Ok((Err(error), index, host)))) => {
+                        failed.extend(error.is_transient().then_some((index, host)));
+                        failures.push(error);
+                    }
+                    Ok(None) => return Ok::<_, Error>(None),
+                    _ => waiting.extend(failed.drain(..)),
+                }
+            }
+        };
+        if let Some(open) = timeout(self.timeout, race).await.unwrap_or(Ok(None))? {
+            return Ok(open);
+        }
+        // What the primary said explains most, then what a standby said, then a closed port.
+        failures.sort_by_key(|failure| failure.code().map(|code| code != code::READ_ONLY));
+        Err(failures.swap_remove(failures.len() - 1))
+    }
+
+    /// The hosts in the order in which to try them, each with its index and its current password.
+    async fn hosts(&self) -> Result<VecDeque<(usize, Config)>, Error> {
+        let password = match &self.password {
+            Some(source) => Some(source.fetch().await.map_err(|error| {
+                let message = format!("cannot get the password: {error}");
+                self.refused(ErrorKind::NotConnected, &message)
+            })?),
+            None => None,
+        };
+        let password = password.map(String::into_bytes);
+        let password = password.or_else(|| self.address.password.clone());
+        let file = self
+            .address
+            .passfile
+            .as_ref()
+            .filter(|_| password.is_none());
+        let file = file.and_then(|path| std::fs::read(path).ok());
+        let file = String::from_utf8_lossy(file.as_deref().unwrap_or_default());
+        let mut hosts = Vec::from_iter(self.address.hosts.iter().cloned().enumerate());
+        for (_, host) in &mut hosts {
+            let found = || passfile::find(&file, host).map(String::into_bytes);
+            if let Some(password) = password.clone().or_else(found) {
+                host.password(password);
+            }
+            // A name may have several addresses, which the client tries in turn.
+            host.connect_timeout(*host.get_connect_timeout().unwrap_or(&(self.timeout / 2)));
+        }
+        let preferred = self.preferred.load(Ordering::Relaxed);
+        hosts.sort_by_cached_key(|(index, host)| match host.get_load_balance_hosts() {
+            LoadBalanceHosts::Random => sql::unique(),
+            _ => u64::from(*index != preferred),
+        });
+        Ok(hosts.into())
+    }
+
+    async fn attempt(
+        &self,
+        host: &Config,
+        tls: MakeRustlsConnect,
+        target: Target,
+    ) -> Result<Open, Error> {
+        let failed = |error| Error::of_connect(&self.address, &error);
+        let (mode, fallback) = match host.get_hosts() {
+            [Host::Tcp(_)] => self.address.tls.modes(),
+            _ => (SslMode::Disable, None),
+        };
+        let connect = async |mode| host.clone().ssl_mode(mode).connect(tls.clone()).await;
+        let (client, connection) = match (connect(mode).await, fallback) {
+            (Err(error), Some(mode)) if is_about_tls(&error) => match connect(mode).await {
+                Err(second) if is_about_tls(&second) => Err(error),
+                connected => connected,
+            },
+            (connected, _) => connected,
+        }
+        .map_err(failed)?;
+        let mut tasks = JoinSet::new();
+        // The client reports the error of its connection.
+        let driver = tasks.spawn(async { drop(connection.await) });
+
+        let row = sql::rows(client.simple_query(IDENTIFY).await.map_err(failed)?).pop();
+        let is_read_only = row.as_ref().is_some_and(|row| row.is_true(1));
+        if target == Target::Writable && is_read_only {
+            return Err(Error::read_only(&self.address));
+        } else if target == Target::ReadOnly && !is_read_only {
+            return Err(self.refused(ErrorKind::NotConnected, "the server is not read-only"));
+        }
+        let mut identities = self.primary.identity.subscribe();
+        let own = row.and_then(|row| row.number(0)).filter(|_| !is_read_only);
+        own.inspect(|own| self.primary.note_writable(*own));
+        let own = own.unwrap_or_else(|| *identities.borrow());
+        tasks.spawn(async move {
+            if identities
+                .wait_for(|identity| *identity != own)
+                .await
+                .is_ok()
+            {
+                sleep(GRACE).await;
+                driver.abort();
+            }
+        });
+        let (token, host) = (client.cancel_token(), host.clone());
+        Ok(Open {
+            client,
+            generation: self.primary.generation(),
+            tasks,
+            canceller: Canceller { token, host, tls },
+        })
+    }
+}
+
+/// Whether the handshake failed, or `pg_hba.conf` may want the opposite choice of TLS.
+fn is_about_tls(error: &tokio_postgres::Error) -> bool {
+    error.code().is_some_and(|code| code.code() == "28000") || error.to_string().contains("TLS")
+}

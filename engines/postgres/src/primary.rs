@@ -1,0 +1,82 @@
+//! What the pools of a process know together about the server behind one address.
+//!
+//! When one of them sees a sign of a switchover, all stop reusing their connections. When one
+//! reaches a new writable server, all connections to the previous one are closed, in use or not.
+
+use crate::address::Address;
+use deedbook::clock::{BootClock, Clock, Tick};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::{Semaphore, watch};
+
+/// After this long without any answer, the server may have vanished.
+pub(crate) const SILENCE: Duration = Duration::from_secs(1);
+
+/// Guards the primaries in use, by hosts and database.
+static PRIMARIES: Mutex<BTreeMap<String, Weak<Primary>>> = Mutex::new(BTreeMap::new());
+
+#[derive(Debug)]
+pub(crate) struct Primary {
+    /// The start time of the writable server that was reached last.
+    pub(crate) identity: watch::Sender<u64>,
+    /// A connection is reused only in the generation in which it was opened.
+    generation: AtomicU64,
+    /// The time of the last answer, in nanoseconds.
+    answered_at: AtomicU64,
+    /// One permit, for the task that looks for a new primary.
+    pub(crate) search: Arc<Semaphore>,
+}
+
+impl Primary {
+    pub(crate) fn of(address: &Address) -> Arc<Self> {
+        let places = address.hosts.iter().map(|host| {
+            let server = (host.get_hosts(), host.get_hostaddrs(), host.get_ports());
+            format!("{server:?} {:?}", host.get_dbname().or(host.get_user()))
+        });
+        let mut primaries = PRIMARIES.lock();
+        primaries.retain(|_, primary| primary.strong_count() > 0);
+        let known = primaries.entry(places.collect()).or_default();
+        known.upgrade().unwrap_or_else(|| {
+            let primary = Arc::new(Self {
+                identity: watch::Sender::default(),
+                generation: AtomicU64::default(),
+                answered_at: AtomicU64::default(),
+                search: Arc::new(Semaphore::new(1)),
+            });
+            *known = Arc::downgrade(&primary);
+            primary
+        })
+    }
+
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_silent(&self) -> bool {
+        let answered_at = Tick::from_nanos(self.answered_at.load(Ordering::Acquire));
+        BootClock.now().since(answered_at) >= SILENCE
+    }
+
+    pub(crate) fn note_answer(&self) {
+        let now = BootClock.now().nanos();
+        self.answered_at.fetch_max(now, Ordering::AcqRel);
+    }
+
+    /// Keeps all existing connections from being reused.
+    pub(crate) fn suspect(&self) {
+        self.generation.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(crate) fn note_writable(&self, identity: u64) {
+        self.identity.send_if_modified(|known| {
+            let is_new = std::mem::replace(known, identity) != identity;
+            if is_new {
+                self.suspect();
+            }
+            is_new
+        });
+    }
+}

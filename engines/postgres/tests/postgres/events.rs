@@ -1,0 +1,194 @@
+//! A stall, a flaky path or a restart of the database costs no more than the event itself.
+
+use crate::brokers::LONG;
+use crate::data::Owner;
+use crate::faults::append;
+use crate::server::{PATIENCE, Postgres, eventually, options, until};
+use crate::tls::{self_sign, serve};
+use deedbook::compactor::Policy;
+use deedbook::testing::conformance::broker;
+use deedbook::{Channel, Namespace};
+use deedbook_postgres::FencedStore;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+const WAITS: &str = "wait_event_type = 'Lock'";
+
+fn heartbeats(server: &Postgres) -> u64 {
+    let count = server.admin("select coalesce(sum(beat), 0) from deedbook.heartbeats");
+    count.parse().unwrap()
+}
+
+#[test]
+fn heartbeats_go_on_while_an_election_or_an_expiry_waits_for_the_log() {
+    let server = Postgres::start();
+    let cluster = server.connect(options().session_ttl(Duration::from_secs(1)));
+    let channel = Channel::join(cluster, broker(1)).start().unwrap();
+    assert!(channel.wait_ready(PATIENCE));
+    let _stuck = server.hold(
+        "select deedbook.register('dead:1', 2, 1000, false); commit;
+         begin; select from deedbook.head for update",
+    );
+    let waiting = format!(
+        "select query_start from pg_stat_activity where {WAITS}
+        and query ~ 'leave|campaign'"
+    );
+    until("one call waits through two heartbeats", || {
+        let (call, before) = (server.admin(&waiting), heartbeats(&server));
+        until("two heartbeats", || heartbeats(&server) >= before + 2);
+        !call.is_empty() && server.admin(&waiting) == call
+    });
+}
+
+#[test]
+fn sessions_that_die_together_end_in_one_commit_although_calls_keep_failing() {
+    let server = Postgres::start();
+    let registry = server
+        .connect(options().session_ttl(Duration::from_secs(1)))
+        .registry();
+    server.admin(
+        "select deedbook.register('dead:' || n, 2, 1000, false) from generate_series(1, 5) n",
+    );
+    until("all have expired", || {
+        server.admin("revoke select on deedbook.members from app");
+        assert!(registry.members().is_err());
+        server.admin("grant select on deedbook.members to app");
+        registry.members().unwrap().sessions().is_empty()
+    });
+    let commits = "select count(*), count(distinct xmin::text) from deedbook.records
+        where kind = 'left'";
+    assert_eq!(server.admin(commits), "5|1");
+}
+
+#[test]
+fn a_call_that_times_out_does_not_stay_at_the_server() {
+    let server = Postgres::start();
+    server.connect(options());
+    let impatient = options().timeout(Duration::from_millis(500));
+    let cluster = server.connect(impatient.startup_timeout(PATIENCE));
+    let _migration = server.hold("lock deedbook.records");
+    for counter in 1..=3 {
+        append(&cluster, counter).unwrap_err();
+    }
+    until("nothing waits", || server.connections(WAITS) == 0);
+}
+
+#[test]
+fn abandoned_statements_are_cancelled_and_never_exceed_the_pool() {
+    let server = Postgres::start();
+    let (_pooler, pooled) = server.pooler();
+    server.script("create table data (value int)");
+    self_sign(&server, "own", "db.test");
+    serve(&server, "own", "");
+    let _migration = server.hold("lock data");
+    for url in [format!("{}?sslmode=require", server.url()), pooled] {
+        let Owner {
+            runtime,
+            store,
+            served,
+            ..
+        } = &Owner::start(&url, options().connections(1));
+        for round in 0..2 {
+            let transaction = runtime.block_on(store.begin(served)).unwrap();
+            assert_eq!(server.connections(WAITS), 0, "round {round}");
+            let insert = async move {
+                transaction
+                    .batch_execute("insert into data values (1)")
+                    .await
+            };
+            let request = runtime.spawn(insert);
+            until("the statement waits", || server.connections(WAITS) == 1);
+            request.abort();
+        }
+        until("nothing waits", || server.connections(WAITS) == 0);
+    }
+}
+
+#[test]
+fn the_first_write_on_a_read_only_server_retires_every_connection() {
+    let server = Postgres::start();
+    server.script("create table data (value int)");
+    let owner = Owner::start(&server.url(), options().connections(3));
+    let fill = || [(); 3].map(|()| owner.runtime.block_on(owner.store.connection()).unwrap());
+    // As when an address leads to the former primary for a moment.
+    server.admin("alter role app set default_transaction_read_only = on");
+    server.drop_connections();
+    until("the connections are closed", || {
+        server.connections("true") == 0
+    });
+    let read_only = eventually("three connections work", || {
+        let all = fill();
+        let works =
+            |at: &deedbook_postgres::Connection| owner.runtime.block_on(at.batch_execute(""));
+        all.iter().all(|at| works(at).is_ok()).then_some(all)
+    });
+    server.admin("alter role app reset default_transaction_read_only");
+    drop(read_only);
+    for connection in fill() {
+        let insert = connection.batch_execute("insert into data values (1)");
+        owner.runtime.block_on(insert).unwrap();
+    }
+}
+
+#[test]
+fn an_engine_with_its_own_address_works_while_the_pooler_is_exhausted() {
+    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    let (_pooler, pooled) = server.pooler();
+    let direct = options().engine_address(server.url().parse().unwrap());
+    runtime.block_on(async {
+        let other = FencedStore::connect(&format!("{pooled}?schema=other"), direct.clone()).await;
+        other.unwrap_err();
+        let store = FencedStore::connect(&pooled, direct).await.unwrap();
+        let mut busy = Vec::new();
+        for _ in 0..4 {
+            let connection = store.connection().await.unwrap();
+            connection.batch_execute("begin").await.unwrap();
+            busy.push(connection);
+        }
+        let channel = store.join::<()>(broker(1)).await.unwrap().start().unwrap();
+        channel.ready().await.unwrap();
+        let namespace: Namespace = "a/b".parse().unwrap();
+        channel
+            .ensure_namespace(&namespace, None)
+            .result()
+            .await
+            .unwrap();
+        let route = channel.route_key_within(&namespace, 0, PATIENCE).await;
+        assert!(matches!(route, deedbook::Route::Here(_)));
+    });
+}
+
+#[test]
+fn a_restart_does_not_make_the_leader_compact_the_log() {
+    let server = Postgres::start();
+    let mut eager = Policy::default();
+    eager.interval_min = Duration::ZERO;
+    let start = || {
+        let builder = Channel::join(server.connect(options().session_ttl(LONG)), broker(1));
+        builder.compaction(eager.clone()).start().unwrap()
+    };
+    let work = |channel: &Channel, name: &str| {
+        until("it leads", || channel.status().epoch.is_some());
+        for number in 0..20 {
+            let namespace = format!("{name}/{number}").parse().unwrap();
+            until(name, || {
+                channel
+                    .ensure_namespace(&namespace, None)
+                    .wait_result()
+                    .is_ok()
+            });
+        }
+        assert_eq!(
+            server.admin("select horizon from deedbook.head"),
+            "0",
+            "{name}"
+        );
+    };
+    let channel = start();
+    work(&channel, "before");
+    server.stop();
+    server.run();
+    work(&channel, "after");
+    drop(channel);
+    work(&start(), "successor");
+}

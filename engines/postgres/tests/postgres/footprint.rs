@@ -1,0 +1,98 @@
+//! What the engine costs the server that it shares with the application.
+
+use crate::data::Owner;
+use crate::faults::append;
+use crate::fencing::serve;
+use crate::server::{Postgres, options, pass, until};
+use deedbook::testing::conformance::broker;
+use serde_json::Value;
+use std::time::Duration;
+
+/// Leaves the dead rows of this many heartbeats of every session, and of a load report for every 18
+/// of them: the proportion at default settings.
+pub(crate) fn age(server: &Postgres, heartbeats: u32) {
+    server.admin(&format!(
+        "do $$ begin for round in 1..{heartbeats} loop
+             perform deedbook.renew(token) from deedbook.sessions;
+             perform deedbook.put_load(broker, round, repeat('x', 300)::bytea)
+                 from deedbook.sessions where round % 18 = 0;
+             update deedbook.loads set published_at = now() - interval '10 min'
+                 where round % 18 = 0;
+             commit;
+         end loop; end $$"
+    ));
+}
+
+pub(crate) const OLD_SNAPSHOT: &str = "set transaction isolation level repeatable read; select";
+
+#[test]
+fn heartbeats_and_member_lists_do_not_read_the_rows_that_an_old_snapshot_keeps() {
+    let server = Postgres::start();
+    let session = server
+        .connect(options())
+        .registry()
+        .register(&broker(1))
+        .unwrap();
+    server.admin(&format!("select deedbook.renew({session}); analyze"));
+    let pages = |query: &str| {
+        // The first run loads the catalog.
+        let plan = server.admin(&format!(
+            "{query}; explain (analyze, buffers, format json) {query}"
+        ));
+        let plan: Value = serde_json::from_str(&plan[plan.find("[\n").unwrap()..]).unwrap();
+        plan[0]["Plan"]["Shared Hit Blocks"].as_u64().unwrap()
+    };
+    let renew = format!("select deedbook.renew({session})");
+    let all = || pages(&renew) + pages("select * from deedbook.members");
+    let (_report, before) = (server.hold(OLD_SNAPSHOT), all());
+    age(&server, 10_000);
+    // These heartbeats alone fill more than 60 pages. Each index has grown by one level.
+    let after = all();
+    assert!(after < before + 20, "{before} pages, then {after}");
+}
+
+#[test]
+fn the_guard_is_one_statement_in_the_statistics() {
+    let server = Postgres::start();
+    server.restart_with("shared_preload_libraries = pg_stat_statements");
+    server.admin("create extension pg_stat_statements");
+    let owner = Owner::start(&server.url(), options());
+    let (_broker, other) = serve("another/namespace");
+    owner
+        .runtime
+        .block_on(owner.store.claim(other.bundle(), other.fence()))
+        .unwrap();
+    for served in [&owner.served, &other] {
+        drop(owner.runtime.block_on(owner.store.begin(served)).unwrap());
+    }
+    let calls = "select calls from pg_stat_statements where query ~* '^(select|call) \\S*guard'";
+    assert_eq!(server.admin(calls), "2");
+}
+
+#[test]
+fn calls_of_the_engine_are_not_compiled() {
+    let server = Postgres::start();
+    let cluster = server.connect(options());
+    server.admin("alter table deedbook.records add check (current_setting('jit') = 'off')");
+    assert_eq!(server.admin("show jit"), "on");
+    append(&cluster, 1).unwrap();
+}
+
+#[test]
+fn an_idle_broker_and_its_store_keep_at_most_two_connections() {
+    let server = Postgres::start();
+    let Owner { runtime, store, .. } = &Owner::start(&server.url(), options());
+    let channel = runtime
+        .block_on(store.join::<()>(broker(1)))
+        .unwrap()
+        .start()
+        .unwrap();
+    runtime.block_on(channel.ready()).unwrap();
+    drop([(); 5].map(|()| runtime.block_on(store.connection()).unwrap()));
+    assert!(server.connections("true") > 2);
+    until("the others are closed", || {
+        pass(Duration::from_millis(250));
+        server.connections("true") <= 2
+    });
+    assert!(channel.is_ready());
+}
