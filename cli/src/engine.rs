@@ -1,18 +1,19 @@
 //! Logs on a server, by the scheme of their address.
 //!
-//! - `postgres://user@host/database?schema=name`; the password is in the URL or in `PGPASSWORD`.
+//! - `postgres://user@host/database?schema=name`; also anything else that `psql` takes.
 //! - `etcd://host:port,host:port/prefix/`, if the command has the feature `etcd`. User and
 //!   certificates come from the variables of `etcdctl`: `ETCDCTL_USER` (`name` or `name:password`),
 //!   `ETCDCTL_PASSWORD`, `ETCDCTL_CACERT`, `ETCDCTL_CERT` and `ETCDCTL_KEY`.
 
 mod postgres;
 
-pub(crate) use postgres::schema_sql;
+pub(crate) use postgres::{Inspected, schema_sql};
 
 use crate::Error;
 use deedbook::channel::Cluster;
 use deedbook::ids::Position;
-use deedbook::log::{EventLog, MemberLog};
+use deedbook::log::{EventLog, MemberLog, ReadError, SnapshotError};
+use deedbook::{snapshot, table};
 use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
@@ -69,7 +70,10 @@ pub(crate) fn without_password(argument: OsString) -> Result<OsString, Error> {
     };
     let flag = text.split_once('=').filter(|(name, _)| is_flag(name));
     let (flag, value) = text.split_at(flag.map_or(0, |(name, _)| name.len() + 1));
-    let lower = value.to_ascii_lowercase().replace(" =", "=");
+    let mut lower = value.to_ascii_lowercase();
+    for (spelled, plain) in [(" =", "="), ("%3a", ":"), ("%2f", "/")] {
+        lower = lower.replace(spelled, plain);
+    }
     if is_for_postgres(&lower) {
         return Ok(format!("{flag}{}", postgres::redact(value)?).into());
     }
@@ -114,7 +118,27 @@ pub(crate) fn open(place: &Path) -> Result<Option<Arc<dyn EventLog>>, Error> {
     is_address(place).then(open).transpose()
 }
 
-/// The cluster at an address; none if the path is a directory.
+/// The cluster at an address, for reading; none if the path is a directory.
+pub(crate) fn inspect(place: &Path) -> Result<Option<Inspected>, Error> {
+    let inspect = || match Engine::of(place)? {
+        Engine::Etcd => etcd::join(place).map(Inspected::on_other_engine),
+        Engine::Postgres => postgres::inspect(place),
+    };
+    is_address(place).then(inspect).transpose()
+}
+
+/// Whether a read failed only because the log could not be reached, so that it may succeed later.
+pub(crate) const fn is_unavailable(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Table(
+            table::Error::Log(ReadError::Unavailable { .. })
+                | table::Error::Snapshot(snapshot::Error::Log(SnapshotError::Unavailable { .. }))
+        )
+    )
+}
+
+/// The cluster at an address, to take part in it; none if the path is a directory.
 pub(crate) fn join(place: &Path) -> Result<Option<Cluster>, Error> {
     let join = || match Engine::of(place)? {
         Engine::Etcd => etcd::join(place),

@@ -34,7 +34,34 @@ fn connect(address: &Path, options: Options) -> Result<PostgresCluster, Error> {
 }
 
 pub(super) fn open(address: &Path) -> Result<Arc<dyn EventLog>, Error> {
-    Ok(connect(address, Options::default().existing())?.log())
+    Ok(connect(address, Options::default().read_only())?.log())
+}
+
+pub(super) fn inspect(address: &Path) -> Result<Inspected, Error> {
+    let postgres = connect(address, Options::default().read_only())?;
+    Ok(Inspected {
+        cluster: postgres.clone().into(),
+        postgres: Some(postgres),
+    })
+}
+
+/// A cluster on a server, opened only for reading.
+pub(crate) struct Inspected {
+    pub(crate) cluster: Cluster,
+    postgres: Option<PostgresCluster>,
+}
+
+impl Inspected {
+    pub(super) const fn on_other_engine(cluster: Cluster) -> Self {
+        let postgres = None;
+        Self { cluster, postgres }
+    }
+
+    /// Whether its server may have lost commits, and no broker has rejoined since.
+    pub(crate) fn is_recovering(&self) -> Result<bool, Error> {
+        let postgres = self.postgres.as_ref();
+        Ok(postgres.map_or(Ok(false), PostgresCluster::is_recovering)?)
+    }
 }
 
 pub(super) fn join(address: &Path) -> Result<Cluster, Error> {

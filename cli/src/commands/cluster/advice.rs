@@ -3,6 +3,8 @@
 use super::overview::{Broker, InFlight, Overview, Problem, Role};
 use crate::moment::length;
 use crate::text::count;
+use deedbook::ids::Namespace;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long a bundle may be in flight, in seconds, before that is a problem. A release or a split
@@ -37,6 +39,13 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
         let advice = "Start the brokers. What follows is the last state that was recorded.";
         return vec![problem("no_broker", text, advice)];
     }
+    if overview.is_recovering {
+        let text = "The cluster is recovering from a crash, failover or restore of its database, \
+                    so nothing is served.";
+        let advice = "Wait: running brokers rejoin after one session timeout, and acquire every \
+                      bundle again. If none is running, start them.";
+        return vec![problem("recovering", text, advice)];
+    }
     let mut problems = Vec::new();
     let has = |role| overview.brokers.iter().any(|of| of.role == role);
     let has_destination = has(Role::Leads) || has(Role::Serves);
@@ -55,6 +64,9 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
     }
     let dead = overview.brokers.iter().filter(|of| of.role == Role::Dead);
     problems.extend(dead.map(|broker| dead_broker(overview, broker)));
+    if has_destination {
+        problems.extend(neglected(overview));
+    }
     problems.extend(unserved(overview));
     let is_stuck = |of: &&InFlight| {
         let limit = match of.state.as_str() {
@@ -72,6 +84,14 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
         problem("avoided", text, advice)
     }));
     problems.extend(failed_hooks(overview));
+    problems.extend(overview.hooks.complaints.iter().map(|(broker, complaint)| {
+        let text = format!("{broker} reports: {}.", complaint.trim_end_matches('.'));
+        problem(
+            "broker_problem",
+            text,
+            format!("Check the logs of {broker}."),
+        )
+    }));
     problems.extend(no_report(overview));
     problems.extend(hot(overview));
     problems
@@ -95,6 +115,31 @@ fn dead_broker(overview: &Overview, broker: &Broker) -> Problem {
     };
     let text = format!("{name} is dead. No broker serves its {bundles}.");
     problem("dead_broker", text, advice)
+}
+
+/// Namespaces that no broker takes, and partitions of jobs that do not run.
+fn neglected(overview: &Overview) -> impl Iterator<Item = Problem> {
+    let name = |namespaces: &BTreeSet<Namespace>| match (namespaces.first()?, namespaces.len()) {
+        (first, 1) => Some(first.to_string()),
+        (first, many) => Some(format!("{first} and {}", count(many - 1, "other"))),
+    };
+    let unwanted = name(&overview.unwanted).map(|names| {
+        let advice = "Start a broker that lists the namespace or runs the job, or delete it.";
+        problem(
+            "no_eligible_broker",
+            format!("No live broker serves {names}."),
+            advice,
+        )
+    });
+    let idle = name(&overview.idle_partitions).map(|names| {
+        let advice = "If this lasts, check the logs of the brokers that run the job.";
+        problem(
+            "job_not_running",
+            format!("No broker runs the job partition {names}."),
+            advice,
+        )
+    });
+    unwanted.into_iter().chain(idle)
 }
 
 /// Bundles that a live broker should serve, and does not.

@@ -1,7 +1,7 @@
-//! The cluster to look at: on etcd, or the directory of a log that one process writes.
+//! The cluster to look at: on a server, or the directory of a log that one process writes.
 
 use crate::Error;
-use crate::engine;
+use crate::engine::{self, Inspected};
 use deedbook::balance::Reported;
 use deedbook::channel::{Cluster, Health};
 use deedbook::ids::BrokerId;
@@ -20,14 +20,16 @@ pub(super) struct Connection {
     /// The same log with all that it retains: in files the newest snapshot covers a part of that.
     pub(super) history: Arc<dyn EventLog>,
     /// What the brokers share beside the log; none for files, whose process keeps it to itself.
-    shared: Option<Cluster>,
+    shared: Option<Inspected>,
 }
 
 impl Connection {
     pub(super) fn open(address: &Path) -> Result<Self, Error> {
-        let shared = engine::join(address)?;
+        let shared = engine::inspect(address)?;
         let (log, history): (Arc<dyn EventLog>, Arc<dyn EventLog>) = match &shared {
-            Some(cluster) => (Arc::clone(cluster.log()), Arc::clone(cluster.log())),
+            Some(Inspected { cluster, .. }) => {
+                (Arc::clone(cluster.log()), Arc::clone(cluster.log()))
+            }
             None => {
                 let log = FileLog::builder(address).open_read_only()?;
                 let stat = inspect::stat(&FsStorage::existing(address)?)?;
@@ -43,9 +45,19 @@ impl Connection {
         })
     }
 
+    fn cluster(&self) -> Option<&Cluster> {
+        self.shared.as_ref().map(|shared| &shared.cluster)
+    }
+
+    pub(super) fn is_recovering(&self) -> Result<bool, Error> {
+        self.shared
+            .as_ref()
+            .map_or(Ok(false), Inspected::is_recovering)
+    }
+
     /// The members, if the brokers share them.
     pub(super) fn members(&self) -> Result<Option<Members>, Error> {
-        let shared = self.shared.as_ref();
+        let shared = self.cluster();
         let members = shared.map(|cluster| cluster.registry().members());
         Ok(members.transpose()?)
     }
@@ -57,19 +69,19 @@ impl Connection {
 
     /// The load that the brokers report, if they share it.
     pub(super) fn loads(&self) -> Vec<Reported> {
-        let shared = self.shared.as_ref();
+        let shared = self.cluster();
         shared.map_or_else(Vec::new, |cluster| cluster.loads().collect())
     }
 
     /// What the live brokers report about their hooks, freshly read.
     pub(super) fn health(&self, members: &Members) -> BTreeMap<BrokerId, Health> {
-        let shared = self.shared.as_ref();
+        let shared = self.cluster();
         shared.map_or_else(BTreeMap::new, |cluster| health(cluster, members))
     }
 
     /// The profiles that came with these reports.
     pub(super) fn profiles(&self) -> Profiles {
-        let shared = self.shared.as_ref();
+        let shared = self.cluster();
         shared.map_or_else(Profiles::new, |cluster| cluster.loads().profiles())
     }
 }

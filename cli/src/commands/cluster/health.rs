@@ -4,7 +4,7 @@ use crate::moment::length;
 use crate::text::count;
 use deedbook::channel::Health;
 use deedbook::ids::{BrokerId, BundleId};
-use deedbook::table::Table;
+use deedbook::table::{Destination, Table};
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,6 +21,9 @@ pub(super) struct Hooks {
     /// How many more unserved bundles each broker has than its report lists.
     #[serde(skip)]
     pub(super) unlisted: BTreeMap<BrokerId, usize>,
+    /// What brokers report as wrong with themselves.
+    #[serde(skip)]
+    pub(super) complaints: Vec<(BrokerId, String)>,
 }
 
 /// A bundle that is assigned or owned, but not served.
@@ -57,13 +60,20 @@ impl Hooks {
             if unlisted > 0 {
                 hooks.unlisted.insert(reporter.clone(), unlisted);
             }
+            let complaints = health.problems.into_iter();
+            hooks
+                .complaints
+                .extend(complaints.map(|text| (reporter.clone(), text)));
             for one in health.unserved {
                 // The log is newer than any report.
                 let Some(record) = table.get(&one.bundle).map(|row| &row.record) else {
                     continue;
                 };
                 let holder = record.holder().map(|holder| &holder.broker);
-                let broker = record.destination().or(holder).unwrap_or(&one.broker);
+                let next = record
+                    .destination()
+                    .and_then(|name| Destination::of(name).broker());
+                let broker = next.or(holder).unwrap_or(&one.broker);
                 let merged = bundles.entry(one.bundle.clone()).or_insert(Unserved {
                     bundle: one.bundle,
                     broker: broker.clone(),

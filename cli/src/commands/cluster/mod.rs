@@ -85,7 +85,7 @@ impl Cluster {
         let address: &Path = &self.address;
         let look = || Connection::open(address);
         match self.command.as_ref().unwrap_or(&ClusterCommand::Status) {
-            ClusterCommand::Status => status::run(Observer::start(look()?)?, printer),
+            ClusterCommand::Status => status::run(address, printer),
             ClusterCommand::Top => top::run(Observer::start(look()?)?, printer),
             ClusterCommand::Watch(command) => command.run(&look()?, printer),
             ClusterCommand::Page(command) => command.run(Observer::start(look()?)?, printer),

@@ -7,8 +7,10 @@ use super::outage::Outage;
 use super::overview::Overview;
 use super::story::Story;
 use crate::Error;
+use crate::engine::is_unavailable;
 use deedbook::balance::Reported;
 use deedbook::clock::UnixTime;
+use deedbook::protocol::signals::apply_undrains;
 use std::sync::Arc;
 
 /// How old the collected loads may be, in seconds. Brokers report once a minute.
@@ -54,7 +56,10 @@ impl Observer {
         if let Some(members) = &members {
             self.story.know_members(members);
         }
-        if self.story.refresh().is_err() {
+        if let Err(error) = self.story.refresh() {
+            if is_unavailable(&error) {
+                return Err(error);
+            }
             // It may have fallen behind what the log retains.
             let mut story = Story::new(Arc::clone(&self.connection.log));
             story.catch_up()?;
@@ -65,6 +70,7 @@ impl Observer {
             (self.loads, self.collected) = (self.connection.loads(), now);
         }
         let story = &mut self.story;
+        let members = members.map(|members| apply_undrains(members, story.table()));
         let health = members.as_ref().map(|of| self.connection.health(of));
         let hooks = Hooks::of(health.unwrap_or_default(), story.table());
         if let Some(members) = &members {

@@ -1,4 +1,4 @@
-//! What `top` prints while the cluster cannot be read.
+//! What `status`, `top` and the page show while the cluster cannot be read.
 
 use super::overview::Problem;
 use crate::Error;
@@ -25,13 +25,19 @@ impl Outage {
             problems: [Problem {
                 rule: "unreachable",
                 text: error.to_string(),
-                advice: "Check that the log's servers are healthy. This command keeps \
-                    retrying."
+                advice: "Check the address, and that the log's servers are healthy. Brokers that \
+                    cannot reach them stop serving after one session timeout."
                     .to_owned(),
             }],
             address: address.display().to_string(),
             time: Some(UnixTime::now()),
         }
+    }
+
+    /// The cause and the advice.
+    pub(super) fn in_words(&self) -> String {
+        let [Problem { text, advice, .. }] = &self.problems;
+        format!("{text}. {advice}")
     }
 }
 

@@ -11,12 +11,13 @@ use crate::commands::offers::is_probe;
 use crate::moment::as_stamp;
 use deedbook::balance::Reported;
 use deedbook::clock::UnixTime;
-use deedbook::ids::{BrokerId, BundleId, Holder, Position, SessionToken};
+use deedbook::ids::{BrokerId, BundleId, Holder, Namespace, Position, SessionToken};
 use deedbook::log::Members;
 use deedbook::planner::Avoided;
 use deedbook::planner::{BrokerLoad, ResourceKind};
 use deedbook::protocol::signals::{is_balancing_off, is_signal};
 use deedbook::state::{Offer, Record, Row, State};
+use deedbook::table::Destination;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,6 +64,15 @@ pub(super) struct Overview {
     /// Whether this is a log in files that no process has open.
     #[serde(skip)]
     pub(super) is_abandoned: bool,
+    /// Whether the database may have lost commits, and no broker has rejoined since.
+    #[serde(skip)]
+    pub(super) is_recovering: bool,
+    /// The namespaces with bundles that nobody holds, and that no live broker would take.
+    #[serde(skip)]
+    pub(super) unwanted: BTreeSet<Namespace>,
+    /// The other partitions of jobs that nobody runs.
+    #[serde(skip)]
+    pub(super) idle_partitions: BTreeSet<Namespace>,
     /// The brokers that get no bundles because their hooks fail or hang.
     #[serde(skip)]
     pub(super) avoided: BTreeMap<BrokerId, Avoided>,
@@ -203,8 +213,16 @@ impl Overview {
         let operators: BTreeSet<&str> = (members.sessions().values())
             .filter_map(|info| guest(&info.broker))
             .collect();
+        let (unwanted, idle_partitions) = match &listed {
+            Some(listed) => neglected(bundles(), listed),
+            // Only a registry knows what each broker serves.
+            None => Default::default(),
+        };
         Ok(Self {
+            unwanted,
+            idle_partitions,
             is_abandoned,
+            is_recovering: connection.is_recovering()?,
             verdict: String::new(),
             problems: Vec::new(),
             address: connection.address.display().to_string(),
@@ -231,6 +249,27 @@ impl Overview {
     }
 }
 
+/// The namespaces that have unheld bundles and no live broker, and the other free job partitions.
+fn neglected<'a>(
+    bundles: impl Iterator<Item = (&'a BundleId, &'a Row)>,
+    members: &Members,
+) -> (BTreeSet<Namespace>, BTreeSet<Namespace>) {
+    let is_served = |namespace: &Namespace| {
+        let mut staying = members.sessions().values().filter(|info| !info.draining);
+        staying.any(|info| members.serves(&info.broker, namespace))
+    };
+    let (mut unwanted, mut idle_partitions) = (BTreeSet::new(), BTreeSet::new());
+    for (bundle, row) in bundles.filter(|(_, row)| row.record.holder().is_none()) {
+        let namespace = bundle.namespace();
+        if !is_served(namespace) {
+            unwanted.insert(namespace.clone());
+        } else if namespace.job().is_some() && row.record.state() == State::Free {
+            idle_partitions.insert(namespace.clone());
+        }
+    }
+    (unwanted, idle_partitions)
+}
+
 /// The live brokers, then those that are gone and still have bundles.
 fn brokers(
     story: &Story,
@@ -244,7 +283,8 @@ fn brokers(
     let leader = members.leader().map(|leader| leader.session);
     let since = |session: SessionToken| story.times.at(Position::new(session.get()));
     let brokers = members.sessions().iter();
-    let alive = brokers.filter(|(_, info)| guest(&info.broker).is_none());
+    let alive = brokers
+        .filter(|(_, info)| guest(&info.broker).is_none() && !members.is_guest(&info.broker));
     let alive = alive.map(|(&session, info)| {
         let holder = Holder::new(info.broker.clone(), session);
         Broker {
@@ -344,18 +384,21 @@ fn in_flight(story: &Story, now: UnixTime) -> Vec<InFlight> {
     rows.sort_by_key(|row| (began(row), row.0.clone()));
     let describe = |(bundle, row): (&BundleId, &Row)| {
         let begun = story.moves.begun(bundle);
-
+        let next = story
+            .table()
+            .destination(bundle)
+            .and_then(Destination::broker);
         let holder = row.record.holder().map(|holder| holder.broker.clone());
 
         InFlight {
             bundle: bundle.clone(),
             state: row.record.state().to_string().to_lowercase(),
             waits_for: match &row.record {
-                Record::Assigning { destination } => Some(destination.clone()),
+                Record::Assigning { .. } => next.cloned(),
                 _ => holder.clone(),
             },
             from: holder.or_else(|| begun.and_then(|begun| begun.from.clone())),
-            to: row.record.destination().cloned(),
+            to: next.cloned(),
             start: Start::of(bundle, began(&(bundle, row)), story, now),
         }
     };

@@ -1,10 +1,13 @@
 //! `deedbook cluster ADDRESS status`: the state of a cluster, with what is wrong.
 
 use super::advice::FAILURE_RECENT;
+use super::connection::Connection;
 use super::health::Failed;
 use super::observer::Observer;
+use super::outage::Outage;
 use super::overview::{Broker, InFlight, Load, Moved, Overview, Problem, Role, Start};
 use super::why::write_reason;
+use crate::engine::is_address;
 use crate::moment::{clock, length};
 use crate::printer::Printer;
 use crate::text::{Grid, bytes_per_second, count, one_line, or_dash, rate};
@@ -12,6 +15,7 @@ use crate::{Error, Status as Exit};
 use deedbook::ids::BrokerId;
 use deedbook::state::RULES_VERSION;
 use std::fmt::{self, Display, Formatter};
+use std::path::Path;
 use std::time::Duration;
 
 /// How many bundles in flight to list, and how many offers.
@@ -20,10 +24,18 @@ const IN_FLIGHT_SHOWN: usize = 20;
 /// How many changes that have ended to list.
 const MOVES_SHOWN: usize = 10;
 
-/// Prints the state. The exit status is 1 if something is wrong.
-pub(super) fn run(mut observer: Observer, printer: &mut Printer<'_>) -> Result<Exit, Error> {
-    let overview = observer.look()?;
-    printer.verdict(&overview, overview.problems.is_empty())
+/// Prints the state. The exit status is 1 if something is wrong, and 2 if the state is unknown.
+pub(super) fn run(address: &Path, printer: &mut Printer<'_>) -> Result<Exit, Error> {
+    match Connection::open(address).and_then(|opened| Observer::start(opened)?.look()) {
+        Ok(overview) => printer.verdict(&overview, overview.problems.is_empty()),
+        Err(error) => {
+            // An alert on `problems` must fire then too.
+            if printer.is_json && is_address(address) {
+                printer.print(&Outage::new(address, &error))?;
+            }
+            Err(error)
+        }
+    }
 }
 
 impl Display for Problem {

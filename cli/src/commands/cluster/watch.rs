@@ -2,9 +2,12 @@
 
 use super::connection::Connection;
 use super::story::Story;
+use super::top::pause;
+use crate::engine::is_unavailable;
 use crate::interrupt;
 use crate::moment::Moment;
 use crate::printer::Printer;
+use crate::text::one_line;
 use crate::{Error, Status};
 use clap::Args;
 use std::sync::Arc;
@@ -36,9 +39,22 @@ impl Watch {
             Some(Moment(since)) if event.time >= Some(since) => printer.print_line(&event),
             _ => Ok(()),
         })?;
+        let mut is_reachable = true;
         while !interrupted.is_set() {
-            for event in story.next(PAUSE)? {
-                printer.print_line(&event)?;
+            match story.next(PAUSE) {
+                Err(error) if is_unavailable(&error) => {
+                    if std::mem::take(&mut is_reachable) {
+                        let cause = error.to_string();
+                        let _ = writeln!(printer.err, "warning: {}; retrying", one_line(&cause));
+                    }
+                    pause(PAUSE);
+                }
+                events => {
+                    is_reachable = true;
+                    for event in events? {
+                        printer.print_line(&event)?;
+                    }
+                }
             }
         }
         Ok(Status::Good)

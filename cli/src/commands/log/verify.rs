@@ -2,6 +2,7 @@
 
 use super::replay::replay_all;
 use super::{Folder, TORN_END, file_name, torn};
+use crate::engine::is_unavailable;
 use crate::printer::Printer;
 use crate::text::{Grid, count, one_line, or_dash};
 use crate::watch::Watch;
@@ -11,7 +12,7 @@ use deedbook::ids::Position;
 use deedbook::log::file::{FileLog, inspect};
 use deedbook::log::{EventLog, ReadError};
 use deedbook::storage::Storage;
-use deedbook::table;
+use deedbook::{snapshot, table};
 use serde::Serialize;
 use std::fmt;
 use std::path::Path;
@@ -66,9 +67,12 @@ impl Verify {
             Some(end) => rebuild(&self.folder.dir, end).map(Some),
             None => Ok(None),
         };
-        if let Err(Error::Interrupted) = rebuilt {
-            return Err(Error::Interrupted);
-        }
+        let rebuilt = match rebuilt {
+            Err(error) if matches!(error, Error::Interrupted) || is_unavailable(&error) => {
+                return Err(error);
+            }
+            rebuilt => rebuilt,
+        };
         let flaw = report.flaw.as_ref().map(ToString::to_string);
         let unreadable = rebuilt.as_ref().err().map(ToString::to_string);
         let output = Output {
@@ -84,12 +88,13 @@ impl Verify {
     }
 }
 
-/// Reads everything that etcd has of a log.
+/// Reads everything that a server has of a log.
 fn verify_shared(log: Arc<dyn EventLog>, printer: &mut Printer<'_>) -> Result<Status, Error> {
     let id = log.id().to_string();
     let (flaw, digest) = match replay_all(log, None) {
         Ok(read) => (None, Some(read.table.digest().to_string())),
-        Err(Error::Table(flaw)) if !is_unreachable(&flaw) => (Some(flaw.to_string()), None),
+        Err(error) if is_unavailable(&error) => return Err(error),
+        Err(Error::Table(flaw)) if is_damage(&flaw) => (Some(flaw.to_string()), None),
         Err(error) => return Err(error),
     };
     let output = Output {
@@ -102,11 +107,14 @@ fn verify_shared(log: Arc<dyn EventLog>, printer: &mut Printer<'_>) -> Result<St
     printer.verdict(&output, output.sound)
 }
 
-/// Whether the log cannot be reached, which is no damage.
-fn is_unreachable(flaw: &table::Error) -> bool {
-    matches!(
+/// A log that was replaced meanwhile, or that a newer release wrote, is not damaged.
+const fn is_damage(flaw: &table::Error) -> bool {
+    use ReadError::{Closed, NewerFormat, WrongLog};
+    !matches!(
         flaw,
-        table::Error::Log(ReadError::Unavailable { .. } | ReadError::Closed)
+        table::Error::NewerRules { .. }
+            | table::Error::Log(Closed | NewerFormat { .. } | WrongLog { .. })
+            | table::Error::Snapshot(snapshot::Error::NewerFormat { .. })
     )
 }
 

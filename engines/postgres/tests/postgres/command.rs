@@ -2,14 +2,16 @@
 
 use crate::brokers::{Brokers, LONG};
 use crate::faults::append;
-use crate::server::{PASSWORD, Postgres, connect, free_port, options, until};
+use crate::server::{PASSWORD, Postgres, Process, connect, free_port, options, until};
 use deedbook::testing::conformance::broker;
 use deedbook_cli::Status;
 use serde_json::Value;
+use std::fs::File;
+use std::process::Command;
 use std::time::Duration;
 
 /// Runs the command. Returns its status and all that it prints, which never has the password.
-fn run(arguments: &[&str]) -> (Status, String) {
+pub(crate) fn run(arguments: &[&str]) -> (Status, String) {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let status = deedbook_cli::run(["deedbook"].iter().chain(arguments), &mut out, &mut err);
     let text = String::from_utf8([out, err].concat()).unwrap();
@@ -18,7 +20,7 @@ fn run(arguments: &[&str]) -> (Status, String) {
 }
 
 #[track_caller]
-fn succeeds(arguments: &[&str]) -> String {
+pub(crate) fn succeeds(arguments: &[&str]) -> String {
     let (status, text) = run(arguments);
     assert_eq!(status, Status::Good, "{text}");
     text
@@ -50,14 +52,72 @@ fn an_operator_inspects_and_steers_a_cluster() {
 }
 
 #[test]
-fn the_status_of_a_cluster_without_a_live_broker_lists_none() {
+fn pasted_addresses_work_and_never_show_their_password() {
     let server = Postgres::start();
-    let cluster = server.connect(options().session_ttl(Duration::from_secs(1)));
-    cluster.registry().register(&broker(1)).unwrap();
-    let overdue = "select bool_or(overdue) from deedbook.members";
-    until("the session is overdue", || server.admin(overdue) == "t");
-    run(&["cluster", &server.url()]);
-    assert!(cluster.registry().members().unwrap().sessions().is_empty());
+    server.connect(options());
+    let (url, port) = (server.url(), server.port);
+    for address in [
+        format!("\"{url}\""),
+        format!("psql '{url}?sslmode=disable'"),
+        format!("DATABASE_URL={url}?pgbouncer=true"),
+        format!("hostaddr=127.0.0.1 port={port} user=app password={PASSWORD} dbname=postgres"),
+    ] {
+        let (_, text) = run(&["--json", "cluster", &address]);
+        assert!(
+            text.contains("no_broker") && text.contains("postgres://"),
+            "{text}"
+        );
+    }
+    assert!(succeeds(&["log", "schema"]).contains("create table \"deedbook\".head"));
+}
+
+/// With `ARGUMENTS` set, this test program is the command.
+#[test]
+#[ignore = "started by the other tests"]
+fn be_the_command() {
+    if let Ok(arguments) = std::env::var("ARGUMENTS") {
+        let arguments = ["deedbook"].into_iter().chain(arguments.split(' '));
+        deedbook_cli::run(arguments, &mut std::io::stdout(), &mut std::io::stdout());
+    }
+}
+
+#[test]
+fn watch_takes_the_variables_and_files_of_psql_and_outlasts_a_restart() {
+    let server = Postgres::start();
+    let registry = server.connect(options()).registry();
+    server.write(".pgpass", format!("*:*:*:app:{PASSWORD}\n").as_bytes());
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args([
+        "--exact",
+        "command::be_the_command",
+        "--ignored",
+        "--nocapture",
+    ]);
+    command.env_clear().env("HOME", server.path(""));
+    command.env(
+        "ARGUMENTS",
+        format!("cluster postgres://127.0.0.1:{} watch", server.port),
+    );
+    command.env("PGUSER", "app").env("PGDATABASE", "postgres");
+    let printed = server.path("printed");
+    let _watch = Process(
+        command
+            .stdout(File::create(&printed).unwrap())
+            .spawn()
+            .unwrap(),
+    );
+    let shows = |text: &str| std::fs::read_to_string(&printed).unwrap().contains(text);
+    let joins = |number| {
+        until("it shows a new broker", || {
+            let _ = registry.register(&broker(number));
+            shows(broker(number).as_str())
+        });
+    };
+    joins(1);
+    server.stop();
+    until("it warns", || shows("retrying"));
+    server.run();
+    joins(2);
 }
 
 #[test]
@@ -118,6 +178,7 @@ fn a_mistyped_address_is_an_error_that_does_not_show_its_password() {
         format!("postgres:/app:{PASSWORD}@{server}/db"),
         format!("postgres//app:{PASSWORD}@{server}/db"),
         format!("app:{PASSWORD}@{server}/db"),
+        format!("postgres%3A%2F%2Fapp%3A{PASSWORD}%40{server}"),
         format!("\"postgres://app:{PASSWORD}@{server}/db"),
         format!("'mysql://app:{PASSWORD}@{server}/db'"),
         format!("etcd://app:{PASSWORD}@{server}/prefix/"),

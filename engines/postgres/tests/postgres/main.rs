@@ -12,6 +12,7 @@ mod faults;
 mod fencing;
 mod figures;
 mod footprint;
+mod inspection;
 mod recovery;
 mod server;
 mod switchover;

@@ -6,7 +6,7 @@ use crate::commands::offers::is_probe;
 use deedbook::ids::{BrokerId, BundleId, Namespace};
 use deedbook::protocol::signals::is_signal;
 use deedbook::state::{Record, Row};
-use deedbook::table::Table;
+use deedbook::table::{Destination, Table};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,7 +87,9 @@ impl KeySpace {
                 bundle: bundle.clone(),
                 condition: condition(bundle, row),
                 holder: row.record.holder().map(|holder| holder.broker.clone()),
-                next: row.record.destination().or_else(offered).cloned(),
+                next: (row.record.destination().or_else(offered))
+                    .and_then(|name| Destination::of(name).broker())
+                    .cloned(),
             };
             append(strips.entry(bundle.namespace()).or_default(), segment);
         }

@@ -9,6 +9,7 @@ use super::observer::Observer;
 use super::overview::Overview;
 use crate::interrupt;
 use crate::printer::Printer;
+use crate::text::harmless;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::{BootClock, Clock, Tick};
@@ -95,6 +96,11 @@ impl Site {
             Method::Get | Method::Head => self.find(request.url()),
             _ => (405, "text/plain", "This page is read-only.".to_owned()),
         };
+        // A name must not change the direction of the text around it. JSON has its own escapes.
+        let content = match kind {
+            "application/json" => content,
+            _ => harmless(&content).into_owned(),
+        };
         let mut response = Response::from_string(content).with_status_code(code);
         for (name, value) in [
             ("Content-Type", &*format!("{kind}; charset=utf-8")),
@@ -138,7 +144,8 @@ impl Site {
         {
             return Ok(seen.clone());
         }
-        let overview = self.observer.look().map_err(|error| error.to_string())?;
+        let overview = self.observer.look();
+        let overview = overview.map_err(|error| self.observer.outage(&error).in_words())?;
         let keys = KeySpace::of(self.observer.story().table(), &overview);
         let seen = Seen { overview, keys };
         self.seen = Some((now, seen.clone()));
