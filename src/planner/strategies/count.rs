@@ -10,7 +10,7 @@ use crate::planner::{
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
 /// Balancing by count has no settings.
@@ -35,7 +35,11 @@ struct Tally<'a> {
     order: BTreeSet<(usize, &'a BrokerId)>,
     counts: BTreeMap<(&'a BrokerId, &'a Namespace), usize>,
     movable: BTreeMap<&'a BrokerId, BTreeMap<&'a Namespace, Vec<&'a BundleId>>>,
+    /// For each source and destination, the namespaces by how far the source is ahead in them.
+    leads: BTreeMap<(&'a BrokerId, &'a BrokerId), Leads<'a>>,
 }
+
+type Leads<'a> = BinaryHeap<(i64, Reverse<&'a Namespace>)>;
 
 impl Shedder for CountShedder {
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
@@ -51,7 +55,7 @@ impl Shedder for CountShedder {
                 stuck.insert(from);
                 continue;
             };
-            let reported = tally.reported(from, proposed.bundle);
+            let reported = reported(load, from, proposed.bundle);
             plan.moves.push(Move {
                 bundle: proposed.bundle.clone(),
                 from: from.clone(),
@@ -91,6 +95,7 @@ impl<'a> Tally<'a> {
             order: BTreeSet::new(),
             counts: BTreeMap::new(),
             movable: BTreeMap::new(),
+            leads: BTreeMap::new(),
         };
         for (broker, of) in &load.brokers {
             if constraints.drained.contains(broker) {
@@ -113,12 +118,6 @@ impl<'a> Tally<'a> {
         tally
     }
 
-    fn reported(&self, broker: &BrokerId, bundle: &BundleId) -> BundleLoad {
-        let of = self.load.brokers.get(broker);
-        of.and_then(|of| *of.bundles.get(bundle)?)
-            .unwrap_or_default()
-    }
-
     /// Moves one bundle to the emptiest broker that may have one. Returns the move, with the
     /// number of bundles that its destination had.
     fn shed(&mut self, most: usize, from: &'a BrokerId) -> Option<(usize, ProposedMove<'a>)> {
@@ -134,19 +133,33 @@ impl<'a> Tally<'a> {
     }
 
     /// Chooses a bundle of the namespace in which the source is furthest ahead of the destination.
+    /// Leads fall as bundles move, so an entry is corrected only when it reaches the top.
     fn choose(&mut self, from: &'a BrokerId, to: &'a BrokerId) -> Option<ProposedMove<'a>> {
-        let count = |broker, namespace| self.counts.get(&(broker, namespace)).copied();
-        let choices = self.movable.get(from)?.iter();
-        let choices = choices.filter_map(|(namespace, bundles)| {
-            let lead = count(from, *namespace)? as i64 - count(to, *namespace).unwrap_or(0) as i64;
-            let bundle = *bundles.last()?;
-            let topics = self.reported(from, bundle).topics;
-            Some((lead, ProposedMove::new(bundle, topics, from, to)))
+        let count = |broker, namespace| self.counts.get(&(broker, namespace)).map_or(0, |n| *n);
+        let lead = |namespace| count(from, namespace) as i64 - count(to, namespace) as i64;
+        let movable = self.movable.get(from)?;
+        let leads = self.leads.entry((from, to)).or_insert_with(|| {
+            let namespaces = movable.keys().copied();
+            namespaces
+                .map(|namespace| (lead(namespace), Reverse(namespace)))
+                .collect()
         });
-        let mut choices: Vec<_> = choices.collect();
-        choices.sort_by_key(|(lead, _)| Reverse(*lead));
-        let mut choices = choices.into_iter().map(|(_, proposed)| proposed);
-        choices.find(|proposed| self.legality.bar(*proposed).is_none())
+        loop {
+            let (recorded, Reverse(namespace)) = leads.pop()?;
+            let Some(&bundle) = movable.get(namespace).and_then(|bundles| bundles.last()) else {
+                continue;
+            };
+            if lead(namespace) < recorded {
+                leads.push((lead(namespace), Reverse(namespace)));
+                continue;
+            }
+            let topics = reported(self.load, from, bundle).topics;
+            let proposed = ProposedMove::new(bundle, topics, from, to);
+            if self.legality.bar(proposed).is_none() {
+                leads.push((recorded, Reverse(namespace)));
+                return Some(proposed);
+            }
+        }
     }
 
     fn make(&mut self, proposed: ProposedMove<'a>, most: usize, fewest: usize) {
@@ -185,4 +198,11 @@ impl<'a> Tally<'a> {
             }
         }
     }
+}
+
+fn reported(load: &ClusterLoad, broker: &BrokerId, bundle: &BundleId) -> BundleLoad {
+    let reported = load.brokers.get(broker);
+    reported
+        .and_then(|reported| *reported.bundles.get(bundle)?)
+        .unwrap_or_default()
 }
