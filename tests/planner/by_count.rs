@@ -2,7 +2,9 @@
 
 use crate::support::made_up_load::{below, for_each_seed};
 use crate::support::{broker, bundle_of, namespace};
-use deedbook::planner::{ClusterLoad, Constraints, Mode, Plan, Shedder, Strategy};
+use deedbook::planner::{
+    BundleLoad, ClusterLoad, Constrained, Constraints, Mode, Placement, Plan, Shedder, Strategy,
+};
 
 fn shedder() -> Box<dyn Shedder> {
     Strategy::Count.settings(Mode::Safe).build().unwrap()
@@ -103,4 +105,45 @@ fn placement_fills_the_emptiest_broker_and_spreads_each_namespace() {
     };
     let placed: Vec<_> = (100..103).map(place).collect();
     assert_eq!(placed, ["b02", "b02", "b01"].map(broker));
+}
+
+/// A plan that looks at every namespace for every move would take minutes.
+#[test]
+fn namespaces_of_one_bundle_each_are_evened_out_by_their_total() {
+    const EACH: usize = 8_000;
+    let own =
+        |broker: usize| Vec::from_iter((0..3 * EACH).map(|name| u32::from(name % 3 == broker)));
+    let mut load = cluster(&[own(0), own(1), own(2), Vec::new()]);
+    let plan = shedder().plan(&load, &Constraints::default());
+    carry_out(&mut load, &plan);
+    assert_eq!(counts(&load), [3 * EACH / 4; 4]);
+}
+
+/// The reports of dead brokers stay in the store for minutes.
+#[test]
+fn a_takeover_stays_within_topics_max_while_reports_list_the_former_owner() {
+    let mut load = cluster(&[vec![3], vec![3]]);
+    let one_topic = BundleLoad {
+        topics: 1,
+        ..BundleLoad::default()
+    };
+    let constraints = Constraints {
+        topics_max: Some(4),
+        ..Constraints::default()
+    };
+    let mut placement = Constrained::new(shedder().placement(None).unwrap(), constraints);
+    for (owner, report) in &mut load.brokers {
+        for (bundle, bundle_load) in &mut report.bundles {
+            *bundle_load = Some(one_topic);
+            placement.follow(bundle, Some(owner));
+        }
+    }
+    let (survivor, orphans) = ([broker("b00")], &load.brokers[&broker("b01")].bundles);
+    let placed = orphans.keys().filter(|orphan| {
+        placement.observe(&load);
+        let placed = placement.place(orphan, &survivor);
+        placement.follow(orphan, placed.as_ref());
+        placed.is_some()
+    });
+    assert_eq!(placed.count(), 1);
 }

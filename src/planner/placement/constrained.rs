@@ -25,7 +25,7 @@ const UNKNOWN_TOPICS: u64 = 1;
 ///   as long as they have one.
 ///
 /// The bundles of a broker are those that it last [reported](Placement::observe) and those placed
-/// on it since.
+/// on it since. In a channel they are those of the table, and reports only give their topics.
 ///
 /// # Examples
 ///
@@ -49,6 +49,8 @@ pub struct Constrained {
     counted: BTreeMap<BrokerId, BrokerCounts>,
     /// The broker of each bundle that the constraints count.
     locations: BTreeMap<BundleId, BundleLocation>,
+    /// Whether it follows the table, which is more current than any report.
+    follows_table: bool,
 }
 
 #[derive(Debug)]
@@ -69,6 +71,7 @@ impl Constrained {
             constraints,
             counted: BTreeMap::new(),
             locations: BTreeMap::new(),
+            follows_table: false,
         }
     }
 
@@ -82,6 +85,12 @@ impl Constrained {
     /// [report](Placement::observe).
     pub fn constrain(&mut self, constraints: Constraints) {
         self.constraints = constraints;
+        // Changes of the table are not followed for bundles that nothing counts.
+        if !self.locations.is_empty() {
+            let rules = Rules::new(&self.constraints, std::iter::empty());
+            self.locations
+                .retain(|bundle, _| rules.is_counted(bundle.namespace()));
+        }
     }
 
     /// Returns the candidates that may not have a bundle, with the reasons. A candidate with an
@@ -166,6 +175,9 @@ impl Constrained {
 
     /// Records that a bundle goes to a broker.
     fn note(&mut self, bundle: &BundleId, broker: &BrokerId) {
+        if self.constraints.topics_max.is_none() && self.constraints.anti_affinity.is_empty() {
+            return;
+        }
         let rules = Rules::new(&self.constraints, std::iter::empty());
         if !rules.is_counted(bundle.namespace()) {
             return;
@@ -205,17 +217,22 @@ impl Placement for Constrained {
     fn observe(&mut self, load: &ClusterLoad) {
         self.inner.observe(load);
         let rules = Rules::new(&self.constraints, std::iter::empty());
-        let brokers = load.brokers.iter();
-        self.counted = brokers
-            .map(|(broker, of)| (broker.clone(), rules.count(Some(of))))
-            .collect();
         let mut before = std::mem::take(&mut self.locations);
-        for (broker, of) in &load.brokers {
+        for (broker, report) in &load.brokers {
             let counting = |(bundle, _): &(&BundleId, _)| rules.is_counted(bundle.namespace());
-            for (bundle, of) in of.bundles.iter().filter(counting) {
+            for (bundle, bundle_load) in report.bundles.iter().filter(counting) {
+                let topics = bundle_load.map_or(0, |bundle_load| bundle_load.topics);
+                // The last report of a dead broker still lists the bundles that others took over.
+                if let Some(known) = before.get_mut(bundle)
+                    && known.placed
+                    && self.follows_table
+                {
+                    known.topics = topics;
+                    continue;
+                }
                 let reported = BundleLocation {
                     broker: broker.clone(),
-                    topics: of.as_ref().map_or(0, |of| of.topics),
+                    topics,
                     placed: false,
                     reports_left: REPORTS_KEPT,
                 };
@@ -224,16 +241,19 @@ impl Placement for Constrained {
             }
         }
         for (bundle, mut kept) in before {
-            kept.reports_left = kept.reports_left.saturating_sub(1);
-            if kept.reports_left == 0 {
-                continue;
+            if !(kept.placed && self.follows_table) {
+                kept.reports_left = kept.reports_left.saturating_sub(1);
             }
-            if kept.placed
-                && let Some(counts) = self.counted.get_mut(&kept.broker)
-            {
-                rules.add(counts, bundle.namespace(), kept.topics);
+            if kept.reports_left > 0 {
+                self.locations.insert(bundle, kept);
             }
-            self.locations.insert(bundle, kept);
+        }
+        self.counted.clear();
+        for (bundle, known) in &self.locations {
+            if known.placed || known.reports_left == REPORTS_KEPT {
+                let counts = self.counted.entry(known.broker.clone()).or_default();
+                rules.add(counts, bundle.namespace(), known.topics);
+            }
         }
     }
 
@@ -247,6 +267,18 @@ impl Placement for Constrained {
 
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         self.inner.follow(bundle, broker);
+        self.follows_table = true;
+        match (broker, self.locations.get(bundle)) {
+            (Some(broker), Some(known)) if known.placed && known.broker == *broker => {}
+            (Some(broker), _) => self.note(bundle, broker),
+            (None, _) => {
+                if let Some(known) = self.locations.remove(bundle)
+                    && let Some(counts) = self.counted.get_mut(&known.broker)
+                {
+                    counts.remove(bundle.namespace(), known.topics);
+                }
+            }
+        }
     }
 
     fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
