@@ -45,7 +45,7 @@ fn cluster_of_three() -> ClusterLoad {
 /// Returns the plan of each strategy in each of its modes, after enough rounds of the same load.
 fn plans(load: &ClusterLoad, constraints: &Constraints) -> Vec<(Settings, Plan)> {
     let mut plans = Vec::new();
-    for strategy in Strategy::ALL {
+    for strategy in Strategy::all().chain([Strategy::Count]) {
         for mode in [Mode::Safe, Mode::Reference] {
             let settings = strategy.settings(mode);
             let mut shedder = settings.clone().build().unwrap();
@@ -60,10 +60,16 @@ fn plans(load: &ClusterLoad, constraints: &Constraints) -> Vec<(Settings, Plan)>
     plans
 }
 
+/// Whether a strategy gives a reason for each bundle that stays, and not only for each broker.
+fn explains_bundles(settings: &Settings) -> bool {
+    !matches!(settings.strategy(), Strategy::Greedy | Strategy::Count)
+}
+
 /// Whether a strategy considers a single destination: the coldest broker.
 fn is_bound_to_one(settings: &Settings) -> bool {
     match settings.strategy() {
         Strategy::Avg | Strategy::Transfer => settings.mode() == Mode::Reference,
+        Strategy::Greedy => true,
         _ => false,
     }
 }
@@ -101,7 +107,7 @@ fn only_to(constraints: &Constraints, to: Option<&str>, barred: Option<DenyReaso
                 _ => false,
             };
             assert!(
-                kept.iter().any(|(_, rule)| said(rule)),
+                kept.iter().any(|(_, rule)| said(rule)) || !explains_bundles(&settings),
                 "{settings:?}: {kept:?}"
             );
             continue;
@@ -302,7 +308,8 @@ fn pinned_excluded_and_recently_moved_bundles_stay() {
             assert!(
                 plan.brokers[&broker("hot")]
                     .kept
-                    .contains(&(lead.clone(), rule)),
+                    .contains(&(lead.clone(), rule))
+                    || !explains_bundles(&settings),
                 "{settings:?}"
             );
         }

@@ -14,7 +14,8 @@ fn every_broker_and_every_bundle_is_explained() {
     for_each_seed("every_broker_and_every_bundle_is_explained", |dice| {
         let mut load = cluster(dice, 2..21);
         settle(&mut load, Measure::Messages);
-        for strategy in Strategy::ALL {
+        // `greedy` and `count` explain only brokers.
+        for strategy in Strategy::all().filter(|strategy| *strategy != Strategy::Greedy) {
             let constraints = constraints(dice, &load);
             let mut shedder = eager(strategy, dice).build().unwrap();
             let plan = shedder.plan(&load, &constraints);

@@ -53,6 +53,7 @@ fn plans_converge() {
             0 => Constraints::default(),
             _ => constraints(dice, &start),
         };
+        // The others lower another measure, and have tests of their own.
         for strategy in Strategy::ALL {
             let mut load = start.clone();
             let mut shedder = eager(strategy, dice).build().unwrap();
@@ -260,7 +261,8 @@ fn order_and_names_do_not_matter() {
     for_each_seed("order_and_names_do_not_matter", |dice| {
         let mut load = cluster(dice, 2..21);
         settle(&mut load, Measure::Messages);
-        for strategy in Strategy::ALL {
+        // To `count`, all bundles are equal.
+        for strategy in Strategy::all() {
             let settings = eager(strategy, dice);
             let none = Constraints::default();
             let first = plan(&settings, &load, &none);
@@ -320,7 +322,7 @@ fn units_do_not_matter() {
                 bigger.bundles.insert(bundle.clone(), Some(*load));
             }
         }
-        for strategy in Strategy::ALL {
+        for strategy in Strategy::all().chain([Strategy::Count]) {
             let settings = eager(strategy, dice);
             let none = Constraints::default();
             let plans = [&load, &scaled, &bigger].map(|load| plan(&settings, load, &none));
@@ -353,6 +355,7 @@ fn two_of_the_same_cluster_are_as_even_as_one() {
         let twin = |name: &str| format!("twin-{name}");
         let mut both = renamed(&load, twin);
         both.brokers.extend(load.brokers.clone());
+        // The others have no trigger apart from their moves.
         for strategy in Strategy::ALL {
             let settings = eager(strategy, dice);
             let none = Constraints::default();
@@ -414,14 +417,16 @@ fn unusable_numbers_decide_nothing() {
                 _ => {}
             }
         }
-        for strategy in Strategy::ALL {
+        for strategy in Strategy::all() {
             let plan = plan(&eager(strategy, dice), &load, &Constraints::default());
             assert_eq!(plan.brokers.len(), load.brokers.len(), "{strategy}");
             for one in &plan.moves {
                 let (from, to) = (&load.brokers[&one.from], &load.brokers[&one.to]);
                 assert!(one.load.is_sound(), "{strategy}: {one}");
+                // `payback` and `greedy` read only the traffic of bundles.
                 assert!(
-                    from.traffic.is_sound() && to.traffic.is_sound(),
+                    from.traffic.is_sound() && to.traffic.is_sound()
+                        || !Strategy::ALL.contains(&strategy),
                     "{strategy}: {one}"
                 );
                 assert!(
@@ -440,7 +445,7 @@ fn no_broker_and_a_single_one_move_nothing() {
         for brokers in [0..1, 1..2] {
             let mut load = cluster(dice, brokers);
             settle(&mut load, Measure::Messages);
-            for strategy in Strategy::ALL {
+            for strategy in Strategy::all().chain([Strategy::Count]) {
                 let plan = plan(&eager(strategy, dice), &load, &Constraints::default());
                 assert!(plan.moves.is_empty(), "{strategy}");
                 let silent = |stopped: &Option<StopReason>| stopped.is_none();
@@ -454,7 +459,8 @@ fn no_broker_and_a_single_one_move_nothing() {
 /// A broker that leaves and comes back starts without history.
 #[test]
 fn a_broker_that_left_is_forgotten() {
-    for strategy in Strategy::ALL {
+    // `payback` and `greedy` remember bundles instead, and these return with their broker.
+    for strategy in Strategy::ALL.into_iter().chain([Strategy::Count]) {
         let mut shedder = strategy.settings(Mode::Safe).build().unwrap();
         let mut fresh = strategy.settings(Mode::Safe).build().unwrap();
         let hot = load::cluster_with_bundles(&[("a", 90.0), ("b", 10.0), ("c", 10.0)]);

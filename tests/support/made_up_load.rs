@@ -205,7 +205,9 @@ pub(crate) fn eager(strategy: Strategy, dice: &mut ChaCha8Rng) -> Settings {
             avg: pairs,
             ..global::Config::default()
         }),
-        Strategy::Payback | Strategy::Greedy => strategy.settings(deedbook::planner::Mode::Safe),
+        Strategy::Payback | Strategy::Greedy | Strategy::Count => {
+            strategy.settings(deedbook::planner::Mode::Safe)
+        }
         _ => Settings::Avg(pairs),
     }
 }
