@@ -1,9 +1,14 @@
 //! Carries out plans, a few moves at a time, and tracks how the moves ended.
 
+mod planning;
 mod slots;
 
+pub(super) use planning::Planner;
+
 use super::config::Config;
+use super::failed_moves::FailedMoves;
 use super::in_flight::{self, InFlight, Projection, holder};
+use super::member_history::MemberHistory;
 use super::owned;
 use super::recent_moves::Departure;
 use super::spending::Spending;
@@ -13,7 +18,7 @@ use crate::ids::{BrokerId, BundleId};
 use crate::planner::split::SplitPlan;
 use crate::planner::{
     Avoided, Budget, ClusterLoad, Constrained, Constraints, Context, Findings, Placement, Plan,
-    Profiles, Shedder, plan_round,
+    Profiles, Shedder,
 };
 use crate::protocol::Answer;
 use crate::table::Table;
@@ -43,6 +48,12 @@ pub struct Balancer {
     withdrawing: BTreeSet<BundleId>,
     /// The bundles that fail at one broker after the other. They count for none.
     retried: BTreeSet<BundleId>,
+    /// The bundles that were being assigned in the last round, and for how many rounds.
+    assigning: BTreeMap<BundleId, u32>,
+    failed_moves: FailedMoves,
+    pub(crate) members: MemberHistory,
+    /// The brokers that get no bundles in this round, because they keep crashing.
+    on_hold: BTreeSet<BrokerId>,
     projection: Projection,
     /// As reported; the context has them projected.
     profiles: Profiles,
@@ -78,6 +89,10 @@ impl Balancer {
             in_table: BTreeMap::new(),
             withdrawing: BTreeSet::new(),
             retried: BTreeSet::new(),
+            assigning: BTreeMap::new(),
+            failed_moves: FailedMoves::default(),
+            members: MemberHistory::default(),
+            on_hold: BTreeSet::new(),
             projection: Projection::default(),
             profiles: Profiles::new(),
             findings: None,
@@ -187,10 +202,27 @@ impl Balancer {
         load: &ClusterLoad,
         constraints: &Constraints,
     ) -> Plan {
+        self.count_round(table);
         let load = self.correct(now, table, load.clone());
         let plan = self.plan(&load, constraints);
         self.begin(table, &plan);
         plan
+    }
+
+    /// Ages what is measured in rounds. A dry run does not count.
+    pub(super) fn count_round(&mut self, table: &Table) {
+        self.failed_moves.begin_round(table);
+        let assigned = table
+            .in_flight()
+            .filter(|(_, row)| row.record.holder().is_none());
+        let rounds = |bundle| {
+            self.assigning
+                .get(bundle)
+                .map_or(1, |n| n.saturating_add(1))
+        };
+        self.assigning = assigned
+            .map(|(bundle, _)| (bundle.clone(), rounds(bundle)))
+            .collect();
     }
 
     /// The first step of a round: corrects the reported load, which may be older than the table.
@@ -226,6 +258,10 @@ impl Balancer {
             }
         } else {
             self.project(now, table, &mut load);
+            load.recently_moved
+                .extend(self.failed_moves.resting().cloned());
+            self.context.barred = self.failed_moves.barred();
+            self.limit_unstable_brokers(now, &load);
         }
         load
     }
@@ -269,33 +305,6 @@ impl Balancer {
         brokers.filter(|broker| !self.context.avoided.contains_key(*broker))
     }
 
-    /// The second step: plans, which may take some time and needs no table.
-    pub(super) fn plan(&mut self, corrected: &ClusterLoad, constraints: &Constraints) -> Plan {
-        let (mut plan, findings) =
-            plan_round(&mut *self.shedder, corrected, constraints, &self.context);
-        self.findings = findings;
-        self.first_round.get_or_insert(self.now);
-        self.last_round = Some(self.now);
-        self.destinations = self.usable(corrected).cloned().collect();
-        self.queue.retain(|transfer| {
-            let is_drained = |to: &BrokerId| constraints.drained.contains(to);
-            constraints.keep(&transfer.bundle).is_none() && !transfer.to.iter().any(is_drained)
-        });
-        if let Some(placement) = &mut self.placement {
-            let mut constraints = constraints.clone();
-            if !self.shedder.is_reference() {
-                let avoided = self.context.avoided.keys();
-                constraints.drained.extend(avoided.cloned());
-            }
-            placement.constrain(constraints);
-            placement.observe_profiles(&self.context.profiles);
-            placement.observe(corrected);
-            plan.place(corrected, placement);
-            placement.adopt(&plan);
-        }
-        plan
-    }
-
     /// The last step: queues the planned moves of bundles that are still where the plan saw them.
     #[doc(hidden)]
     pub fn begin(&mut self, table: &Table, plan: &Plan) {
@@ -313,6 +322,8 @@ impl Balancer {
         let mut seen = BTreeSet::new();
         let all = still_there.chain(kept);
         let all = all.filter(|transfer| seen.insert(transfer.bundle.clone()));
+        let mut is_trial = self.failed_moves.one_trial_each();
+        let all = all.filter(move |transfer| is_trial(transfer));
         let mut budget = self.context.budget.clone();
         let paid = all.filter(|of| budget.spend(&of.from, of.to.as_ref()));
         // Each destination gets its first move early, so one that hangs cannot take all slots.
@@ -329,12 +340,6 @@ impl Balancer {
         let split: BTreeSet<_> = splits.splits.iter().map(|split| &split.bundle).collect();
         self.queue
             .retain(|transfer| !split.contains(&transfer.bundle));
-    }
-
-    /// Plans like the next round, without changing anything. Leaves open destinations open.
-    pub(super) fn dry_run(&self, corrected: &ClusterLoad, constraints: &Constraints) -> Plan {
-        let mut shedder = self.shedder.boxed_clone();
-        plan_round(&mut *shedder, corrected, constraints, &self.context).0
     }
 
     /// Replaces the strategy, from the next round on.
@@ -412,6 +417,12 @@ impl Balancer {
             self.context
                 .hand_overs
                 .insert(bundle.clone(), now.since(began));
+        }
+        match answer {
+            _ if self.shedder.is_reference() => {}
+            Answer::Done { .. } => self.failed_moves.on_done(&transfer),
+            Answer::Superseded { .. } => self.failed_moves.on_failed(&transfer),
+            _ => {}
         }
         // A move that may have happened counts: the load of the bundle is unsettled either way.
         if !matches!(answer, Answer::Refused(_) | Answer::Conflict { .. }) {

@@ -6,8 +6,6 @@
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Position};
 use crate::planner::{Avoided, ClusterLoad, Footprint, Profiles};
-use crate::protocol::signals::probe;
-use crate::state::Offer;
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,13 +28,11 @@ pub(super) fn in_table(
     avoided: &BTreeMap<BrokerId, Avoided>,
     retried: &BTreeSet<BundleId>,
 ) -> BTreeMap<BundleId, InFlight> {
-    let offers = table.offers();
-    let offers = offers.filter_map(|(bundle, offer)| Some((bundle, Offer::destination(offer)?)));
-    let rows = table.in_flight();
-    let rows = rows.filter_map(|(bundle, row)| Some((bundle, row.record.destination()?)));
-    let moves = offers.chain(rows);
-    moves
-        .filter(|(bundle, to)| *to != probe() && !retried.contains(*bundle))
+    let offered = table.offers().map(|(bundle, _)| bundle);
+    let changing = offered.chain(table.in_flight().map(|(bundle, _)| bundle));
+    changing
+        .filter(|bundle| !retried.contains(*bundle))
+        .filter_map(|bundle| Some((bundle, table.destination(bundle)?.broker()?)))
         .map(|(bundle, to)| {
             let avoided = avoided.get(to);
             let stall = table.offer(bundle).and(avoided).and_then(|of| of.stall);

@@ -1,12 +1,16 @@
 //! The leader's loop: starts rounds, plans them, and returns their commands.
 
+mod stages;
 mod view;
+
+pub(crate) use stages::{PlannedRound, PreparedRound};
 
 use super::balancer::Balancer;
 use super::command::BalanceCommand;
 use super::config::Config;
 use super::load_store::Reported;
-use super::merger::{MergeConfig, MergeStep, Merger, Reports};
+use super::merger::{MergeConfig, MergeStep, Merger};
+use super::prefer_stable::UnstableBrokers;
 use super::recent_moves::RecentMoves;
 use super::round::{LoadView, Round};
 use super::schedule::Schedule;
@@ -154,52 +158,34 @@ impl LeaderBalancer {
     }
 
     /// Runs the loop once: checks who leads, and plans a round if one is due. Returns the planned
-    /// round. Plans none while operators have [switched balancing off](is_balancing_off).
+    /// round. Plans none while operators have [switched balancing off](is_balancing_off), and drops
+    /// the plan if they do that meanwhile, or if this broker stops leading.
     ///
     /// Then [`due`](Self::due) returns the commands to submit.
     pub fn run(&mut self, now: Tick, input: &impl RoundInput) -> Option<&Round> {
-        input.read(|protocol| self.track(now, protocol));
-        if !self.is_due(now) {
-            return None;
-        }
-        if input.read(|protocol| is_balancing_off(protocol.table())) {
-            self.balancer.drop_planned();
-            self.next = now.after(self.schedule.interval);
-            return None;
-        }
-        if let Some(until) = input.read(|protocol| self.pause(now, protocol)) {
-            self.balancer.drop_planned();
-            self.next = until;
-            return None;
-        }
-        let (reports, profiles) = (input.reports(), input.profiles());
-        if let Some(merger) = &mut self.merger {
-            let is_fresh = |report: &&Reported| now.since(report.at) <= self.schedule.report_ttl;
-            let fresh = reports.iter().filter(is_fresh);
-            let load = fresh.map(|of| (of.broker.clone(), of.load.clone()));
-            let reports = Reports::new(load.collect(), &profiles);
-            let avoided = &self.balancer.context().avoided;
-            input.read(|protocol| merger.round(now, protocol, reports, avoided));
-        }
-        input.note_moved(self);
-        let (view, constraints) =
-            input.read(|protocol| self.view(now, protocol, reports, profiles));
-        let plan = self.plan(&view, &constraints);
-        input.read(|protocol| self.begin(now, protocol.table(), view, plan));
+        let planned = self.prepare(now, input)?.plan();
+        input.read(|protocol| self.finish(now, protocol, planned).map(drop))?;
         self.last.as_ref()
     }
 
-    /// Records who leads, which moves are in flight, and which brokers can take bundles.
-    pub(crate) fn track(&mut self, now: Tick, protocol: &Protocol) {
+    /// Records who leads, which moves are in flight, and which brokers can take bundles. Returns
+    /// whether that outdates a plan by count.
+    pub(crate) fn track(&mut self, now: Tick, protocol: &Protocol) -> bool {
+        self.balancer.members.observe(now, protocol);
         self.lead(now, protocol.acting_epoch());
         if self.epoch.is_none() {
-            return;
+            return false;
+        }
+        if is_balancing_off(protocol.table()) {
+            self.drop_planned();
         }
         let avoided = protocol.avoided(now);
         let mut usable = destinations(protocol);
-        usable.retain(|broker| !avoided.contains_key(broker));
+        let is_stable = |broker: &BrokerId| self.balancer.members.trust(now, broker) >= 1.0;
+        usable.retain(|broker| !avoided.contains_key(broker) && is_stable(broker));
         let has_changed = self.tracked.as_ref().is_some_and(|of| of.0 != usable);
-        if has_changed && self.shedder().ignores_load() {
+        let is_outdated = has_changed && self.shedder().ignores_load();
+        if is_outdated {
             self.balancer.drop_planned();
             self.next = now.after(SETTLE_TIME.min(self.schedule.interval));
         }
@@ -209,14 +195,39 @@ impl LeaderBalancer {
         self.tracked = Some((usable, now));
         self.balancer
             .track(protocol.table(), avoided, protocol.retried());
+        is_outdated
+    }
+
+    /// Drops the moves and merges that have not started.
+    fn drop_planned(&mut self) {
+        self.balancer.drop_planned();
+        if let Some(merger) = &mut self.merger {
+            merger.drop_planned();
+        }
+    }
+
+    /// The brokers that the placement of this broker should use last.
+    pub(crate) fn unstable_brokers(&self) -> UnstableBrokers {
+        self.balancer.members.unstable()
     }
 
     /// Returns until when no round begins, because brokers leave. Balancing by count takes the
-    /// whole pause only in a rolling restart; otherwise it waits until the departure is over.
+    /// whole pause only in a rolling restart or a deploy; otherwise it waits until the departure is
+    /// over. The departures of a broker in a crash loop do not count.
     fn pause(&mut self, now: Tick, protocol: &Protocol) -> Option<Tick> {
         let pause = self.schedule.roll_out_pause;
-        let mut until = protocol.last_departure().map(|at| at.after(pause));
-        if self.shedder().ignores_load() && !protocol.is_rolling_restart(pause) {
+        let history = &self.balancer.members;
+        let (departure, is_rolling) = if history.has_crash_loop() && !self.shedder().is_reference()
+        {
+            (history.last_departure(), false)
+        } else {
+            (
+                protocol.last_departure(),
+                protocol.is_rolling_restart(pause),
+            )
+        };
+        let mut until = departure.map(|at| at.after(pause));
+        if self.shedder().ignores_load() && !is_rolling && !history.is_deploy(pause) {
             let is_over = !protocol.has_leaving_holder();
             let since = if is_over { self.changed_at } else { now };
             until = until.min(Some(since.after(SETTLE_TIME)));
@@ -291,7 +302,7 @@ impl LeaderBalancer {
     pub fn switch(&mut self, switch: Switch) {
         self.switch = switch;
         if switch == Switch::Off {
-            self.balancer.drop_planned();
+            self.drop_planned();
         }
         if let Some(splitter) = &mut self.splitter {
             splitter.switch(switch);
@@ -373,7 +384,8 @@ impl LeaderBalancer {
     /// Returns the commands to submit now so that small bundles are [merged](Self::merging). It
     /// needs no answers. Call it after [`due`](Self::due): its moves get the slots that are left.
     pub fn due_merges(&mut self) -> Vec<MergeStep> {
-        let merger = self.merger.as_mut();
+        let is_active = self.is_active();
+        let merger = self.merger.as_mut().filter(|_| is_active);
         merger.map_or_else(Vec::new, |merger| merger.due(self.balancer.admission()))
     }
 

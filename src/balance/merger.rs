@@ -145,6 +145,11 @@ impl Merger {
         self.due.clear();
     }
 
+    /// Drops the steps of the last round.
+    pub(super) fn drop_planned(&mut self) {
+        self.due.clear();
+    }
+
     /// Takes out the steps of the last round. A move that is not admitted waits for the next one.
     pub(super) fn due(&mut self, mut admit: impl FnMut(&Transfer) -> bool) -> Vec<MergeStep> {
         let mut due = std::mem::take(&mut self.due);

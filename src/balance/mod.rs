@@ -22,10 +22,13 @@ mod by_count;
 mod command;
 mod config;
 mod counted_load;
+mod failed_moves;
 mod in_flight;
 mod leader;
 mod load_store;
+mod member_history;
 mod merger;
+mod prefer_stable;
 mod recent_moves;
 #[doc(hidden)]
 pub mod remote_loads;
@@ -41,8 +44,12 @@ pub use by_count::ByCount;
 pub use command::BalanceCommand;
 pub use config::Config;
 pub use leader::{LeaderBalancer, RoundInput};
+pub(crate) use leader::{PlannedRound, PreparedRound};
 pub use load_store::{LoadStore, MemoryLoadStore, Reported};
+#[cfg(feature = "sim")]
+pub(crate) use member_history::{Exit, MemberHistory};
 pub use merger::{MergeConfig, MergeStep};
+pub(crate) use prefer_stable::UnstableBrokers;
 pub use recent_moves::{Departure, RecentMoves};
 pub use round::{LoadView, Round};
 pub use schedule::Schedule;

@@ -2,8 +2,9 @@
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Position, SessionToken};
-use crate::state::{Entry, Offer, State};
-use crate::table::Table;
+use crate::protocol::Protocol;
+use crate::state::{Entry, OFFERS_SINCE, State};
+use crate::table::{Destination, Table};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use std::time::Duration;
 /// new leader knows the moves before its time.
 ///
 /// Bundles that leave a closing broker, or that have lost their owner, do not count: load did not
-/// decide where they went.
+/// decide where they went. Nor do splits, merges and probes, which move nothing.
 ///
 /// # Examples
 ///
@@ -68,11 +69,7 @@ impl RecentMoves {
                 .get(&change.bundle)
                 .filter(|row| row.version == position)
                 && let Some(source) = row.record.holder()
-                && (row.record.state() == State::Releasing
-                    || table
-                        .offer(&change.bundle)
-                        .and_then(Offer::destination)
-                        .is_some())
+                && begins_move(table, &change.bundle, row.record.state())
             {
                 let from = source.broker.clone();
                 let departure = Departure { from, at: now };
@@ -86,8 +83,37 @@ impl RecentMoves {
         }
     }
 
+    /// As [`note`](Self::note), for the entry that a broker has just applied.
+    pub(crate) fn note_at(
+        &mut self,
+        now: Tick,
+        protocol: &Protocol,
+        position: Position,
+        entry: &Entry,
+    ) {
+        // A leader that is leaving hands over its own bundles, and does not balance.
+        let leader = protocol
+            .members()
+            .and_then(|members| members.leader_holder());
+        let leader = leader.filter(|(_, holder)| protocol.is_destination(&holder.broker));
+        let leader = leader.map(|(_, holder)| holder.session);
+        self.note(now, leader, position, entry, protocol.table());
+    }
+
     /// Returns when each bundle moved, and from which broker. Some moves may be too old to count.
     pub fn moved(&self) -> impl Iterator<Item = (&BundleId, &Departure)> {
         self.moved.iter()
+    }
+}
+
+/// Whether the change that led to this state is the first one of a move or an unload. Where offers
+/// exist, a release to a broker only accepts one, whoever made it.
+fn begins_move(table: &Table, bundle: &BundleId, state: State) -> bool {
+    match (state, table.destination(bundle)) {
+        (State::Owned, Some(Destination::Broker(_))) | (State::Releasing, None) => true,
+        (State::Releasing, Some(Destination::Broker(_))) => {
+            table.facts().rules_version < OFFERS_SINCE
+        }
+        _ => false,
     }
 }

@@ -15,8 +15,9 @@ pub struct Schedule {
     /// How many reports of moves to keep, and how many of splits. Default: 1000 of each.
     pub reports_kept: usize,
     /// How long no round begins after a broker has given its bundles away or is gone, as during a
-    /// rolling restart. Brokers that keep failing stop balancing for 30 such pauses at most.
-    /// [`ByCount`](super::ByCount) takes the whole pause only from the second restart on.
+    /// rolling restart, for 30 such pauses in a row at most. A broker in a crash loop causes none.
+    /// [`ByCount`](super::ByCount) takes the whole pause only in a deploy with surge, or from the
+    /// second restart on.
     /// Default: none; 60 s if a strategy is given without a schedule.
     pub roll_out_pause: Duration,
 }

@@ -175,11 +175,11 @@ impl<T> Builder<T> {
 
     /// Sets the placement, which chooses a broker within the [constraints](Config::constraints)
     /// when a command names none. It receives the load of all brokers whenever this one
-    /// [reports](Channel::report) its own. Default: [`AtRandom`](crate::planner::AtRandom), which
-    /// ignores load.
+    /// [reports](Channel::report) its own. Default: with a [balancer](Self::balance) in safe mode,
+    /// the emptiest broker; otherwise [`AtRandom`](crate::planner::AtRandom).
     ///
     /// The placement runs while the broker's state is locked, so it must not call the channel,
-    /// except for [`is_mine`](Channel::is_mine). If it does, or panics, the default is used.
+    /// except for [`is_mine`](Channel::is_mine). If it does, or panics, `AtRandom` is used.
     pub fn placement(mut self, placement: impl Placement + 'static) -> Self {
         self.settings.placement = Some(Box::new(placement));
         self

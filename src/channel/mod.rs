@@ -47,7 +47,7 @@
 // | `Opened::waiters` | who waits for the loss of an ownership | to add or take one | |
 // | `Completion`'s state | whether a hook has ended | to note that | |
 // | `LoadReports::reader` | the way to the thread that reads load reports | to ask or start it | |
-// | `BalancerHandle::balancer` | the balancer | for a whole round | `recent`, `shown`, `protocol` to read |
+// | `BalancerHandle::balancer` | the balancer | before and after a plan | `recent`, `shown`, `protocol` to read |
 // | `BalancerHandle::recent` | bundles that moved lately | to note or to copy them | |
 // | `BalancerHandle::shown` | the state that handles see | to copy a pointer | |
 // | `OwnSplits::splitter` | the splitter | while a round is planned | `progress`, `protocol` to read |

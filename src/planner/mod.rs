@@ -19,6 +19,7 @@ mod error;
 mod input;
 mod output;
 mod placement;
+mod repair;
 mod round;
 mod shedder;
 pub mod split;
@@ -45,6 +46,7 @@ pub use output::plan::{
     Amount, BrokerVerdict, Move, PairVerdict, Plan, Score, SearchVerdict, Unload,
 };
 pub use output::reason::{DenyReason, Hits, KeepReason, Measure, StopReason, Trigger, Wanted};
+pub(crate) use placement::Emptiest;
 pub use placement::{
     AtRandom, ByPlan, Constrained, InTurn, LeastLoaded, LeastLongTermMessageRate,
     LeastReportedUsage, LeastResourceUsage, Placement, PlacementKind, RoundRobin, Shared, Sticky,

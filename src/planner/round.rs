@@ -1,10 +1,12 @@
 //! The one planning call, with the rules that hold for every strategy.
 
 use super::engine::legality::{Legality, ProposedMove};
+use super::engine::rules::Rules;
 use super::payback::{self, Forecast};
+use super::repair::repair;
 use super::{
-    BrokerVerdict, ClusterLoad, Constraints, Context, Findings, Move, Plan, Score, Shedder,
-    StopReason, Trigger,
+    BrokerVerdict, ClusterLoad, Constraints, Context, Findings, Move, Placement, Plan, Score,
+    Shedder, StopReason, Trigger,
 };
 use crate::ids::BrokerId;
 use std::borrow::Cow;
@@ -19,21 +21,76 @@ const PROBE_CHOICES: usize = 4;
 /// An [avoided](Context::avoided) broker that is colder than the healthy ones is hidden from the
 /// strategy, which would otherwise choose it in every round. A hotter one takes part, so that it
 /// can shed, and so does one that may only be slow, so that the others leave it its share. None of
-/// them receives anything but a probe. Reference mode avoids no broker.
+/// them receives anything but a probe. Bundles on a broker that may not have them are moved too.
+/// None of this applies to reference mode.
 pub(crate) fn plan_round(
     shedder: &mut dyn Shedder,
     load: &ClusterLoad,
     constraints: &Constraints,
     context: &Context,
 ) -> (Plan, Option<Findings>) {
+    if shedder.is_reference() {
+        let plan = shedder.plan_with(load, constraints, context);
+        return (plan, shedder.findings().cloned());
+    }
+    let narrowed = without_barred(load, constraints, context);
     let mut avoided = context.avoided.keys();
-    let plan = if !shedder.is_reference() && avoided.any(|broker| load.brokers.contains_key(broker))
-    {
-        plan_around_avoided(shedder, load, constraints, context)
+    let mut plan = if avoided.any(|broker| load.brokers.contains_key(broker)) {
+        plan_around_avoided(shedder, load, &narrowed, context)
     } else {
-        shedder.plan_with(load, constraints, context)
+        shedder.plan_with(load, &narrowed, context)
     };
+    if !context.barred.is_empty() {
+        // A list may name a barred broker by its host, and a removed primary is still reserved.
+        let rules = Rules::new(constraints, load.brokers.keys());
+        plan.moves.retain(|Move { bundle, to, .. }| {
+            !context.is_barred(bundle, to) && rules.is_allowed(bundle.namespace(), to)
+        });
+    }
+    if !constraints.allowed.is_empty() || constraints.topics_max.is_some() {
+        let placement = own_placement(shedder, context);
+        repair(
+            &mut plan,
+            (load, constraints, context),
+            placement.as_deref(),
+        );
+    }
     (plan, shedder.findings().cloned())
+}
+
+/// The constraints with the barred brokers taken from the lists of their namespaces, so that a
+/// strategy chooses other bundles for them.
+fn without_barred<'a>(
+    load: &ClusterLoad,
+    constraints: &'a Constraints,
+    context: &Context,
+) -> Cow<'a, Constraints> {
+    let mut narrowed = Cow::Borrowed(constraints);
+    if context.barred.is_empty() {
+        return narrowed;
+    }
+    let rules = Rules::new(constraints, load.brokers.keys());
+    for (namespace, barred) in &context.barred {
+        let usable = load
+            .brokers
+            .keys()
+            .filter(|broker| rules.is_allowed(namespace, broker) && !barred.contains(*broker));
+        let allowed = narrowed
+            .to_mut()
+            .allowed
+            .entry(namespace.clone())
+            .or_default();
+        allowed.primary.retain(|broker| !barred.contains(broker));
+        (allowed.secondary, allowed.primaries_min) = (usable.cloned().collect(), usize::MAX);
+    }
+    narrowed
+}
+
+/// The placement of a strategy, to ask which brokers it excludes.
+fn own_placement(shedder: &dyn Shedder, context: &Context) -> Option<Box<dyn Placement>> {
+    let mut placement = shedder.placement(None)?;
+    placement.observe_profiles(&context.profiles);
+    Some(placement)
 }
 
 fn plan_around_avoided(
@@ -118,10 +175,7 @@ fn add_probe(
     forecast: &mut Forecast,
     to: &BrokerId,
 ) -> Option<()> {
-    let mut placement = shedder.placement(None);
-    if let Some(placement) = &mut placement {
-        placement.observe_profiles(&context.profiles);
-    }
+    let placement = own_placement(shedder, context);
     let mut legality = Legality::new(constraints, load);
     let moving: BTreeSet<_> = plan.departures().map(|(bundle, ..)| bundle).collect();
     let score = |broker| forecast.score(broker).unwrap_or(0.0);

@@ -2,16 +2,17 @@
 //! end of the channel.
 
 use deedbook::balance::{self, Balancer, LeaderBalancer, LoadStore, Reported, Schedule, Switch};
-use deedbook::channel::{Balancing, Channel, Cluster, Completion, OwnershipHandler};
+use deedbook::channel::{Balancing, Channel, Cluster, Completion, Ignore, OwnershipHandler};
 use deedbook::clock::BootClock;
 use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, KeyRange, LogId, Namespace};
 use deedbook::log::MemoryLog;
 use deedbook::planner::{
-    BrokerLoad, BrokerVerdict, ClusterLoad, Constraints, Move, Plan, Shedder, Traffic,
+    BrokerLoad, BrokerVerdict, ClusterLoad, Constraints, Mode, Move, Plan, Shedder, Strategy,
+    Traffic,
 };
 use deedbook::protocol::Answer;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Duration;
 
@@ -78,40 +79,139 @@ fn until(channel: &Channel, wanted: impl Fn(&Balancing) -> bool) -> Balancing {
     }
 }
 
-#[derive(Clone, Debug)]
-struct Panics(Arc<AtomicUsize>);
+/// Calls the test in each round, and then balances by count.
+#[derive(Clone)]
+struct Scripted(Arc<dyn Fn(&ClusterLoad) + Send + Sync>);
 
-impl Shedder for Panics {
-    fn plan(&mut self, _: &ClusterLoad, _: &Constraints) -> Plan {
-        self.0.fetch_add(1, Ordering::SeqCst);
-        panic!("the strategy of an embedder")
+impl std::fmt::Debug for Scripted {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Scripted")
     }
 }
 
+impl Shedder for Scripted {
+    fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
+        (self.0)(load);
+        let mut by_count = Strategy::Count.settings(Mode::Safe).build().unwrap();
+        by_count.plan(load, constraints)
+    }
+
+    fn counts_bundles(&self) -> bool {
+        true
+    }
+}
+
+/// A leader with four bundles and an empty broker. `script` is called in the rounds that see both.
+fn uneven_pair(cluster: &Cluster, script: impl Fn() + Send + Sync + 'static) -> [Channel; 2] {
+    let script = move |load: &ClusterLoad| {
+        if load.brokers.len() == 2 {
+            script();
+        }
+    };
+    let a = start("a:1", cluster, Scripted(Arc::new(script)), Ignore);
+    let (namespace, cuts) = (whole().namespace().clone(), Cuts::even(KeyRange::FULL, 4));
+    a.ensure_namespace(&namespace, cuts).wait_result().unwrap();
+    a.place_namespace(&namespace).wait().unwrap();
+    until(&a, |balancing| balancing.last.is_some());
+    let b = Channel::builder(broker("b:1")).cluster(cluster.clone());
+    [a, b.start().unwrap()]
+}
+
+/// A script whose first call waits twice at the barrier: when it begins, and before it ends.
+fn first_waits_at(barrier: &Arc<Barrier>) -> impl Fn() + Send + Sync + use<> {
+    let (barrier, has_waited) = (Arc::clone(barrier), AtomicBool::new(false));
+    move || {
+        if !has_waited.swap(true, Ordering::SeqCst) {
+            barrier.wait();
+            barrier.wait();
+        }
+    }
+}
+
+fn has_balanced(balancing: &Balancing) -> bool {
+    balancing.moves.get("done") == Some(&2) && !balancing.failed
+}
+
 #[test]
-fn a_strategy_that_panics_ends_balancing_and_nothing_else() {
-    let asked = Arc::new(AtomicUsize::new(0));
-    let cluster = cluster();
-    let a = start(
-        "a:1",
-        &cluster,
-        Panics(Arc::clone(&asked)),
-        deedbook::channel::Ignore,
-    );
+fn a_strategy_that_panics_is_reported_and_asked_again() {
+    let is_broken = Arc::new(AtomicBool::new(true));
+    let script = {
+        let is_broken = Arc::clone(&is_broken);
+        move || assert!(!is_broken.load(Ordering::SeqCst), "a rare case")
+    };
+    let [a, _b] = uneven_pair(&cluster(), script);
     let found = until(&a, |balancing| balancing.failed);
-    assert_eq!(found.switch, Switch::Off);
-    // It is not asked again, even after balancing is turned on.
-    a.switch_balancing(Switch::On);
-    let namespace = whole().namespace().clone();
-    a.create_namespace(&namespace, None)
-        .wait()
-        .unwrap()
-        .unwrap();
-    let assigned = a.place(&whole()).wait().unwrap();
-    assert!(assigned.is_ok(), "{assigned:?}");
-    assert_eq!(asked.load(Ordering::SeqCst), 1);
+    assert_eq!(found.failure.unwrap(), "it panicked: a rare case");
+    let is_named = |problem: &String| problem.ends_with("round: it panicked: a rare case");
+    assert!(a.status().problems.iter().any(is_named));
+    is_broken.store(false, Ordering::SeqCst);
+    until(&a, has_balanced);
     assert!(!a.status().poisoned);
-    assert!(a.close(LIMIT).wait().unwrap().left.is_empty());
+}
+
+#[test]
+fn a_strategy_that_hangs_costs_one_round() {
+    let barrier = Arc::new(Barrier::new(2));
+    let [a, _b] = uneven_pair(&cluster(), first_waits_at(&barrier));
+    barrier.wait();
+    until(&a, has_balanced);
+    barrier.wait();
+}
+
+#[test]
+fn a_plan_is_dropped_if_balancing_is_switched_off_or_leadership_ends_meanwhile() {
+    for resigns in [false, true] {
+        let (cluster, barrier) = (cluster(), Arc::new(Barrier::new(2)));
+        let [a, b] = uneven_pair(&cluster, first_waits_at(&barrier));
+        barrier.wait();
+        assert!(b.wait_ready(LIMIT));
+        // The former leader may win the next election, but that is another term.
+        let epoch = a.status().epoch;
+        a.switch_balancing(if resigns { Switch::Paused } else { Switch::Off });
+        if resigns {
+            cluster.registry().resign(epoch.unwrap()).unwrap();
+            while a.status().epoch == epoch {
+                thread::yield_now();
+            }
+        }
+        barrier.wait();
+        // The balancer answers this after the round.
+        a.plan_balancing().wait().unwrap();
+        let found = a.status().balancing.unwrap();
+        assert_eq!((found.planned, found.under_way.len()), (0, 0));
+        assert!(found.last.unwrap().plan.moves.is_empty());
+    }
+}
+
+/// Each closing broker hands all its bundles to the one that was started for it.
+#[test]
+fn a_deploy_without_load_reports_moves_each_bundle_once() {
+    let cluster = cluster();
+    let start = |name: String| {
+        let builder = Channel::join(cluster.clone(), broker(&name));
+        let channel = builder.balance(Strategy::Avg).start().unwrap();
+        assert!(channel.wait_ready(LIMIT));
+        channel
+    };
+    let mut pods = Vec::from_iter((0..3).map(|number| start(format!("old-{number}:1"))));
+    while pods[0].members().sessions().len() < 3 {
+        thread::yield_now();
+    }
+    let (namespace, cuts) = (whole().namespace().clone(), Cuts::even(KeyRange::FULL, 30));
+    pods[0]
+        .ensure_namespace(&namespace, cuts)
+        .wait_result()
+        .unwrap();
+    pods[0].place_namespace(&namespace).wait().unwrap();
+    for number in 0..3 {
+        let name = format!("new-{number}:1");
+        pods.push(start(name.clone()));
+        assert!(pods.remove(0).close(LIMIT).wait().unwrap().left.is_empty());
+        while pods.iter().map(|pod| pod.owned().len()).sum::<usize>() < 30 {
+            thread::yield_now();
+        }
+        assert_eq!(pods[2].owned().len(), 10, "{name}");
+    }
 }
 
 /// Reports the brokers that are being drained, and no others.

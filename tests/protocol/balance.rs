@@ -12,7 +12,7 @@ use deedbook::log::{Payload, TailItem};
 use deedbook::planner::{
     BrokerLoad, ClusterLoad, Constraints, Move, Plan, Shedder, Traffic, Unload,
 };
-use deedbook::protocol::{Answer, Refused};
+use deedbook::protocol::{Action, Answer, Refused};
 use deedbook::sim::{Cluster, Outcome};
 use deedbook::state::State;
 use deedbook::table::Table;
@@ -434,10 +434,6 @@ fn follow(cluster: &Cluster, recent: &mut RecentMoves) {
 /// A strategy that knows only of its own moves would move the same bundle again.
 #[test]
 fn a_bundle_that_an_earlier_leader_moved_is_left_alone() {
-    if PREPARES {
-        // The entry with which a leader accepts an offer still counts as its own move.
-        return;
-    }
     let mut cluster = scene(3);
     let first = leader(&cluster).unwrap();
     let others = BROKERS.iter().filter(|name| **name != first);
@@ -463,4 +459,21 @@ fn a_bundle_that_an_earlier_leader_moved_is_left_alone() {
     cluster.advance(seconds(601)).unwrap();
     let plan = round(&mut rounds, &cluster, reports(&cluster));
     assert_eq!(plan.moves.len(), 3, "it has cooled down");
+}
+
+/// The leader probes the children of a split that it asked for, and accepts the offers of a drain.
+#[test]
+fn splits_and_drains_do_not_count_as_moves_of_the_leader() {
+    let mut cluster = cluster(&["a:1"]);
+    cluster.add_broker(&broker("b:1"));
+    cluster.advance(seconds(1)).unwrap();
+    let mut cluster = own(cluster, &["b:1"]);
+    let (whole, mut recent) = (bundle(0, 1), RecentMoves::new(seconds(600)));
+    let cuts = halves(&whole);
+    change(&mut cluster, "a:1", &whole, Action::Split { cuts });
+    cluster.close(&broker("b:1"), seconds(30));
+    cluster.advance(seconds(5)).unwrap();
+    assert_eq!(cluster.protocol(&broker("a:1")).unwrap().held().count(), 2);
+    follow(&cluster, &mut recent);
+    assert_eq!(recent.moved().count(), 0);
 }

@@ -52,6 +52,7 @@ mod assign;
 mod avoidance;
 mod avoidance_limits;
 mod balance;
+mod balancing_faults;
 mod bulk;
 mod closing;
 mod counting;

@@ -79,16 +79,23 @@ fn from_the_second_restart_on_the_balancer_holds_still_and_afterwards_all_have_t
 }
 
 #[test]
-fn a_broker_that_keeps_failing_stops_balancing_for_half_an_hour_only() {
+fn brokers_that_keep_being_replaced_stop_balancing_for_half_an_hour_only() {
     let (mut cluster, _) = Hooks::cluster(&["a"; 12]);
     let mut balancer = LeaderBalancer::from(ByCount::default());
-    cluster.add_broker(&broker("d"));
-    cluster.advance(seconds(1)).unwrap();
-    cluster.restart(&broker("d"));
-    cluster.advance(seconds(30)).unwrap();
-    let first_move = (0..100).position(|_| {
-        cluster.restart(&broker("d"));
-        cluster.advance(seconds(30)).unwrap();
+    let pod = |number: usize| broker(&format!("pod-{number}"));
+    let replace = |cluster: &mut Cluster, number: usize| {
+        cluster.close(&pod(number), seconds(5));
+        cluster.advance(seconds(1)).unwrap();
+        cluster.add_broker(&pod(number + 1));
+        cluster.advance(seconds(1)).unwrap();
+    };
+    for number in 0..3 {
+        replace(&mut cluster, number);
+    }
+    let first_move = (3..100).position(|number| {
+        replace(&mut cluster, number);
+        round(&mut cluster, &mut balancer, Vec::new());
+        cluster.advance(seconds(28)).unwrap();
         round(&mut cluster, &mut balancer, Vec::new()) > 0
     });
     assert!(matches!(first_move, Some(59..=63)), "{first_move:?}");

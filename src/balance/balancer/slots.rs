@@ -112,8 +112,14 @@ impl Balancer {
     /// Counts the selected moves of the table, and the requests that it does not show yet.
     fn taken_slots(&self, select: impl Fn(&&InFlight) -> bool) -> Slots {
         let mut slots = Slots::default();
-        for of in self.in_table.values().filter(select) {
-            slots.take(of.from.iter().chain([&of.to]));
+        for (bundle, moving) in &self.in_table {
+            // A broker that keeps failing to open a bundle retries it without changing the table.
+            let is_stuck = moving.from.is_none()
+                && self.assigning.get(bundle).is_some_and(|rounds| *rounds > 1)
+                && !self.under_way.contains_key(bundle);
+            if select(&moving) && !is_stuck {
+                slots.take(moving.from.iter().chain([&moving.to]));
+            }
         }
         for (bundle, transfer) in &self.under_way {
             if !self.in_table.contains_key(bundle) {

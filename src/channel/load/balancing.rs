@@ -1,9 +1,10 @@
 //! The balancer's thread, which plans and starts moves while this broker leads.
 
 use crate::balance::{
-    BalanceCommand, LeaderBalancer, LoadStore, MergeStep, MoveReport, RecentMoves, Reported, Round,
-    RoundInput, SplitReport, Switch, Transfer,
+    BalanceCommand, LeaderBalancer, LoadStore, MergeStep, MoveReport, PlannedRound, PreparedRound,
+    RecentMoves, Reported, Round, RoundInput, SplitReport, Switch, Transfer,
 };
+use crate::channel::hooks::handler::panicked;
 use crate::channel::observe::health::Health;
 use crate::channel::observe::trace;
 use crate::channel::runtime::core::Core;
@@ -15,8 +16,8 @@ use crate::pending::Completer;
 use crate::planner::{Findings, Plan, Profiles};
 use crate::protocol::{Answer, Ask, Protocol};
 use crate::state::Entry;
-use crate::sync::atomic::{AtomicBool, Ordering};
-use crate::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use crate::sync::atomic::{AtomicU64, Ordering};
+use crate::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use crate::sync::{self, Mutex};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -27,14 +28,20 @@ use std::time::Duration;
 /// How long the thread sleeps if no round is due.
 const IDLE_WAIT: Duration = Duration::from_secs(3600);
 
+/// The least time that a strategy gets for a plan, however short the interval of rounds is.
+const PLAN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+
 /// The state of a broker's balancer.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Balancing {
     /// Whether it is on.
     pub switch: Switch,
-    /// Whether the strategy has panicked, which stops the balancer.
+    /// Whether the last round failed, because the strategy panicked or did not return in time. The
+    /// next round starts with a new copy of the strategy.
     pub failed: bool,
+    /// Why it failed.
+    pub failure: Option<String>,
     /// The last plan, with the reason for each decision.
     pub last: Option<Round>,
     /// The strategy's findings in that round: named scores, and spare capacity for failures.
@@ -52,10 +59,11 @@ pub struct Balancing {
 }
 
 impl Balancing {
-    fn of(balancer: &LeaderBalancer, failed: bool) -> Self {
+    fn of(balancer: &LeaderBalancer, failure: Option<String>) -> Self {
         Self {
             switch: balancer.switched(),
-            failed,
+            failed: failure.is_some(),
+            failure,
             last: balancer.last().cloned(),
             findings: balancer.findings().cloned(),
             under_way: balancer.under_way().cloned().collect(),
@@ -83,15 +91,19 @@ pub(crate) enum BalancerMessage {
 /// What the balancer's thread shares with the driver and the handles.
 #[derive(Debug)]
 pub(crate) struct BalancerHandle {
-    /// Guards the balancer. The thread holds it for a whole round, and a dry run does too;
-    /// `recent`, `shown` and the protocol are locked inside. The driver never takes it.
+    /// Guards the balancer. The thread holds it before and after the strategy plans, and a dry run
+    /// throughout; all other locks here and the protocol are locked inside. The driver never takes
+    /// it.
     balancer: Mutex<LeaderBalancer>,
     /// Guards the recent moves. Held to note an entry or to copy them. The protocol may be locked
     /// outside it, never inside.
     recent: Mutex<RecentMoves>,
     loads: Arc<dyn LoadStore>,
     messages: Sender<BalancerMessage>,
-    failed: AtomicBool,
+    /// Guards why the last round failed. Held to copy or replace it.
+    failure: Mutex<Option<String>>,
+    /// The newest change of members that the thread was woken for.
+    members_seen: AtomicU64,
     /// Guards the state that [`state`](BalancerHandle::state) shows: during a round the one before
     /// it. Written while `balancer` is held, after each change, so that it never goes back. Held to
     /// copy a pointer.
@@ -104,13 +116,14 @@ impl BalancerHandle {
         loads: Arc<dyn LoadStore>,
         messages: Sender<BalancerMessage>,
     ) -> Self {
-        let shown = Balancing::of(&balancer, false);
+        let shown = Balancing::of(&balancer, None);
         Self {
             recent: Mutex::new(RecentMoves::new(balancer.cool_down())),
             balancer: Mutex::new(balancer),
             loads,
             messages,
-            failed: AtomicBool::new(false),
+            failure: Mutex::default(),
+            members_seen: AtomicU64::new(0),
             shown: Mutex::new(Arc::new(shown)),
         }
     }
@@ -118,6 +131,16 @@ impl BalancerHandle {
     /// Has the thread check who leads and whether a round is due.
     pub(crate) fn wake(&self) {
         self.send(BalancerMessage::Wake);
+    }
+
+    /// Wakes the thread if the members have changed. It follows them even while another broker
+    /// leads, so that it knows of a deploy or a crash loop when it takes over.
+    pub(crate) fn watch_members(&self, protocol: &Protocol) {
+        let members = protocol.members().filter(|_| protocol.is_caught_up());
+        let newest = members.map_or(Position::ZERO, Members::newest).get();
+        if self.members_seen.swap(newest, Ordering::Relaxed) != newest {
+            self.wake();
+        }
     }
 
     /// Ends the thread.
@@ -142,11 +165,7 @@ impl BalancerHandle {
         position: Position,
         entry: &Entry,
     ) {
-        let leader = protocol.members().and_then(Members::leader);
-        let leader = leader.map(|leader| leader.session);
-        let table = protocol.table();
-        let mut recent = self.recent.lock();
-        recent.note(now, leader, position, entry, table);
+        self.recent.lock().note_at(now, protocol, position, entry);
     }
 
     pub(crate) fn switch(&self, switch: Switch) {
@@ -176,20 +195,28 @@ impl BalancerHandle {
     }
 
     fn show(&self, balancer: &LeaderBalancer) {
-        let now = Balancing::of(balancer, self.has_failed());
+        let now = Balancing::of(balancer, self.failure.lock().clone());
         *self.shown.lock() = Arc::new(now);
     }
 
-    /// Plans a round if one is due. Returns the moves and splits that are to begin.
-    fn run_round(&self, core: &Core) -> Vec<BalanceCommand> {
+    /// Plans a round if one is due. Returns the moves and splits that are to begin, or why the
+    /// strategy failed. `timeouts` counts the plans that were given up.
+    fn run_round(&self, core: &Core, timeouts: &mut u32) -> Result<Vec<BalanceCommand>, String> {
         let now = core.clock.now();
         let input = self.is_due(core, now).then(|| self.input(core));
         let mut balancer = self.balancer.lock();
-        let round = input.and_then(|input| balancer.run(now, &input));
-        let planned = round.map(|Round { epoch, plan, .. }| {
-            let move_count = plan.moves.len() + plan.unloads.len();
-            (*epoch, move_count)
-        });
+        let prepared = input.and_then(|input| balancer.prepare(now, &input));
+        let mut planned = None;
+        if let Some(prepared) = prepared {
+            let interval = balancer.schedule().interval;
+            drop(balancer);
+            let round = plan_in_time(prepared, interval, timeouts)?;
+            balancer = self.balancer.lock();
+            self.set_failure(core, None);
+            let protocol = core.protocol.read_unqueued();
+            let round = balancer.finish(core.clock.now(), &protocol, round);
+            planned = round.map(|Round { epoch, plan, .. }| (*epoch, plan.departures().count()));
+        }
         let due = balancer.due();
         let merges = balancer.due_merges();
         self.show(&balancer);
@@ -205,7 +232,7 @@ impl BalancerHandle {
         if let Some((epoch, move_count)) = planned {
             trace::planned(epoch, move_count);
         }
-        due
+        Ok(due)
     }
 
     fn is_due(&self, core: &Core, now: Tick) -> bool {
@@ -242,28 +269,50 @@ impl BalancerHandle {
         self.change(|balancer| balancer.on_answer(now, bundle, answer));
     }
 
-    /// Ends balancing by this broker: the strategy has panicked.
-    fn fail(&self, core: &Core) {
-        let mut balancer = self.balancer.lock();
-        balancer.switch(Switch::Off);
-        // After the switch, so that a caller who sees the failure sees that it is off.
-        self.failed.store(true, Ordering::Release);
-        self.show(&balancer);
-        drop(balancer);
-        trace::strategy_panicked(&core.broker);
+    /// Gives up a round.
+    fn fail(&self, core: &Core, reason: String) {
+        trace::strategy_failed(&core.broker, &reason);
+        self.change(|balancer| {
+            balancer.abandon_round(core.clock.now());
+            self.set_failure(core, Some(reason));
+        });
     }
 
-    fn has_failed(&self) -> bool {
-        self.failed.load(Ordering::Acquire)
+    fn set_failure(&self, core: &Core, reason: Option<String>) {
+        core.problems.set_strategy_failure(reason.clone());
+        *self.failure.lock() = reason;
     }
 
     /// How long until the next round.
     fn sleep_for(&self, core: &Core) -> Duration {
-        if self.has_failed() {
-            return IDLE_WAIT;
-        }
         let wake = self.balancer.lock().next_wake();
         wake.map_or(IDLE_WAIT, |wake| wake.since(core.clock.now()))
+    }
+}
+
+/// Plans on a thread of its own, which is abandoned if the strategy takes longer than the interval
+/// of rounds. Each timeout doubles that limit, so a slow strategy gets its time, and one that
+/// always hangs costs few threads.
+fn plan_in_time(
+    round: PreparedRound,
+    interval: Duration,
+    timeouts: &mut u32,
+) -> Result<PlannedRound, String> {
+    let (sender, result) = mpsc::channel();
+    let plan = move || _ = sender.send(catch_unwind(AssertUnwindSafe(|| round.plan())));
+    let thread = sync::thread::Builder::new().name("deedbook-plan".to_owned());
+    thread
+        .spawn(plan)
+        .map_err(|error| format!("no thread could be started: {error}"))?;
+    let timeout = interval
+        .max(PLAN_TIMEOUT_MIN)
+        .saturating_mul(2_u32.saturating_pow(*timeouts));
+    match sync::receive_within(&result, timeout) {
+        Ok(planned) => planned.map_err(|panic| panicked(&*panic)),
+        Err(_) => {
+            *timeouts += 1;
+            Err(format!("it returned no plan within {timeout:?}"))
+        }
     }
 }
 
@@ -294,9 +343,9 @@ impl RoundInput for Input<'_> {
     }
 }
 
-/// The thread: runs until the broker has ended. If the strategy panics, only balancing ends; moves
-/// that have begun still get their reports.
+/// The thread: runs until the broker has ended. A strategy that panics or hangs costs one round.
 pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<BalancerMessage>) {
+    let mut timeouts = 0;
     loop {
         match sync::receive_within(messages, balancer.sleep_for(core)) {
             Ok(BalancerMessage::Wake) | Err(RecvTimeoutError::Timeout) => {}
@@ -318,12 +367,10 @@ pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<Ba
                 return;
             }
         }
-        if balancer.has_failed() {
-            continue;
-        }
-        match catch_unwind(AssertUnwindSafe(|| balancer.run_round(core))) {
+        let round = catch_unwind(AssertUnwindSafe(|| balancer.run_round(core, &mut timeouts)));
+        match round.unwrap_or_else(|panic| Err(panicked(&*panic))) {
             Ok(due) => due.iter().for_each(|command| balancer.begin(core, command)),
-            Err(_) => balancer.fail(core),
+            Err(reason) => balancer.fail(core, reason),
         }
     }
 }

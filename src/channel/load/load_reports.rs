@@ -33,13 +33,13 @@ pub(crate) enum PlacementKind {
     Blind,
 }
 
-/// Returns the placement of a broker: what its strategy makes of the given one, or else chance.
+/// Returns the placement of a broker: what its balancer makes of the given one, or else chance.
 pub(crate) fn placement(
     given: Option<Box<dyn Placement>>,
     balancer: Option<&LeaderBalancer>,
 ) -> (Box<dyn Placement>, PlacementKind) {
     let chosen = match balancer {
-        Some(balancer) => balancer.shedder().placement(given),
+        Some(balancer) => (balancer.unstable_brokers()).placement(balancer.shedder(), given),
         None => given,
     };
     match chosen.map(|chosen| Shared::new(Box::new(GuardedPlacement(chosen)))) {

@@ -14,6 +14,8 @@ pub(crate) struct Problems {
     pub(crate) metadata: Metadata,
     /// Guards the error of the last health check. Held to replace or copy it.
     unhealthy: Mutex<Option<Error>>,
+    /// Guards why the last round of balancing failed. Held to replace or copy it.
+    strategy_failure: Mutex<Option<String>>,
 }
 
 impl Problems {
@@ -22,6 +24,7 @@ impl Problems {
             rules,
             metadata,
             unhealthy: Mutex::default(),
+            strategy_failure: Mutex::default(),
         }
     }
 
@@ -33,6 +36,12 @@ impl Problems {
     /// One sentence for each problem.
     pub(crate) fn list(&self, protocol: &Protocol) -> Vec<String> {
         let mut problems = Vec::from_iter(self.health().err().map(|error| error.to_string()));
+        let failure = self.strategy_failure.lock().clone();
+        if let Some(reason) = failure.filter(|_| protocol.epoch().is_some()) {
+            problems.push(format!(
+                "the balancing strategy failed in the last round: {reason}"
+            ));
+        }
         let own = protocol.members().zip(protocol.session());
         let Some((members, own)) = own.filter(|(members, own)| members.is_alive(own.session))
         else {
@@ -57,6 +66,10 @@ impl Problems {
             );
         }
         problems
+    }
+
+    pub(crate) fn set_strategy_failure(&self, reason: Option<String>) {
+        *self.strategy_failure.lock() = reason;
     }
 
     pub(crate) fn set_unhealthy(&self, error: Option<Error>) {

@@ -307,7 +307,12 @@ pub(crate) fn placement_panicked(reason: &str) {
     emit!(ERROR, "deedbook.placement.panicked", reason = reason);
 }
 
-/// The strategy has panicked.
-pub(crate) fn strategy_panicked(broker: &BrokerId) {
-    emit!(ERROR, "deedbook.balance.panicked", broker = broker);
+/// The strategy has panicked or timed out.
+pub(crate) fn strategy_failed(broker: &BrokerId, reason: &str) {
+    emit!(
+        ERROR,
+        "deedbook.balance.panicked",
+        broker = broker,
+        reason = reason
+    );
 }

@@ -225,6 +225,9 @@ impl Stepper {
         let is_ready = protocol.is_ready(now);
         self.was_ready = is_ready;
         let lease_until = protocol.certain_until().filter(|until| now < *until);
+        if let Some(balancer) = &self.balancer {
+            balancer.watch_members(&protocol);
+        }
         let acting_epoch = protocol.acting_epoch();
         let next = protocol.table().next();
         drop(protocol);

@@ -113,6 +113,20 @@ impl<'a> Legality<'a> {
         None
     }
 
+    /// Returns the name of the constraint by which a broker may not keep a bundle that it has.
+    pub(crate) fn misplaced(
+        &mut self,
+        bundle: &BundleId,
+        topics: u64,
+        broker: &'a BrokerId,
+    ) -> Option<&'static str> {
+        if !self.rules.is_allowed(bundle.namespace(), broker) {
+            return Some("allowed");
+        }
+        let max = self.constraints.topics_max.filter(|_| topics > 0)?;
+        (self.counts_of(broker).topics > max).then_some("topics_max")
+    }
+
     /// Returns the rule that bars a bundle from the first broker, if every broker is barred.
     pub(crate) fn bar_everywhere(&mut self, proposed: ProposedMove<'a>) -> Option<DenyReason> {
         if self.is_free() {

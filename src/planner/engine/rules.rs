@@ -100,7 +100,7 @@ impl<'a> Rules<'a> {
     }
 
     /// Whether a namespace may use a broker.
-    fn is_allowed(&self, namespace: &Namespace, broker: &BrokerId) -> bool {
+    pub(crate) fn is_allowed(&self, namespace: &Namespace, broker: &BrokerId) -> bool {
         match self.allowed.get(namespace) {
             Some(usable) => usable.contains(broker),
             None => !self.taken.contains(broker),

@@ -1,8 +1,8 @@
 //! The input of a round besides the load and the constraints.
 
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::{BrokerId, BundleId, Namespace};
 use crate::planner::{Avoided, ClusterLoad, LoadReport, Profiles};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ pub struct Context {
     /// The brokers that cannot take bundles. The balancer and dry runs keep moves away from them,
     /// so a strategy need not look at this.
     pub avoided: BTreeMap<BrokerId, Avoided>,
+    /// The brokers that have failed to open a namespace, and get none of its bundles for now.
+    pub(crate) barred: BTreeMap<Namespace, BTreeSet<BrokerId>>,
 }
 
 /// How many more moves may begin. Default: any number.
@@ -36,6 +38,11 @@ pub struct Budget {
 }
 
 impl Context {
+    pub(crate) fn is_barred(&self, bundle: &BundleId, broker: &BrokerId) -> bool {
+        let brokers = self.barred.get(bundle.namespace());
+        brokers.is_some_and(|brokers| brokers.contains(broker))
+    }
+
     /// Divides the reports of all brokers into the two inputs of
     /// [`Shedder::plan_with`](crate::planner::Shedder::plan_with).
     #[must_use]

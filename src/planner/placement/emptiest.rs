@@ -1,42 +1,148 @@
-//! Placement on the broker with the fewest bundles.
+//! Placement on the broker with the fewest bundles, or with the least traffic.
 
 use super::{AtRandom, Placement};
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace};
-use crate::planner::ClusterLoad;
+use crate::planner::{ClusterLoad, Mode, Traffic, Weights, score};
+
+/// The weight of a bundle with average or unknown traffic.
+const AVERAGE: usize = 1_000;
+
+/// The weight of an idle bundle. If it were zero, one broker would get them all.
+const IDLE: usize = AVERAGE / 10;
 
 /// Chooses the broker with the fewest bundles; among those, the one with the fewest of the
 /// bundle's namespace; among those, by hash. A bundle counts where it was last placed or seen.
 #[derive(Debug, Default)]
-pub(in crate::planner) struct Emptiest {
+pub(crate) struct Emptiest {
     locations: IdMap<BundleId, BrokerId>,
+    /// The sum of the weights of each broker's bundles.
     totals: IdMap<BrokerId, usize>,
     by_namespace: IdMap<(BrokerId, Namespace), usize>,
     /// Whether it follows the table, which is more current than any report.
     follows_table: bool,
+    /// Set if bundles count by their traffic.
+    measured: Option<Measured>,
+}
+
+/// What the reports say. It stays valid when bundles move, as the reports themselves do not.
+#[derive(Debug, Default)]
+struct Measured {
+    weights: IdMap<BundleId, usize>,
+    /// For brokers that the same traffic loads more than the others: how much more, in percent.
+    costs: IdMap<BrokerId, usize>,
 }
 
 impl Emptiest {
+    /// Weighs each bundle by its last reported traffic. Without reports, it counts.
+    pub(crate) fn by_traffic() -> Self {
+        Self {
+            measured: Some(Measured::default()),
+            ..Self::default()
+        }
+    }
+
+    fn weight(&self, bundle: &BundleId) -> usize {
+        let measured = self.measured.as_ref();
+        measured
+            .and_then(|measured| measured.weights.get(bundle).copied())
+            .unwrap_or(AVERAGE)
+    }
+
+    fn fullness(&self, broker: &BrokerId) -> Option<usize> {
+        let measured = self.measured.as_ref();
+        let cost = measured.and_then(|measured| measured.costs.get(broker).copied());
+        Some(self.totals.get(broker)?.saturating_mul(cost.unwrap_or(100)))
+    }
+
     fn locate(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         if self.locations.get(bundle) == broker {
             return;
         }
-        let namespace = bundle.namespace();
+        let (namespace, weight) = (bundle.namespace(), self.weight(bundle));
         if let Some(before) = self.locations.remove(bundle) {
-            decrement(&mut self.by_namespace, &(before.clone(), namespace.clone()));
-            decrement(&mut self.totals, &before);
+            subtract(
+                &mut self.by_namespace,
+                &(before.clone(), namespace.clone()),
+                1,
+            );
+            subtract(&mut self.totals, &before, weight);
         }
         if let Some(broker) = broker {
             self.locations.insert(bundle.clone(), broker.clone());
-            *self.totals.entry(broker.clone()).or_default() += 1;
+            *self.totals.entry(broker.clone()).or_default() += weight;
             let key = (broker.clone(), namespace.clone());
             *self.by_namespace.entry(key).or_default() += 1;
         }
     }
+
+    /// Takes the weights from the reports, and keeps those of bundles that are between two reports.
+    fn measure(&mut self, load: &ClusterLoad) {
+        let Some(measured) = &mut self.measured else {
+            return;
+        };
+        measured
+            .weights
+            .retain(|bundle, _| self.locations.contains_key(bundle));
+        measured.update(load);
+        self.totals.clear();
+        for (bundle, broker) in &self.locations {
+            let weight = measured.weights.get(bundle).copied().unwrap_or(AVERAGE);
+            *self.totals.entry(broker.clone()).or_default() += weight;
+        }
+    }
 }
 
-fn decrement<K: Eq + std::hash::Hash>(counts: &mut IdMap<K, usize>, key: &K) {
+impl Measured {
+    fn update(&mut self, load: &ClusterLoad) {
+        let amounts = |traffic: Traffic| {
+            let usable = |amount: f64| {
+                if amount.is_finite() {
+                    amount.max(0.0)
+                } else {
+                    0.0
+                }
+            };
+            [usable(traffic.messages()), usable(traffic.bytes())]
+        };
+        let reported = || {
+            let bundles = load.brokers.values().flat_map(|report| &report.bundles);
+            bundles.filter_map(|(bundle, load)| Some((bundle, amounts((*load)?.short_term))))
+        };
+        let (count, sums) =
+            reported().fold((0.0, [0.0; 2]), |(count, sums), (_, [messages, bytes])| {
+                (count + 1.0, [sums[0] + messages, sums[1] + bytes])
+            });
+        let measures = sums.iter().filter(|sum| **sum > 0.0).count() as f64;
+        for (bundle, amounts) in reported().filter(|_| measures > 0.0) {
+            let shares = amounts.iter().zip(sums).filter(|(_, sum)| *sum > 0.0);
+            let share = shares.map(|(amount, sum)| amount / sum).sum::<f64>() / measures;
+            let weight = (share * count * AVERAGE as f64).round() as usize;
+            self.weights.insert(bundle.clone(), weight.max(IDLE));
+        }
+        let gauges = load.brokers.iter().filter_map(|(broker, report)| {
+            let weights = report
+                .bundles
+                .keys()
+                .filter_map(|bundle| self.weights.get(bundle));
+            let points = score(report, Weights::default(), Mode::Safe)?.points;
+            Some((broker, points, weights.sum::<usize>() as f64))
+        });
+        let gauges: Vec<_> = gauges.collect();
+        let all_points: f64 = gauges.iter().map(|(_, points, _)| points).sum();
+        let all_weight: f64 = gauges.iter().map(|(_, _, weight)| weight).sum();
+        // The score of a nearly empty broker is mostly its base load.
+        let weight_min = all_weight / gauges.len() as f64 / 4.0;
+        let costs = gauges.iter().filter_map(|&(broker, points, weight)| {
+            let percent = (100.0 * (points / all_points) / (weight / all_weight)).round() as usize;
+            (weight > weight_min && percent > 100).then(|| (broker.clone(), percent))
+        });
+        self.costs = costs.collect();
+    }
+}
+
+fn subtract<K: Eq + std::hash::Hash>(counts: &mut IdMap<K, usize>, key: &K, amount: usize) {
     match counts.get_mut(key) {
-        Some(count) if *count > 1 => *count -= 1,
+        Some(count) if *count > amount => *count -= amount,
         _ => _ = counts.remove(key),
     }
 }
@@ -52,7 +158,7 @@ impl Placement for Emptiest {
         candidates.first()?;
         self.locate(bundle, None);
         let mut best = candidates.to_vec();
-        keep_least(&mut best, |broker| self.totals.get(broker).copied());
+        keep_least(&mut best, |broker| self.fullness(broker));
         keep_least(&mut best, |broker| {
             let key = (broker.clone(), bundle.namespace().clone());
             self.by_namespace.get(&key).copied()
@@ -63,15 +169,18 @@ impl Placement for Emptiest {
     }
 
     fn observe(&mut self, load: &ClusterLoad) {
-        if self.follows_table {
-            return;
-        }
-        *self = Self::default();
-        for (broker, of) in &load.brokers {
-            for bundle in of.bundles.keys() {
-                self.locate(bundle, Some(broker));
+        if !self.follows_table {
+            *self = Self {
+                measured: self.measured.take(),
+                ..Self::default()
+            };
+            for (broker, report) in &load.brokers {
+                for bundle in report.bundles.keys() {
+                    self.locate(bundle, Some(broker));
+                }
             }
         }
+        self.measure(load);
     }
 
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {

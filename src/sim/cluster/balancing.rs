@@ -8,17 +8,19 @@ use super::outcome::Outcome;
 use super::state::SimulatedCluster;
 use super::workload::SplitBy;
 use crate::balance::{
-    Balancer, Config, LeaderBalancer, MergeConfig, MergeStep, Reported, RoundInput, Schedule,
-    Splitter,
+    Balancer, Config, LeaderBalancer, MergeConfig, MergeStep, PlannedRound, RecentMoves, Reported,
+    RoundInput, Schedule, Splitter,
 };
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::{BrokerId, BundleId, Position};
+use crate::log::{Payload, TailItem};
 use crate::planner::payback::Places;
 use crate::planner::split::{TopicLoad, Topics};
 use crate::planner::{
     BrokerLoad, ClusterLoad, LoadReport, Mode, Profiles, Settings, Strategy, Traffic,
 };
-use crate::protocol::{Answer, Ask, Protocol, Request, Ticket};
+use crate::protocol::{self, Answer, Ask, Protocol, Request, Ticket};
 use crate::sim::dice::{Dice, Span};
+use crate::state::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,11 +53,16 @@ impl RoundInput for ProcessInput<'_> {
         });
         profiles.collect()
     }
+
+    fn note_moved(&self, balancer: &mut LeaderBalancer) {
+        if let Some(recent) = self.cluster.balancing.recent_moves.get(&self.id) {
+            balancer.note_moved(recent);
+        }
+    }
 }
 
 impl SimulatedCluster {
-    /// Sends the load reports, runs a round at each process that acts as leader, and schedules the
-    /// next one.
+    /// Sends the load reports, runs the balancer of each process, and schedules the next run.
     pub(super) fn balance(&mut self) {
         let Some(every) = self.workload.as_ref().map(|work| work.balance_every) else {
             return;
@@ -64,11 +71,13 @@ impl SimulatedCluster {
         self.queue.schedule(again, Event::Balance);
         self.report_loads();
         for id in (0..self.nodes.len()).map(NodeId) {
-            let node = self.node(id);
-            let leads = node.life == Life::Running && node.protocol.acting_epoch().is_some();
-            let balancer = self.balancing.balancers.remove(&id);
-            if leads && let Some(balancer) = balancer.or_else(|| self.new_balancer(every)) {
-                self.balance_at(id, balancer);
+            match self.node(id).life {
+                Life::Running => self.begin_round(id, every),
+                Life::Paused => {}
+                Life::Ended => {
+                    self.balancing.balancers.remove(&id);
+                    self.balancing.recent_moves.remove(&id);
+                }
             }
             self.split_at(id);
         }
@@ -117,10 +126,62 @@ impl SimulatedCluster {
         })
     }
 
-    fn balance_at(&mut self, id: NodeId, mut balancer: LeaderBalancer) {
-        let node = self.node(id);
-        let (broker, now) = (node.broker.clone(), node.clock.local(self.queue.now()));
-        balancer.run(now, &ProcessInput { cluster: self, id });
+    /// Begins a round if one is due. Its plan takes time, in which anything may happen.
+    fn begin_round(&mut self, id: NodeId, every: Span) {
+        let balancer = self.balancing.balancers.remove(&id);
+        let Some(mut balancer) = balancer.or_else(|| self.new_balancer(every)) else {
+            return;
+        };
+        let recent = self.balancing.recent_moves.entry(id);
+        recent.or_insert_with(|| RecentMoves::new(balancer.cool_down()));
+        let now = self.node(id).clock.local(self.queue.now());
+        if let Some(round) = balancer.prepare(now, &ProcessInput { cluster: self, id }) {
+            let takes = self.dice.between(every) / 2;
+            self.queue
+                .schedule(takes, Event::Planned(id, Box::new(round.plan())));
+        }
+        self.start_due(id, balancer);
+    }
+
+    /// Checks a plan as a channel does, and starts its moves. Without a workload it is dropped.
+    pub(super) fn finish_round(&mut self, id: NodeId, round: PlannedRound) {
+        if self.node(id).life == Life::Running
+            && self.workload.is_some()
+            && let Some(mut balancer) = self.balancing.balancers.remove(&id)
+        {
+            let node = self.node(id);
+            balancer.finish(node.clock.local(self.now()), &node.protocol, round);
+            self.start_due(id, balancer);
+        }
+    }
+
+    /// The entry that a process is about to read, if it has a balancer.
+    pub(super) fn entry_for_balancer(
+        &self,
+        id: NodeId,
+        event: &protocol::Event,
+    ) -> Option<(Position, Arc<Entry>)> {
+        match event {
+            protocol::Event::Tail(TailItem::Payload {
+                position,
+                payload: Payload::Entry(entry),
+            }) if self.balancing.recent_moves.contains_key(&id) => {
+                Some((*position, Arc::clone(entry)))
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn note_recent_move(&mut self, id: NodeId, position: Position, entry: &Entry) {
+        let recent = self.balancing.recent_moves.get_mut(&id);
+        if let Some((recent, node)) = recent.zip(self.nodes.get(id.0)) {
+            let now = node.clock.local(self.queue.now());
+            recent.note_at(now, &node.protocol, position, entry);
+        }
+    }
+
+    fn start_due(&mut self, id: NodeId, mut balancer: LeaderBalancer) {
+        let broker = self.node(id).broker.clone();
         let (due, merges) = (balancer.due(), balancer.due_merges());
         self.balancing.balancers.insert(id, balancer);
         for step in merges {

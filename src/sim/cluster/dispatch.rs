@@ -33,6 +33,7 @@ impl SimulatedCluster {
             Event::Place(id) => self.place_free_bundles(id),
             Event::Operate => self.operate(),
             Event::Balance => self.balance(),
+            Event::Planned(id, round) => self.finish_round(id, *round),
             Event::Upgrade => self.upgrade_next(),
             Event::Fault => self.inject_fault(),
             Event::Compact => self.compact(),

@@ -4,6 +4,7 @@ use super::client_request::{ClientRequest, Reply, Stored, Write};
 use super::counter_cache::Put;
 use super::network::Fate;
 use super::node_id::NodeId;
+use crate::balance::PlannedRound;
 use crate::clock::Tick;
 use crate::compactor::Attempt;
 use crate::ids::BrokerId;
@@ -57,6 +58,8 @@ pub(super) enum Event {
     Operate,
     /// The leader balances.
     Balance,
+    /// The strategy of a process has finished its plan.
+    Planned(NodeId, Box<PlannedRound>),
     /// The next broker is upgraded.
     Upgrade,
     /// A fault strikes.

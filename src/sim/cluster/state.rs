@@ -20,7 +20,7 @@ use super::permanent_state::PermanentFaults;
 use super::store::Store;
 use super::trace::Trace;
 use super::workload::Workload;
-use crate::balance::{LeaderBalancer, Splitter};
+use crate::balance::{LeaderBalancer, RecentMoves, Splitter};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::log::MemberLog;
@@ -145,8 +145,10 @@ pub(super) struct Balancing {
     pub(super) placement: Option<Shared>,
     /// The bundles that processes have opened in `prepare`, if they do that.
     pub(super) opened: Option<BTreeSet<(NodeId, BundleId)>>,
-    /// The balancers of processes that lead, or have led.
+    /// The balancer of each process.
     pub(super) balancers: BTreeMap<NodeId, LeaderBalancer>,
+    /// The moves that each process has read in the log.
+    pub(super) recent_moves: BTreeMap<NodeId, RecentMoves>,
     /// The splitters of owners that split their own bundles.
     pub(super) splitters: BTreeMap<NodeId, Splitter>,
     pub(super) asked: BTreeMap<Ticket, (NodeId, BundleId)>,

@@ -103,7 +103,11 @@ impl SimulatedCluster {
         if let protocol::Event::HookDone { id: hook, end } = &input {
             touched.extend(self.on_hook_done(id, *hook, end.is_ok()));
         }
+        let entry = self.entry_for_balancer(id, &input);
         self.step_by(id, touched, input);
+        if let Some((position, entry)) = entry {
+            self.note_recent_move(id, position, &entry);
+        }
         if is_item {
             let node = self.node(id);
             let result = self.history.fold.check(&node.broker, node.protocol.table());

@@ -80,7 +80,8 @@ pub enum Trigger {
     Misplaced {
         /// Their namespace.
         namespace: Namespace,
-        /// `require`, `spread` or `prefer`.
+        /// The placement rule `require`, `spread` or `prefer`, or the constraint `allowed` or
+        /// `topics_max`.
         rule: &'static str,
     },
     /// It has more than its share of the bundles that keep bursting together.

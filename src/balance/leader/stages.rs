@@ -1,0 +1,112 @@
+//! The stages of a round. Planning takes time, in which the cluster changes and other threads may
+//! use the balancer, so it stands apart, and its result is checked before any move starts.
+
+use super::{LeaderBalancer, RoundInput};
+use crate::balance::balancer::Planner;
+use crate::balance::merger::Reports;
+use crate::balance::{LoadView, Reported, Round, Switch};
+use crate::clock::Tick;
+use crate::ids::Epoch;
+use crate::planner::{Constraints, Findings, Plan};
+use crate::protocol::Protocol;
+use crate::protocol::signals::is_balancing_off;
+
+/// A round that has all its input, and needs nothing of the balancer to be planned.
+#[derive(Debug)]
+pub(crate) struct PreparedRound {
+    began: Tick,
+    epoch: Epoch,
+    view: LoadView,
+    constraints: Constraints,
+    planner: Planner,
+}
+
+/// A round whose plan has not been checked yet.
+#[derive(Debug)]
+pub(crate) struct PlannedRound {
+    round: PreparedRound,
+    plan: (Plan, Option<Findings>),
+}
+
+impl PreparedRound {
+    /// Calls the strategy, which may take long, hang or panic.
+    pub(crate) fn plan(mut self) -> PlannedRound {
+        let plan = self.planner.plan(&self.view.load, &self.constraints);
+        PlannedRound { round: self, plan }
+    }
+}
+
+impl LeaderBalancer {
+    /// Begins a round if one is due.
+    pub(crate) fn prepare(&mut self, now: Tick, input: &impl RoundInput) -> Option<PreparedRound> {
+        input.read(|protocol| self.track(now, protocol));
+        if !self.is_due(now) || input.read(|protocol| self.postpone(now, protocol)) {
+            return None;
+        }
+        let (reports, profiles) = (input.reports(), input.profiles());
+        if let Some(merger) = &mut self.merger {
+            let is_fresh = |report: &&Reported| now.since(report.at) <= self.schedule.report_ttl;
+            let fresh = reports.iter().filter(is_fresh);
+            let load = fresh.map(|report| (report.broker.clone(), report.load.clone()));
+            let reports = Reports::new(load.collect(), &profiles);
+            let avoided = &self.balancer.context().avoided;
+            input.read(|protocol| merger.round(now, protocol, reports, avoided));
+        }
+        input.note_moved(self);
+        input.read(|protocol| self.balancer.count_round(protocol.table()));
+        let (view, constraints) =
+            input.read(|protocol| self.view(now, protocol, reports, profiles));
+        self.next = now.after(self.schedule.interval);
+        Some(PreparedRound {
+            began: now,
+            epoch: self.epoch?,
+            view,
+            constraints,
+            planner: self.balancer.planner(),
+        })
+    }
+
+    /// Queues the moves of a plan, unless this broker has stopped leading or balancing since the
+    /// round began, or the round would not begin now.
+    pub(crate) fn finish(
+        &mut self,
+        now: Tick,
+        protocol: &Protocol,
+        PlannedRound { round, plan }: PlannedRound,
+    ) -> Option<&Round> {
+        let is_outdated = self.track(now, protocol);
+        if self.epoch != Some(round.epoch)
+            || self.switch == Switch::Off
+            || is_outdated
+            || self.postpone(now, protocol)
+        {
+            return None;
+        }
+        let load = &round.view.load;
+        let plan = self
+            .balancer
+            .adopt(round.planner, plan, load, &round.constraints);
+        self.begin(round.began, protocol.table(), round.view, plan);
+        self.last.as_ref()
+    }
+
+    /// Gives up a round whose strategy has panicked or hangs. The next one comes after the usual
+    /// interval, with a strategy that remembers nothing.
+    pub(crate) fn abandon_round(&mut self, now: Tick) {
+        self.balancer.reset();
+        self.next = self.next.max(now.after(self.schedule.interval));
+    }
+
+    /// Drops the planned moves and sets the next round, if operators have switched balancing off or
+    /// brokers are leaving.
+    fn postpone(&mut self, now: Tick, protocol: &Protocol) -> bool {
+        let is_off = is_balancing_off(protocol.table());
+        let until = is_off.then(|| now.after(self.schedule.interval));
+        let Some(until) = until.or_else(|| self.pause(now, protocol)) else {
+            return false;
+        };
+        self.drop_planned();
+        self.next = until;
+        true
+    }
+}

@@ -1,0 +1,244 @@
+//! Balancing through deploys, crash loops, changed constraints and hooks that fail.
+
+use crate::roll_out::Input;
+use crate::scene::*;
+use deedbook::balance::{BalanceCommand, ByCount, LeaderBalancer, Reported, Transfer};
+use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
+use deedbook::planner::{Allowed, BrokerLoad, Constraints, Strategy};
+use deedbook::protocol::{Request, Ticket};
+use deedbook::sim::{Cluster, HookFault, HookKind, Outcome};
+
+/// A cluster whose leader `a` balances, without waiting for its moves.
+struct Scene {
+    cluster: Cluster,
+    balancer: LeaderBalancer,
+    asked: Vec<(Ticket, BundleId)>,
+}
+
+impl Scene {
+    fn new(others: &[&str], owners: &[&str], balancer: impl Into<LeaderBalancer>) -> Self {
+        let mut cluster = cluster(&["a"]);
+        others
+            .iter()
+            .for_each(|name| cluster.add_broker(&broker(name)));
+        cluster.advance(seconds(1)).unwrap();
+        let mut scene = Self {
+            cluster: own(cluster, owners),
+            balancer: balancer.into(),
+            asked: Vec::new(),
+        };
+        scene.run(1);
+        scene
+    }
+
+    /// Runs the balancer once a second, and returns the moves that it starts.
+    fn run(&mut self, time: u64) -> Vec<Transfer> {
+        let (leader, mut moves) = (broker("a"), Vec::new());
+        for _ in 0..time {
+            self.cluster.advance(seconds(1)).unwrap();
+            let now = self.cluster.clock_of(&leader).unwrap();
+            self.asked.retain(|(ticket, bundle)| {
+                let Some(Outcome::Answered(answer)) = self.cluster.outcome(*ticket) else {
+                    return true;
+                };
+                self.balancer.on_answer(now, bundle, answer.clone());
+                false
+            });
+            let reports = self.cluster.running_brokers().map(|name| Reported {
+                broker: name.clone(),
+                load: BrokerLoad {
+                    bundles: self
+                        .held(name.as_str())
+                        .map(|bundle| (bundle, None))
+                        .collect(),
+                    ..BrokerLoad::default()
+                },
+                at: now,
+            });
+            let input = Input(self.cluster.protocol(&leader).unwrap(), reports.collect());
+            self.balancer.run(now, &input);
+            for command in self.balancer.due() {
+                let ticket = self.cluster.ask(&leader, command.request());
+                self.asked.push((ticket, command.bundle().clone()));
+                if let BalanceCommand::Move(transfer) = command {
+                    moves.push(transfer);
+                }
+            }
+        }
+        moves
+    }
+
+    fn held(&self, name: &str) -> impl Iterator<Item = BundleId> {
+        let held = self.cluster.protocol(&broker(name)).unwrap().held();
+        held.map(|(bundle, _)| bundle.clone())
+    }
+
+    fn count(&self, name: &str) -> usize {
+        self.held(name).count()
+    }
+
+    /// Creates a second namespace, assigns its bundles to a broker, and returns all its keys.
+    fn add_namespace(&mut self, parts: u32, owner: &str) -> BundleId {
+        let namespace: Namespace = "acme/new".parse().unwrap();
+        let cuts = Cuts::even(KeyRange::FULL, parts).unwrap();
+        let create = Request::CreateNamespace {
+            namespace: namespace.clone(),
+            cuts: Some(cuts.clone()),
+            expected: None,
+        };
+        answer(&mut self.cluster, "a", create);
+        for bundle in new_namespace().children(&cuts) {
+            ask(&mut self.cluster, "a", &bundle, assign(owner));
+        }
+        new_namespace()
+    }
+
+    fn confine(&mut self, namespace: &Namespace, primary: &[&str], secondary: &[&str]) {
+        let allowed = Allowed {
+            primary: primary.iter().map(|name| broker(name)).collect(),
+            secondary: secondary.iter().map(|name| broker(name)).collect(),
+            primaries_min: 1,
+        };
+        let mut constraints = Constraints::default();
+        constraints.allowed.insert(namespace.clone(), allowed);
+        for name in Vec::from_iter(self.cluster.running_brokers().cloned()) {
+            self.cluster.constrain(&name, constraints.clone());
+        }
+    }
+
+    /// Starts a broker, and kills it after `up` seconds. Returns how many bundles it lost.
+    fn crash_after(&mut self, name: &str, up: u64) -> usize {
+        self.cluster.add_broker(&broker(name));
+        self.run(up);
+        let lost = self.count(name);
+        self.cluster.crash(&broker(name));
+        lost
+    }
+}
+
+fn new_namespace() -> BundleId {
+    BundleId::new("acme/new".parse().unwrap(), KeyRange::FULL)
+}
+
+fn by_count_every(interval: u64) -> ByCount {
+    let mut by_count = ByCount::default();
+    by_count.schedule.interval = seconds(interval);
+    by_count
+}
+
+/// The first new broker may be a scale-out, so it is filled.
+#[test]
+fn a_deploy_with_surge_pauses_balancing_from_its_first_departure_on() {
+    let owners = ["a", "b", "c", "d"].repeat(5);
+    let mut scene = Scene::new(&["b", "c", "d"], &owners, ByCount::default());
+    let moves = ["b", "c", "d"].map(|old| {
+        scene.cluster.add_broker(&broker(&format!("new-{old}")));
+        let while_starting = scene.run(5).len();
+        scene.cluster.close(&broker(old), seconds(30));
+        while_starting + scene.run(5).len()
+    });
+    assert_eq!(moves, [4, 0, 0]);
+    scene.run(70);
+    let counts = ["a", "new-b", "new-c", "new-d"].map(|name| scene.count(name));
+    assert_eq!(counts, [5; 4]);
+}
+
+#[test]
+fn a_crash_loop_does_not_keep_a_new_broker_empty() {
+    let mut scene = Scene::new(&["b"], &["a", "b"].repeat(6), ByCount::default());
+    for crash in 0..6 {
+        if crash == 5 {
+            scene.cluster.add_broker(&broker("new"));
+        }
+        scene.crash_after("flaky", 10);
+        scene.run(15);
+    }
+    assert_eq!(scene.count("new"), 4);
+}
+
+/// Its sessions last about 30 s with the lease, so it gets nothing for a minute, and its whole
+/// share after three.
+#[test]
+fn a_broker_that_kept_crashing_earns_its_share_gradually() {
+    let mut scene = Scene::new(&["b"], &["a", "b"].repeat(12), by_count_every(10));
+    let lost = [(); 4].map(|()| {
+        let lost = scene.crash_after("flaky", 20);
+        scene.run(90);
+        lost
+    });
+    assert_eq!(lost, [8, 8, 0, 0]);
+    scene.cluster.add_broker(&broker("flaky"));
+    let counts = [50, 70, 90].map(|time| {
+        scene.run(time);
+        scene.count("flaky")
+    });
+    assert!(matches!(counts, [0, 2..=5, 8]), "{counts:?}");
+}
+
+#[test]
+fn bundles_are_not_sent_again_to_brokers_that_cannot_open_their_namespace() {
+    let owners = ["a", "b", "canary"].repeat(4);
+    let mut scene = Scene::new(&["b", "canary"], &owners, by_count_every(10));
+    for old in ["a", "b"] {
+        let fault = HookFault::fails().in_hook(HookKind::Acquire);
+        let fault = fault.for_keys_of(new_namespace()).on_broker(broker(old));
+        scene.cluster.break_hooks(fault);
+    }
+    let new = scene.add_namespace(12, "canary");
+    scene.run(100);
+    // In these 20 rounds each old broker gets one trial.
+    let moves = scene.run(200);
+    let trials = moves
+        .iter()
+        .filter(|transfer| transfer.bundle.overlaps(&new));
+    assert!(trials.count() <= 2, "{moves:?}");
+    scene.run(5);
+    assert_eq!(
+        ["a", "b", "canary"].map(|name| scene.count(name)),
+        [6, 6, 12]
+    );
+}
+
+#[test]
+fn bundles_that_their_only_broker_cannot_open_leave_the_slots_to_other_moves() {
+    let mut scene = Scene::new(&["broken"], &["a"; 8], by_count_every(2));
+    scene.confine(new_namespace().namespace(), &["broken"], &[]);
+    scene
+        .cluster
+        .break_hooks(HookFault::fails().on_broker(broker("broken")));
+    scene.run(10);
+    scene.cluster.end_faults();
+    let fault = HookFault::fails().for_keys_of(new_namespace());
+    scene.cluster.break_hooks(fault);
+    scene.add_namespace(16, "broken");
+    let before = scene.count("a");
+    scene.cluster.add_broker(&broker("new"));
+    scene.run(10);
+    assert_eq!(scene.count("new"), before / 2);
+}
+
+#[test]
+fn every_strategy_moves_bundles_off_brokers_that_may_no_longer_have_them() {
+    for strategy in Strategy::all().chain([Strategy::Count]) {
+        let mut scene = Scene::new(&["b", "c"], &["a", "b", "c"].repeat(2), strategy);
+        scene.confine(&namespace(), &["b", "c"], &[]);
+        assert_eq!(scene.run(130).len(), 2, "{strategy}");
+        assert_eq!(
+            ["a", "b", "c"].map(|name| scene.count(name)),
+            [0, 3, 3],
+            "{strategy}"
+        );
+    }
+}
+
+#[test]
+fn every_strategy_returns_bundles_from_a_secondary_once_a_primary_is_back() {
+    for strategy in Strategy::all().chain([Strategy::Count]) {
+        let mut scene = Scene::new(&[], &["a"; 4], strategy);
+        scene.confine(&namespace(), &["primary"], &["a"]);
+        assert!(scene.run(70).is_empty(), "{strategy}");
+        scene.cluster.add_broker(&broker("primary"));
+        scene.run(70);
+        assert_eq!(scene.count("primary"), 4, "{strategy}");
+    }
+}
