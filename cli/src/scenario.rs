@@ -13,7 +13,7 @@ use deedbook::sim::Reporting;
 use deedbook::sim::load::{
     Described, DescribedBroker, DescribedNamespace, SyntheticHooks, SyntheticMetric,
 };
-use deedbook::sim::scenario::{Event, Rounds, Scenario};
+use deedbook::sim::scenario::{CrashLoop, Deploy, Event, Rounds, Scenario};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -117,6 +117,9 @@ struct File {
     /// The rounds before which another leader takes over.
     #[serde(default)]
     leader_changes: Vec<u32>,
+    deploy: Option<Deploy>,
+    #[serde(default)]
+    crash_loops: Vec<CrashLoop>,
     #[serde(default, with = "humantime_serde")]
     hand_over: Option<Duration>,
     #[serde(default, with = "humantime_serde")]
@@ -353,6 +356,14 @@ impl File {
         }
         for round in &self.leader_changes {
             scenario.change_leader(*round);
+        }
+        if let Some(deploy) = &self.deploy {
+            scenario
+                .add_deploy(deploy)
+                .map_err(|error| error.to_string())?;
+        }
+        for crash_loop in &self.crash_loops {
+            scenario.add_crash_loop(crash_loop);
         }
         scenario.undone_within = self.undone_within.unwrap_or(scenario.undone_within);
         let (form, balance) = (self.balance, &mut scenario.balance);

@@ -3,6 +3,7 @@
 
 mod async_hooks;
 mod cluster_run;
+mod deploys;
 mod exhaustive;
 mod fast_run;
 mod hook_faults;

@@ -83,7 +83,7 @@ impl SimulatedCluster {
             };
         }
         self.queue.retain(|event| match event {
-            Event::Operate | Event::Balance => false,
+            Event::Operate | Event::Balance | Event::Planned(..) => false,
             Event::NewRequest => clients_ask,
             _ => true,
         });

@@ -34,6 +34,8 @@ pub struct LoadModel {
     /// Whether the next owner of a bundle opens it while the current one serves.
     pub(in crate::sim) prepares: bool,
     pub(in crate::sim) hooks: Vec<SyntheticHooks>,
+    /// Whether brokers place bundles as a channel with the strategy does, instead of by hash.
+    pub(in crate::sim) places_like_channel: bool,
     /// The rounds before which another leader takes over.
     pub(in crate::sim) leader_changes: BTreeSet<u32>,
 }
@@ -93,11 +95,25 @@ impl LoadModel {
             topics: Vec::new(),
             metrics: BTreeMap::new(),
             prepares: false,
+            places_like_channel: false,
             hooks: Vec::new(),
             leader_changes: BTreeSet::new(),
             labels: BTreeMap::new(),
             move_costs: BTreeMap::new(),
         }
+    }
+
+    /// Adds a broker with the machine and the labels of another.
+    pub(in crate::sim) fn add_copy(&mut self, original: &BrokerId, copy: &BrokerId) {
+        for moment in &mut self.moments {
+            let machine = moment.machines.get(original).cloned();
+            moment
+                .machines
+                .extend(machine.map(|machine| (copy.clone(), machine)));
+        }
+        let labels = self.labels.get(original).cloned();
+        self.labels
+            .extend(labels.map(|labels| (copy.clone(), labels)));
     }
 
     /// The same model with this random seed.

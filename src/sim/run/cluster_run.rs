@@ -3,6 +3,7 @@
 use super::real_brokers::{Error, RealBrokers};
 use super::results::{Ending, Round};
 use super::round_loop::RoundLoop;
+use crate::balance::MemberHistory;
 use crate::clock::Clock;
 use crate::log::MemberLog;
 use crate::planner::Shedder;
@@ -28,8 +29,9 @@ impl ClusterRun {
         make_log: impl FnOnce(Arc<dyn Clock>) -> Arc<dyn MemberLog> + 'static,
     ) -> Result<Self, Error> {
         scenario.check()?;
-        let brokers = RealBrokers::start(&scenario, &*shedder, make_log)?;
-        let rounds = RoundLoop::start(scenario, shedder, brokers)?;
+        let members = MemberHistory::default();
+        let brokers = RealBrokers::start(&scenario, &*shedder, members.unstable(), make_log)?;
+        let rounds = RoundLoop::start(scenario, shedder, (brokers, members))?;
         Ok(Self { rounds })
     }
 

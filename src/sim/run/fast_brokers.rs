@@ -3,7 +3,7 @@
 use super::brokers::Brokers;
 use super::fast_table::FastTable;
 use super::loads::Loads;
-use crate::balance::{SplitOrder, Transfer};
+use crate::balance::{SplitOrder, Transfer, UnstableBrokers};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position};
 use crate::planner::{self, AtRandom, Constrained, Placement, Shedder};
 use crate::protocol::{Answer, Config};
@@ -21,6 +21,8 @@ pub(super) struct FastBrokers {
     placement: Constrained,
     /// Whether the strategy brought the placement, which then remembers the load of bundles.
     remembers: bool,
+    /// Whether the placement sees the table, as it does in a channel.
+    follows_table: bool,
     dice: Dice,
     now: Duration,
     /// About how long a handover takes.
@@ -35,12 +37,20 @@ pub(super) struct FastBrokers {
 }
 
 impl FastBrokers {
-    pub(super) fn new(scenario: &Scenario, shedder: &dyn Shedder) -> Result<Self, planner::Error> {
+    pub(super) fn new(
+        scenario: &Scenario,
+        shedder: &dyn Shedder,
+        unstable: UnstableBrokers,
+    ) -> Result<Self, planner::Error> {
         let seed = scenario.seed;
         let given = scenario
             .placement
             .map(|(kind, mode)| kind.build(mode, seed));
-        let placement = shedder.placement(given.transpose()?);
+        let placement = if scenario.load.places_like_channel {
+            unstable.placement(shedder, given.transpose()?)
+        } else {
+            shedder.placement(given.transpose()?)
+        };
         let placement = placement.unwrap_or_else(|| Box::new(AtRandom::new(seed)));
         let mut table = FastTable::default();
         for broker in scenario.owners.keys() {
@@ -50,6 +60,7 @@ impl FastBrokers {
             table,
             placement: Constrained::new(placement, scenario.constraints.clone()),
             remembers: scenario.placement.is_none() && shedder.placement(None).is_some(),
+            follows_table: scenario.load.places_like_channel,
             dice: Dice::new(seed),
             now: Duration::ZERO,
             hand_over: scenario.hand_over,
@@ -70,6 +81,10 @@ impl FastBrokers {
 
     /// Shows placement the reports that have arrived.
     fn observe(&mut self, loads: &mut Loads) {
+        for (bundle, row) in self.table.table().rows().filter(|_| self.follows_table) {
+            let holder = row.record.holder().map(|holder| &holder.broker);
+            self.placement.follow(bundle, holder);
+        }
         let known = loads.known(self);
         loads.show(&known, &mut self.placement);
     }
@@ -173,7 +188,7 @@ impl Brokers for FastBrokers {
     }
 
     fn before_events(&mut self, loads: &mut Loads) {
-        if self.remembers {
+        if self.remembers || self.follows_table {
             self.observe(loads);
         }
     }

@@ -5,7 +5,7 @@ use super::loads::Loads;
 use super::outage::Outage;
 use super::results::{Compacted, Ending};
 use super::scripted_hooks::ScriptedHooks;
-use crate::balance::{SplitOrder, Transfer};
+use crate::balance::{SplitOrder, Transfer, UnstableBrokers};
 use crate::clock::{Clock, Tick};
 use crate::compactor::{self, Attempt, End};
 use crate::ids::{BrokerId, BundleId, Cuts, Holder, Namespace, Position};
@@ -83,6 +83,7 @@ impl RealBrokers {
     pub(super) fn start(
         scenario: &Scenario,
         shedder: &dyn Shedder,
+        unstable: UnstableBrokers,
         make_log: impl FnOnce(Arc<dyn Clock>) -> Arc<dyn MemberLog> + 'static,
     ) -> Result<Self, Error> {
         let delays = Delays {
@@ -98,7 +99,7 @@ impl RealBrokers {
         for broker in scenario.owners.keys() {
             builder = builder.broker(broker.clone());
         }
-        let placement = placement(scenario, shedder)?;
+        let placement = placement(scenario, shedder, unstable)?;
         builder = builder.placement(placement.clone());
         let hooks = ScriptedHooks::new(scenario.load.hooks.clone());
         for broker in scenario.load.brokers().filter(|_| !hooks.is_empty()) {
@@ -433,13 +434,21 @@ impl Brokers for RealBrokers {
 }
 
 /// The placement that the strategy brings, if any. Without one, brokers place at random.
-fn placement(scenario: &Scenario, shedder: &dyn Shedder) -> Result<Option<Shared>, Error> {
+fn placement(
+    scenario: &Scenario,
+    shedder: &dyn Shedder,
+    unstable: UnstableBrokers,
+) -> Result<Option<Shared>, Error> {
     let given = scenario
         .placement
         .map(|(kind, mode)| kind.build(mode, scenario.seed));
-    let own = shedder
-        .placement(None)
-        .and(shedder.placement(given.transpose()?));
+    let own = if scenario.load.places_like_channel {
+        unstable.placement(shedder, given.transpose()?)
+    } else {
+        shedder
+            .placement(None)
+            .and(shedder.placement(given.transpose()?))
+    };
     let constrained = own.map(|own| Constrained::new(own, scenario.constraints.clone()));
     Ok(constrained.map(|of| Shared::new(Box::new(of))))
 }

@@ -7,7 +7,7 @@ use super::loads::Loads;
 use super::recorder::{ClusterScores, Recorder};
 use super::results::Round;
 use super::slow_moves::SlowMoves;
-use crate::balance::{Balancer, MoveReport, SplitReport, Splitter};
+use crate::balance::{Balancer, Exit, MemberHistory, MoveReport, SplitReport, Splitter};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Namespace};
 use crate::planner::split::{SplitPlan, Topics};
@@ -39,9 +39,13 @@ impl<B: Brokers> RoundLoop<B> {
     pub(super) fn start(
         scenario: Scenario,
         shedder: Box<dyn Shedder>,
-        brokers: B,
+        (brokers, members): (B, MemberHistory),
     ) -> Result<Self, B::Error> {
         let mut balancer = Balancer::new(shedder, scenario.balance.clone());
+        balancer.members = members;
+        for broker in scenario.owners.keys() {
+            balancer.members.join(Tick::ZERO, broker);
+        }
         if let Some((kind, mode)) = scenario.placement {
             balancer = balancer.placing(kind.build(mode, scenario.seed)?);
         }
@@ -209,6 +213,9 @@ impl<B: Brokers> RoundLoop<B> {
         match event {
             EventKind::Lose(broker) => {
                 self.loads.reporter.leave(broker);
+                self.balancer
+                    .members
+                    .leave(self.tick(), broker, Exit::Crash);
                 self.brokers.crash(broker, &mut self.loads)?;
             }
             EventKind::Return(broker) => self.start_broker(broker),
@@ -246,12 +253,20 @@ impl<B: Brokers> RoundLoop<B> {
 
     fn start_broker(&mut self, broker: &BrokerId) {
         if self.brokers.start(broker) {
+            self.balancer.members.join(self.tick(), broker);
             self.loads.reporter.join(self.brokers.now(), broker);
         }
     }
 
     fn close_broker(&mut self, broker: &BrokerId) -> Result<(), B::Error> {
         self.loads.reporter.leave(broker);
+        self.balancer
+            .members
+            .leave(self.tick(), broker, Exit::Orderly);
+        if self.scenario.load.places_like_channel {
+            // A deploy waits until the new brokers are ready.
+            self.brokers.settle()?;
+        }
         self.brokers.close(broker, &mut self.loads)
     }
 

@@ -8,6 +8,12 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
+    /// A deploy cannot name the successor of a broker.
+    #[error("the deploy needs the name `new-{broker}`, which is taken or too long")]
+    NoSuccessor {
+        /// The broker.
+        broker: BrokerId,
+    },
     /// It has no brokers.
     #[error("the scenario has no brokers")]
     NoBrokers,

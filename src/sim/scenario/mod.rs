@@ -4,10 +4,12 @@ mod error;
 mod event;
 mod limits;
 mod reporting;
+mod rollout;
 
 pub use error::Error;
 pub use event::{Event, EventKind, NewTopic, TrafficChange};
 pub use reporting::Reporting;
+pub use rollout::{CrashLoop, Deploy};
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `EventKind`")]
