@@ -34,6 +34,7 @@ mod recent_moves;
 pub mod remote_loads;
 mod round;
 mod schedule;
+mod served_namespaces;
 mod spending;
 mod splitter;
 mod switch;

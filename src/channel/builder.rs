@@ -10,7 +10,7 @@ use super::routing::router::Router;
 use super::settings::{Settings, StartError};
 use crate::balance::{LeaderBalancer, Splitter};
 use crate::compactor::Policy;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, Namespace};
 use crate::protocol::{Config, Placement};
 use crate::state::RULES_VERSION;
 use std::fmt;
@@ -153,16 +153,29 @@ impl<T> Builder<T> {
     }
 
     fn with_hooks<U: Send + Sync + 'static>(
-        self,
+        mut self,
         handler: Arc<dyn OwnershipHandler>,
         open: Arc<OpenBundles<U>>,
     ) -> Builder<U> {
+        self.settings.has_handler = true;
         Builder {
             handler,
             ownerships: Arc::clone(&open) as _,
             open,
             settings: self.settings,
         }
+    }
+
+    /// Names the namespaces that this broker's handler serves. It gets no bundles of others, so
+    /// different services can share a cluster. Calls add up. Default: all namespaces, or none if
+    /// the broker has [jobs](Self::run) and no handler.
+    ///
+    /// Members learn this when the broker joins. A leader of an earlier release does not, and may
+    /// assign it another bundle; the broker passes that on without calling the handler.
+    pub fn serves(mut self, namespaces: impl IntoIterator<Item = Namespace>) -> Self {
+        let served = &mut self.settings.metadata.namespaces;
+        served.get_or_insert_default().extend(namespaces);
+        self
     }
 
     /// Sets the address at which clients and proxies reach this broker, so that its name need not

@@ -43,6 +43,7 @@
 // | `Cancellations::running` | the async hooks that run | to add or take one | |
 // | `Problems::unhealthy` | the error of the health check | to replace or copy it | |
 // | `Lease::state` | the deadline of the lease | to read or set it | |
+// | `Runner::owned` | the partitions of jobs that this broker owns | to start tasks, or note the end of one | `Opened::waiters` |
 // | `OpenBundle::kept` | what keeps a value of the embedder alive | to take it out | |
 // | `Opened::waiters` | who waits for the loss of an ownership | to add or take one | |
 // | `Completion`'s state | whether a hook has ended | to note that | |
@@ -59,6 +60,7 @@ mod cluster;
 mod commands;
 mod handle;
 mod hooks;
+mod jobs;
 mod load;
 mod observe;
 mod routing;

@@ -2,8 +2,11 @@
 
 use super::cluster::Cluster;
 use super::handle::Parts;
+use super::hooks::dispatch::Dispatch;
 use super::hooks::handler::OwnershipHandler;
 use super::hooks::releases::Releases;
+use super::jobs::job::{Claim, Job};
+use super::jobs::runner::Runner;
 use super::load::balancing::{self, BalancerHandle};
 use super::load::load_reports::{self, LoadReports};
 use super::load::splitting::OwnSplits;
@@ -29,6 +32,7 @@ use crate::registry::GuestRegistry;
 use crate::state::RULES_VERSION;
 use crate::sync::mpsc;
 use crate::sync::thread::JoinHandle;
+use std::mem;
 use std::sync::Arc;
 
 /// An error from starting a broker.
@@ -65,6 +69,9 @@ pub(super) struct Settings {
     pub(super) startup: Startup,
     pub(super) health_check: Option<Check>,
     pub(super) metadata: Metadata,
+    pub(super) has_handler: bool,
+    pub(super) jobs: Vec<Job>,
+    pub(super) claim: Option<Claim>,
 }
 
 impl Settings {
@@ -80,6 +87,9 @@ impl Settings {
             startup: Startup::default(),
             health_check: None,
             metadata: Metadata::default(),
+            has_handler: false,
+            jobs: Vec::new(),
+            claim: None,
         }
     }
 
@@ -87,12 +97,18 @@ impl Settings {
     pub(super) fn start(
         mut self,
         handler: Arc<dyn OwnershipHandler>,
-        ownerships: Arc<dyn Ownerships>,
+        open: Arc<dyn Ownerships>,
     ) -> Result<(Parts, JoinHandle<()>), StartError> {
         let cluster = self.check()?;
         let (placement, kind) =
             load_reports::placement(self.placement.take(), self.balancer.as_ref());
         let core = Arc::new(self.core(placement, cluster.clock));
+        let hooks = Arc::new(Dispatch {
+            handler,
+            open,
+            jobs: Arc::clone(&core.jobs),
+            metadata: self.metadata,
+        });
         let (log, loads, config) = (cluster.log, cluster.loads, &self.config);
         let schedule = self.balancer.as_ref().map(LeaderBalancer::schedule);
         let report_ttl = schedule.unwrap_or(&Schedule::default()).report_ttl;
@@ -104,7 +120,7 @@ impl Settings {
             Arc::clone(&core),
             effects,
             Compaction::new(Arc::clone(&log), self.policy),
-            Releases::new(&core, config, ownerships),
+            Releases::new(&core, config, Arc::clone(&hooks) as _),
             HealthReporter::new(Arc::clone(&loads), &core.broker),
             balancer.clone(),
             Deferred::new(config.waiting_max),
@@ -122,7 +138,7 @@ impl Settings {
                 registry: cluster.registry,
                 registry_calls,
                 health_check: health_check.map(|check| HealthCheck::new(check, config.session_ttl)),
-                handler,
+                handler: hooks,
                 balancer: balancing.transpose()?,
             };
             threads.start(&driver)
@@ -148,6 +164,11 @@ impl Settings {
         if self.metadata.is_guest {
             cluster.registry = Arc::new(GuestRegistry::new(cluster.registry));
         }
+        let jobs = self.jobs.iter().map(|job| (job.name.clone(), job.count));
+        self.metadata.jobs = jobs.collect();
+        if !self.jobs.is_empty() && !self.has_handler {
+            self.metadata.namespaces.get_or_insert_default();
+        }
         self.config.session_ttl = cluster.registry.ttl();
         match self
             .config
@@ -162,17 +183,37 @@ impl Settings {
     /// The first method of the builder whose argument cannot work, and what that must be.
     fn invalid_argument(&self) -> Option<(&'static str, &'static str)> {
         let address = self.metadata.address.as_ref();
+        let (metadata, jobs) = (&self.metadata, &self.jobs);
         if address.is_some_and(|address| BrokerId::new(address).is_err()) {
-            return Some(("address", "1 to 255 bytes without whitespace"));
+            Some(("address", "1 to 255 bytes without whitespace"))
+        } else if jobs.iter().any(|job| job.bundles().is_none()) {
+            Some((
+                "run",
+                "given a name such as `tenant/job`, and 1 to 1024 partitions",
+            ))
+        } else if metadata.jobs.len() < jobs.len() {
+            Some(("run", "called once for each job"))
+        } else if metadata.is_guest && !jobs.is_empty() {
+            Some(("run", "called on a broker, not on a guest"))
+        } else if !jobs.is_empty() && metadata.namespaces.is_none() {
+            Some((
+                "serves",
+                "called on a broker with jobs and a handler; `serves([])` runs only the jobs",
+            ))
+        } else if metadata.to_string().len() > Metadata::BYTES_MAX {
+            Some(("serves", "given at most 64 KiB of names"))
+        } else {
+            None
         }
-        None
     }
 
-    fn core(&self, placement: Box<dyn Placement>, clock: Arc<dyn Clock>) -> Core {
+    fn core(&mut self, placement: Box<dyn Placement>, clock: Arc<dyn Clock>) -> Core {
         let (broker, config) = (self.broker.clone(), self.config.clone());
         let protocol = Protocol::new(broker, config, self.startup, placement, clock.now());
         let problems = Problems::new(self.startup.rules.min(RULES_VERSION), self.metadata.clone());
-        Core::new(protocol, Outages::new(&self.config), problems, clock)
+        let (jobs, claim) = (mem::take(&mut self.jobs), self.claim.take());
+        let jobs = Runner::new(jobs, claim, self.config.retry_interval);
+        Core::new(protocol, Outages::new(&self.config), problems, jobs, clock)
     }
 }
 

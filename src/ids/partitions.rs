@@ -49,6 +49,11 @@ impl Namespace {
         self.as_str().ends_with(SUFFIX)
     }
 
+    /// The namespace of a partition of the job with this name.
+    pub(crate) fn of_job(&self, index: u32) -> Result<Self, Error> {
+        Self::new(format!("{self}{JOB}{index}{SUFFIX}"))
+    }
+
     /// The job and the index, if this is the namespace of a job's partition.
     #[doc(hidden)]
     #[must_use]

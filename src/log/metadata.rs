@@ -31,6 +31,9 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
+    /// The longest text that a registry has to store.
+    pub(crate) const BYTES_MAX: usize = 64 << 10;
+
     /// A text of another version counts as empty.
     pub(crate) fn parse(text: &str) -> Self {
         let (mut metadata, mut lines) = (Self::default(), text.lines());

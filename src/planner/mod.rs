@@ -27,6 +27,7 @@ mod strategies;
 
 pub use dry_run::{DryRun, DryRunResult, compare};
 pub(crate) use engine::model::Footprint;
+pub(crate) use engine::rules::Rules;
 pub use error::Error;
 pub(crate) use input::avoided::Stall;
 pub use input::avoided::{AvoidReason, Avoided};

@@ -12,6 +12,7 @@ mod executors;
 mod hello_example;
 mod hook_timeouts;
 mod hung_split;
+mod jobs;
 mod loads;
 mod log_in_files;
 mod own_numbers;

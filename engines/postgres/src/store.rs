@@ -142,6 +142,11 @@ impl FencedStore {
         let cluster = PostgresCluster::start(self.pool.address().clone(), self.options.clone())?;
         let builder = Channel::join(cluster.result().await?, broker);
         let (hooks, runtime) = (Claiming(self.clone(), PhantomData), Handle::current());
+        let store = self.clone();
+        let builder = builder.claim_with(move |bundle, fence| {
+            let store = store.clone();
+            async move { Ok(store.claim(&bundle, fence).await?) }
+        });
         Ok(builder.async_handler(hooks, move |hook| drop(runtime.spawn(hook))))
     }
 

@@ -2,7 +2,7 @@
 
 use super::LeaderBalancer;
 use crate::balance::counted_load::{count, has_numbers, list};
-use crate::balance::{LoadView, Reported, Splitter};
+use crate::balance::{LoadView, Reported, Splitter, served_namespaces};
 use crate::clock::Tick;
 use crate::ids::BrokerId;
 use crate::planner::{Constraints, Context, Profiles};
@@ -21,8 +21,9 @@ impl LeaderBalancer {
         let table = protocol.table();
         self.balancer
             .track(table, protocol.avoided(now), protocol.retried());
-        let view = self.view_of(now, table, &destinations(protocol), (reports, profiles));
-        (view, protocol.constraints().clone())
+        let brokers = destinations(protocol);
+        let view = self.view_of(now, table, &brokers, (reports, profiles));
+        (view, served_namespaces::constraints(protocol, &brokers))
     }
 
     /// Returns what a round would see, given the members that may own bundles and the reports.

@@ -31,7 +31,7 @@ pub(crate) struct Releases {
 impl Releases {
     pub(crate) fn new(core: &Arc<Core>, config: &Config, open: Arc<dyn Ownerships>) -> Self {
         let core = Arc::downgrade(core);
-        open.connect(Box::new(move |bundle, fence| {
+        open.connect(Arc::new(move |bundle, fence| {
             if let Some(core) = core.upgrade() {
                 core.queue
                     .push(Message::Step(Event::FenceRejected { bundle, fence }));

@@ -60,11 +60,11 @@ pub(crate) fn spawn_hook(
     hook: impl Future<Output = Result<(), HookError>> + Send + 'static,
     done: Completion,
 ) {
-    let (mut hook, overdue) = (Caught(Box::pin(hook)), done.overdue());
+    let (mut hook, overdue) = (Box::pin(hook), done.overdue());
     runtime.spawn(Box::pin(async move {
         let completion = &done;
         let hook = poll_fn(move |context| {
-            let polled = Pin::new(&mut hook).poll(context);
+            let polled = poll_caught(hook.as_mut(), context);
             if polled.is_pending() {
                 completion.woken();
             }
@@ -180,18 +180,14 @@ pub(crate) fn polled_once(handler: impl AsyncHandler) -> impl OwnershipHandler {
     Tasks::new(handler, runtime, Arc::default())
 }
 
-/// A hook whose error or panic becomes a text.
-pub(crate) struct Caught<F: ?Sized>(pub(crate) Pin<Box<F>>);
-
-impl<F: Future<Output = Result<(), HookError>> + ?Sized> Future for Caught<F> {
-    type Output = Result<(), String>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let hook = self.0.as_mut();
-        match catch_unwind(AssertUnwindSafe(|| hook.poll(context))) {
-            Ok(polled) => polled.map_err(|error| with_causes(&*error)),
-            Err(panic) => Poll::Ready(Err(panicked(&*panic))),
-        }
+/// Polls a future of the application. Its error or panic becomes a text.
+pub(crate) fn poll_caught(
+    hook: Pin<&mut (impl Future<Output = Result<(), HookError>> + ?Sized)>,
+    context: &mut Context<'_>,
+) -> Poll<Result<(), String>> {
+    match catch_unwind(AssertUnwindSafe(|| hook.poll(context))) {
+        Ok(polled) => polled.map_err(|error| with_causes(&*error)),
+        Err(panic) => Poll::Ready(Err(panicked(&*panic))),
     }
 }
 

@@ -210,7 +210,7 @@ impl HealthReporter {
 
     /// Emits an event for each new problem, and plans a report if any has come or gone.
     pub(crate) fn update_problems(&mut self, core: &Core, now: Tick) {
-        let problems = core.problems.list(&core.protocol.read());
+        let problems = core.list_problems(&core.protocol.read());
         for problem in problems.iter().filter(|new| !self.problems.contains(new)) {
             trace::problem(&core.broker, problem);
         }

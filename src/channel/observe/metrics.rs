@@ -69,6 +69,7 @@ macro_rules! define {
 define! {
     READY = Gauge "deedbook_ready": "1 while the broker accepts commands";
     PROBLEMS = Gauge "deedbook_problems": "problems that the status of this broker lists";
+    IDLE = Gauge "deedbook_idle_partitions": "partitions of this broker's jobs that do not run";
     OWNED = Gauge "deedbook_owned_bundles": "bundles that this broker holds";
     UNSERVED = Gauge "deedbook_unserved_bundles":
         "bundles that this broker is opening or releasing, or that brokers have failed to open";
@@ -102,7 +103,7 @@ define! {
     WAITS = Gauge "deedbook_leader_waits":
         "on the leader: dead sessions whose bundles are awaiting takeover";
     SESSION_AGE = Gauge "deedbook_session_age_seconds":
-        "age of the session; absent without a session";
+        "age of the session; without a session it is absent, and recorded as 0";
     PLANNED = Gauge "deedbook_balance_planned_moves": "planned moves that have not started";
     UNDER_WAY = Gauge "deedbook_balance_moves_under_way": "moves in flight";
     MOVES = Counter "deedbook_balance_moves_total" by "outcome": "completed moves";
@@ -141,6 +142,10 @@ impl Status {
     /// as the label `broker`. Call it whenever the values should be refreshed.
     #[cfg(feature = "metrics")]
     pub fn record(&self) {
+        if self.session_age.is_none() {
+            // A recorder keeps the last value of a gauge.
+            metrics::gauge!(SESSION_AGE.name, "broker" => self.broker.to_string()).set(0.0);
+        }
         for Sample {
             metric,
             label,
@@ -193,6 +198,7 @@ impl Samples {
     fn of_bundles(&mut self, status: &Status) {
         self.add(&READY, f64::from(u8::from(status.ready)));
         self.add(&PROBLEMS, status.problems.len() as f64);
+        self.add(&IDLE, status.idle_partitions.len() as f64);
         self.add(&OWNED, status.held as f64);
         self.add(&UNSERVED, status.unserved.len() as f64);
         let longest = status.unserved.first().map(|first| first.unserved_for);

@@ -4,7 +4,7 @@ use crate::channel::handle::Channel;
 use crate::channel::hooks::failed_hooks::FailedHook;
 use crate::channel::load::balancing::Balancing;
 use crate::channel::load::splitting::Splitting;
-use crate::ids::{BrokerId, Epoch, Position, SessionToken};
+use crate::ids::{BrokerId, BundleId, Epoch, Position, SessionToken};
 use crate::log::Members;
 use crate::planner::Avoided;
 use crate::protocol::{Counters, OverdueHook, UnservedBundle, Wait};
@@ -25,8 +25,11 @@ pub struct Status {
     /// its [health check](crate::channel::Builder::health_check).
     pub ready: bool,
     /// What is wrong with its setup or its application, one sentence each: a failed health check,
-    /// for example.
+    /// or a job whose tasks fail.
     pub problems: Vec<String>,
+    /// The partitions of its [jobs](crate::channel::Builder::run) that do not run: no broker serves
+    /// them, or their task is waiting here to be restarted.
+    pub idle_partitions: Vec<BundleId>,
     /// The age of the session.
     pub session_age: Option<Duration>,
     /// The leader, as far as this broker knows.
@@ -87,7 +90,8 @@ impl Status {
             broker: protocol.broker().clone(),
             session: protocol.session().map(|holder| holder.session),
             ready,
-            problems: core.problems.list(&protocol),
+            problems: core.list_problems(&protocol),
+            idle_partitions: core.jobs.idle(core, &protocol),
             epoch: protocol.epoch(),
             next,
             unapplied: core.progress.next().get().saturating_sub(next.get()),

@@ -58,7 +58,7 @@ struct Waiters {
 }
 
 /// Passes a rejected fence on to the protocol.
-pub(crate) type RejectFence = Box<dyn Fn(BundleId, Fence) + Send + Sync>;
+pub(crate) type RejectFence = Arc<dyn Fn(BundleId, Fence) + Send + Sync>;
 
 /// What all open bundles know of their broker.
 #[derive(Default)]

@@ -9,6 +9,7 @@ use super::shutdown::Shutdown;
 use crate::channel::commands::results::{LookUpResult, look_up_result};
 use crate::channel::hooks::cancellations::Cancellations;
 use crate::channel::hooks::failed_hooks::FailedHooks;
+use crate::channel::jobs::runner::Runner;
 use crate::channel::observe::problems::Problems;
 use crate::channel::routing::outages::Outages;
 use crate::clock::Clock;
@@ -44,6 +45,7 @@ pub(crate) struct Core {
     pub(crate) failed_hooks: FailedHooks,
     pub(crate) cancellations: Cancellations,
     pub(crate) problems: Problems,
+    pub(crate) jobs: Arc<Runner>,
     /// A step has panicked: the broker serves nothing from then on.
     is_poisoned: AtomicBool,
     has_ended: AtomicBool,
@@ -54,6 +56,7 @@ impl Core {
         protocol: Protocol,
         outages: Outages,
         problems: Problems,
+        jobs: Runner,
         clock: Arc<dyn Clock>,
     ) -> Self {
         Self {
@@ -70,6 +73,7 @@ impl Core {
             failed_hooks: FailedHooks::default(),
             cancellations: Cancellations::default(),
             problems,
+            jobs: Arc::new(jobs),
             is_poisoned: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
         }
@@ -201,6 +205,11 @@ impl Core {
             }
             Interest::stays_if(completer.is_some())
         }))
+    }
+
+    /// What is wrong with this broker's setup or its application, one sentence each.
+    pub(crate) fn list_problems(&self, protocol: &Protocol) -> Vec<String> {
+        [self.problems.list(protocol), self.jobs.problems()].concat()
     }
 
     /// Whether commands are taken.

@@ -8,6 +8,8 @@ use super::lease::Lease;
 use super::queue::Message;
 use crate::channel::hooks::handler::HookCall;
 use crate::channel::hooks::releases::Releases;
+use crate::channel::jobs::keeper::Keeper;
+use crate::channel::jobs::task::start_tasks;
 use crate::channel::load::balancing::BalancerHandle;
 use crate::channel::observe::health::HealthReporter;
 use crate::channel::observe::trace::{self, StateTrace};
@@ -49,6 +51,7 @@ struct Stepper {
     /// The deadline of the lease after the last step, unless it was in doubt.
     lease_until: Option<Tick>,
     deferred: Deferred,
+    keeper: Keeper,
     /// The epoch in which this broker acted as leader after the last step.
     acting_epoch: Option<Epoch>,
     /// Callers that wait until this broker may get bundles again.
@@ -83,6 +86,7 @@ impl Driver {
             was_ready: false,
             lease_until: None,
             deferred,
+            keeper: Keeper::default(),
             acting_epoch: None,
             drain_ends: Vec::new(),
             commands: Vec::new(),
@@ -320,13 +324,16 @@ impl Stepper {
         for hook in overdue.into_iter().flatten() {
             core.cancellations.remove(&hook.bundle);
         }
+        let mut jobs = [None; 2];
         if self.was_ready {
             self.deferred.submit_all();
+            jobs = [start_tasks(core, now), self.keeper.run(core, now)];
         }
         self.compaction.check(now, state);
         let (retry, report) = (self.deferred.submit_due(now), self.health.run(core, now));
         [wake, self.lease_until, retry, report]
             .into_iter()
+            .chain(jobs)
             .flatten()
             .min()
     }

@@ -14,6 +14,7 @@ mod outages;
 mod put_back;
 mod recipes;
 mod registry;
+mod rooms_example;
 mod runtimes;
 #[path = "../servers/mod.rs"]
 mod servers;

@@ -13,6 +13,7 @@ mod fencing;
 mod figures;
 mod footprint;
 mod inspection;
+mod outbox;
 mod recovery;
 mod server;
 mod switchover;

@@ -1,0 +1,100 @@
+//! Passes each hook to the jobs or to the application's handler.
+
+use super::handler::{Completion, OwnershipHandler};
+use crate::channel::jobs::runner::Runner;
+use crate::channel::routing::open_bundles::Ownerships;
+use crate::channel::routing::served::RejectFence;
+use crate::ids::{BrokerId, BundleId, Fence};
+use crate::log::Metadata;
+use crate::protocol::Origin;
+use std::sync::Arc;
+
+/// A leader of an earlier release may assign such a bundle. The failure passes it on.
+const NOT_SERVED: &str = "this broker does not serve the namespace";
+
+/// The hooks and the open bundles of both.
+pub(crate) struct Dispatch {
+    pub(crate) handler: Arc<dyn OwnershipHandler>,
+    pub(crate) open: Arc<dyn Ownerships>,
+    pub(crate) jobs: Arc<Runner>,
+    pub(crate) metadata: Metadata,
+}
+
+impl Dispatch {
+    fn handler_of(&self, bundle: &BundleId) -> &dyn OwnershipHandler {
+        match bundle.namespace().job() {
+            Some(_) => &*self.jobs,
+            None => &*self.handler,
+        }
+    }
+
+    fn open_of(&self, bundle: &BundleId) -> &dyn Ownerships {
+        match bundle.namespace().job() {
+            Some(_) => &*self.jobs.open,
+            None => &*self.open,
+        }
+    }
+}
+
+impl OwnershipHandler for Dispatch {
+    fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
+        if !self.metadata.serves(bundle.namespace()) {
+            return done.fail(NOT_SERVED);
+        }
+        self.handler_of(bundle).acquire(bundle, fence, done);
+    }
+
+    fn release(&self, bundle: &BundleId, fence: Fence, to: Option<&BrokerId>, done: Completion) {
+        self.handler_of(bundle).release(bundle, fence, to, done);
+    }
+
+    fn split(&self, bundle: &BundleId, fence: Fence, children: &[BundleId], done: Completion) {
+        self.handler_of(bundle).split(bundle, fence, children, done);
+    }
+
+    fn prepare(&self, bundle: &BundleId, origin: &Origin, done: Completion) {
+        if !self.metadata.serves(bundle.namespace()) {
+            return done.fail(NOT_SERVED);
+        }
+        self.handler_of(bundle).prepare(bundle, origin, done);
+    }
+
+    fn cancel(&self, bundle: &BundleId) {
+        self.handler_of(bundle).cancel(bundle);
+    }
+}
+
+impl Ownerships for Dispatch {
+    fn connect(&self, reject_fence: RejectFence) {
+        self.jobs.open.connect(Arc::clone(&reject_fence));
+        self.open.connect(reject_fence);
+    }
+
+    fn set_in_doubt(&self, is_in_doubt: bool) -> bool {
+        self.jobs.open.set_in_doubt(is_in_doubt);
+        self.open.set_in_doubt(is_in_doubt)
+    }
+
+    fn notify_all(&self) {
+        self.jobs.open.notify_all();
+        self.open.notify_all();
+    }
+
+    fn end(&self, bundle: &BundleId, on_idle: &dyn Fn() -> Box<dyn Fn() + Send + Sync>) -> bool {
+        self.open_of(bundle).end(bundle, on_idle)
+    }
+
+    fn stop(&self, bundle: &BundleId) {
+        self.open_of(bundle).stop(bundle);
+    }
+
+    fn stop_all(&self) {
+        self.jobs.open.stop_all();
+        self.open.stop_all();
+    }
+
+    fn set_split_cancelled(&self, bundle: &BundleId, is_cancelled: bool) {
+        self.open_of(bundle)
+            .set_split_cancelled(bundle, is_cancelled);
+    }
+}

@@ -1,0 +1,84 @@
+//! The methods of the builder that define jobs.
+
+use super::job::Job;
+use crate::channel::builder::Builder;
+use crate::channel::hooks::async_handler::{HookError, Spawn};
+use crate::channel::routing::served::Served;
+use crate::ids::{BundleId, Fence};
+use std::future::Future;
+use std::sync::Arc;
+
+/// # Jobs
+impl<T> Builder<T> {
+    /// Keeps a job running: `task(index, served)` runs once in the cluster for each index below
+    /// `partitions`, without any request. The name has the form `tenant/job`, and a job has up to
+    /// 1,024 partitions.
+    ///
+    /// - A task starts when this broker owns its partition and has [claimed](Self::claim_with) the
+    ///   fence. Send [`Served::fence`] to storage with every write.
+    /// - It is dropped at its next `.await` when the ownership is in doubt or ends. Its successor
+    ///   starts after that, unless this process hangs beyond its lease or the hook timeout.
+    /// - A task that returns, fails or panics is restarted with an exponential backoff, and is a
+    ///   [problem](crate::Status::problems) meanwhile.
+    /// - `partitions` may grow in a rolling deploy. Each partition keeps its fences, and runs only
+    ///   on brokers whose count includes it. So store the partition with each work item: brokers
+    ///   with different counts disagree on `key % partitions`.
+    ///
+    /// A broker with jobs and no handler serves nothing else. One with a handler must say what it
+    /// [serves](Self::serves). The handler is not called for the partitions of jobs. Partitions move
+    /// to a new broker only if the leader [balances](Self::balance).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::balance::ByCount;
+    /// use deedbook::{Channel, Cluster, HookError};
+    /// use std::time::Duration;
+    /// use tokio::runtime::Handle;
+    ///
+    /// async fn work(cluster: Cluster) -> Result<Channel, HookError> {
+    ///     let builder = Channel::join(cluster, "worker-1".parse()?)
+    ///         .run("shop/outbox", 48, Handle::current(), |index, served| async move {
+    ///             loop {
+    ///                 println!("sending partition {index} with fence {}", served.fence());
+    ///                 tokio::time::sleep(Duration::from_secs(1)).await;
+    ///             }
+    ///         });
+    ///     Ok(builder.balance(ByCount::default()).start()?)
+    /// }
+    /// ```
+    pub fn run<F>(
+        mut self,
+        name: &str,
+        partitions: u32,
+        runtime: impl Spawn,
+        task: impl Fn(u32, Served) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<(), HookError>> + Send + 'static,
+    {
+        self.settings.jobs.push(Job {
+            name: name.to_owned(),
+            count: partitions,
+            runtime: Box::new(runtime),
+            task: Box::new(move |index, served| Box::pin(task(index, served))),
+        });
+        self
+    }
+
+    /// Sets how the fence of a [job's](Self::run) partition is claimed in storage, once for each
+    /// ownership and before its task starts. It is the partition's `acquire` hook: if it fails, the
+    /// next broker tries. Default: nothing is claimed.
+    pub fn claim_with<F>(
+        mut self,
+        claim: impl Fn(BundleId, Fence) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<(), HookError>> + Send + 'static,
+    {
+        self.settings.claim = Some(Arc::new(move |bundle, fence| {
+            Box::pin(claim(bundle, fence))
+        }));
+        self
+    }
+}

@@ -1,0 +1,158 @@
+//! Runs the tasks of the partitions that this broker owns.
+
+use super::job::{Claim, Job};
+use crate::channel::hooks::async_handler::HookTask;
+use crate::channel::hooks::handler::{Completion, OwnershipHandler};
+use crate::channel::hooks::tasks::spawn_hook;
+use crate::channel::routing::open_bundles::OpenBundles;
+use crate::channel::routing::served::Served;
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Fence};
+use crate::sync::Mutex;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest backoff, in retry intervals. A task that runs for this long starts afresh.
+const BACKOFF_MAX: u32 = 32;
+
+/// The partitions of this broker's jobs, and the hooks for their bundles.
+pub(crate) struct Runner {
+    /// The job and the index of each partition.
+    pub(super) partitions: BTreeMap<BundleId, (Arc<Job>, u32)>,
+    pub(super) retry_interval: Duration,
+    pub(crate) open: Arc<OpenBundles<()>>,
+    claim: Option<Claim>,
+    /// Guards the partitions between `acquire` and `release`. No task is called while it is held.
+    owned: Arc<Mutex<BTreeMap<BundleId, Owned>>>,
+}
+
+/// One ownership of a partition.
+#[derive(Default)]
+struct Owned {
+    /// When the running task was started.
+    running_since: Option<Tick>,
+    /// How many tasks have failed in a row.
+    failures: u32,
+    /// The error of the last task, and when the next one starts.
+    backoff: Option<(String, Tick)>,
+    /// The `release` hook, while it waits for the task to be dropped.
+    release: Option<Completion>,
+}
+
+impl Runner {
+    pub(crate) fn new(jobs: Vec<Job>, claim: Option<Claim>, retry_interval: Duration) -> Self {
+        let mut partitions = BTreeMap::new();
+        for job in jobs.into_iter().map(Arc::new) {
+            for (index, bundle) in (0..).zip(job.bundles().unwrap_or_default()) {
+                partitions.insert(bundle, (Arc::clone(&job), index));
+            }
+        }
+        Self {
+            partitions,
+            retry_interval,
+            open: Arc::default(),
+            claim,
+            owned: Arc::default(),
+        }
+    }
+
+    /// The partitions whose task is in its backoff, with the error.
+    pub(super) fn failing(&self) -> Vec<(BundleId, String)> {
+        let owned = self.owned.lock();
+        let failing = owned.iter().filter_map(|(bundle, owned)| {
+            let (error, _) = owned.backoff.as_ref()?;
+            Some((bundle.clone(), error.clone()))
+        });
+        failing.collect()
+    }
+
+    /// Starts the tasks that should run and do not. Returns when the next backoff ends.
+    pub(super) fn start_due(
+        &self,
+        now: Tick,
+        new_task: impl Fn(&Arc<Job>, u32, Served) -> Option<HookTask>,
+    ) -> Option<Tick> {
+        let (mut tasks, mut backoffs) = (Vec::new(), Vec::new());
+        for (bundle, owned) in self.owned.lock().iter_mut() {
+            if let Some((_, until)) = owned.backoff.as_ref().filter(|(_, until)| now < *until) {
+                backoffs.push(*until);
+            } else if owned.running_since.is_none()
+                && let Some((job, index)) = self.partitions.get(bundle)
+                && let Some(served) = self.open.find(bundle)
+                && let Some(task) = new_task(job, *index, served)
+            {
+                (owned.running_since, owned.backoff) = (Some(now), None);
+                tasks.push((job, task));
+            }
+        }
+        for (job, task) in tasks {
+            job.runtime.spawn(task);
+        }
+        backoffs.into_iter().min()
+    }
+
+    /// A task has been dropped. It has no error if it was cancelled.
+    pub(super) fn on_task_end(&self, bundle: &BundleId, error: Option<String>, now: Tick) {
+        let mut all = self.owned.lock();
+        let Some(owned) = all.get_mut(bundle) else {
+            return;
+        };
+        if let Some(release) = owned.release.take() {
+            all.remove(bundle);
+            drop(all);
+            return release.done();
+        }
+        let since = owned.running_since.take().unwrap_or(now);
+        if now.since(since) >= self.retry_interval.saturating_mul(BACKOFF_MAX) {
+            owned.failures = 0;
+        }
+        if let Some(error) = error {
+            let intervals = 2_u32.saturating_pow(owned.failures).min(BACKOFF_MAX);
+            owned.failures = owned.failures.saturating_add(1);
+            owned.backoff = Some((
+                error,
+                now.after(self.retry_interval.saturating_mul(intervals)),
+            ));
+        }
+    }
+}
+
+impl OwnershipHandler for Runner {
+    fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
+        let Some((job, _)) = self.partitions.get(bundle) else {
+            return done.fail("this broker does not run the partition");
+        };
+        let (open, owned) = (Arc::clone(&self.open), Arc::clone(&self.owned));
+        let (claim, bundle) = (self.claim.clone(), bundle.clone());
+        let hook = async move {
+            if let Some(claim) = claim {
+                claim(bundle.clone(), fence).await?;
+            }
+            open.open(bundle.clone(), fence, ());
+            owned.lock().insert(bundle, Owned::default());
+            Ok(())
+        };
+        spawn_hook(&*job.runtime, hook, done);
+    }
+
+    fn release(&self, bundle: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        self.open.close(bundle);
+        let mut all = self.owned.lock();
+        match all.get_mut(bundle) {
+            Some(owned) if owned.running_since.is_some() => owned.release = Some(done),
+            _ => {
+                all.remove(bundle);
+                drop(all);
+                done.done();
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Runner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Runner")
+    }
+}
