@@ -7,7 +7,8 @@ use deedbook::{Namespace, Route, Topic, balance::ByCount};
 use deedbook_etcd::{EtcdCluster, Options};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::{env, error::Error, time::Duration};
-use tokio::{net::TcpListener, runtime::Handle, signal::unix};
+use tokio::net::{TcpSocket, lookup_host};
+use tokio::{runtime::Handle, signal::unix};
 
 struct Counters;
 
@@ -38,6 +39,15 @@ async fn count(broker: Channel<AtomicU64>, names: Namespace, uri: Uri) -> Respon
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let (address, etcd) = (env::var("BROKER")?, env::var("ETCD")?);
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
+    // Bound before it joins, so that a second copy fails without taking the name of the first.
+    let local = lookup_host(&address).await?.next().ok_or("no address")?;
+    let socket = if local.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(local)?;
     let options = Options::default().wait_for_servers(Duration::from_secs(120));
     let cluster = EtcdCluster::connect_on(Handle::current(), [etcd], options);
     let broker = Channel::join(cluster.result().await?, address.parse()?)
@@ -50,7 +60,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     let serving = broker.clone();
     let service = axum::Router::new().fallback(move |uri| count(serving, names, uri));
-    let server = axum::serve(TcpListener::bind(address).await?, service);
+    let server = axum::serve(socket.listen(1024)?, service);
     let closed = async move {
         terminated.recv().await;
         let _ = broker.close(Duration::from_secs(10)).await; // clients are sent on meanwhile

@@ -9,7 +9,8 @@ use deedbook::{Channel, Cuts, HookError, KeyRange, Namespace, Route, Served};
 use deedbook::{balance::ByCount, ids::key_of};
 use deedbook_postgres::{FencedStore, Options, tokio_postgres::types::Type};
 use std::{collections::HashMap, env, error::Error, time::Duration};
-use tokio::{net::TcpListener, signal::unix, sync::Mutex};
+use tokio::net::{TcpSocket, lookup_host};
+use tokio::{signal::unix, sync::Mutex};
 
 const CREATE: &str = "select pg_advisory_xact_lock(1);
     create table if not exists counters (name text primary key, value bigint not null)";
@@ -62,6 +63,15 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let (url, address) = (env::var("DATABASE_URL")?, env::var("BROKER")?);
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
+    // Bound before it joins, so that a second copy fails without taking the name of the first.
+    let local = lookup_host(&address).await?.next().ok_or("no address")?;
+    let socket = if local.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(local)?;
 
     let options = Options::default().session_ttl(Duration::from_secs(ttl));
     let store = FencedStore::connect(&url, options).await?;
@@ -74,7 +84,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     store.connection().await?.batch_execute(CREATE).await?;
     let serving = broker.clone();
     let service = Router::new().fallback(post(|uri| serve(store, serving, names, uri)));
-    let server = axum::serve(TcpListener::bind(address).await?, service);
+    let server = axum::serve(socket.listen(1024)?, service);
     let closed = async move {
         terminated.recv().await;
         let _ = broker.close(Duration::from_secs(10)).await; // hands its bundles over first
