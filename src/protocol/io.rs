@@ -144,7 +144,8 @@ pub struct Merge {
 /// How a broker closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CloseReport {
-    /// The bundles that it still owned when the timeout elapsed.
+    /// The bundles that it still owned when the timeout elapsed. A channel also lists those whose
+    /// `release` failed or did not finish.
     pub left: Vec<BundleId>,
 }
 

@@ -13,7 +13,7 @@ use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::ask::Ask;
 use crate::protocol::io::config::Config;
-use crate::protocol::io::event::{Command, Event};
+use crate::protocol::io::event::{Command, Event, RegistryCall};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::startup::Startup;
 use crate::protocol::io::timers::Timer;
@@ -352,7 +352,15 @@ impl Machine {
                 appends: &mut self.appends,
                 output: &mut self.output,
             };
-            cleanup.run();
+            if cleanup.run() {
+                self.resign();
+            }
+        }
+    }
+
+    fn resign(&mut self) {
+        if let Some(leadership) = self.leadership.take() {
+            self.output.call(RegistryCall::Resign(leadership.epoch));
         }
     }
 

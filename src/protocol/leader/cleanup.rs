@@ -37,8 +37,9 @@ struct Override<'a> {
 }
 
 impl<'a> Cleanup<'a> {
-    /// Runs the round, and plans the next one if this was the one in turn.
-    pub(crate) fn run(&mut self) {
+    /// Runs the round, and plans the next one if this was the periodic one. Returns whether the
+    /// leader should resign, to cause a membership record.
+    pub(crate) fn run(&mut self) -> bool {
         let view = self.view;
         let is_periodic = self.leadership.next_round <= view.now;
         if is_periodic {
@@ -47,7 +48,7 @@ impl<'a> Cleanup<'a> {
             self.leadership.watch_all_namespaces(view);
         }
         if !self.leadership.acts || !view.is_ready() {
-            return;
+            return false;
         }
         // What finds no room is changed in the round that follows the end of one of these.
         let in_flight = self.appends.override_count();
@@ -67,12 +68,12 @@ impl<'a> Cleanup<'a> {
         if is_periodic {
             self.clear_old_signals();
             self.forget_old_sessions();
-            self.wake_stalled_holders();
         }
         if let Some(version) = view.rules_to_raise() {
             let (body, epoch) = (Body::RaiseRules { version }, Some(self.leadership.epoch));
             self.appends.append(body, epoch, Purpose::Rules);
         }
+        is_periodic && self.has_silent_holder()
     }
 
     fn append(&mut self, change: Override<'_>) {

@@ -1,7 +1,6 @@
 //! What the leader does only in its periodic round.
 
 use super::cleanup::Cleanup;
-use crate::protocol::io::event::RegistryCall;
 use crate::protocol::signals::SessionSignal;
 use crate::state::State;
 
@@ -41,27 +40,22 @@ impl Cleanup<'_> {
         }
     }
 
-    /// A live holder ends a release or an inherited split when its hook is overdue, at the latest,
-    /// unless the hook sends heartbeats or the holder has stopped reading. An idle broker notices
-    /// that only when the registry names a record that it has not read, so the leader causes one by
-    /// resigning.
-    pub(super) fn wake_stalled_holders(&mut self) {
+    /// Whether the holder of a release or of an inherited split may have stopped reading: it would
+    /// have ended that by now, unless its hook sends heartbeats. An idle broker notices its fault
+    /// only when the registry names a record that it has not read, and there is none.
+    pub(super) fn has_silent_holder(&self) -> bool {
         let (view, config) = (self.view, &self.view.config);
         let Some(list) = view.members.list() else {
-            return;
+            return false;
         };
         let limit = config.hook_limit.saturating_add(config.in_flight_limit);
-        let is_stuck = view.table.in_flight().any(|(_, row)| {
+        view.table.in_flight().any(|(_, row)| {
             let seen = self.leadership.seen_since(row);
             (row.record.state() == State::Releasing
                 || row.record.holder().is_some() && row.is_unconfirmed())
                 && (1..row.version.get()).contains(&list.newest().get())
                 && row.record.holder() != view.holder()
                 && seen.is_some_and(|since| view.now.since(since) >= limit)
-        });
-        if is_stuck {
-            self.output
-                .call(RegistryCall::Resign(self.leadership.epoch));
-        }
+        })
     }
 }

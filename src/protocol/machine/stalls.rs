@@ -63,6 +63,9 @@ impl Machine {
     /// has read something.
     pub(super) fn leave_if_isolated(&mut self) {
         let read_to = self.view.table.next();
+        if self.view.leaving.is_closing() {
+            return;
+        }
         if self.view.leaving.is_isolated && self.bundles.is_idle() {
             self.view.log.left_at = Some(read_to);
             self.end_session();
