@@ -172,7 +172,7 @@ pub trait Registry: Send + Sync + Debug {
     /// [`Error::SessionLost`] if the session has ended; [`Error::Unavailable`].
     fn drain(&self, session: SessionToken) -> Result<(), Error>;
 
-    /// Resigns as leader. Succeeds if the epoch has already ended.
+    /// Ends an epoch, which need not be the caller's. Succeeds if it has already ended.
     ///
     /// # Errors
     ///

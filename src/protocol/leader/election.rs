@@ -25,11 +25,10 @@ impl Election<'_> {
             return;
         };
         let leader = list.leader();
+        // Another broker may have ended its epoch. A list from before its first entry may lack it.
+        let epoch = leader.map(|leader| leader.epoch);
+        (self.leadership).take_if(|own| epoch > Some(own.epoch) || own.acts && epoch.is_none());
         if let Some(leadership) = self.leadership {
-            if leader.is_some_and(|leader| leader.epoch > leadership.epoch) {
-                *self.leadership = None;
-                return;
-            }
             let listed = self.view.members.answered();
             if !leadership.acts && leadership.acts_from.is_some_and(|from| listed >= from) {
                 leadership.acts = true;

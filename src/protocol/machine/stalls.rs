@@ -13,15 +13,12 @@ impl Machine {
         let (Some(list), Some(own)) = (view.members.list(), view.session.token()) else {
             return;
         };
-        let (own_office, other) = match list.leader() {
-            Some(leader) if leader.session == own => (Some(leader.epoch), None),
-            leader => (None, leader.map(|leader| leader.epoch)),
-        };
+        let leader = list.leader();
         let sample = Sample {
             now: view.now,
             read_to: view.table.next(),
             newest: list.newest(),
-            other_leader: other,
+            leader: leader.map(|leader| leader.epoch),
             // Until it has caught up, any progress in reading counts.
             has_entries_in_flight: self.appends.has_in_flight() || !view.caught_up,
             has_acknowledged: self.appends.has_acknowledged() || !view.caught_up,
@@ -30,13 +27,18 @@ impl Machine {
         if view.log.check(&view.config, sample) {
             self.appends.append_marker();
         }
-        if let Some(epoch) = own_office.filter(|_| view.log.is_stalled()) {
+        let is_in_the_way = view.log.is_stalled()
+            && view.leaving.is_broker
+            && (view.log.is_blind() || !view.held().is_empty());
+        // An election shows whether the log works for others. If it does not, all keep serving.
+        if let Some(leader) = leader.filter(|leader| {
+            view.log.is_stalled() && leader.session == own
+                || is_in_the_way && view.log.predates_stall(leader.epoch)
+        }) {
             self.leadership = None;
-            self.output.call(RegistryCall::Resign(epoch));
+            self.output.call(RegistryCall::Resign(leader.epoch));
         }
-        // If it does not read, it cannot know what it holds.
-        let may_hold = || sample.newest >= sample.read_to || !view.held().is_empty();
-        if view.log.is_isolated(view.now, &view.config) && may_hold() {
+        if is_in_the_way && view.log.is_isolated(view.now, &view.config) {
             view.leaving.is_isolated = true;
             self.touch_own();
         } else if was_stalled && !view.log.is_stalled() {
