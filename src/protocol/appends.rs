@@ -216,6 +216,11 @@ impl Appends {
         }
     }
 
+    /// Whether this broker's step with this version of a bundle is in flight.
+    pub(crate) fn has_step(&self, bundle: &BundleId, row: &Row) -> bool {
+        self.steps.get(bundle) == Some(&row.version)
+    }
+
     /// The purpose for a step with this version of a bundle; none if one is in flight.
     pub(crate) fn begin_step(&mut self, bundle: &BundleId, row: &Row) -> Option<Purpose> {
         let before = self.steps.insert(bundle.clone(), row.version);

@@ -403,7 +403,7 @@ impl Machine {
         Requests {
             view: &self.view,
             holdings: &self.publisher.holdings,
-            queued: &mut self.bundles.runs.waiting,
+            bundles: &mut self.bundles,
             operations: &mut self.operations,
             lookups: &mut self.lookups,
             deferred: &mut self.deferred,

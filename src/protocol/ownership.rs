@@ -137,6 +137,9 @@ impl Ownership<'_> {
             {
                 self.cancel_change(bundle, row)
             }
+            Want::Serve
+                if self.bundles.suspects.contains_key(bundle) && self.mark_opening(bundle, row) => {
+            }
             Want::Serve | Want::Divide(_) => self.acquire(bundle, row, since),
             Want::Release(destination) => self.finish_release(bundle, row, destination),
             Want::TakeOver(session) => self.take_over(bundle, row, session),
@@ -227,7 +230,8 @@ impl Ownership<'_> {
 
     fn acquire(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
         let fence = row.fence;
-        if self.view.leaving.stops_serving() {
+        // A step in flight may be giving the bundle away. Its outcome touches the bundle.
+        if self.view.leaving.stops_serving() || self.appends.has_step(bundle, row) {
             return;
         }
         if self.bundles.awaits_release(bundle) || !self.bundles.runs.ask_slot(self.view, bundle) {
@@ -242,6 +246,7 @@ impl Ownership<'_> {
         }
         self.preparations.on_acquire(self.output, bundle);
         self.on_return(bundle);
+        self.bundles.suspects.remove(bundle);
         let hook = Hook::Acquire {
             bundle: bundle.clone(),
             fence,
@@ -252,19 +257,27 @@ impl Ownership<'_> {
     /// Confirms an assignment before `acquire` has ended, if the leader would soon reassign it, and
     /// then marks the bundle as still being opened.
     fn confirm_if_due(&mut self, bundle: &BundleId, row: &Row, since: Tick) -> bool {
+        let is_due = self.view.now >= self.view.config.confirm_at(since);
+        if is_due && row.record.state() == State::Assigning {
+            self.confirm(bundle, row);
+        } else if is_due {
+            self.mark_opening(bundle, row);
+        }
+        is_due
+    }
+
+    /// Records in the log that an owned bundle is being opened. Returns whether that is possible.
+    fn mark_opening(&mut self, bundle: &BundleId, row: &Row) -> bool {
         let (view, table) = (self.view, &self.view.table);
-        if view.now < view.config.confirm_at(since) {
-            return false;
+        let is_possible = row.record.state() == State::Owned
+            && view.has_offers()
+            && view.needs_owner(bundle)
+            && table.offer(bundle).is_none()
+            && table.merge_partner(bundle).is_none();
+        if is_possible {
+            self.append_step(bundle, row, assigning(Some(Destination::Opening.name())));
         }
-        let has_offer = || table.offer(bundle).is_some() || table.merge_partner(bundle).is_some();
-        match row.record.state() {
-            State::Assigning => self.confirm(bundle, row),
-            State::Owned if view.has_offers() && view.needs_owner(bundle) && !has_offer() => {
-                self.append_step(bundle, row, assigning(Some(Destination::Opening.name())));
-            }
-            _ => {}
-        }
-        true
+        is_possible
     }
 
     /// Whether this broker takes bundles of this namespace.
@@ -338,9 +351,13 @@ impl Ownership<'_> {
             Record::Owned { .. } if has_died && view.is_opening(bundle) => {
                 releasing(row, view.after_crash(bundle))
             }
-            // The log does not show whether it died in `acquire`. After an assignment it will.
-            Record::Owned { .. } if has_died && row.is_unconfirmed() => {
+            // The log does not show whether it died in `acquire`. It must show that next time.
+            Record::Owned { .. } if has_died && row.is_unconfirmed() && !view.has_offers() => {
                 releasing(row, view.or_unassigned(bundle, None))
+            }
+            Record::Owned { .. } if has_died && row.is_unconfirmed() => {
+                self.bundles.suspects.insert(bundle.clone(), ());
+                Record::Owned { owner: session }
             }
             Record::Owned { .. } => Record::Owned { owner: session },
             Record::Releasing { destination, .. } => Record::Releasing {

@@ -19,8 +19,8 @@ use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::ask::Ask;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
-use crate::protocol::io::touched::WaitList;
 use crate::protocol::io::{Request, Ticket};
+use crate::protocol::ownership::bundles::Bundles;
 use crate::protocol::ownership::holdings::Holdings;
 use crate::protocol::requests::awaiting_members::{AwaitingMembers, must_wait};
 use crate::protocol::requests::deferred::{DeferredAssignments, Retry};
@@ -34,8 +34,7 @@ use crate::state::Rejection;
 pub(crate) struct Requests<'a> {
     pub(crate) view: &'a BrokerView,
     pub(crate) holdings: &'a Holdings,
-    /// The bundles that wait for a slot to run a hook.
-    pub(crate) queued: &'a mut WaitList,
+    pub(crate) bundles: &'a mut Bundles,
     pub(crate) operations: &'a mut Operations,
     pub(crate) lookups: &'a mut WaitingLookups,
     pub(crate) deferred: &'a mut DeferredAssignments,

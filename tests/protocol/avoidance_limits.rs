@@ -5,6 +5,7 @@ use crate::roll_out::round;
 use crate::scene::*;
 use deedbook::balance::{Balancer, ByCount, LeaderBalancer, Reported, Schedule};
 use deedbook::planner::{BrokerLoad, Mode, Resource, Strategy};
+use deedbook::protocol::Intervention;
 use deedbook::sim::{Cluster, HookFault, HookKind};
 
 const BROKERS: [&str; 3] = ["a", "b", "c"];
@@ -126,4 +127,60 @@ fn cancellations_at_the_destination_do_not_count_against_it() {
         cluster.protocol(&broker("a")).unwrap().avoided(now),
         [].into()
     );
+}
+
+#[test]
+fn forced_transfer_to_the_owner_withdraws_the_offer() {
+    let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+    slow_hooks(&mut cluster, "b", 5_000);
+    ask(&mut cluster, "a", &bundle, transfer("b"));
+    cluster.advance(seconds(1)).unwrap();
+    let forced = cluster.intervene(&broker("a"), &bundle, Intervention::Transfer(broker("a")));
+    assert_eq!(outcome(&mut cluster, forced), "done");
+    cluster.advance(seconds(30)).unwrap();
+    assert_eq!(held(&cluster, "a"), 1);
+}
+
+#[test]
+fn stuck_trial_holds_up_a_drain_only_for_a_while() {
+    for hook in [HookKind::Release, HookKind::Acquire] {
+        let mut cluster = scene(&["a", "c"], &["a"; 4]);
+        // The first bundle is prepared first, and so becomes the trial.
+        let slow = HookFault::takes(seconds(1)).in_hook(HookKind::Prepare);
+        for index in 1..4 {
+            cluster.break_hooks(slow.clone().for_keys_of(bundle(index, 4)));
+        }
+        cluster.break_hooks(HookFault::retries().in_hook(hook).for_keys_of(bundle(0, 4)));
+        drain_a(&mut cluster);
+        cluster.advance(seconds(120)).unwrap();
+        let is_served = |index| cluster.is_mine(&broker("c"), &bundle(index, 4)).is_some();
+        assert!((1..4).all(is_served), "{hook:?}");
+    }
+}
+
+#[test]
+fn drain_backs_off_from_a_prepare_that_kills_its_process() {
+    let mut cluster = scene(&["a", "c"], &["a"]);
+    cluster.break_hooks(HookFault::crashes().in_hook(HookKind::Prepare));
+    drain_a(&mut cluster);
+    let mut sessions = std::collections::BTreeSet::new();
+    for _ in 0..600 {
+        cluster.advance(seconds(1)).unwrap();
+        sessions.extend(cluster.members().session_of(&broker("c")));
+    }
+    // Waits from 10 s that double allow six offers. Each may kill a second process too.
+    assert!(sessions.len() <= 1 + 2 * 6, "{}", sessions.len());
+}
+
+#[test]
+fn broker_reclaims_its_bundles_after_every_restart() {
+    let mut config = config();
+    config.reclaim_grace = seconds(60);
+    let builder = Cluster::builder(1).rules(2).config(config);
+    let mut cluster = own(cluster_with(builder, &BROKERS), &["c"; 6]);
+    for _ in 0..4 {
+        cluster.restart(&broker("c"));
+        cluster.advance(seconds(30)).unwrap();
+        assert_eq!(held(&cluster, "c"), 6);
+    }
 }

@@ -152,3 +152,20 @@ fn suspend_stops_a_bundle_that_kills_its_brokers() {
     cluster.advance(seconds(1_000)).unwrap();
     assert_eq!(row(&cluster, &bundle), suspended);
 }
+
+#[test]
+fn suspend_waits_for_an_acquire_and_its_release() {
+    for asked in ["a", "b"] {
+        let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+        slow_hooks(&mut cluster, "b", 5_000);
+        ask(&mut cluster, "a", &bundle, transfer("b"));
+        until(&mut cluster, seconds(10), &bundle, State::Assigning);
+        let assigned = cluster.now();
+        cluster.advance(seconds(1)).unwrap();
+        assert_eq!(
+            intervene(&mut cluster, asked, Intervention::Suspend),
+            "done"
+        );
+        assert!(cluster.now().since(assigned) >= seconds(10), "{asked}");
+    }
+}

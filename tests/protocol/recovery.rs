@@ -74,7 +74,9 @@ fn drain_towards_a_broken_broker_leaves_the_bundles_served() {
             (least, sum) = (least.min(served), sum + served);
         }
         // Without offers the destination cannot ask for one bundle at a time.
-        assert!(!PREPARES || least >= 11, "{fault:?}: {least}");
+        // A restarted destination may begin a trial before the last bundle is back.
+        let at_risk = if fault == HookFault::crashes() { 2 } else { 1 };
+        assert!(!PREPARES || least >= 12 - at_risk, "{fault:?}: {least}");
         assert!(sum >= 120 * 12 * 3 / 4, "{fault:?}: {sum}");
     }
 }
@@ -308,4 +310,41 @@ fn lookup_does_not_create_fixed_partitions() {
     };
     let refused = Answer::Refused(Refused::UnknownNamespace { namespace });
     assert_eq!(answer(&mut cluster, "a", request), refused);
+}
+
+#[test]
+fn isolated_broker_leaves_although_a_release_never_ends() {
+    let mut cluster = owned_by(&["a", "b"], &["b", "b"]);
+    let stuck = HookFault::retries().in_hook(HookKind::Release);
+    cluster.break_hooks(stuck.for_keys_of(bundle(0, 2)));
+    cluster.cut_log(&broker("b"), seconds(3_600));
+    cluster.add_broker(&broker("c"));
+    cluster.advance(seconds(240)).unwrap();
+    assert_eq!(served(&cluster, 2), 2);
+}
+
+#[test]
+fn membership_changes_during_an_outage_of_the_log_cost_no_bundle() {
+    for seed in 0..6 {
+        let names = ["a", "b", "c", "d"];
+        let mut cluster = own(cluster_with(seeded(seed), &names), &names[..3]);
+        for name in names {
+            cluster.cut_log(&broker(name), seconds(600));
+        }
+        cluster.crash(&broker("d"));
+        cluster.advance(seconds(400)).unwrap();
+        assert_eq!(served(&cluster, 3), 3, "seed {seed}");
+    }
+}
+
+#[test]
+fn place_waits_for_the_takeover_from_a_dead_owner() {
+    let mut config = config();
+    config.reclaim_grace = seconds(20);
+    let mut cluster = own(cluster_with(seeded(1).config(config), &["a", "b"]), &["b"]);
+    cluster.crash(&broker("b"));
+    cluster.advance(seconds(15)).unwrap();
+    let answer = change(&mut cluster, "a", &bundle(0, 1), PLACE);
+    assert_eq!(answer.outcome(), "done");
+    assert_eq!(server(&cluster, &bundle(0, 1)).as_deref(), Some("a"));
 }

@@ -146,7 +146,7 @@ impl Failures {
     }
 
     /// An offer has ended without a handover.
-    pub(super) fn on_offer_failed(&mut self, bundle: &BundleId, broker: &BrokerId) {
+    pub(crate) fn on_offer_failed(&mut self, bundle: &BundleId, broker: &BrokerId) {
         let failure = self.0.entry(bundle.clone()).or_default();
         if failure.confirmation.is_some() {
             *failure = Failure::default();

@@ -16,8 +16,7 @@ impl Cleanup<'_> {
         let view = self.view;
         for namespace in view.table.facts().namespaces.keys() {
             if let Some((_, session)) = SessionSignal::parse(namespace)
-                && (view.members.list()).is_some_and(|list| !list.is_alive(session))
-                && view.members.is_newer_than(view.version_of(namespace))
+                && view.has_ended(session, view.version_of(namespace))
             {
                 self.appends.clear_signal(view, namespace.clone());
             }

@@ -221,7 +221,7 @@ impl Protocol {
     /// with the log, can use it, and has not closed.
     #[must_use]
     pub fn is_ready(&self, now: Tick) -> bool {
-        self.machine.view.is_certain(now) && !self.machine.view.log.is_stalled()
+        self.machine.view.is_ready_at(now)
     }
 
     /// Whether the log has been read to its end once.

@@ -90,8 +90,12 @@ impl Machine {
         if news.has_arrival {
             // The new broker may take what the others did not.
             for (bundle, last) in &mut self.bundles.tried {
-                last.next_at = view.now;
-                self.output.set(view.now, Timer::Reconcile(bundle.clone()));
+                let failure = self.destinations.tracker.failures.get(bundle);
+                let is_untried = |broker| failure.is_none_or(|it| !it.brokers.contains(broker));
+                if view.members.destinations().iter().any(is_untried) {
+                    last.next_at = view.now;
+                    self.output.set(view.now, Timer::Reconcile(bundle.clone()));
+                }
             }
         }
         let Some(list) = self.view.members.list() else {
@@ -185,7 +189,7 @@ impl Machine {
         if self.view.session.end() {
             let table = &self.view.table;
             (self.view.session).prune(|token| table.holders().any(|it| it.session == token));
-            self.view.leaving.is_isolated = false;
+            self.view.leaving.isolated_until = None;
             self.leadership = None;
             self.requests().on_session_lost();
             self.appends.forget();

@@ -39,7 +39,8 @@ impl Machine {
             self.output.call(RegistryCall::Resign(leader.epoch));
         }
         if is_in_the_way && view.log.is_isolated(view.now, &view.config) {
-            view.leaving.is_isolated = true;
+            let deadline = view.now.after(view.config.hook_limit);
+            view.leaving.isolated_until.get_or_insert(deadline);
             self.touch_own();
         } else if was_stalled && !view.log.is_stalled() {
             self.touch_own();
@@ -68,7 +69,8 @@ impl Machine {
         if self.view.leaving.is_closing() {
             return;
         }
-        if self.view.leaving.is_isolated && self.bundles.is_idle() {
+        let is_due = |deadline| self.bundles.is_idle() || self.view.now >= deadline;
+        if self.view.leaving.isolated_until.is_some_and(is_due) {
             self.view.log.left_at = Some(read_to);
             self.end_session();
         } else if (self.view.log.left_at)

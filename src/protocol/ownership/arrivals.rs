@@ -4,12 +4,18 @@
 //! From a drained broker they arrive one at a time, until this broker has served one of them. So a
 //! broker that cannot acquire interrupts one bundle, which then goes back.
 
+use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::protocol::ownership::bundles::Stage;
+use crate::protocol::session::view::BrokerView;
 use std::collections::VecDeque;
 
 /// The most prepared bundles on their way from one broker to this one.
 const ARRIVING_MAX: usize = 500;
+
+/// The most trials at once. Another one begins if the last is stuck, because that bundle may be at
+/// fault.
+const TRIALS_MAX: usize = 3;
 
 /// The prepared bundles, from the end of their hook until this broker owns them.
 #[derive(Debug, Default)]
@@ -27,44 +33,69 @@ struct Source {
     arriving: usize,
     waiting: VecDeque<BundleId>,
     is_trial: bool,
+    /// When the last bundle got its turn.
+    admitted_at: Tick,
 }
 
 impl Source {
-    const fn has_room(&self) -> bool {
-        self.arriving < if self.is_trial { 1 } else { ARRIVING_MAX }
+    /// Gives the next waiting bundle its turn, if there is room.
+    fn admit(&mut self, view: &BrokerView) -> Option<BundleId> {
+        let patience = (view.config.hook_limit).saturating_add(view.config.in_flight_limit);
+        let most = match self.is_trial {
+            false => ARRIVING_MAX,
+            true if view.now.since(self.admitted_at) >= patience => TRIALS_MAX,
+            true => 1,
+        };
+        let next = (self.arriving < most).then(|| self.waiting.pop_front())??;
+        (self.arriving, self.admitted_at) = (self.arriving + 1, view.now);
+        Some(next)
     }
 }
 
 impl Arrivals {
     /// Whether it is the bundle's turn. If not, it waits for it.
-    pub(crate) fn ask_turn(&mut self, bundle: &BundleId, from: &BrokerId, is_drain: bool) -> bool {
-        let (_, has_turn) = self.bundles.entry(bundle.clone()).or_insert_with(|| {
+    pub(crate) fn ask_turn(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        from: &BrokerId,
+    ) -> bool {
+        let (from, has_turn) = self.bundles.entry(bundle.clone()).or_insert_with(|| {
             let source = self.sources.entry(from.clone()).or_default();
-            source.is_trial = is_drain && !self.proven_to.contains(from);
-            let has_turn = source.has_room();
-            if has_turn {
-                source.arriving += 1;
-            } else {
-                source.waiting.push_back(bundle.clone());
-            }
-            (from.clone(), has_turn)
+            source.is_trial = view.is_standby(from) && !self.proven_to.contains(from);
+            source.waiting.push_back(bundle.clone());
+            (from.clone(), false)
         });
+        if let Some(source) = self.sources.get_mut(from)
+            && source.waiting.front() == Some(bundle)
+        {
+            *has_turn = source.admit(view).is_some();
+        }
         *has_turn
     }
 
     /// The bundle has arrived, or does not come. Returns those that get their turn.
     pub(crate) fn end_turn(
         &mut self,
+        view: &BrokerView,
         bundle: &BundleId,
         stage: impl FnOnce() -> Option<Stage>,
     ) -> Vec<BundleId> {
         let mut admitted = Vec::new();
-        let Some((from, true)) = self.bundles.get(bundle).cloned() else {
+        let Some((from, has_turn)) = self.bundles.get(bundle).cloned() else {
             return admitted;
         };
         let Some(source) = self.sources.get_mut(&from) else {
             return admitted;
         };
+        if !has_turn {
+            // Behind a stuck trial it would keep the next one from beginning.
+            if source.is_trial {
+                source.waiting.retain(|other| other != bundle);
+                self.bundles.remove(bundle);
+            }
+            return admitted;
+        }
         match source.is_trial.then(stage).flatten() {
             Some(Stage::Acquiring { .. }) => return admitted,
             Some(Stage::Acquired { .. }) => {
@@ -75,10 +106,7 @@ impl Arrivals {
         }
         self.bundles.remove(bundle);
         source.arriving -= 1;
-        while source.has_room()
-            && let Some(next) = source.waiting.pop_front()
-        {
-            source.arriving += 1;
+        while let Some(next) = source.admit(view) {
             self.bundles.insert(next.clone(), (from.clone(), true));
             admitted.push(next);
         }

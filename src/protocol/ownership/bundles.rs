@@ -10,8 +10,8 @@ use crate::protocol::io::timers::Timer;
 use crate::protocol::io::touched::Touched;
 use crate::protocol::ownership::hook_runs::HookRuns;
 use crate::protocol::session::view::BrokerView;
-use crate::state::{Row, State};
-use crate::table::{RowChange, Transition};
+use crate::state::{Record, Row, State};
+use crate::table::{Destination, RowChange, Transition};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -22,6 +22,8 @@ pub(crate) struct Bundles {
     pub(crate) runs: HookRuns,
     /// The bundles that this broker has, but must not open yet.
     pub(crate) backoffs: IdMap<BundleId, Backoff>,
+    /// The reclaimed bundles that an earlier process may have died opening.
+    pub(crate) suspects: IdMap<BundleId, ()>,
     /// The last try to give each bundle away.
     pub(crate) tried: IdMap<BundleId, Try>,
     touched: Touched,
@@ -150,6 +152,11 @@ impl Bundles {
         {
             self.backoffs.remove(bundle);
         }
+        if !self.suspects.is_empty()
+            && (change.after.as_ref()).is_none_or(|row| !row.is_served_by(view.holder()))
+        {
+            self.suspects.remove(bundle);
+        }
         // A forced command has made this broker give the bundle up while its hook runs.
         if by == Some(&view.me)
             && self.stage(bundle).is_some_and(Stage::is_running)
@@ -225,6 +232,13 @@ impl Bundles {
 
     pub(crate) fn is_overdue(&self, bundle: &BundleId) -> bool {
         self.runs.is_overdue(bundle)
+    }
+
+    /// Whether a change may take an assignment from this broker. A suspension waits for its hooks.
+    pub(crate) fn may_reassign(&self, bundle: &BundleId, next: &Record) -> bool {
+        next.destination().map(Destination::of) != Some(Destination::Suspended)
+            || self.stage(bundle).is_none()
+            || self.is_overdue(bundle)
     }
 
     /// Whether nothing is open, except for bundles with an overdue hook.

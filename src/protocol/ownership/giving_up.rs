@@ -104,9 +104,10 @@ impl Ownership<'_> {
                 is_holder && view.has_offers()
             }
             (Record::Releasing { .. }, Some(Record::Assigning { .. } | Record::Free)) => is_holder,
-            (Record::Assigning { destination }, Some(Record::Assigning { .. } | Record::Free)) => {
-                *destination == view.me
-            }
+            (
+                Record::Assigning { destination },
+                Some(next @ (Record::Assigning { .. } | Record::Free)),
+            ) => *destination == view.me && self.bundles.may_reassign(&change.bundle, next),
             _ => false,
         };
         if let Some(next) = change.next.clone().filter(|_| is_mine) {
@@ -157,7 +158,7 @@ impl Ownership<'_> {
         last.next_at = self.view.now.after(last.wait);
     }
 
-    /// The bundle is acquired. If this broker had given it away, the next try can wait.
+    /// A try to give the bundle away, if there was one, has cost a pause or a process.
     pub(super) fn on_return(&mut self, bundle: &BundleId) {
         if self.bundles.tried.contains_key(bundle) {
             self.delay_next_try(bundle, RETURN_INTERVALS);

@@ -2,7 +2,7 @@
 //! the bundle stays as it was.
 
 use super::{Ownership, releasing};
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::{BrokerId, BundleId, SessionToken};
 use crate::protocol::destinations::Rank;
 use crate::protocol::io::hook::Origin;
 use crate::protocol::ownership::preparations::Readiness;
@@ -21,7 +21,11 @@ impl Ownership<'_> {
             let stage = || {
                 (self.bundles.stage(bundle).cloned()).filter(|_| !self.bundles.is_overdue(bundle))
             };
-            for next in self.preparations.arrivals.end_turn(bundle, stage) {
+            for next in self
+                .preparations
+                .arrivals
+                .end_turn(self.view, bundle, stage)
+            {
                 self.bundles.touch(&next);
             }
         }
@@ -56,10 +60,7 @@ impl Ownership<'_> {
         }
         let source = from.clone();
         if self.prepare(bundle, row, [bundle.clone()], &Origin::Transfer { source })
-            && self
-                .preparations
-                .arrivals
-                .ask_turn(bundle, from, self.view.is_standby(from))
+            && self.preparations.arrivals.ask_turn(self.view, bundle, from)
         {
             self.append_step(bundle, row, releasing(row, Some(self.view.me.clone())));
         }
@@ -69,7 +70,22 @@ impl Ownership<'_> {
     fn watch_offer(&mut self, bundle: &BundleId, row: &Row, destination: &BrokerId) {
         let view = self.view;
         self.preparations.watch(view, bundle, row);
-        let is_gone = view.members.is_newer_than(row.version) && !view.is_destination(destination);
+        let session = view
+            .members
+            .list()
+            .and_then(|list| list.session_of(destination));
+        // Its process may have died in `prepare`, and the next one would too.
+        let has_died = view.members.is_newer_than(row.version)
+            && session
+                .is_none_or(|now| view.session.is_in_log && now > SessionToken::at(row.version));
+        if has_died && !self.appends.has_step(bundle, row) {
+            (self.destinations.tracker.failures).on_offer_failed(bundle, destination);
+            if view.leaving.is_standby() {
+                self.on_return(bundle);
+            }
+        }
+        let is_gone = has_died
+            || view.members.is_newer_than(row.version) && !view.is_destination(destination);
         // A drain risks only a probe on a broker that fails to acquire.
         let is_risky = view.leaving.is_standby()
             && self.destinations.rank(view, destination) == Rank::CannotAcquire

@@ -37,7 +37,7 @@ impl Requests<'_> {
             Some(answer) => self.output.answer_lookup(ticket, answer),
             None => {
                 let bundle = question.bundle(self.view);
-                self.queued.prioritize(&bundle);
+                self.bundles.runs.waiting.prioritize(&bundle);
                 self.lookups.wait(ticket, question, bundle);
             }
         }

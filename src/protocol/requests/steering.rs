@@ -122,7 +122,17 @@ impl Requests<'_> {
         let arrival = assigning(target.clone());
         match &row.record {
             record if *record == arrival => Step::Follow,
-            Record::Owned { owner } if Some(&owner.broker) == target.as_ref() => Step::Follow,
+            Record::Owned { owner } if Some(&owner.broker) == target.as_ref() => {
+                let is_offered = view
+                    .table
+                    .destination(bundle)
+                    .is_some_and(|to| !to.is_probe())
+                    || view.table.merge_partner(bundle).is_some();
+                match is_offered && steering.reach == Reach::Forced {
+                    true => Step::Append(row.record.clone()),
+                    false => Step::Follow,
+                }
+            }
             Record::Deleted => Step::Superseded,
             _ if target.is_some() && !view.is_live(bundle.namespace()) => Step::Superseded,
             Record::Free => Step::Append(arrival),
@@ -132,6 +142,12 @@ impl Requests<'_> {
                 }
                 _ => Step::Superseded,
             },
+            Record::Assigning { destination } if *destination == view.me => {
+                if self.bundles.may_reassign(bundle, &arrival) {
+                    self.appends.append_step(bundle, row, arrival);
+                }
+                Step::Wait
+            }
             Record::Assigning { .. } => Step::Append(arrival),
             Record::Owned { .. } => Step::Append(releasing(row, target)),
             Record::Splitting { source, .. } => {

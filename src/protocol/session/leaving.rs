@@ -1,5 +1,6 @@
 //! Whether this broker leaves: because its process closes, or because it is drained.
 
+use crate::clock::Tick;
 use crate::ids::SessionToken;
 
 /// How far this broker has left.
@@ -12,8 +13,8 @@ pub(crate) struct Leaving {
     pub(crate) undraining: Option<SessionToken>,
     /// Whether a member list has shown this process without the mark. A guest always has it.
     pub(crate) is_broker: bool,
-    /// Whether the session is about to end, because this broker alone cannot use the log.
-    pub(crate) is_isolated: bool,
+    /// By when the session ends, if this broker alone cannot use the log.
+    pub(crate) isolated_until: Option<Tick>,
     closing: Option<Closing>,
 }
 
@@ -101,7 +102,7 @@ impl Leaving {
     }
 
     pub(crate) fn stops_serving(&self) -> bool {
-        self.has_reached(Phase::Releasing) || self.is_isolated
+        self.has_reached(Phase::Releasing) || self.isolated_until.is_some()
     }
 
     pub(crate) fn is_ending(&self) -> bool {

@@ -61,7 +61,9 @@ impl LogHealth {
     /// Whether it has stalled while the log works for others. A new leader has to append, and would
     /// have resigned by now if it could not.
     pub(crate) fn is_isolated(&self, now: Tick, config: &Config) -> bool {
-        let limit = config.in_flight_limit.saturating_add(config.session_ttl);
+        let limit = config
+            .in_flight_limit
+            .saturating_add(config.session_ttl * 2);
         let successor = self.stall.as_ref().and_then(|stall| stall.successor);
         successor.is_some_and(|(_, since)| now.since(since) > limit)
     }

@@ -94,7 +94,11 @@ impl BrokerView {
 
     /// Whether this broker may act, and can append.
     pub(crate) fn is_ready(&self) -> bool {
-        self.is_certain(self.now) && !self.log.is_stalled()
+        self.is_ready_at(self.now)
+    }
+
+    pub(crate) fn is_ready_at(&self, now: Tick) -> bool {
+        self.is_certain(now) && !self.log.is_stalled() && self.leaving.isolated_until.is_none()
     }
 
     /// Whether this broker confirms assignments before it acquires, because it has not read the
@@ -143,6 +147,12 @@ impl BrokerView {
             None => SessionEnd::Unknown,
         };
         self.config.takeover_delay_after(end)
+    }
+
+    /// Whether the member list shows that a session, which the entry at `seen` names, has ended.
+    pub(crate) fn has_ended(&self, session: SessionToken, seen: Position) -> bool {
+        self.members.is_newer_than(seen)
+            && (self.members.list()).is_some_and(|list| !list.is_alive(session))
     }
 
     /// Whether the ownership with this fence is still the current one.

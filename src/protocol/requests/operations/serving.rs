@@ -156,6 +156,7 @@ impl Wait {
                 destination != Some(Destination::Suspended)
             }
             _ if holder.is_some() && holder == view.holder() => !bundles.serves(bundle, row.fence),
+            _ if holder.is_some_and(|holder| view.has_ended(holder.session, row.version)) => true,
             (Record::Owned { .. }, _) if destination.is_some_and(Destination::is_probe) => {
                 self.probed = Some(row.fence);
                 true
