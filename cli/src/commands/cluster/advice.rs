@@ -50,7 +50,7 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
     let has = |role| overview.brokers.iter().any(|of| of.role == role);
     let has_destination = has(Role::Leads) || has(Role::Serves);
     if !has_destination && has(Role::Leaves) {
-        let text = "Every live broker is draining, so bundles without an owner cannot be served.";
+        let text = "Every live broker is draining, so free bundles cannot be served.";
         let advice = "Start a broker, or end a drain with `deedbook cluster undrain`.";
         problems.push(problem("all_draining", text, advice));
     } else if !has_destination {
@@ -152,8 +152,14 @@ fn unserved(overview: &Overview) -> Option<Problem> {
         many => format!("{many} bundles are not served. {bundle} has been {longest}."),
     };
     let advice = match longest.error {
-        Some(_) => "Fix the cause of the error. The brokers keep retrying, with backoff.",
-        None => "If this lasts, find out what the broker's hooks are waiting for.",
+        Some(_) if longest.hook != Some("release") => {
+            "Fix the cause of the error. The brokers keep retrying, with backoff; `suspend` stops \
+             that."
+        }
+        _ => {
+            "If this lasts, find out what the broker's hooks are waiting for. `transfer --force` \
+             does not wait for them, and may lose unflushed writes."
+        }
     };
     Some(problem("unserved", text, advice))
 }
@@ -178,6 +184,10 @@ fn stuck_bundle(of: &InFlight, rules: u32) -> Problem {
     let waits_for = of.waits_for.as_ref().map(ToString::to_string);
     let broker = waits_for.unwrap_or_else(|| "a broker".to_owned());
     let (what, advice) = match of.state.as_str() {
+        "assigning" if of.waits_for.is_none() => (
+            "it waits for a broker".to_owned(),
+            "Start a broker that the constraints allow to have it.".to_owned(),
+        ),
         "assigning" => (
             format!("{broker} has not accepted it"),
             format!(

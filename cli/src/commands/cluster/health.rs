@@ -4,6 +4,7 @@ use crate::moment::length;
 use crate::text::count;
 use deedbook::channel::Health;
 use deedbook::ids::{BrokerId, BundleId};
+use deedbook::state::State;
 use deedbook::table::{Destination, Table};
 use serde::Serialize;
 use std::cmp::Reverse;
@@ -30,8 +31,10 @@ pub(super) struct Hooks {
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Unserved {
     pub(super) bundle: BundleId,
-    /// The broker that is to serve it.
+    /// The broker that is releasing it or is to serve it, or else the last one that tried.
     pub(super) broker: BrokerId,
+    /// The hook of that broker that it waits for; none while it waits for the leader.
+    pub(super) hook: Option<&'static str>,
     /// For how long, over all attempts.
     pub(super) seconds: u64,
     pub(super) failed_attempts: u32,
@@ -70,13 +73,20 @@ impl Hooks {
                     continue;
                 };
                 let holder = record.holder().map(|holder| &holder.broker);
-                let next = record
-                    .destination()
-                    .and_then(|name| Destination::of(name).broker());
-                let broker = next.or(holder).unwrap_or(&one.broker);
+                let next = record.destination().map(Destination::of);
+                let hook = match (record.state(), next) {
+                    (State::Releasing, _) => Some("release"),
+                    (State::Free | State::Deleted, _) | (_, Some(Destination::Suspended)) => {
+                        continue;
+                    }
+                    (_, Some(Destination::Unassigned { .. })) => None,
+                    _ => Some("acquire"),
+                };
+                let broker = holder.or(next.and_then(Destination::broker));
                 let merged = bundles.entry(one.bundle.clone()).or_insert(Unserved {
                     bundle: one.bundle,
-                    broker: broker.clone(),
+                    broker: broker.unwrap_or(&one.broker).clone(),
+                    hook,
                     seconds: 0,
                     failed_attempts: 0,
                     error: None,
@@ -126,9 +136,12 @@ impl fmt::Display for Unserved {
             "unserved for {}",
             length(Duration::from_secs(self.seconds))
         )?;
-        match (&self.error, &self.error_broker) {
-            (Some(error), Some(broker)) => {
-                let attempts = count(self.failed_attempts.max(1), "failed attempt");
+        let attempts = count(self.failed_attempts.max(1), "failed attempt");
+        match (self.hook, &self.error, &self.error_broker) {
+            (Some("release"), ..) => write!(f, "; {} is still releasing it", self.broker),
+            (None, Some(error), _) => write!(f, " after {attempts}: {error:?}"),
+            (None, None, _) => f.write_str("; it waits for a broker"),
+            (_, Some(error), Some(broker)) => {
                 write!(f, " after {attempts}; the error on {broker} is {error:?}")
             }
             _ => write!(f, "; {} is still opening it", self.broker),

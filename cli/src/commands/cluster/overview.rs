@@ -42,6 +42,8 @@ pub(super) struct Overview {
     pub(super) namespaces: usize,
     pub(super) bundles: usize,
     pub(super) free: usize,
+    /// The bundles that an operator keeps out of service.
+    pub(super) suspended: Vec<BundleId>,
     /// Whether operators let leaders balance.
     pub(super) balancing: bool,
     /// The version of the rules that the log follows.
@@ -233,6 +235,9 @@ impl Overview {
             namespaces: namespaces.filter(|name| !is_signal(name)).count(),
             bundles: bundles().count(),
             free: bundles().filter(free).count(),
+            suspended: (bundles().filter(|(_, row)| is_suspended(row)))
+                .map(|(bundle, _)| bundle.clone())
+                .collect(),
             balancing: !is_balancing_off(table),
             rules: table.facts().rules_version,
             offers: offers(story, now),
@@ -247,6 +252,11 @@ impl Overview {
             history_from: story.times.first(),
         })
     }
+}
+
+fn is_suspended(row: &Row) -> bool {
+    let destination = row.record.destination().map(Destination::of);
+    row.record.holder().is_none() && destination == Some(Destination::Suspended)
 }
 
 /// The namespaces that have unheld bundles and no live broker, and the other free job partitions.
@@ -377,6 +387,7 @@ fn offers(story: &Story, now: UnixTime) -> Vec<Offered> {
 /// What is in flight, the longest first.
 fn in_flight(story: &Story, now: UnixTime) -> Vec<InFlight> {
     let mut rows: Vec<_> = story.table().in_flight().collect();
+    rows.retain(|(_, row)| !is_suspended(row));
     let began = |(bundle, row): &(&BundleId, &Row)| {
         let begun = story.moves.begun(bundle);
         begun.map_or(row.version, |begun| begun.at)

@@ -64,6 +64,13 @@ impl Display for Overview {
         if self.free > 0 {
             writeln!(f, "\n{}", free(self.free))?;
         }
+        if let Some(first) = self.suspended.first() {
+            let which = match self.suspended.len() {
+                1 => format!("{first} is"),
+                many => format!("{first} and {} are", count(many - 1, "other bundle")),
+            };
+            writeln!(f, "\n{which} suspended until `resume`.")?;
+        }
         writeln!(f, "\n{}", self.rules_in_words())?;
         self.write_hooks(f)?;
         self.write_offers(f)?;

@@ -35,7 +35,7 @@ impl OwnershipHandler for Opens {
 struct World(Etcd);
 
 impl World {
-    fn join(&self, name: &str, handler: Opens) -> Channel {
+    fn join(&self, name: &str, handler: impl OwnershipHandler) -> Channel {
         let cluster = self.0.connect(patient());
         let broker = Channel::join(cluster, name.parse().unwrap());
         let broker = broker.handler(handler).start().unwrap();
@@ -129,6 +129,52 @@ fn a_failing_hook_is_named_with_its_broker_and_its_error() {
         let failed = world.status()["failed_hooks"][0].take();
         failed["broker"] == "broken:1" && failed["hook"] == "acquire"
     });
+}
+
+/// Leaves every `release` to the test.
+struct Flushes(Sender<Completion>);
+
+impl OwnershipHandler for Flushes {
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        self.0.send(done).unwrap();
+    }
+}
+
+#[test]
+fn status_blames_the_source_for_a_stuck_release_and_lists_a_suspended_bundle() {
+    let (world, bundle) = (World(Etcd::one()), BUNDLE.parse().unwrap());
+    let (sender, releases) = mpsc::channel();
+    let source = world.join("a:1", Flushes(sender));
+    source.place(&bundle).wait_result().unwrap();
+    let (destination, acquires) = world.slow("b:1");
+    drop(source.transfer(&bundle, &"b:1".parse().unwrap()));
+    let _stuck = releases.recv_timeout(PATIENCE).unwrap();
+    until("it is reported", PATIENCE, || {
+        let unserved = world.status()["unserved"][0].take();
+        unserved["broker"] == "a:1" && unserved["hook"] == "release"
+    });
+    let (said, _) = world.run(&["status"]);
+    assert!(
+        said.contains("a:1 is still releasing it") && said.contains("--force"),
+        "{said}"
+    );
+
+    let forced = destination
+        .on(&bundle)
+        .force_transfer("b:1".parse().unwrap());
+    acquires.recv_timeout(PATIENCE).unwrap().done();
+    forced.wait_result().unwrap();
+    destination.on(&bundle).suspend().wait_result().unwrap();
+    let status = world.status();
+    assert_eq!(status["suspended"][0], BUNDLE);
+    assert!(
+        status["in_flight"][0].is_null() && status["unserved"][0].is_null(),
+        "{status}"
+    );
 }
 
 /// Prints each bundle that it starts to serve.
