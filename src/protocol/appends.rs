@@ -395,7 +395,7 @@ impl Appends {
                 Purpose::End(name) | Purpose::Signal(name) => _ = self.namespaces.remove(name),
                 Purpose::Rules => self.raises_rules = false,
                 Purpose::Marker => self.has_marker = false,
-                Purpose::Operation(_) | Purpose::Steering | Purpose::LeaderStarted => {}
+                Purpose::Operation(_) | Purpose::LeaderStarted => {}
             }
         }
         ended

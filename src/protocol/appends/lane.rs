@@ -24,8 +24,6 @@ pub(crate) enum Purpose {
     LeaderStarted,
     /// The leader ends a namespace that is being deleted.
     End(Namespace),
-    /// A step of a steered command. The row shows its outcome.
-    Steering,
     /// A signal is set or cleared.
     Signal(Namespace),
     /// The leader raises the protocol version.

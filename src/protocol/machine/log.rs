@@ -251,8 +251,8 @@ impl Machine {
                     self.output.set(again, Timer::Reconcile(bundle));
                 }
             },
-            // Their authors try again later.
-            Purpose::Signal(_) | Purpose::Steering => {}
+            // The next member list retries it.
+            Purpose::Signal(_) => {}
             Purpose::Marker if matches!(resolution, Resolution::Refused(_)) => {}
             Purpose::Marker => self.touch_own(),
             Purpose::LeaderStarted => self.on_leader_started(&resolution),

@@ -6,7 +6,7 @@
 //! stops serving before its bundle moves.
 
 use crate::ids::{BundleId, Position};
-use crate::protocol::appends::lane::{OperationId, Purpose};
+use crate::protocol::appends::lane::OperationId;
 use crate::protocol::destinations::Rank;
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::ask::Intervention;
@@ -14,7 +14,7 @@ use crate::protocol::io::timers::Timer;
 use crate::protocol::ownership::{assigning, releasing};
 use crate::protocol::requests::Requests;
 use crate::protocol::requests::goal::{Goal, Reach, Steering, Subject};
-use crate::state::{Change, OFFERS_SINCE, Record, Row, State};
+use crate::state::{OFFERS_SINCE, Record, Row, State};
 use crate::table::Destination;
 
 /// What a steered command does about the current row.
@@ -86,24 +86,16 @@ impl Requests<'_> {
                 }
                 _ => self.next_step(bundle, row, &goal, steering),
             });
-            match step {
-                Step::Append(next) => {
-                    let (bundle, expected) = (bundle.clone(), Row::version_of(row));
-                    // The party may miss the request.
-                    let again = view.now.after(view.config.retry_interval);
-                    self.output.set(again, Timer::Reconcile(bundle.clone()));
-                    let sent = Some((expected, view.now));
+            match (step, row) {
+                // A rejection brings the broker back here, because the party may miss the request.
+                (Step::Append(next), Some(row)) => {
+                    let sent = Some((row.version, view.now));
                     (self.operations).set_steering(id, Some(Steering { sent, ..steering }));
-                    let change = Change {
-                        bundle,
-                        expected,
-                        next: Some(next),
-                    };
-                    self.appends.append_change(change, Purpose::Steering);
+                    self.appends.append_step(bundle, row, next);
                 }
-                Step::Wait => {}
-                Step::Follow => self.operations.set_steering(id, None),
-                Step::Superseded => {
+                (Step::Wait, _) => {}
+                (Step::Follow, _) => self.operations.set_steering(id, None),
+                _ => {
                     let row = row.cloned();
                     (self.operations).finish(self.output, id, &Answer::Superseded { row });
                 }
@@ -142,10 +134,9 @@ impl Requests<'_> {
                 }
                 _ => Step::Superseded,
             },
-            Record::Assigning { destination } if *destination == view.me => {
-                if self.bundles.may_reassign(bundle, &arrival) {
-                    self.appends.append_step(bundle, row, arrival);
-                }
+            Record::Assigning { destination }
+                if *destination == view.me && !self.bundles.may_reassign(bundle, &arrival) =>
+            {
                 Step::Wait
             }
             Record::Assigning { .. } => Step::Append(arrival),

@@ -152,9 +152,8 @@ impl Wait {
         }
         let destination = view.table.destination(bundle);
         match (&row.record, view.table.offer(bundle)) {
-            (Record::Assigning { .. } | Record::Releasing { .. }, _) => {
-                destination != Some(Destination::Suspended)
-            }
+            (Record::Assigning { .. }, _) => destination != Some(Destination::Suspended),
+            (Record::Releasing { .. }, _) => true,
             _ if holder.is_some() && holder == view.holder() => !bundles.serves(bundle, row.fence),
             _ if holder.is_some_and(|holder| view.has_ended(holder.session, row.version)) => true,
             (Record::Owned { .. }, _) if destination.is_some_and(Destination::is_probe) => {
