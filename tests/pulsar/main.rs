@@ -2,6 +2,7 @@
 //! reports.
 #![cfg(test)]
 
+mod histories;
 mod ownership_logs;
 mod recorded_decisions;
 mod reports;

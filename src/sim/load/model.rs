@@ -46,6 +46,8 @@ pub(super) struct Moment {
     pub(super) from: Duration,
     pub(super) machines: BTreeMap<BrokerId, Machine>,
     pub(super) demands: Demands,
+    /// The bundles of each broker in the reports; empty for a described cluster.
+    pub(super) owners: BTreeMap<BrokerId, BTreeSet<BundleId>>,
 }
 
 /// What the bundles of one namespace have in common.
@@ -80,6 +82,9 @@ impl LoadModel {
             from,
             machines: Machine::all_from(reports),
             demands: Demands::reported(reports),
+            owners: (reports.brokers.iter())
+                .map(|(broker, load)| (broker.clone(), load.bundles.keys().cloned().collect()))
+                .collect(),
         });
         Self::new(moments.collect(), Vec::new())
     }
@@ -150,6 +155,23 @@ impl LoadModel {
             .iter()
             .flat_map(|moment| moment.machines.keys());
         all.collect::<BTreeSet<_>>().into_iter()
+    }
+
+    /// The bundles of all recorded reports. A bundle comes once for each report that has it.
+    #[doc(hidden)]
+    pub fn recorded_bundles(&self) -> impl Iterator<Item = &BundleId> {
+        let owners = self.moments.iter().map(|moment| &moment.owners);
+        owners.flat_map(BTreeMap::values).flatten()
+    }
+
+    /// The recorded bundles of each broker at two times, if different reports hold at these.
+    pub(in crate::sim) fn recorded_change(
+        &self,
+        earlier: Duration,
+        later: Duration,
+    ) -> Option<[&BTreeMap<BrokerId, BTreeSet<BundleId>>; 2]> {
+        let (before, after) = (self.moment(earlier)?, self.moment(later)?);
+        (before.from != after.from).then_some([&before.owners, &after.owners])
     }
 
     /// Whether the model has this broker.

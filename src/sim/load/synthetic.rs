@@ -151,6 +151,7 @@ impl SyntheticCluster {
             from: Duration::ZERO,
             machines,
             demands: Demands::new(demands),
+            owners: Owners::new(),
         };
         Ok((LoadModel::new(vec![moment], groups), owners, later))
     }

@@ -63,6 +63,9 @@ pub(super) trait Brokers {
     /// Gives a free bundle to a broker.
     fn assign(&mut self, bundle: &BundleId, broker: &BrokerId);
 
+    /// Takes a bundle from its owner and leaves it free.
+    fn unload(&mut self, bundle: &BundleId);
+
     /// Called before events happen, while every broker still reports.
     fn before_events(&mut self, loads: &mut Loads);
 

@@ -187,6 +187,10 @@ impl Brokers for FastBrokers {
         self.table.assign(bundle, broker);
     }
 
+    fn unload(&mut self, bundle: &BundleId) {
+        self.table.unload(bundle);
+    }
+
     fn before_events(&mut self, loads: &mut Loads) {
         if self.remembers || self.follows_table {
             self.observe(loads);

@@ -118,6 +118,14 @@ impl FastTable {
         self.write_as_leader(None, change);
     }
 
+    /// Takes a bundle from its owner and leaves it free.
+    pub(super) fn unload(&mut self, bundle: &BundleId) {
+        self.release(bundle, None);
+        if let Some(source) = self.holder(bundle) {
+            self.write(source, None, self.change(bundle, Record::Free));
+        }
+    }
+
     /// Ends a move: the destination owns the bundle.
     pub(super) fn hand_over(&mut self, bundle: &BundleId, to: &BrokerId) {
         if let Some(source) = self.holder(bundle) {

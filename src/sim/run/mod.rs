@@ -20,6 +20,7 @@ mod loads;
 mod outage;
 mod real_brokers;
 mod recorder;
+mod recording;
 mod reporter;
 mod results;
 mod round_loop;

@@ -359,6 +359,14 @@ impl Brokers for RealBrokers {
         self.ask_to_assign(bundle.clone(), Some(broker.clone()));
     }
 
+    fn unload(&mut self, bundle: &BundleId) {
+        self.ask(Request::Bundle {
+            bundle: bundle.clone(),
+            expected: None,
+            action: Action::Unload,
+        });
+    }
+
     fn before_events(&mut self, loads: &mut Loads) {
         if let Some(mut placement) = self.placement.clone() {
             let known = loads.known(self);

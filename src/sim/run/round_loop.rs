@@ -5,6 +5,7 @@ use super::brokers::Brokers;
 use super::counting::Counting;
 use super::loads::Loads;
 use super::recorder::{ClusterScores, Recorder};
+use super::recording;
 use super::results::Round;
 use super::slow_moves::SlowMoves;
 use crate::balance::{Balancer, Exit, MemberHistory, MoveReport, SplitReport, Splitter};
@@ -29,6 +30,8 @@ pub(super) struct RoundLoop<B> {
     slow_moves: SlowMoves,
     splitter: Option<Splitter>,
     round: u32,
+    /// Up to when a recorded history has been followed.
+    followed: Duration,
     /// How many rounds in a row nothing has happened.
     quiet: u32,
     counting: Counting,
@@ -60,6 +63,7 @@ impl<B: Brokers> RoundLoop<B> {
             slow_moves: SlowMoves::default(),
             splitter,
             round: 0,
+            followed: Duration::ZERO,
             quiet: 0,
             counting: Counting::default(),
         };
@@ -194,7 +198,10 @@ impl<B: Brokers> RoundLoop<B> {
             self.balancer.reset();
             self.recorder.record_event("the leader changes".to_owned());
         }
-        let due = self.scenario.due(self.round);
+        let previous = std::mem::replace(&mut self.followed, self.brokers.now());
+        let (brokers, loads) = (&mut self.brokers, &mut self.loads);
+        let mut due = recording::follow(&self.scenario, previous, brokers, loads)?;
+        due.extend(self.scenario.due(self.round));
         if !due.is_empty() {
             self.brokers.before_events(&mut self.loads);
         }

@@ -88,6 +88,9 @@ impl Scenario {
     }
 
     /// A scenario with several recorded loads, each from its moment on.
+    ///
+    /// Brokers and bundles come and go as recorded. A new bundle, and one whose broker leaves, goes
+    /// to its recorded owner. Other recorded moves are left to the strategy.
     #[must_use]
     pub fn recorded<'a>(
         history: impl IntoIterator<Item = (Duration, &'a ClusterLoad), IntoIter: Clone>,
@@ -250,6 +253,12 @@ impl Scenario {
                 .or_default()
                 .extend(inner);
             before = Some(bundle);
+        }
+        // Bundles that only later reports have are cut from their namespace when they appear.
+        for namespace in self.load.recorded_bundles().map(BundleId::namespace) {
+            if !cuts.contains_key(namespace) {
+                cuts.insert(namespace.clone(), BTreeSet::new());
+            }
         }
         let cuts = cuts.into_iter();
         Ok(cuts
