@@ -56,6 +56,8 @@ pub use placement::{
 pub(crate) use round::plan_round;
 pub use shedder::{BoxedClone, Shedder};
 pub use strategies::mode::Mode;
+#[doc(hidden)]
+pub use strategies::modular::ModularLeader;
 pub use strategies::settings::Settings;
 pub use strategies::strategy::Strategy;
 pub use strategies::{avg, count, global, greedy, overload, payback, threshold, transfer, uniform};

@@ -5,6 +5,7 @@ pub mod count;
 pub mod global;
 pub mod greedy;
 pub(super) mod mode;
+pub(super) mod modular;
 pub mod overload;
 pub mod payback;
 pub(super) mod seconds;

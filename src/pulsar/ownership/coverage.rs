@@ -3,10 +3,14 @@
 use super::row::AuditRow;
 use crate::ids::KeyRange;
 use crate::state::State;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 /// How the bundles of a namespace cover its key space.
 ///
-/// A deleted bundle covers nothing. During a split, parent and children do not overlap.
+/// A deleted bundle covers nothing, and neither does a free one whose keys belong to another
+/// bundle: it is left over from a namespace that was deleted and created again. During a split,
+/// parent and children do not overlap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     /// Keys that two bundles hold.
@@ -33,16 +37,45 @@ impl Coverage {
     }
 }
 
+/// Drops the free bundles that share keys with a bundle in use, or with a newer free one. The rows
+/// of one namespace come and go in order of their ranges.
+pub(super) fn without_leftovers<'a>(
+    rows: impl Iterator<Item = (KeyRange, &'a AuditRow)>,
+) -> Vec<(KeyRange, &'a AuditRow)> {
+    let rows =
+        rows.filter(|(_, row)| !matches!(row.observed.record.state, State::Init | State::Deleted));
+    let (mut free, mut current): (Vec<_>, Vec<_>) =
+        rows.partition(|(_, row)| row.observed.record.state == State::Free);
+    // Disjoint spans of the keys that are taken: the end of each by its start.
+    let mut taken: BTreeMap<u32, u32> = BTreeMap::new();
+    for (range, _) in &current {
+        match taken
+            .last_entry()
+            .filter(|last| *last.get() > range.lower())
+        {
+            Some(mut last) => *last.get_mut() = range.upper().max(*last.get()),
+            None => drop(taken.insert(range.lower(), range.upper())),
+        }
+    }
+    free.sort_by_key(|(_, row)| Reverse(row.number));
+    for (range, row) in free {
+        let before = taken.range(..range.upper()).next_back();
+        if before.is_none_or(|(_, end)| *end <= range.lower()) {
+            taken.insert(range.lower(), range.upper());
+            current.push((range, row));
+        }
+    }
+    current.sort_by_key(|(range, _)| *range);
+    current
+}
+
 /// Finds overlaps and gaps among the bundles of a namespace, given in order of their ranges.
 ///
 /// Each overlap names a bundle and, of those before it, the one that reaches furthest.
 pub(super) fn cover<'a>(rows: impl Iterator<Item = (KeyRange, &'a AuditRow)>) -> Coverage {
     let mut coverage = Coverage::default();
     let mut furthest: Option<(KeyRange, &AuditRow)> = None;
-    for (range, row) in rows {
-        if matches!(row.observed.record.state, State::Init | State::Deleted) {
-            continue;
-        }
+    for (range, row) in without_leftovers(rows) {
         let covered = furthest.map_or(0, |(before, _)| before.upper());
         match furthest {
             Some((before, of)) if before.overlaps(range) => {

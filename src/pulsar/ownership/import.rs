@@ -1,7 +1,7 @@
 //! The result of an audit as the first entries of a new log.
 
 use super::audit::Audit;
-use super::coverage::{Overlap, is_child};
+use super::coverage::{Overlap, is_child, without_leftovers};
 use super::dropped::NotNative;
 use super::native::{BEFORE, cuts, native};
 use super::row::AuditRow;
@@ -159,7 +159,7 @@ impl Import {
 
 /// The bundles of a namespace by their lower bound, the widest first: parents before children.
 fn by_width<'a>(audit: &'a Audit, namespace: &Namespace) -> Vec<(KeyRange, &'a AuditRow)> {
-    let mut rows: Vec<_> = audit.rows_of(namespace).collect();
+    let mut rows = without_leftovers(audit.rows_of(namespace));
     rows.sort_by_key(|(range, _)| (range.lower(), std::cmp::Reverse(range.upper())));
     rows
 }

@@ -28,6 +28,8 @@ pub use load_report::{BundleStats, LoadReport, Resources, Usage};
 pub use note::{Field, Issue, Note};
 pub use raw::REPORT_BUNDLES_MAX;
 pub use read::{Reading, read};
+#[doc(hidden)]
+pub use topics::LoadTopic;
 pub use topics::{LoadTopics, PublishedLoad};
 
 #[deprecated(note = "renamed to `ClusterReports`")]

@@ -16,8 +16,9 @@ pub const REPORT_BUNDLES_MAX: usize = 100_000;
 const UNKNOWN_MAX: usize = 20;
 
 /// Fields that say nothing about load, or repeat other fields.
-const UNUSED: [&str; 23] = [
+const UNUSED: [&str; 24] = [
     "advertisedListeners",
+    "brokerId",
     "brokerVersionString",
     "bundleGains",
     "bundleLosses",

@@ -3,6 +3,7 @@
 use super::cluster::{BROKERS_MAX, CLUSTER_BUNDLES_MAX};
 use super::error::{Error, ReadError};
 use super::note::{Issue, Note};
+use super::number::Number;
 use super::raw::{Capped, RawReport, RawStats};
 use super::read::{Reading, broker_named, check};
 use crate::ids::BrokerId;
@@ -14,8 +15,12 @@ use std::collections::BTreeMap;
 /// How many of its busiest bundles a broker publishes by default.
 const BUSIEST: usize = 10;
 
-/// How many bundles a broker may count and never publish: those of its heartbeat and SLA monitor.
-const OWN_MAX: u64 = 3;
+/// The share of a broker's messages that a complete list of its bundles has at least. The two
+/// topics are not published at the same moment.
+const COVERED_SHARE_MIN: f64 = 0.75;
+
+/// The messages per second of a broker without clients: health checks and load data.
+const IDLE_RATE_MAX: f64 = 5.0;
 
 /// The load of a cluster whose brokers use Apache Pulsar's extensible load manager.
 ///
@@ -56,15 +61,19 @@ pub struct LoadTopics {
 struct Published {
     load: Option<RawReport>,
     bundles: Option<Bundles>,
-    last: Option<Topic>,
+    last: Option<LoadTopic>,
+    /// From its load, or from its bundles as long as it has published no load.
+    message_rate: f64,
 }
 
 type Bundles = Capped<(String, RawStats)>;
 
 /// Which of the two topics a message comes from.
-#[derive(Clone, Copy, Debug)]
-enum Topic {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoadTopic {
+    /// The topic with the load of brokers.
     Brokers,
+    /// The topic with the load of their busiest bundles.
     Bundles,
 }
 
@@ -99,11 +108,7 @@ impl LoadTopics {
         if !raw.published.is_of_broker && !raw.published.is_of_bundles {
             return Err(Error::NoReport.into());
         }
-        let broker = broker_named(key)?;
-        if self.brokers.len() == BROKERS_MAX && !self.brokers.contains_key(&broker) {
-            return Err(Error::TooManyBrokers { max: BROKERS_MAX }.into());
-        }
-        let broker = self.brokers.entry(broker).or_default();
+        let broker = Self::published(&mut self.brokers, key)?;
         self.bundle_count -= broker.bundle_count();
         broker.add(raw);
         self.bundle_count += broker.bundle_count();
@@ -114,24 +119,53 @@ impl LoadTopics {
         Ok(())
     }
 
-    /// Reads a message without content. It withdraws what the broker published last, as brokers do
-    /// before they leave.
+    /// Reads a message without content, of the same topic as the broker's previous message. It
+    /// withdraws what the broker published there, as brokers do after a transfer and before they
+    /// leave.
     ///
     /// # Errors
     ///
     /// [`Error::BadBroker`] if the key names no broker.
     pub fn remove(&mut self, key: &str) -> Result<(), Error> {
-        if let Some(broker) = self.brokers.get_mut(&broker_named(key)?) {
-            match broker.last {
-                Some(Topic::Brokers) => broker.load = None,
-                Some(Topic::Bundles) => {
-                    self.bundle_count -= broker.bundle_count();
-                    broker.bundles = None;
-                }
-                None => {}
+        let broker = self.brokers.get(&broker_named(key)?);
+        match broker.and_then(|broker| broker.last) {
+            Some(topic) => self.withdraw(key, topic),
+            None => Ok(()),
+        }
+    }
+
+    /// Like [`remove`](Self::remove), for a message whose topic is known.
+    #[doc(hidden)]
+    pub fn withdraw(&mut self, key: &str, topic: LoadTopic) -> Result<(), Error> {
+        let broker = Self::published(&mut self.brokers, key)?;
+        match topic {
+            LoadTopic::Brokers => broker.load = None,
+            LoadTopic::Bundles => {
+                self.bundle_count -= broker.bundle_count();
+                broker.bundles = None;
             }
         }
         Ok(())
+    }
+
+    fn published<'a>(
+        brokers: &'a mut BTreeMap<BrokerId, Published>,
+        key: &str,
+    ) -> Result<&'a mut Published, Error> {
+        let broker = broker_named(key)?;
+        if brokers.len() == BROKERS_MAX && !brokers.contains_key(&broker) {
+            return Err(Error::TooManyBrokers { max: BROKERS_MAX });
+        }
+        Ok(brokers.entry(broker).or_default())
+    }
+
+    /// The messages per second that each broker published last, also if it has withdrawn them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn message_rates(&self) -> BTreeMap<BrokerId, f64> {
+        let rates = self.brokers.iter();
+        let rates = rates.map(|(broker, published)| (broker.clone(), published.message_rate));
+        rates.collect()
     }
 
     /// Whether no message was read.
@@ -176,13 +210,17 @@ impl Published {
     fn add(&mut self, mut raw: RawReport) {
         if raw.published.is_of_bundles {
             self.bundles = raw.stats.take();
-            self.last = Some(Topic::Bundles);
+            self.last = Some(LoadTopic::Bundles);
+            if self.load.is_none() {
+                self.message_rate = bundle_rate(self.bundles.as_ref());
+            }
         }
         if raw.published.is_of_broker {
             // Bundles come from the other topic.
             (raw.owned, raw.stats) = (None, None);
+            self.message_rate = rate([&raw.rate_in, &raw.rate_out]);
             self.load = Some(raw);
-            self.last = Some(Topic::Brokers);
+            self.last = Some(LoadTopic::Brokers);
         }
     }
 }
@@ -198,10 +236,13 @@ impl PublishedLoad {
         let names: Vec<&String> = names.map(|(name, _)| name).collect();
         let count = raw.published.bundle_count.value().unwrap_or(0.0) as u64;
         let published = names.len();
-        let own = if published < BUSIEST { OWN_MAX } else { 0 };
+        let total = rate([&raw.rate_in, &raw.rate_out]);
+        let is_covered = bundle_rate(bundles.as_ref()) + IDLE_RATE_MAX >= total * COVERED_SHARE_MIN;
+        // A list with room for more that has the broker's traffic lacks only idle bundles.
+        let is_whole = published < BUSIEST && is_covered;
         let issue = match bundles {
             None if count > 0 => Some(Issue::BundlesUnknown { count }),
-            Some(_) if count > published as u64 + own => {
+            Some(_) if count > published as u64 && !is_whole => {
                 Some(Issue::BusiestOnly { published, count })
             }
             _ => None,
@@ -232,4 +273,15 @@ impl PublishedLoad {
         self.readings.push(reading);
         Ok(())
     }
+}
+
+/// The messages per second, in and out together.
+fn rate(rates: [&Number; 2]) -> f64 {
+    rates.into_iter().filter_map(Number::value).sum()
+}
+
+fn bundle_rate(bundles: Option<&Bundles>) -> f64 {
+    let bundles = bundles.iter().flat_map(|bundles| &bundles.kept);
+    let rates = bundles.map(|(_, stats)| rate([&stats.rate_in, &stats.rate_out]));
+    rates.sum()
 }

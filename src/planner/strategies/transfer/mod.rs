@@ -34,6 +34,7 @@ use ranking::{Ranking, ReportedBroker};
 ///
 /// - It uses the reported resources in exact numbers, not the load and the bundles that brokers
 ///   choose. It considers all bundles and takes each one that fits, the biggest first.
+/// - No broker is underloaded if its score is within one point of the highest.
 /// - The amount to move counts as the same share of bytes, or of messages if there are no bytes.
 /// - Each bundle gets its destination before it leaves, whatever [`Config::transfer`] says: the
 ///   least loaded broker that may have it. Nothing is swapped, because half of a swap alone would

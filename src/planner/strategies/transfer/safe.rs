@@ -5,6 +5,10 @@ use super::{Skip, TransferShedder, Uneven};
 use crate::planner::engine::rebalancer::{Participant, Rebalancer};
 use crate::planner::{StopReason, Trigger};
 
+/// The least difference between two scores that is worth a move, in points. Being underloaded is
+/// relative, and would otherwise hold in an idle cluster.
+const DIFFERENCE_POINTS_MIN: f64 = 1.0;
+
 impl TransferShedder {
     pub(super) fn decide_safely(&mut self, rebalancer: &mut Rebalancer<'_>) {
         rebalancer.exclude(|participant| self.unfit(participant));
@@ -64,7 +68,10 @@ impl TransferShedder {
             throughput: participant.traffic.bytes(),
         };
         let bottom = rebalancer.coldest()?;
-        statistics(rebalancer).uneven(extreme(giver), extreme(bottom), &self.config)
+        let (top, bottom) = (extreme(giver), extreme(bottom));
+        let is_slight = (top.usage - bottom.usage) * 100.0 < DIFFERENCE_POINTS_MIN;
+        let uneven = statistics(rebalancer).uneven(top, bottom, &self.config);
+        uneven.filter(|why| *why != Uneven::Underloaded || !is_slight)
     }
 }
 
