@@ -60,8 +60,9 @@ impl From<&Scenario> for Names {
     fn from(scenario: &Scenario) -> Self {
         let later = scenario.events.iter();
         let later = later.filter_map(|event| event.what.broker());
-        let brokers = scenario.owners.keys().chain(later).cloned();
+        let brokers = scenario.load.brokers().chain(later).cloned();
         let bundles = scenario.owners.values().flatten();
+        let bundles = bundles.chain(scenario.load.recorded_bundles());
         Self::new(brokers, bundles.chain(&scenario.later))
     }
 }

@@ -287,7 +287,8 @@ pub enum Error {
     },
     /// A command that needs the files of a log was given an address.
     #[error(
-        "{} is not a directory, and this command needs log files; copy the log to a directory first",
+        "{} is not a directory, and this command needs log files; `deedbook log dump` and `log \
+         history` read an address, and `log copy` copies the current ownership to or from one",
         address.display()
     )]
     OnlyFiles {

@@ -22,6 +22,7 @@ mod moment;
 mod printer;
 #[doc(hidden)]
 pub mod readers;
+mod reference;
 mod scenario;
 mod text;
 mod trials;

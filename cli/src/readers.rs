@@ -27,6 +27,7 @@ pub fn broker_conf(bytes: &[u8], warnings: &mut Vec<u8>) -> Result<Settings, Err
     let conf = BrokerConf::parse(path, &as_text(path, bytes)?)?;
     conf.splits()?;
     conf.constrain(Constraints::default())?;
+    conf.leader()?;
     conf.interval()?;
     conf.cool_down()?;
     let settings = conf.settings(conf.strategy()?, Mode::Reference)?;

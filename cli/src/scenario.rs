@@ -4,6 +4,8 @@ use crate::Error;
 use crate::broker_conf::BrokerConf;
 use crate::constraints::{Names, Unknown};
 use crate::load::{moments, read_reports, read_text};
+use crate::reference::Reference;
+use crate::text::warn;
 use crate::trials::Variant;
 use crate::written::{one_line, parse as parse_toml};
 use deedbook::ids::{BrokerId, Namespace};
@@ -16,6 +18,7 @@ use deedbook::sim::load::{
 use deedbook::sim::scenario::{CrashLoop, Deploy, Event, Rounds, Scenario};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
 use std::mem;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -35,6 +38,7 @@ pub(crate) struct Loaded {
     pub(crate) notes: Vec<String>,
     /// The directory whose reports are the load from each moment on, if there are several.
     pub(crate) moments: Vec<(Duration, String)>,
+    pub(crate) reference: Reference,
     /// The settings of the brokers themselves.
     conf: Option<BrokerConf>,
 }
@@ -56,8 +60,28 @@ impl Loaded {
         scenario.rounds.interval = conf.interval()?.unwrap_or(scenario.rounds.interval);
         scenario.balance.cool_down = conf.cool_down()?.unwrap_or(scenario.balance.cool_down);
         scenario.check()?;
+        self.reference = self.reference.configured_by(&conf)?;
         self.conf = Some(conf);
         Ok(())
+    }
+
+    /// Warns of settings that have no effect, and of recorded load that no round sees.
+    pub(crate) fn warn(&self, err: &mut dyn Write) {
+        if let Some(conf) = &self.conf {
+            conf.warn(err);
+        }
+        let Rounds { interval, max, .. } = self.scenario.rounds;
+        // The round that is the first to see a moment, counted from 0.
+        let round = |from: &Duration| from.as_nanos().div_ceil(interval.as_nanos().max(1));
+        let rounds = self.moments.iter().map(|(from, _)| round(from));
+        let mut seen = Vec::from_iter(rounds.filter(|round| *round < max.into()));
+        seen.dedup();
+        if seen.len() < self.moments.len() {
+            let (seen, all) = (seen.len(), self.moments.len());
+            let advice = "run more rounds, or raise reports_every";
+            let warning = format!("the rounds see only {seen} of {all} points in time; {advice}");
+            warn(err, &warning);
+        }
     }
 
     /// The settings of the brokers themselves, if their file was given.
@@ -242,7 +266,18 @@ pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
             moments: Vec::new(),
         },
     };
+    let has_rounds_max = file.rounds.max.is_some();
     let mut scenario = file.complete(scenario, &shedder).map_err(no_scenario)?;
+    if let Some((last, _)) = moments.last().filter(|_| !has_rounds_max) {
+        let needed = last
+            .as_nanos()
+            .div_ceil(scenario.rounds.interval.as_nanos().max(1))
+            + 1;
+        scenario.rounds.max = scenario
+            .rounds
+            .max
+            .max(needed.try_into().unwrap_or(u32::MAX));
+    }
     let names = Names::from(&scenario);
     scenario.constraints = names.expand(scenario.constraints);
     let unknown = names.unknown(&scenario.constraints);
@@ -250,7 +285,10 @@ pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
         let Unknown { key, name } = of;
         format!("the cluster has no {name} ({key} in [constraints])")
     }));
+    let table = text.parse::<toml::Table>().unwrap_or_default();
+    let constraints = table.get("constraints").and_then(toml::Value::as_table);
     Ok(Loaded {
+        reference: Reference::default().constrained_by(constraints),
         about,
         scenario,
         shedder,

@@ -1,5 +1,6 @@
 //! Runs many trials in parallel: variants of a scenario's strategy, each with several seeds.
 
+use crate::reference::Reference;
 use crate::{Error, interrupt};
 use deedbook::planner::{Mode, PlacementKind, Settings};
 use deedbook::sim::run::FastRun;
@@ -60,7 +61,7 @@ impl Variant {
 /// Plays all runs, on all CPUs, until Ctrl-C. Returns what `keep` takes from each run that
 /// began, in order. `prepare` sees each run before its first round.
 pub(crate) fn play_all<T: Send>(
-    scenario: &Scenario,
+    (scenario, reference): (&Scenario, Reference),
     variants: &[Variant],
     runs: &[Run],
     bar: &ProgressBar,
@@ -74,7 +75,7 @@ pub(crate) fn play_all<T: Send>(
             let Some(variant) = variants.get(run.variant) else {
                 continue;
             };
-            let (played, end) = play(scenario, variant, run.seed, bar, prepare)?;
+            let (played, end) = play((scenario, reference), variant, run.seed, bar, prepare)?;
             done.extend(keep(played, end).map(|kept| (*run, kept)));
             if end == End::Cut {
                 break;
@@ -99,7 +100,7 @@ pub(crate) fn play_all<T: Send>(
 
 /// Plays one run.
 fn play(
-    scenario: &Scenario,
+    (scenario, reference): (&Scenario, Reference),
     variant: &Variant,
     seed: u64,
     bar: &ProgressBar,
@@ -109,7 +110,8 @@ fn play(
     let mut scenario = scenario.clone();
     scenario.seed = seed;
     scenario.placement = variant.placement.map(|kind| (kind, variant.shedder.mode()));
-    let mut run = prepare(FastRun::start(scenario, variant.shedder.clone())?);
+    let shedder = reference.shedder(variant.shedder.clone(), &mut scenario)?;
+    let mut run = prepare(FastRun::with_shedder(scenario, shedder)?);
     let mut left = u64::from(run.rounds_max());
     while run.next_round()? {
         bar.inc(1);

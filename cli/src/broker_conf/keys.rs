@@ -152,6 +152,12 @@ const TRANSFER: &[Key] = &[
     BANDWIDTH_OUT,
 ];
 
+/// Only the extensible load manager counts hits before a split.
+pub(super) const SPLIT_HITS: Key = same(
+    "loadBalancerNamespaceBundleSplitConditionHitCountThreshold",
+    "hits",
+);
+
 /// The keys of splits.
 pub(super) const SPLITS: &[Key] = &[
     same("loadBalancerNamespaceBundleMaxTopics", "topics_max"),
@@ -174,10 +180,7 @@ pub(super) const SPLITS: &[Key] = &[
         "loadBalancerMaxNumberOfBundlesToSplitPerCycle",
         "splits_per_round_max",
     ),
-    same(
-        "loadBalancerNamespaceBundleSplitConditionHitCountThreshold",
-        "hits",
-    ),
+    SPLIT_HITS,
     same(
         "flowOrQpsDifferenceThresholdPercentage",
         "flow_difference_percent",
@@ -198,23 +201,16 @@ const OTHERS: &[(&str, &str)] = &[
     ("loadBalancerBrokerUnderloadedThresholdPercentage", "50"),
     ("loadBalancerDistributeBundlesEvenlyEnabled", "false"),
     ("loadBalancerEnabled", "true"),
-    ("loadBalancerHostUsageCheckIntervalMinutes", "1"),
     (
         "loadBalancerInFlightServiceUnitStateWaitingTimeInMillis",
         "30000",
     ),
     ("loadBalancerLoadPlacementStrategy", ""),
     ("loadBalancerLoadSheddingStrategy", ""),
-    ("loadBalancerMaxNumberOfBundlesInBundleLoadReport", "10"),
     ("loadBalancerMemoryResourceWeight", "0"),
     ("loadBalancerMultiPhaseBundleUnload", "true"),
-    ("loadBalancerOverrideBrokerNicSpeedGbps", ""),
-    ("loadBalancerOverrideBrokerNics", ""),
     ("loadBalancerPlacementStrategy", "leastLoadedServer"),
-    ("loadBalancerReportUpdateMaxIntervalMinutes", "15"),
-    ("loadBalancerReportUpdateMinIntervalMillis", "5000"),
-    ("loadBalancerReportUpdateThresholdPercentage", "10"),
-    ("loadBalancerResourceQuotaUpdateIntervalMinutes", "15"),
+    ("loadBalancerResourceQuotaUpdateIntervalMinutes", "1"),
     ("loadBalancerServiceUnitStateMaxConcurrentOverrides", "64"),
     ("loadBalancerServiceUnitStateMonitorIntervalInSeconds", "60"),
     (
@@ -230,11 +226,42 @@ const OTHERS: &[(&str, &str)] = &[
     ("loadBalancerSplitIntervalMinutes", "1"),
     ("loadManagerClassName", ""),
     ("loadManagerMigrationEnabled", "false"),
-    ("loadManagerServiceUnitStateTableViewClassName", ""),
 ];
 
+/// The defaults of Pulsar 4 that differ from those of Pulsar 5.
+const DEFAULTS_OF_4: [(&str, &str); 3] = [
+    ("loadBalancerDistributeBundlesEvenlyEnabled", "true"),
+    ("loadBalancerResourceQuotaUpdateIntervalMinutes", "15"),
+    ("maxUnloadPercentage", "0.2"),
+];
+
+/// Keys about how brokers measure, publish and store their data. The input shows their effect.
+pub(super) const OF_REPORTING: [&str; 8] = [
+    "loadBalancerHostUsageCheckIntervalMinutes",
+    "loadBalancerMaxNumberOfBundlesInBundleLoadReport",
+    "loadBalancerOverrideBrokerNicSpeedGbps",
+    "loadBalancerOverrideBrokerNics",
+    "loadBalancerReportUpdateMaxIntervalMinutes",
+    "loadBalancerReportUpdateMinIntervalMillis",
+    "loadBalancerReportUpdateThresholdPercentage",
+    "loadManagerServiceUnitStateTableViewClassName",
+];
+
+/// Fields of a Kubernetes service that look like keys about load.
+const OF_KUBERNETES: [&str; 4] = [
+    "loadBalancer",
+    "loadBalancerClass",
+    "loadBalancerIP",
+    "loadBalancerSourceRanges",
+];
+
+/// The prefix with which a container's environment adds a key to `broker.conf`.
+pub(super) const ENVIRONMENT: &str = "PULSAR_PREFIX_";
+
 /// How the names of keys about load begin.
-const FAMILIES: [&str; 5] = [
+const FAMILIES: [&str; 7] = [
+    "defaultNamespaceBundleSplitAlgorithm",
+    "flowOrQps",
     "loadBalance",
     "loadManager",
     "lowerBoundary",
@@ -256,7 +283,12 @@ pub(super) const fn of_strategy(strategy: Strategy) -> &'static [Key] {
 
 /// Whether a key is about load.
 pub(super) fn is_about_load(name: &str) -> bool {
-    FAMILIES.iter().any(|family| name.starts_with(family))
+    FAMILIES.iter().any(|family| name.starts_with(family)) && !OF_KUBERNETES.contains(&name)
+}
+
+/// Whether a variable sets a key about load, with or without the prefix.
+pub(super) fn is_variable(name: &str) -> bool {
+    is_about_load(name.strip_prefix(ENVIRONMENT).unwrap_or(name))
 }
 
 /// All keys about load that Apache Pulsar has.
@@ -265,10 +297,11 @@ pub(super) fn all() -> impl Iterator<Item = &'static str> {
     let names = keys
         .flatten()
         .flat_map(|key| [Some(key.name), key.old_name]);
-    names.flatten().chain(OTHERS.iter().map(|(name, _)| *name))
+    let others = OTHERS.iter().map(|(name, _)| *name);
+    names.flatten().chain(others).chain(OF_REPORTING)
 }
 
-/// Whether a value is the default of a key.
+/// Whether a value is the default of a key, in Pulsar 4 or 5.
 pub(super) fn is_default(name: &str, value: &str) -> bool {
     let other = OTHERS.iter().find(|(other, _)| *other == name);
     let default = match other {
@@ -280,7 +313,9 @@ pub(super) fn is_default(name: &str, value: &str) -> bool {
             })
         }),
     };
-    default.is_some_and(
+    let of_4 = DEFAULTS_OF_4.iter().filter(|(other, _)| *other == name);
+    let mut defaults = of_4.map(|(_, default)| *default).chain(default.as_deref());
+    defaults.any(
         |default| match (default.parse::<f64>(), value.parse::<f64>()) {
             (Ok(default), Ok(value)) => default == value,
             _ => default.eq_ignore_ascii_case(value),

@@ -4,6 +4,7 @@ mod keys;
 mod parse;
 mod properties;
 mod yaml;
+mod yaml_tree;
 
 use crate::Error;
 use crate::change::change;
@@ -11,9 +12,11 @@ use crate::load::read_text;
 use crate::text::warn;
 use clap::Args;
 use deedbook::ids::Namespace;
-use deedbook::planner::{Constraints, Mode, PlacementKind, Settings, Strategy, split};
-use keys::{Key, SPLITS, all, is_about_load, is_default, of_strategy};
-use parse::parse;
+use deedbook::planner::{
+    Constraints, Mode, ModularLeader, PlacementKind, Settings, Strategy, split,
+};
+use keys::{Key, OF_REPORTING, SPLIT_HITS, SPLITS, all, is_about_load, is_default, of_strategy};
+use parse::{Parsed, parse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::cell::RefCell;
@@ -22,8 +25,11 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How many unused keys with their defaults are named.
-const BY_DEFAULT_MAX: usize = 5;
+/// How the keys start that a broker's settings have even if none of them is about load.
+const OF_BROKERS: [&str; 2] = ["PULSAR_MEM", "managedLedger"];
+
+/// The most warnings about one file.
+const WARNINGS_MAX: usize = 100;
 
 /// The file with the settings of the brokers.
 #[derive(Debug, Args)]
@@ -39,6 +45,8 @@ pub(crate) struct BrokerConfFlag {
 pub(crate) struct BrokerConf {
     path: PathBuf,
     keys: BTreeMap<String, String>,
+    /// The settings whose values the file does not contain, in words.
+    unread: BTreeSet<String>,
     /// The keys that something was read from.
     used: RefCell<BTreeSet<&'static str>>,
 }
@@ -68,8 +76,11 @@ impl BrokerConf {
             path: path.to_owned(),
             reason,
         };
-        let keys = parse(text).map_err(refuse)?;
-        if !keys.keys().any(|key| is_about_load(key)) {
+        let Parsed { keys, unread } = parse(text).map_err(refuse)?;
+        let is_known = |key: &String| {
+            is_about_load(key) || OF_BROKERS.iter().any(|start| key.starts_with(start))
+        };
+        if unread.is_empty() && !keys.keys().any(is_known) {
             return Err(refuse(
                 "it has no key that begins with loadBalancer".to_owned(),
             ));
@@ -77,6 +88,7 @@ impl BrokerConf {
         Ok(Self {
             path: path.to_owned(),
             keys,
+            unread,
             used: RefCell::default(),
         })
     }
@@ -137,7 +149,30 @@ impl BrokerConf {
 
     /// The settings of splits.
     pub(crate) fn splits(&self) -> Result<split::Config, Error> {
-        self.apply(split::Config::default(), "", SPLITS)
+        let mut config = self.apply(split::Config::default(), "", SPLITS)?;
+        if !self.is_extensible() {
+            self.used.borrow_mut().remove(SPLIT_HITS.name);
+            config.hits = 0;
+        }
+        Ok(config)
+    }
+
+    /// The settings by which the modular load manager chooses destinations.
+    pub(crate) fn leader(&self) -> Result<ModularLeader, Error> {
+        let evenly = self.get("loadBalancerDistributeBundlesEvenlyEnabled");
+        let overloaded = self.number("loadBalancerBrokerOverloadedThresholdPercentage")?;
+        let usual = ModularLeader::default();
+        Ok(ModularLeader {
+            distributes_evenly: evenly.is_some_and(|value| value.eq_ignore_ascii_case("true")),
+            overloaded_points: overloaded.map_or(usual.overloaded_points, |points| points as f64),
+        })
+    }
+
+    /// The namespaces that the brokers do not shed.
+    pub(crate) fn excluded_namespaces(&self) -> impl Iterator<Item = &str> {
+        let excluded = self.get("loadBalancerSheddingExcludedNamespaces");
+        let excluded = excluded.unwrap_or_default().split(',').map(str::trim);
+        excluded.filter(|name| !name.is_empty())
     }
 
     fn apply<T: Serialize + DeserializeOwned>(
@@ -169,9 +204,7 @@ impl BrokerConf {
 
     /// Adds what the brokers leave alone.
     pub(crate) fn constrain(&self, mut constraints: Constraints) -> Result<Constraints, Error> {
-        let excluded = self.get("loadBalancerSheddingExcludedNamespaces");
-        let excluded = excluded.unwrap_or_default().split(',').map(str::trim);
-        for name in excluded.filter(|name| !name.is_empty()) {
+        for name in self.excluded_namespaces() {
             constraints
                 .excluded_namespaces
                 .insert(Namespace::new(name)?);
@@ -263,50 +296,59 @@ impl BrokerConf {
         ))
     }
 
+    /// What the brokers do differently from a simulation of these settings.
+    pub(crate) fn unmodelled(&self) -> Vec<String> {
+        let file = self.path.display();
+        let is_off = |name: &&'static str| {
+            self.get(name)
+                .is_some_and(|value| value.eq_ignore_ascii_case("false"))
+        };
+        let off = ["loadBalancerEnabled", "loadBalancerSheddingEnabled"].into_iter();
+        let off = off.filter(is_off);
+        let off = off.map(|name| format!("{file} has {name}=false: load shedding is disabled"));
+        let mut differences = Vec::from_iter(off);
+        let placement = self.class("loadBalancerLoadPlacementStrategy");
+        if let Some(class) = placement.filter(|class| *class != "AvgShedder")
+            && self.placement().is_none()
+        {
+            differences.push(format!("{file}: the placement {class} is not supported"));
+        }
+        let unread = self.unread.iter();
+        differences.extend(unread.map(|what| format!("{file}: {what}; assuming the default")));
+        differences
+    }
+
     fn warnings(&self) -> Vec<String> {
         let file = self.path.display();
         let mut warnings = Vec::from_iter(self.assumed_shedder());
         warnings.extend(self.mismatch());
-        for name in ["loadBalancerEnabled", "loadBalancerSheddingEnabled"] {
-            if self
-                .get(name)
-                .is_some_and(|value| value.eq_ignore_ascii_case("false"))
-            {
-                warnings.push(format!(
-                    "{file} has {name}=false: load shedding is disabled"
-                ));
-            }
-        }
+        warnings.extend(self.unmodelled());
         let used = self.used.borrow();
-        let (mut unused, mut by_default) = (Vec::new(), Vec::new());
+        let mut unused = Vec::new();
         let about_load = self.keys.iter().filter(|(name, _)| is_about_load(name));
         for (name, value) in about_load {
+            let name = name.as_str();
+            let is_covered = used.contains(name) || OF_REPORTING.contains(&name);
             if !all().any(|known| known == name) {
                 let close = closest(name)
                     .map_or_else(String::new, |close| format!("; did you mean {close}?"));
                 warnings.push(format!("{file}: Apache Pulsar has no key {name}{close}"));
-            } else if !used.contains(name.as_str()) {
-                let list = if is_default(name, value) {
-                    &mut by_default
-                } else {
-                    &mut unused
-                };
-                list.push(name.as_str());
+            } else if !is_covered && !value.is_empty() && !is_default(name, value) {
+                unused.push(name);
+            }
+            if warnings.len() > WARNINGS_MAX {
+                break;
             }
         }
-        // A whole file has dozens of keys with their default values.
-        if by_default.len() <= BY_DEFAULT_MAX {
-            unused.append(&mut by_default);
-        }
-        let mut names = unused.join(", ");
-        if !by_default.is_empty() {
-            let and = if unused.is_empty() { "" } else { " and " };
-            names += &format!("{and}{} keys with their defaults", by_default.len());
-        }
-        if !names.is_empty() {
+        if !unused.is_empty() {
+            let names = unused.join(", ");
             warnings.push(format!(
                 "{file}: these settings have no effect on this command: {names}"
             ));
+        }
+        if warnings.len() > WARNINGS_MAX {
+            warnings.truncate(WARNINGS_MAX);
+            warnings.push(format!("{file}: further warnings are not shown"));
         }
         warnings
     }
@@ -368,7 +410,8 @@ mod tests {
     fn conf(text: &str) -> BrokerConf {
         BrokerConf {
             path: "broker.conf".into(),
-            keys: parse(text).unwrap(),
+            keys: parse(text).unwrap().keys,
+            unread: BTreeSet::new(),
             used: RefCell::default(),
         }
     }

@@ -1,35 +1,38 @@
 //! Reads broker settings in the forms that operators have: a `broker.conf`, the output of
 //! `pulsar-admin`, the JSON of the REST API, and YAML.
 
+use super::keys::{ENVIRONMENT, is_about_load};
 use super::properties::properties;
-use super::yaml;
+use super::yaml::{self, Found};
 use crate::json::{Budget, explain};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The prefix with which a container's environment adds a key to `broker.conf`.
-const ENVIRONMENT: &str = "PULSAR_PREFIX_";
+/// How Helm, compose files and Kubernetes start a placeholder.
+const PLACEHOLDERS: [&str; 2] = ["{{", "$"];
 
 /// The largest settings file, in bytes. A complete `broker.conf` has about 100 KiB.
 const BYTES_MAX: usize = 1 << 20;
 
+/// The settings of a file.
+#[derive(Debug)]
+pub(super) struct Parsed {
+    pub(super) keys: BTreeMap<String, String>,
+    /// The settings whose values the file does not contain, in words.
+    pub(super) unread: BTreeSet<String>,
+}
+
 /// Reads all keys with their values.
-pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
+pub(super) fn parse(text: &str) -> Result<Parsed, String> {
     if text.len() > BYTES_MAX {
         return Err(format!("it is larger than {} MiB", BYTES_MAX >> 20));
     }
-    let pairs = if is_json(text) {
-        let json: Value = match Budget::default().json5(text)? {
-            Some(json) => json,
-            None => serde_json::from_str(text).map_err(|error| explain(&error, text))?,
-        };
-        // Compact JSON is YAML, and may be nested the same way, as in `kubectl get -o json`.
-        yaml::pairs(&json.to_string())?
-    } else if is_yaml(text) {
-        yaml::pairs(text)?
-    } else {
-        properties(text)
-    };
+    let Found { pairs, mut unread } = settings(text).map_err(|reason| {
+        if text.lines().any(|line| line.trim_start().starts_with("{{")) {
+            return "it is a template; pass the output of `helm template`".to_owned();
+        }
+        reason
+    })?;
     let (mut plain, mut prefixed) = (BTreeMap::new(), BTreeMap::new());
     for (key, value) in pairs {
         let value = without_java_wrapping(&value).to_owned();
@@ -40,7 +43,35 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     }
     // The container's start script applies the prefixed variables last.
     plain.append(&mut prefixed);
-    Ok(plain)
+    plain.retain(|key, value| {
+        // The name of a nested Java class has a dollar sign too.
+        let starts = |part: &str| PLACEHOLDERS.iter().any(|start| part.starts_with(start));
+        let is_open = is_about_load(key) && value.split([',', '/', ' ']).any(starts);
+        if is_open {
+            unread.insert(format!("{key} is the placeholder {value}"));
+        }
+        !is_open
+    });
+    let keys = plain;
+    Ok(Parsed { keys, unread })
+}
+
+fn settings(text: &str) -> Result<Found, String> {
+    if is_json(text) {
+        let json: Value = match Budget::default().json5(text)? {
+            Some(json) => json,
+            None => serde_json::from_str(text).map_err(|error| explain(&error, text))?,
+        };
+        // Compact JSON is YAML, and may be nested the same way, as in `kubectl get -o json`.
+        yaml::settings(&json.to_string())
+    } else if is_yaml(text) {
+        yaml::settings(text)
+    } else {
+        Ok(Found {
+            pairs: properties(text),
+            ..Found::default()
+        })
+    }
 }
 
 /// The first line that is neither blank nor a comment in any of the formats.
@@ -106,7 +137,7 @@ mod tests {
             "data:\n  broker.conf: |\n    clusterName=eu\n    maxUnloadPercentage=0.3\n",
             "env:\n- {value: eu, name: clusterName}\n- name: maxUnloadPercentage\n  value: '0.3'",
         ] {
-            let keys = parse(text).unwrap();
+            let keys = parse(text).unwrap().keys;
             let found = ["clusterName", "maxUnloadPercentage"].map(|key| keys.get(key).cloned());
             assert_eq!(found, [Some("eu".into()), Some("0.3".into())], "{text}");
         }
@@ -114,19 +145,21 @@ mod tests {
 
     #[test]
     fn collections_and_optionals_lose_their_java_form() {
-        let keys = parse("a    [x/y, x/z]\nb    []\nc    Optional.empty\nd    null\n").unwrap();
+        let keys = parse("a    [x/y, x/z]\nb    []\nc    Optional.empty\nd    null\n")
+            .unwrap()
+            .keys;
         assert_eq!(Vec::from_iter(keys.values()), ["x/y, x/z", "", "", ""]);
-        assert_eq!(parse("a: [x/y, x/z]").unwrap()["a"], "x/y,x/z");
+        assert_eq!(parse("a: [x/y, x/z]").unwrap().keys["a"], "x/y,x/z");
     }
 
     #[test]
     fn a_backslash_at_the_end_of_a_value_keeps_the_next_key() {
         for text in ["dir    C:\\data\\\nb    1\n", "dir=C:\\\\data\\\\\nb=1\n"] {
-            let keys = parse(text).unwrap();
+            let keys = parse(text).unwrap().keys;
             assert!(keys["dir"].ends_with('\\'), "{text}");
             assert_eq!(keys["b"], "1", "{text}");
         }
-        assert_eq!(parse("a    = x,\\\n    y").unwrap()["a"], "x,y");
+        assert_eq!(parse("a    = x,\\\n    y").unwrap().keys["a"], "x,y");
     }
 
     #[test]

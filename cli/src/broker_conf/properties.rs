@@ -14,11 +14,11 @@ pub(super) fn properties(text: &str) -> Vec<Pair> {
             continue;
         }
         let mut whole = line.strip_prefix("export ").unwrap_or(line).to_owned();
-        while is_continued(&whole)
-            && let Some(next) = lines.next()
-        {
+        let mut goes_on = is_continued(line) && !is_printed(line);
+        while goes_on && let Some(next) = lines.next() {
             whole.pop();
             whole.push_str(next.trim_start());
+            goes_on = is_continued(next);
         }
         let end = whole.find(|c: char| c == '=' || c == ':' || c.is_whitespace());
         let (key, rest) = whole.split_at(end.unwrap_or(whole.len()));
@@ -31,12 +31,15 @@ pub(super) fn properties(text: &str) -> Vec<Pair> {
     pairs
 }
 
-/// Whether a line ends with an unescaped backslash. `pulsar-admin` separates key and value by four
-/// spaces and prints the value verbatim, so its lines never continue.
+/// Whether a line ends with an unescaped backslash.
 fn is_continued(line: &str) -> bool {
-    let backslashes = line.len() - line.trim_end_matches('\\').len();
-    let is_printed = line.split_once("    ").is_some_and(|(key, value)| {
+    (line.len() - line.trim_end_matches('\\').len()) % 2 == 1
+}
+
+/// Whether `pulsar-admin` has printed a line. It separates key and value by four spaces and prints
+/// the value verbatim, so its lines never continue.
+fn is_printed(line: &str) -> bool {
+    line.split_once("    ").is_some_and(|(key, value)| {
         !key.contains(['=', ':', ' ']) && !value.trim_start().starts_with(['=', ':'])
-    });
-    backslashes % 2 == 1 && !is_printed
+    })
 }

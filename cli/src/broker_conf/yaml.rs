@@ -1,32 +1,35 @@
 //! Finds broker settings anywhere in YAML: compose files, Helm values and Kubernetes manifests.
-//!
-//! It walks the parser's events and builds no tree, so aliases cannot multiply the input.
 
-use super::keys::is_about_load;
+use super::keys::is_variable;
 use super::properties::{Pair, properties};
+use super::yaml_tree::{Expansion, Id, Tree};
 use crate::json::{DEPTH_MAX, too_deep};
-use saphyr_parser::{Event, Parser};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The longest scalar that an alias repeats, in bytes.
-const ALIAS_BYTES_MAX: usize = 256;
-
-/// A collection that has started and not ended yet.
-enum Open {
-    Mapping {
-        /// The key whose value comes next.
-        key: Option<String>,
-        /// The `name` and `value` of a variable in a Kubernetes `env` list.
-        variable: [Option<String>; 2],
-    },
-    /// The scalars so far.
-    Sequence(Vec<String>),
+/// The settings of a file.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub(super) pairs: Vec<Pair>,
+    /// What the file refers to and does not contain, in words.
+    pub(super) unread: BTreeSet<String>,
 }
 
-#[derive(Default)]
-struct Walk {
-    open: Vec<Open>,
-    pairs: Vec<Pair>,
+struct Walk<'a> {
+    tree: &'a Tree,
+    /// The data of each `ConfigMap` in the file, by its name.
+    config_maps: BTreeMap<&'a str, Option<Id>>,
+    visited: BTreeSet<Id>,
+    expansion: Expansion,
+    found: Found,
+}
+
+/// Where a node is in its document.
+#[derive(Clone, Copy)]
+struct Place {
+    depth: usize,
+    /// Whether a mapping here that others merge is only their template. That holds at the top
+    /// level, and in the `x-` sections of a compose file.
+    has_templates: bool,
 }
 
 /// All keys with their values, at any depth.
@@ -34,80 +37,127 @@ struct Walk {
 /// # Errors
 ///
 /// The text is not YAML, or gives a load balancer setting two values.
-pub(super) fn pairs(text: &str) -> Result<Vec<Pair>, String> {
-    let mut walk = Walk::default();
-    let mut anchors = BTreeMap::new();
-    for event in Parser::new_from_str(text) {
-        let (event, _) = event.map_err(|error| {
-            let line = error.marker().line();
-            format!("line {line}: invalid YAML: {}", error.info())
-        })?;
-        match event {
-            Event::Scalar(value, _, anchor, _) => {
-                if anchor > 0 && value.len() <= ALIAS_BYTES_MAX {
-                    anchors.insert(anchor, value.to_string());
-                }
-                walk.value(Some(value.into_owned()));
-            }
-            // The keys of a collection were found where its anchor is.
-            Event::Alias(anchor) => walk.value(anchors.get(&anchor).cloned()),
-            Event::MappingStart(..) => walk.open.push(Open::Mapping {
-                key: None,
-                variable: [None, None],
-            }),
-            Event::SequenceStart(..) => walk.open.push(Open::Sequence(Vec::new())),
-            Event::MappingEnd | Event::SequenceEnd => walk.close(),
-            _ => {}
-        }
-        if walk.open.len() > DEPTH_MAX {
-            return Err(too_deep());
-        }
+pub(super) fn settings(text: &str) -> Result<Found, String> {
+    let tree = Tree::parse(text)?;
+    let config_maps = tree.ids().filter_map(|id| {
+        (tree.text_at(id, &["kind"])? == "ConfigMap").then_some(())?;
+        let name = tree.text_at(id, &["metadata", "name"])?;
+        Some((name, tree.get(id, &["data"])))
+    });
+    let mut walk = Walk {
+        tree: &tree,
+        config_maps: config_maps.collect(),
+        visited: BTreeSet::new(),
+        expansion: Expansion::default(),
+        found: Found::default(),
+    };
+    let top = Place {
+        depth: 0,
+        has_templates: true,
+    };
+    for &document in &tree.documents {
+        walk.visit(document, top)?;
     }
-    check_unambiguous(&walk.pairs)?;
-    Ok(walk.pairs)
+    check_unambiguous(&walk.found.pairs)?;
+    Ok(walk.found)
 }
 
-impl Walk {
-    /// Adds a finished node to the open collection. `None` is a node without a plain value.
-    fn value(&mut self, value: Option<String>) {
-        match self.open.last_mut() {
-            Some(Open::Mapping { key, variable }) => {
-                let Some(name) = key.take() else {
-                    *key = Some(value.unwrap_or_default());
-                    return;
-                };
-                match (name.as_str(), value) {
-                    (_, None) => {}
-                    ("name", value) => variable[0] = value,
-                    ("value", value) => variable[1] = value,
-                    // A ConfigMap may hold the whole file.
-                    (file, Some(value)) if file.ends_with(".conf") => {
-                        self.pairs.extend(properties(&value));
-                    }
-                    (_, Some(value)) => self.pairs.push((name, value)),
-                }
-            }
-            Some(Open::Sequence(items)) => {
-                // Compose lists variables as `- KEY=VALUE`.
-                let pair = value.as_deref().and_then(|item| item.split_once('='));
-                match pair {
-                    Some((key, value)) => self.pairs.push((key.to_owned(), value.to_owned())),
-                    None => items.extend(value),
-                }
-            }
-            None => {}
+impl Walk<'_> {
+    fn visit(&mut self, id: Id, place: Place) -> Result<(), String> {
+        let tree = self.tree;
+        if tree.text(id).is_some() || !self.visited.insert(id) {
+            return Ok(());
         }
+        if place.depth > DEPTH_MAX {
+            return Err(too_deep());
+        }
+        let below = |name: &str| Place {
+            depth: place.depth + 1,
+            has_templates: place.has_templates && (place.depth > 0 || name.starts_with("x-")),
+        };
+        for &item in tree.items(id).unwrap_or_default() {
+            // Compose lists variables as `- KEY=VALUE`, or as `- KEY` to take the shell's value.
+            let text = tree.text(item).unwrap_or_default();
+            self.expansion.add(text)?;
+            match text.split_once('=') {
+                Some((key, value)) => self.found.pairs.push((key.to_owned(), value.to_owned())),
+                None => self.unread(text, "comes from the environment"),
+            }
+            self.visit(item, below(""))?;
+        }
+        self.variable(id)?;
+        for &(key, value) in tree.entries(id) {
+            let name = tree.text(key).unwrap_or_default();
+            if !(place.has_templates && tree.merged.contains(&value)) {
+                self.entry(name, value)?;
+                self.visit(value, below(name))?;
+            }
+        }
+        Ok(())
     }
 
-    fn close(&mut self) {
-        match self.open.pop() {
-            Some(Open::Mapping { variable, .. }) => {
-                let [name, value] = variable;
-                self.pairs.extend(name.zip(value));
-                self.value(None);
+    /// Reads a mapping as a variable of a Kubernetes `env` list, if it is one.
+    fn variable(&mut self, id: Id) -> Result<(), String> {
+        let tree = self.tree;
+        let Some(name) = tree.text_at(id, &["name"]) else {
+            return Ok(());
+        };
+        self.expansion.add(name)?;
+        if let Some(value) = tree.get(id, &["value"]) {
+            return self.entry(name, value);
+        }
+        let Some(source) = tree.get(id, &["valueFrom"]).filter(|_| is_variable(name)) else {
+            return Ok(());
+        };
+        let referenced = |field| tree.text_at(source, &["configMapKeyRef", field]);
+        let data = referenced("name").and_then(|name| *self.config_maps.get(name)?);
+        match data.and_then(|data| tree.get(data, &[referenced("key")?])) {
+            Some(value) => self.entry(name, value)?,
+            None => self.unread(name, "comes from valueFrom"),
+        }
+        Ok(())
+    }
+
+    fn entry(&mut self, name: &str, value: Id) -> Result<(), String> {
+        let tree = self.tree;
+        let single = [value];
+        let items = tree.items(value).unwrap_or(&single);
+        self.expansion.add(name)?;
+        for &item in items {
+            self.expansion.add(tree.text(item).unwrap_or_default())?;
+        }
+        let texts: Option<Vec<&str>> = items.iter().map(|item| tree.text(*item)).collect();
+        match (name, texts.map(|texts| texts.join(","))) {
+            ("envFrom", _) => {
+                let names = items.iter();
+                let names = names.filter_map(|item| tree.text_at(*item, &["configMapRef", "name"]));
+                for name in names.filter(|name| !self.config_maps.contains_key(name)) {
+                    self.expansion.add(name)?;
+                    let unread = format!("the ConfigMap {name} is not in the file");
+                    self.found.unread.insert(unread);
+                }
             }
-            Some(Open::Sequence(items)) => self.value(Some(items.join(","))),
-            None => {}
+            ("env_file", files) => {
+                let files = files.unwrap_or_else(|| "env_file".to_owned());
+                let unread = format!("the variables of {files} are not in the file");
+                self.found.unread.insert(unread);
+            }
+            // A ConfigMap may hold the whole file.
+            (file, Some(text)) if file.ends_with(".conf") => {
+                if self.visited.insert(value) {
+                    self.found.pairs.extend(properties(&text));
+                }
+            }
+            (_, Some(text)) => self.found.pairs.push((name.to_owned(), text)),
+            // Without quotes, `{{ .Values.x }}` is a mapping.
+            (_, None) => self.unread(name, "is a template or a nested value"),
+        }
+        Ok(())
+    }
+
+    fn unread(&mut self, name: &str, why: &str) {
+        if is_variable(name) {
+            self.found.unread.insert(format!("{name} {why}"));
         }
     }
 }
@@ -116,8 +166,7 @@ impl Walk {
 fn check_unambiguous(pairs: &[Pair]) -> Result<(), String> {
     let mut seen = BTreeMap::new();
     for (key, value) in pairs {
-        let name = key.rsplit('_').next().unwrap_or(key);
-        if is_about_load(name)
+        if is_variable(key)
             && let Some(other) = seen.insert(key, value).filter(|other| *other != value)
         {
             return Err(format!(

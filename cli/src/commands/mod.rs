@@ -48,3 +48,9 @@ impl Command {
         }
     }
 }
+
+/// The broker's name under which `import` writes to a log.
+const IMPORTER: &str = "deedbook-import";
+
+/// The same for `log copy`.
+const COPIER: &str = "deedbook-log-copy:0";

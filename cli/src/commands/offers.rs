@@ -1,27 +1,32 @@
-//! Offers and merges in words. The record of a bundle alone does not show them.
+//! Records, offers and merges in words, without the reserved names that the log stores.
 
-use deedbook::ids::BundleId;
-use deedbook::protocol::signals::probe;
+use deedbook::ids::{BrokerId, BundleId};
 use deedbook::state::{Offer, Record, Row};
-use deedbook::table::{RowChange, Table};
-use std::collections::HashSet;
+use deedbook::table::{Destination, RowChange, Table, Transition};
+use std::collections::HashMap;
 use std::fmt;
 
 /// The offer that a bundle is part of. For either part of a merge it names the other one.
 pub(super) fn offer_of(table: &Table, bundle: &BundleId) -> Option<Offer> {
-    table.offer(bundle).cloned().or_else(|| {
-        let key_before = bundle.range().lower().checked_sub(1)?;
-        let (left, row) = table.at_key(bundle.namespace(), key_before)?;
-        let is_part = matches!(table.offer(left)?, Offer::Merge { right } if right == bundle);
-        (is_part && table.get(bundle)?.version == row.version).then(|| Offer::Merge {
-            right: left.clone(),
-        })
-    })
+    let partner = table.merge_partner(bundle).cloned();
+    let merge = partner.map(|right| Offer::Merge { right });
+    merge.or_else(|| table.offer(bundle).cloned())
 }
 
 /// Whether an offer only asks the owner to confirm that it serves the bundle.
 pub(super) fn is_probe(offer: &Offer) -> bool {
-    offer.destination() == Some(probe())
+    let destination = offer.destination().map(Destination::of);
+    destination.is_some_and(|destination| destination.broker().is_none())
+}
+
+/// A record in words.
+pub(super) fn record_in_words(record: &Record) -> String {
+    match (record.destination().map(Destination::of), record.holder()) {
+        (None | Some(Destination::Broker(_)), _) => record.to_string(),
+        (Some(to), Some(source)) => format!("Releasing from {source} -> {to}"),
+        (Some(Destination::Suspended), None) => "suspended".to_owned(),
+        (Some(_), None) => "waiting for a broker".to_owned(),
+    }
 }
 
 /// An offer or a probe in words.
@@ -34,9 +39,10 @@ pub(super) fn in_words(offer: &Offer) -> String {
 
 /// The record of a bundle in words, and its offer if it has one.
 pub(super) fn record_with_offer(table: &Table, bundle: &BundleId, row: &Row) -> String {
+    let record = record_in_words(&row.record);
     match offer_of(table, bundle) {
-        Some(offer) => format!("{}; {}", row.record, in_words(&offer)),
-        None => row.record.to_string(),
+        Some(offer) => format!("{record}; {}", in_words(&offer)),
+        None => record,
     }
 }
 
@@ -52,40 +58,44 @@ pub(super) enum Step {
     ProbeEnded,
 }
 
-/// Names the steps in a sequence of changes.
+/// Decodes a sequence of changes.
 #[derive(Debug, Default)]
 pub(super) struct StepReader {
-    /// The end of a probe looks like that of any other offer.
-    probed: HashSet<BundleId>,
+    /// The open probes. The end of one looks like that of any other offer.
+    probes: HashMap<BundleId, Offer>,
 }
 
 impl StepReader {
+    /// The meaning of a change, by the table right after it.
+    pub(super) fn transition<'a>(
+        &mut self,
+        change: &'a RowChange,
+        author: Option<&BrokerId>,
+        table: &'a Table,
+    ) -> Transition<'a> {
+        let bundle = &change.bundle;
+        let transition = Transition::of(change, self.probes.remove(bundle).as_ref(), author, table);
+        let probe = table.offer(bundle).filter(|offer| is_probe(offer));
+        self.probes
+            .extend(probe.map(|probe| (bundle.clone(), probe.clone())));
+        transition
+    }
+
     /// The step that a change is, by the table right after it.
     pub(super) fn read(&mut self, change: &RowChange, table: &Table) -> Option<Step> {
-        let was_probed = self.probed.remove(&change.bundle);
-        match Step::of(change, table)? {
-            Step::CalledOff if was_probed => Some(Step::ProbeEnded),
-            step => {
-                self.probed
-                    .extend(step.is_of_probe().then(|| change.bundle.clone()));
-                Some(step)
-            }
-        }
+        Step::of(self.transition(change, None, table), &change.bundle, table)
     }
 }
 
 impl Step {
-    fn of(change: &RowChange, table: &Table) -> Option<Self> {
-        let (before, after) = (change.before.as_ref()?, change.after.as_ref()?);
-        let bundle = &change.bundle;
-        match (&before.record, &after.record) {
-            (before, Record::Owned { owner }) if before.holder() == Some(owner) => {
-                Some(offer_of(table, bundle).map_or(Self::CalledOff, Self::Offered))
-            }
-            (Record::Owned { .. }, Record::Deleted) => {
-                let (into, _) = table.at_key(bundle.namespace(), bundle.range().lower())?;
-                Some(Self::Merged { into: into.clone() })
-            }
+    pub(super) fn of(transition: Transition<'_>, bundle: &BundleId, table: &Table) -> Option<Self> {
+        match transition {
+            Transition::Offered { .. }
+            | Transition::MergeOffered { .. }
+            | Transition::ProbeSent => offer_of(table, bundle).map(Self::Offered),
+            Transition::Withdrawn | Transition::SplitCancelled => Some(Self::CalledOff),
+            Transition::ProbeAnswered => Some(Self::ProbeEnded),
+            Transition::Merged { into } => Some(Self::Merged { into: into.clone() }),
             _ => None,
         }
     }

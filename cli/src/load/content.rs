@@ -4,7 +4,7 @@ use super::size::Size;
 use crate::json::{Budget, explain};
 use crate::messages::{Message, is_log, messages};
 use deedbook::pulsar::reports::{
-    BROKERS_MAX, Error as ReportError, LoadTopics, ReadError, Reading, read,
+    BROKERS_MAX, Error as ReportError, LoadTopic, LoadTopics, ReadError, Reading, read,
 };
 use flate2::read::MultiGzDecoder;
 use serde_json::{Map, Value, json};
@@ -116,10 +116,16 @@ fn add_messages(messages: Vec<Message>, topics: &mut LoadTopics) -> Result<(), S
                       let the command run longer";
         return Err(reason.to_owned());
     }
-    for (number, Message { key, content }) in (1..).zip(messages) {
-        let key = key.ok_or(NO_KEY)?;
+    let recorded = recorded_topics(&messages);
+    for (index, Message { key, content }) in messages.into_iter().enumerate() {
+        let (key, number) = (key.ok_or(NO_KEY)?, index + 1);
         let added = if content.is_empty() {
-            topics.remove(&key).map_err(|error| error.to_string())
+            let recording = recorded.iter().find(|(_, last)| index < *last);
+            let removed = match recording.or(recorded.first().filter(|_| recorded.len() == 1)) {
+                Some((topic, _)) => topics.withdraw(&key, *topic),
+                None => topics.remove(&key),
+            };
+            removed.map_err(|error| error.to_string())
         } else {
             let mut json = serde_json::Deserializer::from_str(&content);
             let added = topics.read(&key, &mut json);
@@ -128,6 +134,26 @@ fn add_messages(messages: Vec<Message>, topics: &mut LoadTopics) -> Result<(), S
         added.map_err(|reason| format!("message {number}: {reason}"))?;
     }
     Ok(())
+}
+
+/// The topics of a file with one recording, or two after each other, each with the index of its
+/// last message that has content. Only this tells the topic of an empty message. Returns nothing if
+/// the topics are interleaved.
+fn recorded_topics(messages: &[Message]) -> Vec<(LoadTopic, usize)> {
+    let mut recorded: Vec<(LoadTopic, usize)> = Vec::new();
+    for (index, Message { content, .. }) in messages.iter().enumerate() {
+        let topic = match content.as_str() {
+            "" => continue,
+            json if json.contains("topBundlesLoadData") => LoadTopic::Bundles,
+            _ => LoadTopic::Brokers,
+        };
+        recorded.pop_if(|(last, _)| *last == topic);
+        recorded.push((topic, index));
+        if recorded.len() > 2 {
+            return Vec::new();
+        }
+    }
+    recorded
 }
 
 fn message_reason(error: &ReadError<serde_json::Error>) -> String {
@@ -250,7 +276,6 @@ fn strict_values(text: &str) -> Result<Option<Vec<Value>>, String> {
 }
 
 /// The text from its first JSON object on, without the log of the tool that printed it.
-/// `zookeeper-shell` prints both.
 fn without_log(text: &str) -> String {
     let lines = text.lines().skip_while(|line| !line.starts_with('{'));
     let lines = lines.filter(|line| !is_log(line));

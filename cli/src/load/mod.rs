@@ -2,14 +2,16 @@
 
 mod content;
 mod files;
+mod sample;
 mod scrape;
 mod size;
+mod zookeeper;
 
 pub use content::{REPORT_BYTES_MAX, parse_report};
 pub(crate) use files::moments;
 
 use crate::Error;
-use crate::text::count;
+use crate::text::{count, rate};
 use content::{decode, parse_reports};
 use deedbook::ids::BrokerId;
 use deedbook::planner::{
@@ -44,6 +46,11 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
+    /// Whether the load comes from the load topics of the extensible load manager.
+    pub(crate) fn is_from_topics(&self) -> bool {
+        !self.smoothed.is_empty()
+    }
+
     /// The load of the whole cluster, with notes on what was ignored or repaired. Reports older
     /// than the newest by more than `age_max` do not count. A strategy that decides by smoothed
     /// load gives the weights for it.
@@ -176,10 +183,7 @@ impl Collector {
     }
 
     fn add(&mut self, path: &Path, bytes: &[u8]) -> Result<(), Error> {
-        let readings = decode(bytes).and_then(|text| match is_scrape(&text) {
-            true => self.scrapes.read(&text, path),
-            false => parse_reports(&text, &mut self.topics),
-        });
+        let readings = decode(bytes).and_then(|text| self.parse(path, &text));
         let readings = readings.map_err(|reason| Error::NoReport {
             path: path.to_owned(),
             reason,
@@ -193,6 +197,30 @@ impl Collector {
         Ok(())
     }
 
+    fn parse(&mut self, path: &Path, text: &str) -> Result<Vec<Reading>, String> {
+        if is_scrape(text) {
+            return self.scrapes.read(text, path);
+        }
+        if !zookeeper::is_session(text) {
+            return parse_reports(text, &mut self.topics);
+        }
+        let (objects, failures) = zookeeper::split(text);
+        if objects.is_empty() {
+            let failure = failures.into_iter().next();
+            let advice = || "get /loadbalance/brokers/BROKER prints one".to_owned();
+            return Err(format!(
+                "the session has no report: {}",
+                failure.unwrap_or_else(advice)
+            ));
+        }
+        if let Some(first) = failures.first() {
+            let (file, nodes) = (path.display(), count(failures.len(), "node"));
+            let warning = format!("{file}: the session could not read {nodes}: {first}");
+            self.warnings.push(warning);
+        }
+        parse_reports(&objects, &mut self.topics)
+    }
+
     fn skip(&mut self, path: &Path, reason: &str) {
         self.warnings
             .push(format!("{} was not read: {reason}", path.display()));
@@ -204,6 +232,7 @@ impl Collector {
         if topics.is_empty() {
             return Ok(BTreeMap::new());
         }
+        let rates = topics.message_rates();
         let PublishedLoad {
             readings,
             smoothed,
@@ -223,6 +252,9 @@ impl Collector {
                 topic: BUNDLE_TOPIC,
             });
         }
+        let left_out = without_load.iter().chain(&withdrawn);
+        let lost = left_out.filter_map(|broker| rates.get(broker).copied());
+        let lost = lost.reduce(|sum, rate| sum + rate);
         let missing = [(without_load, "itself"), (without_bundles, "its bundles")];
         for (brokers, what) in missing {
             self.warnings.extend(brokers.iter().map(|broker| {
@@ -232,6 +264,12 @@ impl Collector {
         self.warnings.extend(withdrawn.iter().map(|broker| {
             format!("{broker} has withdrawn its load; it has left, or will publish it again")
         }));
+        let lost = lost.filter(|lost| *lost > 0.0).map(rate);
+        self.warnings.extend(
+            lost.map(|lost| {
+                format!("the brokers that are left out last published {lost} messages/s")
+            }),
+        );
         self.readings.extend(readings);
         Ok(smoothed)
     }

@@ -1,10 +1,9 @@
 //! Load from the `/metrics` text of Apache Pulsar brokers, or from Prometheus's `/federate`.
 
+use super::sample::{Sample, metric_name};
 use super::size::Size;
 use deedbook::ids::BrokerId;
 use deedbook::pulsar::reports::{BROKERS_MAX, Issue, REPORT_BUNDLES_MAX, Reading, read};
-use nom_openmetrics::Sample;
-use nom_openmetrics::parser::family;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -35,6 +34,13 @@ const OF_EXTENSIBLE: &str = "pulsar_lb_resource_usage";
 /// The longest sample that is parsed, in bytes.
 const SAMPLE_BYTES_MAX: usize = 16 << 10;
 
+/// A bundle whose samples are older than its broker's by more than this has left the broker.
+/// Prometheus keeps a series for minutes after its end.
+const STALE_MS: u64 = 30_000;
+
+/// The newest value of a series, with its time.
+type Newest = Option<(Option<u64>, f64)>;
+
 /// What the scrapes of a cluster have shown so far.
 #[derive(Debug, Default)]
 pub(super) struct Scrapes {
@@ -48,14 +54,16 @@ pub(super) struct Scrapes {
 #[derive(Debug, Default)]
 struct Scraped {
     time_ms: Option<u64>,
-    resources: [Option<f64>; RESOURCES.len()],
-    bundles: BTreeMap<String, [Option<f64>; STATS.len()]>,
+    resources: [Newest; RESOURCES.len()],
+    bundles: BTreeMap<String, [Newest; STATS.len()]>,
 }
 
 /// Whether a text is in the Prometheus exposition format.
 pub(super) fn is_scrape(text: &str) -> bool {
-    let starts = ["pulsar_", "# TYPE ", "# HELP "];
-    let mut lines = text.lines().map(str::trim_start);
+    let starts = ["pulsar_", "{\"pulsar_", "# TYPE ", "# HELP "];
+    let lines = text.lines().map(str::trim_start);
+    // JSON may start a line with such a key too.
+    let mut lines = lines.filter(|line| !line.starts_with('{') || metric_name(line).is_some());
     lines.any(|line| starts.iter().any(|start| line.starts_with(start)))
 }
 
@@ -66,9 +74,13 @@ impl Scrapes {
         let mut brokers = BTreeMap::new();
         for (number, line) in (1..).zip(text.lines()) {
             let line = line.trim();
-            let name = line.split(['{', ' ']).next().unwrap_or_default();
+            let name = metric_name(line).unwrap_or_default();
             self.is_extensible |= name == OF_EXTENSIBLE;
-            if RESOURCES.iter().chain(&STATS).any(|(of, _)| *of == name) {
+            if RESOURCES
+                .iter()
+                .chain(&STATS)
+                .any(|(known, _)| *known == name)
+            {
                 let added = self.add(line, &file, &mut brokers);
                 added.map_err(|reason| format!("line {number}: {reason}"))?;
             }
@@ -95,17 +107,16 @@ impl Scrapes {
         file: &str,
         brokers: &mut BTreeMap<String, Scraped>,
     ) -> Result<(), String> {
-        let invalid = || "expected a sample such as name{broker=\"host\"} 1.5".to_owned();
-        let (line, time_ms) = without_timestamp(line).ok_or_else(invalid)?;
-        let (_, parsed) = family(&line).map_err(|_| invalid())?;
-        let sample = parsed.samples.first().ok_or_else(invalid)?;
+        let sample = (line.len() <= SAMPLE_BYTES_MAX).then(|| Sample::parse(line));
+        let sample = sample.flatten();
+        let sample = sample.ok_or("expected a sample such as name{broker=\"host\"} 1.5")?;
         if self.clusters.len() < 2 {
-            let cluster = label(sample, "cluster");
-            self.clusters.extend(cluster.map(str::to_owned));
+            self.clusters
+                .extend(sample.label("cluster").map(str::to_owned));
         }
-        let broker = brokers.entry(broker_name(sample, file)?).or_default();
-        broker.time_ms = broker.time_ms.max(time_ms);
-        let (names, values) = match label(sample, "bundle") {
+        let broker = brokers.entry(broker_name(&sample, file)?).or_default();
+        broker.time_ms = broker.time_ms.max(sample.time_ms);
+        let (names, values) = match sample.label("bundle") {
             Some(bundle) => {
                 let stats = broker.bundles.entry(bundle.to_owned()).or_default();
                 (STATS.as_slice(), stats.as_mut_slice())
@@ -113,9 +124,11 @@ impl Scrapes {
             None => (RESOURCES.as_slice(), broker.resources.as_mut_slice()),
         };
         let mut slots = names.iter().zip(values);
-        let slot = slots.find(|((name, _), _)| *name == sample.name());
+        let slot = slots.find(|((name, _), _)| *name == sample.name);
         let (_, value) = slot.ok_or("the label `bundle` is missing or misplaced")?;
-        *value = Some(sample.number());
+        if value.is_none_or(|(time_ms, _)| time_ms <= sample.time_ms) {
+            *value = Some((sample.time_ms, sample.value));
+        }
         if broker.bundles.len() > REPORT_BUNDLES_MAX || brokers.len() > BROKERS_MAX {
             return Err(format!(
                 "more than {BROKERS_MAX} brokers, or more than {REPORT_BUNDLES_MAX} bundles on one"
@@ -125,17 +138,22 @@ impl Scrapes {
     }
 
     fn reading(&mut self, name: &str, scraped: Scraped) -> Result<Reading, String> {
-        let names = Vec::from_iter(scraped.bundles.keys());
+        let oldest_ms = scraped.time_ms.unwrap_or(0).saturating_sub(STALE_MS);
+        let is_fresh = |(time_ms, _): &(Option<u64>, f64)| time_ms.is_none_or(|ms| ms >= oldest_ms);
+        let bundles = scraped.bundles.iter();
+        let owned = bundles.filter(|(_, values)| values.iter().flatten().any(is_fresh));
+        let names = Vec::from_iter(owned.map(|(bundle, _)| bundle));
         let mut report = Map::from_iter([
             ("name".to_owned(), json!(name)),
             ("lastUpdate".to_owned(), json!(scraped.time_ms)),
             ("bundles".to_owned(), json!(names)),
         ]);
         for ((_, field), percent) in RESOURCES.iter().zip(scraped.resources) {
-            let usage = percent.map(|percent| json!({"usage": percent, "limit": 100}));
+            let usage = percent.map(|(_, percent)| json!({"usage": percent, "limit": 100}));
             report.insert((*field).to_owned(), usage.into());
         }
         let stats = scraped.bundles.into_iter().map(|(bundle, values)| {
+            let values = values.map(|newest| newest.map(|(_, value)| value));
             let fields = STATS.iter().map(|(_, field)| *field).zip(values);
             (bundle, Value::from_iter(fields))
         });
@@ -162,7 +180,8 @@ impl Scrapes {
         }
         if !self.has_bundles && !self.without_bundles.is_empty() {
             let advice = if self.is_extensible {
-                "the extensible load manager exports none, so save its load topics instead"
+                "the extensible load manager exports them from Pulsar 5.0 on, with \
+                 exposeBundlesMetricsInPrometheus=true; or save its load topics instead"
             } else {
                 "set exposeBundlesMetricsInPrometheus=true on the brokers"
             };
@@ -178,30 +197,14 @@ impl Scrapes {
     }
 }
 
-/// A sample as the parser accepts it, with a line end and without its optional timestamp.
-fn without_timestamp(line: &str) -> Option<(String, Option<u64>)> {
-    let (series, numbers) = line.rsplit_once('}')?;
-    let mut numbers = numbers.split_whitespace();
-    let value: f64 = numbers.next()?.parse().ok()?;
-    // The parser writes to standard error when it reads an infinity. Like NaN, it is no load.
-    let value = if value.is_finite() { value } else { f64::NAN };
-    let time_ms = numbers.next().map(str::parse).transpose().ok()?;
-    let is_valid = numbers.next().is_none() && line.len() <= SAMPLE_BYTES_MAX;
-    // Java's client library ends the labels with a comma.
-    let series = series.strip_suffix(',').unwrap_or(series);
-    is_valid.then(|| (format!("{series}}} {value:e}\n"), time_ms))
-}
-
-fn label<'a>(sample: &'a Sample<'_>, name: &str) -> Option<&'a str> {
-    let found = sample.labels().iter().find(|label| label.name == name);
-    found.map(|label| label.value.as_str())
-}
-
 /// Pulsar's name for the broker, `host:port`. The label `broker` has only the host, so the port
 /// comes from the scraped address: the label `instance`, or a file named `host:port...`.
 fn broker_name(sample: &Sample<'_>, file: &str) -> Result<String, String> {
-    let host = label(sample, "broker").ok_or("the label `broker` is missing")?;
-    let of_instance = label(sample, "instance").and_then(|of| Some(of.rsplit_once(':')?.1));
+    let host = sample
+        .label("broker")
+        .ok_or("the label `broker` is missing")?;
+    let of_instance = sample.label("instance");
+    let of_instance = of_instance.and_then(|address| Some(address.rsplit_once(':')?.1));
     let of_file = || {
         file.strip_prefix(host)?
             .strip_prefix(':')?

@@ -148,3 +148,74 @@ fn an_export_without_its_compacted_part_is_explained_and_writes_no_log() {
         assert!(status == 2 && said.contains(reason) && !log.exists());
     }
 }
+
+#[test]
+fn recipe_decides_whether_an_export_is_complete() {
+    let begin = |compacted| format!("{{\"export\": \"begin\", \"readCompacted\": {compacted}}}\n");
+    let end = "{\"export\": \"end\"}\n";
+    let in_flight = events(&[(1, "Assigning", 7), (2, "Assigning", 4), (1, "Owned", 8)]);
+    let at_rest = events(&[(1, "Owned", 8), (2, "Owned", 5)]);
+    for (begin, events, end, missing) in [
+        (begin(true), &in_flight, end, None),
+        (begin(true), &at_rest, "", Some("stopped early")),
+        (
+            begin(false),
+            &at_rest,
+            end,
+            Some("lacks the compacted part"),
+        ),
+    ] {
+        let (_folder, path) = file_with(&[begin.as_bytes(), events, end.as_bytes()].concat());
+        let (output, said, status) = run(&["import", "pulsar", &path]);
+        assert_eq!((&*said, status), ("", i32::from(missing.is_some())));
+        let reason = output["missing_history"].as_str();
+        assert!(
+            reason.unwrap_or("none").contains(missing.unwrap_or("none")),
+            "{output}"
+        );
+        import(&path, &["--allow-partial"], 0);
+    }
+}
+
+#[test]
+fn free_bundles_of_a_deleted_namespace_are_no_second_owners() {
+    let event = |range: &str, state: &str| {
+        let value = json!({"state": state, "dstBroker": "b:1", "versionId": 1});
+        format!(
+            "{}\n",
+            json!({"key": format!("a/b/{range}"), "value": value})
+        )
+    };
+    let lines = [
+        event("0x00000000_0x80000000", "Free"),
+        event("0x80000000_0xffffffff", "Free"),
+        event("0x00000000_0x55555555", "Owned"),
+        event("0xaaaaaaaa_0xffffffff", "Free"),
+    ];
+    let (folder, path) = file_with(lines.concat().as_bytes());
+    let log = folder.path().join("log");
+    let output = import(&path, &["--out", log.to_str().unwrap()], 0);
+    assert_eq!(output["log"]["bundles"], 3);
+    assert_eq!(
+        output["log"]["filled"],
+        json!(["a/b/0x55555555_0xaaaaaaaa"])
+    );
+}
+
+#[test]
+fn history_is_simulated_to_its_end_or_with_a_warning() {
+    let [hot, idle] = crate::load_reports::reports();
+    let history = folder(&[("1/b.json", &idle), ("2/a.json", &hot), ("2/b.json", &idle)]);
+    let path = history.path().to_str().unwrap();
+    let (output, said, _) = run(&["simulate", path, "--rounds", "2"]);
+    assert_eq!(
+        output["rounds"][1]["brokers"][0]["score"]
+            .as_f64()
+            .unwrap()
+            .round(),
+        90.0
+    );
+    assert_eq!(said, "");
+    let (_, said, _) = run(&["simulate", path, "--rounds", "1"]);
+    assert!(said.contains("only 1 of 2 points in time"), "{said}");
+}

@@ -200,3 +200,102 @@ fn a_shedder_that_the_file_leaves_to_the_release_is_a_warning() {
         );
     }
 }
+
+const EXCLUDED: &str = "loadBalancerSheddingExcludedNamespaces";
+
+/// Whether bundles move with these settings, and the warnings.
+fn with_settings(text: &str) -> (bool, String) {
+    let (_folder, path) = conf(text);
+    let args = [
+        &*sample("scale-out"),
+        "--strategy",
+        "avg",
+        "--broker-conf",
+        &path,
+    ];
+    let (plan, warnings) = crate::load_reports::plan_of(&crate::root(), &args);
+    (!moved(&plan).is_empty(), warnings)
+}
+
+#[test]
+fn yaml_aliases_merge_keys_and_config_maps_are_resolved() {
+    let long = ["acme/orders"; 50].join(",");
+    let service = "service:\n  loadBalancerIP: 10.0.0.1\n  labels: {\n    # none\n  }\n";
+    let config_map = "kind: ConfigMap\nmetadata: {name: rules}\ndata: {pinned: acme/orders}\n---\n";
+    let reference = "valueFrom: {configMapKeyRef: {name: rules, key: pinned}}";
+    for text in [
+        format!("x-list: &list '{long}'\nbroker:\n  {EXCLUDED}: *list\n"),
+        format!("x-list: &list [acme/orders]\nbroker:\n  {EXCLUDED}: *list\n"),
+        format!("base: &base\n  {EXCLUDED}: acme/orders\nbroker:\n  <<: *base\n"),
+        format!(
+            "base: &base\n  {EXCLUDED}: a/b\nbroker:\n  {EXCLUDED}: acme/orders\n  <<: *base\n"
+        ),
+        format!("x-a:\n  b: &b {{{EXCLUDED}: a/b}}\nc: {{<<: [*b], {EXCLUDED}: acme/orders}}\n"),
+        format!("{service}broker:\n  {EXCLUDED}: acme/orders\n"),
+        format!("{config_map}env:\n- name: {EXCLUDED}\n  {reference}\n"),
+    ] {
+        assert_eq!(with_settings(&text), (false, String::new()), "{text}");
+    }
+    let untouched = format!("{service}broker:\n  configData:\n    PULSAR_MEM: -Xmx1g\n");
+    assert_eq!(with_settings(&untouched), (true, String::new()));
+}
+
+#[test]
+fn setting_whose_value_is_elsewhere_is_a_warning() {
+    for (text, says) in [
+        (
+            format!("env:\n- name: {EXCLUDED}\n  valueFrom: {{secretKeyRef: {{}}}}"),
+            EXCLUDED,
+        ),
+        (
+            format!("broker:\n  {EXCLUDED}: {{{{ .Values.pinned }}}}"),
+            EXCLUDED,
+        ),
+        (
+            format!("broker:\n  {EXCLUDED}: '{{{{ .Values.pinned }}}}'"),
+            EXCLUDED,
+        ),
+        (
+            format!("environment:\n- {EXCLUDED}=a/b,${{PINNED}}"),
+            EXCLUDED,
+        ),
+        (format!("environment:\n- {EXCLUDED}"), EXCLUDED),
+        (
+            "envFrom:\n- configMapRef: {name: rules}".to_owned(),
+            "rules",
+        ),
+        ("broker:\n  env_file: broker.env".to_owned(), "broker.env"),
+    ] {
+        let (_, warnings) = with_settings(&text);
+        assert!(
+            warnings.contains(says) && warnings.contains("assuming the default"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn templates_conflicts_and_alias_bombs_are_refused() {
+    let bomb = format!("a: &a {}\nb: [{}]", "x".repeat(500_000), "*a,".repeat(50));
+    let two = "services:\n  a: &a {minUnloadMessage: 1}\n  b: {<<: *a, minUnloadMessage: 2}";
+    for (text, says) in [
+        (
+            "data:\n  {{- if .Values.a }}\n  b: 1\n  {{- end }}",
+            "helm template",
+        ),
+        (two, "minUnloadMessage is both 1 and 2"),
+        (&bomb, "its aliases expand to more than 16 MiB"),
+    ] {
+        let (_folder, path) = conf(text);
+        let run = deedbook().args(["plan", &sample("scale-out"), "--broker-conf", &path]);
+        run.assert()
+            .code(2)
+            .stderr_eq(format!("error: [..]{says}[..]\n"));
+    }
+}
+
+#[test]
+fn value_may_continue_over_a_whole_file() {
+    let text = format!("{EXCLUDED}=a/b,{}acme/orders", ",\\\n".repeat(300_000));
+    assert!(!with_settings(&text).0);
+}

@@ -452,3 +452,44 @@ fn a_log_that_no_process_has_open_serves_nothing() {
     assert!(said(&["who", LOWER]).starts_with("No broker serves"));
     deedbook().args(["cluster", &dir]).assert().code(1);
 }
+
+#[test]
+fn compaction_keeps_the_reason_of_a_drain_and_is_named_for_lost_history() {
+    let (
+        Day {
+            folder,
+            log,
+            counter,
+        },
+        _,
+        b,
+        _,
+    ) = afternoon();
+    drop(log);
+    let dir = folder.path().join("copy").to_str().unwrap().to_owned();
+    // A copy consists of a snapshot alone.
+    let original = folder.path().join("log");
+    crate::text(&["log", "copy", original.to_str().unwrap(), &dir]);
+    let log = FileLog::open(&dir).unwrap();
+    let mut day = Day {
+        folder,
+        log,
+        counter,
+    };
+    let error = text(&dir, &["who", LOWER, "--at", "2025-06-01 14:03:00"], 2);
+    assert!(error.contains("starts at its last compaction"), "{error}");
+
+    day.member(Member::Draining { session: b.session });
+    let next = Record::Releasing {
+        source: b.clone(),
+        destination: None,
+    };
+    let released = day.change(700, &b, None, LOWER, (Position::new(13), next));
+    day.change(701, &b, None, LOWER, (released, Record::Free));
+    let output = deedbook()
+        .args(["cluster", &dir, "--json"])
+        .output()
+        .unwrap();
+    let status: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(status["moves"][0]["why"]["rule"], "leaving");
+}

@@ -294,3 +294,15 @@ fn the_limits_are_documented() {
     assert_eq!(deedbook_cli::LISTED_MAX, 100_000);
     assert!(page.contains("the first 100,000"));
 }
+
+#[test]
+fn imported_log_does_not_show_the_importer_as_a_broker() {
+    let (_folder, log) = folder();
+    import(&events("today"), &["--out", &log], 0);
+    let status = deedbook().args(["cluster", &log]).output().unwrap();
+    let status = String::from_utf8(status.stdout).unwrap();
+    assert!(
+        status.contains("the import") && !status.contains("deedbook-import"),
+        "{status}"
+    );
+}

@@ -153,6 +153,12 @@ fn the_newest_message_counts_and_what_is_missing_is_told() {
     let expected = "warning: broker-2:8080 has withdrawn its load; it has left, or will publish it \
                     again\n";
     assert_eq!(said, expected);
+    let files = [
+        ("a.txt", consumed(&brokers, "") + &left(KEY)),
+        ("b.txt", consumed(&bundles, "")),
+    ];
+    let (_, said) = plan_of(folder(&files).path(), &["."]);
+    assert!(said.contains("left out last published"), "{said}");
 
     let text = consumed(&brokers, "") + &consumed(&bundles[..1], "");
     let (plan, said) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);

@@ -30,6 +30,7 @@ mod plan_strategies;
 mod pulsar_recipes;
 mod queue;
 mod readme_plot;
+mod reference;
 mod rows;
 mod scenarios;
 mod scrapes;

@@ -1,145 +1,292 @@
-//! The shell recipes of docs/pulsar.md, against stand-ins that print what Pulsar's tools print.
+//! The command on the recorded output of real Pulsar clusters, compared with the brokers' own
+//! answers. `scripts/pulsar/check` runs the whole recipes, and records these samples.
 
-use crate::load_reports::{folder, reports};
-use crate::load_topics::{consumed, messages};
-use crate::{root, scrapes};
+use crate::load_reports::plan_of;
+use crate::{deedbook, root};
 use serde_json::Value;
-use std::os::unix::fs::symlink;
-use std::process::Command;
-use std::{env, fs};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use tempfile::TempDir;
 
-/// One script under the name of each tool. It fails on any call that Pulsar would not answer so.
-const TOOLS: &str = r#"#!/bin/sh
-cd "$(dirname "$0")/../cluster" || exit 9
-topics=non-persistent://pulsar/system/loadbalancer
-case "$(basename "$0") $*" in
-  "pulsar-admin brokers list my-cluster") printf 'broker-1:8080\nbroker-2:8080\n' ;;
-  "pulsar-admin brokers get-runtime-config") cat runtime.txt ;;
-  "pulsar-admin --admin-url http://"*" broker-stats load-report") cat "${2#http://}.json" ;;
-  "pulsar-admin ns-isolation-policy list my-cluster") ;;
-  "pulsar-client consume $topics-broker-load-data "*) cat brokers.txt ;;
-  "pulsar-client consume $topics-top-bundles-load-data "*) cat bundles.txt ;;
-  "pulsar-client read "*" --read-compacted --start-message-id earliest "*) cat events.txt ;;
-  "curl -fsS http://"*/metrics/) host=${2#http://}; cat "${host%/metrics/}.prom" ;;
-  "curl -fsS http://"*/admin/v2/brokers/configuration/runtime) cat runtime.json ;;
-  "pulsar zookeeper-shell "*" ls -R /service_unit_state")
-    printf 'Connecting\n/service_unit_state\n/service_unit_state/a/b/0x00000000_0xffffffff\n' ;;
-  "pulsar zookeeper-shell "*" get /service_unit_state/a/b/0x00000000_0xffffffff")
-    printf 'Connecting\n{"state":"Owned","dstBroker":"broker-1:8080","versionId":7}\n' ;;
-  *) echo "unknown call: $0 $*" >&2; exit 9 ;;
-esac
-"#;
+const RELEASES: [&str; 2] = ["5.0.1", "4.2.4"];
 
-/// The part of Pulsar's Python client that the recipe uses.
-const CLIENT: &str = r#"
-import json, types
-MessageId = types.SimpleNamespace(earliest=0)
-LoggerLevel = types.SimpleNamespace(Error=0)
-def ConsoleLogger(level): pass
-class Client:
-    def __init__(self, url, logger): pass
-    def close(self): pass
-    def create_reader(self, topic, start, is_read_compacted=False):
-        assert is_read_compacted
-        self.events = [json.loads(line) for line in open("scenarios/ownership/today.jsonl")]
-        return self
-    def has_message_available(self): return bool(self.events)
-    def read_next(self):
-        event = self.events.pop(0)
-        data = json.dumps(event["value"]).encode() if event["value"] else b""
-        return types.SimpleNamespace(partition_key=lambda: event["key"], data=lambda: data)
-"#;
+/// The releases for which `scripts/pulsar/check` has recorded samples.
+fn checked_releases() -> impl Iterator<Item = &'static str> {
+    let is_recorded = |release: &&str| recorded(release, "metadata-store").exists();
+    assert!(RELEASES.iter().any(is_recorded));
+    RELEASES.into_iter().filter(is_recorded)
+}
 
-const SETTINGS: [(&str, &str); 4] = [
-    (
-        "loadManagerClassName",
-        "org.apache.pulsar.broker.loadbalance.impl.ModularLoadManagerImpl",
-    ),
-    ("loadBalancerAvgShedderHitCountHighThreshold", "5"),
-    ("loadBalancerSheddingExcludedNamespaces", "[]"),
-    ("loadBalancerOverrideBrokerNicSpeedGbps", "Optional.empty"),
-];
+fn recorded(release: &str, kind: &str) -> PathBuf {
+    root().join("tests/data/pulsar").join(release).join(kind)
+}
 
-fn cluster() -> tempfile::TempDir {
-    let ([hot, idle], [brokers, bundles], metrics) = (reports(), messages(), scrapes::plain());
-    let events = fs::read_to_string(root().join("scenarios/ownership/today.jsonl")).unwrap();
-    let events = events.lines().map(|line| {
-        let mut event: Value = serde_json::from_str(line).unwrap();
-        (
-            event["key"].as_str().unwrap().to_owned(),
-            event["value"].take(),
-        )
-    });
-    let printed = SETTINGS.map(|(key, value)| format!("{key}    {value}\n"));
-    let folder = folder(&[
-        ("bin/tools.sh", TOOLS.to_owned()),
-        ("python/pulsar.py", CLIENT.to_owned()),
-        ("cluster/broker-1:8080.json", hot),
-        ("cluster/broker-2:8080.json", idle),
-        ("cluster/broker-1:8080.prom", metrics[0].clone()),
-        ("cluster/broker-2:8080.prom", metrics[1].clone()),
-        ("cluster/brokers.txt", consumed(&brokers, "")),
-        ("cluster/bundles.txt", consumed(&bundles, "")),
-        ("cluster/events.txt", consumed(&Vec::from_iter(events), "")),
-        ("cluster/runtime.txt", printed.concat()),
-        (
-            "cluster/runtime.json",
-            Value::from_iter(SETTINGS).to_string(),
-        ),
-    ]);
-    let bin = folder.path().join("bin");
-    // A file that this process wrote may still be open in a child that another test is spawning,
-    // and could then not be executed. So another process writes the executable.
-    let mut install = Command::new("install");
-    let installed = install
-        .args(["tools.sh", "tools"])
-        .current_dir(&bin)
-        .status();
-    assert!(installed.unwrap().success());
-    for tool in ["pulsar-admin", "pulsar-client", "pulsar", "curl"] {
-        symlink("tools", bin.join(tool)).unwrap();
+/// A copy of a sample, with the file names of the recipes: `host:port` is stored as `host_port`.
+fn sample(release: &str, kind: &str) -> TempDir {
+    fn copy(from: &Path, to: &Path) {
+        fs::create_dir_all(to).unwrap();
+        for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+            let target = to.join(entry.file_name().to_str().unwrap().replace('_', ":"));
+            if entry.path().is_dir() {
+                copy(&entry.path(), &target);
+            } else {
+                fs::copy(entry.path(), target).unwrap();
+            }
+        }
     }
-    symlink(env!("CARGO_BIN_EXE_deedbook"), bin.join("deedbook")).unwrap();
-    symlink(root().join("scenarios"), folder.path().join("scenarios")).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    copy(&recorded(release, kind), folder.path());
     folder
 }
 
+fn json(path: &Path) -> Value {
+    serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
+}
+
+fn texts(object: &Value) -> BTreeMap<String, String> {
+    serde_json::from_value(object.clone()).unwrap()
+}
+
+/// The JSON output and the standard error of a command.
+fn run(folder: &Path, command: &str, status: i32) -> (Value, String) {
+    let run = deedbook().current_dir(folder).args(command.split(' '));
+    let output = run.arg("--json").assert().code(status).get_output().clone();
+    let report = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    (report, String::from_utf8(output.stderr).unwrap())
+}
+
+/// One field of each row, by the row's bundle.
+fn by_bundle(rows: &Value, field: &str) -> BTreeMap<String, String> {
+    let text = |value: &Value| value.as_str().map(str::to_owned);
+    let rows = rows.as_array().unwrap().iter();
+    rows.filter_map(|row| text(&row["bundle"]).zip(text(&row[field])))
+        .collect()
+}
+
+/// Checks that a plan has each broker, and each bundle with traffic on its real owner.
+fn check_plan(folder: &Path, command: &str) {
+    let answers = json(&folder.join("answers.json"));
+    let (plan, warnings) = run(folder, command, 0);
+    assert_eq!(warnings, "", "{command}");
+    assert_eq!(plan["notes"], Value::Array(Vec::new()), "{command}");
+    let mut found = BTreeMap::new();
+    for broker in answers["brokers"].as_array().unwrap() {
+        let drain = format!("{command} --drain {}", broker.as_str().unwrap());
+        found.extend(by_bundle(
+            &run(folder, &drain, 0).0["drained"]["moves"],
+            "from",
+        ));
+    }
+    let (mut owners, bundles) = (texts(&answers["owners"]), texts(&answers["bundles"]));
+    owners.retain(|bundle, _| bundles.values().any(|busy| busy == bundle));
+    assert_eq!(found, owners, "{command}");
+}
+
 #[test]
-fn every_recipe_runs_and_finds_the_same_cluster() {
-    let folder = cluster();
-    let path = format!(
-        "{}/bin:{}",
-        folder.path().display(),
-        env::var("PATH").unwrap()
-    );
-    let has_python = Command::new("python3").arg("--version").output().is_ok();
+fn recipes_find_the_brokers_own_owners_without_a_warning() {
     let page = fs::read_to_string(root().join("docs/pulsar.md")).unwrap();
-    let recipes = page.split("```sh\n").skip(1);
-    let recipes = Vec::from_iter(recipes.map(|rest| rest.split("```").next().unwrap()));
-    assert!(recipes.len() >= 10);
-    for recipe in recipes {
-        if recipe.starts_with("python3") && !has_python {
-            println!("skipped for lack of python3:\n{recipe}");
-            continue;
+    let commands = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("deedbook "));
+    let commands = commands.filter(|command| !command.contains("imported"));
+    let commands = Vec::from_iter(commands.filter(|command| !command.contains("scenarios/")));
+    for release in checked_releases() {
+        assert!(page.contains(release), "{release}");
+        let kinds = ["modular", "extensible", "metadata-store"];
+        let samples = kinds.map(|kind| sample(release, kind));
+        for command in &commands {
+            let input = command
+                .split(' ')
+                .find(|word| !["plan", "import", "pulsar"].contains(word));
+            let folders = samples.iter().map(TempDir::path);
+            let folders =
+                Vec::from_iter(folders.filter(|folder| folder.join(input.unwrap()).exists()));
+            assert!(!folders.is_empty(), "{release} has no sample for {command}");
+            for folder in folders {
+                if command.starts_with("plan") {
+                    check_plan(folder, command);
+                    continue;
+                }
+                let (report, warnings) = run(folder, &format!("{command} --out log"), 0);
+                let owners = texts(&json(&folder.join("answers.json"))["owners"]);
+                assert_eq!(by_bundle(&report["bundles"], "holder"), owners, "{command}");
+                assert_eq!(warnings, "", "{command}");
+            }
         }
-        let output = Command::new("sh")
-            .args(["-ec", recipe])
-            .current_dir(folder.path())
-            .envs([("PATH", &*path), ("PYTHONPATH", "python")])
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{recipe}{output:?}");
-        let printed = String::from_utf8(output.stdout).unwrap();
-        for (if_it_has, it_prints) in [
-            (
-                "deedbook plan",
-                "broker-1:8080 is at 90 % (cpu), broker-2:8080 at",
-            ),
-            ("--broker-conf", "lasted 5 rounds"),
-            ("deedbook import", " 0 unreadable"),
-        ] {
-            let holds = !recipe.contains(if_it_has) || printed.contains(it_prints);
-            assert!(holds, "{recipe}{printed}");
+    }
+}
+
+#[test]
+fn untouched_settings_are_simulated_without_a_note_or_warning() {
+    for release in checked_releases() {
+        for (kind, input) in [("modular", "reports"), ("extensible", "broker.txt")] {
+            let folder = sample(release, kind);
+            if let Ok(bundles) = fs::read_to_string(folder.path().join("top-bundles.txt")) {
+                let path = folder.path().join(input);
+                fs::write(&path, fs::read_to_string(&path).unwrap() + &bundles).unwrap();
+            }
+            let command = format!("simulate {input} --broker-conf runtime.conf --rounds 1");
+            let (output, warnings) = run(folder.path(), &command, 0);
+            assert_eq!(warnings, "", "{release} {kind}");
+            assert_eq!(
+                output["notes"],
+                Value::Array(Vec::new()),
+                "{release} {kind}"
+            );
+        }
+    }
+}
+
+#[test]
+fn explain_finds_a_topic_in_the_bundle_that_the_brokers_name() {
+    let folder = sample("5.0.1", "modular");
+    let bundles = texts(&json(&folder.path().join("answers.json"))["bundles"]);
+    for (topic, bundle) in bundles.iter().take(2) {
+        for name in [topic, topic.trim_start_matches("persistent://")] {
+            let (output, _) = run(folder.path(), &format!("plan reports --explain {name}"), 0);
+            assert_eq!(
+                output["explained"][0]["bundle"]["bundle"], **bundle,
+                "{name}"
+            );
+        }
+    }
+}
+
+#[test]
+fn explain_finds_a_segment_of_a_scalable_topic() {
+    let command = "plan reports --explain segment://acme/orders/t1/0000-7fff-1";
+    let (output, _) = run(sample("5.0.1", "modular").path(), command, 0);
+    // The answer of a lookup on Pulsar 5.0.1.
+    let bundle = "acme/orders/0x00000000_0x2aaaaaaa";
+    assert_eq!(output["explained"][0]["bundle"]["bundle"], bundle);
+}
+
+#[test]
+fn reference_mode_makes_the_decisions_of_a_running_transfer_shedder() {
+    for release in RELEASES {
+        for round in ["shedder-round-1", "shedder-round-2"] {
+            let folder = recorded(release, "incidents").join(round);
+            let inputs = "broker.txt top-bundles.txt --broker-conf ../runtime.conf";
+            let (plan, _) = run(&folder, &format!("plan {inputs} --mode reference"), 0);
+            let moves = plan["moves"].as_array().unwrap().iter();
+            let moves =
+                moves.map(|row| ["bundle", "from", "to"].map(|key| row[key].as_str().unwrap()));
+            let decided = fs::read_to_string(folder.join("decided.txt")).unwrap();
+            assert_eq!(
+                BTreeSet::from_iter(moves.map(|words| words.join(" "))),
+                decided.lines().map(str::to_owned).collect(),
+                "{release} {round}"
+            );
+        }
+    }
+}
+
+#[test]
+fn transfer_during_a_recording_loses_no_broker_in_either_order_of_the_topics() {
+    for release in RELEASES {
+        let folder = recorded(release, "incidents");
+        let files = ["broker.txt", "top-bundles.txt"];
+        let (expected, _) = plan_of(&folder, &files);
+        assert_eq!(expected["brokers"].as_array().unwrap().len(), 3);
+        for order in [files, [files[1], files[0]]] {
+            assert_eq!(plan_of(&folder, &order), (expected.clone(), String::new()));
+            let both = order.map(|file| fs::read_to_string(folder.join(file)).unwrap());
+            let joined = crate::load_reports::folder(&[("both.txt", both.concat())]);
+            assert_eq!(
+                plan_of(joined.path(), &["both.txt"]).0,
+                expected,
+                "{order:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn drain_from_load_topics_warns_of_idle_bundles() {
+    let folder = sample("5.0.1", "extensible");
+    let broker = json(&folder.path().join("answers.json"))["brokers"][0].take();
+    let drain = format!("--drain {} --commands", broker.as_str().unwrap());
+    let (_, warnings) = run(
+        folder.path(),
+        &format!("plan broker.txt top-bundles.txt {drain}"),
+        0,
+    );
+    assert!(
+        warnings.contains("drain may miss idle bundles"),
+        "{warnings}"
+    );
+}
+
+#[test]
+fn export_after_failovers_is_complete_only_with_its_compacted_part() {
+    for release in RELEASES {
+        let folder = sample(release, "incidents");
+        let folder = folder.path();
+        let (report, warnings) = run(folder, "import pulsar ownership-compacted.jsonl", 0);
+        let answers = json(&folder.join("ownership-compacted.owners.json"));
+        let mut owners = BTreeMap::new();
+        for (broker, bundles) in answers.as_object().unwrap() {
+            let bundles = bundles.as_array().unwrap().iter().filter_map(Value::as_str);
+            let bundles = bundles.filter(|bundle| !bundle.contains(broker));
+            owners.extend(bundles.map(|bundle| (bundle.to_owned(), broker.clone())));
+        }
+        assert_eq!(by_bundle(&report["bundles"], "holder"), owners);
+        assert!(warnings.contains("does not say whether"), "{warnings}");
+
+        let partial = "import pulsar ownership-without-compacted-part.txt --out log";
+        let (_, error) = run(folder, partial, 2);
+        assert!(error.contains("compacted part") && error.contains("--allow-partial"));
+        assert!(!folder.join("log").exists());
+        let (report, _) = run(folder, &format!("{partial} --allow-partial"), 0);
+        assert!(report["missing_history"].is_string() && folder.join("log").exists());
+    }
+}
+
+#[test]
+fn native_rules_that_end_with_other_owners_than_the_brokers_write_no_log() {
+    let folder = sample("5.0.1", "incidents");
+    let command = "import pulsar ownership-compacted.jsonl --rules native";
+    let (_, warnings) = run(folder.path(), command, 1);
+    assert!(warnings.contains("end with other owners"), "{warnings}");
+    run(folder.path(), &format!("{command} --out log"), 2);
+    assert!(!folder.path().join("log").exists());
+}
+
+#[test]
+fn zookeeper_session_warns_of_a_broker_that_it_could_not_read() {
+    let folder = sample("5.0.1", "modular");
+    let path = folder.path().join("session.txt");
+    let failure = "Node does not exist: /loadbalance/brokers/gone:8080";
+    let session = fs::read_to_string(&path).unwrap();
+    fs::write(
+        &path,
+        format!("{session}[zk: z:2181(CONNECTED) 9] {failure}\n"),
+    )
+    .unwrap();
+    let (plan, warnings) = plan_of(folder.path(), &["session.txt"]);
+    assert_eq!(plan["brokers"].as_array().unwrap().len(), 3);
+    assert!(warnings.contains(failure), "{warnings}");
+}
+
+#[test]
+fn modular_cluster_of_pulsar_4_is_read_in_every_form_without_a_warning() {
+    let folder = sample("4.2.4", "incidents/modular");
+    for (input, brokers) in [("reports", 3), ("metrics", 3), ("session.txt", 1)] {
+        for settings in ["runtime.conf", "runtime.json"] {
+            let (plan, warnings) = plan_of(folder.path(), &[input, "--broker-conf", settings]);
+            assert_eq!(warnings, "", "{input} {settings}");
+            assert_eq!(plan["notes"], Value::Array(Vec::new()), "{input}");
+            assert_eq!(plan["strategy"], "threshold");
+            let rows = plan["brokers"].as_array().unwrap();
+            assert_eq!(rows.len(), brokers, "{input}");
+            for row in rows {
+                let file = format!("reports/{}.json", row["broker"].as_str().unwrap());
+                assert_eq!(
+                    row["bundles"],
+                    json(&folder.path().join(file))["numBundles"]
+                );
+            }
         }
     }
 }

@@ -155,3 +155,21 @@ fn an_infinite_sample_is_ignored_like_nan() {
         assert_eq!(output(value), expected, "{value}");
     }
 }
+
+#[test]
+fn newest_sample_counts_and_bundles_of_an_earlier_pod_do_not() {
+    let at = |time| scrapes(|n| format!(", instance=\"10.1.0.{n}:8080\""), time).concat();
+    let new = at(" 1700000200000");
+    let old = at(" 1700000000000").replace("} 90.0", "} 9.0");
+    let old = old.clone() + &old.replace("acme/orders", "acme/gone");
+    let expected = plan(&sample("scale-out"), &[]);
+    for text in [new.clone() + &old, old + &new] {
+        let found = plan(folder(&[("a.prom", text)]).path().to_str().unwrap(), &[]);
+        assert_eq!(found["verdict"], expected["verdict"]);
+        assert_eq!(
+            found["brokers"][0]["bundles"],
+            expected["brokers"][0]["bundles"]
+        );
+        assert_eq!(found["notes"][0]["kind"], "not_owned");
+    }
+}

@@ -4,12 +4,13 @@ use super::guest::Guest;
 use super::health::Hooks;
 use super::subject::{self, Subject};
 use super::top::pause;
+use crate::commands::offers::record_in_words;
 use crate::moment::length;
 use crate::printer::Printer;
 use crate::text::joined;
 use crate::{Error, Status};
 use clap::Args;
-use deedbook::channel::{CommandError, CommandResult, Completed};
+use deedbook::channel::{BundleCommand, CommandError, CommandResult, Completed};
 use deedbook::clock::{BootClock, Clock, Tick};
 use deedbook::ids::{BrokerId, BundleId, Cuts, Fence};
 use deedbook::pending::Pending;
@@ -23,6 +24,9 @@ use std::time::Duration;
 
 /// How long a broker takes to report a failed hook.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
+
+/// What a forced change risks.
+const FORCED: &str = "writes that the old owner had not flushed may be lost";
 
 /// The bundles to change.
 #[derive(Debug, Args)]
@@ -43,6 +47,9 @@ pub(super) struct Transfer {
     /// Destination broker
     #[arg(long, value_name = "BROKER")]
     to: BrokerId,
+    /// Act in any state, and give `release` only 2 seconds; unflushed writes may be lost
+    #[arg(long)]
+    force: bool,
 }
 
 /// Unload bundles from their owners, and wait until they are free; the next lookup assigns them
@@ -50,6 +57,9 @@ pub(super) struct Transfer {
 pub(super) struct Unload {
     #[command(flatten)]
     bundles: Bundles,
+    /// Act in any state, and give `release` only 2 seconds; unflushed writes may be lost
+    #[arg(long)]
+    force: bool,
 }
 
 /// Split bundles, and wait until their owners serve the parts
@@ -126,6 +136,8 @@ pub(super) struct Given {
     fence: Fence,
     /// What it says if it succeeds.
     done: String,
+    /// Whether `--force` would help if the bundle is stuck.
+    can_force: bool,
     began: Tick,
     answer: Pending<CommandResult>,
 }
@@ -133,8 +145,13 @@ pub(super) struct Given {
 impl Transfer {
     pub(super) fn run(&self, guest: &Guest, printer: &mut Printer<'_>) -> Result<Status, Error> {
         guest.check_broker(&self.to)?;
+        if self.force {
+            let (to, done) = (Some(&self.to), format!("{} has it; {FORCED}", self.to));
+            let force = |command: BundleCommand<'_>| command.force_transfer(self.to.clone());
+            return self.bundles.intervene(guest, printer, to, &done, force);
+        }
         let ask = |bundle: &BundleId, row: &Row, ()| {
-            transfer(guest, bundle, row, &self.to, self.bundles.within)
+            transfer(guest, bundle, row, &self.to, self.bundles.within).forcible()
         };
         self.bundles.run(guest, printer, |_| Ok(()), ask)
     }
@@ -163,8 +180,14 @@ pub(super) fn transfer(
 
 impl Unload {
     pub(super) fn run(&self, guest: &Guest, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let ask =
-            |bundle: &BundleId, row: &Row, ()| unload(guest, bundle, row, self.bundles.within);
+        if self.force {
+            let done = format!("it is free until the next lookup assigns it; {FORCED}");
+            let force = |command: BundleCommand<'_>| command.force_unload();
+            return self.bundles.intervene(guest, printer, None, &done, force);
+        }
+        let ask = |bundle: &BundleId, row: &Row, ()| {
+            unload(guest, bundle, row, self.bundles.within).forcible()
+        };
         self.bundles.run(guest, printer, |_| Ok(()), ask)
     }
 }
@@ -223,6 +246,37 @@ impl Merge {
 }
 
 impl Bundles {
+    pub(super) fn suspend(
+        &self,
+        guest: &Guest,
+        printer: &mut Printer<'_>,
+    ) -> Result<Status, Error> {
+        let done = "it is out of service until `resume`";
+        self.intervene(guest, printer, None, done, |command| command.suspend())
+    }
+
+    pub(super) fn resume(&self, guest: &Guest, printer: &mut Printer<'_>) -> Result<Status, Error> {
+        self.intervene(guest, printer, None, "it is served", |command| {
+            command.resume()
+        })
+    }
+
+    /// Gives each bundle a command that holds however its row changes meanwhile.
+    fn intervene(
+        &self,
+        guest: &Guest,
+        printer: &mut Printer<'_>,
+        to: Option<&BrokerId>,
+        done: &str,
+        give: impl Fn(BundleCommand<'_>) -> Pending<CommandResult>,
+    ) -> Result<Status, Error> {
+        let ask = |bundle: &BundleId, row: &Row, ()| {
+            let answer = give(guest.channel.on(bundle).within(self.within));
+            Given::new(bundle, row, to.cloned(), done.to_owned(), answer)
+        };
+        self.run(guest, printer, |_| Ok(()), ask)
+    }
+
     /// Prepares a command for each bundle, gives all, waits for them, and prints what became of
     /// them. The exit status is 1 if something is not as it was asked for.
     fn run<T>(
@@ -322,9 +376,15 @@ impl Given {
             to,
             done,
             fence: row.fence,
+            can_force: false,
             began: BootClock.now(),
             answer,
         }
+    }
+
+    const fn forcible(mut self) -> Self {
+        self.can_force = true;
+        self
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -336,7 +396,7 @@ impl Given {
         let answer = self.answer.wait_result();
         let seconds = BootClock.now().since(self.began).as_secs_f64();
         let is_kept = |row: &Row| row.record.state() == State::Owned && row.fence == self.fence;
-        let (done, text) = match &answer {
+        let (done, mut text) = match &answer {
             Ok(_) => (true, self.done),
             Err(CommandError::Refused(error @ Refused::OwnerAlready { .. })) => {
                 (true, error.to_string())
@@ -356,6 +416,9 @@ impl Given {
             }
             Err(error) => (false, explain(error)),
         };
+        if self.can_force && answer.as_ref().is_err_and(is_stuck) {
+            text += ". If it is stuck, repeat the command with --force";
+        }
         // A split or a merge completes with a probe. Report the entry that replaced the bundle.
         let row = guest.channel.row(&self.bundle);
         let replaced = row.filter(|row| row.record.state() == State::Deleted);
@@ -373,10 +436,18 @@ impl Given {
     }
 }
 
+/// Whether a command failed for a change that has not ended.
+fn is_stuck(error: &CommandError) -> bool {
+    match error {
+        CommandError::Refused(Refused::WrongState { state, .. }) => state.is_in_flight(),
+        error => matches!(error, CommandError::TimedOut { .. }),
+    }
+}
+
 /// Why a command did not succeed, and what to do.
 pub(super) fn explain(error: &CommandError) -> String {
     let now = |row: &Option<Row>| match row {
-        Some(row) => format!("It is now {}", row.record),
+        Some(row) => format!("It is now {}", record_in_words(&row.record)),
         None => "It no longer exists".to_owned(),
     };
     match error {

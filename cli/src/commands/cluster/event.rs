@@ -2,7 +2,7 @@
 
 use super::members::guest;
 use super::why::Why;
-use crate::commands::offers::Step;
+use crate::commands::offers::{Step, record_in_words};
 use crate::moment::{as_stamp, clock};
 use crate::text::count;
 use deedbook::clock::UnixTime;
@@ -10,7 +10,7 @@ use deedbook::ids::{BrokerId, Position};
 use deedbook::log::Member;
 use deedbook::protocol::signals::{balancing_off, is_signal};
 use deedbook::state::{Fact, Record};
-use deedbook::table::RowChange;
+use deedbook::table::{Destination, RowChange, Transition};
 use serde::Serialize;
 use std::fmt;
 
@@ -53,6 +53,7 @@ impl Event {
     pub(super) fn of_row(
         at: At,
         change: &RowChange,
+        transition: Transition<'_>,
         step: Option<&Step>,
         why: Option<Why>,
     ) -> Option<Self> {
@@ -60,23 +61,27 @@ impl Event {
             let event = Self::new(at, step.name(), &change.bundle, step);
             return Some(Self { why, ..event });
         }
-        change
-            .before
-            .as_ref()
-            .filter(|row| row.record != Record::Deleted)?;
+        if matches!(transition, Transition::Created | Transition::Derived { .. }) {
+            return None;
+        }
         let row = change.after.as_ref()?;
         let (kind, text) = match &row.record {
             Record::Free => ("free", "is free".to_owned()),
-            Record::Assigning { destination } => {
-                ("assigning", format!("is assigned to {destination}"))
-            }
+            Record::Assigning { destination } => match Destination::of(destination) {
+                Destination::Broker(to) => ("assigning", format!("is assigned to {to}")),
+                _ => ("assigning", format!("is {}", record_in_words(&row.record))),
+            },
             Record::Owned { owner } => {
                 let text = format!("is owned by {}, fence {}", owner.broker, row.fence);
                 ("owned", text)
             }
             Record::Releasing { source, .. } => {
                 let mut text = format!("is being released by {}", source.broker);
-                text.extend(row.record.destination().map(|to| format!(", for {to}")));
+                let to = row.record.destination().map(Destination::of);
+                text.extend(
+                    to.and_then(Destination::broker)
+                        .map(|to| format!(", for {to}")),
+                );
                 ("releasing", text)
             }
             Record::Splitting { source, cuts } => {

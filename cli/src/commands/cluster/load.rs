@@ -8,6 +8,7 @@ use crate::engine::is_address;
 use deedbook::balance::{Balancer, Config, LeaderBalancer, Schedule};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::planner::{ClusterLoad, Context, Mode, Settings, Strategy};
+use deedbook::protocol::signals::apply_undrains;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -51,6 +52,7 @@ pub(super) fn read(
     let mut story = Story::new(Arc::clone(&connection.history));
     story.know_members(&members);
     story.catch_up()?;
+    let members = apply_undrains(members, story.table());
     let sessions = members.sessions().values();
     let staying = sessions.filter(|of| !of.draining && guest(&of.broker).is_none());
     let brokers: Vec<_> = staying.map(|of| of.broker.clone()).collect();

@@ -1,10 +1,12 @@
 //! The members, as far as the retained part of a log tells.
 
+use crate::commands::{COPIER, IMPORTER};
 use deedbook::ids::{BrokerId, Epoch, Holder, Position, SessionToken};
 use deedbook::log::{Leader, Member, MemberInfo, Members};
+use deedbook::protocol::signals::apply_undrains;
 use deedbook::state::Entry;
 use deedbook::table::Table;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What names of guests begin with.
 const GUEST: &str = "operator:";
@@ -15,6 +17,8 @@ pub(super) struct LogMembers {
     told: Members,
     /// Sessions that are over, and where that was written.
     over: BTreeMap<SessionToken, Position>,
+    /// Sessions that began to drain. `told` ignores that if their beginning was compacted.
+    leaving: BTreeSet<SessionToken>,
     /// Earlier sessions than this one are over.
     over_below: SessionToken,
     /// The last leader that wrote something, or was elected.
@@ -29,7 +33,11 @@ impl LogMembers {
                 let earlier = self.told.session_of(broker);
                 self.over.extend(earlier.map(|earlier| (earlier, position)));
             }
-            Member::Left { session } => _ = self.over.insert(*session, position),
+            Member::Draining { session } => _ = self.leaving.insert(*session),
+            Member::Left { session } => {
+                self.leaving.remove(session);
+                self.over.insert(*session, position);
+            }
             _ => {}
         }
         self.told.apply(position, member);
@@ -56,9 +64,18 @@ impl LogMembers {
         leader.is_some_and(|(_, leader)| leader == holder)
     }
 
-    pub(super) fn is_leaving(&self, session: SessionToken) -> bool {
-        let info = self.told.sessions().get(&session);
-        info.is_some_and(|info| info.draining)
+    pub(super) fn is_leaving(&self, holder: &Holder, table: &Table) -> bool {
+        let info = MemberInfo {
+            broker: holder.broker.clone(),
+            draining: self.leaving.contains(&holder.session),
+        };
+        let alone = Members::new(
+            BTreeMap::from([(holder.session, info)]),
+            None,
+            self.told.newest(),
+        );
+        let alone = apply_undrains(alone, table);
+        alone.sessions().values().any(|info| info.draining)
     }
 
     /// Where a session ended, if that was read.
@@ -97,7 +114,7 @@ impl LogMembers {
         let mut sessions: BTreeMap<_, _> = self.told.sessions().clone();
         for Holder { broker, session } in holders.chain(authors) {
             if session >= self.over_below && !self.over.contains_key(&session) {
-                let draining = false;
+                let draining = self.leaving.contains(&session);
                 let info = MemberInfo { broker, draining };
                 sessions.entry(session).or_insert(info);
             }
@@ -106,7 +123,7 @@ impl LogMembers {
             epoch: *epoch,
             session: holder.session,
         });
-        Members::new(sessions, leader, self.told.newest())
+        apply_undrains(Members::new(sessions, leader, self.told.newest()), table)
     }
 }
 
@@ -115,8 +132,13 @@ pub(super) fn guest_name(user: &str, number: u32) -> String {
     format!("{GUEST}{user}/{number}")
 }
 
-/// The user behind the name of a guest; none for a broker.
+/// The user behind the name of a guest, or the command that wrote a log; none for a broker.
 pub(super) fn guest(name: &BrokerId) -> Option<&str> {
+    match name.as_str() {
+        IMPORTER => return Some("the import"),
+        COPIER => return Some("the copy"),
+        _ => {}
+    }
     let user = name.as_str().strip_prefix(GUEST)?;
     Some(user.rsplit_once('/').map_or(user, |(user, _)| user))
 }

@@ -58,6 +58,10 @@ enum ClusterCommand {
     Who(who::Who),
     Transfer(change::Transfer),
     Unload(change::Unload),
+    /// Take bundles out of service until `resume`, also across restarts
+    Suspend(change::Bundles),
+    /// Return suspended bundles to service, and wait until they are served
+    Resume(change::Bundles),
     Split(change::Split),
     Merge(change::Merge),
     Drain(drain::Drain),
@@ -92,6 +96,8 @@ impl Cluster {
             ClusterCommand::Who(command) => command.run(look()?, printer),
             ClusterCommand::Transfer(command) => command.run(&Guest::join(address)?, printer),
             ClusterCommand::Unload(command) => command.run(&Guest::join(address)?, printer),
+            ClusterCommand::Suspend(bundles) => bundles.suspend(&Guest::join(address)?, printer),
+            ClusterCommand::Resume(bundles) => bundles.resume(&Guest::join(address)?, printer),
             ClusterCommand::Split(command) => command.run(&Guest::join(address)?, printer),
             ClusterCommand::Merge(command) => command.run(&Guest::join(address)?, printer),
             ClusterCommand::Drain(command) => {

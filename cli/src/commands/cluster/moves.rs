@@ -1,10 +1,9 @@
 //! Moves of bundles, put together from their steps.
 
 use super::why::Why;
-use crate::commands::offers::Step;
 use deedbook::ids::{BrokerId, BundleId, Position};
-use deedbook::state::{Record, State};
-use deedbook::table::RowChange;
+use deedbook::state::State;
+use deedbook::table::{Destination, RowChange, Transition};
 use std::collections::{HashMap, VecDeque};
 
 /// The most moves to keep.
@@ -67,12 +66,10 @@ impl Moves {
         &mut self,
         position: Position,
         change: &RowChange,
-        step: Option<&Step>,
+        transition: Transition<'_>,
         why: Option<Why>,
     ) {
-        // A split or a merge may bring a deleted bundle back. That is no move.
-        let before = change.before.as_ref().map(|row| &row.record);
-        let Some(before) = before.filter(|record| **record != Record::Deleted) else {
+        let Some(before) = change.before.as_ref().map(|row| &row.record) else {
             return;
         };
         let begun = self.under_way.remove(&change.bundle);
@@ -87,22 +84,32 @@ impl Moves {
             // The time of an offer is no time in flight.
             begun.at = position;
         }
-        let (outcome, to) = match change.after.as_ref().map(|row| &row.record) {
-            _ if step == Some(&Step::CalledOff) => return,
-            _ if matches!(step, Some(Step::Merged { .. })) => (Outcome::Merged, None),
-            Some(record) if record.state().is_in_flight() || step.is_some() => {
+        let (outcome, to) = match transition {
+            Transition::Confirmed { owner } => (Outcome::Moved, Some(owner.clone())),
+            Transition::Assigned { to }
+            | Transition::PassedOn { to, .. }
+            | Transition::Reassigned { to, .. }
+            | Transition::Released { to, .. }
+            | Transition::TakenOver { to, .. }
+                if matches!(to, None | Some(Destination::Suspended)) =>
+            {
+                (Outcome::Freed, None)
+            }
+            Transition::Split => (Outcome::Split, None),
+            Transition::Merged { .. } => (Outcome::Merged, None),
+            // A broker that came back took over its own bundle.
+            Transition::Reclaimed { .. } if before.state() == State::Owned => return,
+            Transition::Created
+            | Transition::Derived { .. }
+            | Transition::Withdrawn
+            | Transition::SplitCancelled
+            | Transition::Removed
+            | Transition::Skipped => return,
+            _ => {
                 self.under_way.insert(change.bundle.clone(), begun);
                 return;
             }
-            Some(Record::Owned { owner }) => (Outcome::Moved, Some(owner.broker.clone())),
-            Some(Record::Free) => (Outcome::Freed, None),
-            Some(_) => (Outcome::Split, None),
-            None => return,
         };
-        // A broker that came back took over its own bundle.
-        if begun.from == to && before.state() == State::Owned {
-            return;
-        }
         self.ended.push_back(Move {
             bundle: change.bundle.clone(),
             outcome,

@@ -154,16 +154,16 @@ impl Story {
         for change in changes {
             self.handovers
                 .on_change(now, author, change, self.reader.table());
-            let step = self.steps.read(change, self.reader.table());
-            let step = step.as_ref();
+            let table = self.reader.table();
+            let transition = self.steps.transition(change, author, table);
+            let step = Step::of(transition, &change.bundle, table);
             self.owned_since.read(change);
-            if step.is_some_and(Step::is_of_probe) {
-                events.extend(Event::of_row(at, change, step, None));
-                continue;
+            let why = Why::of(entry, change, transition, &self.members, table);
+            if !step.as_ref().is_some_and(Step::is_of_probe) {
+                self.moves
+                    .read(applied.position, change, transition, why.clone());
             }
-            let why = Why::of(entry, change, step, &self.members, self.reader.table());
-            self.moves.read(applied.position, change, step, why.clone());
-            events.extend(Event::of_row(at, change, step, why));
+            events.extend(Event::of_row(at, change, transition, step.as_ref(), why));
         }
         events
     }

@@ -6,7 +6,7 @@ use super::observer::Observer;
 use super::overview::{Overview, Role};
 use super::owned_since::OwnedSince;
 use super::subject::Subject;
-use crate::commands::offers::{is_probe, offer_of};
+use crate::commands::offers::{is_probe, offer_of, record_in_words};
 use crate::engine::PATIENCE;
 use crate::moment::{Moment, as_stamp, clock};
 use crate::printer::Printer;
@@ -17,7 +17,7 @@ use deedbook::clock::UnixTime;
 use deedbook::ids::{BrokerId, BundleId, Position};
 use deedbook::log::{Payload, TailItem};
 use deedbook::state::{Record, Row};
-use deedbook::table::{Feed, FeedItem, Table, Times};
+use deedbook::table::{Destination, Feed, FeedItem, Table, Times};
 use serde::Serialize;
 use std::fmt;
 use std::sync::Arc;
@@ -132,10 +132,9 @@ impl Who {
                     || now.zip(holder).is_some_and(|(now, holder)| {
                         now.hooks.unlisted.contains_key(&holder.broker)
                     }),
-                next: row
-                    .record
-                    .destination()
-                    .or_else(|| offer.as_ref()?.destination())
+                next: table
+                    .destination(bundle)
+                    .and_then(Destination::broker)
                     .cloned(),
                 offer: offer.as_ref().map(ToString::to_string),
                 since: times.at(began),
@@ -159,9 +158,20 @@ fn read_until(connection: &Connection, at: UnixTime) -> Result<(Table, Times, Ow
     let mut feed = Feed::new(Arc::clone(&connection.history), Position::ZERO.next());
     let (mut table, mut times) = (Table::default(), Times::default());
     let mut owned_since = OwnedSince::default();
+    // Whether a snapshot is all that the log has about bundles.
+    let mut is_compacted = false;
     loop {
         match feed.wait(PATIENCE)?.ok_or(Error::Silent)? {
-            FeedItem::Jump(snapshot) => table = *snapshot,
+            FeedItem::Jump(snapshot) => (table, is_compacted) = (*snapshot, true),
+            FeedItem::Tail(TailItem::CaughtUp { .. })
+                if is_compacted && times.first().is_none() =>
+            {
+                let from = Some("its last compaction, and no bundle has changed since".to_owned());
+                return Err(Error::NoHistory {
+                    at: clock(at),
+                    from,
+                });
+            }
             FeedItem::Tail(TailItem::CaughtUp { .. }) => return Ok((table, times, owned_since)),
             FeedItem::Tail(TailItem::Payload { position, payload }) => match payload {
                 Payload::Entry(entry) => {
@@ -171,6 +181,7 @@ fn read_until(connection: &Connection, at: UnixTime) -> Result<(Table, Times, Ow
                     }
                     if let Some(applied) = table.apply(position, &entry)? {
                         let changes = applied.outcome.iter().flatten();
+                        is_compacted &= changes.clone().next().is_none();
                         changes.for_each(|change| owned_since.read(change));
                     }
                 }
@@ -201,7 +212,7 @@ impl Ownership {
         if let Some(unserved) = self.unserved.as_ref().filter(|_| !self.dead) {
             return format!(
                 "{bundle} has been {unserved}. It is {} {since}.",
-                self.record
+                record_in_words(&self.record)
             );
         }
         match &self.record {
@@ -224,7 +235,14 @@ impl Ownership {
                 )
             }
             Record::Free => format!("No broker {verb} {bundle}. It is free {since}."),
-            record => format!("{bundle} is in flight {since}: {record}."),
+            Record::Assigning { .. } if self.next.is_none() => {
+                let state = record_in_words(&self.record);
+                format!("No broker {verb} {bundle}. It is {state} {since}.")
+            }
+            record => format!(
+                "{bundle} is in flight {since}: {}.",
+                record_in_words(record)
+            ),
         }
     }
 }
@@ -248,7 +266,11 @@ impl fmt::Display for Answer {
                 Some(unserved) => format!(" ({unserved})"),
                 None => String::new(),
             };
-            format!("{}{condition}{}", of.record, of.offer_suffix())
+            format!(
+                "{}{condition}{}",
+                record_in_words(&of.record),
+                of.offer_suffix()
+            )
         };
         let table = Grid::of(&self.bundles)
             .name("bundle", |of| &of.bundle)

@@ -1,9 +1,8 @@
 //! Why a bundle changes, as far as the log tells.
 
 use super::members::{LogMembers, guest};
-use crate::commands::offers::Step;
 use deedbook::state::{Entry, Phase, Record, View};
-use deedbook::table::{RowChange, Table};
+use deedbook::table::{Destination, RowChange, Table, Transition};
 use serde::Serialize;
 use std::fmt;
 
@@ -29,46 +28,45 @@ impl Why {
     pub(super) fn of(
         entry: &Entry,
         change: &RowChange,
-        step: Option<&Step>,
+        transition: Transition<'_>,
         members: &LogMembers,
         table: &Table,
     ) -> Option<Self> {
         let because = |rule, text| Some(Self { rule, text });
         let author = &entry.author.broker;
-        let before = change.before.as_ref().map(|row| &row.record);
-        let after = change.after.as_ref().map(|row| &row.record);
-        match (before, after) {
-            (Some(before), Some(_)) if entry.epoch.is_some() => {
-                match (before.holder(), before.destination()) {
-                    (Some(holder), _) => because("died", format!("{} died", holder.broker)),
-                    (None, Some(to)) => because("not_taken", format!("{to} did not accept it")),
-                    (None, None) => None,
-                }
+        let before = &change.before.as_ref()?.record;
+        let by_operator =
+            guest(author).and_then(|user| because("operator", format!("{user} asked for it")));
+        match transition {
+            Transition::TakenOver { .. } | Transition::SplitTakenOver if entry.epoch.is_some() => {
+                because("died", format!("{} died", before.holder()?.broker))
             }
-            (Some(Record::Free), Some(Record::Assigning { .. })) => match guest(author) {
-                Some(user) => because("operator", format!("{user} asked for it")),
-                None => because("placed", format!("a client of {author} needed it")),
-            },
-            (Some(Record::Assigning { destination }), Some(Record::Assigning { .. })) => {
-                because("passed_on", format!("{destination} passed it on"))
+            Transition::Reassigned { from, .. } => {
+                by_operator.or_else(|| because("not_taken", format!("{from} did not accept it")))
+            }
+            Transition::Assigned { .. } if *before == Record::Free => {
+                by_operator.or_else(|| because("placed", format!("a client of {author} needed it")))
+            }
+            // A bundle that has waited for a broker keeps its earlier reason.
+            Transition::Assigned { .. } => by_operator,
+            Transition::PassedOn { from, to: Some(_) } => {
+                because("passed_on", format!("{from} passed it on"))
             }
             // The destination says that it is ready. The offer gave the reason.
-            (
-                _,
-                Some(Record::Releasing {
-                    destination: Some(to),
-                    ..
-                }),
-            ) if to == author && table.facts().rules_version > 1 => None,
-            (Some(Record::Owned { owner }), Some(after))
-                if after.state().is_in_flight() || matches!(step, Some(Step::Offered(_))) =>
-            {
-                let namespace = change.bundle.namespace();
+            Transition::Releasing {
+                to: Some(Destination::Broker(to)),
+                ..
+            } if to == author && table.facts().rules_version > 1 => None,
+            Transition::Releasing { .. }
+            | Transition::Offered { .. }
+            | Transition::MergeOffered { .. }
+            | Transition::SplitStarted => {
+                let (namespace, owner) = (change.bundle.namespace(), before.holder()?);
                 if table.namespace(namespace) == Some(Phase::BeingDeleted) {
                     because("namespace_deleted", format!("{namespace} is being deleted"))
-                } else if let Some(user) = guest(author) {
-                    because("operator", format!("{user} asked for it"))
-                } else if entry.author == *owner && members.is_leaving(owner.session) {
+                } else if by_operator.is_some() {
+                    by_operator
+                } else if entry.author == *owner && members.is_leaving(owner, table) {
                     because("leaving", format!("{author} is leaving"))
                 } else if members.leads(&entry.author) {
                     because("leader", "the leader rebalanced".to_owned())

@@ -1,26 +1,42 @@
-//! Recognises an export of the ownership topic that lacks its compacted part.
+//! Decides whether an export of the ownership topic is known to be partial.
 //!
 //! A complete export starts with the compacted part, which has one record for each bundle, of any
-//! version. After that part a new bundle starts at version 1. An export without it shows only the
-//! bundles that changed lately, and each of them starts in the middle of its history.
+//! version. After that part a new bundle starts at version 1. The events alone seldom tell whether
+//! the compacted part was read, so the recipe says it.
 
 use deedbook::ids::BundleId;
 use deedbook::pulsar::ownership::Event;
+use serde::Deserialize;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-/// How the history of each bundle starts.
+/// A line in which the recipe says what it has read.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "export", rename_all = "lowercase")]
+pub(super) enum Marker {
+    Begin {
+        #[serde(rename = "readCompacted")]
+        read_compacted: bool,
+    },
+    End,
+}
+
+/// How an export was read, and how the history of each bundle starts in it.
 #[derive(Debug, Default)]
-pub(super) struct Starts {
+pub(super) struct History {
+    /// Whether the reader asked for the compacted part, if the export says so.
+    read_compacted: Option<bool>,
+    /// Whether the recipe has begun and not ended.
+    is_open: bool,
     /// Hashes of the bundles that had an event, including removed ones.
     seen: HashSet<u64>,
     /// Whether a bundle had a second event, so that any compacted part is over.
     is_past_compacted: bool,
-    /// How many bundles start above version 1 before that, at rest and in flight.
-    at_rest: u64,
-    in_flight: u64,
-    first_in_flight: Option<Start>,
-    /// The first bundle that starts above version 1 after any compacted part.
+    /// Whether a bundle starts at rest before that.
+    has_resting: bool,
+    /// The first bundle that starts above version 1.
+    first: Option<Start>,
+    /// The first that does so after any compacted part.
     late: Option<Start>,
 }
 
@@ -31,29 +47,47 @@ struct Start {
     version: i64,
 }
 
-impl Starts {
+impl History {
+    pub(super) const fn mark(&mut self, marker: &Marker) {
+        self.is_open = matches!(marker, Marker::Begin { .. });
+        if let Marker::Begin { read_compacted } = marker {
+            self.read_compacted = Some(*read_compacted);
+        }
+    }
+
+    /// Reads a line of a tool's log. `pulsar-client` logs the settings of its reader.
+    pub(super) fn read_log(&mut self, line: &str) {
+        if line.contains("\"readCompacted\":true") {
+            self.read_compacted = Some(true);
+        }
+    }
+
+    /// Notes that `pulsar-client` has printed an event. It skips the compacted part.
+    pub(super) fn read_by_client(&mut self) {
+        self.read_compacted.get_or_insert(false);
+    }
+
     pub(super) fn read(&mut self, line: u64, event: &Event) {
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&event.bundle);
         if !self.seen.insert(hash) {
             self.is_past_compacted = true;
             return;
         }
-        let record = event.observed.as_ref().map(|observed| &observed.record);
-        let Some(record) = record.filter(|record| record.version > 1) else {
+        let Some(record) = event.observed.as_ref().map(|observed| &observed.record) else {
             return;
         };
+        self.has_resting |= !self.is_past_compacted && !record.state.is_in_flight();
+        if record.version <= 1 {
+            return;
+        }
         let start = || Start {
             line,
             bundle: event.bundle.clone(),
             version: record.version,
         };
+        self.first.get_or_insert_with(start);
         if self.is_past_compacted {
             self.late.get_or_insert_with(start);
-        } else if record.state.is_in_flight() {
-            self.in_flight += 1;
-            self.first_in_flight.get_or_insert_with(start);
-        } else {
-            self.at_rest += 1;
         }
     }
 
@@ -62,16 +96,27 @@ impl Starts {
         self.seen.len()
     }
 
-    /// The evidence that the compacted part is missing, and what to do; none without evidence.
+    /// Whether events were compacted, and nothing says whether the reader has seen them.
+    pub(super) fn is_unconfirmed(&self) -> bool {
+        self.read_compacted.is_none() && self.first.is_some() && self.missing().is_none()
+    }
+
+    /// Why the export is partial, and what to do; `None` unless that is known.
     pub(super) fn missing(&self) -> Option<String> {
-        // A compaction catches few bundles in flight, while every change starts that way.
-        let in_flight = self.first_in_flight.as_ref();
-        let in_flight = in_flight.filter(|_| self.in_flight > self.at_rest);
+        if self.is_open {
+            let reason = "the export has no end line, so its reader stopped early. Export again";
+            return Some(reason.to_owned());
+        }
         let Start {
             line,
             bundle,
             version,
-        } = in_flight.or(self.late.as_ref())?;
+        } = match self.read_compacted {
+            Some(true) => None,
+            // The compacted part has at least the owner of the load topics, which is at rest.
+            None if self.has_resting => self.late.as_ref(),
+            _ => self.first.as_ref(),
+        }?;
         Some(format!(
             "the export lacks the compacted part of the topic: {bundle} first appears at version \
              {version} (line {line}), and bundles that did not change recently are missing. Read \

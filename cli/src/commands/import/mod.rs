@@ -22,6 +22,9 @@ pub use replay::LISTED_MAX;
 use replay::Replay;
 use std::path::PathBuf;
 
+const UNCONFIRMED: &str = "the export does not say whether it was read with readCompacted, and is \
+                           taken as complete; the recipe in docs/pulsar.md says so";
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Import {
     Pulsar(Pulsar),
@@ -52,6 +55,9 @@ pub(crate) struct Pulsar {
     /// Write the result as a new log into this directory, which must be empty or new
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    /// Accept an export that is known to be partial; the bundles that it lacks become free
+    #[arg(long)]
+    allow_partial: bool,
     /// Show at most this many rows of each list; JSON has all of them
     #[arg(long, value_name = "N", default_value_t = 20)]
     list: usize,
@@ -89,9 +95,16 @@ impl Pulsar {
             }
             warn(printer.err, &none.to_string());
         }
+        if replay.is_unconfirmed() && !replay.interrupted {
+            warn(printer.err, UNCONFIRMED);
+        }
+        let missing = replay.missing_history().filter(|_| !self.allow_partial);
+        let wrong_owners = replay.wrong_owners();
         let is_usable = replay.accepted > 0 && !replay.interrupted;
         if let Some(folder) = self.out.as_ref().filter(|_| is_usable) {
-            if let Some(reason) = replay.missing_history() {
+            let missing = missing.as_ref();
+            let missing = missing.map(|reason| format!("{reason}, or pass --allow-partial"));
+            if let Some(reason) = missing.or_else(|| wrong_owners.clone()) {
                 return Err(Error::MissingHistory(reason));
             }
             let import = ownership::Import::new(&replay.audit)?;
@@ -102,6 +115,10 @@ impl Pulsar {
         if replay.interrupted {
             return printer.interrupted(&output, &format!("line {}", replay.lines));
         }
-        printer.verdict(&output, output.is_sound())
+        if let Some(reason) = &wrong_owners {
+            warn(printer.err, reason);
+        }
+        let is_sound = output.is_sound() && missing.is_none() && wrong_owners.is_none();
+        printer.verdict(&output, is_sound)
     }
 }

@@ -142,12 +142,10 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Whether every line was read, no history is missing, and no key belongs to two bundles.
+    /// Whether every line was read, and no key belongs to two bundles.
     pub(super) fn is_sound(&self) -> bool {
         let overlaps = |namespace: &NamespaceOutput| !namespace.overlaps.is_empty();
-        self.unreadable.count() == 0
-            && self.missing_history.is_none()
-            && !self.namespaces.iter().any(overlaps)
+        self.unreadable.count() == 0 && !self.namespaces.iter().any(overlaps)
     }
 }
 

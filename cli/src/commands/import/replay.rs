@@ -1,6 +1,7 @@
 //! Replays events under one set of rules, and compares others.
 
-use super::history::Starts;
+use super::history::History;
+use crate::text::count;
 use deedbook::ids::Namespace;
 use deedbook::pulsar::ownership::{Audit, Dropped, Event, Note, Observed, RuleSet};
 use deedbook::pulsar::rules::BrokerTerms;
@@ -60,11 +61,13 @@ pub(super) struct Comparison {
 /// The state and the counts of a replay.
 pub(super) struct Replay {
     pub(super) audit: Audit,
-    starts: Starts,
+    pub(super) history: History,
     namespaces: HashSet<Namespace>,
     /// The estimated memory of the records in all audits, in bytes.
     record_bytes: usize,
     pub(super) comparisons: Vec<Comparison>,
+    /// The replay under the brokers' rules, to check a replay under the native ones.
+    of_brokers: Option<Audit>,
     pub(super) lines: u64,
     pub(super) events: u64,
     pub(super) removals: u64,
@@ -111,10 +114,11 @@ impl Replay {
         });
         Self {
             audit: audit(rules),
-            starts: Starts::default(),
+            history: History::default(),
             namespaces: HashSet::new(),
             record_bytes: 0,
             comparisons: comparisons.collect(),
+            of_brokers: (rules == RuleSet::Native).then(|| audit(RuleSet::PulsarSystemTopic)),
             lines: 0,
             events: 0,
             removals: 0,
@@ -130,14 +134,37 @@ impl Replay {
 
     /// Why the file cannot be the whole topic, if it cannot. A metadata store has no history.
     pub(super) fn missing_history(&self) -> Option<String> {
-        let has_history = self.audit.rules() != RuleSet::PulsarMetadataStore;
-        self.starts.missing().filter(|_| has_history)
+        self.history.missing().filter(|_| self.has_history())
+    }
+
+    /// Whether the file may lack the compacted part of the topic.
+    pub(super) fn is_unconfirmed(&self) -> bool {
+        self.has_history() && self.history.is_unconfirmed()
+    }
+
+    fn has_history(&self) -> bool {
+        self.audit.rules() != RuleSet::PulsarMetadataStore
+    }
+
+    /// Says how many bundles end with another owner than under the brokers' rules, if any do.
+    pub(super) fn wrong_owners(&self) -> Option<String> {
+        let differences = self.audit.differences(self.of_brokers.as_ref()?);
+        let wrong = differences.filter(|(_, here, there)| {
+            let [here, there] = [here, there].map(|row| (*row)?.observed.record.holder());
+            here.is_some() && there.is_some() && here != there
+        });
+        let wrong = Some(wrong.count()).filter(|wrong| *wrong > 0)?;
+        Some(format!(
+            "the rules native drop events that Pulsar's brokers accept, and end with other owners \
+             for {}; omit --rules to get the brokers' owners",
+            count(wrong, "bundle")
+        ))
     }
 
     /// Whether the bundles take more than [`KEPT_BYTES_MAX`].
     pub(super) fn is_full(&self) -> bool {
         let of_namespaces = self.namespaces.len() * 2048 * (1 + self.comparisons.len());
-        self.record_bytes + of_namespaces + self.starts.count() * 32 > KEPT_BYTES_MAX
+        self.record_bytes + of_namespaces + self.history.count() * 32 > KEPT_BYTES_MAX
     }
 
     /// Whether the whole file had neither events nor anything else.
@@ -166,7 +193,7 @@ impl Replay {
         }
         let line = self.lines;
         let bundle = || event.bundle.to_string();
-        self.starts.read(line, event);
+        self.history.read(line, event);
         if !self.namespaces.contains(event.bundle.namespace()) {
             self.namespaces.insert(event.bundle.namespace().clone());
         }
@@ -178,6 +205,7 @@ impl Replay {
             dropped
         };
         let here = apply(&mut self.audit);
+        self.of_brokers.as_mut().map(&mut apply);
         for other in &mut self.comparisons {
             let there = apply(&mut other.audit);
             other.dropped += u64::from(there.is_some());

@@ -1,5 +1,6 @@
 //! Reads the events of a file, in whichever form they were saved.
 
+use super::history::Marker;
 use super::limited::{Metered, unpacked};
 use super::lines::{LINE_BYTES_MAX, Line, Lines};
 use super::replay::{KEPT_BYTES_MAX, Replay};
@@ -9,6 +10,7 @@ use crate::json::{Bounded, Budget, reason};
 use crate::messages::{Message, Printed, Printout};
 use deedbook::pulsar::ownership::{Event, Note, ReadError, read};
 use indicatif::ProgressBar;
+use serde::Deserialize;
 use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
 use serde_json::Value;
 use std::cell::Cell;
@@ -137,7 +139,7 @@ impl Source<'_> {
     fn take_value(&mut self, event: Value, bytes: &Cell<u64>) -> bool {
         bytes.set(0);
         self.replay.lines += 1;
-        self.take(read_value(event), b"");
+        self.take_any(event, b"");
         !self.is_stopped()
     }
 
@@ -198,7 +200,7 @@ impl Source<'_> {
                 self.take_message(message);
             }
             match printout.line(&text) {
-                Printed::Part => return,
+                Printed::Part => return self.replay.history.read_log(&text),
                 Printed::Message(message) => return self.take_message(message),
                 Printed::Other => {}
             }
@@ -211,7 +213,7 @@ impl Source<'_> {
         let event = match event {
             // Lines in other forms are rare, so they are read a second time.
             Err(ReadError::Format(error)) => match serde_json::from_slice(line) {
-                Ok(Bounded(value)) => read_value(value),
+                Ok(Bounded(value)) => return self.take_any(value, line),
                 Err(_) if is_comment(line) => return,
                 // People leave a comma too many.
                 Err(_) => match Budget::default().json5(&String::from_utf8_lossy(line)) {
@@ -229,6 +231,7 @@ impl Source<'_> {
         let Some(key) = key else {
             return self.replay.reject_line(NO_KEY.to_owned());
         };
+        self.replay.history.read_by_client();
         let value = match content.as_str() {
             "" => Ok(Bounded(Value::Null)),
             content => serde_json::from_str(content).map_err(ReadError::Format),
@@ -237,6 +240,14 @@ impl Source<'_> {
             read_value(Value::from_iter([("key", key.into()), ("value", value)]))
         });
         self.take(event, content.as_bytes());
+    }
+
+    /// Takes an event, or a line in which the recipe says what it has read.
+    fn take_any(&mut self, value: Value, text: &[u8]) {
+        match value.get("export").map(|_| Marker::deserialize(&value)) {
+            Some(Ok(marker)) => self.replay.history.mark(&marker),
+            _ => self.take(read_value(value), text),
+        }
     }
 
     fn take(&mut self, event: ReadEvent, text: &[u8]) {

@@ -1,6 +1,7 @@
 //! Writes the result of an import as a new log.
 
 use crate::Error;
+use crate::commands::IMPORTER;
 use crate::folder::check_writable;
 use deedbook::clock::BootClock;
 use deedbook::ids::{BrokerId, Holder, SessionToken};
@@ -16,9 +17,6 @@ use std::collections::btree_map::Entry;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The broker's name under which the command creates namespaces.
-const NAME: &str = "deedbook-import";
 
 /// The sessions must outlast the import. No other process can open the log meanwhile.
 const SESSION: Duration = Duration::from_secs(24 * 3600);
@@ -53,7 +51,7 @@ pub(super) fn write_log(folder: &Path, import: &Import) -> Result<Written, Error
     check_writable(folder)?;
     let log = Arc::new(FileLog::open(folder)?);
     let registry = LogRegistry::new(log.clone(), Arc::new(BootClock), SESSION);
-    let name = BrokerId::new(NAME).map_err(|_| Error::NotLeading)?;
+    let name = BrokerId::new(IMPORTER).map_err(|_| Error::NotLeading)?;
     let mut sessions = BTreeMap::new();
     // A second session under one name would end the first.
     for broker in import.holders().into_iter().chain([name.clone()]) {

@@ -22,6 +22,8 @@ pub(crate) struct Backup {
 }
 
 /// Create a new log from a backup, with a new id so that it is never mistaken for the original
+///
+/// To restore to PostgreSQL or etcd, use `deedbook log copy BACKUP ADDRESS`.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     #[command(flatten)]

@@ -1,6 +1,7 @@
 //! `deedbook log copy`: copies ownership into a new log, between files, PostgreSQL and etcd.
 
 use super::replay::replay_each;
+use crate::commands::COPIER;
 use crate::engine::{self, is_address};
 use crate::folder::NewFolder;
 use crate::printer::Printer;
@@ -21,8 +22,9 @@ use std::sync::Arc;
 /// Create a new log with the current ownership of another one, in files, PostgreSQL or etcd;
 /// exit status 1 if ownership differs in the end
 ///
-/// No broker may write to either log meanwhile. History is not copied: the new log begins with a
-/// snapshot and continues above all positions of the old one.
+/// For a backup, the brokers may keep running. To move a cluster, stop them first: later changes
+/// are not copied. Neither is history: the new log begins with a snapshot and continues above all
+/// positions of the old one.
 #[derive(Debug, Args)]
 pub(crate) struct Copy {
     /// Directory with the log, or its postgres:// or etcd:// address
@@ -62,7 +64,7 @@ impl Copy {
             destination: self.destination.display().to_string(),
             log: log.id().to_string(),
             goes_on_at: next.get(),
-            rows: table.row_count(),
+            rows: super::bundle_count(table),
             namespaces: table.facts().namespaces.len(),
             source_digest: table.digest().to_string(),
             destination_digest: copy.table().digest().to_string(),
@@ -108,7 +110,7 @@ fn create_shared(destination: &Path, next: Position, table: &Table) -> Result<()
         let written = written.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer)));
         written.map(|written| written.position)
     };
-    let broker = "deedbook-log-copy:0".parse().map_err(Error::Name)?;
+    let broker = COPIER.parse().map_err(Error::Name)?;
     let session = SessionToken::at(write(Member::Joined { broker })?);
     let epoch = Epoch::at(write(Member::Elected { session })?);
     table.save(log.put_snapshot(next, epoch)?, next)?;

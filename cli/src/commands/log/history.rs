@@ -2,7 +2,7 @@
 
 use super::replay::{oldest, replay_each};
 use super::{Source, dump};
-use crate::commands::offers::{StepReader, record_with_offer};
+use crate::commands::offers::{StepReader, record_in_words, record_with_offer};
 use crate::moment::as_stamp;
 use crate::printer::Printer;
 use crate::text::count;
@@ -114,7 +114,11 @@ impl History {
             .find(|change| change.bundle == self.bundle);
         let mut says = match asked {
             Some(change) => match &change.next {
-                Some(next) => format!("{next}, if unchanged since {}", change.expected),
+                Some(next) => format!(
+                    "{}, if unchanged since {}",
+                    record_in_words(next),
+                    change.expected
+                ),
                 None => format!("to be removed, if unchanged since {}", change.expected),
             },
             None => dump::says(entry).join("; "),
@@ -153,7 +157,7 @@ impl History {
 }
 
 fn record(row: &Row) -> String {
-    row.record.to_string()
+    record_in_words(&row.record)
 }
 
 impl fmt::Display for Output {

@@ -23,7 +23,9 @@ use clap::{Args, Subcommand};
 use deedbook::ids::Position;
 use deedbook::log::EventLog;
 use deedbook::log::file::{Cut, FileLog, FileLogBuilder, ReadOnlyFileLog, inspect};
+use deedbook::state::Record;
 use deedbook::storage::FsStorage;
+use deedbook::table::Table;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -123,6 +125,13 @@ impl Source {
         engine::require_directory(&self.folder.dir)?;
         Ok(self.builder().open_read_only()?)
     }
+}
+
+/// How many bundles a table has. The row of a split or merged bundle stays for a while, as deleted.
+fn bundle_count(table: &Table) -> usize {
+    let rows = table.rows();
+    rows.filter(|(_, row)| row.record != Record::Deleted)
+        .count()
 }
 
 const TORN_END: &str = "torn write at the end, truncated when a broker opens the log";

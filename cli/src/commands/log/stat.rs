@@ -2,6 +2,7 @@
 
 use super::replay::{Replay, replay_all};
 use super::{Source, TORN_END, file_name, positions, torn};
+use crate::commands::offers::record_in_words;
 use crate::printer::Printer;
 use crate::text::{self, Grid, count};
 use crate::{Error, Status};
@@ -105,7 +106,7 @@ impl Output {
             horizon: 0,
             told_from: read.from.get(),
             files: None,
-            rows: read.table.row_count(),
+            rows: super::bundle_count(&read.table),
             records_behind_snapshot: read.tally.records,
             rejected: read.tally.rejected,
             dead_percent: dead_percent(read),
@@ -171,7 +172,7 @@ fn oldest_in_flight(table: &Table) -> Option<InFlight> {
     let (bundle, row) = table.in_flight().min_by_key(|(_, row)| row.version)?;
     Some(InFlight {
         bundle: bundle.to_string(),
-        record: row.record.to_string(),
+        record: record_in_words(&row.record),
         since: row.version.get(),
         records_ago: table.next().get() - row.version.get() - 1,
     })

@@ -1,26 +1,63 @@
-//! The bundles that a plan or a drain does not cover.
+//! What a plan or a drain does not cover, and what in it is an estimate.
 
 use super::drained::Drained;
-use crate::text::count;
+use crate::text::{count, rate};
 use deedbook::ids::BrokerId;
-use deedbook::planner::{ClusterLoad, Constraints};
+use deedbook::planner::{BrokerLoad, ClusterLoad, Constraints, DryRunResult, Mode, ModularLeader};
 use deedbook::pulsar::reports::{Issue, Note};
 use std::collections::BTreeMap;
 
 /// How many brokers a sentence names.
 const NAMES_MAX: usize = 3;
 
+/// Where the load comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// A running cluster of this library's brokers.
+    Cluster,
+    /// Load reports or scrapes.
+    Reports,
+    /// The load topics of the extensible load manager.
+    LoadTopics,
+}
+
+/// Says how far a plan in mode reference is what Pulsar would do, if its strategy has shed.
+pub(super) fn accuracy(result: &DryRunResult, source: Source) -> Option<&'static str> {
+    let plan = &result.plan;
+    let mut verdicts = plan.brokers.values();
+    let has_shed = plan.departures().next().is_some() || verdicts.any(|row| !row.kept.is_empty());
+    (has_shed && result.settings.mode() == Mode::Reference).then_some(())?;
+    Some(match source {
+        Source::Cluster => return None,
+        _ if ModularLeader::leads(&result.settings) => {
+            "Which brokers shed, and how much they aim for, is exact for this load. The bundles \
+             and their destinations are an estimate: Pulsar's leader ranks bundles by averages \
+             that the input lacks."
+        }
+        Source::LoadTopics => "These decisions are exact for the load that the brokers published.",
+        Source::Reports => {
+            "This is an estimate: Pulsar decides by smoothed load, which only its load topics have."
+        }
+    })
+}
+
 /// What the input says about bundles that it does not describe.
 #[derive(Debug)]
 pub(super) struct Coverage<'a> {
     load: &'a ClusterLoad,
     constraints: &'a Constraints,
+    source: Source,
     /// How many bundles each broker has that the input does not name.
     unnamed: BTreeMap<BrokerId, u64>,
 }
 
 impl<'a> Coverage<'a> {
-    pub(super) fn new(load: &'a ClusterLoad, constraints: &'a Constraints, notes: &[Note]) -> Self {
+    pub(super) fn new(
+        load: &'a ClusterLoad,
+        constraints: &'a Constraints,
+        notes: &[Note],
+        source: Source,
+    ) -> Self {
         let mut unnamed: BTreeMap<BrokerId, u64> = BTreeMap::new();
         for Note { broker, what } in notes {
             let more = match what {
@@ -35,6 +72,7 @@ impl<'a> Coverage<'a> {
         Self {
             load,
             constraints,
+            source,
             unnamed,
         }
     }
@@ -53,11 +91,19 @@ impl<'a> Coverage<'a> {
                 count(rest, "other broker")
             ));
         }
+        if self.source == Source::LoadTopics {
+            sentences.push(
+                "The drain may miss idle bundles, which the load topics omit; `pulsar-admin \
+                 brokers namespaces` lists all bundles of a broker."
+                    .to_owned(),
+            );
+        }
         sentences
     }
 
     fn left_on(&self, broker: &BrokerId, drained: &Drained) -> Option<String> {
-        let bundles = &self.load.brokers.get(broker)?.bundles;
+        let report = self.load.brokers.get(broker)?;
+        let bundles = &report.bundles;
         let kept = drained.kept.iter();
         let kept = kept.filter(|of| bundles.contains_key(&of.bundle)).count() as u64;
         let unnamed = self.unnamed.get(broker).copied().unwrap_or(0);
@@ -68,8 +114,9 @@ impl<'a> Coverage<'a> {
             _ => format!("{kept} cannot move, {unnamed} not named in the input"),
         };
         let left = count(kept.saturating_add(unnamed), "bundle");
+        let load = traffic_left_out([report].into_iter().filter(|_| unnamed > 0));
         Some(format!(
-            "The drain is incomplete: it leaves {left} on {broker} ({why})."
+            "The drain is incomplete: it leaves {left} on {broker} ({why}).{load}"
         ))
     }
 
@@ -85,7 +132,24 @@ impl<'a> Coverage<'a> {
         let all = unnamed.fold(named().count() as u64, |sum, of| sum.saturating_add(*of));
         (known < all).then(|| {
             let all = count(all, "bundle");
-            format!("The plan covers {known} of {all}: the input has no load for the rest.")
+            let load = traffic_left_out(self.load.brokers.values());
+            format!("The plan covers {known} of {all}: the input has no load for the rest.{load}")
         })
     }
+}
+
+/// A sentence on the traffic of these brokers that belongs to no bundle of the input, if any does.
+fn traffic_left_out<'a>(reports: impl Iterator<Item = &'a BrokerLoad>) -> String {
+    let (mut total, mut left_out) = (0.0, 0.0);
+    for report in reports {
+        let bundles = report.bundles.values().flatten();
+        let listed: f64 = bundles.map(|bundle| bundle.short_term.messages()).sum();
+        total += report.traffic.messages();
+        left_out += (report.traffic.messages() - listed).max(0.0);
+    }
+    if left_out <= 0.0 {
+        return String::new();
+    }
+    let (left_out, total) = (rate(left_out), rate(total));
+    format!(" Those without load data carry {left_out} of {total} messages/s.")
 }

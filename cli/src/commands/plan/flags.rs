@@ -5,11 +5,13 @@ use crate::Error;
 use crate::broker_conf::BrokerConf;
 use crate::change::{NO_SUCH_SETTING, change, set};
 use crate::constraints::{Names, Unknown, read_constraints};
+use crate::load::read_text;
+use crate::reference::Reference;
 use crate::text::warn;
 use clap::{Args, ValueEnum};
 use deedbook::ids::{BrokerId, BundleId, Namespace};
 use deedbook::planner::avg::Config;
-use deedbook::planner::{ClusterLoad, Constraints, Mode, Settings, Strategy, split};
+use deedbook::planner::{ClusterLoad, Constraints, Mode, ModularLeader, Settings, Strategy, split};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -19,7 +21,7 @@ const HITS_MAX: i64 = 1_000;
 /// The settings of a strategy.
 #[derive(Debug, Args)]
 pub(super) struct StrategyFlags {
-    /// Make only moves that reduce the imbalance (safe), or decide exactly as Apache Pulsar does
+    /// Make only moves that reduce the imbalance (safe), or decide by Apache Pulsar's rules
     /// (reference)
     #[arg(long, value_enum, default_value_t = ModeName::Safe)]
     mode: ModeName,
@@ -242,9 +244,18 @@ fn is_unknown(error: &Error) -> bool {
 
 impl SplitFlags {
     /// The settings of splits: those of the brokers, changed by these flags.
-    pub(super) fn config(&self, conf: Option<&BrokerConf>) -> Result<split::Config, Error> {
-        let config = conf.map(BrokerConf::splits).transpose()?;
-        let config = config.unwrap_or_default();
+    pub(super) fn config(
+        &self,
+        conf: Option<&BrokerConf>,
+        strategies: &[Settings],
+    ) -> Result<split::Config, Error> {
+        let mut config = split::Config::default();
+        if let Some(conf) = conf {
+            config = conf.splits()?;
+        } else if strategies.iter().all(ModularLeader::leads) {
+            // The modular load manager splits at once.
+            config.hits = 0;
+        }
         let mut changes = self.set_split.iter();
         changes.try_fold(config, |config, (key, text)| {
             change(&config, key, text).map_err(|reason| Error::NoSplitSetting {
@@ -272,6 +283,14 @@ impl ConstraintFlags {
         let namespaces = self.exclude_namespace.iter().cloned();
         constraints.excluded_namespaces.extend(namespaces);
         Ok(constraints)
+    }
+
+    /// Reference mode with the exclusions of these flags.
+    pub(super) fn reference(&self) -> Result<Reference, Error> {
+        let text = self.constraints.as_deref().map(read_text).transpose()?;
+        let table = text.and_then(|text| text.parse().ok());
+        let reference = Reference::default().constrained_by(table.as_ref());
+        Ok(reference.excluding(self.exclude_namespace.iter().map(Namespace::as_str)))
     }
 
     /// The constraints with the names that their patterns stand for, and warnings of names that no

@@ -45,7 +45,7 @@ impl Deciding {
         let constraints = self.constraint_flags.constraints()?;
         let constraints = self.constraint_flags.resolve(constraints, load, err)?;
         let input = Input::new(load, context, &constraints);
-        let result = input.dry_runs(seen.strategies)?.0.pop();
+        let result = input.dry_runs(seen.strategies, None)?.0.pop();
         Ok(result.map(|result| super::drained::Drained::added_to(input, result)))
     }
 }

@@ -33,7 +33,7 @@ use crate::{Error, Status};
 use clap::Args;
 use commands::Tool;
 use compared::Compared;
-use coverage::Coverage;
+use coverage::{Coverage, Source, accuracy};
 use deedbook::planner::{Context, DryRunResult, Settings, Strategy, split};
 use deedbook::pulsar::reports::Note;
 use drained::Drained;
@@ -134,9 +134,11 @@ impl Plan {
         let mut constraints = self.constraint_flags.constraints()?;
         let conf = self.broker_conf.read()?;
         let strategies = self.strategies(conf.as_ref())?;
-        let splits = self.split_flags.config(conf.as_ref())?;
+        let splits = self.split_flags.config(conf.as_ref(), &strategies)?;
         self.strategy_flags.warn(&strategies, printer.err);
+        let mut reference = self.constraint_flags.reference()?;
         if let Some(conf) = conf {
+            reference = reference.configured_by(&conf)?;
             constraints = conf.constrain(constraints)?;
             conf.warn(printer.err);
         }
@@ -145,7 +147,7 @@ impl Plan {
             printer.print(&measured)?;
             return Ok(Status::Good);
         }
-        let (seen, notes) = self.load(strategies, printer.err)?;
+        let (seen, notes, source) = self.load(strategies, printer.err)?;
         let (load, mut context, strategies) = (seen.load, seen.context, seen.strategies);
         if let Some(path) = &self.profiles {
             context.profiles.extend(profiles::read(path, &load)?);
@@ -153,20 +155,27 @@ impl Plan {
         let constraints = self
             .constraint_flags
             .resolve(constraints, &load, printer.err)?;
+        let reference = (source != Source::Cluster).then_some(reference);
         let input = Input::new(&load, &context, &constraints);
-        let (results, findings) = input.dry_runs(strategies)?;
+        let (results, findings) = input.dry_runs(strategies, reference)?;
         let Some(first) = results.first() else {
             return Ok(Status::Good);
         };
         let drained = Drained::new(input, first);
-        let gaps = Coverage::new(&load, &constraints, &notes).gaps(&drained);
+        let gaps = Coverage::new(&load, &constraints, &notes, source).gaps(&drained);
+        let accuracy = results.iter().find_map(|result| accuracy(result, source));
         if self.commands || self.explain.is_some() || self.is_comparison() {
             // These outputs have no verdict that could mention the gaps.
             gaps.iter().for_each(|gap| warn(printer.err, gap));
             self.print_with_drains(printer, input, results, splits)?;
+            if let Some(accuracy) = accuracy.filter(|_| !self.commands) {
+                let _ = writeln!(printer.err, "{accuracy}");
+            }
         } else {
             let (splits, unit) = (Splits::new(&load, splits)?, verdict::unit(&first.settings));
-            let output = Output::new(&load, first.clone(), drained, splits, notes, self.details);
+            let mut output =
+                Output::new(&load, first.clone(), drained, splits, notes, self.details);
+            output.accuracy = accuracy;
             printer.print(&output.with_findings(findings).with_verdict(unit, gaps))?;
         }
         Ok(Status::Good)
@@ -177,7 +186,7 @@ impl Plan {
         &self,
         strategies: Vec<Settings>,
         err: &mut dyn Write,
-    ) -> Result<(Seen, Vec<Note>), Error> {
+    ) -> Result<(Seen, Vec<Note>, Source), Error> {
         let is_named = !self.strategy.is_empty() || self.broker_conf.path().is_some();
         let choice = if is_named {
             Choice::Named
@@ -185,7 +194,7 @@ impl Plan {
             Choice::Default
         };
         if let Some(seen) = reported_load(&self.paths, &strategies, choice)? {
-            return Ok((seen, Vec::new()));
+            return Ok((seen, Vec::new(), Source::Cluster));
         }
         let others = [
             self.broker_conf.path(),
@@ -197,13 +206,18 @@ impl Plan {
         for warning in &reports.warnings {
             warn(err, warning);
         }
+        let source = if reports.is_from_topics() {
+            Source::LoadTopics
+        } else {
+            Source::Reports
+        };
         let (load, notes) = reports.cluster(self.max_age, &strategies)?;
         let seen = Seen {
             load,
             context: Context::default(),
             strategies,
         };
-        Ok((seen, notes))
+        Ok((seen, notes, source))
     }
 
     /// Refuses arguments that belong to different commands or outputs.

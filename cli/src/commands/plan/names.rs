@@ -35,13 +35,20 @@ impl FromStr for SubjectName {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let names = match text.split_once("://") {
-            Some(("persistent" | "non-persistent", _)) => Named::Topic(text.parse()?),
+            Some(("persistent" | "non-persistent" | "segment", _)) => Named::Topic(text.parse()?),
             Some((_, address)) => {
                 let name = address.split('/').next().unwrap_or(address);
                 Named::Url(name.parse()?)
             }
             // The name of a broker has no slash.
-            None if text.contains('/') => Named::Subject(Subject::Bundle(text.parse()?)),
+            None if text.contains('/') => match text.parse() {
+                Ok(bundle) => Named::Subject(Subject::Bundle(bundle)),
+                // A mistyped range is no topic.
+                Err(error) if text.contains("/0x") => return Err(error),
+                Err(error) => {
+                    Named::Topic(format!("persistent://{text}").parse().map_err(|_| error)?)
+                }
+            },
             None => Named::Subject(Subject::Broker(text.parse()?)),
         };
         let text = text.to_owned();

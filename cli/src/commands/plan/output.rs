@@ -29,6 +29,9 @@ pub(super) struct Output {
     pub(super) findings: Option<Findings>,
     pub(super) splits: Splits,
     pub(super) notes: Vec<Note>,
+    /// How far the plan is what Pulsar would do.
+    #[serde(skip)]
+    pub(super) accuracy: Option<&'static str>,
     #[serde(skip)]
     pub(super) details: Details,
 }
@@ -84,6 +87,7 @@ impl Output {
             findings: None,
             splits,
             notes,
+            accuracy: None,
             details,
         }
     }

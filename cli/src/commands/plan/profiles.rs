@@ -3,6 +3,7 @@
 use crate::Error;
 use crate::json::{Budget, explain};
 use crate::load::read_text;
+use crate::reference::Reference;
 use deedbook::ids::Namespace;
 use deedbook::planner::payback::Forecast;
 use deedbook::planner::{
@@ -50,13 +51,21 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// What each strategy would do, and the findings of the first that has any.
+    /// What each strategy would do, and the findings of the first that has any. `reference`
+    /// is given if the load is that of Pulsar's brokers.
     pub(super) fn dry_runs(
         self,
         strategies: Vec<Settings>,
+        reference: Option<Reference>,
     ) -> Result<(Vec<DryRunResult>, Option<Findings>), Error> {
         let (mut results, mut findings) = (Vec::new(), None);
         for settings in strategies {
+            if let Some(reference) = reference
+                && let Some(result) = reference.dry_run(&settings, self.load, self.constraints)?
+            {
+                results.push(result);
+                continue;
+            }
             let mut run = DryRun::new(settings)?.with_context(self.context.clone());
             while run.round(self.load, self.constraints) {}
             findings = findings.or_else(|| run.findings().cloned());

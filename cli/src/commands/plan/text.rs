@@ -13,6 +13,9 @@ impl Display for Output {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let is_full = self.details.wanted;
         paragraph(f, "", &self.verdict)?;
+        if let Some(accuracy) = self.accuracy {
+            paragraph(f, "", accuracy)?;
+        }
         f.write_str("\n")?;
         self.headline(f)?;
         scores(&self.brokers).section(f, "Scores, in points (100: a resource is fully used)")?;

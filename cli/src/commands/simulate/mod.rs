@@ -19,7 +19,7 @@ use clap::Args;
 use compare::{Asked, Compare};
 use deedbook::ids::Position;
 use deedbook::log::file::{Durability, FileLog};
-use deedbook::planner::Settings;
+use deedbook::planner::Shedder;
 use deedbook::sim::run::ClusterRun;
 use deedbook::sim::scenario::Scenario;
 use figures::Figure;
@@ -115,9 +115,7 @@ impl Simulate {
             };
             return self.compare.run(&asked, loaded, printer);
         }
-        if let Some(conf) = loaded.conf() {
-            conf.warn(printer.err);
-        }
+        loaded.warn(printer.err);
         self.play(path, loaded, printer)
     }
 
@@ -128,7 +126,7 @@ impl Simulate {
         loaded: Loaded,
         printer: &mut Printer<'_>,
     ) -> Result<Status, Error> {
-        let (scenario, shedder) = (loaded.scenario, loaded.shedder);
+        let (mut scenario, shedder) = (loaded.scenario, loaded.shedder);
         let mut output = Output {
             verdict: String::new(),
             strategy: shedder.strategy(),
@@ -144,7 +142,8 @@ impl Simulate {
             end: None,
             details: self.details,
         };
-        let mut judge = shedder.clone().build()?;
+        let mut judge = loaded.reference.shedder(shedder.clone(), &mut scenario)?;
+        let shedder = loaded.reference.shedder(shedder, &mut scenario)?;
         let constraints = scenario.constraints.clone();
         let temporary = tempfile::tempdir().map_err(Error::Temporary)?;
         let folder = self
@@ -210,13 +209,12 @@ impl Simulate {
     fn start(
         &self,
         scenario: Scenario,
-        shedder: Settings,
+        shedder: Box<dyn Shedder>,
         folder: &Path,
     ) -> Result<ClusterRun, Error> {
         if let Some(address) = &self.engine {
             let log = engine::create(address, Position::ZERO)?;
-            return ClusterRun::start(scenario, shedder.build()?, move |_| log)
-                .map_err(Error::from);
+            return ClusterRun::start(scenario, shedder, move |_| log).map_err(Error::from);
         }
         crate::folder::check_unused(folder)?;
         // The log of a simulation need not survive a power cut, so it is never synced.
@@ -224,6 +222,6 @@ impl Simulate {
             .durability(Durability::Never)
             .segment_bytes(SEGMENT_BYTES)
             .open()?;
-        ClusterRun::start(scenario, shedder.build()?, move |_| Arc::new(log)).map_err(Error::from)
+        ClusterRun::start(scenario, shedder, move |_| Arc::new(log)).map_err(Error::from)
     }
 }

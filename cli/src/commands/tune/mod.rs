@@ -80,9 +80,7 @@ impl Tune {
             Some(strategy) if strategy != own.strategy() => first.settings(strategy, own.mode())?,
             _ => own.clone(),
         };
-        if let Some(conf) = first.conf() {
-            conf.warn(printer.err);
-        }
+        first.warn(printer.err);
         let is_of_pulsar = pulsar_class(base.strategy()).is_some();
         let mut search = Search::new(&loaded, base, self.move_price);
         if is_of_pulsar && first.conf().is_some() {

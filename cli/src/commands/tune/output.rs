@@ -180,15 +180,25 @@ impl Output {
         let strategy = search.base.strategy();
         let class = pulsar_class(strategy).unwrap_or_default();
         let HeldBack { gain, is_clear, .. } = HeldBack::new(checked, search.move_price);
-        self.pulsar_verdict = Some(if is_clear {
+        let unmodelled = conf.and_then(|conf| conf.unmodelled().into_iter().next());
+        self.pulsar_verdict = Some(if let Some(difference) = unmodelled {
+            format!(
+                "Do not copy these settings to Apache Pulsar: the simulation differs from your \
+                 brokers ({difference})."
+            )
+        } else if is_clear {
             self.broker_conf = as_keys(strategy, &self.best);
             let others = match conf {
                 Some(conf) => format!("as in {}", conf.path().display()),
-                None => "as in the scenario, or at the defaults of Pulsar 5.0".to_owned(),
+                None => "as in the scenario, or at the defaults of Pulsar 5.0 (4.x places bundles \
+                         differently; pass --broker-conf)"
+                    .to_owned(),
             };
             format!(
                 "Apache Pulsar's {class} gains {gain:.1} points with these keys in broker.conf, if \
-                 the brokers use that shedder and the other settings are {others}:"
+                 the brokers use that shedder and the other settings are {others}. That is an \
+                 estimate, because the simulation ranks bundles by their current load, and Pulsar \
+                 by averages:"
             )
         } else {
             format!(

@@ -222,7 +222,8 @@ impl<'a> Search<'a> {
             let variants: Vec<Variant> = variants.collect();
             let outcome =
                 |run: FastRun, end| (end == End::Whole).then(|| Outcome::new(&run.finish()));
-            let outcomes = play_all(&scenario, &variants, &runs, &self.bar, |run| run, outcome)?;
+            let played = (&scenario, loaded.reference);
+            let outcomes = play_all(played, &variants, &runs, &self.bar, |run| run, outcome)?;
             for (run, outcome) in outcomes {
                 if let Some(outcomes) = outcomes_by_choice.get_mut(run.variant) {
                     outcomes.push(outcome);

@@ -155,3 +155,50 @@ fn a_merge_is_no_split() {
         "merged into t/n/0x00000000_0xffffffff",
     );
 }
+
+#[test]
+fn explanations_show_no_reserved_names() {
+    use deedbook::table::Destination;
+    for (reserved, says) in [
+        (Destination::UNASSIGNED, "waiting for a broker"),
+        (Destination::Suspended, "suspended"),
+    ] {
+        let (mut day, a, b, epoch) = afternoon();
+        let dir = day.dir();
+        day.member(deedbook::log::Member::Left { session: b.session });
+        let destination = reserved.name();
+        let next = (LOWER_TAKEN, Record::Assigning { destination });
+        let waiting = day.change(500, &a, Some(epoch), LOWER, next);
+        for said in [
+            text(&dir, &["who", LOWER], 0),
+            text(&dir, &["who", "t/n"], 0),
+            log(&["stat", &dir]),
+            log(&["at", &dir, &waiting.to_string()]),
+        ] {
+            assert!(said.contains(says) && !said.contains("deedbook-"), "{said}");
+        }
+        day.give(600, (&a, Some(epoch)), LOWER, waiting, &a);
+        let moves = cluster(&dir, &[], 1)["moves"].to_string();
+        assert!(
+            moves.contains("b:1 died") && !moves.contains("deedbook-"),
+            "{moves}"
+        );
+    }
+}
+
+#[test]
+fn stat_and_copy_do_not_count_a_split_parent_as_a_bundle() {
+    let (mut day, _, b, _) = afternoon();
+    let splitting = Record::Splitting {
+        source: Some(b.clone()),
+        cuts: Cuts::new(&[7][..]).unwrap(),
+    };
+    let version = day.change(700, &b, None, LOWER, (LOWER_TAKEN, splitting));
+    day.change(701, &b, None, LOWER, (version, Record::Deleted));
+    let dir = day.dir();
+    assert_has(&log(&["stat", &dir]), "3 bundles;");
+    assert_has(
+        &log(&["copy", &dir, &format!("{dir}-copy")]),
+        "3 bundles in",
+    );
+}

@@ -78,9 +78,7 @@ impl Compare {
             report::check(report, asked.path)?;
         }
         let variants = self.variants(&loaded)?;
-        if let Some(conf) = loaded.conf() {
-            conf.warn(printer.err);
-        }
+        loaded.warn(printer.err);
         let first = loaded.scenario.seed;
         let seeds = (first..=u64::MAX).take(asked.seeds as usize);
         let runs =
@@ -89,7 +87,7 @@ impl Compare {
         let bar = progress(u64::from(loaded.scenario.rounds.max) * runs.len() as u64);
         let keep = |run: FastRun, end| Some((run.ideal(), (run.finish(), end)));
         let played = play_all(
-            &loaded.scenario,
+            (&loaded.scenario, loaded.reference),
             &variants,
             &runs,
             &bar,
