@@ -55,7 +55,7 @@ fn exports(steps: &[Step]) -> Vec<ClusterLoad> {
     let has = |mask: u32, index: usize| mask >> (index % 32) & 1 == 1;
     let export = |step: &Step| {
         let alive = (0..4).filter(|index| has(step.alive.into(), *index));
-        let alive = Vec::from_iter(alive.map(|n| BrokerId::new(&format!("b{n}:1")).unwrap()));
+        let alive = Vec::from_iter(alive.map(|n| BrokerId::new(format!("b{n}:1")).unwrap()));
         for (index, (bundle, owner)) in std::mem::take(&mut bundles).into_iter().enumerate() {
             let parts = match has(step.split, index) {
                 true => Vec::from_iter(bundle.children(&Cuts::even(bundle.range(), 2).unwrap())),
