@@ -61,7 +61,12 @@ fn retries_reach_a_secondary_and_then_a_drained_broker() {
 
 #[test]
 fn drain_towards_a_broken_broker_leaves_the_bundles_served() {
-    for fault in [HookFault::fails(), HookFault::hangs(), HookFault::crashes()] {
+    // A restarted destination may begin a trial before the last bundle is back.
+    for (fault, at_risk) in [
+        (HookFault::fails(), 1),
+        (HookFault::hangs(), 1),
+        (HookFault::crashes(), 2),
+    ] {
         let mut cluster = owned_by(&["old", "new"], &["old"; 12]);
         break_acquire(&mut cluster, "new", fault.clone());
         drain(&mut cluster, "old");
@@ -74,8 +79,6 @@ fn drain_towards_a_broken_broker_leaves_the_bundles_served() {
             (least, sum) = (least.min(served), sum + served);
         }
         // Without offers the destination cannot ask for one bundle at a time.
-        // A restarted destination may begin a trial before the last bundle is back.
-        let at_risk = if fault == HookFault::crashes() { 2 } else { 1 };
         assert!(!PREPARES || least >= 12 - at_risk, "{fault:?}: {least}");
         assert!(sum >= 120 * 12 * 3 / 4, "{fault:?}: {sum}");
     }

@@ -157,9 +157,11 @@ impl Bundles {
         {
             self.suspects.remove(bundle);
         }
-        // A forced command has made this broker give the bundle up while its hook runs.
+        // A forced command has made this broker give the bundle up while its hook runs. What it
+        // takes from an earlier session of its own is not forced.
         if by == Some(&view.me)
             && self.stage(bundle).is_some_and(Stage::is_running)
+            && (change.before.as_ref()).is_some_and(|row| view.is_of_this_session(row))
             && let Transition::Released { .. } | Transition::PassedOn { .. } =
                 Transition::of(change, None, by, &view.table)
         {

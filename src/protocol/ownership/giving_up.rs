@@ -123,15 +123,23 @@ impl Ownership<'_> {
         match want {
             Want::Release(destination) => self.finish_release(bundle, row, destination),
             Want::Divide(_) if self.view.has_offers() => self.cancel_change(bundle, row),
-            // Protocol version 1 has no way out of a split but the end of the session.
-            Want::Divide(_) if !is_served && self.bundles.runs.may_cost_session(bundle) => {
-                let session = self.view.session.token().unwrap_or_default();
-                self.output.set(self.view.now, Timer::GiveUp(session));
-            }
+            Want::Divide(_) if !is_served => self.escape_split(bundle),
             Want::Serve if self.view.leaving.hands_over() => self.hand_over(bundle, row),
             Want::Serve | Want::Take if !is_served => self.pass_on_overdue(bundle, row),
             // The leader takes what an earlier session holds.
             Want::Nothing | Want::TakeOver(_) | Want::Serve | Want::Take | Want::Divide(_) => {}
+        }
+    }
+
+    /// Protocol version 1 has no way out of a split but the end of the session. That is only for a
+    /// hook that cannot be cancelled: otherwise the next session would reclaim the bundle and hang.
+    fn escape_split(&mut self, bundle: &BundleId) {
+        let (view, runs) = (self.view, &mut self.bundles.runs);
+        if let Some(at) = runs.cancelled_by(view, bundle).filter(|at| view.now < *at) {
+            self.output.set(at, Timer::Reconcile(bundle.clone()));
+        } else if runs.may_cost_session(bundle) {
+            let session = view.session.token().unwrap_or_default();
+            self.output.set(view.now, Timer::GiveUp(session));
         }
     }
 

@@ -179,6 +179,13 @@ impl HookRuns {
         })
     }
 
+    /// When a driver that can cancel the bundle's overdue hook has certainly done so.
+    pub(crate) fn cancelled_by(&self, view: &BrokerView, bundle: &BundleId) -> Option<Tick> {
+        let run = self.get(*self.overdue.get(bundle)?)?;
+        let overdue_at = run.alive_at.after(view.config.hook_limit);
+        Some(overdue_at.after(view.config.retry_interval))
+    }
+
     /// Whether the broker may end its session to get rid of the bundle's overdue hook. True once.
     pub(crate) fn may_cost_session(&mut self, bundle: &BundleId) -> bool {
         let run = self

@@ -155,6 +155,14 @@ impl BrokerView {
             && (self.members.list()).is_some_and(|list| !list.is_alive(session))
     }
 
+    /// Whether a row that names this broker does not name an earlier session of it.
+    pub(crate) fn is_of_this_session(&self, row: &Row) -> bool {
+        match row.record.holder() {
+            Some(holder) => Some(holder) == self.holder(),
+            None => self.session.addressee(row.version, self.gone_below) != Addressee::Earlier,
+        }
+    }
+
     /// Whether the ownership with this fence is still the current one.
     pub(crate) fn has_fence(&self, bundle: &BundleId, fence: Fence) -> bool {
         self.table.get(bundle).is_some_and(|row| row.fence == fence)
