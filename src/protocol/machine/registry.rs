@@ -88,15 +88,7 @@ impl Machine {
         let view = &self.view;
         (self.preparations.arrivals.proven_to).retain(|source| view.is_standby(source));
         if news.has_arrival {
-            // The new broker may take what the others did not.
-            for (bundle, last) in &mut self.bundles.tried {
-                let failure = self.destinations.tracker.failures.get(bundle);
-                let is_untried = |broker| failure.is_none_or(|it| !it.brokers.contains(broker));
-                if view.members.destinations().iter().any(is_untried) {
-                    last.next_at = view.now;
-                    self.output.set(view.now, Timer::Reconcile(bundle.clone()));
-                }
-            }
+            self.retry_with_arrivals();
         }
         let Some(list) = self.view.members.list() else {
             return;
@@ -143,6 +135,19 @@ impl Machine {
             self.plan_cleanup(Duration::ZERO);
         }
         self.requests().begin_waiting();
+    }
+
+    /// A new broker may take what the others did not.
+    fn retry_with_arrivals(&mut self) {
+        let view = &self.view;
+        for (bundle, last) in &mut self.bundles.tried {
+            let failure = self.destinations.tracker.failures.get(bundle);
+            let is_untried = |broker| failure.is_none_or(|it| !it.brokers.contains(broker));
+            if view.members.destinations().iter().any(is_untried) {
+                last.next_at = view.now;
+                self.output.set(view.now, Timer::Reconcile(bundle.clone()));
+            }
+        }
     }
 
     /// Publishes to which sessions requests may be sent. There are none without a current table.
