@@ -150,11 +150,11 @@ fn status_blames_the_source_for_a_stuck_release_and_lists_a_suspended_bundle() {
     let (sender, releases) = mpsc::channel();
     let source = world.join("a:1", Flushes(sender));
     source.place(&bundle).wait_result().unwrap();
-    let (destination, acquires) = world.slow("b:1");
+    let _destination = world.join("b:1", Tells);
     drop(source.transfer(&bundle, &"b:1".parse().unwrap()));
     let _stuck = releases.recv_timeout(PATIENCE).unwrap();
     until("it is reported", PATIENCE, || {
-        let unserved = world.status()["unserved"][0].take();
+        let unserved = world.status()["unserved"][0].clone();
         unserved["broker"] == "a:1" && unserved["hook"] == "release"
     });
     let (said, _) = world.run(&["status"]);
@@ -163,18 +163,20 @@ fn status_blames_the_source_for_a_stuck_release_and_lists_a_suspended_bundle() {
         "{said}"
     );
 
-    let forced = destination
-        .on(&bundle)
-        .force_transfer("b:1".parse().unwrap());
-    acquires.recv_timeout(PATIENCE).unwrap().done();
-    forced.wait_result().unwrap();
-    destination.on(&bundle).suspend().wait_result().unwrap();
+    let succeeds = |args: &[&str]| {
+        let (said, status) = world.run(args);
+        assert!(status == Status::Good, "{args:?}: {said}");
+    };
+    succeeds(&["transfer", BUNDLE, "--to", "b:1", "--force"]);
+    succeeds(&["suspend", BUNDLE]);
     let status = world.status();
     assert_eq!(status["suspended"][0], BUNDLE);
     assert!(
         status["in_flight"][0].is_null() && status["unserved"][0].is_null(),
         "{status}"
     );
+    succeeds(&["resume", BUNDLE]);
+    assert!(world.status()["suspended"][0].is_null());
 }
 
 /// Prints each bundle that it starts to serve.
