@@ -50,6 +50,7 @@ pub use load_store::{LoadStore, MemoryLoadStore, Reported};
 #[cfg(feature = "sim")]
 pub(crate) use member_history::{Exit, MemberHistory};
 pub use merger::{MergeConfig, MergeStep};
+#[cfg(feature = "sim")]
 pub(crate) use prefer_stable::UnstableBrokers;
 pub use recent_moves::{Departure, RecentMoves};
 pub use round::{LoadView, Round};
