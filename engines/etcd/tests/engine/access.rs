@@ -299,8 +299,9 @@ fn the_authorities_of_the_machine_are_trusted() {
             .env("SSL_CERT_FILE", file(authorities))
             .env_remove("SSL_CERT_DIR")
             .env(ENDPOINT, &etcd.endpoints()[0])
-            .status()
+            .output()
             .unwrap()
+            .status
             .success()
     };
     assert!(connects("authority.pem"));
