@@ -81,7 +81,7 @@ impl Clock for BootClock {
     #[cfg(not(target_os = "linux"))]
     #[expect(
         clippy::disallowed_methods,
-        reason = "this is the door that time comes through"
+        reason = "only this module reads the system's clocks"
     )]
     fn now(&self) -> Tick {
         static START: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_boot_clock_does_not_go_back() {
+    fn boot_clock_is_monotonic() {
         let clock = BootClock;
         let first = clock.now();
         assert!(clock.now() >= first);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_saturate_at_both_ends() {
+    fn tick_arithmetic_saturates() {
         assert_eq!(Tick::ZERO.since(Tick::from_nanos(5)), Duration::ZERO);
         assert_eq!(
             Tick::from_nanos(u64::MAX)

@@ -1,4 +1,4 @@
-//! The time of day, for people.
+//! Wall-clock time, for display.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -21,7 +21,7 @@ impl UnixTime {
     #[must_use]
     #[expect(
         clippy::disallowed_methods,
-        reason = "this is the door that time comes through"
+        reason = "only this module reads the system's clocks"
     )]
     pub fn now() -> Self {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);

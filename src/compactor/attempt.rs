@@ -98,7 +98,7 @@ pub struct Attempt {
 #[derive(Debug)]
 enum Stage {
     Replay(Box<(Feed, Table)>),
-    Write(Box<Writing>),
+    Write(Box<SnapshotWrite>),
     Publish(Sealed),
     Trim,
     Done,
@@ -106,7 +106,7 @@ enum Stage {
 }
 
 #[derive(Debug)]
-struct Writing {
+struct SnapshotWrite {
     table: Table,
     writer: Writer,
     /// The last row that was written.
@@ -129,10 +129,10 @@ impl Attempt {
         }
     }
 
-    /// Leaves a CPU to the broker beside it, whose appends would otherwise wait for one.
+    /// Leaves one CPU to the broker in the same process, so that its appends are not delayed.
     pub(super) fn in_background(mut self) -> Self {
         if let Stage::Replay(replay) = &mut self.stage {
-            replay.0.spared = 1;
+            replay.0.reserved_cpus = 1;
         }
         self
     }
@@ -197,7 +197,7 @@ impl Attempt {
         let read_before = self.report.entries_read;
         while self.report.entries_read - read_before < self.config.step_items.max(1) as u64 {
             if table.next() >= end {
-                return self.begin(replay.1);
+                return self.begin_snapshot(replay.1);
             }
             match feed.replay(table, end, wait)? {
                 Replay::Nothing => break,
@@ -205,22 +205,22 @@ impl Attempt {
                 Replay::Jumped => {
                     self.report = Report {
                         horizon_before: table.next(),
-                        rows_before: count(table.row_count()),
+                        rows_before: to_u64(table.row_count()),
                         ..Report::default()
                     };
                     break;
                 }
-                Replay::CaughtUp => return self.begin(replay.1),
+                Replay::CaughtUp => return self.begin_snapshot(replay.1),
             }
         }
         Ok(Stage::Replay(replay))
     }
 
-    /// Begins the snapshot, if there is anything new to put into it. Otherwise goes on to trimming,
-    /// because an earlier attempt may have left something to trim.
-    fn begin(&mut self, table: Table) -> Result<Stage, Error> {
+    /// Begins the snapshot, if there is anything new to put into it. Otherwise continues with
+    /// trimming, which an earlier attempt may have left unfinished.
+    fn begin_snapshot(&mut self, table: Table) -> Result<Stage, Error> {
         let horizon = table.next();
-        self.report.rows_after = count(table.row_count());
+        self.report.rows_after = to_u64(table.row_count());
         self.report.horizon_after = self.report.horizon_before;
         if horizon <= self.report.horizon_before.max(Table::default().next()) {
             return Ok(Stage::Trim);
@@ -228,15 +228,15 @@ impl Attempt {
         let sink = self.log.put_snapshot(horizon, self.epoch)?;
         let writer = Writer::begin(sink, horizon, table.facts(), self.config.block_bytes)?;
         self.report.horizon_after = horizon;
-        Ok(Stage::Write(Box::new(Writing {
+        Ok(Stage::Write(Box::new(SnapshotWrite {
             table,
             writer,
             last: None,
         })))
     }
 
-    fn write(&mut self, mut writing: Box<Writing>) -> Result<Stage, Error> {
-        let Writing {
+    fn write(&mut self, mut writing: Box<SnapshotWrite>) -> Result<Stage, Error> {
+        let SnapshotWrite {
             table,
             writer,
             last,
@@ -261,7 +261,7 @@ impl Attempt {
         Ok(Stage::Trim)
     }
 
-    /// Only after the publication: a reader that misses trimmed entries then finds the snapshot.
+    /// Runs only after publishing, so that a reader that misses trimmed entries finds the snapshot.
     fn trim(&self) -> Result<Stage, Error> {
         let horizon = self.report.horizon_after;
         let trimmed = self.log.trim(horizon);
@@ -270,6 +270,6 @@ impl Attempt {
     }
 }
 
-fn count(items: usize) -> u64 {
+fn to_u64(items: usize) -> u64 {
     u64::try_from(items).unwrap_or(u64::MAX)
 }

@@ -82,7 +82,7 @@ impl Policy {
             Some(Reason::Entries)
         } else if counters.bytes.is_some_and(|bytes| bytes >= self.bytes_max) {
             Some(Reason::Bytes)
-        } else if counters.entries >= self.dead_entries_min && self.is_dead(counters) {
+        } else if counters.entries >= self.dead_entries_min && self.exceeds_dead_percent(counters) {
             Some(Reason::Dead)
         } else if idle >= self.interval_max {
             Some(Reason::Interval)
@@ -91,7 +91,7 @@ impl Policy {
         }
     }
 
-    fn is_dead(&self, counters: &Counters) -> bool {
+    fn exceeds_dead_percent(&self, counters: &Counters) -> bool {
         let read = u128::from(counters.snapshot_rows) + u128::from(counters.entries);
         let dead = read.saturating_sub(u128::from(counters.rows));
         dead * 100 >= read * u128::from(self.dead_percent_min)
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_is_reached_exactly_at_its_value() {
+    fn each_threshold_triggers_at_its_exact_value() {
         let base = Counters {
             rows: 1_000_000,
             snapshot_rows: 1_000_000,
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dead_are_what_a_newcomer_reads_in_vain() {
+    fn dead_percent_counts_obsolete_rows_and_entries() {
         let dead = |snapshot_rows, entries, rows| {
             due(Counters {
                 entries,
@@ -153,7 +153,7 @@ mod tests {
 
     /// Even if hardly anything happens, new readers read a removed row no longer than the interval.
     #[test]
-    fn a_lone_removal_is_compacted_away_after_the_interval() {
+    fn single_removal_is_compacted_after_interval_max() {
         let counters = Counters {
             entries: 1,
             snapshot_rows: 5,
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn attempts_keep_their_distance() {
+    fn attempts_are_at_least_interval_min_apart() {
         let counters = Counters {
             entries: 1 << 40,
             last_attempt: Tick::ZERO.after(HOUR),

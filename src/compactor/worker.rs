@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the thread waits for the log before it checks whether it has to stop.
-const WAIT: Duration = Duration::from_millis(50);
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A thread that runs one [`Attempt`] at a time.
 ///
@@ -56,8 +56,8 @@ struct Shared {
 struct State {
     queued: Option<Request>,
     paused: bool,
-    /// Why the thread does nothing more.
-    ended: Option<Error>,
+    /// Why the thread has stopped, if it has.
+    stop_reason: Option<Error>,
 }
 
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl Compactor {
     /// request.
     pub fn request(&self, epoch: Epoch, end: End) -> Pending<Result<Report, Error>> {
         let mut state = self.shared.state.lock();
-        if let Some(error) = &state.ended {
+        if let Some(error) = &state.stop_reason {
             return pending::ready(Err(error.clone()));
         }
         let pending = match &mut state.queued {
@@ -138,7 +138,7 @@ impl Compactor {
 
 impl Drop for Compactor {
     fn drop(&mut self) {
-        self.shared.end(Error::Stopped);
+        self.shared.shut_down(Error::Stopped);
         if let Some(thread) = self.thread.take() {
             // A panic was caught and reported by the thread.
             let _ = thread.join();
@@ -148,21 +148,21 @@ impl Drop for Compactor {
 
 impl Shared {
     fn run(&self) {
-        while let Some(request) = self.take() {
-            let ran = catch_unwind(AssertUnwindSafe(|| self.compact(&request)));
-            let result = ran.unwrap_or_else(|_| {
-                self.end(Error::Panicked);
+        while let Some(request) = self.next_request() {
+            let outcome = catch_unwind(AssertUnwindSafe(|| self.compact(&request)));
+            let result = outcome.unwrap_or_else(|_| {
+                self.shut_down(Error::Panicked);
                 Err(Error::Panicked)
             });
             request.completer.complete(result);
         }
     }
 
-    /// Waits for the next request and returns it. None at the end.
-    fn take(&self) -> Option<Request> {
+    /// Waits for the next request. Returns `None` once the compactor is stopped.
+    fn next_request(&self) -> Option<Request> {
         let mut state = self.state.lock();
         loop {
-            if state.ended.is_some() {
+            if state.stop_reason.is_some() {
                 return None;
             }
             if !state.paused
@@ -179,18 +179,18 @@ impl Shared {
         let mut attempt =
             Attempt::new(log, request.epoch, request.end, self.config.clone()).in_background();
         loop {
-            self.check_in()?;
-            if let Progress::Done(report) = attempt.step(WAIT)? {
+            self.wait_while_paused()?;
+            if let Progress::Done(report) = attempt.step(STOP_CHECK_INTERVAL)? {
                 return Ok(report);
             }
         }
     }
 
     /// Waits while the compactor is paused.
-    fn check_in(&self) -> Result<(), Error> {
+    fn wait_while_paused(&self) -> Result<(), Error> {
         let mut state = self.state.lock();
         loop {
-            match &state.ended {
+            match &state.stop_reason {
                 Some(error) => return Err(error.clone()),
                 None if !state.paused => return Ok(()),
                 None => self.changed.wait(&mut state),
@@ -199,9 +199,9 @@ impl Shared {
     }
 
     /// Stops all further work. The first reason given stays.
-    fn end(&self, error: Error) {
+    fn shut_down(&self, error: Error) {
         let mut state = self.state.lock();
-        let reason = state.ended.get_or_insert(error).clone();
+        let reason = state.stop_reason.get_or_insert(error).clone();
         let queued = state.queued.take();
         drop(state);
         self.changed.notify_all();

@@ -166,6 +166,7 @@ impl Protocol {
     /// Sets the protocol version that the broker announces, at most [`RULES_VERSION`]. Default: 1.
     /// Call it before the first step. From version 2 on, the driver must run what
     /// [`take_preparations`](Self::take_preparations) returns.
+    #[doc(alias = "set_protocol_version")]
     pub fn announce_rules(&mut self, version: u32) {
         self.machine.startup_mut().rules = version.clamp(1, RULES_VERSION);
     }
@@ -178,6 +179,7 @@ impl Protocol {
 
     /// Sets the wall-clock time at `now`, which entries carry for operators
     /// ([`Entry::written_at`]).
+    #[doc(alias = "set_wall_clock")]
     pub const fn tell_time(&mut self, now: Tick, time: UnixTime) {
         self.machine.set_time_of_day(now, time);
     }

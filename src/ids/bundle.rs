@@ -58,9 +58,10 @@ impl BundleId {
     /// Returns the union of both bundles, or `None` unless `right` starts where this one ends.
     #[must_use]
     pub fn merged_with(&self, right: &Self) -> Option<Self> {
-        let meet = self.namespace == right.namespace && self.range.upper() == right.range.lower();
+        let are_adjacent =
+            self.namespace == right.namespace && self.range.upper() == right.range.lower();
         let range = KeyRange::new(self.range.lower(), right.range.upper()).ok()?;
-        meet.then(|| Self::new(self.namespace.clone(), range))
+        are_adjacent.then(|| Self::new(self.namespace.clone(), range))
     }
 
     /// The bundles into which `cuts` divide this one, in order.

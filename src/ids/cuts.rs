@@ -18,8 +18,8 @@ impl Cuts {
     /// [`Error::Cuts`] if there are none, or they do not strictly increase.
     pub fn new(cuts: impl Into<Box<[u32]>>) -> Result<Self, Error> {
         let cuts = cuts.into();
-        let grows = cuts.iter().zip(cuts.iter().skip(1)).all(|(a, b)| a < b);
-        if cuts.is_empty() || !grows {
+        let is_increasing = cuts.iter().zip(cuts.iter().skip(1)).all(|(a, b)| a < b);
+        if cuts.is_empty() || !is_increasing {
             return Err(Error::Cuts {
                 cuts: cuts.to_vec(),
             });
@@ -37,7 +37,8 @@ impl Cuts {
         }
         let cut = |i: u64| range.lower + u32::try_from(width * i / u64::from(parts)).unwrap_or(0);
         let cuts = Self::new((1..u64::from(parts)).map(cut).collect::<Vec<_>>()).ok()?;
-        // The key 0xffffffff cannot be a part of its own: as an upper bound it is inside.
+        // The key 0xffffffff cannot be a part of its own, because as an upper bound it is
+        // inclusive.
         cuts.divide(range).then_some(cuts)
     }
 
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn cuts_partition_exactly() {
+    fn even_cuts_partition_the_range() {
         let whole = range(0, 8);
         let cuts = Cuts::new(vec![2, 5]).unwrap();
         assert!(cuts.divide(whole));
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_narrowest_range_cannot_be_cut() {
+    fn narrowest_range_cannot_be_cut() {
         assert_eq!(range(7, 8).middle(), None);
         assert_eq!(Cuts::even(range(7, 8), 2), None);
         assert_eq!(Cuts::even(range(u32::MAX - 1, u32::MAX), 2), None);

@@ -97,7 +97,7 @@ impl KeyRange {
 }
 
 /// Counts the items whose ranges start at or below a key. The items must be ordered by range. If
-/// the ranges have about the same width, the key itself says where to look.
+/// the ranges have about the same width, interpolation avoids most of the binary search.
 #[inline]
 pub(crate) fn count_starting_by<T>(items: &[T], key: u32, range: impl Fn(&T) -> KeyRange) -> usize {
     let is_below = |item: &T| range(item).lower <= key;
@@ -128,14 +128,14 @@ impl FromStr for KeyRange {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let form = || Error::Form {
+        let invalid = || Error::Form {
             what: "key range",
             text: text.to_owned(),
             expected: "0xLLLLLLLL_0xUUUUUUUU with eight lower-case digits each",
         };
-        let (lower, upper) = text.split_once('_').ok_or_else(form)?;
-        let lower = parse_bound(lower).ok_or_else(form)?;
-        let upper = parse_bound(upper).ok_or_else(form)?;
+        let (lower, upper) = text.split_once('_').ok_or_else(invalid)?;
+        let lower = parse_bound(lower).ok_or_else(invalid)?;
+        let upper = parse_bound(upper).ok_or_else(invalid)?;
         Self::new(lower, upper)
     }
 }
@@ -143,11 +143,11 @@ impl FromStr for KeyRange {
 /// Parses `0x` and exactly eight lower-case digits.
 fn parse_bound(text: &str) -> Option<u32> {
     let digits = text.strip_prefix("0x")?;
-    let plain = digits.len() == 8
+    let is_canonical = digits.len() == 8
         && digits
             .bytes()
             .all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-    if plain {
+    if is_canonical {
         u32::from_str_radix(digits, 16).ok()
     } else {
         None
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn one_spelling_only() {
+    fn range_has_one_text_form() {
         assert_eq!(
             "0x0000000a_0xffffffff".parse::<KeyRange>().unwrap(),
             range(10, u32::MAX)
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_key_belongs_to_the_last_range() {
+    fn last_range_contains_the_maximum_key() {
         assert!(range(5, u32::MAX).contains(u32::MAX));
         assert!(!range(5, u32::MAX - 1).contains(u32::MAX - 1));
         assert!(!range(0, 5).overlaps(range(5, 9)));

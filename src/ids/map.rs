@@ -3,18 +3,18 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 
-/// A map with ids as keys. Its order means nothing and differs between processes. Sort where the
+/// A map with ids as keys. Its order is arbitrary and differs between processes. Sort where the
 /// order is visible.
 pub(crate) type IdMap<K, V> = HashMap<K, V, BuildHasherDefault<IdHasher>>;
 
 /// The same map for several threads. Reading takes no lock.
 pub(crate) type SharedIdMap<K, V> = papaya::HashMap<K, V, BuildHasherDefault<IdHasher>>;
 
-/// The first id that equals an earlier one, with its index. Ids in order need no map.
+/// The first id that equals an earlier one, with its index. Sorted ids are checked without a map.
 pub(crate) fn first_repeated<'a, Id: Ord + Hash>(
     ids: impl Iterator<Item = &'a Id> + Clone,
 ) -> Option<(usize, &'a Id)> {
-    if ids.clone().is_sorted_by(|one, next| one < next) {
+    if ids.clone().is_sorted_by(|id, next| id < next) {
         return None;
     }
     let mut seen = IdMap::with_capacity_and_hasher(ids.clone().count(), Default::default());
@@ -46,8 +46,8 @@ pub(crate) fn scattered_hash(id: &impl Hash) -> u64 {
 /// Combines the hashes of names with numbers. The hashes of names are strong and differ between
 /// processes.
 ///
-/// Work on many bundles takes them in order, and numbers its hooks and requests in order. So a few
-/// neighbours get neighbouring buckets, which one read of memory brings.
+/// Bulk operations visit bundles in order, and number their hooks and requests consecutively. So
+/// groups of adjacent keys get adjacent buckets, which share a cache line.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct IdHasher {
     mixed: u64,
@@ -57,13 +57,13 @@ pub(crate) struct IdHasher {
     bounds: [u32; 2],
 }
 
-/// An odd number without a pattern: the fraction of the golden ratio.
+/// The multiplier of Fibonacci hashing: the fraction of the golden ratio.
 const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// How many neighbours stay together.
 const NEIGHBOURS: u64 = 8;
 
-/// Maps choose a bucket by the low bits of a hash, and tell its keys apart by these.
+/// The bits that hashbrown uses as a tag within a group. The low bits choose the bucket.
 const TAG_BITS: u64 = 0x7f << 57;
 
 #[inline]
@@ -73,10 +73,10 @@ fn mix(number: u64) -> u64 {
     (product >> 64) as u64 ^ product as u64
 }
 
-/// The order of a range's width in the upper half, and in the lower half its place among the ranges
-/// of about that width.
+/// The logarithm of a range's width in the upper half, and in the lower half its index among the
+/// ranges of about that width.
 #[inline]
-fn place_of(lower: u32, upper: u32) -> u64 {
+fn range_index(lower: u32, upper: u32) -> u64 {
     let width = (upper.wrapping_sub(lower) | 1).ilog2();
     u64::from(width) << 32 | u64::from(lower >> width)
 }
@@ -100,8 +100,8 @@ impl Hasher for IdHasher {
     fn write(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(8) {
             let mut word = [0; 8];
-            for (to, from) in word.iter_mut().zip(chunk) {
-                *to = *from;
+            for (target, source) in word.iter_mut().zip(chunk) {
+                *target = *source;
             }
             self.write_u64(u64::from_le_bytes(word));
         }
@@ -109,13 +109,14 @@ impl Hasher for IdHasher {
 
     #[inline]
     fn finish(&self) -> u64 {
-        let mut all = *self;
+        let mut hasher = *self;
         let [lower, upper] = self.bounds;
         if upper > 0 {
-            all.write_u64(place_of(lower, upper));
+            hasher.write_u64(range_index(lower, upper));
         }
-        let bucket = mix(all.mixed ^ (all.last / NEIGHBOURS)).wrapping_add(all.last % NEIGHBOURS);
-        bucket ^ (all.last.wrapping_mul(FACTOR) & TAG_BITS)
+        let bucket =
+            mix(hasher.mixed ^ (hasher.last / NEIGHBOURS)).wrapping_add(hasher.last % NEIGHBOURS);
+        bucket ^ (hasher.last.wrapping_mul(FACTOR) & TAG_BITS)
     }
 }
 
@@ -125,34 +126,36 @@ mod tests {
     use crate::ids::{Cuts, KeyRange};
     use std::collections::BTreeSet;
 
-    /// Stands for the hash of a namespace.
+    /// An arbitrary hash of a namespace.
     const NAME: u64 = 0xd6e8_feb8_6659_fd93;
 
     /// At random, 4096 keys take about 3200 of 8192 buckets.
-    fn is_spread(hashes: impl Iterator<Item = u64>) -> bool {
+    fn is_well_distributed(hashes: impl Iterator<Item = u64>) -> bool {
         let buckets: BTreeSet<_> = hashes.take(4096).map(|hash| hash % 8192).collect();
         buckets.len() > 2800
     }
 
     #[test]
-    fn neighbours_stay_together_and_all_spread_over_the_buckets() {
+    fn hash_keeps_neighbours_adjacent_and_distributes_well() {
         for parts in [4096, 5000, 65_536] {
             let cuts = Cuts::even(KeyRange::FULL, parts).unwrap();
             let hashes = || {
                 cuts.parts(KeyRange::FULL)
                     .map(|range| id_hash(&(NAME, range)))
             };
-            assert!(is_spread(hashes()), "{parts} parts");
+            assert!(is_well_distributed(hashes()), "{parts} parts");
             let near = hashes()
                 .zip(hashes().skip(1))
                 .filter(|(a, b)| b.wrapping_sub(*a) % 8192 <= 2);
             assert!(near.count() > parts as usize / 2, "{parts} parts");
         }
-        assert!(is_spread((0_u64..).map(|number| id_hash(&number))));
+        assert!(is_well_distributed(
+            (0_u64..).map(|number| id_hash(&number))
+        ));
     }
 
     #[test]
-    fn a_repeated_id_is_found_in_any_order() {
+    fn first_repeated_finds_duplicates_in_any_order() {
         assert_eq!(first_repeated([1_u64, 2, 3].iter()), None);
         assert_eq!(first_repeated([3_u64, 1, 2].iter()), None);
         assert_eq!(first_repeated([1_u64, 2, 2].iter()), Some((2, &2)));
@@ -160,9 +163,9 @@ mod tests {
     }
 
     #[test]
-    fn overlapping_ranges_are_scattered() {
+    fn scattered_hash_distributes_overlapping_ranges() {
         let ranges = (0..).map(|lower| KeyRange::new(lower, 1 << 30).unwrap());
-        assert!(is_spread(
+        assert!(is_well_distributed(
             ranges.map(|range| scattered_hash(&(NAME, range)))
         ));
     }

@@ -46,23 +46,23 @@ pub struct BrokerId(Name);
 #[serde(try_from = "String", into = "String")]
 pub struct Namespace(Name);
 
-/// A checked text with its hash, shared by all its clones. Most names that are compared are clones
-/// of each other, and then the text is not read.
+/// A validated string with its hash, shared by all its clones. Most names that are compared are
+/// clones of each other, and compare by pointer.
 #[derive(Clone)]
 struct Name(Arc<Text>);
 
 #[repr(C)]
 struct Text {
     text: Box<str>,
-    /// Keeps the hash out of the cache line with the count of clones, which all threads write.
-    _gap: [u64; 4],
+    /// Keeps the hash out of the cache line of the reference count, which all threads write.
+    _padding: [u64; 4],
     /// Differs between processes, so that it is impossible to choose names whose hashes collide.
     hash: u64,
 }
 
 impl Text {
     #[inline(never)]
-    fn is_same(&self, other: &Self) -> bool {
+    fn equals(&self, other: &Self) -> bool {
         self.hash == other.hash && self.text == other.text
     }
 }
@@ -74,7 +74,7 @@ impl Name {
         let text = text.into();
         Self(Arc::new(Text {
             text,
-            _gap: [0; 4],
+            _padding: [0; 4],
             hash,
         }))
     }
@@ -87,7 +87,7 @@ impl Name {
 impl PartialEq for Name {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || self.0.is_same(&other.0)
+        Arc::ptr_eq(&self.0, &other.0) || self.0.equals(&other.0)
     }
 }
 
@@ -124,7 +124,7 @@ impl BrokerId {
     /// characters.
     pub fn new(name: impl AsRef<str>) -> Result<Self, Error> {
         let name = name.as_ref();
-        check("broker", name, name)?;
+        validate_part("broker", name, name)?;
         Ok(Self(Name::new(name)))
     }
 
@@ -150,18 +150,18 @@ impl Namespace {
     /// [`NAME_BYTES_MAX`], or contains whitespace or control characters.
     pub fn new(name: impl AsRef<str>) -> Result<Self, Error> {
         let name = name.as_ref();
-        let form = || Error::Form {
+        let invalid = || Error::Form {
             what: "namespace",
             text: name.to_owned(),
             expected: "tenant/namespace",
         };
-        let (tenant, local) = name.split_once('/').ok_or_else(form)?;
+        let (tenant, local) = name.split_once('/').ok_or_else(invalid)?;
         if local.contains('/') {
-            return Err(form());
+            return Err(invalid());
         }
-        check("namespace", name, tenant)?;
-        check("namespace", name, local)?;
-        check("namespace", name, name)?;
+        validate_part("namespace", name, tenant)?;
+        validate_part("namespace", name, local)?;
+        validate_part("namespace", name, name)?;
         Ok(Self(Name::new(name)))
     }
 
@@ -181,7 +181,7 @@ impl Namespace {
 }
 
 /// Checks one `part` of a `name`. Errors show the whole name.
-fn check(what: &'static str, name: &str, part: &str) -> Result<(), Error> {
+fn validate_part(what: &'static str, name: &str, part: &str) -> Result<(), Error> {
     if part.is_empty() {
         return Err(Error::Empty {
             what,
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_checked_part_by_part() {
+    fn each_name_part_is_validated() {
         assert!(Namespace::new("a/b").is_ok());
         for bad in ["", "a", "a/", "/b", "a/b/c", "a /b", "a/b\n"] {
             assert!(Namespace::new(bad).is_err(), "{bad:?}");
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_name_fits_and_one_more_byte_does_not() {
+    fn name_length_limit_is_exact() {
         assert!(BrokerId::new("x".repeat(NAME_BYTES_MAX)).is_ok());
         assert!(matches!(
             BrokerId::new("x".repeat(NAME_BYTES_MAX + 1)),

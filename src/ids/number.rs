@@ -102,7 +102,7 @@ impl Position {
     /// After 2^64 - 1 entries.
     #[must_use]
     pub const fn next(self) -> Self {
-        assert!(self.0 < u64::MAX, "positions are used up");
+        assert!(self.0 < u64::MAX, "position overflow");
         Self(self.0 + 1)
     }
 
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_has_no_predecessor() {
+    fn previous_position_saturates_at_zero() {
         assert_eq!(Position::ZERO.previous(), Position::ZERO);
         assert_eq!(Position::ZERO.next().previous(), Position::ZERO);
     }

@@ -29,7 +29,7 @@ use std::ops::Bound::{Excluded, Included};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RangeFences {
-    /// From each key up to the next one, the fence that has claimed it. Stored; keep stable.
+    /// Maps the first key of each interval to the fence that has claimed it. Stored; keep stable.
     #[serde(rename = "v1")]
     steps: BTreeMap<u32, Option<Fence>>,
 }

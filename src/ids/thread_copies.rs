@@ -1,7 +1,7 @@
-//! Each thread's own copies of the names that requests use.
+//! Thread-local copies of the names that requests use.
 //!
-//! Parsing a name allocates, and cloning a shared one writes to its reference count, a cache line
-//! that all threads would fight over. A clone of the thread's own copy does neither.
+//! Parsing a name allocates, and cloning a shared one writes to its reference count, which all
+//! threads would contend for. Cloning a thread-local copy does neither.
 
 use super::{BrokerId, Error, Namespace, id_hash};
 use hashbrown::HashTable;
@@ -33,8 +33,8 @@ impl Namespace {
     #[inline]
     pub(super) fn thread_copy(name: &str) -> Result<Self, Error> {
         let hash = std::hash::BuildHasher::hash_one(&TEXT_HASHER, name);
-        let is_it = |copy: &Self| copy.as_str() == name;
-        find_or_add(&NAMESPACES, hash, is_it, || Self::new(name))
+        let is_match = |copy: &Self| copy.as_str() == name;
+        find_or_add(&NAMESPACES, hash, is_match, || Self::new(name))
     }
 }
 
@@ -43,21 +43,21 @@ const TEXT_HASHER: foldhash::fast::FixedState = foldhash::fast::FixedState::with
 
 #[inline]
 fn find_or_add<T: Clone>(
-    all: &'static LocalKey<Copies<T>>,
+    copies: &'static LocalKey<Copies<T>>,
     hash: u64,
-    is_it: impl Fn(&T) -> bool,
+    is_match: impl Fn(&T) -> bool,
     make: impl Fn() -> Result<T, Error>,
 ) -> Result<T, Error> {
-    let found = all.try_with(|all| {
-        let mut all = all.borrow_mut();
-        if let Some((_, copy)) = all.find(hash, |(_, copy)| is_it(copy)) {
+    let found = copies.try_with(|copies| {
+        let mut copies = copies.borrow_mut();
+        if let Some((_, copy)) = copies.find(hash, |(_, copy)| is_match(copy)) {
             return Ok(copy.clone());
         }
         let copy = make()?;
-        if all.len() >= COPIES_MAX {
-            all.clear();
+        if copies.len() >= COPIES_MAX {
+            copies.clear();
         }
-        all.insert_unique(hash, (hash, copy.clone()), |(hash, _)| *hash);
+        copies.insert_unique(hash, (hash, copy.clone()), |(hash, _)| *hash);
         Ok(copy)
     });
     // The copies are gone while the thread exits.
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_keeps_a_limited_number_of_valid_names() {
+    fn thread_cache_is_bounded_and_validates_names() {
         for number in 0..2 * COPIES_MAX + 1 {
             let name = format!("acme/{number}");
             assert_eq!(Namespace::thread_copy(&name), name.parse());
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_equal_but_not_shared() {
+    fn thread_copy_is_equal_but_not_shared() {
         let shared = BrokerId::new("a:8080").unwrap();
         let copy = shared.thread_copy();
         assert_eq!(copy, shared);

@@ -16,7 +16,7 @@ pub fn key_of(name: &str) -> u32 {
     crc32fast::hash(name.as_bytes())
 }
 
-/// How the names of ordinary topics begin.
+/// The prefix of ordinary topic names.
 const PERSISTENT: &str = "persistent://";
 
 /// A topic: `domain://tenant/namespace/name`. Its name determines its key.
@@ -49,7 +49,7 @@ impl Topic {
     ///
     /// [`Error::Form`] if the name is empty or belongs to another namespace.
     pub fn in_namespace(namespace: &Namespace, name: &str) -> Result<Self, Error> {
-        let form = || Error::Form {
+        let invalid = || Error::Form {
             what: "topic",
             text: name.to_owned(),
             expected: "a name in this namespace",
@@ -59,12 +59,12 @@ impl Topic {
             return if topic.namespace == *namespace {
                 Ok(topic)
             } else {
-                Err(form())
+                Err(invalid())
             };
         }
         let local = name.trim_matches('/');
         if local.is_empty() {
-            return Err(form());
+            return Err(invalid());
         }
         let mut key = crc32fast::Hasher::new();
         for part in [PERSISTENT, namespace.as_str(), "/", local] {
@@ -93,20 +93,20 @@ impl FromStr for Topic {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let form = || Error::Form {
+        let invalid = || Error::Form {
             what: "topic",
             text: text.to_owned(),
             expected: "domain://tenant/namespace/name",
         };
-        // Searching for a pattern of several bytes takes as long as all the rest.
+        // A fast path: searching for `://` takes as long as all the rest.
         let path = text.strip_prefix(PERSISTENT);
         let path = path.or_else(|| Some(text.split_once("://")?.1));
-        let path = path.ok_or_else(form)?;
+        let path = path.ok_or_else(invalid)?;
         let mut slashes = path.bytes().enumerate().filter(|(_, byte)| *byte == b'/');
-        let (end, _) = slashes.nth(1).ok_or_else(form)?;
+        let (end, _) = slashes.nth(1).ok_or_else(invalid)?;
         let (namespace, local) = path.split_at(end);
         if local == "/" {
-            return Err(form());
+            return Err(invalid());
         }
         Ok(Self {
             namespace: Namespace::thread_copy(namespace)?,
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_in_a_namespace_is_checked() {
+    fn local_topic_name_is_validated() {
         let orders = Namespace::new("acme/orders").unwrap();
         for bad in ["", "/", "persistent://acme/returns/eu", "persistent://eu"] {
             assert!(Topic::in_namespace(&orders, bad).is_err(), "{bad}");
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_names_its_namespace_and_key() {
+    fn topic_parses_into_namespace_and_key() {
         let name = "persistent://acme/orders/eu/north";
         let topic: Topic = name.parse().unwrap();
         assert_eq!(topic.namespace().as_str(), "acme/orders");

@@ -1,4 +1,4 @@
-//! The answer to a batch of appends.
+//! The results of a batch of appends.
 
 use super::AppendResult;
 use crate::ids::Position;
@@ -20,7 +20,7 @@ use crate::ids::Position;
 #[derive(Clone, Debug, Default)]
 pub struct AppendResults(pub(super) Vec<ResultRun>);
 
-/// A result, and for how many entries it stands. Their positions follow each other.
+/// A result, and the number of entries at consecutive positions that share it.
 pub(super) type ResultRun = (AppendResult, usize);
 
 impl AppendResults {

@@ -1,24 +1,25 @@
-//! Turns payloads into bytes and back.
+//! Encodes and decodes payloads.
 //!
 //! A name is written once and then referred to by number. A [`Dictionary`] that lives as long as a
 //! segment makes an entry a quarter of its size. Engines without segments use a fresh dictionary
-//! for each entry, so that the entry stands alone.
+//! for each entry, so that the entry is self-contained.
 //!
-//! Length and checksum of the bytes were checked before decoding. Decoding still trusts nothing: it
-//! is bounded, reads no bytes that it does not need, and accepts a single encoding of each value.
+//! Length and checksum are checked before decoding. The decoder still treats its input as
+//! untrusted: it is bounded, reads no bytes that it does not need, and accepts only the canonical
+//! encoding of each value.
 
 mod bytes;
 mod conversion;
 mod dictionary;
 mod error;
-mod numbered;
-mod numbers;
-mod plain;
+mod fast_path;
+mod interned;
+mod interner;
 
 pub(crate) use bytes::{from_bytes, to_bytes};
 pub use dictionary::{Dictionary, Mark};
 pub use error::Error;
-pub(super) use numbered::{Head, Names, NumberedChange};
+pub(super) use interned::{EntryHeader, InternedChange, Names};
 
 use super::stored::StoredRecordV1;
 use super::{ENTRY_BYTES_MAX, Payload};
@@ -27,8 +28,8 @@ use crate::state::{Body, CHANGES_MAX, Entry, Record};
 use bytes::write_bytes;
 use std::sync::Arc;
 
-/// Room for a payload with names of usual length.
-const USUAL_BYTES: usize = 256;
+/// Enough for a payload with names of typical length.
+const INITIAL_CAPACITY: usize = 256;
 
 // Changes without cuts always fit: each brings at most three names and a few numbers, and the
 // author is one more name.
@@ -90,13 +91,13 @@ impl Dictionary {
     /// [`Error::TooLarge`] if it needs more than [`ENTRY_BYTES_MAX`]; [`Error::TooMany`] if a list
     /// is longer than a reader accepts. The dictionary is unchanged on error.
     pub fn encode(&mut self, payload: &Payload) -> Result<Vec<u8>, Error> {
-        let mut bytes = Vec::with_capacity(USUAL_BYTES);
+        let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
         self.encode_into(payload, &mut bytes)?;
         Ok(bytes)
     }
 
-    /// Like [`Dictionary::encode`], but adds to a buffer. After an error what was added means
-    /// nothing.
+    /// Like [`Dictionary::encode`], but appends to a buffer. After an error the caller must discard
+    /// the appended bytes.
     pub(crate) fn encode_into(
         &mut self,
         payload: &Payload,
@@ -104,15 +105,15 @@ impl Dictionary {
     ) -> Result<(), Error> {
         // Changes without cuts always fit.
         if let Payload::Entry(entry) = payload
-            && plain::write(self, entry, bytes).is_some()
+            && fast_path::write(self, entry, bytes).is_some()
         {
             return Ok(());
         }
         Self::check(payload)?;
-        self.encode_any(payload, bytes)
+        self.encode_with_serde(payload, bytes)
     }
 
-    /// Looks ahead for the first bundle of each of the next payloads.
+    /// Prefetches the dictionary entry of each payload's first bundle.
     pub(super) fn prefetch<'a>(&mut self, payloads: impl DoubleEndedIterator<Item = &'a Payload>) {
         self.bundles
             .prefetch(payloads.rev().filter_map(|payload| match payload {
@@ -121,9 +122,9 @@ impl Dictionary {
             }));
     }
 
-    /// Encodes any payload, by way of the stored types.
+    /// The general path: encodes any payload through the stored types.
     #[inline(never)]
-    fn encode_any(&mut self, payload: &Payload, bytes: &mut Vec<u8>) -> Result<(), Error> {
+    fn encode_with_serde(&mut self, payload: &Payload, bytes: &mut Vec<u8>) -> Result<(), Error> {
         let mark = self.mark();
         let payload = self.store(payload);
         let stored = StoredRecordV1 {
@@ -140,13 +141,13 @@ impl Dictionary {
     /// [`Error`] if the bytes are not what [`Dictionary::encode`] writes after the same payloads.
     /// The dictionary is unchanged on error.
     pub fn decode(&mut self, bytes: &[u8]) -> Result<Payload, Error> {
-        match self.decode_plain(bytes) {
+        match self.decode_fast(bytes) {
             Some(entry) => Ok(Payload::Entry(Arc::new(entry))),
-            None => self.decode_any(bytes),
+            None => self.decode_with_serde(bytes),
         }
     }
 
-    fn decode_plain(&mut self, bytes: &[u8]) -> Option<Entry> {
+    fn decode_fast(&mut self, bytes: &[u8]) -> Option<Entry> {
         let mut changes = std::mem::take(&mut self.changes);
         changes.clear();
         let head = self.decode_into(bytes, &mut changes);
@@ -157,7 +158,7 @@ impl Dictionary {
             body: Body::Changes(
                 changes
                     .iter()
-                    .map(|change| self.names().named(change))
+                    .map(|change| self.names().resolve(change))
                     .collect(),
             ),
         });
@@ -166,33 +167,33 @@ impl Dictionary {
     }
 
     /// Decodes an entry of changes without splits, like [`Self::decode`], but leaves the names as
-    /// numbers. Adds its changes to `changes`. Returns none for any other payload, and learns
-    /// nothing from it.
+    /// numbers. Appends its changes to `changes`. For any other payload it returns `None` and
+    /// leaves the dictionary unchanged.
     #[inline(always)]
     pub(super) fn decode_into(
         &mut self,
         bytes: &[u8],
-        changes: &mut Vec<NumberedChange>,
-    ) -> Option<Head> {
+        changes: &mut Vec<InternedChange>,
+    ) -> Option<EntryHeader> {
         let start = changes.len();
-        let head = plain::read(self, bytes, changes);
+        let head = fast_path::read(self, bytes, changes);
         if head.is_none() {
             changes.truncate(start);
         }
         head
     }
 
-    /// Decodes any payload, by way of the stored types.
-    fn decode_any(&mut self, bytes: &[u8]) -> Result<Payload, Error> {
+    /// The general path: decodes any payload through the stored types.
+    fn decode_with_serde(&mut self, bytes: &[u8]) -> Result<Payload, Error> {
         let mark = self.mark();
-        let payload = self.read(bytes, mark);
+        let payload = self.decode_stored(bytes, mark);
         payload.inspect_err(|_| self.roll_back(mark))
     }
 
-    fn read(&mut self, bytes: &[u8], mark: Mark) -> Result<Payload, Error> {
+    fn decode_stored(&mut self, bytes: &[u8], mark: Mark) -> Result<Payload, Error> {
         let stored: StoredRecordV1 = from_bytes(bytes)?;
         let introduces = !stored.introduced.is_empty();
-        self.take_in(&stored.introduced)?;
+        self.define_names(&stored.introduced)?;
         let payload = self.load(stored.payload)?;
         if introduces {
             // A writer introduces a name with its first use, and no other names.

@@ -151,7 +151,7 @@ pub enum ReadError {
     /// A payload cannot be decoded although its checksum is valid.
     #[error("the payload at position {position} cannot be decoded: {source}")]
     Codec {
-        /// Where it stands.
+        /// Its position.
         position: Position,
         /// What is wrong with it.
         source: codec::Error,

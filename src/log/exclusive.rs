@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// How long the server may take to deliver what it has acknowledged.
-const PATIENCE: Duration = Duration::from_secs(30);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Wraps the log of an engine, given its way to write a membership record.
+/// Wraps the log of an engine. `write_member` writes a membership record to it.
 pub fn member_log(
     log: Arc<dyn EventLog>,
     write_member: impl Fn(Member) -> Result<Position, AppendError> + Send + Sync + 'static,
@@ -43,12 +43,12 @@ impl fmt::Debug for ExclusiveLog {
 }
 
 impl ExclusiveLog {
-    /// Waits for the result, and notes its position for readers.
-    fn settle(&self, answer: Pending<AppendResult>) -> Pending<AppendResult> {
-        if let Ok(Ok(Appended { position, .. })) = answer.wait() {
+    /// Waits for the result, and records its position for readers.
+    fn wait_for_append(&self, result: Pending<AppendResult>) -> Pending<AppendResult> {
+        if let Ok(Ok(Appended { position, .. })) = result.wait() {
             self.written.fetch_max(position.get(), Ordering::AcqRel);
         }
-        answer
+        result
     }
 }
 
@@ -62,7 +62,7 @@ impl EventLog for ExclusiveLog {
     }
 
     fn append(&self, append: Append) -> Pending<AppendResult> {
-        self.settle(self.log.append(append))
+        self.wait_for_append(self.log.append(append))
     }
 
     fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
@@ -96,7 +96,7 @@ impl MemberLog for ExclusiveLog {
             position,
             already: false,
         });
-        self.settle(pending::ready(written))
+        self.wait_for_append(pending::ready(written))
     }
 }
 
@@ -117,7 +117,7 @@ impl Tail for ExclusiveTail {
         loop {
             let written = self.written.load(Ordering::Acquire);
             let is_behind = self.next.get() <= written;
-            let limit = if is_behind { PATIENCE } else { limit };
+            let limit = if is_behind { DELIVERY_TIMEOUT } else { limit };
             let item = self.tail.next(limit)?;
             match &item {
                 // It was sent before the last entries were written.

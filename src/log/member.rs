@@ -74,6 +74,7 @@ pub enum SessionEnd {
 impl SessionEnd {
     /// Whether the session's broker is guaranteed to have stopped serving.
     #[must_use]
+    #[doc(alias = "has_stopped_serving")]
     pub const fn proves_silence(self) -> bool {
         matches!(self, Self::Expired | Self::Closed)
     }
@@ -120,6 +121,7 @@ impl Members {
 
     /// Adds the newest protocol version that each session supports.
     #[must_use]
+    #[doc(alias = "with_protocol_versions")]
     pub fn with_rules(mut self, rules: impl IntoIterator<Item = (SessionToken, u32)>) -> Self {
         self.rules.extend(rules);
         self
@@ -164,6 +166,7 @@ impl Members {
 
     /// The newest protocol version that a session supports; 1 if it announced none.
     #[must_use]
+    #[doc(alias = "protocol_version")]
     pub fn rules_of(&self, session: SessionToken) -> u32 {
         self.rules.get(&session).copied().unwrap_or(1)
     }
@@ -259,8 +262,8 @@ impl Members {
                 self.leader = None;
             }
             Member::Joined { broker } => {
-                if let Some(earlier) = self.session_of(broker) {
-                    self.end(earlier);
+                if let Some(previous) = self.session_of(broker) {
+                    self.remove_session(previous);
                 }
                 let info = MemberInfo {
                     broker: broker.clone(),
@@ -273,7 +276,7 @@ impl Members {
                     info.draining = true;
                 }
             }
-            Member::Left { session } => self.end(*session),
+            Member::Left { session } => self.remove_session(*session),
             Member::Elected { session } => {
                 if self.is_alive(*session) {
                     self.leader = Some(Leader {
@@ -282,7 +285,9 @@ impl Members {
                     });
                 }
             }
-            Member::Resigned { epoch } => self.leader = self.leader.filter(|l| l.epoch != *epoch),
+            Member::Resigned { epoch } => {
+                self.leader = self.leader.filter(|leader| leader.epoch != *epoch)
+            }
         }
     }
 
@@ -293,7 +298,7 @@ impl Members {
         }
     }
 
-    fn end(&mut self, session: SessionToken) {
+    fn remove_session(&mut self, session: SessionToken) {
         if let Some(info) = self.sessions.remove(&session) {
             self.metadata.remove(&info.broker);
         }
@@ -310,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_with_the_next_one_of_its_broker_and_takes_its_leadership_along() {
+    fn rejoin_ends_previous_session_and_its_leadership() {
         let mut members = Members::default();
         members.apply(
             Position::new(1),
@@ -337,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_living_can_be_elected() {
+    fn dead_session_cannot_be_elected() {
         let mut members = Members::default();
         members.apply(
             Position::new(2),
@@ -349,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn opening_ends_all() {
+    fn opened_record_ends_all_sessions() {
         let mut members = Members::default();
         members.apply(
             Position::new(1),

@@ -93,7 +93,7 @@ impl MemoryLog {
     fn submit(&self, payload: Payload, guard: Guard) -> AppendResult {
         codec::check(&payload).map_err(AppendRefused::not_encoded)?;
         let mut inner = self.shared.inner.lock();
-        let appended = inner.take(payload, guard)?;
+        let appended = inner.append(payload, guard)?;
         let wakers = std::mem::take(&mut inner.wakers);
         drop(inner);
         self.shared.grew.notify_all();
@@ -114,7 +114,7 @@ impl Inner {
             .map_or(Position::ZERO, |snapshot| snapshot.horizon)
     }
 
-    fn take(&mut self, payload: Payload, guard: Guard) -> Result<Appended, AppendError> {
+    fn append(&mut self, payload: Payload, guard: Guard) -> Result<Appended, AppendError> {
         let position = self.end();
         if let Payload::Entry(entry) = &payload
             && let Some(&position) = self.ids.get(&entry.id())
@@ -173,8 +173,9 @@ impl EventLog for MemoryLog {
 
     fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
         let snapshot = self.shared.inner.lock().snapshot.clone();
-        Ok(snapshot
-            .map(|snapshot| Box::new(Source { snapshot, next: 0 }) as Box<dyn SnapshotSource>))
+        Ok(snapshot.map(|snapshot| {
+            Box::new(MemorySnapshotSource { snapshot, next: 0 }) as Box<dyn SnapshotSource>
+        }))
     }
 
     fn put_snapshot(
@@ -184,7 +185,7 @@ impl EventLog for MemoryLog {
     ) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
         self.shared.inner.lock().may_commit(horizon, epoch)?;
         let log = Arc::clone(&self.shared);
-        Ok(Box::new(Sink {
+        Ok(Box::new(MemorySnapshotSink {
             log,
             horizon,
             epoch,
@@ -306,12 +307,12 @@ impl Tail for MemoryTail {
 }
 
 #[derive(Debug)]
-struct Source {
+struct MemorySnapshotSource {
     snapshot: Snapshot,
     next: usize,
 }
 
-impl SnapshotSource for Source {
+impl SnapshotSource for MemorySnapshotSource {
     fn horizon(&self) -> Position {
         self.snapshot.horizon
     }
@@ -324,14 +325,14 @@ impl SnapshotSource for Source {
 }
 
 #[derive(Debug)]
-struct Sink {
+struct MemorySnapshotSink {
     log: Arc<Shared>,
     horizon: Position,
     epoch: Epoch,
     blocks: Vec<Vec<u8>>,
 }
 
-impl SnapshotSink for Sink {
+impl SnapshotSink for MemorySnapshotSink {
     fn write_block(&mut self, block: &[u8]) -> Result<(), SnapshotError> {
         self.blocks.push(block.to_vec());
         Ok(())

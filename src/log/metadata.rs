@@ -24,7 +24,7 @@ pub(crate) struct Metadata {
     pub(crate) is_guest: bool,
     /// Without whitespace.
     pub(crate) address: Option<String>,
-    /// `None` stands for all, except those of jobs.
+    /// `None` means all namespaces, except those of jobs.
     pub(crate) namespaces: Option<BTreeSet<Namespace>>,
     /// The number of partitions of each job.
     pub(crate) jobs: BTreeMap<String, u32>,
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn version_1_is_written_and_read_as_documented() {
+    fn version_1_matches_documented_format() {
         for text in [GOLDEN, "", "version 1\nguest", "version 1\nnamespaces"] {
             assert_eq!(Metadata::parse(text).to_string(), text);
         }

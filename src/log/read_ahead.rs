@@ -1,4 +1,4 @@
-//! A long replay on two CPUs: a thread reads and decodes while the caller applies.
+//! Pipelines a long replay: one thread reads and decodes while the caller applies.
 
 use super::codec::Names;
 use super::replayed::Run;
@@ -7,22 +7,22 @@ use crate::ids::{BrokerId, BundleId, Position};
 use crate::sync;
 use std::mem;
 
-/// After this many changes a replay counts as long.
-const LONG_CHANGES: usize = 1 << 14;
+/// The second thread is used after this many changes.
+const PIPELINE_THRESHOLD: usize = 1 << 14;
 
-/// One call reads as many changes as all before it, up to about this many.
+/// Each call reads as many changes as all earlier calls together, up to about this many.
 const CALL_CHANGES_MAX: usize = 1 << 18;
 
 /// How many changes go from one thread to the other at a time.
 const CHUNK_CHANGES: usize = 1 << 10;
 
-type Take<'a> = &'a mut dyn FnMut(Position, Replayed<'_>);
+type Visitor<'a> = &'a mut dyn FnMut(Position, Replayed<'_>);
 
 /// Replays a tail. No thread runs between its calls.
 #[derive(Debug, Default)]
 pub(crate) struct ReadAhead {
     /// How many CPUs it leaves to other work.
-    pub(crate) spared: usize,
+    pub(crate) reserved_cpus: usize,
     changes_read: usize,
     /// A copy of the names of this segment, since the reader's dictionary changes meanwhile.
     segment: Position,
@@ -30,7 +30,7 @@ pub(crate) struct ReadAhead {
     bundles: Vec<BundleId>,
 }
 
-/// What the reading thread passes on.
+/// A message from the reading thread.
 enum Decoded {
     /// Another segment begins, without names.
     Segment(Position),
@@ -40,32 +40,36 @@ enum Decoded {
 }
 
 impl ReadAhead {
-    /// As [`Tail::replay`]. What lies behind `end` is not worth reading ahead.
+    /// Like [`Tail::replay`]. It stops reading ahead at `end`.
     pub(crate) fn replay(
         &mut self,
         tail: &mut dyn Tail,
         end: Position,
-        take: Take<'_>,
+        visit: Visitor<'_>,
     ) -> Result<bool, ReadError> {
-        if self.changes_read < LONG_CHANGES {
+        if self.changes_read < PIPELINE_THRESHOLD {
             return tail.replay(&mut |position, replayed| {
                 self.changes_read += replayed.weight();
-                take(position, replayed);
+                visit(position, replayed);
             });
         }
-        let wanted = self.changes_read.min(CALL_CHANGES_MAX);
-        self.changes_read = 2 * wanted;
+        let batch_changes = self.changes_read.min(CALL_CHANGES_MAX);
+        self.changes_read = 2 * batch_changes;
         let copied = (self.segment, self.brokers.len(), self.bundles.len());
-        let piped = sync::pipeline(
+        let pipelined = sync::pipeline(
             "deedbook-decode",
-            self.spared,
-            |send| copy(copied, send, |take| read(tail, wanted, end, take)),
-            |chunk| self.pass_on(chunk, take),
+            self.reserved_cpus,
+            |send| {
+                send_chunks(copied, send, |visit| {
+                    read_batch(tail, batch_changes, end, visit)
+                })
+            },
+            |chunk| self.visit_chunk(chunk, visit),
         );
-        piped.unwrap_or_else(|| read(tail, wanted, end, take))
+        pipelined.unwrap_or_else(|| read_batch(tail, batch_changes, end, visit))
     }
 
-    fn pass_on(&mut self, chunk: Vec<Decoded>, take: Take<'_>) {
+    fn visit_chunk(&mut self, chunk: Vec<Decoded>, visit: Visitor<'_>) {
         for decoded in chunk {
             match decoded {
                 Decoded::Segment(segment) => {
@@ -80,39 +84,40 @@ impl ReadAhead {
                         brokers: &self.brokers,
                         bundles: &self.bundles,
                     };
-                    take(position, Replayed::Entries(run.entries(names)));
+                    visit(position, Replayed::Entries(run.entries(names)));
                 }
-                Decoded::Payload(position, payload) => take(position, Replayed::Payload(&payload)),
+                Decoded::Payload(position, payload) => visit(position, Replayed::Payload(&payload)),
             }
         }
     }
 }
 
 /// Replays about this many changes; false if the tail has none.
-fn read(
+fn read_batch(
     tail: &mut dyn Tail,
-    wanted: usize,
+    batch_changes: usize,
     end: Position,
-    take: Take<'_>,
+    visit: Visitor<'_>,
 ) -> Result<bool, ReadError> {
     let (mut count, mut next) = (0, Position::ZERO);
     loop {
-        let is_any = tail.replay(&mut |position, replayed| {
+        let has_payloads = tail.replay(&mut |position, replayed| {
             count += replayed.weight();
             next = replayed.end(position);
-            take(position, replayed);
+            visit(position, replayed);
         })?;
-        if !is_any || count >= wanted || next >= end {
+        if !has_payloads || count >= batch_changes || next >= end {
             return Ok(count > 0);
         }
     }
 }
 
-/// Sends copies of all that `read` gives. The receiver has this many names of a segment already.
-fn copy<T>(
+/// Sends copies of everything that `read` yields. The first argument is the segment that the
+/// receiver knows, and how many of its names.
+fn send_chunks<T>(
     (mut segment, mut brokers, mut bundles): (Position, usize, usize),
     send: &dyn Fn(Vec<Decoded>),
-    read: impl FnOnce(Take<'_>) -> T,
+    read: impl FnOnce(Visitor<'_>) -> T,
 ) -> T {
     let (mut chunk, mut count) = (Vec::new(), 0);
     let result = read(&mut |position, replayed| {
@@ -143,7 +148,7 @@ fn copy<T>(
     result
 }
 
-/// The names behind those that are `copied`, which they are then too.
+/// Returns the names after the first `copied`, and counts them as copied.
 fn new_names<T: Clone>(all: &[T], copied: &mut usize) -> Vec<T> {
     let new = all.get(*copied..).unwrap_or_default();
     *copied += new.len();

@@ -1,7 +1,7 @@
 //! Payloads by reference, for readers that read much of a log and keep none of it.
 
 use super::Payload;
-use super::codec::{Dictionary, Head, Names, NumberedChange};
+use super::codec::{Dictionary, EntryHeader, InternedChange, Names};
 use crate::ids::{BrokerId, BundleId, Position};
 use crate::state::{Change, Signature};
 use std::ops::Range;
@@ -18,27 +18,27 @@ pub enum Replayed<'a> {
 /// Consecutive entries that consist of changes.
 #[derive(Clone, Copy, Debug)]
 pub struct Entries<'a> {
-    /// The first position of the segment, whose numbers these are.
+    /// The first position of the segment whose dictionary the numbers refer to.
     pub(super) segment: Position,
     pub(super) names: Names<'a>,
-    heads: &'a [(Head, Range<usize>)],
-    changes: &'a [NumberedChange],
+    heads: &'a [(EntryHeader, Range<usize>)],
+    changes: &'a [InternedChange],
 }
 
 /// One entry of [`Entries`].
 #[derive(Clone, Copy, Debug)]
 pub struct ReplayedEntry<'a> {
     names: Names<'a>,
-    head: &'a Head,
-    changes: &'a [NumberedChange],
+    head: &'a EntryHeader,
+    changes: &'a [InternedChange],
 }
 
-/// The memory behind [`Entries`]. It holds numbers in place of names, so it can be reused.
+/// The storage of [`Entries`]. It holds numbers in place of names, so it can be reused.
 #[derive(Debug)]
 pub(super) struct Run {
     segment: Position,
-    heads: Vec<(Head, Range<usize>)>,
-    changes: Vec<NumberedChange>,
+    heads: Vec<(EntryHeader, Range<usize>)>,
+    changes: Vec<InternedChange>,
 }
 
 impl Run {
@@ -56,7 +56,7 @@ impl Run {
         self.heads.len()
     }
 
-    /// Whether it is to be passed on. A run fits into the CPU cache.
+    /// Whether it should be flushed. A run fits into the CPU cache.
     pub(super) fn is_full(&self) -> bool {
         self.heads.len().max(self.changes.len()) >= 512
     }
@@ -113,7 +113,7 @@ impl<'a> Entries<'a> {
 
     /// The bundles that the entries change, with their numbers.
     pub(crate) fn bundles(self) -> impl ExactSizeIterator<Item = (u32, &'a BundleId)> {
-        let bundle = move |change: &NumberedChange| (change.bundle, self.names.bundle_of(change));
+        let bundle = move |change: &InternedChange| (change.bundle, self.names.bundle_of(change));
         self.changes.iter().map(bundle)
     }
 }
@@ -133,7 +133,7 @@ impl<'a> ReplayedEntry<'a> {
     pub fn changes(self) -> impl ExactSizeIterator<Item = Change<&'a BundleId, &'a BrokerId>> {
         self.changes
             .iter()
-            .map(move |change| self.names.named(change))
+            .map(move |change| self.names.resolve(change))
     }
 
     /// The change and the number of its bundle, if there is exactly one change.
@@ -142,12 +142,12 @@ impl<'a> ReplayedEntry<'a> {
         let [change] = self.changes else {
             return None;
         };
-        Some((change.bundle, self.names.named(change)))
+        Some((change.bundle, self.names.resolve(change)))
     }
 }
 
 impl Replayed<'_> {
-    /// About how much work it is to read and apply: its changes, at least 1.
+    /// The approximate cost of reading and applying it: the number of its changes, at least 1.
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::Entries(entries) => entries.changes.len().max(1),
@@ -164,7 +164,7 @@ impl Replayed<'_> {
         }
     }
 
-    /// The position behind it, if it begins at `position`.
+    /// The position after it, if it begins at `position`.
     pub(crate) fn end(&self, position: Position) -> Position {
         match self {
             Self::Entries(_) => Position::new(position.get() + self.entry_count()),

@@ -15,10 +15,10 @@ pub fn seal(payload: &Payload) -> Result<Vec<u8>, codec::Error> {
 
 /// Verifies and decodes the record at `position` of the log at `address`.
 pub fn unseal(address: &Path, position: Position, sealed: &[u8]) -> Result<Payload, ReadError> {
-    let sound = sealed.split_first_chunk().and_then(|(sum, payload)| {
-        (crc32fast::hash(payload) == u32::from_le_bytes(*sum)).then_some(payload)
+    let verified = sealed.split_first_chunk().and_then(|(checksum, payload)| {
+        (crc32fast::hash(payload) == u32::from_le_bytes(*checksum)).then_some(payload)
     });
-    let Some(payload) = sound else {
+    let Some(payload) = verified else {
         return Err(ReadError::Damaged {
             path: address.to_owned(),
             offset: position.get(),

@@ -2,7 +2,7 @@
 
 use std::task::Waker;
 
-/// Those who asked by [`Tail::poll_ready`](super::Tail::poll_ready), each once.
+/// The wakers that [`Tail::poll_ready`](super::Tail::poll_ready) registered, without duplicates.
 #[derive(Debug, Default)]
 #[must_use = "readers wait until they are woken"]
 pub(super) struct Wakers(Vec<Waker>);

@@ -1,18 +1,18 @@
-//! The account of a queue with its memory limit.
+//! A queue's account with its memory limit.
 //!
-//! The account keeps a small reserve. So most items that come or leave do not touch the limit,
-//! which all queues share. All reserves together are a small part of the limit.
+//! The account keeps a small reserve, so that most puts and takes do not touch the limit, which all
+//! queues share. All reserves together are a small part of the limit.
 
 use super::limit::MemoryLimit;
 
 /// The maximum number of bytes that a queue reserves in advance.
 pub const RESERVE_BYTES_MAX: u64 = 65_536;
 
-/// Smaller reserves are not worth it: a queue that could only have less has none.
+/// A queue whose reserve would be smaller than this keeps none.
 const RESERVE_BYTES_MIN: u64 = 1_024;
 
 /// All reserves together are at most twice the limit divided by this number.
-const RESERVES_PART: u64 = 128;
+const RESERVE_DIVISOR: u64 = 128;
 
 /// The account of a queue with its memory limit.
 #[derive(Debug)]
@@ -22,24 +22,24 @@ pub(super) struct QueueAccount {
     reserved: u64,
     charged: u64,
     /// Whether the queue is closed for new items. It keeps no reserve then.
-    is_ended: bool,
+    is_closed: bool,
     /// How many halvings of the limit the queue has followed.
     halvings: u64,
-    /// How many claims the queue has seen or made.
-    claims: u64,
+    /// The last value of the limit's counter of shrink requests that this queue has seen.
+    shrink_requests: u64,
 }
 
 impl QueueAccount {
     pub(super) fn new(limit: MemoryLimit) -> Self {
-        let (halvings, claims) = (limit.halvings(), limit.claims());
+        let (halvings, shrink_requests) = (limit.halvings(), limit.shrink_requests());
         limit.join();
         Self {
             limit,
             reserved: 0,
             charged: 0,
-            is_ended: false,
+            is_closed: false,
             halvings,
-            claims,
+            shrink_requests,
         }
     }
 
@@ -50,37 +50,37 @@ impl QueueAccount {
     /// Whether the queue may grow. If not, and if it holds less than its share, asks queues that
     /// hold more than theirs to shrink.
     pub(super) fn may_grow(&mut self) -> bool {
-        let may = self.limit.may_grow();
-        if !may && self.charged < self.limit.fair_share() {
-            self.limit.claim();
-            self.claims = self.limit.claims();
+        let is_allowed = self.limit.may_grow();
+        if !is_allowed && self.charged < self.limit.fair_share() {
+            self.limit.request_shrink();
+            self.shrink_requests = self.limit.shrink_requests();
         }
-        may
+        is_allowed
     }
 
     /// Whether another queue wants to grow and this one holds more than its share. True once for
-    /// each claim.
+    /// each request.
     pub(super) fn must_shrink(&mut self) -> bool {
-        let claims = self.limit.claims();
-        let is_asked = std::mem::replace(&mut self.claims, claims) != claims;
-        is_asked && self.charged > self.limit.fair_share()
+        let shrink_requests = self.limit.shrink_requests();
+        let is_requested =
+            std::mem::replace(&mut self.shrink_requests, shrink_requests) != shrink_requests;
+        is_requested && self.charged > self.limit.fair_share()
     }
 
     /// Charges a new item.
     pub(super) fn charge(&mut self, bytes: u64) {
         self.charged += bytes;
         if self.charged > self.reserved {
-            let more = self.charged - self.reserved + self.reserve();
-            self.limit.force(more);
-            self.reserved += more;
+            let extra = self.charged - self.reserved + self.reserve_size();
+            self.limit.force_reserve(extra);
+            self.reserved += extra;
         }
     }
 
-    /// Refunds items that left. Returns how much to release after the lock of the queue is
-    /// released.
+    /// Refunds removed items. Returns how many bytes to release once the queue's lock is released.
     pub(super) fn refund(&mut self, bytes: u64) -> u64 {
         self.charged -= bytes;
-        let (idle, reserve) = (self.reserved - self.charged, self.reserve());
+        let (idle, reserve) = (self.reserved - self.charged, self.reserve_size());
         if idle <= 2 * reserve {
             return 0;
         }
@@ -91,22 +91,22 @@ impl QueueAccount {
     /// Closes the account for new items. Returns how much to release after the lock of the queue is
     /// released.
     pub(super) fn end(&mut self) -> u64 {
-        self.is_ended = true;
+        self.is_closed = true;
         self.refund(0)
     }
 
     /// How many halvings there were since the last call.
-    pub(super) fn new_halvings(&mut self) -> u64 {
+    pub(super) fn take_halvings(&mut self) -> u64 {
         let halvings = self.limit.halvings();
         halvings - std::mem::replace(&mut self.halvings, halvings)
     }
 
     /// How much to reserve in advance. The more queues share the limit, the less it is.
-    fn reserve(&self) -> u64 {
-        if self.is_ended {
+    fn reserve_size(&self) -> u64 {
+        if self.is_closed {
             return 0;
         }
-        let share = self.limit.share(RESERVES_PART);
+        let share = self.limit.share(RESERVE_DIVISOR);
         let reserve = share.map_or(RESERVE_BYTES_MAX, |share| share.min(RESERVE_BYTES_MAX));
         if reserve < RESERVE_BYTES_MIN {
             0

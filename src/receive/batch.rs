@@ -33,12 +33,12 @@ impl Default for Batch {
 
 impl Batch {
     /// Whether this many items and bytes make a batch.
-    pub(super) fn is_met(&self, count: usize, bytes: usize) -> bool {
+    pub(super) fn is_full(&self, count: usize, bytes: usize) -> bool {
         count >= self.count_max.max(1) || bytes >= self.bytes_max
     }
 
     /// How many of the items with these weights go into the batch.
-    pub(super) fn fill(&self, weights: impl Iterator<Item = usize>) -> usize {
+    pub(super) fn count_fitting(&self, weights: impl Iterator<Item = usize>) -> usize {
         let mut sum = 0_usize;
         weights
             .take(self.count_max.max(1))
@@ -50,8 +50,8 @@ impl Batch {
             .count()
     }
 
-    /// The smallest size of a queue that can fill a batch. The queue may hold back up to half of
-    /// its permits, less one, and the others must suffice for a batch.
+    /// The smallest queue size that can fill a batch. The queue may withhold up to half of its
+    /// permits, less one, and the others must suffice for a batch.
     pub(super) fn size_min(&self) -> usize {
         self.count_max
             .max(1)

@@ -112,7 +112,7 @@ impl<T> QueueBuilder<T> {
                 batch_wait: batch.wait,
             }),
         };
-        queue.shared.done(Deferred {
+        queue.shared.run_deferred(Deferred {
             granted,
             ..Deferred::default()
         });

@@ -5,12 +5,12 @@
 //! the size. It can exceed the size for a while: after the size was halved, or after items came
 //! without a permit. Items that leave reduce the excess.
 
-/// Where unused permits are.
+/// Where the producer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
-    /// In this process. They are a mere number and vanish if the size shrinks.
+    /// In this process. Its permits can be revoked when the size shrinks.
     Local,
-    /// With a remote producer that was told about them. They cannot be taken back.
+    /// In another process. Permits that were sent to it cannot be revoked.
     Remote,
 }
 
@@ -82,7 +82,10 @@ impl Flow {
 
     /// Removes items. Returns how many permits this grants.
     pub(crate) fn take(&mut self, count: usize) -> usize {
-        assert!(count <= self.queued, "nothing is taken that is not there");
+        assert!(
+            count <= self.queued,
+            "cannot take more items than are queued"
+        );
         self.queued -= count;
         self.spent += count;
         self.grant()
@@ -100,13 +103,13 @@ impl Flow {
     /// Handles a consumer that wants more than there is. The size doubles if the last put had
     /// filled the queue, the size is not the largest, and `may_grow` agrees, which is only called
     /// then. Returns how many permits this grants.
-    pub(crate) fn ask(&mut self, may_grow: impl FnOnce() -> bool) -> usize {
-        let has_room = self.size < self.size_max;
-        if !self.was_full || (has_room && !may_grow()) {
+    pub(crate) fn on_demand(&mut self, may_grow: impl FnOnce() -> bool) -> usize {
+        let can_grow = self.size < self.size_max;
+        if !self.was_full || (can_grow && !may_grow()) {
             return 0;
         }
         self.was_full = false;
-        if !has_room {
+        if !can_grow {
             return 0;
         }
         self.size = self.size.saturating_mul(2).min(self.size_max);
@@ -117,7 +120,7 @@ impl Flow {
         granted
     }
 
-    /// Halves the size this many times, but not below the smallest size, because memory is short.
+    /// Halves the size this many times under memory pressure, but not below the minimum.
     pub(crate) fn halve(&mut self, times: u64) {
         for _ in 0..times {
             if self.size == self.size_min {
@@ -125,10 +128,10 @@ impl Flow {
             }
             self.size = (self.size / 2).max(self.size_min);
         }
-        self.pay_off();
+        self.drop_excess_permits();
     }
 
-    /// Starts again with a producer that knows of no permits. Returns how many it gets.
+    /// Resets the permits for a producer that holds none. Returns how many it gets.
     pub(crate) fn restart(&mut self) -> usize {
         self.spent = 0;
         self.held = self.size.saturating_sub(self.queued);
@@ -137,7 +140,7 @@ impl Flow {
 
     /// Grants the returned permits again, once they are half the size.
     fn grant(&mut self) -> usize {
-        self.pay_off();
+        self.drop_excess_permits();
         if self.spent < (self.size / 2).max(1) {
             return 0;
         }
@@ -146,13 +149,13 @@ impl Flow {
     }
 
     /// Removes permits that exceed the size.
-    fn pay_off(&mut self) {
+    fn drop_excess_permits(&mut self) {
         let total = self.held + self.queued + self.spent;
-        let too_many = total.saturating_sub(self.size);
-        let from_spent = too_many.min(self.spent);
+        let excess = total.saturating_sub(self.size);
+        let from_spent = excess.min(self.spent);
         self.spent -= from_spent;
         if self.side == Side::Local {
-            self.held -= (too_many - from_spent).min(self.held);
+            self.held -= (excess - from_spent).min(self.held);
         }
     }
 }

@@ -52,7 +52,7 @@ struct Shared {
     /// How many wait. While it is zero, a release need not take the lock.
     waiting: AtomicUsize,
     /// How often a queue that holds little was not allowed to grow.
-    claims: AtomicU64,
+    shrink_requests: AtomicU64,
     /// How many queues share it.
     queues: AtomicU64,
 }
@@ -66,7 +66,7 @@ impl MemoryLimit {
             waiters: Mutex::new(MemoryWaiters::default()),
             served: Condvar::new(),
             waiting: AtomicUsize::new(0),
-            claims: AtomicU64::new(0),
+            shrink_requests: AtomicU64::new(0),
             queues: AtomicU64::new(0),
         }))
     }
@@ -118,18 +118,18 @@ impl MemoryLimit {
         }
         let mut waiters = self.0.waiters.lock();
         let ticket = waiters.join(bytes);
-        let mut got = self.serve(waiters, |waiters| waiters.claim(ticket));
-        if !got {
+        let mut is_granted = self.grant_to_waiters(waiters, |waiters| waiters.take_grant(ticket));
+        if !is_granted {
             let mut waiters = self.0.waiters.lock();
-            let waits = |waiters: &mut MemoryWaiters| {
-                got = got || waiters.claim(ticket);
-                !got
+            let must_wait = |waiters: &mut MemoryWaiters| {
+                is_granted = is_granted || waiters.take_grant(ticket);
+                !is_granted
             };
-            self.0.served.wait_while_for(&mut waiters, waits, limit);
+            self.0.served.wait_while_for(&mut waiters, must_wait, limit);
             drop(waiters);
-            got = got || self.give_up(ticket);
+            is_granted = is_granted || self.cancel(ticket);
         }
-        got.then(|| self.reservation(bytes))
+        is_granted.then(|| self.reservation(bytes))
     }
 
     /// Reserves memory asynchronously, on any runtime. Reservations are granted in FIFO order,
@@ -153,31 +153,30 @@ impl MemoryLimit {
         self.0.usage.halvings()
     }
 
-    /// How many claims there were.
-    pub(super) fn claims(&self) -> u64 {
-        self.0.claims.load(Ordering::Acquire)
+    /// How many shrink requests there were.
+    pub(super) fn shrink_requests(&self) -> u64 {
+        self.0.shrink_requests.load(Ordering::Acquire)
     }
 
-    /// Notes that a queue which holds little may not grow.
-    pub(super) fn claim(&self) {
-        self.0.claims.fetch_add(1, Ordering::AcqRel);
+    /// Asks the queues that hold more than their fair share to shrink.
+    pub(super) fn request_shrink(&self) {
+        self.0.shrink_requests.fetch_add(1, Ordering::AcqRel);
     }
 
     /// The fair share of a queue in the memory that queues may grow into, in bytes. If they may not
     /// grow, and no producer has reserved memory, at least one of them holds this much.
     pub(super) fn fair_share(&self) -> u64 {
         self.share(1).map_or(u64::MAX, |share| {
-            let percents = u128::from(share) * u128::from(GROWTH_STOPS_PERCENT);
-            u64::try_from(percents / 100).unwrap_or(u64::MAX)
+            let hundredths = u128::from(share) * u128::from(GROWTH_STOPS_PERCENT);
+            u64::try_from(hundredths / 100).unwrap_or(u64::MAX)
         })
     }
 
-    /// The share of a queue if the limit is first divided by `part`, in bytes; none if there is no
-    /// limit.
-    pub(super) fn share(&self, part: u64) -> Option<u64> {
+    /// The share of a queue in the limit divided by `divisor`, in bytes; `None` without a limit.
+    pub(super) fn share(&self, divisor: u64) -> Option<u64> {
         let limit = self.0.usage.limit()?;
         let queues = self.0.queues.load(Ordering::Acquire).max(1);
-        Some(limit / part / queues)
+        Some(limit / divisor / queues)
     }
 
     /// Adds a queue to the limit.
@@ -191,36 +190,36 @@ impl MemoryLimit {
     }
 
     /// Reserves memory for data that exists already.
-    pub(super) fn force(&self, bytes: u64) {
-        self.0.usage.force(bytes);
+    pub(super) fn force_reserve(&self, bytes: u64) {
+        self.0.usage.force_reserve(bytes);
     }
 
     /// Releases memory, and wakes the waiters that get it.
     pub(super) fn release(&self, bytes: u64) {
         self.0.usage.release(bytes);
-        // A waiter first counts itself and then looks for memory; this method does it the other way
-        // round. So one of the two sees the other.
+        // A waiter first counts itself and then checks for memory; this method does both in the
+        // opposite order. So at least one of them sees the other.
         if self.waiting() > 0 {
-            self.serve(self.0.waiters.lock(), |_| ());
+            self.grant_to_waiters(self.0.waiters.lock(), |_| ());
         }
     }
 
-    /// Removes a waiter. Returns whether it had got its memory meanwhile.
-    fn give_up(&self, ticket: Ticket) -> bool {
+    /// Removes a waiter. Returns whether it had already been granted its memory.
+    fn cancel(&self, ticket: Ticket) -> bool {
         let mut waiters = self.0.waiters.lock();
-        let served = waiters.give_up(ticket);
-        self.serve(waiters, |_| served)
+        let served = waiters.cancel(ticket);
+        self.grant_to_waiters(waiters, |_| served)
     }
 
-    /// Gives memory to waiters, as far as there is some. Then runs `then`, and wakes the waiters
-    /// after releasing the lock.
-    fn serve<R>(
+    /// Grants the available memory to waiters. Then runs `then`, and wakes the waiters after
+    /// releasing the lock.
+    fn grant_to_waiters<R>(
         &self,
         mut waiters: MutexGuard<'_, MemoryWaiters>,
         then: impl FnOnce(&mut MemoryWaiters) -> R,
     ) -> R {
         self.0.waiting.store(waiters.count(), Ordering::SeqCst);
-        let served = waiters.serve(|bytes| self.0.usage.reserve(bytes));
+        let served = waiters.grant(|bytes| self.0.usage.reserve(bytes));
         let result = then(&mut waiters);
         self.0.waiting.store(waiters.count(), Ordering::SeqCst);
         drop(waiters);
@@ -283,15 +282,15 @@ impl Future for Reserve {
         let limit = self.limit.clone();
         let mut waiters = limit.0.waiters.lock();
         let ticket = self.ticket.unwrap_or_else(|| waiters.join(self.bytes));
-        let got = limit.serve(waiters, |waiters| {
-            let got = waiters.claim(ticket);
-            if !got {
-                waiters.task(ticket, context.waker().clone());
+        let is_granted = limit.grant_to_waiters(waiters, |waiters| {
+            let is_granted = waiters.take_grant(ticket);
+            if !is_granted {
+                waiters.set_waker(ticket, context.waker().clone());
             }
-            got
+            is_granted
         });
-        self.ticket = (!got).then_some(ticket);
-        if !got {
+        self.ticket = (!is_granted).then_some(ticket);
+        if !is_granted {
             return Poll::Pending;
         }
         Poll::Ready(limit.reservation(self.bytes))
@@ -300,7 +299,7 @@ impl Future for Reserve {
 
 impl Drop for Reserve {
     fn drop(&mut self) {
-        if self.ticket.is_some_and(|ticket| self.limit.give_up(ticket)) {
+        if self.ticket.is_some_and(|ticket| self.limit.cancel(ticket)) {
             self.limit.release(self.bytes);
         }
     }

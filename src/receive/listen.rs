@@ -1,7 +1,7 @@
 //! Passes the items of a queue to a function.
 
 use super::queue::Queue;
-use super::take::{One, Until};
+use super::take::{SingleItem, WaitMode};
 use crate::sync::thread::{self, JoinHandle};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -88,7 +88,7 @@ impl<T: Send + 'static> Queue<T> {
 fn run<T>(queue: &Queue<T>, stop: &AtomicBool, mut handle: impl FnMut(T)) -> Ended {
     let is_stopped = || stop.load(Ordering::Acquire);
     while !is_stopped() {
-        match queue.wait::<One>(&Until::Stopped(&is_stopped)) {
+        match queue.wait::<SingleItem>(&WaitMode::Stopped(&is_stopped)) {
             Ok(Some(item)) => {
                 if catch_unwind(AssertUnwindSafe(|| handle(item))).is_err() {
                     return Ended::Panicked;

@@ -6,12 +6,12 @@ use std::task::Waker;
 /// Identifies a waiter.
 pub(super) type Ticket = u64;
 
-/// Those who wait for a reservation, the first one in front.
+/// The reservations that wait, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct MemoryWaiters {
     waiting: VecDeque<(Ticket, u64)>,
-    /// Waiters that got their memory and have not noticed it yet.
-    served: BTreeSet<Ticket>,
+    /// Waiters that were granted their memory and have not noticed yet.
+    granted: BTreeSet<Ticket>,
     /// The wakers of those that are tasks.
     wakers: BTreeMap<Ticket, Waker>,
     next_ticket: Ticket,
@@ -20,7 +20,7 @@ pub(super) struct MemoryWaiters {
 /// The waiters to wake.
 #[derive(Debug, Default)]
 #[must_use = "they wait to be woken"]
-pub(super) struct Served {
+pub(super) struct WokenWaiters {
     /// Whether there are threads among them.
     pub(super) threads: bool,
     pub(super) tasks: Vec<Waker>,
@@ -40,31 +40,31 @@ impl MemoryWaiters {
     }
 
     /// Sets the waker of a waiter that is a task.
-    pub(super) fn task(&mut self, ticket: Ticket, waker: Waker) {
+    pub(super) fn set_waker(&mut self, ticket: Ticket, waker: Waker) {
         self.wakers.insert(ticket, waker);
     }
 
-    /// Whether a waiter has got its memory. True only once.
-    pub(super) fn claim(&mut self, ticket: Ticket) -> bool {
-        self.served.remove(&ticket)
+    /// Whether a waiter was granted its memory. True only once.
+    pub(super) fn take_grant(&mut self, ticket: Ticket) -> bool {
+        self.granted.remove(&ticket)
     }
 
-    /// Removes a waiter. Returns whether it had got its memory meanwhile: then the caller must
-    /// release it.
-    pub(super) fn give_up(&mut self, ticket: Ticket) -> bool {
+    /// Removes a waiter. Returns whether it had already been granted its memory, which the caller
+    /// must then release.
+    pub(super) fn cancel(&mut self, ticket: Ticket) -> bool {
         self.waiting.retain(|(waiting, _)| *waiting != ticket);
         self.wakers.remove(&ticket);
-        self.claim(ticket)
+        self.take_grant(ticket)
     }
 
     /// Gives memory to the waiters in order, as long as `reserve` succeeds.
-    pub(super) fn serve(&mut self, reserve: impl Fn(u64) -> bool) -> Served {
-        let mut woken = Served::default();
+    pub(super) fn grant(&mut self, reserve: impl Fn(u64) -> bool) -> WokenWaiters {
+        let mut woken = WokenWaiters::default();
         while let Some((ticket, bytes)) = self.waiting.front().copied()
             && reserve(bytes)
         {
             self.waiting.pop_front();
-            self.served.insert(ticket);
+            self.granted.insert(ticket);
             match self.wakers.remove(&ticket) {
                 Some(waker) => woken.tasks.push(waker),
                 None => woken.threads = true,

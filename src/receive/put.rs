@@ -1,8 +1,8 @@
 //! The ways to put items into a queue.
 
 use super::queue::Queue;
-use super::state::{Deferred, NoPermit, Phase, QueueState};
-use super::waiters::Key;
+use super::state::{Deferred, OnNoPermit, Phase, QueueState};
+use super::waiters::WaiterKey;
 use crate::sync::MutexGuard;
 use std::fmt;
 use std::future::Future;
@@ -47,7 +47,7 @@ impl<T> Queue<T> {
     ///
     /// [`PutError`] returns the item.
     pub fn try_put(&self, item: T) -> Result<(), PutError<T>> {
-        self.put_now(item, NoPermit::Refuse)
+        self.put_without_waiting(item, OnNoPermit::Refuse)
     }
 
     /// Adds an item, even without a permit, as long as the queue is below its maximum size and less
@@ -58,7 +58,7 @@ impl<T> Queue<T> {
     ///
     /// [`PutError`] returns the item.
     pub fn push(&self, item: T) -> Result<(), PutError<T>> {
-        self.put_now(item, NoPermit::Exceed)
+        self.put_without_waiting(item, OnNoPermit::Exceed)
     }
 
     /// Adds an item unconditionally, for items that must not be lost. The queue may then exceed its
@@ -68,14 +68,14 @@ impl<T> Queue<T> {
     ///
     /// [`PutError::Closed`] returns the item.
     pub fn force(&self, item: T) -> Result<(), PutError<T>> {
-        self.put_now(item, NoPermit::Force)
+        self.put_without_waiting(item, OnNoPermit::Force)
     }
 
-    fn put_now(&self, item: T, no_permit: NoPermit) -> Result<(), PutError<T>> {
+    fn put_without_waiting(&self, item: T, on_no_permit: OnNoPermit) -> Result<(), PutError<T>> {
         let bytes = self.shared.weight(&item);
         let mut state = self.shared.state.lock();
-        state.settle();
-        self.put_in(state, item, bytes, no_permit)
+        state.apply_memory_pressure();
+        self.put_locked(state, item, bytes, on_no_permit)
     }
 
     /// Adds an item. Waits for a permit.
@@ -86,13 +86,13 @@ impl<T> Queue<T> {
     pub fn put(&self, item: T) -> Result<(), PutError<T>> {
         let bytes = self.shared.weight(&item);
         let mut state = self.shared.state.lock();
-        if !state.put_is_decided() {
+        if !state.is_put_ready() {
             state.putters.add_thread();
-            let waits = |state: &mut QueueState<T>| !state.put_is_decided();
-            self.shared.puttable.wait_while(&mut state, waits);
+            let must_wait = |state: &mut QueueState<T>| !state.is_put_ready();
+            self.shared.puttable.wait_while(&mut state, must_wait);
             state.putters.remove_thread();
         }
-        self.put_in(state, item, bytes, NoPermit::Refuse)
+        self.put_locked(state, item, bytes, OnNoPermit::Refuse)
     }
 
     /// Adds an item, waiting for a permit with the timeout `limit`.
@@ -103,14 +103,14 @@ impl<T> Queue<T> {
     pub fn put_for(&self, item: T, limit: Duration) -> Result<(), PutError<T>> {
         let bytes = self.shared.weight(&item);
         let mut state = self.shared.state.lock();
-        if !state.put_is_decided() {
+        if !state.is_put_ready() {
             state.putters.add_thread();
-            let waits = |state: &mut QueueState<T>| !state.put_is_decided();
+            let must_wait = |state: &mut QueueState<T>| !state.is_put_ready();
             let puttable = &self.shared.puttable;
-            puttable.wait_while_for(&mut state, waits, limit);
+            puttable.wait_while_for(&mut state, must_wait, limit);
             state.putters.remove_thread();
         }
-        self.put_in(state, item, bytes, NoPermit::Refuse)
+        self.put_locked(state, item, bytes, OnNoPermit::Refuse)
     }
 
     /// Adds an item, waiting for a permit on any runtime. Dropping the future early adds nothing.
@@ -124,19 +124,19 @@ impl<T> Queue<T> {
         }
     }
 
-    fn put_in(
+    fn put_locked(
         &self,
         mut state: MutexGuard<'_, QueueState<T>>,
         item: T,
         bytes: usize,
-        no_permit: NoPermit,
+        on_no_permit: OnNoPermit,
     ) -> Result<(), PutError<T>> {
-        let put = state.put(item, bytes, no_permit);
+        let put = state.put(item, bytes, on_no_permit);
         let phase = state.phase();
         drop(state);
         match put {
             Ok(deferred) => {
-                self.shared.done(deferred);
+                self.shared.run_deferred(deferred);
                 Ok(())
             }
             Err(item) if phase == Phase::Open => Err(PutError::Full(item)),
@@ -149,10 +149,10 @@ impl<T> Queue<T> {
 #[must_use = "nothing is put in before it is awaited"]
 pub struct Put<T> {
     queue: Queue<T>,
-    /// The weight of the item, and the item. None once it is decided.
+    /// The weight of the item, and the item. `None` once the future has completed.
     weighed: Option<(usize, T)>,
     /// Its key among the waiters, if it waits.
-    key: Option<Key>,
+    key: Option<WaiterKey>,
 }
 
 /// The item is always moved as a whole and never pinned.
@@ -164,7 +164,7 @@ impl<T> Future for Put<T> {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
         let mut state = this.queue.shared.state.lock();
-        if !state.put_is_decided() {
+        if !state.is_put_ready() {
             this.key = Some(state.putters.add_task(this.key, context.waker()));
             return Poll::Pending;
         }
@@ -173,7 +173,10 @@ impl<T> Future for Put<T> {
         }
         let weighed = this.weighed.take();
         let (bytes, item) = weighed.expect("a future that has ended is not polled");
-        Poll::Ready(this.queue.put_in(state, item, bytes, NoPermit::Refuse))
+        Poll::Ready(
+            this.queue
+                .put_locked(state, item, bytes, OnNoPermit::Refuse),
+        )
     }
 }
 
@@ -187,7 +190,7 @@ impl<T> Drop for Put<T> {
         // It was woken for a permit and does not use it, so wake another waiter.
         let putters = state.putters.wake(1);
         drop(state);
-        self.queue.shared.done(Deferred {
+        self.queue.shared.run_deferred(Deferred {
             putters,
             ..Deferred::default()
         });

@@ -99,14 +99,14 @@ impl<T> Queue<T> {
     #[must_use]
     pub fn status(&self) -> QueueStatus {
         let mut state = self.shared.state.lock();
-        state.settle();
+        state.apply_memory_pressure();
         QueueStatus {
             size: state.flow.size(),
             len: state.flow.queued(),
             bytes: state.bytes(),
             permits: state.flow.held(),
             was_full: state.flow.was_full(),
-            takers: state.takers.count() + state.batchers.count(),
+            takers: state.takers.count() + state.batch_takers.count(),
             putters: state.putters.count(),
         }
     }
@@ -115,28 +115,28 @@ impl<T> Queue<T> {
     /// count is capped at the permits that producers held.
     pub fn skip(&self, permits: usize) {
         let deferred = self.shared.state.lock().skip(permits);
-        self.shared.done(deferred);
+        self.shared.run_deferred(deferred);
     }
 
     /// Resets the permits of a remote producer, for example after it reconnects. It is granted one
     /// permit for each free slot.
     pub fn restart(&self) {
         let deferred = self.shared.state.lock().restart();
-        self.shared.done(deferred);
+        self.shared.run_deferred(deferred);
     }
 
     /// Closes the queue for new items. Those in it can still be taken; after that consumers get
     /// [`Closed`]. Wakes all waiters.
     pub fn finish(&self) {
         let deferred = self.shared.state.lock().finish();
-        self.shared.done(deferred);
+        self.shared.run_deferred(deferred);
     }
 
     /// Closes the queue for new items, drops those in it and releases their memory. Wakes all
     /// waiters.
     pub fn close(&self) {
         let (deferred, items) = self.shared.state.lock().close();
-        self.shared.done(deferred);
+        self.shared.run_deferred(deferred);
         drop(items);
     }
 
@@ -160,20 +160,20 @@ impl<T> Shared<T> {
         wake(&self.takeable, takers);
     }
 
-    /// Does everything that had to wait until no lock is held.
-    pub(super) fn done(&self, deferred: Deferred) {
+    /// Runs the work that was deferred until the lock was released.
+    pub(super) fn run_deferred(&self, deferred: Deferred) {
         let Deferred {
             granted,
             released,
             takers,
-            batchers,
+            batch_takers,
             putters,
         } = deferred;
         if let Some(limit) = self.limit.as_ref().filter(|_| released > 0) {
             limit.release(released);
         }
         self.wake_takers(takers);
-        wake(&self.batchable, batchers);
+        wake(&self.batchable, batch_takers);
         wake(&self.puttable, putters);
         if let Some(on_grant) = self.on_grant.as_ref().filter(|_| granted > 0) {
             on_grant(granted);

@@ -1,5 +1,5 @@
-//! The state of a queue, as a step machine: each call returns what to do afterwards. It has no
-//! threads, no waiting and no time.
+//! The state machine of a queue: each call returns what to do after unlocking. It has no threads,
+//! no waiting and no clock.
 
 use super::account::QueueAccount;
 use super::batch::Batch;
@@ -7,7 +7,7 @@ use super::flow::Flow;
 use super::waiters::{Waiters, Woken};
 use std::collections::VecDeque;
 
-/// The life of a queue.
+/// The lifecycle of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Open,
@@ -19,10 +19,10 @@ pub(super) enum Phase {
 
 /// What to do with an item if there is no permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoPermit {
+pub(super) enum OnNoPermit {
     /// Refuse it.
     Refuse,
-    /// Accept it while the largest size has room and there is enough memory for growing.
+    /// Accept it if the queue is below its maximum size and the memory limit allows growth.
     Exceed,
     /// Accept it.
     Force,
@@ -37,7 +37,7 @@ pub(super) struct QueueState<T> {
     account: Option<QueueAccount>,
     phase: Phase,
     pub(super) takers: Waiters,
-    pub(super) batchers: Waiters,
+    pub(super) batch_takers: Waiters,
     pub(super) putters: Waiters,
 }
 
@@ -49,18 +49,18 @@ pub(super) struct Deferred {
     /// Bytes to release to the limit.
     pub(super) released: u64,
     pub(super) takers: Woken,
-    pub(super) batchers: Woken,
+    pub(super) batch_takers: Woken,
     pub(super) putters: Woken,
 }
 
 impl Deferred {
-    pub(super) fn is_due(&self) -> bool {
-        self.granted > 0 || self.released > 0 || self.batchers.is_any()
+    pub(super) fn has_work(&self) -> bool {
+        self.granted > 0 || self.released > 0 || self.batch_takers.has_waiters()
     }
 }
 
 /// The result of taking.
-pub(super) enum Taken<T> {
+pub(super) enum TakeResult<T> {
     Got(T),
     /// There is nothing, or not enough.
     Nothing,
@@ -78,7 +78,7 @@ impl<T> QueueState<T> {
             account,
             phase: Phase::Open,
             takers: Waiters::default(),
-            batchers: Waiters::default(),
+            batch_takers: Waiters::default(),
             putters: Waiters::default(),
         }
     }
@@ -91,13 +91,13 @@ impl<T> QueueState<T> {
         self.bytes
     }
 
-    /// Follows the halvings of the limit, and shrinks in favour of queues that hold less.
-    pub(super) fn settle(&mut self) {
+    /// Applies pending halvings of the limit, and shrinks in favour of queues that hold less.
+    pub(super) fn apply_memory_pressure(&mut self) {
         let Some(account) = &mut self.account else {
             return;
         };
-        let mut times = account.new_halvings();
-        // If the queue holds more than its size it is still following the last halving.
+        let mut times = account.take_halvings();
+        // A queue that holds more than its size is still draining after the last halving.
         if account.must_shrink() && times == 0 && self.items.len() <= self.flow.size() {
             times = 1;
         }
@@ -107,33 +107,33 @@ impl<T> QueueState<T> {
         }
     }
 
-    /// Whether a put can go through, or is refused permanently.
-    pub(super) fn put_is_decided(&mut self) -> bool {
-        self.settle();
+    /// Whether a put would not wait: it has a permit, or the queue is closed.
+    pub(super) fn is_put_ready(&mut self) -> bool {
+        self.apply_memory_pressure();
         self.phase != Phase::Open || self.flow.held() > 0
     }
 
     /// Whether an item can be taken, or none will come.
-    pub(super) fn has_one(&self) -> bool {
+    pub(super) fn is_take_ready(&self) -> bool {
         self.phase != Phase::Open || !self.items.is_empty()
     }
 
     /// Whether a batch can be taken: it is complete, or no more items can come.
-    pub(super) fn has_batch(&self) -> bool {
+    pub(super) fn is_batch_ready(&self) -> bool {
         self.phase != Phase::Open
-            || self.batch.is_met(self.items.len(), self.bytes)
+            || self.batch.is_full(self.items.len(), self.bytes)
             || (self.flow.held() == 0 && !self.items.is_empty())
     }
 
-    /// Adds an item, or returns it. Checks the permits as the caller has found them: other queues
-    /// on the limit may have changed them since.
+    /// Adds an item, or returns it. Does not apply memory pressure again, so that the permit that
+    /// the caller saw is still there.
     pub(super) fn put(
         &mut self,
         item: T,
         bytes: usize,
-        no_permit: NoPermit,
+        on_no_permit: OnNoPermit,
     ) -> Result<Deferred, T> {
-        if self.phase != Phase::Open || !(self.flow.held() > 0 || self.admits(no_permit)) {
+        if self.phase != Phase::Open || !(self.flow.held() > 0 || self.admits(on_no_permit)) {
             return Err(item);
         }
         self.flow.put();
@@ -146,52 +146,58 @@ impl<T> QueueState<T> {
             takers: self.takers.wake(1),
             ..Deferred::default()
         };
-        if self.batchers.count() > 0 {
-            if !self.batch.is_met(self.items.len(), self.bytes) {
+        if self.batch_takers.count() > 0 {
+            if !self.batch.is_full(self.items.len(), self.bytes) {
                 // A waiting batch consumer wants more items.
-                self.ask(&mut deferred);
+                self.on_demand(&mut deferred);
             }
-            self.wake_batcher(&mut deferred);
+            self.wake_batch_taker(&mut deferred);
         }
         Ok(deferred)
     }
 
-    fn admits(&self, no_permit: NoPermit) -> bool {
-        match no_permit {
-            NoPermit::Refuse => false,
-            NoPermit::Exceed => {
+    fn admits(&self, on_no_permit: OnNoPermit) -> bool {
+        match on_no_permit {
+            OnNoPermit::Refuse => false,
+            OnNoPermit::Exceed => {
                 let account = self.account.as_ref();
                 self.items.len() < self.flow.size_max()
                     && account.is_none_or(|account| account.limit().may_grow())
             }
-            NoPermit::Force => true,
+            OnNoPermit::Force => true,
         }
     }
 
     /// Removes the oldest item. If there is none, this counts as a request for more.
-    pub(super) fn take(&mut self, deferred: &mut Deferred) -> Taken<T> {
-        self.settle();
+    pub(super) fn take(&mut self, deferred: &mut Deferred) -> TakeResult<T> {
+        self.apply_memory_pressure();
         let Some((item, bytes)) = self.items.pop_front() else {
-            return self.miss(deferred);
+            return self.on_empty(deferred);
         };
-        self.left(1, bytes, deferred);
-        Taken::Got(item)
+        self.on_removed(1, bytes, deferred);
+        TakeResult::Got(item)
     }
 
-    /// Removes a batch if there is a complete one, or if `any` allows an incomplete one. Otherwise
-    /// this counts as a request for more.
-    pub(super) fn take_batch(&mut self, any: bool, deferred: &mut Deferred) -> Taken<Vec<T>> {
-        self.settle();
-        if !self.has_batch() {
-            self.ask(deferred);
+    /// Removes a complete batch, or any batch with `allow_partial`. An incomplete batch counts as
+    /// demand.
+    pub(super) fn take_batch(
+        &mut self,
+        allow_partial: bool,
+        deferred: &mut Deferred,
+    ) -> TakeResult<Vec<T>> {
+        self.apply_memory_pressure();
+        if !self.is_batch_ready() {
+            self.on_demand(deferred);
         }
         if self.items.is_empty() && self.phase != Phase::Open {
-            return Taken::Ended;
+            return TakeResult::Ended;
         }
-        if !any && !self.has_batch() {
-            return Taken::Nothing;
+        if !allow_partial && !self.is_batch_ready() {
+            return TakeResult::Nothing;
         }
-        let count = self.batch.fill(self.items.iter().map(|(_, bytes)| *bytes));
+        let count = self
+            .batch
+            .count_fitting(self.items.iter().map(|(_, bytes)| *bytes));
         let taken = self.items.drain(..count);
         let mut bytes = 0;
         let batch = taken.map(|(item, weight)| {
@@ -199,43 +205,45 @@ impl<T> QueueState<T> {
             item
         });
         let batch = batch.collect();
-        self.left(count, bytes, deferred);
-        self.wake_batcher(deferred);
-        Taken::Got(batch)
+        self.on_removed(count, bytes, deferred);
+        self.wake_batch_taker(deferred);
+        TakeResult::Got(batch)
     }
 
-    fn miss<R>(&mut self, deferred: &mut Deferred) -> Taken<R> {
+    fn on_empty<R>(&mut self, deferred: &mut Deferred) -> TakeResult<R> {
         if self.phase != Phase::Open {
-            return Taken::Ended;
+            return TakeResult::Ended;
         }
-        self.ask(deferred);
-        Taken::Nothing
+        self.on_demand(deferred);
+        TakeResult::Nothing
     }
 
     /// Handles a consumer that wants more than there is.
-    fn ask(&mut self, deferred: &mut Deferred) {
+    fn on_demand(&mut self, deferred: &mut Deferred) {
         let account = self.account.as_mut();
-        let granted = self.flow.ask(|| account.is_none_or(QueueAccount::may_grow));
-        self.granted(granted, deferred);
+        let granted = self
+            .flow
+            .on_demand(|| account.is_none_or(QueueAccount::may_grow));
+        self.issue_permits(granted, deferred);
     }
 
-    fn left(&mut self, count: usize, bytes: usize, deferred: &mut Deferred) {
+    fn on_removed(&mut self, count: usize, bytes: usize, deferred: &mut Deferred) {
         self.bytes -= bytes;
         if let Some(account) = &mut self.account {
             deferred.released += account.refund(bytes as u64);
         }
         let granted = self.flow.take(count);
-        self.granted(granted, deferred);
+        self.issue_permits(granted, deferred);
     }
 
-    fn wake_batcher(&mut self, deferred: &mut Deferred) {
-        if self.batchers.count() > 0 && self.has_batch() {
-            deferred.batchers.merge(self.batchers.wake(1));
+    fn wake_batch_taker(&mut self, deferred: &mut Deferred) {
+        if self.batch_takers.count() > 0 && self.is_batch_ready() {
+            deferred.batch_takers.merge(self.batch_takers.wake(1));
         }
     }
 
     /// Passes on new permits, unless the queue is closed for new items.
-    fn granted(&mut self, granted: usize, deferred: &mut Deferred) {
+    fn issue_permits(&mut self, granted: usize, deferred: &mut Deferred) {
         if granted > 0 && self.phase == Phase::Open {
             deferred.granted += granted;
             deferred.putters.merge(self.putters.wake(granted));
@@ -245,19 +253,19 @@ impl<T> QueueState<T> {
     /// Returns permits that brought no item.
     pub(super) fn skip(&mut self, count: usize) -> Deferred {
         let mut deferred = Deferred::default();
-        self.settle();
+        self.apply_memory_pressure();
         let granted = self.flow.skip(count);
-        self.granted(granted, &mut deferred);
-        self.wake_batcher(&mut deferred);
+        self.issue_permits(granted, &mut deferred);
+        self.wake_batch_taker(&mut deferred);
         deferred
     }
 
-    /// Starts again with a producer that knows of no permits.
+    /// Resets the permits for a producer that holds none.
     pub(super) fn restart(&mut self) -> Deferred {
         let mut deferred = Deferred::default();
-        self.settle();
+        self.apply_memory_pressure();
         let granted = self.flow.restart();
-        self.granted(granted, &mut deferred);
+        self.issue_permits(granted, &mut deferred);
         deferred
     }
 
@@ -266,7 +274,7 @@ impl<T> QueueState<T> {
         if self.phase == Phase::Open {
             self.phase = Phase::Finished;
         }
-        self.end(0)
+        self.wake_all_and_release(0)
     }
 
     /// Closes the queue for new items and removes those in it.
@@ -275,16 +283,16 @@ impl<T> QueueState<T> {
         let items = std::mem::take(&mut self.items);
         let bytes = std::mem::take(&mut self.bytes);
         self.flow.take(items.len());
-        (self.end(bytes), items)
+        (self.wake_all_and_release(bytes), items)
     }
 
     /// Wakes all waiters, and releases this many bytes.
-    fn end(&mut self, bytes: usize) -> Deferred {
+    fn wake_all_and_release(&mut self, bytes: usize) -> Deferred {
         let account = self.account.as_mut();
         Deferred {
             released: account.map_or(0, |account| account.refund(bytes as u64) + account.end()),
             takers: self.takers.wake_all(),
-            batchers: self.batchers.wake_all(),
+            batch_takers: self.batch_takers.wake_all(),
             putters: self.putters.wake_all(),
             ..Deferred::default()
         }

@@ -2,8 +2,8 @@
 //! limit, or awaited.
 
 use super::queue::{Closed, Queue, Shared};
-use super::state::{Deferred, QueueState, Taken};
-use super::waiters::{Key, Waiters};
+use super::state::{Deferred, QueueState, TakeResult};
+use super::waiters::{WaiterKey, Waiters};
 use crate::sync::Condvar;
 use std::fmt;
 use std::future::Future;
@@ -12,49 +12,53 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// What a consumer wants from a queue.
-pub(super) trait Want<T> {
-    type Got;
+/// Whether a consumer takes single items or batches.
+pub(super) trait TakeMode<T> {
+    type Output;
 
-    /// Whether it can be taken, or never will be.
-    fn is_there(state: &QueueState<T>) -> bool;
+    /// Whether a take would not wait: there is enough, or the queue is closed.
+    fn is_ready(state: &QueueState<T>) -> bool;
 
-    /// Takes it. `any` allows an incomplete batch.
-    fn take(state: &mut QueueState<T>, any: bool, deferred: &mut Deferred) -> Taken<Self::Got>;
+    /// Takes an item or a batch.
+    fn take(
+        state: &mut QueueState<T>,
+        allow_partial: bool,
+        deferred: &mut Deferred,
+    ) -> TakeResult<Self::Output>;
 
     /// The waiters for it.
-    fn waiting(state: &mut QueueState<T>) -> &mut Waiters;
+    fn waiters(state: &mut QueueState<T>) -> &mut Waiters;
 
     /// The condition variable for its threads.
-    fn condition(shared: &Shared<T>) -> &Condvar;
+    fn condvar(shared: &Shared<T>) -> &Condvar;
 
-    /// Wakes another waiter, because one was woken and did not take it.
-    fn pass_on(state: &mut QueueState<T>) -> Deferred;
+    /// Wakes another waiter, because one was woken and then cancelled.
+    fn wake_next(state: &mut QueueState<T>) -> Deferred;
 }
 
 /// A single item.
-pub(super) enum One {}
+pub(super) enum SingleItem {}
 
-impl<T> Want<T> for One {
-    type Got = T;
+impl<T> TakeMode<T> for SingleItem {
+    type Output = T;
 
-    fn is_there(state: &QueueState<T>) -> bool {
-        state.has_one()
+    fn is_ready(state: &QueueState<T>) -> bool {
+        state.is_take_ready()
     }
 
-    fn take(state: &mut QueueState<T>, _: bool, deferred: &mut Deferred) -> Taken<T> {
+    fn take(state: &mut QueueState<T>, _: bool, deferred: &mut Deferred) -> TakeResult<T> {
         state.take(deferred)
     }
 
-    fn waiting(state: &mut QueueState<T>) -> &mut Waiters {
+    fn waiters(state: &mut QueueState<T>) -> &mut Waiters {
         &mut state.takers
     }
 
-    fn condition(shared: &Shared<T>) -> &Condvar {
+    fn condvar(shared: &Shared<T>) -> &Condvar {
         &shared.takeable
     }
 
-    fn pass_on(state: &mut QueueState<T>) -> Deferred {
+    fn wake_next(state: &mut QueueState<T>) -> Deferred {
         Deferred {
             takers: state.takers.wake(1),
             ..Deferred::default()
@@ -63,37 +67,41 @@ impl<T> Want<T> for One {
 }
 
 /// A batch.
-pub(super) enum Many {}
+pub(super) enum WholeBatch {}
 
-impl<T> Want<T> for Many {
-    type Got = Vec<T>;
+impl<T> TakeMode<T> for WholeBatch {
+    type Output = Vec<T>;
 
-    fn is_there(state: &QueueState<T>) -> bool {
-        state.has_batch()
+    fn is_ready(state: &QueueState<T>) -> bool {
+        state.is_batch_ready()
     }
 
-    fn take(state: &mut QueueState<T>, any: bool, deferred: &mut Deferred) -> Taken<Vec<T>> {
-        state.take_batch(any, deferred)
+    fn take(
+        state: &mut QueueState<T>,
+        allow_partial: bool,
+        deferred: &mut Deferred,
+    ) -> TakeResult<Vec<T>> {
+        state.take_batch(allow_partial, deferred)
     }
 
-    fn waiting(state: &mut QueueState<T>) -> &mut Waiters {
-        &mut state.batchers
+    fn waiters(state: &mut QueueState<T>) -> &mut Waiters {
+        &mut state.batch_takers
     }
 
-    fn condition(shared: &Shared<T>) -> &Condvar {
+    fn condvar(shared: &Shared<T>) -> &Condvar {
         &shared.batchable
     }
 
-    fn pass_on(state: &mut QueueState<T>) -> Deferred {
+    fn wake_next(state: &mut QueueState<T>) -> Deferred {
         Deferred {
-            batchers: state.batchers.wake(1),
+            batch_takers: state.batch_takers.wake(1),
             ..Deferred::default()
         }
     }
 }
 
 /// How long a consumer waits.
-pub(super) enum Until<'a> {
+pub(super) enum WaitMode<'a> {
     /// Not at all.
     Now,
     /// Up to this time.
@@ -110,7 +118,7 @@ impl<T> Queue<T> {
     ///
     /// [`Closed`] if no more items will come.
     pub fn try_take(&self) -> Result<Option<T>, Closed> {
-        self.wait::<One>(&Until::Now)
+        self.wait::<SingleItem>(&WaitMode::Now)
     }
 
     /// Takes the oldest item. Waits for it.
@@ -119,7 +127,7 @@ impl<T> Queue<T> {
     ///
     /// [`Closed`] if no more items will come.
     pub fn take(&self) -> Result<T, Closed> {
-        let taken = self.wait::<One>(&Until::Stopped(&|| false))?;
+        let taken = self.wait::<SingleItem>(&WaitMode::Stopped(&|| false))?;
         taken.ok_or(Closed)
     }
 
@@ -129,7 +137,7 @@ impl<T> Queue<T> {
     ///
     /// [`Closed`] if no more items will come.
     pub fn take_for(&self, limit: Duration) -> Result<Option<T>, Closed> {
-        self.wait::<One>(&Until::For(limit))
+        self.wait::<SingleItem>(&WaitMode::For(limit))
     }
 
     /// Takes the oldest item, waiting for it on any runtime. Dropping the future early takes
@@ -146,7 +154,7 @@ impl<T> Queue<T> {
     ///
     /// [`Closed`] if no more items will come.
     pub fn try_batch(&self) -> Result<Vec<T>, Closed> {
-        let taken = self.wait::<Many>(&Until::Now)?;
+        let taken = self.wait::<WholeBatch>(&WaitMode::Now)?;
         Ok(taken.unwrap_or_default())
     }
 
@@ -172,7 +180,7 @@ impl<T> Queue<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn take_batch(&self) -> Result<Vec<T>, Closed> {
-        let taken = self.wait::<Many>(&Until::For(self.shared.batch_wait))?;
+        let taken = self.wait::<WholeBatch>(&WaitMode::For(self.shared.batch_wait))?;
         Ok(taken.unwrap_or_default())
     }
 
@@ -184,53 +192,57 @@ impl<T> Queue<T> {
         TakeBatch(Receive::new(self))
     }
 
-    /// Takes what is wanted, and waits for it. None if it did not come in time.
-    pub(super) fn wait<W: Want<T>>(&self, until: &Until<'_>) -> Result<Option<W::Got>, Closed> {
+    /// Takes an item or a batch, waiting as `until` says. Returns `None` on a timeout.
+    pub(super) fn wait<W: TakeMode<T>>(
+        &self,
+        until: &WaitMode<'_>,
+    ) -> Result<Option<W::Output>, Closed> {
         let mut deferred = Deferred::default();
         let mut state = self.shared.state.lock();
-        let now = matches!(until, Until::Now);
-        let mut taken = W::take(&mut state, now, &mut deferred);
-        if matches!(taken, Taken::Nothing) && !now {
-            if deferred.is_due() {
+        let is_immediate = matches!(until, WaitMode::Now);
+        let mut taken = W::take(&mut state, is_immediate, &mut deferred);
+        if matches!(taken, TakeResult::Nothing) && !is_immediate {
+            if deferred.has_work() {
                 drop(state);
-                self.shared.done(std::mem::take(&mut deferred));
+                self.shared.run_deferred(std::mem::take(&mut deferred));
                 state = self.shared.state.lock();
             }
-            W::waiting(&mut state).add_thread();
-            let condition = W::condition(&self.shared);
+            W::waiters(&mut state).add_thread();
+            let condvar = W::condvar(&self.shared);
             match until {
-                Until::Now => {}
-                Until::For(limit) => {
-                    let waits = |state: &mut QueueState<T>| !W::is_there(state);
-                    condition.wait_while_for(&mut state, waits, *limit);
+                WaitMode::Now => {}
+                WaitMode::For(limit) => {
+                    let must_wait = |state: &mut QueueState<T>| !W::is_ready(state);
+                    condvar.wait_while_for(&mut state, must_wait, *limit);
                 }
-                Until::Stopped(is_stopped) => {
-                    let waits = |state: &mut QueueState<T>| !W::is_there(state) && !is_stopped();
-                    condition.wait_while(&mut state, waits);
+                WaitMode::Stopped(is_stopped) => {
+                    let must_wait =
+                        |state: &mut QueueState<T>| !W::is_ready(state) && !is_stopped();
+                    condvar.wait_while(&mut state, must_wait);
                 }
             }
-            W::waiting(&mut state).remove_thread();
+            W::waiters(&mut state).remove_thread();
             taken = W::take(&mut state, true, &mut deferred);
         }
         drop(state);
-        self.shared.done(deferred);
+        self.shared.run_deferred(deferred);
         match taken {
-            Taken::Got(got) => Ok(Some(got)),
-            Taken::Nothing => Ok(None),
-            Taken::Ended => Err(Closed),
+            TakeResult::Got(value) => Ok(Some(value)),
+            TakeResult::Nothing => Ok(None),
+            TakeResult::Ended => Err(Closed),
         }
     }
 }
 
 /// A future that takes something.
-struct Receive<T, W: Want<T>> {
+struct Receive<T, W: TakeMode<T>> {
     queue: Queue<T>,
     /// Its key among the waiters, if it waits.
-    key: Option<Key>,
+    key: Option<WaiterKey>,
     want: PhantomData<fn() -> W>,
 }
 
-impl<T, W: Want<T>> Receive<T, W> {
+impl<T, W: TakeMode<T>> Receive<T, W> {
     fn new(queue: &Queue<T>) -> Self {
         Self {
             queue: queue.clone(),
@@ -239,42 +251,42 @@ impl<T, W: Want<T>> Receive<T, W> {
         }
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<W::Got, Closed>> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<W::Output, Closed>> {
         let mut deferred = Deferred::default();
         let mut state = self.queue.shared.state.lock();
         let taken = W::take(&mut state, false, &mut deferred);
-        if matches!(taken, Taken::Nothing) {
-            let waiting = W::waiting(&mut state);
+        if matches!(taken, TakeResult::Nothing) {
+            let waiting = W::waiters(&mut state);
             self.key = Some(waiting.add_task(self.key, context.waker()));
         } else if let Some(key) = self.key.take() {
-            W::waiting(&mut state).remove_task(key);
+            W::waiters(&mut state).remove_task(key);
         }
         drop(state);
-        self.queue.shared.done(deferred);
+        self.queue.shared.run_deferred(deferred);
         match taken {
-            Taken::Got(got) => Poll::Ready(Ok(got)),
-            Taken::Nothing => Poll::Pending,
-            Taken::Ended => Poll::Ready(Err(Closed)),
+            TakeResult::Got(value) => Poll::Ready(Ok(value)),
+            TakeResult::Nothing => Poll::Pending,
+            TakeResult::Ended => Poll::Ready(Err(Closed)),
         }
     }
 }
 
-impl<T, W: Want<T>> Drop for Receive<T, W> {
+impl<T, W: TakeMode<T>> Drop for Receive<T, W> {
     fn drop(&mut self) {
         let Some(key) = self.key else { return };
         let mut state = self.queue.shared.state.lock();
-        if W::waiting(&mut state).remove_task(key) || !W::is_there(&state) {
+        if W::waiters(&mut state).remove_task(key) || !W::is_ready(&state) {
             return;
         }
-        let deferred = W::pass_on(&mut state);
+        let deferred = W::wake_next(&mut state);
         drop(state);
-        self.queue.shared.done(deferred);
+        self.queue.shared.run_deferred(deferred);
     }
 }
 
 /// The future returned by [`Queue::take_async`].
 #[must_use = "nothing is taken before it is awaited"]
-pub struct Take<T>(Receive<T, One>);
+pub struct Take<T>(Receive<T, SingleItem>);
 
 impl<T> Future for Take<T> {
     type Output = Result<T, Closed>;
@@ -292,7 +304,7 @@ impl<T> fmt::Debug for Take<T> {
 
 /// The future returned by [`Queue::batch_async`].
 #[must_use = "nothing is taken before it is awaited"]
-pub struct TakeBatch<T>(Receive<T, Many>);
+pub struct TakeBatch<T>(Receive<T, WholeBatch>);
 
 impl<T> Future for TakeBatch<T> {
     type Output = Result<Vec<T>, Closed>;

@@ -1,4 +1,4 @@
-//! The memory in use under a limit, in bytes, and whether it is short. Uses no lock.
+//! The memory in use under a limit, and the resulting pressure. Lock-free.
 
 use crate::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
@@ -8,19 +8,19 @@ pub const GROWTH_STOPS_PERCENT: u64 = 75;
 /// Queues shrink when usage exceeds this percentage of the limit.
 pub const SHRINK_STARTS_PERCENT: u64 = 95;
 
-/// The number of bytes in use, and how often there were too many.
+/// The number of bytes in use, and how often queues had to shrink.
 ///
-/// A reservation succeeds if the use before it is at most the limit, whatever its size. So a large
-/// reservation waits no longer than a small one, and one that is larger than the limit succeeds,
-/// too. The use exceeds the limit by at most one reservation, apart from forced ones.
+/// A reservation succeeds if the usage before it is at most the limit, whatever its size. So a
+/// large reservation waits no longer than a small one, and one that is larger than the limit
+/// succeeds, too. The usage exceeds the limit by at most one reservation, apart from forced ones.
 #[derive(Debug)]
 pub(super) struct Usage {
     /// None if there is no limit.
     limit: Option<u64>,
     used: AtomicU64,
-    /// How severe the shortage is. Level 1 begins where queues start to shrink, level 2 at twice
-    /// that use, level 3 at four times, and so on. It returns to 0 only when queues may grow again,
-    /// so a use that varies around a border shrinks them only once.
+    /// The pressure level. Level 1 begins where queues start to shrink, level 2 at twice that
+    /// usage, level 3 at four times, and so on. It returns to 0 only when queues may grow again, so
+    /// a usage that oscillates around a threshold shrinks them only once.
     level: AtomicU32,
     /// How often queues had to halve their size.
     halvings: AtomicU64,
@@ -54,23 +54,23 @@ impl Usage {
         self.allows_growth(self.used())
     }
 
-    /// Reserves whatever the use is: for data that exists already and cannot be refused.
-    pub(super) fn force(&self, bytes: u64) {
+    /// Reserves regardless of the limit, for data that already exists.
+    pub(super) fn force_reserve(&self, bytes: u64) {
         let before = self.used.fetch_add(bytes, Ordering::SeqCst);
-        self.rise(before.saturating_add(bytes));
+        self.raise_pressure_level(before.saturating_add(bytes));
     }
 
-    /// Reserves if the use is at most the limit.
+    /// Reserves if the usage is at most the limit.
     pub(super) fn reserve(&self, bytes: u64) -> bool {
         let add = |used: u64| {
-            let is_free = self.limit.is_none_or(|limit| used <= limit);
-            used.checked_add(bytes).filter(|_| is_free)
+            let is_within_limit = self.limit.is_none_or(|limit| used <= limit);
+            used.checked_add(bytes).filter(|_| is_within_limit)
         };
         let before = self
             .used
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, add);
         if let Ok(before) = before {
-            self.rise(before.saturating_add(bytes));
+            self.raise_pressure_level(before.saturating_add(bytes));
         }
         before.is_ok()
     }
@@ -87,14 +87,15 @@ impl Usage {
 
     fn allows_growth(&self, used: u64) -> bool {
         self.limit
-            .is_none_or(|limit| percents(used) < percent_of(limit, GROWTH_STOPS_PERCENT))
+            .is_none_or(|limit| hundredths(used) < percent_of(limit, GROWTH_STOPS_PERCENT))
     }
 
-    /// Checks after an increase whether the shortage has reached the next level.
-    fn rise(&self, used: u64) {
+    /// Raises the pressure level to match this usage. Each level halves the queues once.
+    fn raise_pressure_level(&self, used: u64) {
         let Some(limit) = self.limit else { return };
-        let starts = percent_of(limit, SHRINK_STARTS_PERCENT);
-        let above = |level: u32| percents(used) > starts.saturating_mul(1_u128 << level.min(64));
+        let threshold = percent_of(limit, SHRINK_STARTS_PERCENT);
+        let above =
+            |level: u32| hundredths(used) > threshold.saturating_mul(1_u128 << level.min(64));
         let higher = |level| above(level).then(|| level + 1);
         while self
             .level
@@ -111,6 +112,6 @@ fn percent_of(limit: u64, percent: u64) -> u128 {
     u128::from(limit) * u128::from(percent)
 }
 
-fn percents(bytes: u64) -> u128 {
+fn hundredths(bytes: u64) -> u128 {
     u128::from(bytes) * 100
 }

@@ -4,15 +4,15 @@ use std::collections::VecDeque;
 use std::task::Waker;
 
 /// Identifies a waiting task.
-pub(super) type Key = u64;
+pub(super) type WaiterKey = u64;
 
 /// The waiters for one thing. Threads wait on a condition variable, and are only counted here.
 /// Tasks leave a waker.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     threads: usize,
-    tasks: VecDeque<(Key, Waker)>,
-    next_key: Key,
+    tasks: VecDeque<(WaiterKey, Waker)>,
+    next_key: WaiterKey,
 }
 
 /// The waiters to wake after the lock is released.
@@ -23,7 +23,7 @@ pub(super) struct Woken {
 }
 
 impl Woken {
-    pub(super) fn is_any(&self) -> bool {
+    pub(super) fn has_waiters(&self) -> bool {
         self.threads > 0 || !self.tasks.is_empty()
     }
 
@@ -48,10 +48,13 @@ impl Waiters {
     }
 
     /// Adds a task, or updates the waker of one that waits under this key.
-    pub(super) fn add_task(&mut self, key: Option<Key>, waker: &Waker) -> Key {
-        let known = self.tasks.iter_mut().find(|(known, _)| Some(*known) == key);
-        if let Some((key, known)) = known {
-            known.clone_from(waker);
+    pub(super) fn add_task(&mut self, key: Option<WaiterKey>, waker: &Waker) -> WaiterKey {
+        let existing = self
+            .tasks
+            .iter_mut()
+            .find(|(existing, _)| Some(*existing) == key);
+        if let Some((key, existing)) = existing {
+            existing.clone_from(waker);
             return *key;
         }
         let key = self.next_key;
@@ -61,9 +64,9 @@ impl Waiters {
     }
 
     /// Removes a task. Returns whether it still waited; if not, it was woken before.
-    pub(super) fn remove_task(&mut self, key: Key) -> bool {
+    pub(super) fn remove_task(&mut self, key: WaiterKey) -> bool {
         let before = self.tasks.len();
-        self.tasks.retain(|(known, _)| *known != key);
+        self.tasks.retain(|(existing, _)| *existing != key);
         self.tasks.len() < before
     }
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// oldest one that the log's protocol version allows.
 pub const FORMAT_VERSION: u32 = 2;
 
-/// The version of the format for a table under these rules.
+/// The format version for a table under this protocol version.
 pub(super) const fn version_for(rules_version: u32) -> u32 {
     if rules_version < OFFERS_SINCE {
         1
@@ -37,7 +37,7 @@ pub(super) const NUMBER_BYTES_MAX: usize = 9;
 
 /// The chain value of a block: the CRC-32 of the chain value before it and of the other bytes of
 /// the block.
-pub(super) fn chain(previous: u32, rest: &[u8]) -> u32 {
+pub(super) fn chain_checksum(previous: u32, rest: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&previous.to_le_bytes());
     hasher.update(rest);
@@ -78,7 +78,7 @@ enum StoredOfferKind {
     Merge { upper: u32 },
 }
 
-/// The facts that are plain numbers. Stored; keep stable.
+/// The scalar fields of `Facts`. Stored; keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StoredNumbers {
     pub(super) epoch: u64,

@@ -1,7 +1,7 @@
 //! Reads a snapshot block by block, and checks everything before using it.
 
 use super::error::Error;
-use super::format::{FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain};
+use super::format::{FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain_checksum};
 use crate::ids::{BundleId, Epoch, Position, SessionToken};
 use crate::log::SnapshotSource;
 use crate::log::codec::{self, Dictionary};
@@ -28,7 +28,7 @@ impl Snapshot {
     /// [`Error`] if the blocks are not what [`Writer`](super::Writer) writes for this horizon.
     pub fn open(source: Box<dyn SnapshotSource>) -> Result<Self, Error> {
         let horizon = source.horizon();
-        let mut blocks = Blocks::open(source)?;
+        let mut blocks = BlockReader::open(source)?;
         let StoredPart::Numbers(numbers) = blocks.read()? else {
             return Err(blocks.not_in_order());
         };
@@ -65,8 +65,8 @@ impl Snapshot {
 /// error.
 #[derive(Debug)]
 pub struct Rows {
-    blocks: Blocks,
-    waiting: vec::IntoIter<StoredRow>,
+    blocks: BlockReader,
+    buffered: vec::IntoIter<StoredRow>,
     last: Option<BundleId>,
     offers: BTreeMap<BundleId, Offer>,
     count: u64,
@@ -74,16 +74,16 @@ pub struct Rows {
 }
 
 impl Rows {
-    fn new(blocks: Blocks, first: StoredPart) -> Result<Self, Error> {
+    fn new(blocks: BlockReader, first: StoredPart) -> Result<Self, Error> {
         let mut rows = Self {
             blocks,
-            waiting: Vec::new().into_iter(),
+            buffered: Vec::new().into_iter(),
             last: None,
             offers: BTreeMap::new(),
             count: 0,
             ended: false,
         };
-        rows.take_in(first)?;
+        rows.load_part(first)?;
         Ok(rows)
     }
 
@@ -95,21 +95,21 @@ impl Rows {
 
     fn read(&mut self) -> Result<Option<(BundleId, Row)>, Error> {
         loop {
-            if let Some(stored) = self.waiting.next() {
+            if let Some(stored) = self.buffered.next() {
                 return self.load(stored).map(Some);
             }
             if self.ended {
                 return Ok(None);
             }
             let part = self.blocks.read()?;
-            self.take_in(part)?;
+            self.load_part(part)?;
         }
     }
 
-    fn take_in(&mut self, part: StoredPart) -> Result<(), Error> {
+    fn load_part(&mut self, part: StoredPart) -> Result<(), Error> {
         match part {
             StoredPart::Rows(rows) if !rows.is_empty() && self.offers.is_empty() => {
-                self.waiting = rows.into_iter();
+                self.buffered = rows.into_iter();
                 Ok(())
             }
             StoredPart::Offers(list) => {
@@ -124,7 +124,7 @@ impl Rows {
                         found: self.count,
                     });
                 }
-                self.blocks.end()
+                self.blocks.expect_end()
             }
             _ => Err(self.blocks.not_in_order()),
         }
@@ -132,7 +132,7 @@ impl Rows {
 
     fn load(&mut self, stored: StoredRow) -> Result<(BundleId, Row), Error> {
         let loaded = stored.load(&self.blocks.dictionary);
-        let (bundle, row) = loaded.map_err(|source| self.blocks.codec(source))?;
+        let (bundle, row) = loaded.map_err(|source| self.blocks.codec_error(source))?;
         if self.last.as_ref().is_some_and(|last| *last >= bundle) {
             return Err(self.blocks.not_in_order());
         }
@@ -149,7 +149,7 @@ impl Iterator for Rows {
         let row = self.read();
         if row.is_err() {
             self.ended = true;
-            self.waiting = Vec::new().into_iter();
+            self.buffered = Vec::new().into_iter();
         }
         row.transpose()
     }
@@ -157,7 +157,7 @@ impl Iterator for Rows {
 
 /// The blocks of a snapshot, and the state that the next block builds on.
 #[derive(Debug)]
-struct Blocks {
+struct BlockReader {
     source: Box<dyn SnapshotSource>,
     dictionary: Dictionary,
     chain: u32,
@@ -165,7 +165,7 @@ struct Blocks {
     next: u64,
 }
 
-impl Blocks {
+impl BlockReader {
     /// Reads the first block.
     fn open(source: Box<dyn SnapshotSource>) -> Result<Self, Error> {
         let mut blocks = Self {
@@ -174,8 +174,8 @@ impl Blocks {
             chain: 0,
             next: 0,
         };
-        let head = blocks.take()?;
-        let rest = head.strip_prefix(&MAGIC).ok_or(Error::NotASnapshot)?;
+        let header = blocks.next_raw_block()?;
+        let rest = header.strip_prefix(&MAGIC).ok_or(Error::NotASnapshot)?;
         let (version, rest) = rest.split_first_chunk().ok_or(Error::NotASnapshot)?;
         let version = u32::from_le_bytes(*version);
         if version > FORMAT_VERSION {
@@ -189,8 +189,8 @@ impl Blocks {
         }
         let (horizon, found) = rest.split_first_chunk().ok_or(Error::NotASnapshot)?;
         let found = u32::from_le_bytes(found.try_into().map_err(|_| Error::NotASnapshot)?);
-        let covered = head.split_last_chunk::<4>().ok_or(Error::NotASnapshot)?.0;
-        blocks.follow(covered, found)?;
+        let covered = header.split_last_chunk::<4>().ok_or(Error::NotASnapshot)?.0;
+        blocks.verify_chain(covered, found)?;
         let found = Position::new(u64::from_le_bytes(*horizon));
         let expected = blocks.source.horizon();
         if found != expected {
@@ -201,13 +201,14 @@ impl Blocks {
 
     /// Reads the next block. It is an error if there is none.
     fn read(&mut self) -> Result<StoredPart, Error> {
-        let block = self.take()?;
-        let malformed = self.codec(codec::Error::Malformed);
+        let block = self.next_raw_block()?;
+        let malformed = self.codec_error(codec::Error::Malformed);
         let (found, body) = block.split_first_chunk().ok_or(malformed)?;
-        self.follow(body, u32::from_le_bytes(*found))?;
-        let stored: StoredBlockV1 = codec::from_bytes(body).map_err(|source| self.codec(source))?;
-        let taken_in = self.dictionary.take_in(&stored.introduced);
-        taken_in.map_err(|source| self.codec(source))?;
+        self.verify_chain(body, u32::from_le_bytes(*found))?;
+        let stored: StoredBlockV1 =
+            codec::from_bytes(body).map_err(|source| self.codec_error(source))?;
+        let defined = self.dictionary.define_names(&stored.introduced);
+        defined.map_err(|source| self.codec_error(source))?;
         Ok(stored.part)
     }
 
@@ -223,7 +224,7 @@ impl Blocks {
         }
         for stored in list {
             let loaded = load(&self.dictionary, stored);
-            let (key, value) = loaded.map_err(|source| self.codec(source))?;
+            let (key, value) = loaded.map_err(|source| self.codec_error(source))?;
             if map.last_key_value().is_some_and(|(last, _)| *last >= key) {
                 return Err(self.not_in_order());
             }
@@ -233,25 +234,27 @@ impl Blocks {
     }
 
     /// Checks that nothing follows.
-    fn end(&mut self) -> Result<(), Error> {
+    fn expect_end(&mut self) -> Result<(), Error> {
         match self.source.next_block()? {
             None => Ok(()),
-            Some(_) => Err(Error::Trailing { block: self.last() }),
+            Some(_) => Err(Error::Trailing {
+                block: self.last_index(),
+            }),
         }
     }
 
-    fn take(&mut self) -> Result<Vec<u8>, Error> {
+    fn next_raw_block(&mut self) -> Result<Vec<u8>, Error> {
         let block = self.source.next_block()?;
         let block = block.ok_or(Error::Unfinished { blocks: self.next })?;
         self.next += 1;
         Ok(block)
     }
 
-    fn follow(&mut self, covered: &[u8], found: u32) -> Result<(), Error> {
-        let expected = chain(self.chain, covered);
+    fn verify_chain(&mut self, covered: &[u8], found: u32) -> Result<(), Error> {
+        let expected = chain_checksum(self.chain, covered);
         if found != expected {
             return Err(Error::BadChain {
-                block: self.last(),
+                block: self.last_index(),
                 expected,
                 found,
             });
@@ -261,18 +264,20 @@ impl Blocks {
     }
 
     /// The number of the last block that was read.
-    fn last(&self) -> u64 {
+    fn last_index(&self) -> u64 {
         self.next.saturating_sub(1)
     }
 
-    fn codec(&self, source: codec::Error) -> Error {
+    fn codec_error(&self, source: codec::Error) -> Error {
         Error::Codec {
-            block: self.last(),
+            block: self.last_index(),
             source,
         }
     }
 
     fn not_in_order(&self) -> Error {
-        Error::NotInOrder { block: self.last() }
+        Error::NotInOrder {
+            block: self.last_index(),
+        }
     }
 }

@@ -14,9 +14,9 @@ const HORIZON: Position = Position::new(1_000);
 
 /// Blocks in memory, to write and to read.
 #[derive(Clone, Debug, Default)]
-struct Blocks(Arc<Mutex<VecDeque<Vec<u8>>>>);
+struct MemoryBlocks(Arc<Mutex<VecDeque<Vec<u8>>>>);
 
-impl SnapshotSink for Blocks {
+impl SnapshotSink for MemoryBlocks {
     fn write_block(&mut self, block: &[u8]) -> Result<(), SnapshotError> {
         assert!(block.len() <= ENTRY_BYTES_MAX, "a block is too large");
         self.0.lock().push_back(block.to_vec());
@@ -28,7 +28,7 @@ impl SnapshotSink for Blocks {
     }
 }
 
-impl SnapshotSource for Blocks {
+impl SnapshotSource for MemoryBlocks {
     fn horizon(&self) -> Position {
         HORIZON
     }
@@ -57,7 +57,7 @@ fn holder(broker: &str, session: u64) -> Holder {
 
 /// Every kind of record, in two namespaces; one broker that has written entries, and one that is
 /// only named.
-fn example() -> (Facts, Vec<(BundleId, Row)>) {
+fn example_table() -> (Facts, Vec<(BundleId, Row)>) {
     let mut facts = Facts {
         epoch: Epoch::new(7),
         floor: Position::new(400),
@@ -107,7 +107,7 @@ fn example() -> (Facts, Vec<(BundleId, Row)>) {
 }
 
 fn write(facts: &Facts, rows: &[(BundleId, Row)], block_bytes: usize) -> Vec<Vec<u8>> {
-    let sink = Blocks::default();
+    let sink = MemoryBlocks::default();
     let mut writer = Writer::begin(Box::new(sink.clone()), HORIZON, facts, block_bytes).unwrap();
     for (bundle, row) in rows {
         writer.write_row(bundle, row).unwrap();
@@ -124,15 +124,15 @@ fn write(facts: &Facts, rows: &[(BundleId, Row)], block_bytes: usize) -> Vec<Vec
 type Read = (Facts, Vec<(BundleId, Row)>);
 
 fn read(blocks: &[Vec<u8>]) -> Result<Read, Error> {
-    let source = Blocks(Arc::new(Mutex::new(blocks.iter().cloned().collect())));
+    let source = MemoryBlocks(Arc::new(Mutex::new(blocks.iter().cloned().collect())));
     let snapshot = Snapshot::open(Box::new(source))?;
     assert_eq!(snapshot.horizon, HORIZON);
     Ok((snapshot.facts, snapshot.rows.collect::<Result<_, _>>()?))
 }
 
 #[test]
-fn what_was_written_is_read_whatever_the_size_of_blocks() {
-    let (facts, rows) = example();
+fn snapshot_round_trips_at_any_block_size() {
+    let (facts, rows) = example_table();
     for block_bytes in [0, 1, 150, 300, BLOCK_BYTES, usize::MAX] {
         let blocks = write(&facts, &rows, block_bytes);
         assert_eq!(read(&blocks), Ok((facts.clone(), rows.clone())));
@@ -148,7 +148,7 @@ fn what_was_written_is_read_whatever_the_size_of_blocks() {
 }
 
 #[test]
-fn nothing_is_a_snapshot_too() {
+fn empty_table_round_trips() {
     let facts = Facts::default();
     let blocks = write(&facts, &[], BLOCK_BYTES);
     assert_eq!(blocks.len(), 3);
@@ -157,8 +157,8 @@ fn nothing_is_a_snapshot_too() {
 }
 
 #[test]
-fn every_flipped_bit_is_detected() {
-    let (facts, rows) = example();
+fn every_bit_flip_is_detected() {
+    let (facts, rows) = example_table();
     let blocks = write(&facts, &rows, 300);
     for block in 0..blocks.len() {
         for bit in 0..8 * blocks[block].len() {
@@ -170,8 +170,8 @@ fn every_flipped_bit_is_detected() {
 }
 
 #[test]
-fn blocks_that_are_missing_twice_or_in_another_order_are_detected() {
-    let (facts, rows) = example();
+fn missing_repeated_or_reordered_blocks_are_detected() {
+    let (facts, rows) = example_table();
     let blocks = write(&facts, &rows, 1);
     let last = blocks.len() - 1;
     for at in 0..=last {
@@ -197,21 +197,21 @@ fn blocks_that_are_missing_twice_or_in_another_order_are_detected() {
 }
 
 #[test]
-fn blocks_of_two_snapshots_do_not_mix() {
-    let (facts, rows) = example();
+fn blocks_of_another_snapshot_are_detected() {
+    let (facts, rows) = example_table();
     let ours = write(&facts, &rows, 1);
     let mut later = rows.clone();
     later[0].1.version = Position::new(901);
-    let theirs = write(&facts, &later, 1);
+    let other_blocks = write(&facts, &later, 1);
     let mut mixed = ours.clone();
     let last = mixed.len() - 2;
-    mixed[last] = theirs[last].clone();
+    mixed[last] = other_blocks[last].clone();
     assert!(matches!(read(&mixed), Err(Error::BadChain { .. })));
 }
 
 #[test]
-fn newer_snapshots_and_other_things_are_told_apart() {
-    let (facts, rows) = example();
+fn newer_version_is_distinguished_from_foreign_data() {
+    let (facts, rows) = example_table();
     let blocks = write(&facts, &rows, BLOCK_BYTES);
     let with_version = |version: u32| {
         let mut blocks = blocks.clone();
@@ -231,8 +231,8 @@ fn newer_snapshots_and_other_things_are_told_apart() {
 
 /// The chain values match, but the content is not what a writer writes.
 #[test]
-fn rows_out_of_order_and_wrong_counts_are_refused() {
-    let (facts, mut rows) = example();
+fn unordered_rows_and_wrong_counts_are_rejected() {
+    let (facts, mut rows) = example_table();
     rows.swap(1, 2);
     let blocks = write(&facts, &rows, BLOCK_BYTES);
     assert_eq!(read(&blocks), Err(Error::NotInOrder { block: 4 }));
@@ -241,7 +241,7 @@ fn rows_out_of_order_and_wrong_counts_are_refused() {
     let blocks = write(&facts, &rows, BLOCK_BYTES);
     assert_eq!(read(&blocks), Err(Error::NotInOrder { block: 4 }));
 
-    let sink = Blocks::default();
+    let sink = MemoryBlocks::default();
     let mut writer = Writer::begin(Box::new(sink.clone()), HORIZON, &facts, 1).unwrap();
     writer.write_row(&rows[0].0, &rows[0].1).unwrap();
     writer.row_count += 1;
@@ -255,9 +255,9 @@ fn rows_out_of_order_and_wrong_counts_are_refused() {
 }
 
 #[test]
-fn a_snapshot_under_another_horizon_is_refused() {
-    let (facts, rows) = example();
-    let sink = Blocks::default();
+fn wrong_horizon_is_rejected() {
+    let (facts, rows) = example_table();
+    let sink = MemoryBlocks::default();
     let elsewhere = Position::new(77);
     let mut writer = Writer::begin(Box::new(sink.clone()), elsewhere, &facts, 1).unwrap();
     for (bundle, row) in &rows {
@@ -275,7 +275,7 @@ fn a_snapshot_under_another_horizon_is_refused() {
 /// A row is never divided among blocks, however many cuts it has. The sink checks the size of
 /// blocks.
 #[test]
-fn the_largest_rows_fit_into_blocks_of_any_size() {
+fn largest_rows_fit_at_any_block_size() {
     let mut facts = Facts::default();
     let namespace = Namespace::new(format!("t/{}", "n".repeat(253))).unwrap();
     facts.namespaces.insert(namespace.clone(), Phase::Live);
@@ -300,7 +300,7 @@ fn the_largest_rows_fit_into_blocks_of_any_size() {
 /// The size of a block is never underestimated, so no block exceeds the chosen size by more than
 /// one item.
 #[test]
-fn many_names_do_not_make_a_block_too_large() {
+fn block_size_accounts_for_new_names() {
     let mut facts = Facts::default();
     for index in 0..3_000_u64 {
         let name = format!("t/{index:05}{}", "n".repeat(248));
@@ -317,9 +317,9 @@ fn many_names_do_not_make_a_block_too_large() {
 }
 
 #[test]
-fn a_name_that_is_never_introduced_is_an_error() {
-    let (facts, rows) = example();
-    let sink = Blocks::default();
+fn undefined_name_is_rejected() {
+    let (facts, rows) = example_table();
+    let sink = MemoryBlocks::default();
     let mut writer = Writer::begin(Box::new(sink.clone()), HORIZON, &facts, BLOCK_BYTES).unwrap();
     writer.write_row(&rows[2].0, &rows[2].1).unwrap();
     writer.blocks.dictionary.take_introduced();

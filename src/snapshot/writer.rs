@@ -3,7 +3,7 @@
 use super::error::Error;
 use super::format::{
     BLOCK_BYTES_MAX, MAGIC, NUMBER_BYTES_MAX, StoredBlockV1, StoredNumbers, StoredOffer,
-    StoredPart, StoredRow, chain, version_for,
+    StoredPart, StoredRow, chain_checksum, version_for,
 };
 use crate::ids::{BundleId, Position};
 use crate::log::codec::{self, Dictionary};
@@ -16,10 +16,10 @@ use crate::state::{Facts, Offer, Row};
 /// them.
 #[derive(Debug)]
 pub struct Writer {
-    pub(super) blocks: Blocks,
+    pub(super) blocks: BlockWriter,
     rows: Vec<StoredRow>,
     /// An upper bound for the size of the buffered rows as a block.
-    waiting_bytes: usize,
+    buffered_bytes: usize,
     pub(super) row_count: u64,
     block_bytes: usize,
 }
@@ -49,9 +49,9 @@ impl Writer {
         block_bytes: usize,
     ) -> Result<Self, Error> {
         let mut writer = Self {
-            blocks: Blocks::begin(sink, horizon, version_for(facts.rules_version))?,
+            blocks: BlockWriter::begin(sink, horizon, version_for(facts.rules_version))?,
             rows: Vec::new(),
-            waiting_bytes: 0,
+            buffered_bytes: 0,
             row_count: 0,
             block_bytes: block_bytes.min(BLOCK_BYTES_MAX),
         };
@@ -69,8 +69,8 @@ impl Writer {
         let known = dictionary.introduced_count();
         self.rows.push(StoredRow::store(dictionary, bundle, row));
         self.row_count += 1;
-        self.waiting_bytes += StoredRow::bytes_max(row) + dictionary.introduced_bytes_max(known);
-        if self.waiting_bytes >= self.block_bytes {
+        self.buffered_bytes += StoredRow::bytes_max(row) + dictionary.introduced_bytes_max(known);
+        if self.buffered_bytes >= self.block_bytes {
             self.write_rows()?;
         }
         Ok(())
@@ -107,7 +107,7 @@ impl Writer {
     }
 
     fn write_rows(&mut self) -> Result<(), Error> {
-        self.waiting_bytes = 0;
+        self.buffered_bytes = 0;
         if self.rows.is_empty() {
             return Ok(());
         }
@@ -140,15 +140,15 @@ impl Writer {
         items: impl Iterator<Item = T>,
         store: impl Fn(&mut Dictionary, T) -> S,
     ) -> Result<(), Error> {
-        let (mut list, mut waiting_bytes) = (Vec::new(), 0);
+        let (mut list, mut buffered_bytes) = (Vec::new(), 0);
         for item in items {
             let dictionary = &mut self.blocks.dictionary;
             let known = dictionary.introduced_count();
             list.push(store(dictionary, item));
-            waiting_bytes += 2 * NUMBER_BYTES_MAX + dictionary.introduced_bytes_max(known);
-            if waiting_bytes >= self.block_bytes {
+            buffered_bytes += 2 * NUMBER_BYTES_MAX + dictionary.introduced_bytes_max(known);
+            if buffered_bytes >= self.block_bytes {
                 self.blocks.write(part(std::mem::take(&mut list)))?;
-                waiting_bytes = 0;
+                buffered_bytes = 0;
             }
         }
         if list.is_empty() {
@@ -183,7 +183,7 @@ impl Sealed {
 
 /// The blocks that were written, and the state that the next block builds on.
 #[derive(Debug)]
-pub(super) struct Blocks {
+pub(super) struct BlockWriter {
     sink: Box<dyn SnapshotSink>,
     pub(super) dictionary: Dictionary,
     chain: u32,
@@ -192,7 +192,7 @@ pub(super) struct Blocks {
     byte_count: u64,
 }
 
-impl Blocks {
+impl BlockWriter {
     /// Writes the first block.
     fn begin(sink: Box<dyn SnapshotSink>, horizon: Position, version: u32) -> Result<Self, Error> {
         let mut blocks = Self {
@@ -202,12 +202,12 @@ impl Blocks {
             next: 0,
             byte_count: 0,
         };
-        let mut head = MAGIC.to_vec();
-        head.extend(version.to_le_bytes());
-        head.extend(horizon.get().to_le_bytes());
-        blocks.chain = chain(blocks.chain, &head);
-        head.extend(blocks.chain.to_le_bytes());
-        blocks.put(&head)?;
+        let mut header = MAGIC.to_vec();
+        header.extend(version.to_le_bytes());
+        header.extend(horizon.get().to_le_bytes());
+        blocks.chain = chain_checksum(blocks.chain, &header);
+        header.extend(blocks.chain.to_le_bytes());
+        blocks.write_raw(&header)?;
         Ok(blocks)
     }
 
@@ -220,13 +220,13 @@ impl Blocks {
             block: self.next,
             source,
         })?;
-        self.chain = chain(self.chain, &body);
+        self.chain = chain_checksum(self.chain, &body);
         let mut block = self.chain.to_le_bytes().to_vec();
         block.extend(body);
-        self.put(&block)
+        self.write_raw(&block)
     }
 
-    fn put(&mut self, block: &[u8]) -> Result<(), Error> {
+    fn write_raw(&mut self, block: &[u8]) -> Result<(), Error> {
         self.sink.write_block(block)?;
         self.next += 1;
         self.byte_count += u64::try_from(block.len()).unwrap_or(u64::MAX);

@@ -13,9 +13,9 @@ pub const PARTS_MAX: usize = 1 << 16;
 /// The low bits of a counter, which count the entries of one second. Stored; keep stable.
 const COUNT_BITS: u32 = 20;
 
-/// The seconds that a counter may stand for: from 2004 to 4147. Authors that write no time count
-/// from 1, and stay below.
-const SECONDS: std::ops::Range<u64> = 1 << 30..1 << 36;
+/// The Unix times that a counter can encode: from 2004 to 4147. Authors that write no time count
+/// from 1, and stay below this range.
+const TIMESTAMP_RANGE: std::ops::Range<u64> = 1 << 30..1 << 36;
 
 /// One append to the log. It is atomic and carries its author.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,9 +120,9 @@ impl Entry {
     #[must_use]
     pub fn next_counter(last: u64, now: Option<UnixTime>) -> u64 {
         let seconds = now.map(UnixTime::seconds);
-        let seconds = seconds.filter(|seconds| SECONDS.contains(seconds));
-        let begin = seconds.map_or(0, |seconds| seconds << COUNT_BITS);
-        last.saturating_add(1).max(begin)
+        let seconds = seconds.filter(|seconds| TIMESTAMP_RANGE.contains(seconds));
+        let first_of_second = seconds.map_or(0, |seconds| seconds << COUNT_BITS);
+        last.saturating_add(1).max(first_of_second)
     }
 
     /// Returns when the entry was written, by its author's clock, or `None` if it has no timestamp.
@@ -148,7 +148,9 @@ impl Entry {
     #[must_use]
     pub fn written_at(&self) -> Option<UnixTime> {
         let seconds = self.counter >> COUNT_BITS;
-        SECONDS.contains(&seconds).then(|| UnixTime::new(seconds))
+        TIMESTAMP_RANGE
+            .contains(&seconds)
+            .then(|| UnixTime::new(seconds))
     }
 
     /// The listed changes. Empty for an entry about a namespace or a leader.
@@ -165,9 +167,9 @@ impl Entry {
 mod tests {
     use super::*;
 
-    /// A clock that is set back, or missing, does not make a counter come twice.
+    /// A clock that is set back, or missing, never causes a counter to repeat.
     #[test]
-    fn counters_grow_whatever_the_clock_says() {
+    fn counters_increase_regardless_of_the_clock() {
         let mut last = 0;
         let noon = 1_800_000_000;
         for seconds in [

@@ -1,4 +1,4 @@
-//! The state of the fold beside its rows.
+//! The table's metadata.
 
 use super::effect::Fact;
 use super::view::Phase;
@@ -12,6 +12,7 @@ pub(crate) const FORGET_SESSIONS: &str = "deedbook-signals/forget-sessions-";
 /// The table's metadata: the state of the fold other than its rows. Every snapshot and the digest
 /// include all of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "Metadata")]
 pub struct Facts {
     /// The namespaces, each with its phase.
     pub namespaces: BTreeMap<Namespace, Phase>,
@@ -23,6 +24,7 @@ pub struct Facts {
     /// The position of the last accepted removal.
     pub floor: Position,
     /// The current protocol version.
+    #[doc(alias = "protocol_version")]
     pub rules_version: u32,
 }
 

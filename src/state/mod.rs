@@ -83,6 +83,7 @@ pub use crate::pulsar::rules as pulsar;
 
 /// The newest protocol version that this library supports. It does not read a log that requires a
 /// newer one.
+#[doc(alias = "PROTOCOL_VERSION")]
 pub const RULES_VERSION: u32 = 2;
 
 /// The first protocol version that has offers and merges.

@@ -161,10 +161,11 @@ impl<Broker> Record<Broker> {
 }
 
 impl Record {
-    /// Becomes equal to `next`. Most transitions keep a name, which is moved and not cloned.
+    /// Overwrites this record with `next`. Most transitions keep a name, which is moved instead of
+    /// cloned.
     #[inline(always)]
     pub(super) fn assign(&mut self, next: &Record<&BrokerId>) {
-        let (mut one, mut other) = match std::mem::replace(self, Self::Free) {
+        let (mut first, mut second) = match std::mem::replace(self, Self::Free) {
             Self::Assigning { destination } => (Some(destination), None),
             Self::Owned { owner } => (Some(owner.broker), None),
             Self::Releasing {
@@ -176,9 +177,10 @@ impl Record {
         *self = next.map(
             #[inline(always)]
             |&name| {
-                let is_it = |kept: &mut BrokerId| kept.is_clone_of(name);
-                one.take_if(is_it)
-                    .or_else(|| other.take_if(is_it))
+                let is_reusable = |old_name: &mut BrokerId| old_name.is_clone_of(name);
+                first
+                    .take_if(is_reusable)
+                    .or_else(|| second.take_if(is_reusable))
                     .unwrap_or_else(|| name.clone())
             },
         );

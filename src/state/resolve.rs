@@ -11,7 +11,7 @@ use super::offer::Offer;
 use super::record::{Record, Row, State};
 use super::rejection::Rejection;
 use super::rules::{MERGES, OFFERS};
-use super::transition::{Context, destination, is_of_offers, resolve_by, resolve_change};
+use super::transition::{Context, destination, is_offer_change, resolve_by, resolve_change};
 use super::view::{Phase, View};
 use crate::ids::{
     BrokerId, BundleId, Cuts, Epoch, Fence, Holder, KeyRange, Namespace, Position, first_repeated,
@@ -47,8 +47,8 @@ impl Resolved {
     }
 }
 
-/// Like [`resolve_entry`], but reuses a buffer for the rows. After a rejection its content means
-/// nothing.
+/// Like [`resolve_entry`], but reuses a buffer for the rows. After a rejection the buffer's content
+/// is unspecified.
 pub(crate) fn resolve_into(
     view: &impl View,
     position: Position,
@@ -70,12 +70,12 @@ pub(crate) fn resolve_into(
         } => create_namespace(view, position, (namespace, cuts.as_ref(), *applied), rows)?,
         Body::DeleteNamespace { namespace, applied } => mark_namespace(view, namespace, *applied)?,
         Body::EndNamespace { namespace } => {
-            leaders(entry)?;
+            require_epoch(entry)?;
             end_namespace(view, namespace, rows)?
         }
-        Body::LeaderStarted => Fact::LeaderStarted(leaders(entry)?),
+        Body::LeaderStarted => Fact::LeaderStarted(require_epoch(entry)?),
         Body::RaiseRules { version } => {
-            leaders(entry)?;
+            require_epoch(entry)?;
             let current = view.rules_version();
             if *version <= current {
                 return Err(Rejection::RulesNotNewer {
@@ -89,7 +89,7 @@ pub(crate) fn resolve_into(
     Ok(Some(fact))
 }
 
-/// Rejects authors whose session or epoch was followed by a newer one.
+/// Rejects an author whose session or epoch is superseded.
 fn check_author(view: &impl View, signature: Signature<'_>) -> Result<(), Rejection> {
     let Holder { broker, session } = signature.author;
     if let Some(highest) = view.session_of(broker).filter(|highest| *highest > session) {
@@ -109,7 +109,7 @@ fn check_author(view: &impl View, signature: Signature<'_>) -> Result<(), Reject
 }
 
 /// The epoch of an entry that needs one.
-fn leaders(entry: &Entry) -> Result<Epoch, Rejection> {
+fn require_epoch(entry: &Entry) -> Result<Epoch, Rejection> {
     entry.epoch.ok_or(Rejection::NoEpoch)
 }
 
@@ -120,8 +120,8 @@ fn phase_of(view: &impl View, namespace: &Namespace) -> Result<Phase, Rejection>
         })
 }
 
-/// Judges an entry of changes at `position`, like [`resolve_into`]. The changes may own their names
-/// or borrow them.
+/// Validates an entry of changes at `position`, like [`resolve_into`]. The changes may own their
+/// names or borrow them.
 pub(crate) fn resolve_changes(
     view: &impl View,
     position: Position,
@@ -138,13 +138,13 @@ pub(crate) fn resolve_changes(
         });
     }
     let has_offers = view.rules_version() >= OFFERS_SINCE && signature.epoch.is_none();
-    let merge = has_offers.then(|| Merge::of(view, changes)).flatten();
+    let merge = has_offers.then(|| Merge::detect(view, changes)).flatten();
     let mut last = None;
     for change in changes {
         let bundle: &BundleId = change.bundle.borrow();
         let namespace = bundle.namespace();
         let phase = match last {
-            Some((same, phase)) if same == namespace => phase,
+            Some((last_namespace, phase)) if last_namespace == namespace => phase,
             _ => phase_of(view, namespace)?,
         };
         last = Some((namespace, phase));
@@ -154,51 +154,51 @@ pub(crate) fn resolve_changes(
             forced: signature.epoch.is_some(),
             phase,
         };
-        let kept = view.row(bundle);
-        if kept.is_none() && change.expected == Position::ZERO && change.next.is_some() {
+        let current = view.row(bundle);
+        if current.is_none() && change.expected == Position::ZERO && change.next.is_some() {
             // Some bundle has held these keys since the namespace was created. A new bundle can
             // only come from a split.
             return Err(Rejection::Overlaps {
                 bundles: view.covering(bundle),
             });
         }
-        let after = match (kept, &change.next) {
-            (Some(kept), Some(next))
-                if merge.is_some() || has_offers && is_of_offers(kept, next) =>
+        let after = match (current, &change.next) {
+            (Some(current), Some(next))
+                if merge.is_some() || has_offers && is_offer_change(current, next) =>
             {
                 let table = if merge.is_some() { MERGES } else { OFFERS };
-                let after = resolve_by(table, Some(kept), change, context)?;
+                let after = resolve_by(table, Some(current), change, context)?;
                 if let (Some(destination), None) = (destination(next).cloned(), &merge) {
                     offers.push((bundle.clone(), Offer::Transfer { destination }));
                 }
-                after.map(|after| unless_offered(kept, after))
+                after.map(|after| keep_row_if_offer(current, after))
             }
-            _ => resolve_change(kept, change, context)?,
+            _ => resolve_change(current, change, context)?,
         };
-        let parent = kept.filter(|kept| kept.record.state() == State::Splitting);
-        let births = parent.map(|parent| births(bundle, parent, after.as_ref()));
+        let parent = current.filter(|current| current.record.state() == State::Splitting);
+        let split_children = parent.map(|parent| split_children(bundle, parent, after.as_ref()));
         rows.push((bundle.clone(), after));
-        if let Some(births) = births {
-            rows.extend(births);
+        if let Some(split_children) = split_children {
+            rows.extend(split_children);
         }
     }
     if let Some(merge) = merge {
         merge.add_to(resolved, position);
     }
-    if let Some((_, twice)) = first_repeated(resolved.rows.iter().map(|(bundle, _)| bundle)) {
+    if let Some((_, duplicate)) = first_repeated(resolved.rows.iter().map(|(bundle, _)| bundle)) {
         return Err(Rejection::DuplicateBundle {
-            bundle: twice.clone(),
+            bundle: duplicate.clone(),
         });
     }
     Ok(None)
 }
 
-/// The new row; but an offer leaves the row as it is, with a new version.
-fn unless_offered(kept: &Row, after: Row) -> Row {
+/// The new row. An offer leaves the row unchanged, except for its version.
+fn keep_row_if_offer(current: &Row, after: Row) -> Row {
     match after.record {
         Record::Assigning { .. } => Row {
             version: after.version,
-            ..kept.clone()
+            ..current.clone()
         },
         _ => after,
     }
@@ -211,8 +211,8 @@ enum Merge {
 }
 
 impl Merge {
-    /// The merge that these changes are, if they are one.
-    fn of(
+    /// Recognises the two changes of a merge.
+    fn detect(
         view: &impl View,
         changes: &[Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>],
     ) -> Option<Self> {
@@ -261,14 +261,18 @@ impl Merge {
 
 /// The children that a finished split creates. Their ranges come from the splitting record, and its
 /// source owns them.
-fn births(parent: &BundleId, kept: &Row, after: Option<&Row>) -> Vec<(BundleId, Option<Row>)> {
+fn split_children(
+    parent: &BundleId,
+    current: &Row,
+    after: Option<&Row>,
+) -> Vec<(BundleId, Option<Row>)> {
     let (
         Record::Splitting {
             source: Some(source),
             cuts,
         },
         Some(after),
-    ) = (&kept.record, after)
+    ) = (&current.record, after)
     else {
         return Vec::new();
     };
@@ -316,8 +320,8 @@ fn create_namespace(
         version: position,
         fence: Fence::default(),
     };
-    let born = bundles.into_iter();
-    rows.extend(born.map(|bundle| (bundle, Some(free.clone()))));
+    let created = bundles.into_iter();
+    rows.extend(created.map(|bundle| (bundle, Some(free.clone()))));
     Ok(Fact::NamespaceCreated(namespace.clone()))
 }
 

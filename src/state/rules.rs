@@ -8,6 +8,7 @@ use std::fmt;
 
 /// Who may make a transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[doc(alias = "Role")]
 pub enum By {
     /// Any broker.
     Anyone,
@@ -23,6 +24,7 @@ pub enum By {
 
 /// A condition on the new record, in addition to its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[doc(alias = "Condition")]
 pub enum Term {
     /// The new record names the author as holder.
     HolderIsAuthor,
@@ -230,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transition_stands_in_a_table_once() {
+    fn each_transition_has_one_rule_per_table() {
         for table in [ORDINARY, FORCED, OFFERS, MERGES] {
             for (i, rule) in table.iter().enumerate() {
                 let twins = table
@@ -243,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn the_documentation_shows_the_table() {
+    fn documentation_matches_the_rule_tables() {
         let page = include_str!("mod.rs");
         for line in markdown(&[ORDINARY, FORCED, OFFERS, MERGES]).lines() {
             assert!(

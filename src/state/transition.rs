@@ -1,4 +1,4 @@
-//! Judges one change of one bundle, by the tables in [`rules`](super::rules).
+//! Validates one change of one bundle against the tables in [`rules`](super::rules).
 
 use super::entry::Change;
 use super::record::{Record, Row, State};
@@ -8,7 +8,7 @@ use super::view::Phase;
 use crate::ids::{BrokerId, BundleId, Cuts, Fence, Holder, Position};
 use std::borrow::Borrow;
 
-/// Validates one change of a bundle whose current row is `kept`, under protocol version 1, and
+/// Validates one change of a bundle whose current row is `current`, under protocol version 1, and
 /// returns the bundle's new row. [`resolve_entry`](super::resolve_entry) handles children,
 /// namespaces and later versions.
 ///
@@ -17,19 +17,19 @@ use std::borrow::Borrow;
 /// The [`Rejection`] if the change is not allowed.
 #[inline]
 pub fn resolve_change(
-    kept: Option<&Row>,
+    current: Option<&Row>,
     change: &Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>,
     context: Context<'_>,
 ) -> Result<Option<Row>, Rejection> {
     let table = if context.forced { FORCED } else { ORDINARY };
-    resolve_by(table, kept, change, context)
+    resolve_by(table, current, change, context)
 }
 
 /// Whether a change is one of [`OFFERS`].
-pub(super) fn is_of_offers(kept: &Row, next: &Record<impl Borrow<BrokerId>>) -> bool {
-    match (kept.record.state(), next.state()) {
+pub(super) fn is_offer_change(current: &Row, next: &Record<impl Borrow<BrokerId>>) -> bool {
+    match (current.record.state(), next.state()) {
         // With another holder a newer session takes the bundle over.
-        (State::Owned, State::Owned) => holder(next) == holder(&kept.record),
+        (State::Owned, State::Owned) => holder(next) == holder(&current.record),
         (from, to) => find(OFFERS, from, to).is_some(),
     }
 }
@@ -38,17 +38,19 @@ pub(super) fn is_of_offers(kept: &Row, next: &Record<impl Borrow<BrokerId>>) -> 
 #[inline(always)]
 pub(super) fn resolve_by(
     table: &'static [Rule],
-    kept: Option<&Row>,
+    current: Option<&Row>,
     change: &Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>,
     context: Context<'_>,
 ) -> Result<Option<Row>, Rejection> {
-    let rule = judge(table, kept, change, context)
-        .map_err(|fault| fault.explain(kept, change, context))?;
-    Ok(kept.zip(change.next.as_ref()).map(|(kept, next)| Row {
-        fence: fence(kept, next, rule, context.position),
-        record: next.map(|name| name.borrow().clone()),
-        version: context.position,
-    }))
+    let rule = validate(table, current, change, context)
+        .map_err(|fault| fault.into_rejection(current, change, context))?;
+    Ok(current
+        .zip(change.next.as_ref())
+        .map(|(current, next)| Row {
+            fence: next_fence(current, next, rule, context.position),
+            record: next.map(|name| name.borrow().clone()),
+            version: context.position,
+        }))
 }
 
 /// Like [`resolve_change`] for a change with a record, but changes the row in place.
@@ -59,36 +61,39 @@ pub(crate) fn change_row(
     context: Context<'_>,
 ) -> Result<(), Fault> {
     let table = if context.forced { FORCED } else { ORDINARY };
-    let rule = judge(table, Some(row), change, context)?;
+    let rule = validate(table, Some(row), change, context)?;
     if let Some(next) = &change.next {
-        (row.fence, row.version) = (fence(row, next, rule, context.position), context.position);
+        (row.fence, row.version) = (
+            next_fence(row, next, rule, context.position),
+            context.position,
+        );
         row.record.assign(next);
     }
     Ok(())
 }
 
-/// The rule that allows a change.
+/// Returns the rule that allows a change.
 #[inline(always)]
-fn judge(
+fn validate(
     table: &'static [Rule],
-    kept: Option<&Row>,
+    current: Option<&Row>,
     change: &Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>,
     context: Context<'_>,
 ) -> Result<&'static Rule, Fault> {
-    let found = Row::version_of(kept);
+    let found = Row::version_of(current);
     if change.expected != found {
         return Err(Fault::Version);
     }
     let next = change.next.as_ref();
     let to = next.map_or(State::Init, Record::state);
-    let (Some(rule), Some(kept)) = (find(table, Row::state_of(kept), to), kept) else {
+    let (Some(rule), Some(current)) = (find(table, Row::state_of(current), to), current) else {
         return Err(Fault::Transition);
     };
-    if !speaks(rule.by, &kept.record, context.author) {
+    if !is_authorized(rule.by, &current.record, context.author) {
         return Err(Fault::Author(rule.by));
     }
     for &term in rule.terms {
-        if !holds(term, &kept.record, next, change.bundle.borrow(), context) {
+        if !meets_condition(term, &current.record, next, change.bundle.borrow(), context) {
             return Err(Fault::Term(term));
         }
     }
@@ -105,9 +110,9 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    fn explain<Broker>(
+    fn into_rejection<Broker>(
         self,
-        kept: Option<&Row>,
+        current: Option<&Row>,
         change: &Change<impl Borrow<BundleId>, Broker>,
         context: Context<'_>,
     ) -> Rejection {
@@ -116,11 +121,11 @@ impl Fault {
             Self::Version => Rejection::StaleVersion {
                 bundle,
                 expected: change.expected,
-                found: Row::version_of(kept),
+                found: Row::version_of(current),
             },
             Self::Transition => Rejection::InvalidTransition {
                 bundle,
-                from: Row::state_of(kept),
+                from: Row::state_of(current),
                 to: change.next.as_ref().map_or(State::Init, Record::state),
                 forced: context.forced,
             },
@@ -162,12 +167,12 @@ pub(super) fn destination(record: &Record<impl Borrow<BrokerId>>) -> Option<&Bro
 /// Whether the author may make the transition. The caller has checked that the epoch of a leader is
 /// not outdated.
 #[inline(always)]
-fn speaks(by: By, kept: &Record, author: Holder<&BrokerId>) -> bool {
+fn is_authorized(by: By, current: &Record, author: Holder<&BrokerId>) -> bool {
     match by {
         By::Anyone | By::Leader => true,
-        By::Destination => destination(kept) == Some(author.broker),
-        By::Source => holder(kept) == Some(author),
-        By::Successor => holder(kept).is_some_and(|holder| {
+        By::Destination => destination(current) == Some(author.broker),
+        By::Source => holder(current) == Some(author),
+        By::Successor => holder(current).is_some_and(|holder| {
             holder.broker == author.broker && holder.session < author.session
         }),
     }
@@ -175,9 +180,9 @@ fn speaks(by: By, kept: &Record, author: Holder<&BrokerId>) -> bool {
 
 /// Whether the new record meets a condition. A change without a record violates every condition.
 #[inline(always)]
-fn holds(
+fn meets_condition(
     term: Term,
-    kept: &Record,
+    current: &Record,
     next: Option<&Record<impl Borrow<BrokerId>>>,
     bundle: &BundleId,
     context: Context<'_>,
@@ -188,14 +193,14 @@ fn holds(
     let live = context.phase == Phase::Live;
     match term {
         Term::HolderIsAuthor => holder(next) == Some(context.author),
-        Term::HolderStays => holder(next) == holder(kept),
-        Term::HolderChanges => holder(next) != holder(kept),
-        Term::DestinationChanges => destination(next) != destination(kept),
-        Term::DestinationStays => destination(next) == destination(kept),
+        Term::HolderStays => holder(next) == holder(current),
+        Term::HolderChanges => holder(next) != holder(current),
+        Term::DestinationChanges => destination(next) != destination(current),
+        Term::DestinationStays => destination(next) == destination(current),
         Term::DestinationIsNotHolder => destination(next)
-            .is_none_or(|next| holder(kept).is_none_or(|holder| holder.broker != next)),
-        Term::NobodyWaits => kept.destination().is_none() || !live,
-        Term::CutsStay => cuts_of(next) == cuts_of(kept),
+            .is_none_or(|next| holder(current).is_none_or(|holder| holder.broker != next)),
+        Term::NobodyWaits => current.destination().is_none() || !live,
+        Term::CutsStay => cuts_of(next) == cuts_of(current),
         Term::CutsDivide => cuts_of(next).is_some_and(|cuts| cuts.divide(bundle.range())),
         Term::NamespaceStays => live,
         Term::NamespaceStaysIfDestination => live || next.destination().is_none(),
@@ -212,11 +217,16 @@ fn cuts_of<Broker>(record: &Record<Broker>) -> Option<&Cuts> {
 
 /// The fence of the new record. An owner that this entry chooses gets its position. An owner that
 /// was chosen earlier keeps its fence. Without an owner there is none.
-fn fence<Broker>(kept: &Row, next: &Record<Broker>, rule: &Rule, position: Position) -> Fence {
+fn next_fence<Broker>(
+    current: &Row,
+    next: &Record<Broker>,
+    rule: &Rule,
+    position: Position,
+) -> Fence {
     match next {
         Record::Assigning { .. } => Fence::at(position),
         _ if next.holder().is_none() => Fence::default(),
         _ if matches!(rule.by, By::Successor | By::Leader) => Fence::at(position),
-        _ => kept.fence,
+        _ => current.fence,
     }
 }

@@ -81,6 +81,7 @@ pub(crate) const fn advice(kind: ErrorKind) -> &'static str {
 impl Error {
     /// Converts an error of the operating system about `path`.
     #[must_use]
+    #[doc(alias = "from_io")]
     pub fn of(path: &Path, error: &io::Error) -> Self {
         let path = path.to_owned();
         match error.kind() {

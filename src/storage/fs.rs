@@ -149,12 +149,12 @@ impl Storage for FsStorage {
             .read(true)
             .write(access == Access::Write)
             .open(&path);
-        FsFile::opened(file, path)
+        FsFile::from_open_result(file, path)
     }
 
     fn create(&self, name: &str) -> Result<Arc<dyn File>, Error> {
         let path = self.dir.join(name);
-        FsFile::opened(fs::File::create_new(&path), path)
+        FsFile::from_open_result(fs::File::create_new(&path), path)
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), Error> {
@@ -179,11 +179,11 @@ impl Storage for FsStorage {
             .truncate(false)
             .open(&path)
             .map_err(|error| Error::of(&path, &error))?;
-        let began = BootClock.now();
+        let started = BootClock.now();
         let mut locked = file.try_lock();
         // A reader that asks `is_locked` holds a shared lock for a moment. That is not a writer.
         while matches!(locked, Err(fs::TryLockError::WouldBlock))
-            && BootClock.now().since(began) < PROBE_WAIT_MAX
+            && BootClock.now().since(started) < PROBE_WAIT_MAX
             && matches!(self.is_locked(), Ok(false))
         {
             std::thread::yield_now();
@@ -217,8 +217,8 @@ struct FsFile {
     file: fs::File,
     /// The path when the file was opened. A rename does not change it.
     path: PathBuf,
-    /// Guards the first failure of a sync, and is held during each. The system reports a lost write
-    /// only once, so a sync beside or after that one would report success.
+    /// Held during each sync, and keeps the first failure. The system reports a lost write only
+    /// once, so a concurrent or later sync would report success.
     synced: Mutex<Result<(), Error>>,
 }
 
@@ -228,7 +228,7 @@ impl FsFile {
         Self { file, path, synced }
     }
 
-    fn opened(file: io::Result<fs::File>, path: PathBuf) -> Result<Arc<dyn File>, Error> {
+    fn from_open_result(file: io::Result<fs::File>, path: PathBuf) -> Result<Arc<dyn File>, Error> {
         match file {
             Ok(file) => Ok(Arc::new(Self::new(file, path))),
             Err(error) => Err(Error::of(&path, &error)),
@@ -250,7 +250,7 @@ impl File for FsFile {
         while let Some(rest) = buffer.get_mut(count..).filter(|rest| !rest.is_empty()) {
             match self.file.read_at(rest, offset + count as u64) {
                 Ok(0) => break,
-                Ok(more) => count += more,
+                Ok(read) => count += read,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(Error::of(&self.path, &error)),
             }
@@ -283,7 +283,7 @@ impl File for FsFile {
     }
 
     fn check_name(&self) -> Result<(), Error> {
-        if self.with_path(names_of(&self.file))? > 0 {
+        if self.with_path(link_count(&self.file))? > 0 {
             return Ok(());
         }
         let path = self.path.clone();
@@ -291,22 +291,25 @@ impl File for FsFile {
     }
 }
 
-/// Reads how many names a file has, without reading its times. Once a process has read the times,
-/// the next write must change them. Linux then syncs the metadata of the file with its bytes, and a
-/// durable append takes half as long again.
+/// Reads a file's link count without reading its timestamps. Once a process has read them, the next
+/// write must update them. Linux then syncs the file's metadata with its data, and a durable append
+/// takes 50 % longer.
 #[cfg(target_os = "linux")]
-fn names_of(file: &fs::File) -> io::Result<u64> {
+fn link_count(file: &fs::File) -> io::Result<u64> {
     use rustix::fs::{AtFlags, StatxFlags, statx};
-    names_or_all(
+    link_count_or_fstat(
         file,
         statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::NLINK),
     )
 }
 
-/// Reads everything about the file if `statx` fails: kernels before 4.11 do not know it, and some
-/// containers forbid it.
+/// Falls back to `fstat` if `statx` fails: kernels before 4.11 lack it, and some containers forbid
+/// it.
 #[cfg(target_os = "linux")]
-fn names_or_all(file: &fs::File, found: rustix::io::Result<rustix::fs::Statx>) -> io::Result<u64> {
+fn link_count_or_fstat(
+    file: &fs::File,
+    found: rustix::io::Result<rustix::fs::Statx>,
+) -> io::Result<u64> {
     match found {
         Ok(found) => Ok(u64::from(found.stx_nlink)),
         // The width of the number depends on the CPU.
@@ -316,7 +319,7 @@ fn names_or_all(file: &fs::File, found: rustix::io::Result<rustix::fs::Statx>) -
 }
 
 #[cfg(not(target_os = "linux"))]
-fn names_of(file: &fs::File) -> io::Result<u64> {
+fn link_count(file: &fs::File) -> io::Result<u64> {
     use std::os::unix::fs::MetadataExt;
     Ok(file.metadata()?.nlink())
 }
@@ -326,7 +329,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_say_what_and_where() {
+    fn errors_name_cause_and_path() {
         let dir = tempfile::tempdir().unwrap();
         let storage = FsStorage::create(dir.path()).unwrap();
         let path = dir.path().join("a");
@@ -343,14 +346,14 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_created_with_its_parents() {
+    fn create_makes_missing_parents() {
         let dir = tempfile::tempdir().unwrap();
         let storage = FsStorage::create(dir.path().join("a/b")).unwrap();
         assert_eq!(storage.list().unwrap(), Vec::<String>::new());
     }
 
     #[test]
-    fn each_name_on_the_way_to_a_directory_becomes_durable() {
+    fn create_syncs_the_parent_of_each_new_directory() {
         let dir = tempfile::tempdir().unwrap();
         let (dir, below) = (dir.path(), dir.path().join("a/b/c"));
         let a = dir.join("a");
@@ -364,20 +367,20 @@ mod tests {
     /// As on old kernels, and in containers that forbid it.
     #[cfg(target_os = "linux")]
     #[test]
-    fn names_are_counted_without_statx() {
+    fn link_count_works_without_statx() {
         use rustix::io::Errno;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a");
         let file = fs::File::create(&path).unwrap();
         for missing in [Errno::NOSYS, Errno::PERM] {
-            assert_eq!(names_or_all(&file, Err(missing)).unwrap(), 1);
+            assert_eq!(link_count_or_fstat(&file, Err(missing)).unwrap(), 1);
         }
         fs::remove_file(path).unwrap();
-        assert_eq!(names_or_all(&file, Err(Errno::NOSYS)).unwrap(), 0);
+        assert_eq!(link_count_or_fstat(&file, Err(Errno::NOSYS)).unwrap(), 0);
     }
 
     #[test]
-    fn no_sync_succeeds_after_one_has_failed() {
+    fn sync_keeps_failing_after_one_failure() {
         let (_, pipe) = io::pipe().unwrap();
         let mut file = FsFile::new(std::os::fd::OwnedFd::from(pipe).into(), "a".into());
         let error = file.sync().unwrap_err();
@@ -386,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_has_a_name() {
+    fn full_disk_is_reported_as_full() {
         let full = fs::OpenOptions::new().write(true).open("/dev/full");
         let Ok(file) = full else { return };
         let path = PathBuf::from("/dev/full");
@@ -395,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_lock_is_free_while_a_child_still_shares_its_file() {
+    fn dropped_lock_is_released_while_a_child_shares_its_file() {
         let dir = tempfile::tempdir().unwrap();
         let storage = FsStorage::existing(dir.path()).unwrap();
         let inherited = fs::File::create(dir.path().join(LOCK)).unwrap();

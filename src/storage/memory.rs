@@ -43,16 +43,16 @@ use std::sync::Arc;
 pub struct MemoryStorage {
     shared: Arc<Mutex<Shared>>,
     path: PathBuf,
-    /// Counts the crashes and restarts before this handle was made. After the next one the handle
-    /// is dead.
-    life: u64,
+    /// The number of crashes and restarts before this handle was made. The next one invalidates the
+    /// handle.
+    generation: u64,
 }
 
 /// The state that all handles share. No other lock is taken while it is locked.
 #[derive(Debug)]
 struct Shared {
     disk: Disk,
-    life: u64,
+    generation: u64,
     is_locked: bool,
     faults: Faults,
 }
@@ -90,14 +90,14 @@ impl MemoryStorage {
     pub fn with_sector_bytes(bytes: usize) -> Self {
         let shared = Shared {
             disk: Disk::new(bytes),
-            life: 0,
+            generation: 0,
             is_locked: false,
             faults: Faults::default(),
         };
         Self {
             shared: Arc::new(Mutex::new(shared)),
             path: PathBuf::from("memory"),
-            life: 0,
+            generation: 0,
         }
     }
 
@@ -107,7 +107,7 @@ impl MemoryStorage {
     pub fn crash(&self, mut keep: impl FnMut(Unsynced<'_>) -> bool) -> Self {
         let mut shared = self.shared.lock();
         shared.disk.crash(&mut keep);
-        self.begin_life(&mut shared)
+        self.next_generation(&mut shared)
     }
 
     /// Simulates a process being killed and restarted while the machine keeps running. Nothing is
@@ -115,19 +115,19 @@ impl MemoryStorage {
     /// handles fail from then on.
     #[must_use]
     pub fn restart(&self) -> Self {
-        self.begin_life(&mut self.shared.lock())
+        self.next_generation(&mut self.shared.lock())
     }
 
-    fn begin_life(&self, shared: &mut Shared) -> Self {
+    fn next_generation(&self, shared: &mut Shared) -> Self {
         shared.faults = Faults {
             capacity: shared.faults.capacity,
             drops_pages: shared.faults.drops_pages,
             ..Faults::default()
         };
         shared.is_locked = false;
-        shared.life += 1;
+        shared.generation += 1;
         Self {
-            life: shared.life,
+            generation: shared.generation,
             ..self.clone()
         }
     }
@@ -193,51 +193,54 @@ impl MemoryStorage {
     }
 
     /// Reads from the disk, if this handle is still alive.
-    fn look<T>(&self, path: &Path, f: impl FnOnce(&Disk) -> T) -> Result<T, Error> {
+    fn read_disk<T>(&self, path: &Path, action: impl FnOnce(&Disk) -> T) -> Result<T, Error> {
         let shared = self.shared.lock();
-        if shared.life != self.life || shared.faults.is_halted() {
-            return Err(dead(path));
+        if shared.generation != self.generation || shared.faults.is_halted() {
+            return Err(process_dead_error(path));
         }
-        Ok(f(&shared.disk))
+        Ok(action(&shared.disk))
     }
 
     /// Changes the disk, unless a fault is due.
-    fn change<T>(
+    fn modify_disk<T>(
         &self,
         path: &Path,
-        f: impl FnOnce(&mut Disk, &mut Faults, Verdict) -> Result<T, Error>,
+        action: impl FnOnce(&mut Disk, &mut Faults, Outcome) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let mut shared = self.shared.lock();
         let Shared {
-            disk, life, faults, ..
+            disk,
+            generation,
+            faults,
+            ..
         } = &mut *shared;
-        if *life != self.life {
-            return Err(dead(path));
+        if *generation != self.generation {
+            return Err(process_dead_error(path));
         }
         faults.operation_count += 1;
         if faults.is_halted() {
-            return Err(dead(path));
+            return Err(process_dead_error(path));
         }
-        let verdict = if faults.fail_at == Some(faults.operation_count) {
-            Verdict::Fail(faults.fail_with.unwrap_or(ErrorKind::Other))
+        let outcome = if faults.fail_at == Some(faults.operation_count) {
+            Outcome::Fail(faults.fail_with.unwrap_or(ErrorKind::Other))
         } else {
-            Verdict::Go
+            Outcome::Succeed
         };
-        f(disk, faults, verdict)
+        action(disk, faults, outcome)
     }
 }
 
 /// Whether an operation succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    Go,
+enum Outcome {
+    Succeed,
     Fail(ErrorKind),
 }
 
-impl Verdict {
+impl Outcome {
     fn check(self, path: &Path) -> Result<(), Error> {
         match self {
-            Self::Go => Ok(()),
+            Self::Succeed => Ok(()),
             Self::Fail(kind) => Err(Error::of(path, &kind.into())),
         }
     }
@@ -249,16 +252,16 @@ impl Faults {
     }
 
     /// Decides whether this sync fails.
-    fn sync(&mut self, verdict: Verdict) -> Verdict {
+    fn sync_outcome(&mut self, outcome: Outcome) -> Outcome {
         if self.failing_syncs == 0 {
-            return verdict;
+            return outcome;
         }
         self.failing_syncs -= 1;
-        Verdict::Fail(ErrorKind::Other)
+        Outcome::Fail(ErrorKind::Other)
     }
 }
 
-fn dead(path: &Path) -> Error {
+fn process_dead_error(path: &Path) -> Error {
     Error::Io {
         path: path.to_owned(),
         kind: ErrorKind::BrokenPipe,
@@ -271,20 +274,20 @@ impl Storage for MemoryStorage {
     }
 
     fn list(&self) -> Result<Vec<String>, Error> {
-        self.look(&self.path, Disk::names)
+        self.read_disk(&self.path, Disk::names)
     }
 
     fn open(&self, name: &str, access: Access) -> Result<Arc<dyn File>, Error> {
         let path = self.path.join(name);
-        let found = self.look(&path, |disk| disk.find(name))?;
+        let found = self.read_disk(&path, |disk| disk.find(name))?;
         let inode = found.ok_or(Error::NotFound { path })?;
         Ok(self.file(inode, name, access))
     }
 
     fn create(&self, name: &str) -> Result<Arc<dyn File>, Error> {
         let path = self.path.join(name);
-        let inode = self.change(&path, |disk, _, verdict| {
-            verdict.check(&path)?;
+        let inode = self.modify_disk(&path, |disk, _, outcome| {
+            outcome.check(&path)?;
             if disk.find(name).is_some() {
                 return Err(Error::AlreadyExists { path: path.clone() });
             }
@@ -295,8 +298,8 @@ impl Storage for MemoryStorage {
 
     fn rename(&self, from: &str, to: &str) -> Result<(), Error> {
         let path = self.path.join(from);
-        self.change(&path, |disk, _, verdict| {
-            verdict.check(&path)?;
+        self.modify_disk(&path, |disk, _, outcome| {
+            outcome.check(&path)?;
             if disk.find(from).is_none() {
                 return Err(Error::NotFound { path: path.clone() });
             }
@@ -307,8 +310,8 @@ impl Storage for MemoryStorage {
 
     fn remove(&self, name: &str) -> Result<(), Error> {
         let path = self.path.join(name);
-        self.change(&path, |disk, _, verdict| {
-            verdict.check(&path)?;
+        self.modify_disk(&path, |disk, _, outcome| {
+            outcome.check(&path)?;
             if disk.find(name).is_none() {
                 return Err(Error::NotFound { path: path.clone() });
             }
@@ -318,8 +321,8 @@ impl Storage for MemoryStorage {
     }
 
     fn sync(&self) -> Result<(), Error> {
-        self.change(&self.path, |disk, faults, verdict| {
-            faults.sync(verdict).check(&self.path)?;
+        self.modify_disk(&self.path, |disk, faults, outcome| {
+            faults.sync_outcome(outcome).check(&self.path)?;
             disk.sync_names();
             Ok(())
         })
@@ -327,8 +330,8 @@ impl Storage for MemoryStorage {
 
     fn lock(&self) -> Result<Box<dyn Lock>, Error> {
         let mut shared = self.shared.lock();
-        if shared.life != self.life {
-            return Err(dead(&self.path));
+        if shared.generation != self.generation {
+            return Err(process_dead_error(&self.path));
         }
         if std::mem::replace(&mut shared.is_locked, true) {
             return Err(Error::Locked {
@@ -347,7 +350,7 @@ impl Lock for MemoryLock {}
 impl Drop for MemoryLock {
     fn drop(&mut self) {
         let mut shared = self.0.shared.lock();
-        if shared.life == self.0.life {
+        if shared.generation == self.0.generation {
             shared.is_locked = false;
         }
     }
@@ -362,79 +365,81 @@ struct MemoryFile {
 }
 
 impl MemoryFile {
-    fn change(
+    fn modify_disk(
         &self,
-        f: impl FnOnce(&mut Disk, &mut Faults, Verdict) -> Result<(), Error>,
+        action: impl FnOnce(&mut Disk, &mut Faults, Outcome) -> Result<(), Error>,
     ) -> Result<(), Error> {
         if self.access == Access::Read {
             let path = self.path.clone();
             return Err(Error::Permission { path });
         }
-        self.storage.change(&self.path, f)
+        self.storage.modify_disk(&self.path, action)
     }
 }
 
 impl File for MemoryFile {
     fn size(&self) -> Result<u64, Error> {
         self.storage
-            .look(&self.path, |disk| disk.size(self.inode) as u64)
+            .read_disk(&self.path, |disk| disk.size(self.inode) as u64)
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, Error> {
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
         self.storage
-            .look(&self.path, |disk| disk.read(self.inode, offset, buffer))
+            .read_disk(&self.path, |disk| disk.read(self.inode, offset, buffer))
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), Error> {
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
-        self.change(|disk, faults, verdict| {
+        self.modify_disk(|disk, faults, outcome| {
             let free = faults
                 .capacity
                 .map_or(usize::MAX, |capacity| capacity.saturating_sub(disk.used()));
-            // Bytes inside the existing file need no more room.
+            // Bytes inside the existing file need no more space.
             let fits = disk
                 .size(self.inode)
                 .saturating_sub(offset)
                 .saturating_add(free);
             let half = bytes.get(..bytes.len() / 2).unwrap_or_default();
-            match (verdict, bytes.get(..fits)) {
-                (Verdict::Fail(_), _) => disk.write(self.inode, offset, half),
-                (Verdict::Go, Some(part)) if part.len() < bytes.len() => {
+            match (outcome, bytes.get(..fits)) {
+                (Outcome::Fail(_), _) => disk.write(self.inode, offset, half),
+                (Outcome::Succeed, Some(part)) if part.len() < bytes.len() => {
                     disk.write(self.inode, offset, part);
                     let path = self.path.clone();
                     return Err(Error::Full { path });
                 }
-                (Verdict::Go, _) => disk.write(self.inode, offset, bytes),
+                (Outcome::Succeed, _) => disk.write(self.inode, offset, bytes),
             }
-            verdict.check(&self.path)
+            outcome.check(&self.path)
         })
     }
 
     fn set_size(&self, bytes: u64) -> Result<(), Error> {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        self.change(|disk, _, verdict| {
-            verdict.check(&self.path)?;
+        self.modify_disk(|disk, _, outcome| {
+            outcome.check(&self.path)?;
             disk.resize(self.inode, bytes);
             Ok(())
         })
     }
 
     fn sync(&self) -> Result<(), Error> {
-        self.change(|disk, faults, verdict| {
-            let verdict = faults.sync(verdict);
-            match verdict {
-                Verdict::Go => disk.sync(self.inode),
-                Verdict::Fail(_) => disk.fail_sync(self.inode, faults.drops_pages),
+        self.modify_disk(|disk, faults, outcome| {
+            let outcome = faults.sync_outcome(outcome);
+            match outcome {
+                Outcome::Succeed => disk.sync(self.inode),
+                Outcome::Fail(_) => disk.fail_sync(self.inode, faults.drops_pages),
             }
-            verdict.check(&self.path)
+            outcome.check(&self.path)
         })
     }
 
     fn check_name(&self) -> Result<(), Error> {
         let path = self.path.clone();
-        let is_named = self.storage.look(&path, |disk| disk.is_named(self.inode))?;
-        is_named.then_some(()).ok_or(Error::NotFound { path })
+        let is_linked = self
+            .storage
+            .read_disk(&path, |disk| disk.is_linked(self.inode))?;
+        is_linked.then_some(()).ok_or(Error::NotFound { path })
     }
 }
 

@@ -20,8 +20,8 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How many zeroes to write at a time. Linux caches a file in pieces as large as the writes that
-/// made it, and each later write and sync walks through its whole piece.
+/// How many zeroes to write at a time. Linux caches a file in folios as large as the writes that
+/// created them, and each later write and sync walks its whole folio.
 static ZEROES: [u8; 8 * 1024] = [0; 8 * 1024];
 
 /// How to open a file.
@@ -177,8 +177,8 @@ pub trait Lock: Send + Sync + Debug {}
 pub fn write_zeroes(file: &dyn File, start: u64, end: u64) -> Result<(), Error> {
     let mut offset = start;
     while offset < end {
-        let left = usize::try_from(end - offset).unwrap_or(usize::MAX);
-        let chunk = ZEROES.get(..left.min(ZEROES.len())).unwrap_or(&ZEROES);
+        let remaining = usize::try_from(end - offset).unwrap_or(usize::MAX);
+        let chunk = ZEROES.get(..remaining.min(ZEROES.len())).unwrap_or(&ZEROES);
         file.write_at(offset, chunk)?;
         offset += chunk.len() as u64;
     }
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     /// Tests the guarantees of both kinds of storage, with an empty directory.
-    fn conforms(storage: &dyn Storage) {
+    fn check_storage_contract(storage: &dyn Storage) {
         let file = storage.create("b").unwrap();
         assert!(matches!(
             storage.create("b"),
@@ -237,14 +237,14 @@ mod tests {
     }
 
     #[test]
-    fn memory_conforms() {
-        conforms(&MemoryStorage::new());
+    fn memory_storage_meets_the_contract() {
+        check_storage_contract(&MemoryStorage::new());
     }
 
     #[cfg(unix)]
     #[test]
-    fn real_files_conform() {
+    fn fs_storage_meets_the_contract() {
         let dir = tempfile::tempdir().unwrap();
-        conforms(&FsStorage::create(dir.path()).unwrap());
+        check_storage_contract(&FsStorage::create(dir.path()).unwrap());
     }
 }

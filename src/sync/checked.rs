@@ -1,6 +1,6 @@
-//! Locks and threads whose schedule a test controls. They have the interface of the real ones.
+//! Locks and threads that shuttle schedules, with the interface of the real ones.
 //!
-//! There is no time: a wait with a limit may end at once, as on a busy machine.
+//! Time is not modelled: a timed wait may end immediately, as on a busy machine.
 
 pub(crate) use shuttle::{
     sync::{atomic, mpsc},
@@ -13,24 +13,23 @@ use std::ops::{Deref, DerefMut};
 use std::sync::PoisonError;
 use std::time::Duration;
 
-/// Receives the next message. As there is no time, only a limit of zero ends the wait without a
-/// message.
+/// Receives the next message. Only a timeout of zero ends the wait without one.
 pub(crate) fn receive_within<T>(
-    from: &mpsc::Receiver<T>,
+    receiver: &mpsc::Receiver<T>,
     limit: Duration,
 ) -> Result<T, mpsc::RecvTimeoutError> {
     if !limit.is_zero() {
-        return from.recv_timeout(limit);
+        return receiver.recv_timeout(limit);
     }
-    from.try_recv().map_err(|error| match error {
+    receiver.try_recv().map_err(|error| match error {
         mpsc::TryRecvError::Empty => mpsc::RecvTimeoutError::Timeout,
         mpsc::TryRecvError::Disconnected => mpsc::RecvTimeoutError::Disconnected,
     })
 }
 
-/// Waits for a notification. As there is no time, the limit never ends the wait.
-pub(crate) fn wait_within<T>(on: &Condvar, guard: &mut MutexGuard<'_, T>, _limit: Duration) {
-    on.wait(guard);
+/// Waits for a notification. The timeout is ignored.
+pub(crate) fn wait_within<T>(condvar: &Condvar, guard: &mut MutexGuard<'_, T>, _limit: Duration) {
+    condvar.wait(guard);
 }
 
 /// A mutex without poisoning: a panic is handled where it happens.
@@ -45,24 +44,24 @@ impl<T> Mutex<T> {
     pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         Some(MutexGuard {
             mutex: &self.0,
-            held: Some(self.0.try_lock().ok()?),
+            inner: Some(self.0.try_lock().ok()?),
         })
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
         MutexGuard {
             mutex: &self.0,
-            held: Some(held(&self.0)),
+            inner: Some(lock_ignoring_poison(&self.0)),
         }
     }
 }
 
-fn held<T>(mutex: &sync::Mutex<T>) -> sync::MutexGuard<'_, T> {
+fn lock_ignoring_poison<T>(mutex: &sync::Mutex<T>) -> sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<T> fmt::Debug for Mutex<T> {
-    /// Leaves out the value: reading it would be a step of the schedule.
+    /// Omits the value, because locking would be a scheduling point.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Mutex")
     }
@@ -71,14 +70,14 @@ impl<T> fmt::Debug for Mutex<T> {
 /// Holds a [`Mutex`]. The inner guard is missing only while a [`Condvar`] waits.
 pub(crate) struct MutexGuard<'a, T> {
     mutex: &'a sync::Mutex<T>,
-    held: Option<sync::MutexGuard<'a, T>>,
+    inner: Option<sync::MutexGuard<'a, T>>,
 }
 
 impl<T> MutexGuard<'_, T> {
-    pub(crate) fn unlocked(guard: &mut Self, meanwhile: impl FnOnce()) {
-        drop(guard.held.take());
-        meanwhile();
-        guard.held = Some(held(guard.mutex));
+    pub(crate) fn unlocked(guard: &mut Self, action: impl FnOnce()) {
+        drop(guard.inner.take());
+        action();
+        guard.inner = Some(lock_ignoring_poison(guard.mutex));
     }
 }
 
@@ -86,15 +85,15 @@ impl<T> Deref for MutexGuard<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        let held = self.held.as_ref();
-        held.expect("a guard that is in use holds its lock")
+        let inner = self.inner.as_ref();
+        inner.expect("a guard that is in use holds its lock")
     }
 }
 
 impl<T> DerefMut for MutexGuard<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
-        let held = self.held.as_mut();
-        held.expect("a guard that is in use holds its lock")
+        let inner = self.inner.as_mut();
+        inner.expect("a guard that is in use holds its lock")
     }
 }
 
@@ -140,9 +139,9 @@ impl Condvar {
     }
 
     pub(crate) fn wait<T>(&self, guard: &mut MutexGuard<'_, T>) {
-        guard.held = guard.held.take().map(|held| {
-            let held = self.0.wait(held);
-            held.unwrap_or_else(PoisonError::into_inner)
+        guard.inner = guard.inner.take().map(|inner| {
+            let inner = self.0.wait(inner);
+            inner.unwrap_or_else(PoisonError::into_inner)
         });
     }
 

@@ -36,7 +36,7 @@ pub(crate) use std::{
 };
 
 /// Locks for reading, ahead of a writer that waits for other readers.
-fn read_again<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
+fn read_lock_recursive<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
     #[cfg(not(shuttle))]
     return lock.read_recursive();
     #[cfg(shuttle)]
@@ -46,18 +46,18 @@ fn read_again<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
 /// Receives the next message. Waits no longer than the limit.
 #[cfg(not(shuttle))]
 pub(crate) fn receive_within<T>(
-    from: &mpsc::Receiver<T>,
+    receiver: &mpsc::Receiver<T>,
     limit: std::time::Duration,
 ) -> Result<T, mpsc::RecvTimeoutError> {
-    from.recv_timeout(limit)
+    receiver.recv_timeout(limit)
 }
 
 /// Waits for a notification, but no longer than the limit.
 #[cfg(not(shuttle))]
 pub(crate) fn wait_within<T>(
-    on: &Condvar,
+    condvar: &Condvar,
     guard: &mut MutexGuard<'_, T>,
     limit: std::time::Duration,
 ) {
-    on.wait_for(guard, limit);
+    condvar.wait_for(guard, limit);
 }

@@ -1,6 +1,6 @@
 //! A reader-writer lock under which the embedder's code may run, and call back.
 
-use super::{RwLock, RwLockReadGuard, RwLockWriteGuard, read_again};
+use super::{RwLock, RwLockReadGuard, RwLockWriteGuard, read_lock_recursive};
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 
@@ -9,12 +9,12 @@ super::thread_local! {
     static HELD: RefCell<Vec<(LockId, Role)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// How a thread keeps the lock's writer from its next turn.
+/// Why the lock's writer cannot take its next step while this thread blocks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Reader,
     Writer,
-    /// It is the writer, between two turns.
+    /// The thread is the writer, between two steps.
     NextWriter,
 }
 
@@ -24,18 +24,23 @@ pub(crate) struct LockId(usize);
 
 impl LockId {
     fn role(self) -> Option<Role> {
-        let found = HELD.try_with(|all| all.borrow().iter().copied().rfind(|of| of.0 == self));
+        let found = HELD.try_with(|held| {
+            held.borrow()
+                .iter()
+                .copied()
+                .rfind(|(lock, _)| *lock == self)
+        });
         Some(found.ok()??.1)
     }
 
-    /// Panics if the thread keeps the writer from its next turn, for which it is about to block.
+    /// Panics if blocking would deadlock, because the writer needs this thread to make progress.
     pub(crate) fn check_may_wait(self) {
         if self.role().is_some() {
             reject("cannot wait for a channel inside its own `read`, listener or Placement");
         }
     }
 
-    /// The same for a future. The writer may poll one between its turns, when it wakes a task.
+    /// The same for a future. The writer may poll one between its steps, when it wakes a task.
     pub(crate) fn check_may_poll(self) {
         if self.role() != Some(Role::NextWriter) {
             self.check_may_wait();
@@ -72,7 +77,7 @@ impl<T> ReentrantLock<T> {
     /// a current reader may be waiting for.
     pub(crate) fn read_unqueued(&self) -> Guard<RwLockReadGuard<'_, T>> {
         self.check_may_read();
-        self.enter(read_again(&self.0), Role::Reader)
+        self.enter(read_lock_recursive(&self.0), Role::Reader)
     }
 
     pub(crate) fn write(&self) -> Guard<RwLockWriteGuard<'_, T>> {
@@ -92,7 +97,7 @@ impl<T> ReentrantLock<T> {
     }
 
     fn enter<G>(&self, guard: G, role: Role) -> Guard<G> {
-        let _ = HELD.try_with(|all| all.borrow_mut().push((self.id(), role)));
+        let _ = HELD.try_with(|held| held.borrow_mut().push((self.id(), role)));
         Guard(guard)
     }
 }
@@ -101,13 +106,13 @@ impl<T> ReentrantLock<T> {
     clippy::panic,
     reason = "the alternative is a deadlock of the whole broker"
 )]
-fn reject(why: &str) -> ! {
-    panic!("{why}")
+fn reject(message: &str) -> ! {
+    panic!("{message}")
 }
 
 impl<G> Drop for Guard<G> {
     fn drop(&mut self) {
-        let _ = HELD.try_with(|all| all.borrow_mut().pop());
+        let _ = HELD.try_with(|held| held.borrow_mut().pop());
     }
 }
 

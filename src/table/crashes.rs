@@ -10,9 +10,9 @@ use crate::state::{Offer, Record, Row, State};
 use std::borrow::Borrow;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Crashes(IdMap<BundleId, u32>);
+pub(super) struct CrashCounts(IdMap<BundleId, u32>);
 
-impl Crashes {
+impl CrashCounts {
     pub(super) fn get(&self, bundle: &BundleId) -> u32 {
         self.0.get(bundle).copied().unwrap_or(0)
     }
@@ -23,33 +23,42 @@ impl Crashes {
 
     /// Whether a change to this record may affect a count.
     #[inline]
-    pub(super) fn concerns(&self, bundle: &BundleId, next: &Record<impl Borrow<BrokerId>>) -> bool {
-        count_in(next).is_some() || !self.0.is_empty() && self.0.contains_key(bundle)
+    pub(super) fn is_affected_by(
+        &self,
+        bundle: &BundleId,
+        next: &Record<impl Borrow<BrokerId>>,
+    ) -> bool {
+        crash_count(next).is_some() || !self.0.is_empty() && self.0.contains_key(bundle)
     }
 
-    /// Follows a change. `before` is the bundle's previous state, with its offer.
-    pub(super) fn note(&mut self, bundle: &BundleId, before: (State, Option<&Offer>), after: &Row) {
-        if let Some(count) = count_in(&after.record) {
+    /// Updates the count for a change. `before` is the bundle's previous state, with its offer.
+    pub(super) fn record_change(
+        &mut self,
+        bundle: &BundleId,
+        before: (State, Option<&Offer>),
+        after: &Row,
+    ) {
+        if let Some(count) = crash_count(&after.record) {
             self.0.insert(bundle.clone(), count);
             return;
         }
         let (before, offer) = before;
         let was_opening =
             offer.and_then(Offer::destination).map(Destination::of) == Some(Destination::Opening);
-        let is_over = match (before, after.record.state()) {
+        let is_resolved = match (before, after.record.state()) {
             (_, State::Free | State::Deleted) => true,
             (State::Owned, State::Owned) => was_opening,
             (State::Owned, _) => !was_opening,
             _ => false,
         };
-        if is_over {
+        if is_resolved {
             self.0.remove(bundle);
         }
     }
 }
 
 #[inline]
-fn count_in(record: &Record<impl Borrow<BrokerId>>) -> Option<u32> {
+fn crash_count(record: &Record<impl Borrow<BrokerId>>) -> Option<u32> {
     match Destination::of(record.destination()?.borrow()) {
         Destination::Unassigned { crashes } if crashes > 0 => Some(crashes),
         _ => None,

@@ -1,4 +1,4 @@
-//! A single number that tells whether two tables are equal.
+//! A hash that tells whether two tables are equal.
 
 use crate::ids::{BundleId, Holder};
 use crate::state::{Facts, Offer, Phase, Record, Row};
@@ -13,7 +13,7 @@ pub struct Digest(u128);
 
 impl Digest {
     /// The digest of the facts, rows and offers together.
-    pub(super) fn of<'a>(
+    pub(super) fn compute<'a>(
         facts: &Facts,
         rows: impl Iterator<Item = (&'a BundleId, &'a Row)>,
         offers: impl Iterator<Item = (&'a BundleId, &'a Offer)>,
@@ -50,24 +50,24 @@ impl DigestHasher {
         hasher
     }
 
-    fn number(&mut self, number: u64) -> &mut Self {
+    fn write_u64(&mut self, number: u64) -> &mut Self {
         self.0.write(&number.to_le_bytes());
         self
     }
 
-    fn text(&mut self, text: &str) -> &mut Self {
-        self.number(u64::try_from(text.len()).unwrap_or(u64::MAX));
+    fn write_str(&mut self, text: &str) -> &mut Self {
+        self.write_u64(u64::try_from(text.len()).unwrap_or(u64::MAX));
         self.0.write(text.as_bytes());
         self
     }
 
-    fn holder(&mut self, holder: Option<&Holder>) -> &mut Self {
+    fn write_holder(&mut self, holder: Option<&Holder>) -> &mut Self {
         match holder {
-            None => self.number(0),
+            None => self.write_u64(0),
             Some(holder) => self
-                .number(1)
-                .text(holder.broker.as_str())
-                .number(holder.session.get()),
+                .write_u64(1)
+                .write_str(holder.broker.as_str())
+                .write_u64(holder.session.get()),
         }
     }
 
@@ -79,12 +79,14 @@ impl DigestHasher {
 fn hash_row(bundle: &BundleId, row: &Row) -> u128 {
     let mut hasher = DigestHasher::new(1);
     let range = bundle.range();
-    hasher.text(bundle.namespace().as_str());
+    hasher.write_str(bundle.namespace().as_str());
     hasher
-        .number(range.lower().into())
-        .number(range.upper().into());
-    hasher.number(row.version.get()).number(row.fence.get());
-    hasher.text(match row.record.state() {
+        .write_u64(range.lower().into())
+        .write_u64(range.upper().into());
+    hasher
+        .write_u64(row.version.get())
+        .write_u64(row.fence.get());
+    hasher.write_str(match row.record.state() {
         crate::state::State::Init => "init",
         crate::state::State::Free => "free",
         crate::state::State::Assigning => "assigning",
@@ -93,15 +95,15 @@ fn hash_row(bundle: &BundleId, row: &Row) -> u128 {
         crate::state::State::Splitting => "splitting",
         crate::state::State::Deleted => "deleted",
     });
-    hasher.holder(row.record.holder());
-    hasher.text(
+    hasher.write_holder(row.record.holder());
+    hasher.write_str(
         row.record
             .destination()
             .map_or("", |destination| destination.as_str()),
     );
     if let Record::Splitting { cuts, .. } = &row.record {
         for &cut in cuts.as_slice() {
-            hasher.number(cut.into());
+            hasher.write_u64(cut.into());
         }
     }
     hasher.finish()
@@ -109,11 +111,11 @@ fn hash_row(bundle: &BundleId, row: &Row) -> u128 {
 
 fn hash_offer(bundle: &BundleId, offer: &Offer) -> u128 {
     let mut hasher = DigestHasher::new(3);
-    hasher.text(bundle.namespace().as_str());
-    hasher.number(bundle.range().lower().into());
+    hasher.write_str(bundle.namespace().as_str());
+    hasher.write_u64(bundle.range().lower().into());
     match offer {
-        Offer::Transfer { destination } => hasher.number(0).text(destination.as_str()),
-        Offer::Merge { right } => hasher.number(1).number(right.range().upper().into()),
+        Offer::Transfer { destination } => hasher.write_u64(0).write_str(destination.as_str()),
+        Offer::Merge { right } => hasher.write_u64(1).write_u64(right.range().upper().into()),
     };
     hasher.finish()
 }
@@ -121,17 +123,17 @@ fn hash_offer(bundle: &BundleId, offer: &Offer) -> u128 {
 fn hash_facts(facts: &Facts) -> u128 {
     let mut hasher = DigestHasher::new(2);
     hasher
-        .number(facts.epoch.get())
-        .number(facts.floor.get())
-        .number(facts.rules_version.into());
+        .write_u64(facts.epoch.get())
+        .write_u64(facts.floor.get())
+        .write_u64(facts.rules_version.into());
     for (namespace, phase) in &facts.namespaces {
-        hasher.text(namespace.as_str()).number(match phase {
+        hasher.write_str(namespace.as_str()).write_u64(match phase {
             Phase::Live => 0,
             Phase::BeingDeleted => 1,
         });
     }
     for (broker, session) in &facts.sessions {
-        hasher.text(broker.as_str()).number(session.get());
+        hasher.write_str(broker.as_str()).write_u64(session.get());
     }
     hasher.finish()
 }

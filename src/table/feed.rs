@@ -1,7 +1,7 @@
 //! Reads a log for a table: snapshots where entries were trimmed, entries everywhere else.
 
 use super::error::Error;
-use super::fold::{OnChange, Replaying, Table, Tally};
+use super::fold::{OnChange, ReplayState, Table, Tally};
 use super::rows::SlotHints;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Position};
@@ -29,14 +29,14 @@ impl Table {
             mut rows,
         } = snapshot;
         let mut failure = None;
-        let good_rows = std::iter::from_fn(|| match rows.next()? {
+        let valid_rows = std::iter::from_fn(|| match rows.next()? {
             Ok(row) => Some(row),
             Err(error) => {
                 failure = Some(error);
                 None
             }
         });
-        let table = Self::from_snapshot(horizon, facts, good_rows);
+        let table = Self::from_snapshot(horizon, facts, valid_rows);
         match failure {
             Some(error) => Err(error.into()),
             None => table?.with_offers(rows.into_offers()),
@@ -82,13 +82,13 @@ pub struct Feed {
     /// None until it is opened, and after it fell behind.
     tail: Option<Box<dyn Tail>>,
     /// Whether the existing entries must still be gathered into one table.
-    gathers: bool,
+    must_gather: bool,
     /// The gathered items that were not returned yet.
     gathered: VecDeque<FeedItem>,
     hints: SlotHints,
     read_ahead: ReadAhead,
     /// How many CPUs a replay leaves to other work.
-    pub(crate) spared: usize,
+    pub(crate) reserved_cpus: usize,
     tally: Tally,
 }
 
@@ -106,7 +106,7 @@ pub enum Replay {
 }
 
 /// What was read: the table of a snapshot, or an item of the tail.
-enum Next<T> {
+enum ReadOutcome<T> {
     Jump(Box<Table>),
     Tail(T),
 }
@@ -120,11 +120,11 @@ impl Feed {
             log,
             next,
             tail: None,
-            gathers: false,
+            must_gather: false,
             gathered: VecDeque::new(),
             hints: SlotHints::default(),
             read_ahead: ReadAhead::default(),
-            spared: 0,
+            reserved_cpus: 0,
             tally: Tally::default(),
         }
     }
@@ -134,7 +134,7 @@ impl Feed {
     #[must_use]
     pub fn gathered(log: Arc<dyn EventLog>) -> Self {
         Self {
-            gathers: true,
+            must_gather: true,
             ..Self::new(log, Position::ZERO.next())
         }
     }
@@ -220,46 +220,46 @@ impl Feed {
         on_member: &mut dyn FnMut(Position, &Member),
     ) -> Result<Replay, Error> {
         let (mut entries, mut read_to, mut applied) = (0, table.next(), Ok(()));
-        let mut replaying = Replaying {
+        let mut replay_state = ReplayState {
             hints: std::mem::take(&mut self.hints),
             tally: self.tally,
             on_change,
         };
         let mut read_ahead = std::mem::take(&mut self.read_ahead);
-        read_ahead.spared = self.spared;
-        let mut take = |position: Position, replayed: Replayed<'_>| {
+        read_ahead.reserved_cpus = self.reserved_cpus;
+        let mut visit = |position: Position, replayed: Replayed<'_>| {
             read_to = replayed.end(position);
-            let wanted = replayed.within(position, table.next()..end);
-            if let (Ok(()), Some((position, replayed))) = (&applied, wanted) {
+            let in_range = replayed.within(position, table.next()..end);
+            if let (Ok(()), Some((position, replayed))) = (&applied, in_range) {
                 if let Replayed::Payload(Payload::Member(member)) = replayed {
                     on_member(position, member);
                 }
                 entries += replayed.entry_count();
-                applied = table.replay(&mut replaying, position, replayed);
+                applied = table.replay(&mut replay_state, position, replayed);
             }
         };
         let read = self.read(|tail| {
-            if read_ahead.replay(tail, end, &mut take)? {
+            if read_ahead.replay(tail, end, &mut visit)? {
                 return Ok(None);
             }
             let item = tail.next(limit)?;
             if let Some(TailItem::Payload { position, payload }) = &item {
-                take(*position, Replayed::Payload(payload));
+                visit(*position, Replayed::Payload(payload));
                 return Ok(None);
             }
             Ok(Some(item.map_or(Replay::Nothing, |_| Replay::CaughtUp)))
         });
-        if let Ok(Some(Next::Jump(snapshot))) = read {
-            let is_wanted = replaying.on_change.is_some();
-            let rows = is_wanted.then(|| table.difference(&snapshot));
-            replaying.report(snapshot.next().previous(), rows);
+        if let Ok(Some(ReadOutcome::Jump(snapshot))) = read {
+            let reports_changes = replay_state.on_change.is_some();
+            let rows = reports_changes.then(|| table.difference(&snapshot));
+            replay_state.report(snapshot.next().previous(), rows);
             (*table, self.tally) = (*snapshot, Tally::default());
             return Ok(Replay::Jumped);
         }
-        self.tally = replaying.tally;
-        let has_caught_up = matches!(read, Ok(Some(Next::Tail(Some(_)))));
+        self.tally = replay_state.tally;
+        let has_caught_up = matches!(read, Ok(Some(ReadOutcome::Tail(Some(_)))));
         if !has_caught_up {
-            (self.hints, self.read_ahead) = (replaying.hints, read_ahead);
+            (self.hints, self.read_ahead) = (replay_state.hints, read_ahead);
         }
         self.next = table.next();
         if read_to > self.next || read.is_err() {
@@ -268,13 +268,13 @@ impl Feed {
         }
         applied?;
         Ok(match read? {
-            Some(Next::Tail(Some(end))) => end,
+            Some(ReadOutcome::Tail(Some(end))) => end,
             _ => Replay::Read(entries),
         })
     }
 
-    /// Gathers the existing entries into one table. If an error occurs, the next read meets it
-    /// again.
+    /// Folds the existing entries into one table. An error is dropped here, and recurs at the next
+    /// read.
     fn gather(&mut self) {
         let (mut table, mut members) = (Table::default(), Vec::new());
         let start = table.next();
@@ -288,7 +288,7 @@ impl Feed {
                 members.push(TailItem::Payload { position, payload });
             };
             match self.replay_with(&mut table, end, Duration::ZERO, None, &mut on_member) {
-                // Later records may lie below the snapshot, and outdate these.
+                // The snapshot may cover later records that supersede these.
                 Ok(Replay::Jumped) => members.clear(),
                 Ok(Replay::Read(_)) => {}
                 last => break last,
@@ -312,17 +312,17 @@ impl Feed {
 
     fn next_item(
         &mut self,
-        ask: impl FnOnce(&mut dyn Tail) -> Result<Option<TailItem>, ReadError>,
+        read_next: impl FnOnce(&mut dyn Tail) -> Result<Option<TailItem>, ReadError>,
     ) -> Result<Option<FeedItem>, Error> {
-        if std::mem::take(&mut self.gathers) {
+        if std::mem::take(&mut self.must_gather) {
             self.gather();
         }
         if let Some(item) = self.gathered.pop_front() {
             return Ok(Some(item));
         }
-        let item = match self.read(ask)? {
-            Some(Next::Jump(table)) => return Ok(Some(FeedItem::Jump(table))),
-            Some(Next::Tail(item)) => item,
+        let item = match self.read(read_next)? {
+            Some(ReadOutcome::Jump(table)) => return Ok(Some(FeedItem::Jump(table))),
+            Some(ReadOutcome::Tail(item)) => item,
             None => None,
         };
         if let Some(TailItem::Payload { position, .. }) = &item {
@@ -333,30 +333,30 @@ impl Feed {
 
     fn read<T>(
         &mut self,
-        ask: impl FnOnce(&mut dyn Tail) -> Result<T, ReadError>,
-    ) -> Result<Option<Next<T>>, Error> {
+        read_next: impl FnOnce(&mut dyn Tail) -> Result<T, ReadError>,
+    ) -> Result<Option<ReadOutcome<T>>, Error> {
         if self.tail.is_none()
-            && let Some(table) = self.connect()?
+            && let Some(table) = self.open_tail()?
         {
-            return Ok(Some(Next::Jump(table)));
+            return Ok(Some(ReadOutcome::Jump(table)));
         }
         let Some(tail) = &mut self.tail else {
             return Ok(None);
         };
-        match ask(tail.as_mut()) {
-            Ok(read) => Ok(Some(Next::Tail(read))),
+        match read_next(tail.as_mut()) {
+            Ok(read) => Ok(Some(ReadOutcome::Tail(read))),
             Err(ReadError::Trimmed { .. }) => {
                 self.tail = None;
-                Ok(self.connect()?.map(Next::Jump))
+                Ok(self.open_tail()?.map(ReadOutcome::Jump))
             }
             Err(error) => Err(error.into()),
         }
     }
 
     /// Opens the tail, or returns the table of a snapshot from which to continue.
-    fn connect(&mut self) -> Result<Option<Box<Table>>, Error> {
-        let from_the_beginning = self.next <= Position::ZERO.next();
-        if from_the_beginning && let Some(jump) = self.jump()? {
+    fn open_tail(&mut self) -> Result<Option<Box<Table>>, Error> {
+        let is_at_start = self.next <= Position::ZERO.next();
+        if is_at_start && let Some(jump) = self.load_newer_snapshot()? {
             return Ok(Some(jump));
         }
         match self.log.tail(self.next) {
@@ -365,7 +365,7 @@ impl Feed {
                 Ok(None)
             }
             // A snapshot is published before its entries are trimmed, so there must be a newer one.
-            Err(ReadError::Trimmed { horizon }) => match self.jump()? {
+            Err(ReadError::Trimmed { horizon }) => match self.load_newer_snapshot()? {
                 Some(jump) => Ok(Some(jump)),
                 None => Err(Error::SnapshotBehind {
                     horizon: self.next,
@@ -377,7 +377,7 @@ impl Feed {
     }
 
     /// Loads the newest snapshot if its horizon is above the position reached so far.
-    fn jump(&mut self) -> Result<Option<Box<Table>>, Error> {
+    fn load_newer_snapshot(&mut self) -> Result<Option<Box<Table>>, Error> {
         let newest = self.log.snapshot()?;
         let Some(source) = newest.filter(|source| source.horizon() > self.next) else {
             return Ok(None);

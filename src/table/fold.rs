@@ -5,9 +5,9 @@ mod replay;
 mod view;
 
 pub use replay::Tally;
-pub(super) use replay::{OnChange, Replaying};
+pub(super) use replay::{OnChange, ReplayState};
 
-use super::crashes::Crashes;
+use super::crashes::CrashCounts;
 use super::digest::Digest;
 use super::error::Error;
 use super::index::Indexes;
@@ -53,7 +53,7 @@ pub struct Table {
     sessions: IdMap<BrokerId, SessionToken>,
     rows: Rows,
     offers: IdMap<BundleId, Offer>,
-    crashes: Crashes,
+    crashes: CrashCounts,
     /// Built on first use, then kept up to date.
     indexes: OnceLock<Indexes>,
     /// A reused buffer for the rows that an entry changes.
@@ -73,8 +73,8 @@ pub struct Applied {
     pub fact: Option<Fact>,
 }
 
-/// The change beside the rows, or why nothing changes.
-type Ruling = Result<Option<Fact>, Rejection>;
+/// The change to the metadata, if any, or why the entry is rejected.
+type Resolution = Result<Option<Fact>, Rejection>;
 
 /// A row before and after a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl Default for Table {
             rows: Rows::default(),
             indexes: OnceLock::new(),
             offers: IdMap::default(),
-            crashes: Crashes::default(),
+            crashes: CrashCounts::default(),
             resolved: Resolved::default(),
             next: Position::ZERO.next(),
         }
@@ -117,7 +117,7 @@ impl Table {
         facts: Facts,
         rows: impl IntoIterator<Item = (BundleId, Row)>,
     ) -> Result<Self, Error> {
-        check_rules(facts.rules_version)?;
+        check_protocol_version(facts.rules_version)?;
         let mut table = Self {
             sessions: facts.sessions.clone().into_iter().collect(),
             facts,
@@ -134,7 +134,7 @@ impl Table {
             if row.version >= horizon {
                 return Err(Error::FromTheFuture { bundle });
             }
-            table.note_crashes(&bundle, &row);
+            table.update_crash_count(&bundle, &row);
             table.rows.place(bundle, row);
         }
         let found = table.rows.index_all();
@@ -146,9 +146,9 @@ impl Table {
     /// Adds the offers of a snapshot to its rows.
     pub(super) fn with_offers(mut self, offers: BTreeMap<BundleId, Offer>) -> Result<Self, Error> {
         let has_offers = self.facts.rules_version >= OFFERS_SINCE;
-        let is_stray =
+        let is_invalid =
             |bundle: &&BundleId| !has_offers || Row::state_of(self.get(bundle)) != State::Owned;
-        if let Some(bundle) = offers.keys().find(is_stray).cloned() {
+        if let Some(bundle) = offers.keys().find(is_invalid).cloned() {
             return Err(Error::StrayOffer { bundle });
         }
         self.offers = offers.into_iter().collect();
@@ -193,28 +193,28 @@ impl Table {
         position: Position,
         entry: &Entry,
         changes: Option<&mut Vec<RowChange>>,
-    ) -> Result<Option<Ruling>, Error> {
+    ) -> Result<Option<Resolution>, Error> {
         self.fold(position, entry.signature(), changes, |table, rows| {
             resolve_into(table, position, entry, rows)
         })
     }
 
-    /// Applies an entry that `resolve` judges. Returns the change beside the rows, or why nothing
-    /// changes. If `changes` is given, adds the changed rows to it.
+    /// Applies an entry that `resolve` validates. If `changes` is given, adds the changed rows to
+    /// it.
     fn fold(
         &mut self,
         position: Position,
         signature: Signature<'_>,
         mut changes: Option<&mut Vec<RowChange>>,
-        resolve: impl FnOnce(&Self, &mut Resolved) -> Ruling,
-    ) -> Result<Option<Ruling>, Error> {
+        resolve: impl FnOnce(&Self, &mut Resolved) -> Resolution,
+    ) -> Result<Option<Resolution>, Error> {
         if position < self.next {
             return Ok(None);
         }
         let mut resolved = std::mem::take(&mut self.resolved);
         let verdict = resolve(self, &mut resolved);
         if let Ok(Some(Fact::RulesRaised(version))) = &verdict {
-            check_rules(*version)?;
+            check_protocol_version(*version)?;
         }
         self.next = position.next();
         self.note_author(signature);
@@ -228,21 +228,21 @@ impl Table {
         let removes = resolved.rows.iter().any(|(_, row)| row.is_none());
         self.facts.apply(position, fact.as_ref(), removes);
         if let Some(fact) = &fact {
-            self.begin(fact);
+            self.apply_fact_before_rows(fact);
         }
         for (bundle, after) in resolved.rows.drain(..) {
             if let Some(after) = &after {
-                self.note_crashes(&bundle, after);
+                self.update_crash_count(&bundle, after);
             }
             if !self.offers.is_empty() {
                 self.offers.remove(&bundle);
             }
             let Some(changes) = &mut changes else {
-                self.set(&bundle, after);
+                self.set_row(&bundle, after);
                 continue;
             };
             changes.push(RowChange {
-                before: self.set(&bundle, after.clone()),
+                before: self.set_row(&bundle, after.clone()),
                 bundle,
                 after,
             });
@@ -252,12 +252,12 @@ impl Table {
         Ok(Some(Ok(fact)))
     }
 
-    /// Follows the count of crashes, before a row is replaced.
+    /// Updates the count of crashes. Call it before the row is replaced.
     #[inline]
-    fn note_crashes(&mut self, bundle: &BundleId, after: &Row) {
-        if self.crashes.concerns(bundle, &after.record) {
+    fn update_crash_count(&mut self, bundle: &BundleId, after: &Row) {
+        if self.crashes.is_affected_by(bundle, &after.record) {
             let before = Row::state_of(self.get(bundle));
-            (self.crashes).note(bundle, (before, self.offers.get(bundle)), after);
+            (self.crashes).record_change(bundle, (before, self.offers.get(bundle)), after);
         }
     }
 
@@ -280,7 +280,7 @@ impl Table {
     }
 
     /// Applies the part of a fact that must come before its rows.
-    fn begin(&mut self, fact: &Fact) {
+    fn apply_fact_before_rows(&mut self, fact: &Fact) {
         match fact {
             Fact::NamespaceCreated(namespace) => {
                 self.rows.set_phase(namespace, Some(Phase::Live));
@@ -291,7 +291,7 @@ impl Table {
             Fact::NamespaceMarked(namespace) => {
                 self.rows.set_phase(namespace, Some(Phase::BeingDeleted));
             }
-            // Its ranges go at once, and not one by one with its rows.
+            // Removes all its ranges at once, which is faster than row by row.
             Fact::NamespaceEnded(namespace) => self.rows.set_phase(namespace, None),
             Fact::LeaderStarted(_) | Fact::RulesRaised(_) => {}
         }
@@ -305,17 +305,18 @@ impl Table {
     /// A hash of the whole table. Equal tables have equal digests.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        Digest::of(&self.facts, self.rows.all(), self.offers.iter())
+        Digest::compute(&self.facts, self.rows.all(), self.offers.iter())
     }
 
     /// The net changes from this table to a later one: first the removed rows, then the changed and
     /// new ones, each by namespace and range.
     #[must_use]
+    #[doc(alias = "diff")]
     pub fn difference(&self, later: &Self) -> Vec<RowChange> {
-        let gone = self
+        let removed = self
             .rows()
             .filter(|(bundle, _)| later.get(bundle).is_none());
-        let gone = gone.map(|(bundle, row)| RowChange {
+        let removed = removed.map(|(bundle, row)| RowChange {
             bundle: bundle.clone(),
             before: Some(row.clone()),
             after: None,
@@ -328,7 +329,7 @@ impl Table {
             before: self.get(bundle).cloned(),
             after: Some(row.clone()),
         });
-        gone.chain(changed).collect()
+        removed.chain(changed).collect()
     }
 
     /// Checks that the bundles of every namespace, except deleted ones, partition its key space
@@ -337,6 +338,7 @@ impl Table {
     /// # Errors
     ///
     /// [`Error::NotWhole`] for the first namespace where they do not.
+    #[doc(alias = "check_partition")]
     pub fn check_whole(&self) -> Result<(), Error> {
         for namespace in self.facts.namespaces.keys() {
             let not_whole = |key| Error::NotWhole {
@@ -361,7 +363,7 @@ impl Table {
     }
 
     /// Sets or removes a row, and returns the one before.
-    fn set(&mut self, bundle: &BundleId, row: Option<Row>) -> Option<Row> {
+    fn set_row(&mut self, bundle: &BundleId, row: Option<Row>) -> Option<Row> {
         let (slot, before) = match (self.rows.slot(bundle), row) {
             (Some(slot), Some(row)) => {
                 (slot, Some(std::mem::replace(self.rows.row_mut(slot)?, row)))
@@ -378,7 +380,7 @@ impl Table {
     }
 }
 
-fn check_rules(version: u32) -> Result<(), Error> {
+fn check_protocol_version(version: u32) -> Result<(), Error> {
     if version > RULES_VERSION {
         return Err(Error::NewerRules {
             version,

@@ -1,76 +1,76 @@
-//! Indexes of rows, so that no duty has to scan the table.
+//! Secondary indexes, so that no lookup has to scan the table.
 
 use super::slots::SlotId;
 use crate::ids::{BrokerId, Holder, IdMap};
 use crate::state::{Row, State};
 use std::hash::Hash;
 
-/// Finds rows by holder, by destination, and by what is unfinished about them.
+/// Finds rows by holder, by destination, and by unfinished state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Indexes {
-    pub(super) held: Sets<Holder>,
-    pub(super) destined: Sets<BrokerId>,
+    pub(super) by_holder: SlotSets<Holder>,
+    pub(super) by_destination: SlotSets<BrokerId>,
     /// The rows in the middle of a change.
     in_flight: Vec<SlotId>,
     /// The deleted rows, which wait for their removal.
     deleted: Vec<SlotId>,
-    /// The places in these two.
-    unfinished: Places,
+    /// The index of each slot in `in_flight` or `deleted`.
+    unfinished: SetIndexes,
 }
 
-/// The place of each slot in its set. A slot is in at most one set.
+/// The index of each slot in its set. A slot is in at most one set.
 ///
-/// If a slot is removed, the last one takes its place. So the order in a set means nothing, and
-/// depends on when the sets were built.
+/// Removal swaps the last slot in. So the order in a set is arbitrary, and depends on when the sets
+/// were built.
 #[derive(Clone, Debug, Default)]
-struct Places(Vec<u32>);
+struct SetIndexes(Vec<u32>);
 
-impl Places {
+impl SetIndexes {
     fn insert(&mut self, set: &mut Vec<SlotId>, slot: SlotId) {
         let index = slot as usize;
         if index >= self.0.len() {
             self.0.resize(index + 1, 0);
         }
-        if let Some(place) = self.0.get_mut(index) {
-            *place = set.len() as u32;
+        if let Some(index_in_set) = self.0.get_mut(index) {
+            *index_in_set = set.len() as u32;
         }
         set.push(slot);
     }
 
     fn remove(&mut self, set: &mut Vec<SlotId>, slot: SlotId) {
-        let Some(&place) = self.0.get(slot as usize) else {
+        let Some(&index_in_set) = self.0.get(slot as usize) else {
             return;
         };
         assert_eq!(
-            set.swap_remove(place as usize),
+            set.swap_remove(index_in_set as usize),
             slot,
-            "a slot is in its place"
+            "a slot is at its recorded index"
         );
-        if let Some(&moved) = set.get(place as usize)
-            && let Some(its) = self.0.get_mut(moved as usize)
+        if let Some(&moved) = set.get(index_in_set as usize)
+            && let Some(moved_index) = self.0.get_mut(moved as usize)
         {
-            *its = place;
+            *moved_index = index_in_set;
         }
     }
 }
 
 /// Sets of slots, by key. Empty sets are removed.
 #[derive(Clone, Debug)]
-pub(super) struct Sets<K> {
+pub(super) struct SlotSets<K> {
     sets: IdMap<K, Vec<SlotId>>,
-    places: Places,
+    indexes: SetIndexes,
 }
 
-impl<K> Default for Sets<K> {
+impl<K> Default for SlotSets<K> {
     fn default() -> Self {
         Self {
             sets: IdMap::default(),
-            places: Places::default(),
+            indexes: SetIndexes::default(),
         }
     }
 }
 
-impl<K: Eq + Hash + Clone> Sets<K> {
+impl<K: Eq + Hash + Clone> SlotSets<K> {
     pub(super) fn get(&self, key: &K) -> &[SlotId] {
         self.sets.get(key).map_or(&[], Vec::as_slice)
     }
@@ -81,14 +81,14 @@ impl<K: Eq + Hash + Clone> Sets<K> {
     }
 
     /// Moves a slot from the set of one key to that of another.
-    fn shift(&mut self, slot: SlotId, before: Option<&K>, after: Option<&K>) {
+    fn move_slot(&mut self, slot: SlotId, before: Option<&K>, after: Option<&K>) {
         if before == after {
             return;
         }
         if let Some(key) = before
             && let Some(set) = self.sets.get_mut(key)
         {
-            self.places.remove(set, slot);
+            self.indexes.remove(set, slot);
             if set.is_empty() {
                 self.sets.remove(key);
             }
@@ -98,7 +98,7 @@ impl<K: Eq + Hash + Clone> Sets<K> {
                 Some(set) => set,
                 None => self.sets.entry(key.clone()).or_default(),
             };
-            self.places.insert(set, slot);
+            self.indexes.insert(set, slot);
         }
     }
 }
@@ -120,9 +120,10 @@ impl Indexes {
         fn destination(row: Option<&Row>) -> Option<&BrokerId> {
             row?.record.destination()
         }
-        self.held.shift(slot, holder(before), holder(after));
-        self.destined
-            .shift(slot, destination(before), destination(after));
+        self.by_holder
+            .move_slot(slot, holder(before), holder(after));
+        self.by_destination
+            .move_slot(slot, destination(before), destination(after));
         let (before, after) = (Row::state_of(before), Row::state_of(after));
         if before.is_in_flight() && after.is_in_flight() {
             return;

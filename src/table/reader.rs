@@ -67,8 +67,8 @@ pub enum ReaderEvent {
 pub struct Reader {
     feed: Feed,
     table: Table,
-    /// Why it can never continue: it read an entry that it must not apply.
-    fault: Option<Error>,
+    /// Set once it has read an entry that it must not apply. It never continues.
+    fatal_error: Option<Error>,
 }
 
 impl Reader {
@@ -79,7 +79,7 @@ impl Reader {
         Self {
             feed: Feed::new(log, table.next()),
             table,
-            fault: None,
+            fatal_error: None,
         }
     }
 
@@ -117,15 +117,15 @@ impl Reader {
 
     fn read(
         &mut self,
-        ask: impl Fn(&mut Feed) -> Result<Option<FeedItem>, Error>,
+        read_next: impl Fn(&mut Feed) -> Result<Option<FeedItem>, Error>,
     ) -> Result<Option<ReaderEvent>, Error> {
-        if let Some(fault) = &self.fault {
-            return Err(fault.clone());
+        if let Some(fatal_error) = &self.fatal_error {
+            return Err(fatal_error.clone());
         }
         // Repeats only after an entry that was applied before.
-        while let Some(item) = ask(&mut self.feed)? {
+        while let Some(item) = read_next(&mut self.feed)? {
             let event = self.table.take_item(item);
-            match event.inspect_err(|error| self.fault = Some(error.clone()))? {
+            match event.inspect_err(|error| self.fatal_error = Some(error.clone()))? {
                 Some(event) => return Ok(Some(event)),
                 None => continue,
             }
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_goes_on_at_the_snapshot_wherever_it_was() {
+    fn lagging_reader_jumps_to_the_snapshot() {
         let (log, epoch) = log();
         create(&log, "t/kept");
         create(&log, "t/dropped");
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_stops_for_good_before_rules_that_it_does_not_know() {
+    fn reader_stops_permanently_at_unknown_protocol_version() {
         let (log, epoch) = log();
         let raised = append(&log, Some(epoch), Body::RaiseRules { version: 3 });
         create(&log, "t/n");

@@ -25,44 +25,54 @@ const _: () = assert!(
 );
 
 /// How many slots a block has.
-const BLOCK: usize = 1024;
+const BLOCK_SLOTS: usize = 1024;
 
 impl Slots {
     /// How many slots there are, including vacant ones.
     pub(super) fn len(&self) -> usize {
-        let full = self.0.len().saturating_sub(1) * BLOCK;
+        let full = self.0.len().saturating_sub(1) * BLOCK_SLOTS;
         full + self.0.last().map_or(0, Vec::len)
     }
 
     /// The row in a slot.
     pub(super) fn get(&self, slot: SlotId) -> Option<&(BundleId, Row)> {
         let slot = slot as usize;
-        self.0.get(slot / BLOCK)?.get(slot % BLOCK)?.0.as_ref()
+        self.0
+            .get(slot / BLOCK_SLOTS)?
+            .get(slot % BLOCK_SLOTS)?
+            .0
+            .as_ref()
     }
 
-    /// Begins to bring a slot into the CPU cache.
+    /// Prefetches a slot.
     #[inline]
     pub(super) fn prefetch(&self, slot: SlotId) {
         let slot = slot as usize;
-        if let Some(block) = self.0.get(slot / BLOCK) {
-            prefetch_index(block, slot % BLOCK);
+        if let Some(block) = self.0.get(slot / BLOCK_SLOTS) {
+            prefetch_index(block, slot % BLOCK_SLOTS);
         }
     }
 
     /// The content of a slot, which may be vacant.
     pub(super) fn get_mut(&mut self, slot: SlotId) -> Option<&mut Option<(BundleId, Row)>> {
         let slot = slot as usize;
-        Some(&mut self.0.get_mut(slot / BLOCK)?.get_mut(slot % BLOCK)?.0)
+        Some(
+            &mut self
+                .0
+                .get_mut(slot / BLOCK_SLOTS)?
+                .get_mut(slot % BLOCK_SLOTS)?
+                .0,
+        )
     }
 
     /// Adds a slot with a row.
     pub(super) fn push(&mut self, bundle: BundleId, row: Row) -> Option<SlotId> {
         let slot = SlotId::try_from(self.len()).ok()?;
         match self.0.last() {
-            Some(block) if block.len() < BLOCK => {}
+            Some(block) if block.len() < BLOCK_SLOTS => {}
             // Most tables are small, so the first block starts empty.
             None => self.0.push(Vec::new()),
-            Some(_) => self.0.push(Vec::with_capacity(BLOCK)),
+            Some(_) => self.0.push(Vec::with_capacity(BLOCK_SLOTS)),
         }
         self.0.last_mut()?.push(Slot(Some((bundle, row))));
         Some(slot)

@@ -23,7 +23,7 @@ use crate::state::Entry;
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Times {
-    /// Positions and times, both growing.
+    /// Positions and times, both increasing.
     known: Vec<(Position, UnixTime)>,
 }
 
@@ -39,7 +39,7 @@ impl Times {
     /// the last known one comes from a slow clock and is ignored.
     pub fn note(&mut self, position: Position, time: UnixTime) {
         let last = self.known.last();
-        if last.is_none_or(|(at, known)| *at < position && *known < time) {
+        if last.is_none_or(|(last, known)| *last < position && *known < time) {
             self.known.push((position, time));
         }
     }
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_position_has_the_time_of_the_last_entry_up_to_it() {
+    fn position_has_the_latest_preceding_timestamp() {
         let mut times = Times::default();
         // The clock of the third author is slow.
         for (position, time) in [(5, 100), (6, 100), (9, 40), (10, 103)] {

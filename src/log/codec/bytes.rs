@@ -1,4 +1,4 @@
-//! Turns stored values into bytes and back. No other file names bincode.
+//! Serializes the stored types. No other file uses bincode.
 
 use super::error::Error;
 use crate::log::ENTRY_BYTES_MAX;
@@ -31,10 +31,10 @@ pub(crate) fn to_bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
 pub(super) fn write_bytes<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), Error> {
     let written = bincode::serde::encode_into_std_write(value, bytes, CONFIG);
     // The limit in the configuration only applies to decoding.
-    within_limit(written.map_err(|_| Error::Malformed)?)
+    check_size(written.map_err(|_| Error::Malformed)?)
 }
 
-fn within_limit(bytes: usize) -> Result<(), Error> {
+fn check_size(bytes: usize) -> Result<(), Error> {
     if bytes > ENTRY_BYTES_MAX {
         return Err(Error::TooLarge {
             bytes,
@@ -51,7 +51,7 @@ fn within_limit(bytes: usize) -> Result<(), Error> {
 /// [`Error`] for all other bytes. Never panics, and never takes more memory than a value of
 /// [`ENTRY_BYTES_MAX`] can need.
 pub(crate) fn from_bytes<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Result<T, Error> {
-    within_limit(bytes.len())?;
+    check_size(bytes.len())?;
     let (value, consumed) =
         bincode::serde::decode_from_slice(bytes, CONFIG).map_err(|_| Error::Malformed)?;
     if consumed != bytes.len() {
@@ -65,13 +65,13 @@ pub(crate) fn from_bytes<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Resul
     Ok(value)
 }
 
-/// How many bytes [`to_bytes`] writes for a value. Decoded bytes are in the one valid encoding
-/// exactly if their number is the same.
+/// How many bytes [`to_bytes`] writes for a value. Input is canonical exactly if it has this
+/// length.
 ///
-/// In this format only integers have several encodings: one byte, or a mark and two, four or eight
-/// bytes. Each tag, length and number is such an integer or has a fixed width, and texts follow
-/// their lengths unchanged. So two encodings of one value differ only in the widths of some
-/// integers. The written one uses the least width everywhere, and any other one is longer.
+/// In this format only integers have several encodings: one byte, or a marker and two, four or
+/// eight bytes. Each tag, length and number is such an integer or has a fixed width, and strings
+/// follow their lengths unchanged. So two encodings of one value differ only in the widths of some
+/// integers. The canonical one uses the smallest width everywhere, and any other is longer.
 fn canonical_len<T: Serialize>(value: &T) -> Result<usize, Error> {
     let counted = bincode::serde::encode_into_std_write(value, &mut std::io::sink(), CONFIG);
     counted.map_err(|_| Error::Malformed)

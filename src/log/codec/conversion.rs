@@ -31,14 +31,14 @@ impl Dictionary {
         }
     }
 
-    /// Checks what a reader would refuse, because such a value must not be written.
+    /// Rejects a payload that a reader would reject, so that it is never written.
     pub(super) fn check(payload: &Payload) -> Result<(), Error> {
         let Payload::Entry(entry) = payload else {
             return Ok(());
         };
         match &entry.body {
             Body::Changes(changes) => {
-                bounded("changes", changes.len(), CHANGES_MAX)?;
+                check_count("changes", changes.len(), CHANGES_MAX)?;
                 changes.iter().try_for_each(|change| match &change.next {
                     Some(Record::Splitting { cuts, .. }) => check_cuts(cuts),
                     _ => Ok(()),
@@ -134,7 +134,7 @@ impl Dictionary {
     fn load_body(&self, stored: StoredBody) -> Result<Body, Error> {
         Ok(match stored {
             StoredBody::Changes(changes) => {
-                bounded("changes", changes.len(), CHANGES_MAX)?;
+                check_count("changes", changes.len(), CHANGES_MAX)?;
                 let changes = changes.into_iter().map(|change| self.load_change(change));
                 Body::Changes(changes.collect::<Result<_, _>>()?)
             }
@@ -247,15 +247,15 @@ impl Dictionary {
 }
 
 fn check_cuts(cuts: &Cuts) -> Result<(), Error> {
-    bounded("cuts", cuts.as_slice().len(), PARTS_MAX - 1)
+    check_count("cuts", cuts.as_slice().len(), PARTS_MAX - 1)
 }
 
 fn load_cuts(cuts: Vec<u32>) -> Result<Cuts, Error> {
-    bounded("cuts", cuts.len(), PARTS_MAX - 1)?;
+    check_count("cuts", cuts.len(), PARTS_MAX - 1)?;
     Ok(Cuts::new(cuts)?)
 }
 
-fn bounded(what: &'static str, count: usize, max: usize) -> Result<(), Error> {
+fn check_count(what: &'static str, count: usize, max: usize) -> Result<(), Error> {
     if count > max {
         Err(Error::TooMany { what, count, max })
     } else {

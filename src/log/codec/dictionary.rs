@@ -1,8 +1,8 @@
 //! The names in a series of payloads, and their numbers.
 
 use super::error::Error;
-use super::numbered::{Names, NumberedChange};
-use super::numbers::Numbers;
+use super::interned::{InternedChange, Names};
+use super::interner::Interner;
 use crate::ids::{BrokerId, BundleId, KeyRange, Namespace};
 use crate::log::stored::StoredName;
 
@@ -12,22 +12,22 @@ use crate::log::stored::StoredName;
 /// be [rolled back](Dictionary::roll_back).
 #[derive(Clone, Debug, Default)]
 pub struct Dictionary {
-    pub(super) brokers: Numbers<BrokerId>,
-    pub(super) namespaces: Numbers<Namespace>,
-    pub(super) bundles: Numbers<BundleId>,
+    pub(super) brokers: Interner<BrokerId>,
+    pub(super) namespaces: Interner<Namespace>,
+    pub(super) bundles: Interner<BundleId>,
     /// Names that the current payload introduces.
     pub(super) introduced: Vec<StoredName>,
     /// A reused buffer for the changes of an entry.
-    pub(super) changes: Vec<NumberedChange>,
+    pub(super) changes: Vec<InternedChange>,
     /// The names of the [dictionary before this one](Self::successor).
-    earlier: Option<Box<EarlierNames>>,
+    predecessor: Option<Box<PredecessorNames>>,
 }
 
 /// The names of an earlier dictionary.
 #[derive(Clone, Debug)]
-struct EarlierNames {
-    brokers: Numbers<BrokerId>,
-    namespaces: Numbers<Namespace>,
+struct PredecessorNames {
+    brokers: Interner<BrokerId>,
+    namespaces: Interner<Namespace>,
 }
 
 /// A state of a dictionary, by the number of its names, to roll back to.
@@ -39,12 +39,11 @@ pub struct Mark {
 }
 
 impl Dictionary {
-    /// An empty dictionary for the next segment of the same log. If it learns a name that this one
-    /// had, it uses a clone of that name. So a name takes its memory once, and clones compare
-    /// without looking at their text.
+    /// An empty dictionary for the next segment of the same log. It shares the allocations of names
+    /// that this one has, so each name is stored once and compares by pointer.
     pub(in crate::log) fn successor(self) -> Self {
         Self {
-            earlier: Some(Box::new(EarlierNames {
+            predecessor: Some(Box::new(PredecessorNames {
                 brokers: self.brokers,
                 namespaces: self.namespaces,
             })),
@@ -95,23 +94,23 @@ impl Dictionary {
         std::mem::take(&mut self.introduced)
     }
 
-    /// Learns names that were introduced. Each must be new.
-    pub(crate) fn take_in(&mut self, introduced: &[StoredName]) -> Result<(), Error> {
+    /// Adds the names that a record introduces. Each must be new.
+    pub(crate) fn define_names(&mut self, introduced: &[StoredName]) -> Result<(), Error> {
         for name in introduced {
             match name {
                 StoredName::Broker(name) => {
                     let name = BrokerId::new(name)?;
-                    let same = self
-                        .earlier
+                    let shared = self
+                        .predecessor
                         .as_ref()
-                        .and_then(|names| names.brokers.same(&name));
-                    self.brokers.introduce(same.unwrap_or(name))?;
+                        .and_then(|names| names.brokers.get_shared(&name));
+                    self.brokers.introduce(shared.unwrap_or(name))?;
                 }
                 StoredName::Namespace(name) => {
                     let name = Namespace::new(name)?;
-                    let same = self.earlier.as_ref();
-                    let same = same.and_then(|names| names.namespaces.same(&name));
-                    self.namespaces.introduce(same.unwrap_or(name))?;
+                    let shared = self.predecessor.as_ref();
+                    let shared = shared.and_then(|names| names.namespaces.get_shared(&name));
+                    self.namespaces.introduce(shared.unwrap_or(name))?;
                 }
                 StoredName::Bundle {
                     namespace,
@@ -130,7 +129,7 @@ impl Dictionary {
     #[inline(always)]
     pub(crate) fn broker_number(&mut self, broker: &BrokerId) -> u32 {
         self.brokers
-            .known(broker)
+            .lookup(broker)
             .unwrap_or_else(|| self.introduce_broker(broker))
     }
 
@@ -142,7 +141,7 @@ impl Dictionary {
     }
 
     pub(crate) fn namespace_number(&mut self, namespace: &Namespace) -> u32 {
-        self.namespaces.known(namespace).unwrap_or_else(|| {
+        self.namespaces.lookup(namespace).unwrap_or_else(|| {
             self.introduced
                 .push(StoredName::Namespace(namespace.as_str().to_owned()));
             self.namespaces.push(namespace.clone())
@@ -152,7 +151,7 @@ impl Dictionary {
     #[inline(always)]
     pub(in crate::log) fn bundle_number(&mut self, bundle: &BundleId) -> u32 {
         self.bundles
-            .next_known(bundle)
+            .lookup_prefetched(bundle)
             .unwrap_or_else(|| self.introduce_bundle(bundle))
     }
 

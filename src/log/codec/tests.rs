@@ -1,5 +1,5 @@
-//! The guarantees of the codec: every value comes back, each has one encoding, and hostile bytes do
-//! no harm.
+//! The guarantees of the codec: every value round-trips, each has one encoding, and malicious input
+//! is rejected.
 
 mod values;
 
@@ -18,7 +18,7 @@ fn edits() -> impl Strategy<Value = Vec<(prop::sample::Index, u8, u8)>> {
     vec((any::<prop::sample::Index>(), any::<u8>(), 0..5_u8), 1..4)
 }
 
-fn edited(mut bytes: Vec<u8>, edits: Vec<(prop::sample::Index, u8, u8)>) -> Vec<u8> {
+fn apply_edits(mut bytes: Vec<u8>, edits: Vec<(prop::sample::Index, u8, u8)>) -> Vec<u8> {
     for (index, byte, kind) in edits {
         let at = index.index(bytes.len().max(1)).min(bytes.len());
         match kind {
@@ -35,15 +35,15 @@ fn edited(mut bytes: Vec<u8>, edits: Vec<(prop::sample::Index, u8, u8)>) -> Vec<
 }
 
 /// The bytes of a stored value, partly changed; or arbitrary bytes.
-fn damaged() -> impl Strategy<Value = Vec<u8>> {
+fn corrupted_bytes() -> impl Strategy<Value = Vec<u8>> {
     let bytes = payload().prop_map(|payload| encode(&payload).unwrap());
-    let edited = (bytes, edits()).prop_map(|(bytes, edits)| edited(bytes, edits));
-    prop_oneof![4 => edited, 1 => vec(any::<u8>(), 0..64), 1 => vec(0..4_u8, 0..32)]
+    let apply_edits = (bytes, edits()).prop_map(|(bytes, edits)| apply_edits(bytes, edits));
+    prop_oneof![4 => apply_edits, 1 => vec(any::<u8>(), 0..64), 1 => vec(0..4_u8, 0..32)]
 }
 
-// Comparison with an older implementation of the same format.
+// The options of bincode 1, an independent implementation of the same format.
 
-fn second_opinion() -> impl Options {
+fn bincode1_options() -> impl Options {
     bincode1::DefaultOptions::new()
         .with_little_endian()
         .with_varint_encoding()
@@ -51,10 +51,10 @@ fn second_opinion() -> impl Options {
         .with_limit(8 * ENTRY_BYTES_MAX as u64)
 }
 
-/// What the older implementation decodes. It must accept one encoding only, too.
-fn second_decode(bytes: &[u8]) -> Option<StoredRecordV1> {
-    let stored: StoredRecordV1 = second_opinion().deserialize(bytes).ok()?;
-    let again = second_opinion().serialize(&stored).ok()?;
+/// Decodes with bincode 1, and likewise accepts only the canonical encoding.
+fn bincode1_decode(bytes: &[u8]) -> Option<StoredRecordV1> {
+    let stored: StoredRecordV1 = bincode1_options().deserialize(bytes).ok()?;
+    let again = bincode1_options().serialize(&stored).ok()?;
     (again == bytes).then_some(stored)
 }
 
@@ -70,7 +70,7 @@ impl Dictionary {
 }
 
 /// Whether a payload is an entry of changes without splits.
-fn is_plain(payload: &Payload) -> bool {
+fn fits_fast_path(payload: &Payload) -> bool {
     let splits = |change: &Change| matches!(change.next, Some(Record::Splitting { .. }));
     match payload {
         Payload::Entry(entry) => match &entry.body {
@@ -83,13 +83,13 @@ fn is_plain(payload: &Payload) -> bool {
 
 proptest! {
     #[test]
-    fn a_payload_that_stands_alone_comes_back(payload in payload()) {
+    fn standalone_payload_round_trips(payload in payload()) {
         let bytes = encode(&payload).unwrap();
         prop_assert_eq!(decode(&bytes).unwrap(), payload);
     }
 
     #[test]
-    fn a_run_of_payloads_comes_back(payloads in vec(payload(), 1..12)) {
+    fn payload_sequence_round_trips(payloads in vec(payload(), 1..12)) {
         let (mut writer, mut reader) = (Dictionary::default(), Dictionary::default());
         for payload in payloads {
             let bytes = writer.encode(&payload).unwrap();
@@ -102,7 +102,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_rolled_back_was_never_said(
+    fn rollback_forgets_introduced_names(
         (first, lost, next) in (payload(), payload(), payload())
     ) {
         let mut straight = Dictionary::default();
@@ -115,15 +115,15 @@ proptest! {
     }
 
     #[test]
-    fn what_is_read_is_what_would_be_written(bytes in damaged()) {
+    fn accepted_bytes_are_canonical(bytes in corrupted_bytes()) {
         if let Ok(payload) = decode(&bytes) {
             prop_assert_eq!(encode(&payload).unwrap(), bytes);
         }
     }
 
     #[test]
-    fn what_fails_to_be_read_leaves_no_trace(
-        (first, bytes, next) in (payload(), damaged(), payload())
+    fn failed_decode_leaves_dictionary_unchanged(
+        (first, bytes, next) in (payload(), corrupted_bytes(), payload())
     ) {
         let (mut writer, mut reader) = (Dictionary::default(), Dictionary::default());
         reader.decode(&writer.encode(&first).unwrap()).unwrap();
@@ -133,20 +133,20 @@ proptest! {
     }
 
     #[test]
-    fn the_short_way_is_taken_for_plain_changes_and_writes_the_same_bytes(payload in payload()) {
+    fn fast_path_encodes_like_general_path(payload in payload()) {
         let mut dictionary = Dictionary::default();
         dictionary.encode(&payload).unwrap();
         dictionary.take_introduced();
         let bytes = dictionary.encode(&payload).unwrap();
         let short = dictionary.decode_into(&bytes, &mut Vec::new());
-        prop_assert_eq!(short.is_some(), is_plain(&payload));
+        prop_assert_eq!(short.is_some(), fits_fast_path(&payload));
         let mut whole = Vec::new();
-        dictionary.encode_any(&payload, &mut whole).unwrap();
+        dictionary.encode_with_serde(&payload, &mut whole).unwrap();
         prop_assert_eq!(&bytes, &whole);
     }
 
     #[test]
-    fn the_short_way_leads_where_the_whole_way_leads(
+    fn fast_path_decodes_like_general_path(
         (first, payload, edits) in (payload(), payload(), edits())
     ) {
         let mut writer = Dictionary::default();
@@ -154,23 +154,23 @@ proptest! {
         let introducing = writer.encode(&payload).unwrap();
         let again = writer.encode(&payload).unwrap();
         let after_first = (vec![&first], &introducing);
-        for (said, next) in [after_first, (vec![&first, &introducing], &again)] {
-            for bytes in [next.clone(), edited(next.clone(), edits.clone())] {
+        for (encoded, next) in [after_first, (vec![&first, &introducing], &again)] {
+            for bytes in [next.clone(), apply_edits(next.clone(), edits.clone())] {
                 let (mut short, mut whole) = (Dictionary::default(), Dictionary::default());
-                for bytes in &said {
-                    short.decode_any(bytes).unwrap();
-                    whole.decode_any(bytes).unwrap();
+                for bytes in &encoded {
+                    short.decode_with_serde(bytes).unwrap();
+                    whole.decode_with_serde(bytes).unwrap();
                 }
                 let before = short.all_names();
-                let entry = short.decode_plain(&bytes).map(Arc::new);
-                let expected = whole.decode_any(&bytes);
+                let entry = short.decode_fast(&bytes).map(Arc::new);
+                let expected = whole.decode_with_serde(&bytes);
                 match entry {
                     Some(entry) => {
                         prop_assert_eq!(expected, Ok(Payload::Entry(entry)));
                         prop_assert_eq!(short.all_names(), whole.all_names());
                     }
                     None => {
-                        prop_assert!(!expected.is_ok_and(|payload| is_plain(&payload)));
+                        prop_assert!(!expected.is_ok_and(|payload| fits_fast_path(&payload)));
                         prop_assert_eq!(short.all_names(), before);
                     }
                 }
@@ -179,19 +179,19 @@ proptest! {
     }
 
     #[test]
-    fn an_older_implementation_writes_the_same_bytes(payload in payload()) {
+    fn encoding_matches_bincode_1(payload in payload()) {
         let mut dictionary = Dictionary::default();
         let stored = dictionary.store(&payload);
         let introduced = std::mem::take(&mut dictionary.introduced);
         let stored = StoredRecordV1 { introduced, payload: stored };
-        prop_assert_eq!(second_opinion().serialize(&stored).unwrap(), encode(&payload).unwrap());
+        prop_assert_eq!(bincode1_options().serialize(&stored).unwrap(), encode(&payload).unwrap());
     }
 
     #[test]
-    fn an_older_implementation_comes_to_the_same_verdict(bytes in damaged()) {
+    fn decoding_matches_bincode_1(bytes in corrupted_bytes()) {
         let ours = from_bytes::<StoredRecordV1>(&bytes).ok().map(|stored| format!("{stored:?}"));
-        let theirs = second_decode(&bytes).map(|stored| format!("{stored:?}"));
-        prop_assert_eq!(ours, theirs);
+        let reference = bincode1_decode(&bytes).map(|stored| format!("{stored:?}"));
+        prop_assert_eq!(ours, reference);
     }
 }
 
@@ -203,18 +203,18 @@ fn joined(name: &str) -> Payload {
     })
 }
 
-/// Introduces one name, then says `Joined` (tag 2) with number 0.
+/// Introduces one name, followed by `Joined` (tag 2) with number 0.
 fn joined_bytes() -> Vec<u8> {
     vec![1, 0, 1, b'a', 2, 0]
 }
 
 #[test]
-fn the_example_below_is_what_is_written() {
+fn joined_record_has_expected_bytes() {
     assert_eq!(encode(&joined("a")).unwrap(), joined_bytes());
 }
 
 #[test]
-fn a_length_of_two_to_the_sixtieth_is_refused_at_once() {
+fn huge_length_is_rejected() {
     let mut bytes = vec![253];
     bytes.extend((1_u64 << 60).to_le_bytes());
     assert_eq!(decode(&bytes), Err(Error::Malformed));
@@ -224,13 +224,13 @@ fn a_length_of_two_to_the_sixtieth_is_refused_at_once() {
 }
 
 #[test]
-fn bytes_behind_the_value_are_refused() {
+fn trailing_bytes_are_rejected() {
     let bytes = [&joined_bytes()[..], &[0]].concat();
     assert_eq!(decode(&bytes), Err(Error::Trailing { extra: 1 }));
 }
 
 #[test]
-fn every_cut_is_refused() {
+fn truncated_record_is_rejected() {
     let bytes = joined_bytes();
     for len in 0..bytes.len() {
         assert_eq!(decode(&bytes[..len]), Err(Error::Malformed), "{len} bytes");
@@ -238,7 +238,7 @@ fn every_cut_is_refused() {
 }
 
 #[test]
-fn a_number_that_takes_more_bytes_than_it_needs_is_refused() {
+fn overlong_varint_is_rejected() {
     for long in [
         &[251, 0, 0][..],
         &[252, 0, 0, 0, 0],
@@ -253,7 +253,7 @@ fn a_number_that_takes_more_bytes_than_it_needs_is_refused() {
 }
 
 #[test]
-fn the_short_way_takes_a_number_in_no_more_bytes_than_it_needs() {
+fn fast_path_rejects_overlong_varint() {
     let mut dictionary = Dictionary::default();
     let author = Holder::new(BrokerId::new("a").unwrap(), SessionToken::new(1));
     for counter in [250, 0xffff, 0xffff_ffff_u64] {
@@ -266,7 +266,7 @@ fn the_short_way_takes_a_number_in_no_more_bytes_than_it_needs() {
         dictionary.encode(&payload).unwrap();
         dictionary.take_introduced();
         let bytes = dictionary.encode(&payload).unwrap();
-        assert!(dictionary.decode_plain(&bytes).is_some());
+        assert!(dictionary.decode_fast(&bytes).is_some());
         // No names; an entry with its author and session. Then the number, and after it: no epoch,
         // a list of changes, with none in it.
         let (before, after) = (&bytes[..4], &bytes[bytes.len() - 3..]);
@@ -274,7 +274,7 @@ fn the_short_way_takes_a_number_in_no_more_bytes_than_it_needs() {
             let number = &counter.to_le_bytes()[..width];
             let wider = [before, &[mark], number, after].concat();
             if wider.len() > bytes.len() {
-                assert_eq!(dictionary.decode_plain(&wider), None, "{wider:?}");
+                assert_eq!(dictionary.decode_fast(&wider), None, "{wider:?}");
                 assert_eq!(dictionary.decode(&wider), Err(Error::NotCanonical));
             }
         }
@@ -282,14 +282,14 @@ fn the_short_way_takes_a_number_in_no_more_bytes_than_it_needs() {
 }
 
 #[test]
-fn an_unknown_variant_is_refused() {
+fn unknown_variant_is_rejected() {
     // Payloads have the tags 0 to 6, names 0 to 2.
     assert_eq!(decode(&[0, 7]), Err(Error::Malformed));
     assert_eq!(decode(&[1, 3, 1, b'a', 1]), Err(Error::Malformed));
 }
 
 #[test]
-fn an_unknown_number_is_refused() {
+fn undefined_name_number_is_rejected() {
     assert_eq!(decode(&[0, 2, 0]), Err(Error::UnknownName { number: 0 }));
     assert_eq!(
         decode(&[1, 0, 1, b'a', 2, 1]),
@@ -298,7 +298,7 @@ fn an_unknown_number_is_refused() {
 }
 
 #[test]
-fn a_name_that_was_introduced_before_is_refused() {
+fn redefined_name_is_rejected() {
     let mut reader = Dictionary::default();
     assert_eq!(reader.decode(&joined_bytes()), Ok(joined("a")));
     assert_eq!(reader.decode(&joined_bytes()), Err(Error::NotCanonical));
@@ -310,14 +310,14 @@ fn a_name_that_was_introduced_before_is_refused() {
 
 /// A snapshot introduces names without a payload to compare them with.
 #[test]
-fn a_name_that_stands_twice_in_one_list_is_refused() {
+fn duplicate_name_in_one_list_is_rejected() {
     let a = || StoredName::Broker("a".to_owned());
     let mut reader = Dictionary::default();
-    assert_eq!(reader.take_in(&[a(), a()]), Err(Error::NotCanonical));
+    assert_eq!(reader.define_names(&[a(), a()]), Err(Error::NotCanonical));
 }
 
 #[test]
-fn a_name_that_nothing_uses_is_refused() {
+fn unused_name_is_rejected() {
     assert_eq!(
         decode(&[2, 0, 1, b'a', 0, 1, b'b', 2, 0]),
         Err(Error::NotCanonical)
@@ -329,7 +329,7 @@ fn a_name_that_nothing_uses_is_refused() {
 }
 
 #[test]
-fn a_name_that_breaks_the_rules_is_refused() {
+fn invalid_name_is_rejected() {
     assert!(matches!(decode(&[1, 0, 0, 2, 0]), Err(Error::Name(_))));
     assert!(matches!(
         decode(&[1, 0, 1, b' ', 2, 0]),
@@ -361,7 +361,7 @@ fn split(cuts: impl Iterator<Item = u32>) -> Change {
 }
 
 #[test]
-fn the_largest_entries_come_back() {
+fn largest_entries_round_trip() {
     // The most parts, with small numbers that take one byte each.
     let parts = u32::try_from(PARTS_MAX).unwrap();
     let widest = Body::Changes(vec![split(1..parts)]);
@@ -369,12 +369,12 @@ fn the_largest_entries_come_back() {
         next: None,
         ..split(1..2)
     };
-    let most = Body::Changes(vec![unload; CHANGES_MAX]);
+    let largest = Body::Changes(vec![unload; CHANGES_MAX]);
     let densest = Body::Changes(vec![split(1..=250); CHANGES_MAX]);
     // Close to the limit in bytes: most cuts take three.
     let cuts = || 1..60_000_u32;
     let heaviest = Body::Changes(vec![split(cuts()); 5]);
-    for body in [widest, most, densest, heaviest] {
+    for body in [widest, largest, densest, heaviest] {
         let payload = entry(body);
         let bytes = encode(&payload).unwrap();
         assert_eq!(
@@ -387,7 +387,7 @@ fn the_largest_entries_come_back() {
 }
 
 #[test]
-fn what_cannot_be_read_is_not_written() {
+fn unreadable_payload_is_not_encoded() {
     let parts = u32::try_from(PARTS_MAX).unwrap();
     let cuts = vec![split(1..parts + 1)];
     let count = PARTS_MAX;
@@ -421,7 +421,7 @@ fn what_cannot_be_read_is_not_written() {
 }
 
 #[test]
-fn an_entry_that_is_too_large_introduces_nothing() {
+fn oversized_entry_introduces_no_names() {
     let mut writer = Dictionary::default();
     let large = entry(Body::Changes(vec![split(1..60_000); 7]));
     writer.encode(&large).unwrap_err();
@@ -431,7 +431,7 @@ fn an_entry_that_is_too_large_introduces_nothing() {
 /// The largest entry that counts as small without being encoded: each change has other long names
 /// and large numbers.
 #[test]
-fn what_counts_as_small_fits() {
+fn size_check_shortcut_accepts_only_entries_that_fit() {
     let long = |what: &str, index: usize| {
         let width = NAME_BYTES_MAX - what.len();
         format!("{what}{index:0>width$}")

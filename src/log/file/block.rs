@@ -1,15 +1,15 @@
-//! The blocks of a snapshot and the footer behind the last block, as bytes.
+//! The encoding of a snapshot's blocks and of its footer.
 //!
-//! The checksum of a block covers its length, the horizon of the snapshot, the number of the block
-//! and its content. So a block in another place or of another snapshot does not match. The footer
-//! counts the blocks and their bytes. A snapshot without a footer was never finished.
+//! The checksum of a block covers its length, the horizon of the snapshot, the index of the block
+//! and its content. So a block that was moved, or belongs to another snapshot, does not match. The
+//! footer counts the blocks and their bytes. A snapshot without a footer is incomplete.
 
 use super::format::{SNAPSHOT_BLOCK_BYTES_MAX, block, put, u32_at, u64_at};
 use crate::ids::Position;
 
-/// The place of a block: the number of blocks and of content bytes before it.
+/// A position in a snapshot: the number of blocks and of content bytes before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BlockPlace {
+pub(super) struct BlockCursor {
     pub(super) horizon: Position,
     pub(super) count: u64,
     pub(super) total: u64,
@@ -17,7 +17,7 @@ pub(super) struct BlockPlace {
 
 /// What comes next in a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum NextItem {
     /// A block. Its content must match a checksum.
     Block {
         /// The length of the content, in bytes.
@@ -25,13 +25,13 @@ pub(super) enum Next {
         /// The checksum that the content must have.
         crc: u32,
     },
-    /// The footer, if the bytes behind this word are a footer, too.
+    /// The footer's marker. The rest of the footer is not checked yet.
     Footer,
-    /// Neither a block nor a footer; says why.
-    Bad(&'static str),
+    /// Neither a block nor a footer, with the reason.
+    Invalid(&'static str),
 }
 
-impl BlockPlace {
+impl BlockCursor {
     pub(super) fn first(horizon: Position) -> Self {
         Self {
             horizon,
@@ -40,7 +40,7 @@ impl BlockPlace {
         }
     }
 
-    /// The place behind a block with this many content bytes.
+    /// The cursor after a block with this many content bytes.
     pub(super) fn after(self, bytes: usize) -> Self {
         Self {
             count: self.count + 1,
@@ -49,30 +49,30 @@ impl BlockPlace {
         }
     }
 
-    fn checksum(self, word: u32, content: &[u8]) -> u32 {
+    fn checksum(self, length_field: u32, content: &[u8]) -> u32 {
         let mut hasher = crc32fast::Hasher::new();
-        hasher.update(&word.to_le_bytes());
+        hasher.update(&length_field.to_le_bytes());
         hasher.update(&self.horizon.get().to_le_bytes());
         hasher.update(&self.count.to_le_bytes());
         hasher.update(content);
         hasher.finalize()
     }
 
-    /// The header of a block, which stands before its content.
+    /// The header that precedes a block's content.
     pub(super) fn block_header(self, content: &[u8]) -> [u8; block::PAYLOAD] {
         assert!(
             content.len() <= SNAPSHOT_BLOCK_BYTES_MAX,
             "a block has a limit that its writer keeps"
         );
         let mut bytes = [0; block::PAYLOAD];
-        let word = content.len() as u32;
-        put(&mut bytes, block::LENGTH, &word.to_le_bytes());
-        let crc = self.checksum(word, content);
+        let length_field = content.len() as u32;
+        put(&mut bytes, block::LENGTH, &length_field.to_le_bytes());
+        let crc = self.checksum(length_field, content);
         put(&mut bytes, block::CRC, &crc.to_le_bytes());
         bytes
     }
 
-    /// The footer behind the last block.
+    /// The footer that follows the last block.
     pub(super) fn footer(self) -> [u8; block::FOOTER_BYTES] {
         let mut bytes = [0; block::FOOTER_BYTES];
         put(&mut bytes, block::LENGTH, &block::FOOTER.to_le_bytes());
@@ -84,28 +84,29 @@ impl BlockPlace {
     }
 
     /// Reads the header of a block.
-    pub(super) fn next(self, bytes: &[u8]) -> Next {
+    pub(super) fn next(self, bytes: &[u8]) -> NextItem {
         if bytes.len() < block::PAYLOAD {
-            return Next::Bad("a snapshot that ends without a footer");
+            return NextItem::Invalid("a snapshot that ends without a footer");
         }
-        let word = u32_at(bytes, block::LENGTH);
-        let length = usize::try_from(word).unwrap_or(usize::MAX);
+        let length_field = u32_at(bytes, block::LENGTH);
+        let length = usize::try_from(length_field).unwrap_or(usize::MAX);
         let crc = u32_at(bytes, block::CRC);
-        if word == block::FOOTER {
-            Next::Footer
+        if length_field == block::FOOTER {
+            NextItem::Footer
         } else if length > SNAPSHOT_BLOCK_BYTES_MAX {
-            Next::Bad("a length that no block has")
+            NextItem::Invalid("a length that no block has")
         } else {
-            Next::Block { bytes: length, crc }
+            NextItem::Block { bytes: length, crc }
         }
     }
 
-    /// Whether `content` belongs to the block at this place.
-    pub(super) fn holds(self, content: &[u8], crc: u32) -> bool {
-        u32::try_from(content.len()).is_ok_and(|word| self.checksum(word, content) == crc)
+    /// Whether `content` matches the checksum of the block at this cursor.
+    pub(super) fn verify_block(self, content: &[u8], crc: u32) -> bool {
+        u32::try_from(content.len())
+            .is_ok_and(|length_field| self.checksum(length_field, content) == crc)
     }
 
-    /// Checks the bytes from the footer to the end of the file; the error says what is wrong.
+    /// Checks the bytes from the footer to the end of the file.
     pub(super) fn check_footer(self, bytes: &[u8]) -> Result<(), &'static str> {
         if bytes.len() < block::FOOTER_BYTES {
             return Err("a snapshot that ends within its footer");
@@ -129,34 +130,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_of_another_place_does_not_hold() {
-        let place = BlockPlace::first(Position::new(9)).after(3);
-        let header = place.block_header(b"abc");
-        let Next::Block { bytes: 3, crc } = place.next(&header) else {
+    fn block_checksum_covers_horizon_and_index() {
+        let cursor = BlockCursor::first(Position::new(9)).after(3);
+        let header = cursor.block_header(b"abc");
+        let NextItem::Block { bytes: 3, crc } = cursor.next(&header) else {
             panic!("a block was written");
         };
-        assert!(place.holds(b"abc", crc));
-        assert!(!place.holds(b"abd", crc));
-        assert!(!place.after(3).holds(b"abc", crc));
+        assert!(cursor.verify_block(b"abc", crc));
+        assert!(!cursor.verify_block(b"abd", crc));
+        assert!(!cursor.after(3).verify_block(b"abc", crc));
         let horizon = Position::new(10);
-        assert!(!BlockPlace { horizon, ..place }.holds(b"abc", crc));
+        assert!(!BlockCursor { horizon, ..cursor }.verify_block(b"abc", crc));
     }
 
     #[test]
-    fn every_flipped_bit_of_a_footer_is_found() {
-        let place = BlockPlace::first(Position::new(9)).after(100).after(7);
-        let footer = place.footer();
-        assert_eq!(place.next(&footer), Next::Footer);
-        assert_eq!(place.check_footer(&footer), Ok(()));
+    fn footer_detects_every_bit_flip() {
+        let cursor = BlockCursor::first(Position::new(9)).after(100).after(7);
+        let footer = cursor.footer();
+        assert_eq!(cursor.next(&footer), NextItem::Footer);
+        assert_eq!(cursor.check_footer(&footer), Ok(()));
         for bit in 0..footer.len() * 8 {
             let mut flipped = footer;
             flipped[bit / 8] ^= 1 << (bit % 8);
             let found =
-                place.next(&flipped) != Next::Footer || place.check_footer(&flipped).is_err();
+                cursor.next(&flipped) != NextItem::Footer || cursor.check_footer(&flipped).is_err();
             assert!(found, "bit {bit}");
         }
-        assert!(place.check_footer(&footer[..23]).is_err());
-        assert!(place.check_footer(&[&footer[..], &[0]].concat()).is_err());
-        assert!(place.after(0).check_footer(&footer).is_err());
+        assert!(cursor.check_footer(&footer[..23]).is_err());
+        assert!(cursor.check_footer(&[&footer[..], &[0]].concat()).is_err());
+        assert!(cursor.after(0).check_footer(&footer).is_err());
     }
 }

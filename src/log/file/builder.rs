@@ -3,18 +3,18 @@
 use super::directory::{self, Listing};
 use super::durability::Durability;
 use super::file_log::FileLog;
-use super::file_log::{Repaired, Threads};
+use super::file_log::{RecoveryReport, Threads};
 use super::format::{SEGMENT_BYTES_MIN, header};
-use super::group::{self, Memory};
+use super::group::{self, WriterState};
 use super::header::{Header, Kind};
 use super::open_error::OpenError;
 use super::published::Published;
 use super::read_only::ReadOnlyFileLog;
-use super::recovery::{self, End};
+use super::recovery::{self, LogEnd};
 use super::shared::{Parts, Shared};
-use super::snapshot::{SnapshotReader, Snapshots};
+use super::snapshot::{OnDamagedSnapshot, SnapshotReader};
 use super::spare::{Sizes, Spare, TakeError};
-use super::writer::{ActiveSegment, Setting, Writer};
+use super::writer::{ActiveSegment, Writer, WriterConfig};
 use crate::clock::{BootClock, Clock};
 use crate::ids::{LogId, Position, SessionToken};
 use crate::log::codec::Dictionary;
@@ -58,14 +58,14 @@ pub const SNAPSHOTS_KEPT: usize = 2;
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct FileLogBuilder {
-    place: Place,
+    location: Location,
     sizes: Sizes,
     durability: Durability,
     snapshots_kept: usize,
     clock: Arc<dyn Clock>,
     new_log: Option<LogId>,
     threads: Threads,
-    snapshots: Snapshots,
+    snapshots: OnDamagedSnapshot,
 }
 
 #[cfg(unix)]
@@ -91,12 +91,12 @@ impl FileLog {
 
     /// Returns a builder for a log in a directory.
     pub fn builder(dir: impl Into<PathBuf>) -> FileLogBuilder {
-        FileLogBuilder::of_directory(dir.into())
+        FileLogBuilder::for_directory(dir.into())
     }
 }
 
 #[derive(Clone, Debug)]
-enum Place {
+enum Location {
     #[cfg(unix)]
     Directory(PathBuf),
     Storage(Arc<dyn Storage>),
@@ -104,18 +104,18 @@ enum Place {
 
 impl FileLogBuilder {
     #[cfg(unix)]
-    pub(super) fn of_directory(dir: PathBuf) -> Self {
-        Self::at(Place::Directory(dir))
+    pub(super) fn for_directory(dir: PathBuf) -> Self {
+        Self::new(Location::Directory(dir))
     }
 
     /// Returns a builder for a log on any storage, for example in memory.
     pub fn on(storage: Arc<dyn Storage>) -> Self {
-        Self::at(Place::Storage(storage))
+        Self::new(Location::Storage(storage))
     }
 
-    fn at(place: Place) -> Self {
+    fn new(location: Location) -> Self {
         Self {
-            place,
+            location,
             sizes: Sizes {
                 first: FIRST_SEGMENT_BYTES,
                 full: SEGMENT_BYTES,
@@ -125,7 +125,7 @@ impl FileLogBuilder {
             clock: Arc::new(BootClock),
             new_log: None,
             threads: Threads::Own,
-            snapshots: Snapshots::AsTheyAre,
+            snapshots: OnDamagedSnapshot::Fail,
         }
     }
 
@@ -180,7 +180,7 @@ impl FileLogBuilder {
     ///
     /// Damage means that the disk cannot be trusted, so an operator has to choose this setting.
     pub fn without_damaged_snapshots(mut self) -> Self {
-        self.snapshots = Snapshots::WithoutDamaged;
+        self.snapshots = OnDamagedSnapshot::Skip;
         self
     }
 
@@ -197,20 +197,21 @@ impl FileLogBuilder {
     ///
     /// [`OpenError`]. No data is lost, and opening succeeds once the cause is fixed.
     pub fn open(self) -> Result<FileLog, OpenError> {
-        let storage: Arc<dyn Storage> = match &self.place {
+        let storage: Arc<dyn Storage> = match &self.location {
             #[cfg(unix)]
-            Place::Directory(dir) => Arc::new(FsStorage::create(dir)?),
-            Place::Storage(storage) => Arc::clone(storage),
+            Location::Directory(dir) => Arc::new(FsStorage::create(dir)?),
+            Location::Storage(storage) => Arc::clone(storage),
         };
         let lock = storage.lock()?;
-        // An earlier process may have changed names without syncing them. From here on they are
-        // durable.
+        // An earlier process may have changed the directory without syncing it.
         storage.sync()?;
         let mut listing = directory::list(&*storage)?;
         let end_min = listing.snapshots.last().copied().unwrap_or_default();
         let set_aside = match self.snapshots {
-            Snapshots::AsTheyAre => Vec::new(),
-            Snapshots::WithoutDamaged => recovery::set_damaged_aside(&*storage, &mut listing)?,
+            OnDamagedSnapshot::Fail => Vec::new(),
+            OnDamagedSnapshot::Skip => {
+                recovery::quarantine_damaged_snapshots(&*storage, &mut listing)?
+            }
         };
         let spare_after = |bytes| Spare::new(storage.clone(), self.sizes, bytes);
         let (log, segments, end) = match recovery::chain(&*storage, &listing, None)? {
@@ -225,15 +226,15 @@ impl FileLogBuilder {
             }
         };
         let spare = spare_after(end.segment.size);
-        let setting = Setting {
+        let config = WriterConfig {
             storage: storage.clone(),
             log,
             durability: self.durability,
             opened: SessionToken::at(end.next),
         };
-        let memory = Memory {
+        let state = WriterState {
             dictionary: end.dictionary,
-            ..Memory::default()
+            ..WriterState::default()
         };
         let published = Published::new(end.next, segments);
         let parts = Parts {
@@ -241,17 +242,17 @@ impl FileLogBuilder {
             clock: self.clock,
             storage,
             snapshots_kept: self.snapshots_kept,
-            writer: Writer::new(setting, end.segment, memory, end.next),
+            writer: Writer::new(config, end.segment, state, end.next),
             spare,
             published,
             snapshots: listing.snapshots,
             lock,
         };
-        let repaired = Repaired {
+        let recovery_report = RecoveryReport {
             cut: end.cut,
             set_aside,
         };
-        start(Shared::new(parts), repaired, self.threads)
+        start(Shared::new(parts), recovery_report, self.threads)
     }
 
     /// Opens the log for reading, whether or not another process writes to it.
@@ -260,10 +261,10 @@ impl FileLogBuilder {
     ///
     /// [`OpenError`]; [`OpenError::Empty`] if there is no log.
     pub fn open_read_only(self) -> Result<ReadOnlyFileLog, OpenError> {
-        let storage: Arc<dyn Storage> = match &self.place {
+        let storage: Arc<dyn Storage> = match &self.location {
             #[cfg(unix)]
-            Place::Directory(dir) => Arc::new(FsStorage::existing(dir)?),
-            Place::Storage(storage) => Arc::clone(storage),
+            Location::Directory(dir) => Arc::new(FsStorage::existing(dir)?),
+            Location::Storage(storage) => Arc::clone(storage),
         };
         ReadOnlyFileLog::open(storage, self.clock, self.snapshots)
     }
@@ -275,12 +276,12 @@ fn recover(
     listing: &Listing,
     chain: &recovery::Chain,
     end_min: Position,
-) -> Result<End, OpenError> {
+) -> Result<LogEnd, OpenError> {
     let last = chain.segments.last().copied().unwrap_or_default();
     let tail = recovery::read_tail(storage, last, chain.log)?;
     recovery::check_end(end_min, tail.next())?;
     if let (false, Some(&newest)) = (chain.leftovers.is_empty(), listing.snapshots.last()) {
-        // Only this snapshot holds what is removed next, so read it first.
+        // This snapshot will be the only copy of what is removed next, so verify it first.
         SnapshotReader::open(storage, newest, Some(chain.log))?.verify()?;
     }
     let end = tail.repair(storage)?;
@@ -297,7 +298,7 @@ fn recover(
 }
 
 /// Creates the first segment of a log.
-fn create(spare: &Spare, log: LogId) -> Result<End, OpenError> {
+fn create(spare: &Spare, log: LogId) -> Result<LogEnd, OpenError> {
     let first = Position::ZERO.next();
     let header = Header {
         kind: Kind::Segment,
@@ -307,8 +308,9 @@ fn create(spare: &Spare, log: LogId) -> Result<End, OpenError> {
     };
     let taken = spare.take(first, &header.encode(), 0);
     // Nothing was acknowledged yet, so both errors mean the same.
-    let (file, size) = taken.map_err(|(TakeError::Make(error) | TakeError::Names(error))| error)?;
-    Ok(End {
+    let (file, size) =
+        taken.map_err(|(TakeError::Prepare(error) | TakeError::SyncDirectory(error))| error)?;
+    Ok(LogEnd {
         segment: ActiveSegment {
             file,
             first,
@@ -322,11 +324,15 @@ fn create(spare: &Spare, log: LogId) -> Result<End, OpenError> {
 }
 
 /// Ends earlier sessions, then makes the log available.
-fn start(shared: Shared, repaired: Repaired, threads: Threads) -> Result<FileLog, OpenError> {
-    let (answer, opened) = pending::channel();
-    shared.write_now(VecDeque::from([group::opened(answer)]));
+fn start(
+    shared: Shared,
+    recovery_report: RecoveryReport,
+    threads: Threads,
+) -> Result<FileLog, OpenError> {
+    let (completer, opened) = pending::channel();
+    shared.write_now(VecDeque::from([group::opened(completer)]));
     let opened = opened.wait();
     opened.map_err(|_| AppendError::Unknown(Indeterminate::NoAnswer))??;
-    FileLog::start(shared, repaired, threads)
+    FileLog::start(shared, recovery_report, threads)
         .map_err(|error| OpenError::Thread { kind: error.kind() })
 }

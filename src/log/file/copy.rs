@@ -1,5 +1,5 @@
-//! Copies a log file by file, also while another process writes it: as a backup, or to begin
-//! another history with it.
+//! Copies a log file by file, even while another process writes it: as a backup, or as the start of
+//! a new history.
 
 use super::directory::{self, Listing, segment_name, snapshot_name};
 use super::header::{Header, Kind};
@@ -14,7 +14,7 @@ use crate::storage::{self, Access, Lock, Storage};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// How often the copy begins again because a live log removed files, before it gives up.
+/// How often the copy restarts because a live log removed files, before it fails.
 const ATTEMPTS_MAX: u32 = 8;
 
 /// How many bytes to copy at a time.
@@ -106,12 +106,12 @@ struct Plan {
 
 #[derive(Clone, Copy, Debug)]
 struct PlannedFile {
-    what: What,
+    kind: FileKind,
     bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum What {
+enum FileKind {
     Segment {
         first: Position,
         following: Option<Position>,
@@ -122,8 +122,7 @@ enum What {
 }
 
 impl Plan {
-    /// Plans segments first, the oldest before the others, because a trim removes it first; then
-    /// snapshots.
+    /// Orders the segments oldest first, as a trim removes them, and then the snapshots.
     fn new(source: &dyn Storage) -> Result<Self, OpenError> {
         let listing = directory::list(source)?;
         let stat = inspect::stat(source)?;
@@ -131,7 +130,7 @@ impl Plan {
         for (index, segment) in stat.segments.iter().enumerate() {
             let following = stat.segments.get(index + 1).map(|segment| segment.first);
             files.push(PlannedFile {
-                what: What::Segment {
+                kind: FileKind::Segment {
                     first: segment.first,
                     following,
                 },
@@ -139,10 +138,10 @@ impl Plan {
             });
         }
         for snapshot in &stat.snapshots {
-            // A snapshot is useless without the entries behind it.
+            // A snapshot is useless without the entries after it.
             if snapshot.horizon >= stat.first() {
                 files.push(PlannedFile {
-                    what: What::Snapshot {
+                    kind: FileKind::Snapshot {
                         horizon: snapshot.horizon,
                     },
                     bytes: snapshot.bytes,
@@ -184,7 +183,7 @@ impl Copying {
             source,
             target,
             attempts: 1,
-            copied: Copied::none(log),
+            copied: Copied::empty(log),
             plan,
             next: 0,
             _lock: lock,
@@ -214,21 +213,21 @@ impl Copying {
             self.target.sync()?;
             return Ok(Some(self.copied.clone()));
         };
-        let copied = match file.what {
-            What::Segment { first, following } => self.copy_segment(first, following),
-            What::Snapshot { horizon } => self.copy_snapshot(horizon),
+        let copied = match file.kind {
+            FileKind::Segment { first, following } => self.copy_segment(first, following),
+            FileKind::Snapshot { horizon } => self.copy_snapshot(horizon),
         };
         match copied {
             Ok(()) => self.next += 1,
-            Err(error) => self.begin_again(error)?,
+            Err(error) => self.restart(error)?,
         }
         Ok(None)
     }
 
-    /// Begins again if files came or went meanwhile; otherwise returns the error.
-    fn begin_again(&mut self, error: OpenError) -> Result<(), CopyError> {
-        let now = directory::list(&*self.source)?;
-        if now == self.plan.listing {
+    /// Restarts the copy if the directory has changed; otherwise returns the error.
+    fn restart(&mut self, error: OpenError) -> Result<(), CopyError> {
+        let listing_now = directory::list(&*self.source)?;
+        if listing_now == self.plan.listing {
             return Err(error.into());
         }
         if self.attempts == ATTEMPTS_MAX {
@@ -243,11 +242,11 @@ impl Copying {
         self.attempts += 1;
         self.plan = Plan::new(&*self.source)?;
         self.next = 0;
-        self.copied = Copied::none(self.copied.log);
+        self.copied = Copied::empty(self.copied.log);
         Ok(())
     }
 
-    /// Copies the bytes as they are, then reads the copy: only its whole frames count.
+    /// Copies the raw bytes, then reads the copy and truncates it after its last complete frame.
     fn copy_segment(
         &mut self,
         first: Position,
@@ -261,20 +260,20 @@ impl Copying {
             start: first.get(),
             origin: header.previous().get(),
         };
-        let from = self.source.open(&name, Access::Read)?;
-        let to = self.target.create(&name)?;
-        let size = from.size()?;
+        let source_file = self.source.open(&name, Access::Read)?;
+        let target_file = self.target.create(&name)?;
+        let size = source_file.size()?;
         let mut chunk = vec![0; CHUNK_BYTES];
         let mut offset = 0;
         while offset < size {
-            let count = from.read_at(offset, &mut chunk)?;
+            let count = source_file.read_at(offset, &mut chunk)?;
             if count == 0 {
                 break;
             }
-            to.write_at(offset, chunk.get(..count).unwrap_or_default())?;
+            target_file.write_at(offset, chunk.get(..count).unwrap_or_default())?;
             offset += count as u64;
         }
-        to.write_at(0, &header.encode())?;
+        target_file.write_at(0, &header.encode())?;
         let mut reader = SegmentReader::open(&*self.target, first, Some(self.copied.log))?;
         while let Step::Frame(_) = reader.check_frame()? {}
         let (end, used) = (reader.next(), reader.offset());
@@ -282,12 +281,12 @@ impl Copying {
             let found = following.unwrap_or(self.plan.end_min);
             let expected = end;
             return Err(self
-                .flaw(first, following)?
+                .diagnose_segment(first, following)?
                 .unwrap_or(ReadError::Gap { expected, found }))?;
         }
-        to.set_size(used)?;
-        to.sync()?;
-        self.copied.count(used);
+        target_file.set_size(used)?;
+        target_file.sync()?;
+        self.copied.add_file(used);
         if self.copied.first == Position::ZERO {
             self.copied.first = first;
         }
@@ -295,8 +294,8 @@ impl Copying {
         Ok(())
     }
 
-    /// What is wrong with a segment of the source, if that can be found out.
-    fn flaw(
+    /// Looks for damage in a segment of the source.
+    fn diagnose_segment(
         &self,
         first: Position,
         following: Option<Position>,
@@ -305,7 +304,7 @@ impl Copying {
         loop {
             match reader.check_frame()? {
                 Step::Frame(_) => {}
-                Step::Bad(found) => return Ok(Some(reader.damaged(found))),
+                Step::Invalid(found) => return Ok(Some(reader.damaged(found))),
                 Step::Unwritten if following.is_none() => {
                     recovery::read_tail(&*self.source, first, self.plan.log)?;
                     return Ok(None);
@@ -326,14 +325,14 @@ impl Copying {
         writer.sync()?;
         writer.publish()?;
         let file = self.target.open(&snapshot_name(horizon), Access::Read)?;
-        self.copied.count(file.size()?);
+        self.copied.add_file(file.size()?);
         self.copied.horizon = horizon;
         Ok(())
     }
 }
 
 impl Copied {
-    fn none(log: LogId) -> Self {
+    fn empty(log: LogId) -> Self {
         Self {
             log,
             first: Position::ZERO,
@@ -344,7 +343,7 @@ impl Copied {
         }
     }
 
-    fn count(&mut self, bytes: u64) {
+    fn add_file(&mut self, bytes: u64) {
         self.files += 1;
         self.bytes += bytes;
     }

@@ -1,5 +1,4 @@
-//! The files in the directory of a log, by name. There is no manifest: names and headers hold all
-//! facts.
+//! The file names in a log's directory. There is no manifest: names and headers hold all metadata.
 
 use crate::ids::Position;
 use crate::log::ReadError;
@@ -14,14 +13,14 @@ pub(super) const SPARE_READY: &str = "spare.ready";
 
 const SEGMENT: &str = "log";
 const SNAPSHOT: &str = "snapshot";
-/// A snapshot that is being written. It is worth nothing after a crash.
+/// A snapshot that is being written. It is discarded after a crash.
 const PART: &str = "part";
 const DIGITS: usize = 20;
 
 /// The suffix of a damaged snapshot that was set aside.
 const DAMAGED: &str = "damaged";
 
-/// How often names may change during a read before an error counts.
+/// How often a read is retried while the directory changes.
 const ATTEMPTS_MAX: usize = 8;
 
 /// What a directory holds.
@@ -59,9 +58,9 @@ pub(super) fn segments(storage: &dyn Storage) -> Result<Vec<Position>, ReadError
 }
 
 /// Reads files of a directory to which another process may write. Between the listing and the read
-/// a file may be trimmed or reused, and a listing may miss new files. So a failed read is repeated
-/// as long as the names change.
-pub(super) fn read_settled<T, E: From<storage::Error>>(
+/// a file may be trimmed or reused, and a listing may miss new files. So a failed read is retried
+/// as long as the listing changes.
+pub(super) fn read_with_retry<T, E: From<storage::Error>>(
     storage: &dyn Storage,
     mut read: impl FnMut(&Listing) -> Result<T, E>,
 ) -> Result<T, E> {
@@ -71,11 +70,11 @@ pub(super) fn read_settled<T, E: From<storage::Error>>(
         if result.is_ok() {
             return result;
         }
-        let now = list(storage)?;
-        if now == listing {
+        let listing_now = list(storage)?;
+        if listing_now == listing {
             return result;
         }
-        listing = now;
+        listing = listing_now;
     }
     read(&listing)
 }
@@ -85,8 +84,8 @@ pub(super) fn list(storage: &dyn Storage) -> Result<Listing, storage::Error> {
     let mut listing = Listing::default();
     for name in storage.list()? {
         match name.rsplit_once('.') {
-            Some((stem, SEGMENT)) => listing.segments.extend(position(stem)),
-            Some((stem, SNAPSHOT)) => listing.snapshots.extend(position(stem)),
+            Some((stem, SEGMENT)) => listing.segments.extend(parse_position(stem)),
+            Some((stem, SNAPSHOT)) => listing.snapshots.extend(parse_position(stem)),
             Some((_, PART)) => listing.parts.push(name),
             _ => {}
         }
@@ -95,9 +94,9 @@ pub(super) fn list(storage: &dyn Storage) -> Result<Listing, storage::Error> {
     Ok(listing)
 }
 
-fn position(stem: &str) -> Option<Position> {
-    let plain = stem.len() == DIGITS && stem.bytes().all(|byte| byte.is_ascii_digit());
-    plain.then(|| stem.parse().ok()).flatten()
+fn parse_position(stem: &str) -> Option<Position> {
+    let is_well_formed = stem.len() == DIGITS && stem.bytes().all(|byte| byte.is_ascii_digit());
+    is_well_formed.then(|| stem.parse().ok()).flatten()
 }
 
 #[cfg(test)]
@@ -106,7 +105,7 @@ mod tests {
     use crate::storage::MemoryStorage;
 
     #[test]
-    fn only_names_of_the_one_form_count() {
+    fn listing_ignores_foreign_file_names() {
         let storage = MemoryStorage::new();
         for name in [
             &segment_name(Position::new(7)),

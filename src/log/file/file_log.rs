@@ -38,21 +38,21 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct FileLog {
     shared: Arc<Shared>,
-    owner: Arc<Owner>,
+    owner: Arc<CloseOnDrop>,
 }
 
 /// Closes the log when the last handle is dropped.
 #[derive(Debug)]
-struct Owner {
+struct CloseOnDrop {
     shared: Arc<Shared>,
     /// Guards the threads until they are joined. No other lock is taken while it is held.
     workers: Mutex<Vec<JoinHandle<()>>>,
-    repaired: Repaired,
+    recovery_report: RecoveryReport,
 }
 
 /// What opening the log repaired.
 #[derive(Debug, Default)]
-pub(super) struct Repaired {
+pub(super) struct RecoveryReport {
     pub(super) cut: Option<Cut>,
     pub(super) set_aside: Vec<PathBuf>,
 }
@@ -69,24 +69,24 @@ impl FileLog {
     /// Starts the threads of an opened log.
     pub(super) fn start(
         mut shared: Shared,
-        repaired: Repaired,
+        recovery_report: RecoveryReport,
         threads: Threads,
     ) -> Result<Self, std::io::Error> {
         shared.has_worker = threads == Threads::Own;
         let shared = Arc::new(shared);
-        let owner = Arc::new(Owner {
+        let owner = Arc::new(CloseOnDrop {
             shared: Arc::clone(&shared),
             workers: Mutex::default(),
-            repaired,
+            recovery_report,
         });
         if threads == Threads::Own {
-            // If a thread cannot be started, dropping the owner ends the threads that were.
-            owner.spawn("deedbook-log", Shared::work)?;
+            // If a thread cannot be started, dropping `owner` stops those that were.
+            owner.spawn("deedbook-log", Shared::run_writer)?;
             owner.spawn("deedbook-log-spare", |shared| shared.spare.work())?;
             if shared.has_interval() {
-                owner.spawn("deedbook-log-sync", Shared::keep_interval)?;
+                owner.spawn("deedbook-log-sync", Shared::run_interval_sync)?;
             }
-            shared.spare.order();
+            shared.spare.request_next();
         }
         Ok(Self { shared, owner })
     }
@@ -100,15 +100,16 @@ impl FileLog {
     /// The torn write that was truncated when the log was opened, if any.
     #[must_use]
     pub fn cut(&self) -> Option<&Cut> {
-        self.owner.repaired.cut.as_ref()
+        self.owner.recovery_report.cut.as_ref()
     }
 
     /// The new names of the damaged snapshots that were renamed when the log was opened. This
     /// happens only with
     /// [`without_damaged_snapshots`](super::FileLogBuilder::without_damaged_snapshots).
     #[must_use]
+    #[doc(alias = "quarantined")]
     pub fn set_aside(&self) -> &[PathBuf] {
-        &self.owner.repaired.set_aside
+        &self.owner.recovery_report.set_aside
     }
 
     /// Writes the submitted appends as one group and answers them. Returns false if there were
@@ -125,14 +126,14 @@ impl FileLog {
     }
 }
 
-impl Owner {
+impl CloseOnDrop {
     fn spawn(&self, name: &str, work: fn(&Shared)) -> Result<(), std::io::Error> {
         let shared = Arc::clone(&self.shared);
         let worker = thread::Builder::new()
             .name(name.to_owned())
             .spawn(move || {
-                let running = Running(&shared);
-                work(running.0);
+                let guard = PanicGuard(&shared);
+                work(guard.0);
             })?;
         self.workers.lock().push(worker);
         Ok(())
@@ -152,16 +153,16 @@ impl Owner {
     }
 }
 
-impl Drop for Owner {
+impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.close();
     }
 }
 
 /// Ends all waits if a worker panics.
-struct Running<'a>(&'a Shared);
+struct PanicGuard<'a>(&'a Shared);
 
-impl Drop for Running<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if thread::panicking() {
             self.0.abandon();

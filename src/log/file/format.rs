@@ -31,19 +31,18 @@ pub(super) mod header {
     const ZEROES_BYTES: usize = 12;
 }
 
-/// A frame of a segment: its header, then records.
+/// A frame of a segment: a header, then records.
 pub(super) mod frame {
     pub(in super::super) const LENGTH: usize = 0;
     pub(in super::super) const CRC: usize = LENGTH + size_of::<u32>();
     pub(in super::super) const INDEX: usize = CRC + size_of::<u32>();
     pub(in super::super) const PAYLOAD: usize = INDEX + size_of::<u32>();
 
-    /// A bit of the length. It says that everything before this frame was synced when the frame was
-    /// written.
+    /// A flag in the length field: everything before this frame was synced when it was written.
     pub(in super::super) const SYNCED_BEFORE: u32 = 1 << 31;
 }
 
-/// A block of a snapshot, and the footer that stands where the next block would begin.
+/// A block of a snapshot, and the footer that follows the last block.
 pub(super) mod block {
     pub(in super::super) const LENGTH: usize = 0;
     pub(in super::super) const CRC: usize = LENGTH + size_of::<u32>();
@@ -57,7 +56,7 @@ pub(super) mod block {
 }
 
 /// The highest first position or horizon of a file. No log comes near it, and adding the size of a
-/// file to it still gives a position.
+/// file to it cannot overflow.
 pub(super) const START_MAX: u64 = 1 << 63;
 
 /// The most bytes that the length of a record takes.
@@ -83,8 +82,8 @@ const _: () = assert!(FRAME_PAYLOAD_BYTES_MAX < frame::SYNCED_BEFORE as usize);
 /// What is wrong with stored bytes. Checks run in this order: length, magic, version, checksum,
 /// meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flaw {
-    /// Not what was written; says what was found.
+pub(super) enum FormatError {
+    /// The bytes are corrupt, with a description.
     Damage(&'static str),
     /// Written by a newer library.
     Newer {
@@ -108,9 +107,9 @@ pub(super) fn u64_at(bytes: &[u8], offset: usize) -> u64 {
     array_at(bytes, offset).map_or(0, u64::from_le_bytes)
 }
 
-/// Puts bytes at `offset`. There must be room for them.
-pub(super) fn put(bytes: &mut [u8], offset: usize, what: &[u8]) {
-    if let Some(target) = bytes.get_mut(offset..offset + what.len()) {
-        target.copy_from_slice(what);
+/// Writes `value` at `offset`. `bytes` must be long enough.
+pub(super) fn put(bytes: &mut [u8], offset: usize, value: &[u8]) {
+    if let Some(target) = bytes.get_mut(offset..offset + value.len()) {
+        target.copy_from_slice(value);
     }
 }

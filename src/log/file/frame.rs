@@ -17,7 +17,7 @@ pub(super) struct FrameBuilder {
 
 /// Where a frame belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct FrameAddress {
     /// The first position of the segment.
     pub(super) segment: Position,
     /// The position of the frame's first record.
@@ -26,14 +26,14 @@ pub(super) struct Place {
 
 /// Whether the log before a frame was durable when the frame was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Before {
+pub(super) enum SyncState {
     /// The whole log before this frame was synced.
     Synced,
     /// A part of it may not have been synced.
     Unsynced,
 }
 
-/// What stands at a place of a segment.
+/// The result of parsing the bytes at the start of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Parsed<'a> {
     /// Nothing was written here yet.
@@ -48,13 +48,13 @@ pub(super) enum Parsed<'a> {
         /// Its records.
         payload: &'a [u8],
         /// What was durable before it.
-        before: Before,
+        before: SyncState,
     },
-    /// Not a frame, or one that belongs elsewhere; says why.
-    Bad(&'static str),
+    /// Not a frame, or one with another address, with the reason.
+    Invalid(&'static str),
 }
 
-impl Place {
+impl FrameAddress {
     fn index(self) -> Option<u32> {
         let index = self.first.get().checked_sub(self.segment.get())?;
         u32::try_from(index).ok()
@@ -68,8 +68,8 @@ impl FrameBuilder {
         self.bytes.resize(frame::PAYLOAD, 0);
     }
 
-    /// The most bytes that a frame with a single record of this size takes.
-    pub(super) const fn bytes_of(record_bytes: usize) -> usize {
+    /// The maximum size of a frame with a single record of this size.
+    pub(super) const fn max_size_with(record_bytes: usize) -> usize {
         frame::PAYLOAD + RECORD_LENGTH_BYTES_MAX + record_bytes
     }
 
@@ -78,51 +78,51 @@ impl FrameBuilder {
         self.bytes.len().saturating_sub(frame::PAYLOAD)
     }
 
-    /// Adds the record that `write` appends to the bytes. Adds nothing if that fails, and nothing
-    /// if the frame might take more than `bytes_max` with it; the result is false then.
+    /// Adds the record that `write` appends to the buffer. Adds nothing if `write` fails. If the
+    /// frame might exceed `bytes_max` with the record, adds nothing and returns false.
     #[inline]
     pub(super) fn push<E>(
         &mut self,
         bytes_max: usize,
         write: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
     ) -> Result<bool, E> {
-        let mut at = self.bytes.len();
+        let mut offset = self.bytes.len();
         // Most lengths take one byte.
         self.bytes.push(0);
         let written = write(&mut self.bytes);
-        let mut length = self.bytes.len() - at - 1;
-        if written.is_err() || at + RECORD_LENGTH_BYTES_MAX + length > bytes_max {
-            self.bytes.truncate(at);
+        let mut length = self.bytes.len() - offset - 1;
+        if written.is_err() || offset + RECORD_LENGTH_BYTES_MAX + length > bytes_max {
+            self.bytes.truncate(offset);
             return written.map(|()| false);
         }
         while length > 0x7f {
-            self.bytes.insert(at, (length & 0x7f) as u8 | 0x80);
-            (at, length) = (at + 1, length >> 7);
+            self.bytes.insert(offset, (length & 0x7f) as u8 | 0x80);
+            (offset, length) = (offset + 1, length >> 7);
         }
-        if let Some(last) = self.bytes.get_mut(at) {
+        if let Some(last) = self.bytes.get_mut(offset) {
             *last = length as u8;
         }
         Ok(true)
     }
 
-    /// Finishes the frame for this place and returns its bytes.
-    pub(super) fn finish(&mut self, place: Place, before: Before) -> &[u8] {
+    /// Writes the header for this address, and returns the whole frame.
+    pub(super) fn finish(&mut self, address: FrameAddress, before: SyncState) -> &[u8] {
         let payload_bytes = self.payload_bytes();
         assert!(
             (1..=FRAME_PAYLOAD_BYTES_MAX).contains(&payload_bytes),
-            "a frame holds records, and only so many bytes of them"
+            "a frame's payload is neither empty nor too large"
         );
-        let index = place
+        let index = address
             .index()
             .expect("a segment is full long before its index is");
         let flag = match before {
-            Before::Synced => frame::SYNCED_BEFORE,
-            Before::Unsynced => 0,
+            SyncState::Synced => frame::SYNCED_BEFORE,
+            SyncState::Unsynced => 0,
         };
-        let word = payload_bytes as u32 | flag;
+        let length_field = payload_bytes as u32 | flag;
         let payload = self.bytes.get(frame::PAYLOAD..).unwrap_or_default();
-        let crc = checksum(word, place.first, payload);
-        put(&mut self.bytes, frame::LENGTH, &word.to_le_bytes());
+        let crc = checksum(length_field, address.first, payload);
+        put(&mut self.bytes, frame::LENGTH, &length_field.to_le_bytes());
         put(&mut self.bytes, frame::CRC, &crc.to_le_bytes());
         put(&mut self.bytes, frame::INDEX, &index.to_le_bytes());
         &self.bytes
@@ -130,55 +130,63 @@ impl FrameBuilder {
 }
 
 /// Reads the frame at the start of `bytes`. The file may hold more than these bytes.
-pub(super) fn read(bytes: &[u8], place: Place) -> Parsed<'_> {
-    let Some(word) = bytes.first_chunk().map(|word| u32::from_le_bytes(*word)) else {
+pub(super) fn read(bytes: &[u8], address: FrameAddress) -> Parsed<'_> {
+    let Some(length_field) = bytes
+        .first_chunk()
+        .map(|length_field| u32::from_le_bytes(*length_field))
+    else {
         let needed = frame::PAYLOAD;
         return Parsed::Incomplete { needed };
     };
-    if word == 0 {
+    if length_field == 0 {
         return Parsed::Unwritten;
     }
-    let length = payload_length(word);
+    let length = payload_length(length_field);
     if length == 0 || length > FRAME_PAYLOAD_BYTES_MAX {
-        return Parsed::Bad("a length that no frame has");
+        return Parsed::Invalid("a length that no frame has");
     }
     let needed = frame::PAYLOAD + length;
     let Some(payload) = bytes.get(frame::PAYLOAD..needed) else {
         return Parsed::Incomplete { needed };
     };
     let index = u32_at(bytes, frame::INDEX);
-    let first = Position::new(place.segment.get().saturating_add(u64::from(index)));
-    if u32_at(bytes, frame::CRC) != checksum(word, first, payload) {
-        return Parsed::Bad("a frame whose checksum does not match");
+    let first = Position::new(address.segment.get().saturating_add(u64::from(index)));
+    if u32_at(bytes, frame::CRC) != checksum(length_field, first, payload) {
+        return Parsed::Invalid("a frame whose checksum does not match");
     }
-    if place.index() != Some(index) {
-        return Parsed::Bad("a frame of another place");
+    if address.index() != Some(index) {
+        return Parsed::Invalid("a frame of another place");
     }
-    let before = if word & frame::SYNCED_BEFORE == 0 {
-        Before::Unsynced
+    let before = if length_field & frame::SYNCED_BEFORE == 0 {
+        SyncState::Unsynced
     } else {
-        Before::Synced
+        SyncState::Synced
     };
     Parsed::Frame { payload, before }
 }
 
-/// Finds the first whole frame behind the first byte before which everything had been synced. Such
-/// a frame proves that the bytes before it were once whole, too.
+/// Finds the first valid frame after offset 0 that has the flag `SYNCED_BEFORE`. Such a frame
+/// proves that the bytes before it were once durable, so a fault in them is not a torn write.
 ///
-/// `place` is where a frame should have begun at the first byte.
-pub(super) fn find_proof(bytes: &[u8], place: Place) -> Option<usize> {
-    let expected = place.index()?;
+/// `address` is that of the frame that was expected at offset 0.
+pub(super) fn find_synced_frame(bytes: &[u8], address: FrameAddress) -> Option<usize> {
+    let expected = address.index()?;
     (1..bytes.len()).find(|&offset| {
         let rest = bytes.get(offset..).unwrap_or_default();
-        let word = u32_at(rest, frame::LENGTH);
-        if word & frame::SYNCED_BEFORE == 0 || rest.len() <= frame::PAYLOAD {
+        let length_field = u32_at(rest, frame::LENGTH);
+        if length_field & frame::SYNCED_BEFORE == 0 || rest.len() <= frame::PAYLOAD {
             return false;
         }
-        // Each record in between takes at least one byte. This rules out most places cheaply.
+        // Each record in between takes at least one byte. This rules out most offsets cheaply.
         let index = u32_at(rest, frame::INDEX);
-        let possible = index > expected && u64::from(index) <= u64::from(expected) + offset as u64;
-        let first = Position::new(place.segment.get().saturating_add(u64::from(index)));
-        possible && matches!(read(rest, Place { first, ..place }), Parsed::Frame { .. })
+        let is_plausible =
+            index > expected && u64::from(index) <= u64::from(expected) + offset as u64;
+        let first = Position::new(address.segment.get().saturating_add(u64::from(index)));
+        is_plausible
+            && matches!(
+                read(rest, FrameAddress { first, ..address }),
+                Parsed::Frame { .. }
+            )
     })
 }
 
@@ -225,13 +233,13 @@ fn split_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     None
 }
 
-fn payload_length(word: u32) -> usize {
-    (word & !frame::SYNCED_BEFORE) as usize
+fn payload_length(length_field: u32) -> usize {
+    (length_field & !frame::SYNCED_BEFORE) as usize
 }
 
-fn checksum(word: u32, first: Position, payload: &[u8]) -> u32 {
+fn checksum(length_field: u32, first: Position, payload: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&word.to_le_bytes());
+    hasher.update(&length_field.to_le_bytes());
     hasher.update(&first.get().to_le_bytes());
     hasher.update(payload);
     hasher.finalize()
@@ -242,14 +250,14 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn place(segment: u64, first: u64) -> Place {
-        Place {
+    fn address(segment: u64, first: u64) -> FrameAddress {
+        FrameAddress {
             segment: Position::new(segment),
             first: Position::new(first),
         }
     }
 
-    fn frame(records: &[&[u8]], place: Place, before: Before) -> Vec<u8> {
+    fn frame(records: &[&[u8]], address: FrameAddress, before: SyncState) -> Vec<u8> {
         let mut builder = FrameBuilder::default();
         builder.clear();
         for record in records {
@@ -259,7 +267,7 @@ mod tests {
                     .unwrap()
             );
         }
-        builder.finish(place, before).to_vec()
+        builder.finish(address, before).to_vec()
     }
 
     fn records_of(found: Parsed<'_>) -> Vec<Vec<u8>> {
@@ -272,19 +280,27 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_of_another_place_segment_or_cycle_is_bad() {
-        let bytes = frame(&[b"a"], place(10, 12), Before::Synced);
-        assert_eq!(records_of(read(&bytes, place(10, 12))), [b"a"]);
-        for wrong in [place(10, 13), place(11, 13), place(12, 12), place(20, 22)] {
-            assert!(matches!(read(&bytes, wrong), Parsed::Bad(_)), "{wrong:?}");
+    fn frame_at_another_address_is_invalid() {
+        let bytes = frame(&[b"a"], address(10, 12), SyncState::Synced);
+        assert_eq!(records_of(read(&bytes, address(10, 12))), [b"a"]);
+        for wrong in [
+            address(10, 13),
+            address(11, 13),
+            address(12, 12),
+            address(20, 22),
+        ] {
+            assert!(
+                matches!(read(&bytes, wrong), Parsed::Invalid(_)),
+                "{wrong:?}"
+            );
         }
     }
 
     #[test]
-    fn a_record_that_fails_or_has_no_room_leaves_nothing() {
+    fn failed_or_oversized_record_is_not_added() {
         let mut builder = FrameBuilder::default();
         builder.clear();
-        let room = FrameBuilder::bytes_of(20_000);
+        let room = FrameBuilder::max_size_with(20_000);
         let mut push = |length, result| {
             builder.push(room, |bytes| {
                 bytes.extend(vec![7; length]);
@@ -294,55 +310,55 @@ mod tests {
         assert_eq!(push(20_001, Ok(())), Ok(false));
         assert_eq!(push(5, Err("broken")), Err("broken"));
         assert_eq!(push(20_000, Ok(())), Ok(true));
-        let bytes = builder.finish(place(1, 1), Before::Synced);
-        assert_eq!(records_of(read(bytes, place(1, 1))), [vec![7; 20_000]]);
+        let bytes = builder.finish(address(1, 1), SyncState::Synced);
+        assert_eq!(records_of(read(bytes, address(1, 1))), [vec![7; 20_000]]);
     }
 
     #[test]
-    fn every_flipped_bit_is_found() {
-        let bytes = frame(&[b"abc", b"", b"d"], place(1, 7), Before::Synced);
+    fn frame_detects_every_bit_flip() {
+        let bytes = frame(&[b"abc", b"", b"d"], address(1, 7), SyncState::Synced);
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            let found = read(&flipped, place(1, 7));
+            let found = read(&flipped, address(1, 7));
             assert!(
-                matches!(found, Parsed::Bad(_) | Parsed::Incomplete { .. }),
+                matches!(found, Parsed::Invalid(_) | Parsed::Incomplete { .. }),
                 "bit {bit}: {found:?}"
             );
         }
     }
 
     #[test]
-    fn no_prefix_is_taken_for_the_whole() {
-        let bytes = frame(&[b"abc"], place(1, 1), Before::Unsynced);
+    fn truncated_frame_is_not_accepted() {
+        let bytes = frame(&[b"abc"], address(1, 1), SyncState::Unsynced);
         for count in 0..bytes.len() {
-            let found = read(&bytes[..count], place(1, 1));
+            let found = read(&bytes[..count], address(1, 1));
             assert!(
                 matches!(found, Parsed::Incomplete { needed } if needed > count),
                 "{count}"
             );
         }
-        assert_eq!(read(&[0; 40], place(1, 1)), Parsed::Unwritten);
+        assert_eq!(read(&[0; 40], address(1, 1)), Parsed::Unwritten);
     }
 
     #[test]
-    fn only_a_synced_frame_proves_what_was_before_it() {
+    fn recovery_scan_finds_only_frames_flagged_as_synced() {
         let damaged = b"damaged bytes, where frames of three records stood ".to_vec();
         for (before, proof) in [
-            (Before::Synced, Some(damaged.len())),
-            (Before::Unsynced, None),
+            (SyncState::Synced, Some(damaged.len())),
+            (SyncState::Unsynced, None),
         ] {
             let mut bytes = damaged.clone();
-            bytes.extend(frame(&[b"later"], place(5, 9), before));
+            bytes.extend(frame(&[b"later"], address(5, 9), before));
             bytes.extend([0; 50]);
-            assert_eq!(find_proof(&bytes, place(5, 6)), proof);
+            assert_eq!(find_synced_frame(&bytes, address(5, 6)), proof);
             // A frame with an older position proves nothing: it was recycled with its file.
-            assert_eq!(find_proof(&bytes, place(5, 9)), None);
+            assert_eq!(find_synced_frame(&bytes, address(5, 9)), None);
         }
     }
 
     #[test]
-    fn lengths_have_one_spelling() {
+    fn record_length_must_be_canonical() {
         assert_eq!(split_record(&[1, 7]), Some((&[7][..], &[][..])));
         assert_eq!(split_record(&[0x81, 0, 7]), None);
         assert_eq!(split_record(&[0x80, 0x80, 0x80, 1]), None);
@@ -351,24 +367,24 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(
+        fn frame_round_trips(
             records in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 1..20),
             segment in 1..u64::from(u32::MAX),
             index in 0..1000_u64,
         ) {
-            let place = place(segment, segment + index);
+            let address = address(segment, segment + index);
             let slices: Vec<&[u8]> = records.iter().map(Vec::as_slice).collect();
-            let bytes = frame(&slices, place, Before::Synced);
-            prop_assert_eq!(records_of(read(&bytes, place)), records);
+            let bytes = frame(&slices, address, SyncState::Synced);
+            prop_assert_eq!(records_of(read(&bytes, address)), records);
         }
 
         #[test]
-        fn any_bytes_are_judged_without_a_panic(
+        fn parser_never_panics(
             bytes in prop::collection::vec(any::<u8>(), 0..100),
         ) {
-            let place = place(1, 1);
-            let _ = read(&bytes, place);
-            let _ = find_proof(&bytes, place);
+            let address = address(1, 1);
+            let _ = read(&bytes, address);
+            let _ = find_synced_frame(&bytes, address);
             let count = records(&bytes).count();
             prop_assert!(count <= bytes.len());
         }

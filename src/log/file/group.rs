@@ -1,8 +1,8 @@
 //! A group of appends: turns submissions into one frame and a result for each.
 
+use super::dedup::DedupIndex;
 use super::format::FRAME_PAYLOAD_BYTES_MAX;
 use super::frame::FrameBuilder;
-use super::known::KnownIds;
 use crate::ids::{Position, SessionToken};
 use crate::log::batch::ResultRun;
 use crate::log::codec::{Dictionary, Mark};
@@ -17,10 +17,10 @@ use std::collections::VecDeque;
 /// A group is closed once its records take this many bytes.
 const GROUP_BYTES: usize = FRAME_PAYLOAD_BYTES_MAX / 2;
 
-/// The most submissions for which a new group reserves room.
-const ROOM_MAX: usize = 1024;
+/// The most submissions for which a new group preallocates memory.
+const INITIAL_CAPACITY_MAX: usize = 1024;
 
-/// How many submissions are looked at ahead.
+/// How far ahead in the queue to prefetch.
 const PREFETCH_COUNT: usize = 32;
 
 /// A submitted payload.
@@ -28,7 +28,7 @@ const PREFETCH_COUNT: usize = 32;
 pub(super) struct Submission {
     pub(super) payload: Payload,
     pub(super) guard: Guard,
-    /// Of a batch only the last submission has one.
+    /// In a batch, only the last submission has one.
     pub(super) reply: Option<Reply>,
 }
 
@@ -36,35 +36,35 @@ pub(super) struct Submission {
 #[derive(Debug)]
 pub(super) enum Reply {
     One(Completer<AppendResult>),
-    /// It gets all results since the reply before it.
+    /// Receives all results since the previous reply.
     Batch(Completer<AppendResults>),
 }
 
 impl Reply {
-    /// Makes a thread that waits for it the driver; false if none waits.
+    /// Makes a thread that waits for this reply the driver. Returns false if none waits.
     pub(super) fn choose_driver(&self) -> bool {
         match self {
-            Self::One(answer) => answer.choose_driver(),
-            Self::Batch(answer) => answer.choose_driver(),
+            Self::One(completer) => completer.choose_driver(),
+            Self::Batch(completer) => completer.choose_driver(),
         }
     }
 }
 
-/// What the writer remembers to check and encode further appends.
+/// The state that the writer needs to check and encode further appends.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct WriterState {
     /// The names that the current segment introduced.
     pub(super) dictionary: Dictionary,
     /// The entries that are in the log.
-    pub(super) known: KnownIds,
+    pub(super) dedup: DedupIndex,
     /// The live sessions and the leader.
     pub(super) members: Members,
-    /// The position from which on the content of the log is uncertain, and why.
-    pub(super) doubt: Option<(Position, Indeterminate)>,
-    /// Why it is unknown which entries of the sessions below this one are in the log.
+    /// The first position whose durability is unknown, and why.
+    pub(super) indeterminate_from: Option<(Position, Indeterminate)>,
+    /// Set if the ids of the sessions below this one could not be read, with the error.
     pub(super) unreadable: Option<(SessionToken, ReadError)>,
-    /// The results so far of a batch that goes on in the next group.
-    pub(super) unanswered: Vec<ResultRun>,
+    /// The results so far of a batch that continues in the next group.
+    pub(super) partial_batch: Vec<ResultRun>,
 }
 
 /// The payloads of a group, and how many bytes they take in the log.
@@ -79,18 +79,18 @@ pub(super) struct Written {
 pub(super) struct Group {
     /// The position of its first record.
     first: Position,
-    /// The payloads to write, at `first` and the positions behind it.
+    /// The payloads to write, at consecutive positions from `first`.
     written: Vec<Payload>,
     bytes: usize,
     results: Vec<ResultRun>,
-    /// Whether the last result is that of the last payload, and its batch goes on.
-    is_run_open: bool,
+    /// Whether the last result belongs to the last payload, and its batch continues.
+    extends_last_run: bool,
     /// Each reply, and how many results there are up to it.
     replies: Vec<(Reply, usize)>,
     undo: Undo,
 }
 
-/// How to forget a group that did not get into the log.
+/// What to restore if the group is not written.
 #[derive(Debug)]
 struct Undo {
     names: Mark,
@@ -99,27 +99,27 @@ struct Undo {
 
 /// Why a group takes no more submissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Full {
+pub(super) enum StopReason {
     /// No submission is left, or the group is large enough.
-    Enough,
+    Done,
     /// The segment has no space for the next record.
-    Segment,
+    SegmentFull,
 }
 
 impl Group {
-    /// A group that begins at `first`. `waiting` is the number of submissions in the queue.
-    pub(super) fn begin(first: Position, waiting: usize, memory: &mut Memory) -> Self {
-        // If submissions are large a group takes few of them, however many wait.
-        let room = waiting.min(ROOM_MAX);
+    /// A group that begins at `first`. `queued` is the length of the queue.
+    pub(super) fn begin(first: Position, queued: usize, state: &mut WriterState) -> Self {
+        // A group of large submissions holds only a few, however long the queue is.
+        let capacity = queued.min(INITIAL_CAPACITY_MAX);
         let undo = Undo {
-            names: memory.dictionary.mark(),
+            names: state.dictionary.mark(),
             members: None,
         };
         Self {
             first,
-            written: Vec::with_capacity(room),
-            results: std::mem::take(&mut memory.unanswered),
-            is_run_open: false,
+            written: Vec::with_capacity(capacity),
+            results: std::mem::take(&mut state.partial_batch),
+            extends_last_run: false,
             bytes: 0,
             replies: Vec::new(),
             undo,
@@ -131,7 +131,7 @@ impl Group {
         self.first
     }
 
-    /// The position behind its last record.
+    /// The position after its last record.
     pub(super) fn end(&self) -> Position {
         Position::new(self.first.get() + self.written.len() as u64)
     }
@@ -147,19 +147,19 @@ impl Group {
 
     /// Takes submissions from the front of the queue, as long as the frame stays within
     /// `frame_bytes_max`.
-    pub(super) fn take(
+    pub(super) fn fill(
         &mut self,
         queue: &mut VecDeque<Submission>,
-        memory: &mut Memory,
+        state: &mut WriterState,
         frame: &mut FrameBuilder,
         frame_bytes_max: usize,
-    ) -> Full {
-        while let Some(submission) = pop_prefetching(queue, &mut memory.dictionary) {
-            if let Some(result) = judge(&submission, memory) {
-                self.decide(submission.reply, result);
+    ) -> StopReason {
+        while let Some(submission) = pop_prefetching(queue, &mut state.dictionary) {
+            if let Some(result) = result_without_write(&submission, state) {
+                self.push_result(submission.reply, result);
                 continue;
             }
-            let dictionary = &mut memory.dictionary;
+            let dictionary = &mut state.dictionary;
             let names = dictionary.mark();
             match frame.push(frame_bytes_max, |bytes| {
                 dictionary.encode_into(&submission.payload, bytes)
@@ -168,10 +168,10 @@ impl Group {
                 Ok(false) => {
                     dictionary.roll_back(names);
                     queue.push_front(submission);
-                    return Full::Segment;
+                    return StopReason::SegmentFull;
                 }
                 Err(error) => {
-                    self.decide(
+                    self.push_result(
                         submission.reply,
                         Err(AppendRefused::not_encoded(error).into()),
                     );
@@ -179,26 +179,26 @@ impl Group {
                 }
             }
             let (position, payload, already) = (self.end(), submission.payload, false);
-            self.remember(position, &payload, memory);
+            self.apply_payload(position, &payload, state);
             self.written.push(payload);
             self.bytes = frame.payload_bytes();
-            match self.results.last_mut().filter(|_| self.is_run_open) {
+            match self.results.last_mut().filter(|_| self.extends_last_run) {
                 Some((_, count)) => *count += 1,
                 None => self.results.push((Ok(Appended { position, already }), 1)),
             }
-            self.is_run_open = submission.reply.is_none();
+            self.extends_last_run = submission.reply.is_none();
             self.add_reply(submission.reply);
             if self.bytes >= GROUP_BYTES {
                 break;
             }
         }
-        Full::Enough
+        StopReason::Done
     }
 
-    /// Gives its result to a submission that is not written.
-    fn decide(&mut self, reply: Option<Reply>, result: AppendResult) {
+    /// Records the result of a submission that is not written.
+    fn push_result(&mut self, reply: Option<Reply>, result: AppendResult) {
         self.results.push((result, 1));
-        self.is_run_open = false;
+        self.extends_last_run = false;
         self.add_reply(reply);
     }
 
@@ -208,41 +208,42 @@ impl Group {
         }
     }
 
-    fn remember(&mut self, position: Position, payload: &Payload, memory: &mut Memory) {
+    fn apply_payload(&mut self, position: Position, payload: &Payload, state: &mut WriterState) {
         match payload {
-            Payload::Entry(entry) => memory.known.insert(entry.id(), position),
+            Payload::Entry(entry) => state.dedup.insert(entry.id(), position),
             Payload::Member(member) => {
-                let members = &mut memory.members;
+                let members = &mut state.members;
                 self.undo.members.get_or_insert_with(|| members.clone());
                 members.apply(position, member);
             }
         }
     }
 
-    /// Moves the group to a new segment, which knows no names yet.
-    pub(super) fn move_on(&mut self, memory: &mut Memory) {
-        memory.dictionary = Dictionary::default();
-        self.undo.names = memory.dictionary.mark();
+    /// Moves the group to a new segment, whose dictionary is empty.
+    pub(super) fn start_segment(&mut self, state: &mut WriterState) {
+        state.dictionary = Dictionary::default();
+        self.undo.names = state.dictionary.mark();
     }
 
-    /// Drops the group, which is not and will not be in the log: the writer forgets all that it
-    /// learned from it.
-    pub(super) fn fail(&mut self, memory: &mut Memory, refusal: &AppendRefused) {
-        memory.dictionary.roll_back(self.undo.names);
-        memory.known.keep(Position::ZERO..self.first);
+    /// Fails a group that is not and will not be in the log, and rolls back the writer's state.
+    pub(super) fn fail(&mut self, state: &mut WriterState, refusal: &AppendRefused) {
+        state.dictionary.roll_back(self.undo.names);
+        state.dedup.retain(Position::ZERO..self.first);
         if let Some(members) = self.undo.members.take() {
-            memory.members = members;
+            state.members = members;
         }
-        self.retract(&refusal.clone().into());
+        self.fail_results(&refusal.clone().into());
     }
 
-    /// Marks the group as uncertain: it was written, and may or may not be durable.
-    pub(super) fn doubt(&mut self, memory: &mut Memory, doubt: Indeterminate) {
-        memory.doubt.get_or_insert((self.first, doubt.clone()));
-        self.retract(&doubt.into());
+    /// Marks the group as indeterminate: it was written, and may or may not be durable.
+    pub(super) fn mark_indeterminate(&mut self, state: &mut WriterState, cause: Indeterminate) {
+        state
+            .indeterminate_from
+            .get_or_insert((self.first, cause.clone()));
+        self.fail_results(&cause.into());
     }
 
-    fn retract(&mut self, error: &AppendError) {
+    fn fail_results(&mut self, error: &AppendError) {
         self.written.clear();
         for (result, _) in &mut self.results {
             // A repeated append keeps its result if its first attempt is older than this group.
@@ -256,19 +257,20 @@ impl Group {
     pub(super) fn refuse(
         &mut self,
         submissions: impl IntoIterator<Item = Submission>,
-        memory: &Memory,
+        state: &WriterState,
         error: &AppendError,
     ) {
         for submission in submissions {
-            let result = judge(&submission, memory).unwrap_or_else(|| Err(error.clone()));
-            self.decide(submission.reply, result);
+            let result =
+                result_without_write(&submission, state).unwrap_or_else(|| Err(error.clone()));
+            self.push_result(submission.reply, result);
         }
     }
 
     /// Leaves the results of an unfinished batch to the next group.
-    pub(super) fn finish(&mut self, memory: &mut Memory) {
+    pub(super) fn finish(&mut self, state: &mut WriterState) {
         let answered = self.replies.last().map_or(0, |(_, count)| *count);
-        memory.unanswered = self.results.split_off(answered);
+        state.partial_batch = self.results.split_off(answered);
     }
 
     /// Sends all results. This runs the wakers of the waiting tasks: hold no lock.
@@ -276,12 +278,12 @@ impl Group {
         let (mut results, mut sent) = (self.results.into_iter(), 0);
         for (reply, count) in self.replies {
             match reply {
-                Reply::One(answer) => {
+                Reply::One(completer) => {
                     let (result, _) = results.next().expect("each reply has a result");
-                    answer.complete(result);
+                    completer.complete(result);
                 }
-                Reply::Batch(answer) => {
-                    answer.complete(AppendResults(results.by_ref().take(count - sent).collect()))
+                Reply::Batch(completer) => {
+                    completer.complete(AppendResults(results.by_ref().take(count - sent).collect()))
                 }
             }
             sent = count;
@@ -294,14 +296,14 @@ impl Group {
     }
 }
 
-/// Takes the first submission, and begins to bring what later ones need into the CPU cache.
+/// Pops the first submission, and prefetches the data of later ones.
 #[inline(always)]
 fn pop_prefetching(
     queue: &mut VecDeque<Submission>,
     dictionary: &mut Dictionary,
 ) -> Option<Submission> {
     if let Some(Payload::Entry(entry)) = queue.get(PREFETCH_COUNT).map(|later| &later.payload) {
-        // Both ends of the first change, which may lie in two lines of the cache.
+        // Both ends of the first change, which may span two cache lines.
         prefetch_index(entry.changes(), 0);
         prefetch_index(entry.changes(), 1);
     }
@@ -311,35 +313,36 @@ fn pop_prefetching(
     queue.pop_front()
 }
 
-/// The result of a submission that must not be written; none if it is to be written.
+/// The result of a duplicate, fenced or undecidable submission; `None` if it is to be written.
 #[inline(always)]
-fn judge(submission: &Submission, memory: &Memory) -> Option<AppendResult> {
+fn result_without_write(submission: &Submission, state: &WriterState) -> Option<AppendResult> {
     if let Payload::Entry(entry) = &submission.payload
-        && let Some(position) = memory.known.get(entry.id())
+        && let Some(position) = state.dedup.get(entry.id())
     {
         let already = true;
-        return Some(match &memory.doubt {
-            Some((first, doubt)) if *first <= position => Err(doubt.clone().into()),
+        return Some(match &state.indeterminate_from {
+            Some((first, cause)) if *first <= position => Err(cause.clone().into()),
             _ => Ok(Appended { position, already }),
         });
     }
-    if !submission.guard.holds(&memory.members) {
+    if !submission.guard.holds(&state.members) {
         return Some(Err(AppendRefused::Fenced.into()));
     }
-    let (opened, error) = memory.unreadable.as_ref()?;
-    is_older(submission, *opened).then(|| Err(Indeterminate::Unreadable(error.clone()).into()))
+    let (opened, error) = state.unreadable.as_ref()?;
+    is_from_earlier_open(submission, *opened)
+        .then(|| Err(Indeterminate::Unreadable(error.clone()).into()))
 }
 
-/// Whether it is an entry of a session before this one.
-pub(super) fn is_older(submission: &Submission, session: SessionToken) -> bool {
+/// Whether it is an entry of a session before `session`, which marks the opening of the log.
+pub(super) fn is_from_earlier_open(submission: &Submission, session: SessionToken) -> bool {
     matches!(&submission.payload, Payload::Entry(entry) if entry.author.session < session)
 }
 
-/// The record that ends all sessions of earlier openings.
-pub(super) fn opened(answer: Completer<AppendResult>) -> Submission {
+/// The record that ends all sessions from before the log was opened.
+pub(super) fn opened(completer: Completer<AppendResult>) -> Submission {
     Submission {
         payload: Payload::Member(Member::Opened),
         guard: Guard::None,
-        reply: Some(Reply::One(answer)),
+        reply: Some(Reply::One(completer)),
     }
 }

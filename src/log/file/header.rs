@@ -1,6 +1,6 @@
 //! The header at the start of segments and snapshots.
 
-use super::format::{self, Flaw, array_at, header, put, u32_at, u64_at};
+use super::format::{self, FormatError, array_at, header, put, u32_at, u64_at};
 use crate::ids::LogId;
 
 /// The kind of a file.
@@ -53,20 +53,22 @@ impl Header {
         bytes
     }
 
-    /// Reads the header of a file of this kind whose name says `start`.
-    pub(super) fn decode(bytes: &[u8], kind: Kind, start: u64) -> Result<Self, Flaw> {
+    /// Decodes a header, and checks it against the file's kind and the position in its name.
+    pub(super) fn decode(bytes: &[u8], kind: Kind, start: u64) -> Result<Self, FormatError> {
         let Some(bytes) = bytes.first_chunk::<{ header::BYTES }>() else {
-            return Err(Flaw::Damage("the file ends within its header"));
+            return Err(FormatError::Damage("the file ends within its header"));
         };
         if !bytes.starts_with(&kind.magic()) {
-            return Err(Flaw::Damage("the file does not begin as one of its kind"));
+            return Err(FormatError::Damage(
+                "the file does not begin as one of its kind",
+            ));
         }
         let version = u32_at(bytes, header::VERSION);
         if version > format::FORMAT_VERSION {
-            return Err(Flaw::Newer { version });
+            return Err(FormatError::Newer { version });
         }
         if u32_at(bytes, header::CRC) != checksum(bytes) {
-            return Err(Flaw::Damage("the header's checksum does not match"));
+            return Err(FormatError::Damage("the header's checksum does not match"));
         }
         let is_zero = |bytes: &[u8]| bytes.iter().all(|&byte| byte == 0);
         let zeroes = bytes.get(header::ZEROES..header::CRC).is_some_and(is_zero);
@@ -77,15 +79,17 @@ impl Header {
             origin: u64_at(bytes, header::ORIGIN),
         };
         if version == 0 || u32_at(bytes, header::CODEC) != format::CODEC || !zeroes {
-            return Err(Flaw::Damage(
+            return Err(FormatError::Damage(
                 "the header says what no version of this library writes",
             ));
         }
         if !(1..=format::START_MAX).contains(&found.start) {
-            return Err(Flaw::Damage("the header says a position that no log has"));
+            return Err(FormatError::Damage(
+                "the header says a position that no log has",
+            ));
         }
         if found.start != start {
-            return Err(Flaw::Damage(
+            return Err(FormatError::Damage(
                 "the header and the file's name say different positions",
             ));
         }
@@ -109,13 +113,13 @@ mod tests {
     };
 
     #[test]
-    fn what_is_written_is_read() {
+    fn header_round_trips() {
         let bytes = HEADER.encode();
         assert_eq!(Header::decode(&bytes, Kind::Segment, 42), Ok(HEADER));
     }
 
     #[test]
-    fn every_flipped_bit_is_found() {
+    fn header_detects_every_bit_flip() {
         let bytes = HEADER.encode();
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes;
@@ -128,16 +132,16 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_newer_and_not_damaged() {
+    fn newer_version_is_not_reported_as_damage() {
         let mut bytes = HEADER.encode();
         put(&mut bytes, header::VERSION, &2_u32.to_le_bytes());
         let found = Header::decode(&bytes, Kind::Segment, 42);
-        assert_eq!(found, Err(Flaw::Newer { version: 2 }));
+        assert_eq!(found, Err(FormatError::Newer { version: 2 }));
     }
 
     /// With a higher start, positions would overflow while the file is read.
     #[test]
-    fn a_start_that_no_log_has_is_damage() {
+    fn out_of_range_start_is_damage() {
         let decode = |start| {
             let bytes = Header { start, ..HEADER }.encode();
             Header::decode(&bytes, Kind::Segment, start)
@@ -151,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn another_kind_another_place_or_half_a_header_is_damage() {
+    fn wrong_kind_wrong_start_or_truncation_is_damage() {
         let bytes = HEADER.encode();
         assert!(Header::decode(&bytes, Kind::Snapshot, 42).is_err());
         assert!(Header::decode(&bytes, Kind::Segment, 43).is_err());

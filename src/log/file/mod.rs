@@ -12,6 +12,7 @@
 mod block;
 mod builder;
 mod copy;
+mod dedup;
 mod directory;
 mod durability;
 mod file_log;
@@ -20,7 +21,6 @@ mod frame;
 mod group;
 mod header;
 pub mod inspect;
-mod known;
 mod open_error;
 mod published;
 mod queue;

@@ -59,12 +59,12 @@ impl Published {
     /// still retained.
     pub(super) fn trim(&mut self, horizon: Position) -> Position {
         let below = self.segments.iter().filter(|first| **first <= horizon);
-        let gone = below.count().saturating_sub(1);
-        self.segments.drain(..gone);
+        let trimmed = below.count().saturating_sub(1);
+        self.segments.drain(..trimmed);
         self.horizon()
     }
 
-    /// Adds the payloads of a group, which stand in this segment.
+    /// Publishes the payloads of a group that was written to this segment.
     pub(super) fn push(&mut self, segment: Position, written: Written) {
         if self.segments.last() != Some(&segment) {
             self.segments.push(segment);

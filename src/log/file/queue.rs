@@ -1,11 +1,11 @@
-//! The submitted appends that are not yet written, and the choice of the thread that writes them.
-//! One thread at a time is the driver.
+//! The queue of unwritten appends, and the choice of the thread that writes them. One thread at a
+//! time is the driver.
 //!
-//! A thread that waits for its own append becomes the driver, so a single append needs no switch of
-//! threads. While the driver writes and syncs, other threads submit. Then the first of them that
+//! A thread that waits for its own append becomes the driver, so a single append needs no context
+//! switch. While the driver writes and syncs, other threads submit. Then the first of them that
 //! waits becomes the next driver, before the driver sends any results. If no thread waits, the
-//! log's worker writes: at once if a result is wanted by something that cannot drive, such as a
-//! task; otherwise after a moment.
+//! log's worker writes: immediately if a caller that cannot drive, such as an async task, awaits a
+//! result, and otherwise after `LINGER`.
 
 use super::group::{Reply, Submission};
 use crate::clock::{Clock, Tick};
@@ -19,7 +19,7 @@ use std::time::Duration;
 pub const PENDING_APPENDS_MAX: usize = 1 << 16;
 
 /// The longest time that an append stays in the queue while nothing waits for its result.
-const UNWANTED_WAIT: Duration = Duration::from_millis(1);
+const LINGER: Duration = Duration::from_millis(1);
 
 /// The submitted appends and the state of the driver.
 #[derive(Debug, Default)]
@@ -30,17 +30,17 @@ pub(super) struct Queue {
     /// Wakes the worker, or the thread that closes the log.
     changed: Condvar,
     /// Wakes the thread that syncs.
-    sync_planned: Condvar,
+    sync_scheduled: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    waiting: VecDeque<Submission>,
-    /// Swaps places with `waiting`, to reuse its memory.
-    empty: VecDeque<Submission>,
-    is_driven: bool,
+    queued: VecDeque<Submission>,
+    /// Swaps places with `queued`, to reuse its memory.
+    spare_queue: VecDeque<Submission>,
+    has_driver: bool,
     is_closed: bool,
-    /// A result is wanted by something that cannot drive.
+    /// A caller that cannot drive awaits a result.
     is_urgent: bool,
     /// When to sync what was written.
     sync_due: Option<Tick>,
@@ -54,9 +54,9 @@ struct State {
 /// The state of the log's own thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Worker {
-    /// It does not exist, or it will look at the queue again soon.
+    /// It will check the queue again soon, or does not exist.
     #[default]
-    Away,
+    Awake,
     /// It sleeps until it is woken.
     Asleep,
 }
@@ -75,21 +75,21 @@ impl Queue {
         if state.is_closed {
             return Err(AppendRefused::Closed);
         }
-        if state.waiting.len() + submissions.len() > PENDING_APPENDS_MAX {
+        if state.queued.len() + submissions.len() > PENDING_APPENDS_MAX {
             let max = PENDING_APPENDS_MAX;
             return Err(AppendRefused::Busy { max });
         }
-        state.waiting.extend(submissions);
-        let wakes = !state.is_driven && state.wakes_worker();
+        state.queued.extend(submissions);
+        let should_wake = !state.has_driver && state.take_worker_asleep();
         drop(state);
-        self.wake(wakes);
+        self.wake_if(should_wake);
         Ok(())
     }
 
     /// Makes the caller the driver; false if there is one already.
     pub(super) fn try_drive(&self) -> bool {
-        let is_driven = &mut self.state.lock().is_driven;
-        !std::mem::replace(is_driven, true)
+        let has_driver = &mut self.state.lock().has_driver;
+        !std::mem::replace(has_driver, true)
     }
 
     /// Takes all submissions, for the driver.
@@ -97,47 +97,48 @@ impl Queue {
         let state = &mut *self.state.lock();
         state.group_count += 1;
         state.is_urgent = false;
-        let empty = std::mem::take(&mut state.empty);
-        std::mem::replace(&mut state.waiting, empty)
+        let spare_queue = std::mem::take(&mut state.spare_queue);
+        std::mem::replace(&mut state.queued, spare_queue)
     }
 
     /// Puts the remaining submissions back, and makes the first waiting thread the driver, if there
     /// is one.
-    pub(super) fn hand_over(&self, mut rest: VecDeque<Submission>) {
+    pub(super) fn pass_driver_role(&self, mut rest: VecDeque<Submission>) {
         let mut state = self.state.lock();
         while let Some(submission) = rest.pop_back() {
-            state.waiting.push_front(submission);
+            state.queued.push_front(submission);
         }
-        state.empty = rest;
-        state.is_driven = state
-            .waiting
+        state.spare_queue = rest;
+        state.has_driver = state
+            .queued
             .iter()
             .flat_map(|next| &next.reply)
             .any(Reply::choose_driver);
-        let is_left = !state.is_driven && !state.waiting.is_empty();
-        let wakes = is_left && (state.is_urgent || state.wakes_worker()) || state.is_closed;
+        let needs_driver = !state.has_driver && !state.queued.is_empty();
+        let should_wake =
+            needs_driver && (state.is_urgent || state.take_worker_asleep()) || state.is_closed;
         drop(state);
-        self.wake(wakes);
+        self.wake_if(should_wake);
     }
 
-    /// Tells the worker that a result is wanted by something that cannot drive.
+    /// Tells the worker that a caller that cannot drive awaits a result.
     pub(super) fn wake_worker(&self) {
         let mut state = self.state.lock();
-        let wakes = !state.waiting.is_empty() && !state.is_urgent;
-        state.is_urgent |= wakes;
-        let is_idle = !state.is_driven;
+        let should_wake = !state.queued.is_empty() && !state.is_urgent;
+        state.is_urgent |= should_wake;
+        let is_idle = !state.has_driver;
         drop(state);
-        self.wake(wakes && is_idle);
+        self.wake_if(should_wake && is_idle);
     }
 
-    /// Sets when to sync what was written; none if everything is synced, or never will be.
+    /// Sets the deadline of the next sync; `None` if none is needed or possible.
     pub(super) fn set_sync_due(&self, due: Option<Tick>) {
         let mut state = self.state.lock();
         let is_new = due.is_some() && state.sync_due.is_none();
         state.sync_due = due;
         drop(state);
         if is_new {
-            self.sync_planned.notify_one();
+            self.sync_scheduled.notify_one();
         }
     }
 
@@ -147,8 +148,8 @@ impl Queue {
         while !state.is_closed {
             match state.sync_due.map(|due| due.since(clock.now())) {
                 Some(Duration::ZERO) => return true,
-                Some(left) => _ = self.sync_planned.wait_for(&mut state, left),
-                None => self.sync_planned.wait(&mut state),
+                Some(remaining) => _ = self.sync_scheduled.wait_for(&mut state, remaining),
+                None => self.sync_scheduled.wait(&mut state),
             }
         }
         false
@@ -166,26 +167,26 @@ impl Queue {
     fn sleep_until_group(&self, state: &mut MutexGuard<'_, State>) -> bool {
         let mut has_waited = false;
         loop {
-            let has_work = !state.waiting.is_empty();
-            let wanted = state.is_urgent || state.is_closed || has_waited;
-            if has_work && wanted && !state.is_driven {
-                state.is_driven = true;
+            let has_work = !state.queued.is_empty();
+            let is_due = state.is_urgent || state.is_closed || has_waited;
+            if has_work && is_due && !state.has_driver {
+                state.has_driver = true;
                 return true;
             }
-            if state.is_closed && !has_work && !state.is_driven {
+            if state.is_closed && !has_work && !state.has_driver {
                 return false;
             }
             let count = state.group_count;
-            if has_work && !state.is_driven || count != state.seen_count {
+            if has_work && !state.has_driver || count != state.seen_count {
                 state.seen_count = count;
-                self.changed.wait_for(state, UNWANTED_WAIT);
-                has_waited = !state.waiting.is_empty() && state.group_count == count;
+                self.changed.wait_for(state, LINGER);
+                has_waited = !state.queued.is_empty() && state.group_count == count;
                 continue;
             }
             has_waited = false;
             state.worker = Worker::Asleep;
             self.changed.wait(state);
-            state.worker = Worker::Away;
+            state.worker = Worker::Awake;
         }
     }
 
@@ -193,40 +194,41 @@ impl Queue {
     pub(super) fn close(&self) {
         self.state.lock().is_closed = true;
         self.changed.notify_all();
-        self.sync_planned.notify_one();
+        self.sync_scheduled.notify_one();
     }
 
     /// Waits until there is no driver. If submissions are left, makes the caller the driver and
     /// returns true.
-    pub(super) fn drive_rest(&self) -> bool {
+    pub(super) fn drive_remaining(&self) -> bool {
         let mut state = self.state.lock();
-        self.changed.wait_while(&mut state, |state| state.is_driven);
-        state.is_driven = !state.waiting.is_empty();
-        state.is_driven
+        self.changed
+            .wait_while(&mut state, |state| state.has_driver);
+        state.has_driver = !state.queued.is_empty();
+        state.has_driver
     }
 
-    /// Refuses further submissions and gives up all that wait: the driver panicked.
+    /// Refuses further submissions and returns the queued ones, after the driver panicked.
     pub(super) fn abandon(&self) -> VecDeque<Submission> {
-        let waiting = {
+        let queued = {
             let mut state = self.state.lock();
             state.is_closed = true;
-            state.is_driven = false;
-            std::mem::take(&mut state.waiting)
+            state.has_driver = false;
+            std::mem::take(&mut state.queued)
         };
         self.close();
-        waiting
+        queued
     }
 
-    fn wake(&self, wakes: bool) {
-        if wakes {
+    fn wake_if(&self, should_wake: bool) {
+        if should_wake {
             self.changed.notify_all();
         }
     }
 }
 
 impl State {
-    /// Whether the worker sleeps and must be woken.
-    fn wakes_worker(&mut self) -> bool {
+    /// Whether the worker is asleep. If so it is marked as awake, and the caller must wake it.
+    fn take_worker_asleep(&mut self) -> bool {
         std::mem::take(&mut self.worker) == Worker::Asleep
     }
 }

@@ -3,7 +3,7 @@
 use super::directory::{self, Listing};
 use super::open_error::OpenError;
 use super::recovery;
-use super::snapshot::{SnapshotReader, Snapshots};
+use super::snapshot::{OnDamagedSnapshot, SnapshotReader};
 use super::tail::DirectoryTail;
 use crate::clock::Clock;
 use crate::ids::{Epoch, LogId, Position};
@@ -22,7 +22,7 @@ pub struct ReadOnlyFileLog {
     storage: Arc<dyn Storage>,
     clock: Arc<dyn Clock>,
     id: LogId,
-    snapshots: Snapshots,
+    snapshots: OnDamagedSnapshot,
     /// Snapshots with a higher horizon are ignored.
     horizon_max: Option<Position>,
 }
@@ -31,10 +31,11 @@ impl ReadOnlyFileLog {
     pub(super) fn open(
         storage: Arc<dyn Storage>,
         clock: Arc<dyn Clock>,
-        snapshots: Snapshots,
+        snapshots: OnDamagedSnapshot,
     ) -> Result<Self, OpenError> {
-        let chain =
-            directory::read_settled(&*storage, |listing| recovery::found(&*storage, listing))?;
+        let chain = directory::read_with_retry(&*storage, |listing| {
+            recovery::require_chain(&*storage, listing)
+        })?;
         Ok(Self {
             storage,
             clock,
@@ -55,10 +56,10 @@ impl ReadOnlyFileLog {
     }
 
     fn open_snapshot(&self, listing: &Listing) -> Result<Option<SnapshotReader>, SnapshotError> {
-        let wanted = |horizon: &&Position| self.horizon_max.is_none_or(|max| **horizon <= max);
-        for &horizon in listing.snapshots.iter().rev().filter(wanted) {
+        let is_visible = |horizon: &&Position| self.horizon_max.is_none_or(|max| **horizon <= max);
+        for &horizon in listing.snapshots.iter().rev().filter(is_visible) {
             let open = || SnapshotReader::open(&*self.storage, horizon, Some(self.id));
-            if self.snapshots == Snapshots::AsTheyAre {
+            if self.snapshots == OnDamagedSnapshot::Fail {
                 return open().map(Some);
             }
             match open().and_then(|mut reader| reader.verify()) {
@@ -92,7 +93,7 @@ impl EventLog for ReadOnlyFileLog {
 
     fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
         let newest =
-            directory::read_settled(&*self.storage, |listing| self.open_snapshot(listing))?;
+            directory::read_with_retry(&*self.storage, |listing| self.open_snapshot(listing))?;
         Ok(newest.map(|reader| Box::new(reader) as Box<dyn SnapshotSource>))
     }
 

@@ -1,7 +1,6 @@
-//! Reads a log across its segments, also while it is written. At the end of one segment it goes on
-//! with the next, and it reports what was trimmed.
+//! Reads a log across its segments, even while it is written, and reports when it was trimmed.
 
-use super::segment::{SegmentReader, Step, Taker};
+use super::segment::{RecordSink, SegmentReader, Step};
 use crate::ids::{LogId, Position};
 use crate::log::codec::Dictionary;
 use crate::log::{Payload, ReadError, Replayed};
@@ -26,7 +25,7 @@ pub(super) struct LogReader {
 }
 
 /// Lists the first positions of all retained segments, in order.
-pub(super) type Segments<'a> = &'a dyn Fn() -> Result<Vec<Position>, ReadError>;
+pub(super) type ListSegments<'a> = &'a dyn Fn() -> Result<Vec<Position>, ReadError>;
 
 impl LogReader {
     pub(super) fn new(storage: Arc<dyn Storage>, log: LogId, next: Position) -> Self {
@@ -44,7 +43,7 @@ impl LogReader {
         self.next
     }
 
-    /// The current segment, which also says where the next frame begins. For messages.
+    /// The current segment, for the path and offset in error messages.
     pub(super) fn segment(&self) -> Option<&SegmentReader> {
         self.segment.as_ref()
     }
@@ -52,45 +51,49 @@ impl LogReader {
     /// Reads the next payloads, with their positions. None at the current end of the log.
     pub(super) fn read(
         &mut self,
-        segments: Segments<'_>,
+        segments: ListSegments<'_>,
     ) -> Result<VecDeque<(Position, Payload)>, ReadError> {
         let mut payloads = VecDeque::new();
         let next = self.next;
-        self.advance(segments, &mut Taker::Keep(&mut payloads))?;
-        let passed = payloads.partition_point(|(position, _)| *position < next);
-        payloads.drain(..passed);
+        self.advance(segments, &mut RecordSink::Collect(&mut payloads))?;
+        let skipped = payloads.partition_point(|(position, _)| *position < next);
+        payloads.drain(..skipped);
         Ok(payloads)
     }
 
-    /// Passes the next payloads to `take`; false at the current end of the log.
+    /// Passes the next payloads to `visit`; false at the current end of the log.
     pub(super) fn replay(
         &mut self,
-        segments: Segments<'_>,
-        take: &mut dyn FnMut(Position, Replayed<'_>),
+        segments: ListSegments<'_>,
+        visit: &mut dyn FnMut(Position, Replayed<'_>),
     ) -> Result<bool, ReadError> {
         let next = self.next;
-        let mut wanted = |position, replayed: Replayed<'_>| {
+        let mut visit_from_next = |position, replayed: Replayed<'_>| {
             let range = next..Position::new(u64::MAX);
             if let Some((position, replayed)) = replayed.within(position, range) {
-                take(position, replayed);
+                visit(position, replayed);
             }
         };
-        self.advance(segments, &mut Taker::Replay(&mut wanted))?;
+        self.advance(segments, &mut RecordSink::Replay(&mut visit_from_next))?;
         Ok(self.next > next)
     }
 
     /// Reads frames until one holds the next position. Reads nothing at the current end of the log.
-    fn advance(&mut self, segments: Segments<'_>, taker: &mut Taker<'_>) -> Result<(), ReadError> {
+    fn advance(
+        &mut self,
+        segments: ListSegments<'_>,
+        sink: &mut RecordSink<'_>,
+    ) -> Result<(), ReadError> {
         loop {
-            if self.segment.is_none() && !self.find_segment(segments)? {
+            if self.segment.is_none() && !self.open_next_segment(segments)? {
                 return Ok(());
             }
             let Some(segment) = &mut self.segment else {
                 return Ok(());
             };
-            let step = match segment.read_frame(taker)? {
+            let step = match segment.read_frame(sink)? {
                 Step::Frame(frame) => Step::Frame(frame),
-                end => match self.judge(end, segments, taker)? {
+                end => match self.handle_segment_end(end, segments, sink)? {
                     Some(step) => step,
                     None => continue,
                 },
@@ -106,27 +109,31 @@ impl LogReader {
     }
 
     /// Opens the segment that holds the next position; false if there is none yet.
-    fn find_segment(&mut self, known: Segments<'_>) -> Result<bool, ReadError> {
+    fn open_next_segment(&mut self, list_segments: ListSegments<'_>) -> Result<bool, ReadError> {
         for _ in 0..ATTEMPTS_MAX {
-            let segments = known()?;
+            let segments = list_segments()?;
             let Some(&horizon) = segments.first() else {
                 return Ok(false);
             };
             if self.next < horizon {
                 return Err(ReadError::Trimmed { horizon });
             }
-            let holds = |first: &&Position| **first <= self.next;
-            let first = *segments.iter().rev().find(holds).unwrap_or(&horizon);
+            let contains_next = |first: &&Position| **first <= self.next;
+            let first = *segments
+                .iter()
+                .rev()
+                .find(contains_next)
+                .unwrap_or(&horizon);
             match SegmentReader::open(&*self.storage, first, Some(self.log)) {
                 Ok(mut segment) => {
-                    segment.begin_with(std::mem::take(&mut self.dictionary));
+                    segment.set_dictionary(std::mem::take(&mut self.dictionary));
                     self.segment = Some(segment);
                     return Ok(true);
                 }
                 // The segment may have been trimmed since it was listed: then its file is gone or
                 // is another segment.
                 Err(error) => {
-                    if known()?.contains(&first) {
+                    if list_segments()?.contains(&first) {
                         return Err(error);
                     }
                 }
@@ -138,41 +145,45 @@ impl LogReader {
         })
     }
 
-    /// Decides what it means that a segment has no further frame. None if something changed: then
-    /// look again.
-    fn judge(
+    /// Handles a segment that has no further frame: it may be live, sealed, trimmed or damaged.
+    /// Returns `None` if the caller must retry.
+    fn handle_segment_end(
         &mut self,
         end: Step,
-        known: Segments<'_>,
-        taker: &mut Taker<'_>,
+        list_segments: ListSegments<'_>,
+        sink: &mut RecordSink<'_>,
     ) -> Result<Option<Step>, ReadError> {
         let Some(segment) = &mut self.segment else {
             return Ok(None);
         };
-        let segments = known()?;
+        let segments = list_segments()?;
         let Ok(index) = segments.binary_search(&segment.first()) else {
-            // The segment was trimmed, and its file may already be another segment.
+            // The segment was trimmed, and its file may already have been reused.
             self.segment = None;
             return Ok(None);
         };
         let Some(&following) = segments.get(index + 1) else {
             // The live end of the log. A half-written frame does not count yet, unless more follows
             // it.
-            if let Step::Bad(found) = end
-                && segment.find_proof()?.is_some()
+            if let Step::Invalid(found) = end
+                && segment.find_synced_frame()?.is_some()
             {
                 // The frame may be complete by now.
-                return match segment.read_frame(taker)? {
-                    Step::Bad(_) => unless_changed(segment.damaged(found), &segments, known),
+                return match segment.read_frame(sink)? {
+                    Step::Invalid(_) => {
+                        fail_unless_changed(segment.damaged(found), &segments, list_segments)
+                    }
                     step => Ok(Some(step)),
                 };
             }
             return Ok(Some(end));
         };
         // A segment with a successor does not change any more, so this read is final.
-        match segment.read_frame(taker)? {
+        match segment.read_frame(sink)? {
             Step::Frame(frame) => Ok(Some(Step::Frame(frame))),
-            Step::Bad(found) => unless_changed(segment.damaged(found), &segments, known),
+            Step::Invalid(found) => {
+                fail_unless_changed(segment.damaged(found), &segments, list_segments)
+            }
             Step::Unwritten if segment.next() == following => {
                 let read = self.segment.take().map(SegmentReader::into_dictionary);
                 self.dictionary = read.unwrap_or_default().successor();
@@ -183,21 +194,20 @@ impl LogReader {
                     expected: segment.next(),
                     found: following,
                 };
-                unless_changed(gap, &segments, known)
+                fail_unless_changed(gap, &segments, list_segments)
             }
         }
     }
 }
 
-/// Returns the error, unless segments came or went since they were listed: then the caller looks
-/// again. The segment that was read may have been trimmed, and its file may hold zeroes or frames
-/// of its next use.
-fn unless_changed<T>(
+/// Returns the error, unless the list of segments has changed: then the caller retries. The segment
+/// that was read may have been trimmed, and its file zeroed or reused.
+fn fail_unless_changed<T>(
     error: ReadError,
     listed: &[Position],
-    known: Segments<'_>,
+    list_segments: ListSegments<'_>,
 ) -> Result<Option<T>, ReadError> {
-    if known()? == listed {
+    if list_segments()? == listed {
         Err(error)
     } else {
         Ok(None)

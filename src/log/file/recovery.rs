@@ -1,11 +1,10 @@
-//! Finds the state of a log before it is opened: its segments, the end of the last one, and what a
-//! crash left behind.
+//! Recovery: finds a log's segments, the end of the last one, and what a crash left behind.
 //!
-//! Only the last segment can have a torn end, so only it is read. What its last write left half
-//! done is cut off and reported. Every other difference from what was written is damage.
+//! Only the last segment can have a torn end, so only it is read. A torn last write is truncated
+//! and reported. Every other difference from what was written is damage.
 
 use super::directory::{self, Listing};
-use super::frame::Before;
+use super::frame::SyncState;
 use super::open_error::OpenError;
 use super::segment::{SegmentReader, Step};
 use super::snapshot::SnapshotReader;
@@ -19,6 +18,7 @@ use std::path::PathBuf;
 /// A torn write that a crash left at the end of a log, and that was truncated. It held no
 /// acknowledged data, unless the durability setting allows the loss of acknowledged appends.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "TornWrite")]
 pub struct Cut {
     /// The segment.
     pub path: PathBuf,
@@ -41,7 +41,7 @@ pub(super) struct Chain {
 
 /// The end of a log.
 #[derive(Debug)]
-pub(super) struct End {
+pub(super) struct LogEnd {
     pub(super) segment: ActiveSegment,
     pub(super) next: Position,
     pub(super) dictionary: Dictionary,
@@ -103,19 +103,19 @@ pub(super) fn chain(
 }
 
 /// The segments of a log. It is an error if there is no log.
-pub(super) fn found(storage: &dyn Storage, listing: &Listing) -> Result<Chain, OpenError> {
+pub(super) fn require_chain(storage: &dyn Storage, listing: &Listing) -> Result<Chain, OpenError> {
     chain(storage, listing, None)?.ok_or_else(|| OpenError::Empty {
         path: storage.path().to_owned(),
     })
 }
 
-/// Renames damaged snapshots, so that the newest sound one is used instead. Returns the new paths.
+/// Renames damaged snapshots, so that the newest intact one is used instead. Returns the new paths.
 ///
 /// # Errors
 ///
-/// The damage, if the log needs the damaged snapshot: the entries behind the next older snapshot
+/// The damage, if the log needs the damaged snapshot: the entries after the next older snapshot
 /// are gone.
-pub(super) fn set_damaged_aside(
+pub(super) fn quarantine_damaged_snapshots(
     storage: &dyn Storage,
     listing: &mut Listing,
 ) -> Result<Vec<PathBuf>, OpenError> {
@@ -158,46 +158,46 @@ pub(super) fn check_end(expected: Position, end: Position) -> Result<(), ReadErr
 }
 
 /// The last segment, as far as it can be trusted.
-pub(super) struct Tail {
+pub(super) struct LastSegment {
     reader: SegmentReader,
-    /// Where the last frame begins before which everything was synced.
-    proven_to: u64,
+    /// The offset of the last frame with the flag `SYNCED_BEFORE`.
+    synced_to: u64,
     cut: Option<Cut>,
 }
 
-/// Reads the last segment to its end and judges what stands there. Changes nothing.
+/// Reads the last segment, and tells a torn end from damage. Changes nothing.
 ///
-/// Another process may be writing, so anything that looks like damage is read again before it
-/// counts.
+/// Another process may be writing, so anything that looks like damage is read again before it is
+/// reported.
 pub(super) fn read_tail(
     storage: &dyn Storage,
     first: Position,
     log: LogId,
-) -> Result<Tail, ReadError> {
+) -> Result<LastSegment, ReadError> {
     let mut reader = SegmentReader::open(storage, first, Some(log))?;
-    let mut proven_to = reader.offset();
+    let mut synced_to = reader.offset();
     let mut step = reader.check_frame()?;
     let bytes = loop {
         let found = match step {
             Step::Frame(frame) => {
-                if frame.before == Before::Synced {
-                    proven_to = frame.offset;
+                if frame.before == SyncState::Synced {
+                    synced_to = frame.offset;
                 }
                 step = reader.check_frame()?;
                 continue;
             }
             Step::Unwritten => "zeroes in the place of a frame",
-            Step::Bad(found) => found,
+            Step::Invalid(found) => found,
         };
-        let bytes = reader.written_rest()?;
+        let bytes = reader.trailing_bytes()?;
         if bytes == 0 {
             break 0;
         }
-        let is_proven = reader.find_proof()?.is_some();
+        let was_synced = reader.find_synced_frame()?.is_some();
         step = reader.check_frame()?;
         match step {
             Step::Frame(_) => {}
-            _ if is_proven => return Err(reader.damaged(found)),
+            _ if was_synced => return Err(reader.damaged(found)),
             _ => break bytes,
         }
     };
@@ -207,14 +207,14 @@ pub(super) fn read_tail(
         bytes,
         position: reader.next(),
     });
-    Ok(Tail {
+    Ok(LastSegment {
         reader,
-        proven_to,
+        synced_to,
         cut,
     })
 }
 
-impl Tail {
+impl LastSegment {
     pub(super) fn cut(&self) -> Option<&Cut> {
         self.cut.as_ref()
     }
@@ -233,19 +233,19 @@ impl Tail {
     /// The bytes may have come from the cache of the operating system although an earlier sync
     /// failed. Only writing and syncing them again proves that they are on the disk. A crash
     /// meanwhile leaves the same bytes, or a torn end that the next opening cuts off.
-    pub(super) fn repair(self, storage: &dyn Storage) -> Result<End, storage::Error> {
+    pub(super) fn repair(self, storage: &dyn Storage) -> Result<LogEnd, storage::Error> {
         let name = directory::segment_name(self.reader.first());
         let file = storage.open(&name, Access::Write)?;
         let end = self.reader.offset();
-        let bytes = usize::try_from(end - self.proven_to).unwrap_or(usize::MAX);
-        let mut unproven = vec![0; bytes];
-        file.read_at(self.proven_to, &mut unproven)?;
-        file.write_at(self.proven_to, &unproven)?;
+        let bytes = usize::try_from(end - self.synced_to).unwrap_or(usize::MAX);
+        let mut unsynced = vec![0; bytes];
+        file.read_at(self.synced_to, &mut unsynced)?;
+        file.write_at(self.synced_to, &unsynced)?;
         if let Some(cut) = &self.cut {
             write_zeroes(&*file, cut.offset, cut.offset + cut.bytes)?;
         }
         file.sync()?;
-        Ok(End {
+        Ok(LogEnd {
             segment: ActiveSegment {
                 size: file.size()?,
                 file,

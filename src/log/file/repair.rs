@@ -68,17 +68,17 @@ pub fn salvage(storage: Arc<dyn Storage>) -> Result<Salvage, OpenError> {
     }
     let log = find_log(&*storage, &listing)?;
     let horizon = find_snapshot(&*storage, &listing)?;
-    let beginning = Position::ZERO.next();
+    let log_start = Position::ZERO.next();
     let first = listing.segments.first().copied().unwrap_or_default();
-    if horizon.is_none() && first != beginning {
+    if horizon.is_none() && first != log_start {
         return Err(ReadError::Gap {
-            expected: beginning,
+            expected: log_start,
             found: first,
         }
         .into());
     }
     Ok(Salvage {
-        reader: LogReader::new(storage.clone(), log, horizon.unwrap_or(beginning)),
+        reader: LogReader::new(storage.clone(), log, horizon.unwrap_or(log_start)),
         storage,
         listing,
         log,
@@ -112,7 +112,7 @@ fn find_log(storage: &dyn Storage, listing: &Listing) -> Result<LogId, OpenError
     log.ok_or_else(|| flaw.unwrap_or_else(empty))
 }
 
-/// The horizon of the newest sound snapshot.
+/// The horizon of the newest intact snapshot.
 fn find_snapshot(
     storage: &dyn Storage,
     listing: &Listing,
@@ -195,7 +195,7 @@ pub fn create_log(
     epoch: Epoch,
 ) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
     let writer = SnapshotWriter::create(target.clone(), log, next, epoch, 0)?;
-    Ok(Box::new(Creating {
+    Ok(Box::new(NewLogSink {
         target,
         log,
         writer,
@@ -203,19 +203,19 @@ pub fn create_log(
 }
 
 #[derive(Debug)]
-struct Creating {
+struct NewLogSink {
     target: Arc<dyn Storage>,
     log: LogId,
     writer: SnapshotWriter,
 }
 
-impl SnapshotSink for Creating {
+impl SnapshotSink for NewLogSink {
     fn write_block(&mut self, block: &[u8]) -> Result<(), SnapshotError> {
         self.writer.write_block(block)
     }
 
-    /// A crash before the segment has its name leaves a snapshot without a segment, which is no
-    /// log.
+    /// A crash before the segment is created leaves a snapshot without a segment, which is not a
+    /// valid log.
     fn commit(mut self: Box<Self>) -> Result<(), SnapshotError> {
         self.writer.write_footer()?;
         self.writer.sync()?;

@@ -2,8 +2,8 @@
 
 use super::directory::segment_name;
 use super::format::frame::PAYLOAD;
-use super::format::{FORMAT_VERSION, Flaw, header};
-use super::frame::{self, Before, Parsed, Place};
+use super::format::{FORMAT_VERSION, FormatError, header};
+use super::frame::{self, FrameAddress, Parsed, SyncState};
 use super::header::{Header, Kind};
 use crate::ids::{LogId, Position};
 use crate::log::codec::Dictionary;
@@ -20,15 +20,15 @@ const CHUNK_BYTES_MAX: usize = 256 * 1024;
 /// How many bytes to read at a time when looking for new frames.
 const CHUNK_BYTES_MIN: usize = 4 * 1024;
 
-/// Reads a segment. Bytes that are no valid frame are read again before they count as such: another
-/// process may be writing.
+/// Reads a segment. Invalid bytes are read again before they are reported, because another process
+/// may be writing.
 #[derive(Debug)]
 pub(super) struct SegmentReader {
     file: Arc<dyn File>,
     path: PathBuf,
     header: Header,
     dictionary: Dictionary,
-    /// A reused buffer for the entries that are handed out.
+    /// A reused buffer for replayed entries.
     run: Run,
     buffer: Vec<u8>,
     /// Where the buffer begins in the file.
@@ -43,15 +43,15 @@ pub(super) struct SegmentReader {
     next: Position,
 }
 
-/// The result of reading at the place of the next frame.
+/// The result of reading the next frame.
 #[derive(Debug)]
 pub(super) enum Step {
     /// A frame.
     Frame(Frame),
     /// Nothing was written here yet.
     Unwritten,
-    /// Something that is no frame of this place; says why.
-    Bad(&'static str),
+    /// Not a valid frame at this address, with the reason.
+    Invalid(&'static str),
 }
 
 /// A frame that was read.
@@ -60,27 +60,27 @@ pub(super) struct Frame {
     /// Where it begins in the file.
     pub(super) offset: u64,
     /// What was durable when it was written.
-    pub(super) before: Before,
+    pub(super) before: SyncState,
 }
 
 /// What to do with the records of a frame.
-pub(super) enum Taker<'a> {
-    /// Decode them into payloads of their own.
-    Keep(&'a mut VecDeque<(Position, Payload)>),
-    /// Pass them on one after another.
+pub(super) enum RecordSink<'a> {
+    /// Decode them into owned payloads.
+    Collect(&'a mut VecDeque<(Position, Payload)>),
+    /// Pass them to a visitor by reference.
     Replay(&'a mut dyn FnMut(Position, Replayed<'_>)),
 }
 
-/// A fault in a file as an error of reading.
-pub(super) fn flawed(path: &Path, offset: u64, flaw: Flaw) -> ReadError {
+/// Converts a format error to a `ReadError`.
+pub(super) fn to_read_error(path: &Path, offset: u64, flaw: FormatError) -> ReadError {
     let path = path.to_owned();
     match flaw {
-        Flaw::Damage(found) => ReadError::Damaged {
+        FormatError::Damage(found) => ReadError::Damaged {
             path,
             offset,
             found,
         },
-        Flaw::Newer { version } => ReadError::NewerFormat {
+        FormatError::Newer { version } => ReadError::NewerFormat {
             path,
             version,
             known: FORMAT_VERSION,
@@ -102,7 +102,7 @@ impl SegmentReader {
         let count = file.read_at(0, &mut bytes)?;
         let bytes = bytes.get(..count).unwrap_or_default();
         let header = Header::decode(bytes, Kind::Segment, first.get())
-            .map_err(|flaw| flawed(&path, 0, flaw))?;
+            .map_err(|flaw| to_read_error(&path, 0, flaw))?;
         if let Some(expected) = log.filter(|id| *id != header.log) {
             return Err(ReadError::WrongLog {
                 expected,
@@ -125,7 +125,7 @@ impl SegmentReader {
     }
 
     /// Provides an empty dictionary to fill. Call it before reading.
-    pub(super) fn begin_with(&mut self, dictionary: Dictionary) {
+    pub(super) fn set_dictionary(&mut self, dictionary: Dictionary) {
         self.dictionary = dictionary;
     }
 
@@ -166,43 +166,43 @@ impl SegmentReader {
         self.dictionary
     }
 
-    /// The error for damage at the place of the next frame.
+    /// The error for damage at the offset of the next frame.
     pub(super) fn damaged(&self, found: &'static str) -> ReadError {
-        flawed(&self.path, self.offset, Flaw::Damage(found))
+        to_read_error(&self.path, self.offset, FormatError::Damage(found))
     }
 
-    /// Reads the next frame, if there is one, and learns its names.
+    /// Reads the next frame, if there is one, and keeps only its names.
     pub(super) fn check_frame(&mut self) -> Result<Step, ReadError> {
-        self.read_frame(&mut Taker::Replay(&mut |_, _| {}))
+        self.read_frame(&mut RecordSink::Replay(&mut |_, _| {}))
     }
 
-    /// Reads the next frame, if there is one, and gives its records to `taker`.
-    pub(super) fn read_frame(&mut self, taker: &mut Taker<'_>) -> Result<Step, ReadError> {
-        let place = self.place();
-        let mut wanted = PAYLOAD;
-        let mut is_fresh = self.fill(wanted)?;
+    /// Reads the next frame, if there is one, and gives its records to `sink`.
+    pub(super) fn read_frame(&mut self, sink: &mut RecordSink<'_>) -> Result<Step, ReadError> {
+        let address = self.address();
+        let mut bytes_wanted = PAYLOAD;
+        let mut is_fresh = self.fill(bytes_wanted)?;
         loop {
-            let rest = rest(&self.buffer, self.buffer_start, self.offset);
-            match frame::read(rest, place) {
+            let rest = unread(&self.buffer, self.buffer_start, self.offset);
+            match frame::read(rest, address) {
                 Parsed::Frame { payload, before } => {
                     let bytes = PAYLOAD + payload.len();
-                    let memory = (&mut self.dictionary, &mut self.run);
-                    let end = decode(memory, payload, self.next, taker)
-                        .map_err(|error| error.place(&self.path, self.offset))?;
+                    let buffers = (&mut self.dictionary, &mut self.run);
+                    let end = decode(buffers, payload, self.next, sink)
+                        .map_err(|error| error.with_location(&self.path, self.offset))?;
                     return Ok(Step::Frame(self.advance(end, before, bytes)));
                 }
-                Parsed::Incomplete { needed } if needed > wanted => {
-                    wanted = needed;
-                    is_fresh |= self.fill(wanted)?;
+                Parsed::Incomplete { needed } if needed > bytes_wanted => {
+                    bytes_wanted = needed;
+                    is_fresh |= self.fill(bytes_wanted)?;
                 }
                 // The bytes were read earlier, perhaps before the frame was written.
                 _ if !is_fresh => {
                     self.buffer.clear();
-                    is_fresh = self.fill(wanted)?;
+                    is_fresh = self.fill(bytes_wanted)?;
                 }
-                Parsed::Bad(found) => return Ok(Step::Bad(found)),
+                Parsed::Invalid(found) => return Ok(Step::Invalid(found)),
                 Parsed::Incomplete { .. } if rest.iter().any(|&byte| byte != 0) => {
-                    return Ok(Step::Bad("a frame that reaches beyond the file"));
+                    return Ok(Step::Invalid("a frame that reaches beyond the file"));
                 }
                 // Near its end a file has no space for a further frame.
                 Parsed::Unwritten | Parsed::Incomplete { .. } => {
@@ -213,8 +213,8 @@ impl SegmentReader {
         }
     }
 
-    /// How many bytes there are from the place of the next frame to the last byte that is not zero.
-    pub(super) fn written_rest(&self) -> Result<u64, ReadError> {
+    /// The number of bytes from the offset of the next frame to the last non-zero byte.
+    pub(super) fn trailing_bytes(&self) -> Result<u64, ReadError> {
         let mut buffer = vec![0; CHUNK_BYTES_MAX];
         let (mut offset, mut end) = (self.offset, self.offset);
         loop {
@@ -222,7 +222,7 @@ impl SegmentReader {
             if count == 0 {
                 return Ok(end - self.offset);
             }
-            let written = written_bytes(buffer.get(..count).unwrap_or_default());
+            let written = len_without_trailing_zeroes(buffer.get(..count).unwrap_or_default());
             if written > 0 {
                 end = offset + written as u64;
             }
@@ -230,7 +230,7 @@ impl SegmentReader {
         }
     }
 
-    /// Reads everything from the place of the next frame to the end of the file.
+    /// Reads from the offset of the next frame to the end of the file.
     fn read_rest(&self) -> Result<Vec<u8>, ReadError> {
         let size = self.file.size()?;
         let bytes = usize::try_from(size.saturating_sub(self.offset)).unwrap_or(0);
@@ -240,14 +240,14 @@ impl SegmentReader {
         Ok(rest)
     }
 
-    /// Finds a frame behind the place of the next one that proves that the bytes here were once
-    /// whole.
-    pub(super) fn find_proof(&self) -> Result<Option<u64>, ReadError> {
+    /// Finds a later frame that proves that the bytes at the current offset were once durable.
+    pub(super) fn find_synced_frame(&self) -> Result<Option<u64>, ReadError> {
         let rest = self.read_rest()?;
-        Ok(frame::find_proof(&rest, self.place()).map(|offset| self.offset + offset as u64))
+        Ok(frame::find_synced_frame(&rest, self.address())
+            .map(|offset| self.offset + offset as u64))
     }
 
-    fn advance(&mut self, end: Position, before: Before, bytes: usize) -> Frame {
+    fn advance(&mut self, end: Position, before: SyncState, bytes: usize) -> Frame {
         let offset = self.offset;
         self.frame_offset = offset;
         self.offset += bytes as u64;
@@ -255,20 +255,20 @@ impl SegmentReader {
         Frame { offset, before }
     }
 
-    fn place(&self) -> Place {
-        Place {
+    fn address(&self) -> FrameAddress {
+        FrameAddress {
             segment: self.first(),
             first: self.next,
         }
     }
 
-    /// Reads until the buffer holds `wanted` bytes, if the file has them. Returns whether the whole
-    /// buffer was read in this call.
-    fn fill(&mut self, wanted: usize) -> Result<bool, ReadError> {
-        if rest(&self.buffer, self.buffer_start, self.offset).len() >= wanted {
+    /// Fills the buffer with `bytes_wanted` bytes, if the file has them. Returns whether it read
+    /// from the file.
+    fn fill(&mut self, bytes_wanted: usize) -> Result<bool, ReadError> {
+        if unread(&self.buffer, self.buffer_start, self.offset).len() >= bytes_wanted {
             return Ok(false);
         }
-        self.buffer.resize(wanted.max(self.chunk_bytes), 0);
+        self.buffer.resize(bytes_wanted.max(self.chunk_bytes), 0);
         self.buffer_start = self.offset;
         let count = self.file.read_at(self.offset, &mut self.buffer)?;
         self.buffer.truncate(count);
@@ -277,8 +277,8 @@ impl SegmentReader {
     }
 }
 
-/// How many bytes there are up to the last one that is not zero.
-fn written_bytes(bytes: &[u8]) -> usize {
+/// The length of `bytes` up to the last non-zero byte.
+fn len_without_trailing_zeroes(bytes: &[u8]) -> usize {
     const ZEROES: [u8; 4096] = [0; 4096];
     // Compares many bytes at a time: a new segment has millions of zeroes.
     let zeroes = bytes.rchunks(ZEROES.len());
@@ -290,8 +290,8 @@ fn written_bytes(bytes: &[u8]) -> usize {
         .map_or(0, |last| last + 1)
 }
 
-/// The buffered bytes from the place of the next frame on.
-fn rest(buffer: &[u8], buffer_start: u64, offset: u64) -> &[u8] {
+/// The buffered bytes from the offset of the next frame.
+fn unread(buffer: &[u8], buffer_start: u64, offset: u64) -> &[u8] {
     let skipped = usize::try_from(offset.saturating_sub(buffer_start)).unwrap_or(usize::MAX);
     buffer.get(skipped..).unwrap_or_default()
 }
@@ -303,58 +303,58 @@ enum DecodeError {
 }
 
 impl DecodeError {
-    fn place(self, path: &Path, offset: u64) -> ReadError {
+    fn with_location(self, path: &Path, offset: u64) -> ReadError {
         match self {
-            Self::Record(found) => flawed(path, offset, Flaw::Damage(found)),
+            Self::Record(found) => to_read_error(path, offset, FormatError::Damage(found)),
             Self::Codec(error) => error,
         }
     }
 }
 
-/// Gives the records of a frame to `taker`, and returns the position behind the last one.
+/// Passes the records of a frame to `sink`, and returns the position after the last one.
 fn decode(
     (dictionary, run): (&mut Dictionary, &mut Run),
     payload: &[u8],
     mut position: Position,
-    taker: &mut Taker<'_>,
+    sink: &mut RecordSink<'_>,
 ) -> Result<Position, DecodeError> {
     run.clear();
     for record in frame::records(payload) {
         let record = record.map_err(DecodeError::Record)?;
-        if let Taker::Replay(take) = taker {
+        if let RecordSink::Replay(visit) = sink {
             if run.push(dictionary, record) {
                 if run.is_full() {
-                    hand_out(dictionary, run, &mut position, take);
+                    flush_run(dictionary, run, &mut position, visit);
                 }
                 continue;
             }
-            hand_out(dictionary, run, &mut position, take);
+            flush_run(dictionary, run, &mut position, visit);
         }
         let payload = dictionary
             .decode(record)
             .map_err(|source| DecodeError::Codec(ReadError::Codec { position, source }))?;
-        match taker {
-            Taker::Keep(payloads) => payloads.push_back((position, payload)),
-            Taker::Replay(take) => take(position, Replayed::Payload(&payload)),
+        match sink {
+            RecordSink::Collect(payloads) => payloads.push_back((position, payload)),
+            RecordSink::Replay(visit) => visit(position, Replayed::Payload(&payload)),
         }
         position = position.next();
     }
-    if let Taker::Replay(take) = taker {
-        hand_out(dictionary, run, &mut position, take);
+    if let RecordSink::Replay(visit) = sink {
+        flush_run(dictionary, run, &mut position, visit);
     }
     Ok(position)
 }
 
-/// Passes on the run of entries that begins at `position`, if there are any. Then empties it for
-/// the next run, which begins behind it.
-fn hand_out(
+/// Passes the run of entries at `position` to `visit`, unless it is empty. Then clears it and
+/// advances `position`.
+fn flush_run(
     dictionary: &Dictionary,
     run: &mut Run,
     position: &mut Position,
-    take: &mut dyn FnMut(Position, Replayed<'_>),
+    visit: &mut dyn FnMut(Position, Replayed<'_>),
 ) {
     if run.len() > 0 {
-        take(
+        visit(
             *position,
             Replayed::Entries(run.entries(dictionary.names())),
         );

@@ -82,11 +82,11 @@ impl Shared {
         payload: Payload,
         guard: Guard,
     ) -> Pending<AppendResult> {
-        let (answer, pending) = pending::driven_channel(Arc::clone(self) as Arc<dyn SharedWork>);
+        let (completer, pending) = pending::driven_channel(Arc::clone(self) as Arc<dyn SharedWork>);
         let submission = Submission {
             payload,
             guard,
-            reply: Some(Reply::One(answer)),
+            reply: Some(Reply::One(completer)),
         };
         match self.queue.push([submission].into_iter()) {
             Ok(()) => pending,
@@ -99,8 +99,8 @@ impl Shared {
         if count == 0 {
             return pending::ready(AppendResults::default());
         }
-        let (answer, pending) = pending::driven_channel(Arc::clone(self) as Arc<dyn SharedWork>);
-        let mut reply = Some(Reply::Batch(answer));
+        let (completer, pending) = pending::driven_channel(Arc::clone(self) as Arc<dyn SharedWork>);
+        let mut reply = Some(Reply::Batch(completer));
         let submissions = appends
             .into_iter()
             .enumerate()
@@ -117,14 +117,14 @@ impl Shared {
 
     /// Runs the worker: it writes when no waiting thread does, until the log is closed and nothing
     /// is left.
-    pub(super) fn work(&self) {
+    pub(super) fn run_writer(&self) {
         while self.queue.wait_for_group() {
             self.write_group();
         }
     }
 
     /// Syncs whenever that is due, until the log is closed.
-    pub(super) fn keep_interval(&self) {
+    pub(super) fn run_interval_sync(&self) {
         while self.queue.wait_for_sync(&*self.clock) {
             // A failure poisons the writer, so later appends report it.
             let _ = self.sync();
@@ -143,7 +143,7 @@ impl Shared {
         } else {
             0
         };
-        let due = self.writer.lock().due();
+        let due = self.writer.lock().sync_due();
         if due.is_some_and(|due| due <= self.clock.now()) {
             // A failure poisons the writer, so later appends report it.
             let _ = self.sync();
@@ -156,15 +156,15 @@ impl Shared {
         self.commit(&mut batch).answer();
     }
 
-    /// Writes one group of the waiting appends, as the driver, and hands the role on. Returns how
-    /// many appends had waited.
+    /// Writes one group of the queued appends, as the driver, and passes the role on. Returns how
+    /// many appends were queued.
     fn write_group(&self) -> usize {
-        let driving = Driving(self);
+        let guard = PanicGuard(self);
         let mut batch = self.queue.take();
         let count = batch.len();
         let group = self.commit(&mut batch);
-        self.queue.hand_over(batch);
-        std::mem::forget(driving);
+        self.queue.pass_driver_role(batch);
+        std::mem::forget(guard);
         self.wake_readers();
         group.answer();
         count
@@ -186,12 +186,12 @@ impl Shared {
             self.published.lock().push(writer.segment(), written);
             self.grew.notify_all();
         }
-        if let Some(due) = writer.due() {
+        if let Some(due) = writer.sync_due() {
             self.queue.set_sync_due(Some(due));
         }
         drop(writer);
         if is_new {
-            self.spare.order();
+            self.spare.request_next();
         }
         group
     }
@@ -205,35 +205,35 @@ impl Shared {
     fn sync(&self) -> Result<(), storage::Error> {
         let (segment, unsynced) = {
             let writer = self.writer.lock();
-            (writer.written(), writer.unsynced(self.clock.now()))
+            (writer.segment_handle(), writer.unsynced(self.clock.now()))
         };
         let result = unsynced.as_ref().map(|unsynced| unsynced.file.sync());
-        let kept = segment.file.check_name();
+        let exists = segment.file.check_name();
         let mut writer = self.writer.lock();
         if let (Some(unsynced), Some(result)) = (&unsynced, result) {
-            writer.note_sync(unsynced, result);
+            writer.record_sync(unsynced, result);
         }
-        if let Err(error) = kept {
-            writer.note_removed(&segment, error);
+        if let Err(error) = exists {
+            writer.record_removal(&segment, error);
         }
-        self.queue.set_sync_due(writer.due());
-        writer.check()
+        self.queue.set_sync_due(writer.sync_due());
+        writer.check_poison()
     }
 
     /// Refuses further appends. The workers end once nothing waits.
     pub(super) fn begin_close(&self) {
         self.queue.close();
-        self.spare.end();
+        self.spare.stop();
     }
 
-    /// Finishes what the workers left: writes the last groups, syncs, ends the readers and releases
-    /// the lock.
+    /// Completes the shutdown: writes the last groups, syncs, ends the readers and releases the
+    /// lock.
     pub(super) fn end_close(&self) {
-        while self.queue.drive_rest() {
+        while self.queue.drive_remaining() {
             self.write_group();
         }
         let snapshots = self.snapshots.lock();
-        // Everyone concerned got this error already. Unsynced appends may be lost.
+        // The affected appends have already reported this error. Unsynced appends may be lost.
         let _ = self.writer.lock().sync();
         self.published.lock().is_closed = true;
         self.grew.notify_all();
@@ -245,7 +245,7 @@ impl Shared {
     /// Ends all waits after a thread panicked.
     pub(super) fn abandon(&self) {
         drop(self.queue.abandon());
-        self.spare.end();
+        self.spare.stop();
         self.published.lock().is_closed = true;
         self.wake_readers();
         self.grew.notify_all();
@@ -277,7 +277,7 @@ impl Shared {
         if is_closed {
             return Err(SnapshotError::Closed);
         }
-        let leader = self.writer.lock().memory().members.leader();
+        let leader = self.writer.lock().state().members.leader();
         if leader.is_none_or(|leader| leader.epoch != epoch) {
             return Err(SnapshotError::Fenced);
         }
@@ -329,7 +329,7 @@ impl Shared {
             return Ok(());
         };
         let oldest = snapshots.get(index).copied().unwrap_or_default();
-        // Only this snapshot holds what is removed next, so read it once more first.
+        // This snapshot will be the only copy of what is removed next, so verify it first.
         SnapshotReader::open(&*self.storage, committed, Some(self.id))?.verify()?;
         // Publish the new horizon first: a reader of a removed segment must find out that it is
         // gone.
@@ -345,10 +345,18 @@ impl Shared {
     /// cover.
     fn remove_below(&self, first: Position, oldest: Position) -> Result<(), storage::Error> {
         let listing = directory::list(&*self.storage)?;
-        for segment in listing.segments.into_iter().filter(|at| *at < first) {
+        for segment in listing
+            .segments
+            .into_iter()
+            .filter(|position| *position < first)
+        {
             self.spare.retire(segment)?;
         }
-        for horizon in listing.snapshots.into_iter().filter(|at| *at < oldest) {
+        for horizon in listing
+            .snapshots
+            .into_iter()
+            .filter(|position| *position < oldest)
+        {
             self.storage.remove(&directory::snapshot_name(horizon))?;
         }
         self.storage.sync()
@@ -374,9 +382,9 @@ impl SharedWork for Shared {
 }
 
 /// Ends all waits if the driver panics.
-struct Driving<'a>(&'a Shared);
+struct PanicGuard<'a>(&'a Shared);
 
-impl Drop for Driving<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if thread::panicking() {
             self.0.abandon();

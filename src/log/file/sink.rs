@@ -15,7 +15,7 @@ pub(super) struct Sink {
 }
 
 impl Sink {
-    /// Begins a snapshot in the name of the leader of `epoch`.
+    /// Begins a snapshot on behalf of the leader of `epoch`.
     pub(super) fn create(
         shared: Arc<Shared>,
         horizon: Position,
@@ -23,7 +23,7 @@ impl Sink {
     ) -> Result<Self, SnapshotError> {
         shared.may_commit(horizon, epoch)?;
         let attempt = shared.next_attempt();
-        let writer = with_room(&shared, || {
+        let writer = retry_if_disk_full(&shared, || {
             let storage = Arc::clone(&shared.storage);
             SnapshotWriter::create(storage, shared.id, horizon, epoch, attempt)
         })?;
@@ -36,14 +36,14 @@ impl Sink {
 }
 
 /// Runs `write`. If the disk is full, frees the spare segment and tries once more: a snapshot frees
-/// more room than it takes.
-fn with_room<T>(
+/// more space than it takes.
+fn retry_if_disk_full<T>(
     shared: &Shared,
     mut write: impl FnMut() -> Result<T, SnapshotError>,
 ) -> Result<T, SnapshotError> {
     match write() {
         Err(SnapshotError::Full { .. }) => {
-            shared.spare.free_room();
+            shared.spare.free_space();
             write()
         }
         result => result,
@@ -52,11 +52,11 @@ fn with_room<T>(
 
 impl SnapshotSink for Sink {
     fn write_block(&mut self, block: &[u8]) -> Result<(), SnapshotError> {
-        with_room(&self.shared, || self.writer.write_block(block))
+        retry_if_disk_full(&self.shared, || self.writer.write_block(block))
     }
 
     fn commit(mut self: Box<Self>) -> Result<(), SnapshotError> {
-        with_room(&self.shared, || self.writer.write_footer())?;
+        retry_if_disk_full(&self.shared, || self.writer.write_footer())?;
         self.writer.sync()?;
         let writer = &mut self.writer;
         self.shared

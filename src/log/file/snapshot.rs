@@ -1,9 +1,9 @@
 //! Snapshot files. Writing one: write it under a temporary name, sync it, rename it, sync the
 //! directory. Reading goes block by block.
 
-use super::block::{BlockPlace, Next};
+use super::block::{BlockCursor, NextItem};
 use super::directory::{part_name, snapshot_name};
-use super::format::{FORMAT_VERSION, Flaw, SNAPSHOT_BLOCK_BYTES_MAX, block, header};
+use super::format::{FORMAT_VERSION, FormatError, SNAPSHOT_BLOCK_BYTES_MAX, block, header};
 use super::header::{Header, Kind};
 use crate::ids::{Epoch, LogId, Position};
 use crate::log::{SnapshotError, SnapshotSource};
@@ -17,7 +17,7 @@ pub(super) struct SnapshotReader {
     file: Arc<dyn File>,
     path: PathBuf,
     header: Header,
-    place: BlockPlace,
+    cursor: BlockCursor,
     offset: u64,
     is_at_end: bool,
 }
@@ -29,18 +29,18 @@ pub(super) struct SnapshotWriter {
     storage: Arc<dyn Storage>,
     file: Arc<dyn File>,
     name: String,
-    place: BlockPlace,
+    cursor: BlockCursor,
     offset: u64,
     is_published: bool,
 }
 
 /// What to do with a damaged snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Snapshots {
-    /// Use it: its readers get an error that names the damage.
-    AsTheyAre,
+pub(super) enum OnDamagedSnapshot {
+    /// Use it, so that readers get an error that names the damage.
+    Fail,
     /// Use an older one instead.
-    WithoutDamaged,
+    Skip,
 }
 
 impl SnapshotReader {
@@ -56,27 +56,27 @@ impl SnapshotReader {
         let mut bytes = [0; header::BYTES];
         let count = file.read_at(0, &mut bytes)?;
         let bytes = bytes.get(..count).unwrap_or_default();
-        let flawed = |flaw| match flaw {
-            Flaw::Damage(found) => SnapshotError::Damaged {
+        let to_error = |flaw| match flaw {
+            FormatError::Damage(found) => SnapshotError::Damaged {
                 path: path.clone(),
                 offset: 0,
                 found,
             },
-            Flaw::Newer { version } => SnapshotError::NewerFormat {
+            FormatError::Newer { version } => SnapshotError::NewerFormat {
                 path: path.clone(),
                 version,
                 known: FORMAT_VERSION,
             },
         };
-        let header = Header::decode(bytes, Kind::Snapshot, horizon.get()).map_err(flawed)?;
+        let header = Header::decode(bytes, Kind::Snapshot, horizon.get()).map_err(to_error)?;
         if log.is_some_and(|log| log != header.log) {
-            return Err(flawed(Flaw::Damage("the snapshot of another log")));
+            return Err(to_error(FormatError::Damage("the snapshot of another log")));
         }
         Ok(Self {
             file,
             path,
             header,
-            place: BlockPlace::first(horizon),
+            cursor: BlockCursor::first(horizon),
             offset: header::BYTES as u64,
             is_at_end: false,
         })
@@ -94,7 +94,7 @@ impl SnapshotReader {
 
     /// How many blocks were read so far.
     pub(super) fn block_count(&self) -> u64 {
-        self.place.count
+        self.cursor.count
     }
 
     /// Reads the snapshot to its end, which checks all of it.
@@ -130,24 +130,24 @@ impl SnapshotSource for SnapshotReader {
         }
         // One byte more than a footer, to see whether anything follows it.
         let head = self.read(self.offset, block::FOOTER_BYTES + 1)?;
-        match self.place.next(&head) {
-            Next::Bad(found) => Err(self.damaged(found)),
-            Next::Footer => {
-                self.place
+        match self.cursor.next(&head) {
+            NextItem::Invalid(found) => Err(self.damaged(found)),
+            NextItem::Footer => {
+                self.cursor
                     .check_footer(&head)
                     .map_err(|found| self.damaged(found))?;
                 self.is_at_end = true;
                 Ok(None)
             }
-            Next::Block { bytes, crc } => {
+            NextItem::Block { bytes, crc } => {
                 let content = self.read(self.offset + block::PAYLOAD as u64, bytes)?;
                 if content.len() < bytes {
                     return Err(self.damaged("a block that reaches beyond the file"));
                 }
-                if !self.place.holds(&content, crc) {
+                if !self.cursor.verify_block(&content, crc) {
                     return Err(self.damaged("a block whose checksum does not match"));
                 }
-                self.place = self.place.after(bytes);
+                self.cursor = self.cursor.after(bytes);
                 self.offset += (block::PAYLOAD + bytes) as u64;
                 Ok(Some(content))
             }
@@ -170,7 +170,7 @@ impl SnapshotWriter {
             storage,
             file,
             name,
-            place: BlockPlace::first(horizon),
+            cursor: BlockCursor::first(horizon),
             offset: 0,
             is_published: false,
         };
@@ -186,7 +186,7 @@ impl SnapshotWriter {
 
     /// The next position to read after it.
     pub(super) fn horizon(&self) -> Position {
-        self.place.horizon
+        self.cursor.horizon
     }
 
     pub(super) fn write_block(&mut self, content: &[u8]) -> Result<(), SnapshotError> {
@@ -196,15 +196,15 @@ impl SnapshotWriter {
                 max: SNAPSHOT_BLOCK_BYTES_MAX,
             });
         }
-        let head = self.place.block_header(content);
+        let head = self.cursor.block_header(content);
         self.append(&[&head, content])?;
-        self.place = self.place.after(content.len());
+        self.cursor = self.cursor.after(content.len());
         Ok(())
     }
 
-    /// Writes the footer behind the last block.
+    /// Writes the footer after the last block.
     pub(super) fn write_footer(&mut self) -> Result<(), SnapshotError> {
-        self.append(&[&self.place.footer()])
+        self.append(&[&self.cursor.footer()])
     }
 
     /// Makes all bytes durable. If this fails the snapshot is lost: another sync would prove
@@ -218,14 +218,13 @@ impl SnapshotWriter {
     /// A crash before the rename leaves a part, which the next opening removes. A crash after it
     /// leaves the part or the whole snapshot, because its bytes were synced before.
     pub(super) fn publish(&mut self) -> Result<(), SnapshotError> {
-        let name = snapshot_name(self.place.horizon);
+        let name = snapshot_name(self.cursor.horizon);
         self.storage.rename(&self.name, &name)?;
         self.is_published = true;
         Ok(self.storage.sync()?)
     }
 
-    /// Writes the given parts one behind the other. If this fails, the next call begins at the same
-    /// place.
+    /// Writes the parts in order. If this fails, the next call begins at the same offset.
     fn append(&mut self, parts: &[&[u8]]) -> Result<(), SnapshotError> {
         let mut end = self.offset;
         for bytes in parts {

@@ -1,9 +1,9 @@
 //! The spare segment: a file of durable zeroes, prepared for use as the next segment.
 //!
 //! Overwriting zeroes costs a write and a flush. If a file grows, each flush also changes the
-//! journal of the file system. A retired segment is reused, because its disk blocks exist already.
-//! It is first filled with zeroes. So there is nothing behind the last frame of a segment but
-//! zeroes, or the rest of one torn write.
+//! journal of the file system. A retired segment is zeroed and reused, because its disk blocks are
+//! already allocated. So the last frame of a segment is followed only by zeroes, or by one torn
+//! write.
 
 use super::directory::{SPARE_RAW, SPARE_READY, segment_name};
 use crate::ids::Position;
@@ -35,16 +35,16 @@ pub(super) struct Spare {
     sizes: Sizes,
     /// Held while the files `spare.*` change.
     state: Mutex<State>,
-    /// The order for the worker. No other lock is taken while it is held.
-    order: Mutex<Order>,
-    ordered: Condvar,
+    /// The request to the worker. No other lock is taken while it is held.
+    request: Mutex<Request>,
+    requested: Condvar,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Order {
-    Nothing,
+enum Request {
+    Idle,
     Prepare,
-    End,
+    Stop,
 }
 
 #[derive(Debug)]
@@ -65,38 +65,37 @@ impl Spare {
                 bytes: sizes.after(last_bytes),
                 is_ready: false,
             }),
-            order: Mutex::new(Order::Nothing),
-            ordered: Condvar::new(),
+            request: Mutex::new(Request::Idle),
+            requested: Condvar::new(),
         }
     }
 
-    /// Orders the worker to prepare the next segment. Without a worker it is made when it is
-    /// needed.
-    pub(super) fn order(&self) {
-        let mut order = self.order.lock();
-        if *order == Order::Nothing {
-            *order = Order::Prepare;
-            self.ordered.notify_one();
+    /// Asks the worker to prepare the next segment. Without a worker it is prepared on demand.
+    pub(super) fn request_next(&self) {
+        let mut request = self.request.lock();
+        if *request == Request::Idle {
+            *request = Request::Prepare;
+            self.requested.notify_one();
         }
     }
 
-    /// Ends the worker.
-    pub(super) fn end(&self) {
-        *self.order.lock() = Order::End;
-        self.ordered.notify_one();
+    /// Stops the worker.
+    pub(super) fn stop(&self) {
+        *self.request.lock() = Request::Stop;
+        self.requested.notify_one();
     }
 
-    /// Runs the worker, which prepares segments as they are ordered.
+    /// Runs the worker, which prepares segments on request.
     pub(super) fn work(&self) {
         loop {
-            let mut order = self.order.lock();
-            self.ordered
-                .wait_while(&mut order, |order| *order == Order::Nothing);
-            if *order == Order::End {
+            let mut request = self.request.lock();
+            self.requested
+                .wait_while(&mut request, |request| *request == Request::Idle);
+            if *request == Request::Stop {
                 return;
             }
-            *order = Order::Nothing;
-            drop(order);
+            *request = Request::Idle;
+            drop(request);
             // The writer tries again when it needs the segment, and gets the error then.
             let _ = self.prepare();
         }
@@ -107,16 +106,16 @@ impl Spare {
     /// A crash leaves `spare.raw`, which is filled again, or `spare.ready`, whose zeroes were
     /// synced before it got that name.
     pub(super) fn prepare(&self) -> Result<(), storage::Error> {
-        self.make(&mut self.state.lock())
+        self.prepare_locked(&mut self.state.lock())
     }
 
-    fn make(&self, state: &mut State) -> Result<(), storage::Error> {
+    fn prepare_locked(&self, state: &mut State) -> Result<(), storage::Error> {
         if state.is_ready {
             return Ok(());
         }
         let names = self.storage.list()?;
-        let has = |name| names.iter().any(|other| other == name);
-        if has(SPARE_READY) {
+        let exists = |name| names.iter().any(|other| other == name);
+        if exists(SPARE_READY) {
             let size = self.storage.open(SPARE_READY, Access::Read)?.size()?;
             if size == state.bytes {
                 state.is_ready = true;
@@ -125,7 +124,7 @@ impl Spare {
             // An earlier opening used another segment size.
             self.storage.remove(SPARE_READY)?;
         }
-        let file = if has(SPARE_RAW) {
+        let file = if exists(SPARE_RAW) {
             // The old name must be durably gone before the old content is overwritten.
             self.storage.sync()?;
             self.storage.open(SPARE_RAW, Access::Write)?
@@ -136,7 +135,7 @@ impl Spare {
             .and_then(|()| file.set_size(state.bytes))
             .and_then(|()| file.sync());
         if let Err(error) = filled {
-            // Frees the room, which may be needed to recover from a full disk.
+            // Frees the space, which may be needed to recover from a full disk.
             let _ = self.storage.remove(SPARE_RAW);
             return Err(error);
         }
@@ -157,7 +156,7 @@ impl Spare {
         bytes: u64,
     ) -> Result<(Arc<dyn File>, u64), TakeError> {
         let mut state = self.state.lock();
-        self.make(&mut state)?;
+        self.prepare_locked(&mut state)?;
         // If anything fails from here on, look at the files again before using the spare.
         state.is_ready = false;
         let file = self.storage.open(SPARE_READY, Access::Write)?;
@@ -171,16 +170,16 @@ impl Spare {
             return Err(error.into());
         }
         state.bytes = self.sizes.after(size);
-        self.storage.sync().map_err(TakeError::Names)?;
+        self.storage.sync().map_err(TakeError::SyncDirectory)?;
         // Reopen it, so that later errors name the segment.
-        let named = self.storage.open(&segment_name(first), Access::Write);
-        Ok((named.unwrap_or(file), size))
+        let reopened = self.storage.open(&segment_name(first), Access::Write);
+        Ok((reopened.unwrap_or(file), size))
     }
 
-    /// Removes the spare segment, finished or not, to free its room. The next one is made when it
-    /// is ordered or needed.
-    pub(super) fn free_room(&self) {
-        // Waits for a spare that is being made: it may be what fills the disk.
+    /// Removes the spare segment, finished or not, to free its space. The next one is prepared on
+    /// request or on demand.
+    pub(super) fn free_space(&self) {
+        // Waits for a spare that is being prepared: it may be what fills the disk.
         let mut state = self.state.lock();
         state.is_ready = false;
         for name in [SPARE_READY, SPARE_RAW] {
@@ -206,15 +205,15 @@ impl Spare {
 /// Why there is no next segment.
 #[derive(Debug)]
 pub(super) enum TakeError {
-    /// It could not be made. The log is unchanged.
-    Make(storage::Error),
+    /// It could not be prepared. The log is unchanged.
+    Prepare(storage::Error),
     /// The segment has its name, but the name may not be durable.
-    Names(storage::Error),
+    SyncDirectory(storage::Error),
 }
 
 impl From<storage::Error> for TakeError {
     fn from(error: storage::Error) -> Self {
-        Self::Make(error)
+        Self::Prepare(error)
     }
 }
 
@@ -252,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retired_segment_keeps_its_content_until_its_name_is_gone_for_good() {
+    fn retired_segment_is_zeroed_only_after_its_rename_is_durable() {
         let (storage, first) = storage();
         let spare = spare(&storage);
         spare.retire(first).unwrap();
@@ -266,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_crash_leaves_of_it_the_next_segment_is_all_zeroes() {
+    fn next_segment_is_zeroed_after_any_crash() {
         for keep_names in [Keep::Names, Keep::Bytes, Keep::Nothing] {
             let (storage, first) = storage();
             let spare_before = spare(&storage);
@@ -294,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spare_of_another_size_is_not_used() {
+    fn spare_of_another_size_is_replaced() {
         let (storage, _) = storage();
         spare(&storage).prepare().unwrap();
         let larger = spare_of(&storage, 2 * BYTES);
@@ -304,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_keeps_no_half_made_spare() {
+    fn partial_spare_is_removed_on_full_disk() {
         let (storage, _) = storage();
         storage.set_capacity(Some(BYTES + 100));
         assert!(spare(&storage).prepare().is_err());

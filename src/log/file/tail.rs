@@ -1,7 +1,7 @@
 //! Follows a log: within the process that writes it, or from a process that only reads.
 
 use super::directory;
-use super::reader::{LogReader, Segments};
+use super::reader::{ListSegments, LogReader};
 use super::shared::Shared;
 use crate::clock::{Clock, Tick};
 use crate::ids::{LogId, Position};
@@ -16,19 +16,18 @@ use std::time::Duration;
 /// How many payloads to take from memory at a time.
 const RECENT_COUNT: usize = 256;
 
-/// How often a process that only reads looks for new frames.
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+/// How often a read-only process polls for new frames.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The payloads that were read but not yet returned, and whether the reader was told that it has
-/// caught up.
+/// The payloads that were read but not yet returned, and whether `CaughtUp` was reported.
 #[derive(Debug)]
-struct Outbox {
+struct ReadBuffer {
     ready: VecDeque<(Position, Payload)>,
     next: Position,
     reported_caught_up: bool,
 }
 
-impl Outbox {
+impl ReadBuffer {
     fn new(next: Position) -> Self {
         Self {
             ready: VecDeque::new(),
@@ -37,27 +36,27 @@ impl Outbox {
         }
     }
 
-    /// Passes on everything that is ready; false if nothing is.
-    fn replay(&mut self, take: &mut dyn FnMut(Position, Replayed<'_>)) -> bool {
-        let mut is_any = false;
+    /// Passes all buffered payloads to `visit`. Returns false if there are none.
+    fn replay(&mut self, visit: &mut dyn FnMut(Position, Replayed<'_>)) -> bool {
+        let mut has_payloads = false;
         while let Some((position, payload)) = self.ready.pop_front() {
-            take(position, Replayed::Payload(&payload));
-            self.pass(position.next());
-            is_any = true;
+            visit(position, Replayed::Payload(&payload));
+            self.advance_to(position.next());
+            has_payloads = true;
         }
-        is_any
+        has_payloads
     }
 
-    /// Notes that everything before `next` was returned.
-    fn pass(&mut self, next: Position) {
+    /// Records that everything before `next` was returned.
+    fn advance_to(&mut self, next: Position) {
         self.next = next;
         self.reported_caught_up = false;
     }
 
     /// The next item, if a payload is ready or the end is to be reported.
-    fn item(&mut self) -> Option<TailItem> {
+    fn next_item(&mut self) -> Option<TailItem> {
         if let Some((position, payload)) = self.ready.pop_front() {
-            self.pass(position.next());
+            self.advance_to(position.next());
             return Some(TailItem::Payload { position, payload });
         }
         if self.reported_caught_up {
@@ -73,7 +72,7 @@ impl Outbox {
 pub(super) struct LiveTail {
     shared: Arc<Shared>,
     reader: Option<LogReader>,
-    outbox: Outbox,
+    buffer: ReadBuffer,
     live_at: Tick,
 }
 
@@ -84,16 +83,16 @@ impl LiveTail {
         let mut tail = Self {
             shared,
             reader: None,
-            outbox: Outbox::new(next),
+            buffer: ReadBuffer::new(next),
             live_at,
         };
         tail.refill()?;
         Ok(tail)
     }
 
-    /// Finds out where the next payloads are. If there are none, the next one wakes `waker`.
-    fn look(&self, waker: Option<&Waker>) -> Result<Source, ReadError> {
-        let next = self.outbox.next;
+    /// Finds the next payloads. If there are none yet, registers `waker` for the next append.
+    fn locate_next(&self, waker: Option<&Waker>) -> Result<Source, ReadError> {
+        let next = self.buffer.next;
         let mut published = self.shared.published.lock();
         let horizon = published.horizon();
         if next < horizon {
@@ -109,33 +108,34 @@ impl LiveTail {
         if let Some(waker) = waker {
             published.wakers.add(waker);
         }
-        Ok(Source::Nowhere)
+        Ok(Source::Empty)
     }
 
     /// Reads the next payloads, from memory or from files.
     fn refill(&mut self) -> Result<(), ReadError> {
-        match self.look(None)? {
-            Source::Nowhere => {}
-            Source::Memory(payloads) => self.recall(payloads),
+        match self.locate_next(None)? {
+            Source::Empty => {}
+            Source::Memory(payloads) => self.buffer_recent(payloads),
             Source::Files => {
-                let read = |reader: &mut LogReader, segments: Segments<'_>| reader.read(segments);
-                self.outbox.ready = self.read_files(read)?;
+                let read =
+                    |reader: &mut LogReader, segments: ListSegments<'_>| reader.read(segments);
+                self.buffer.ready = self.read_files(read)?;
             }
         }
         Ok(())
     }
 
-    fn recall(&mut self, payloads: Vec<Payload>) {
+    fn buffer_recent(&mut self, payloads: Vec<Payload>) {
         self.reader = None;
-        let positions = (self.outbox.next.get()..).map(Position::new);
-        self.outbox.ready.extend(positions.zip(payloads));
+        let positions = (self.buffer.next.get()..).map(Position::new);
+        self.buffer.ready.extend(positions.zip(payloads));
     }
 
     fn read_files<T>(
         &mut self,
-        read: impl FnOnce(&mut LogReader, Segments<'_>) -> Result<T, ReadError>,
+        read: impl FnOnce(&mut LogReader, ListSegments<'_>) -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
-        let (shared, next) = (&self.shared, self.outbox.next);
+        let (shared, next) = (&self.shared, self.buffer.next);
         let reader = self
             .reader
             .get_or_insert_with(|| LogReader::new(shared.storage.clone(), shared.id, next));
@@ -157,7 +157,7 @@ impl LiveTail {
 /// Where the next payloads are.
 enum Source {
     /// There are none yet.
-    Nowhere,
+    Empty,
     /// In memory.
     Memory(Vec<Payload>),
     Files,
@@ -165,11 +165,11 @@ enum Source {
 
 impl Tail for LiveTail {
     fn poll(&mut self) -> Result<Option<TailItem>, ReadError> {
-        if self.outbox.ready.is_empty() {
+        if self.buffer.ready.is_empty() {
             self.refill()?;
             self.live_at = self.shared.clock.now();
         }
-        Ok(self.outbox.item())
+        Ok(self.buffer.next_item())
     }
 
     fn next(&mut self, limit: Duration) -> Result<Option<TailItem>, ReadError> {
@@ -178,7 +178,7 @@ impl Tail for LiveTail {
         }
         let shared = Arc::clone(&self.shared);
         let mut published = shared.published.lock();
-        let next = self.outbox.next;
+        let next = self.buffer.next;
         shared.grew.wait_while_for(
             &mut published,
             |published| published.end <= next && !published.is_closed,
@@ -189,34 +189,34 @@ impl Tail for LiveTail {
     }
 
     fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
-        if self.outbox.ready.is_empty() {
-            match self.look(Some(waker)) {
-                Ok(Source::Nowhere) => self.live_at = self.shared.clock.now(),
-                Ok(Source::Memory(payloads)) => self.recall(payloads),
+        if self.buffer.ready.is_empty() {
+            match self.locate_next(Some(waker)) {
+                Ok(Source::Empty) => self.live_at = self.shared.clock.now(),
+                Ok(Source::Memory(payloads)) => self.buffer_recent(payloads),
                 Ok(Source::Files) | Err(_) => return Poll::Ready(None),
             }
         }
-        self.outbox
-            .item()
+        self.buffer
+            .next_item()
             .map_or(Poll::Pending, |item| Poll::Ready(Some(item)))
     }
 
-    fn replay(&mut self, take: &mut dyn FnMut(Position, Replayed<'_>)) -> Result<bool, ReadError> {
-        if self.outbox.replay(take) {
+    fn replay(&mut self, visit: &mut dyn FnMut(Position, Replayed<'_>)) -> Result<bool, ReadError> {
+        if self.buffer.replay(visit) {
             return Ok(true);
         }
-        match self.look(None)? {
-            Source::Nowhere => Ok(false),
+        match self.locate_next(None)? {
+            Source::Empty => Ok(false),
             Source::Memory(payloads) => {
-                self.recall(payloads);
-                Ok(self.outbox.replay(take))
+                self.buffer_recent(payloads);
+                Ok(self.buffer.replay(visit))
             }
             Source::Files => {
-                self.read_files(|reader, segments| reader.replay(segments, take))?;
-                self.outbox.pass(
+                self.read_files(|reader, segments| reader.replay(segments, visit))?;
+                self.buffer.advance_to(
                     self.reader
                         .as_ref()
-                        .map_or(self.outbox.next, LogReader::next),
+                        .map_or(self.buffer.next, LogReader::next),
                 );
                 Ok(true)
             }
@@ -241,9 +241,9 @@ pub(super) struct DirectoryTail {
     storage: Arc<dyn Storage>,
     clock: Arc<dyn Clock>,
     reader: LogReader,
-    outbox: Outbox,
+    buffer: ReadBuffer,
     live_at: Tick,
-    /// No other thread uses them. This tail waits on them with a limit to let time pass.
+    /// Never notified: the tail waits on it with a timeout in order to sleep.
     idle: (Mutex<()>, Condvar),
 }
 
@@ -260,7 +260,7 @@ impl DirectoryTail {
             reader: LogReader::new(storage.clone(), log, next),
             storage,
             clock,
-            outbox: Outbox::new(next),
+            buffer: ReadBuffer::new(next),
             live_at,
             idle: (Mutex::new(()), Condvar::new()),
         };
@@ -269,13 +269,13 @@ impl DirectoryTail {
     }
 
     fn refill(&mut self) -> Result<(), ReadError> {
-        self.outbox.ready = self.read(|reader, segments| reader.read(segments))?;
+        self.buffer.ready = self.read(|reader, segments| reader.read(segments))?;
         Ok(())
     }
 
     fn read<T>(
         &mut self,
-        read: impl FnOnce(&mut LogReader, Segments<'_>) -> Result<T, ReadError>,
+        read: impl FnOnce(&mut LogReader, ListSegments<'_>) -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
         let storage = &*self.storage;
         let now = self.clock.now();
@@ -296,36 +296,36 @@ impl DirectoryTail {
 
 impl Tail for DirectoryTail {
     fn poll(&mut self) -> Result<Option<TailItem>, ReadError> {
-        if self.outbox.ready.is_empty() {
+        if self.buffer.ready.is_empty() {
             self.refill()?;
         }
-        Ok(self.outbox.item())
+        Ok(self.buffer.next_item())
     }
 
     fn next(&mut self, limit: Duration) -> Result<Option<TailItem>, ReadError> {
-        let until = self.clock.now().after(limit);
+        let deadline = self.clock.now().after(limit);
         loop {
             if let Some(item) = self.poll()? {
                 return Ok(Some(item));
             }
-            let left = until.since(self.clock.now());
-            if left.is_zero() {
+            let remaining = deadline.since(self.clock.now());
+            if remaining.is_zero() {
                 return Ok(None);
             }
             let (lock, wake) = &self.idle;
-            wake.wait_for(&mut lock.lock(), left.min(LOOK_INTERVAL));
+            wake.wait_for(&mut lock.lock(), remaining.min(POLL_INTERVAL));
         }
     }
 
-    fn replay(&mut self, take: &mut dyn FnMut(Position, Replayed<'_>)) -> Result<bool, ReadError> {
-        if self.outbox.replay(take) {
+    fn replay(&mut self, visit: &mut dyn FnMut(Position, Replayed<'_>)) -> Result<bool, ReadError> {
+        if self.buffer.replay(visit) {
             return Ok(true);
         }
-        let is_any = self.read(|reader, segments| reader.replay(segments, take))?;
-        if is_any {
-            self.outbox.pass(self.reader.next());
+        let has_payloads = self.read(|reader, segments| reader.replay(segments, visit))?;
+        if has_payloads {
+            self.buffer.advance_to(self.reader.next());
         }
-        Ok(is_any)
+        Ok(has_payloads)
     }
 
     fn live_at(&self) -> Tick {

@@ -1,18 +1,18 @@
-//! The writer: a step machine that turns submissions into frames and syncs them as the durability
+//! The writer: a state machine that turns submissions into frames and syncs them as the durability
 //! setting demands.
 //!
-//! A step takes submissions and returns a group with its results. It runs on the thread that calls
-//! it, in production or in the simulator.
+//! A step takes submissions and returns a group with its results. It runs on the calling thread, in
+//! production or in the simulator.
 //!
-//! After a failed sync it is unknown what is durable. The operating system has marked the bytes as
-//! clean, so another sync would report success and save nothing. So the writer refuses everything
-//! from then on. It does the same once the segment that it writes was removed, which it checks with
-//! each sync: bytes that it writes there vanish with the process.
+//! After a failed sync it is unknown what is durable. The operating system has marked the pages as
+//! clean, so another sync would report success and save nothing. The writer is therefore poisoned,
+//! and refuses all further appends. The same happens if a sync finds that the segment was removed,
+//! because its content would vanish with the process.
 
 use super::durability::Durability;
 use super::format::{FRAME_BYTES_MAX, header};
-use super::frame::{Before, FrameBuilder, Place};
-use super::group::{Full, Group, Memory, Submission, is_older};
+use super::frame::{FrameAddress, FrameBuilder, SyncState};
+use super::group::{Group, StopReason, Submission, WriterState, is_from_earlier_open};
 use super::header::{Header, Kind};
 use super::spare::{Spare, TakeError};
 use crate::clock::Tick;
@@ -30,7 +30,7 @@ pub(super) struct ActiveSegment {
     pub(super) first: Position,
     /// Where the next frame begins.
     pub(super) offset: u64,
-    /// How far the zeroes reach.
+    /// The preallocated size.
     pub(super) size: u64,
 }
 
@@ -45,11 +45,11 @@ impl ActiveSegment {
 
 /// The settings of the writer.
 #[derive(Clone, Debug)]
-pub(super) struct Setting {
+pub(super) struct WriterConfig {
     pub(super) storage: Arc<dyn Storage>,
     pub(super) log: LogId,
     pub(super) durability: Durability,
-    /// Sessions below this one belong to an earlier opening.
+    /// Sessions below this one began before the log was last opened.
     pub(super) opened: SessionToken,
 }
 
@@ -58,15 +58,15 @@ pub(super) struct Setting {
 pub(super) struct Unsynced {
     /// The current segment. Earlier ones are durable.
     pub(super) file: Arc<dyn File>,
-    /// The position behind the last record.
+    /// The position after the last record.
     end: Position,
     /// A sync that begins at this time or later covers all of it.
     seen_at: Tick,
 }
 
-/// The current segment at some moment.
+/// The segment that was current when this handle was taken.
 #[derive(Debug)]
-pub(super) struct WrittenSegment {
+pub(super) struct SegmentHandle {
     first: Position,
     pub(super) file: Arc<dyn File>,
 }
@@ -74,19 +74,19 @@ pub(super) struct WrittenSegment {
 /// Writes the log.
 #[derive(Debug)]
 pub(super) struct Writer {
-    setting: Setting,
+    config: WriterConfig,
     segment: ActiveSegment,
     /// Writes all frames of the segment, with [`Durability::Direct`].
     direct: Option<Box<dyn DirectWriter>>,
-    memory: Memory,
+    state: WriterState,
     frame: FrameBuilder,
     next: Position,
     /// When the oldest unsynced bytes were written.
     unsynced_since: Option<Tick>,
-    /// A failed write left bytes up to this offset. They must become zeroes again.
-    scrub_to: Option<u64>,
-    /// Whether the ids of entries of earlier openings are known, too.
-    knows_older: bool,
+    /// A failed write left bytes up to this offset. They must be zeroed again.
+    failed_write_end: Option<u64>,
+    /// Whether the ids of the entries from before the log was opened have been loaded.
+    has_earlier_ids: bool,
     /// The failed sync, or the error that the segment is gone. The writer refuses everything then.
     poison: Option<storage::Error>,
 }
@@ -94,33 +94,33 @@ pub(super) struct Writer {
 impl Writer {
     /// A writer that continues at `next`. Everything before it is durable.
     pub(super) fn new(
-        setting: Setting,
+        config: WriterConfig,
         segment: ActiveSegment,
-        memory: Memory,
+        state: WriterState,
         next: Position,
     ) -> Self {
         Self {
-            direct: segment.direct_writer(setting.durability),
-            setting,
+            direct: segment.direct_writer(config.durability),
+            config,
             segment,
-            memory,
+            state,
             frame: FrameBuilder::default(),
             next,
             unsynced_since: None,
-            scrub_to: None,
-            knows_older: false,
+            failed_write_end: None,
+            has_earlier_ids: false,
             poison: None,
         }
     }
 
-    /// What the writer remembers.
-    pub(super) fn memory(&self) -> &Memory {
-        &self.memory
+    /// The state that appends are checked against.
+    pub(super) fn state(&self) -> &WriterState {
+        &self.state
     }
 
     /// Forgets trimmed entries.
     pub(super) fn forget_below(&mut self, first: Position) {
-        self.memory.known.keep(first..self.next);
+        self.state.dedup.retain(first..self.next);
     }
 
     /// The first position of the current segment.
@@ -129,12 +129,12 @@ impl Writer {
     }
 
     pub(super) const fn has_interval(&self) -> bool {
-        matches!(self.setting.durability, Durability::Interval(_))
+        matches!(self.config.durability, Durability::Interval(_))
     }
 
     /// When the next sync is due, with [`Durability::Interval`].
-    pub(super) fn due(&self) -> Option<Tick> {
-        match self.setting.durability {
+    pub(super) fn sync_due(&self) -> Option<Tick> {
+        match self.config.durability {
             Durability::Interval(wait) if self.poison.is_none() => {
                 self.unsynced_since.map(|since| since.after(wait))
             }
@@ -144,16 +144,16 @@ impl Writer {
 
     /// What to sync, if anything is unsynced and the writer is not poisoned.
     pub(super) fn unsynced(&self, now: Tick) -> Option<Unsynced> {
-        let is_wanted = self.unsynced_since.is_some() && self.poison.is_none();
-        is_wanted.then(|| Unsynced {
+        let needs_sync = self.unsynced_since.is_some() && self.poison.is_none();
+        needs_sync.then(|| Unsynced {
             file: Arc::clone(&self.segment.file),
             end: self.next,
             seen_at: now,
         })
     }
 
-    /// Notes the result of a sync. More may have been written and synced meanwhile.
-    pub(super) fn note_sync(&mut self, unsynced: &Unsynced, result: Result<(), storage::Error>) {
+    /// Records the result of a sync. More may have been written and synced meanwhile.
+    pub(super) fn record_sync(&mut self, unsynced: &Unsynced, result: Result<(), storage::Error>) {
         if let Err(error) = result {
             self.poison.get_or_insert(error);
         } else if self.next == unsynced.end {
@@ -164,16 +164,16 @@ impl Writer {
     }
 
     /// The current segment.
-    pub(super) fn written(&self) -> WrittenSegment {
-        WrittenSegment {
+    pub(super) fn segment_handle(&self) -> SegmentHandle {
+        SegmentHandle {
             first: self.segment.first,
             file: Arc::clone(&self.segment.file),
         }
     }
 
-    /// Notes that a segment was removed. If it is not the current one any more, a trim may have
-    /// removed it.
-    pub(super) fn note_removed(&mut self, segment: &WrittenSegment, error: storage::Error) {
+    /// Records that a segment was removed. That is harmless unless it is still the current one,
+    /// because a trim may have removed it.
+    pub(super) fn record_removal(&mut self, segment: &SegmentHandle, error: storage::Error) {
         if segment.first == self.segment.first {
             self.poison.get_or_insert(error);
         }
@@ -186,79 +186,82 @@ impl Writer {
         spare: &Spare,
         now: Tick,
     ) -> Group {
-        let mut group = Group::begin(self.next, queue.len(), &mut self.memory);
-        let unreadable = self.learn_older(queue).err();
-        self.memory.unreadable = unreadable.map(|error| (self.setting.opened, error));
-        if let Err(refusal) = self.gather(&mut group, queue, spare) {
-            group.refuse(queue.drain(..), &self.memory, &refusal.into());
+        let mut group = Group::begin(self.next, queue.len(), &mut self.state);
+        let unreadable = self.load_earlier_ids(queue).err();
+        self.state.unreadable = unreadable.map(|error| (self.config.opened, error));
+        if let Err(refusal) = self.fill_group(&mut group, queue, spare) {
+            group.refuse(queue.drain(..), &self.state, &refusal.into());
         } else if !group.is_empty() {
             self.write(&mut group, now);
         }
         self.next = group.end();
-        group.finish(&mut self.memory);
+        group.finish(&mut self.state);
         group
     }
 
     /// Fills the group and its frame, in a new segment if needed.
-    fn gather(
+    fn fill_group(
         &mut self,
         group: &mut Group,
         queue: &mut VecDeque<Submission>,
         spare: &Spare,
     ) -> Result<(), AppendRefused> {
-        self.check().map_err(poisoned)?;
-        self.scrub()?;
+        self.check_poison().map_err(poison_refusal)?;
+        self.zero_failed_write()?;
         self.frame.clear();
-        let room = self.room();
-        let full = group.take(queue, &mut self.memory, &mut self.frame, room);
-        if let (Full::Segment, true, Some(submission)) = (full, group.is_empty(), queue.front()) {
+        let frame_capacity = self.frame_capacity();
+        let stop_reason = group.fill(queue, &mut self.state, &mut self.frame, frame_capacity);
+        if let (StopReason::SegmentFull, true, Some(submission)) =
+            (stop_reason, group.is_empty(), queue.front())
+        {
             // A record that is too large for any segment is refused below.
             let record = codec::encode(&submission.payload);
             let record_bytes = record.map_or(0, |record| record.len());
-            self.make_room(FrameBuilder::bytes_of(record_bytes), spare)?;
-            group.move_on(&mut self.memory);
-            let room = self.room();
-            group.take(queue, &mut self.memory, &mut self.frame, room);
+            self.roll_segment(FrameBuilder::max_size_with(record_bytes), spare)?;
+            group.start_segment(&mut self.state);
+            let frame_capacity = self.frame_capacity();
+            group.fill(queue, &mut self.state, &mut self.frame, frame_capacity);
         }
         Ok(())
     }
 
     /// The largest size of the next frame.
-    fn room(&self) -> usize {
-        let left = self.segment.size.saturating_sub(self.segment.offset);
-        usize::try_from(left).map_or(FRAME_BYTES_MAX, |left| left.min(FRAME_BYTES_MAX))
+    fn frame_capacity(&self) -> usize {
+        let remaining = self.segment.size.saturating_sub(self.segment.offset);
+        usize::try_from(remaining)
+            .map_or(FRAME_BYTES_MAX, |remaining| remaining.min(FRAME_BYTES_MAX))
     }
 
     fn write(&mut self, group: &mut Group, now: Tick) {
-        let place = Place {
+        let address = FrameAddress {
             segment: self.segment.first,
             first: group.first(),
         };
         let before = match self.unsynced_since {
-            None => Before::Synced,
-            Some(_) => Before::Unsynced,
+            None => SyncState::Synced,
+            Some(_) => SyncState::Unsynced,
         };
-        let bytes = self.frame.finish(place, before);
+        let bytes = self.frame.finish(address, before);
         let end = self.segment.offset + bytes.len() as u64;
         if let Some(direct) = &mut self.direct {
             self.poison = direct.append(bytes).err();
         } else if let Err(error) = self.segment.file.write_at(self.segment.offset, bytes) {
             // A part of the frame may be on the disk. It is not a valid frame, and is removed
             // before the next one is written.
-            self.scrub_to = Some(end);
-            group.fail(&mut self.memory, &unwritten(&error));
+            self.failed_write_end = Some(end);
+            group.fail(&mut self.state, &write_refusal(&error));
             return;
         } else {
             self.unsynced_since.get_or_insert(now);
         }
         self.segment.offset = end;
         if matches!(
-            self.setting.durability,
+            self.config.durability,
             Durability::Always | Durability::Direct
         ) && let Err(error) = self.sync()
         {
             let (path, kind) = (error.path().to_owned(), error.kind());
-            group.doubt(&mut self.memory, Indeterminate::Unsynced { path, kind });
+            group.mark_indeterminate(&mut self.state, Indeterminate::Unsynced { path, kind });
         }
     }
 
@@ -268,11 +271,11 @@ impl Writer {
     ///
     /// The error of this sync, or of an earlier one.
     pub(super) fn sync(&mut self) -> Result<(), storage::Error> {
-        self.check()?;
+        self.check_poison()?;
         if self.unsynced_since.is_some() {
             self.sync_segment()
         } else {
-            self.check_kept()
+            self.check_segment_exists()
         }
     }
 
@@ -280,7 +283,7 @@ impl Writer {
         let synced = self.segment.file.sync();
         synced.inspect_err(|error| self.poison = Some(error.clone()))?;
         self.unsynced_since = None;
-        self.check_kept()
+        self.check_segment_exists()
     }
 
     /// Checks that the writer is not poisoned and that the segment still exists.
@@ -288,10 +291,10 @@ impl Writer {
     /// # Errors
     ///
     /// An earlier error, or that the segment was removed.
-    fn check_kept(&mut self) -> Result<(), storage::Error> {
-        self.check()?;
-        let kept = self.segment.file.check_name();
-        kept.inspect_err(|error| self.poison = Some(error.clone()))
+    fn check_segment_exists(&mut self) -> Result<(), storage::Error> {
+        self.check_poison()?;
+        let exists = self.segment.file.check_name();
+        exists.inspect_err(|error| self.poison = Some(error.clone()))
     }
 
     /// Checks that the writer is not poisoned.
@@ -299,39 +302,39 @@ impl Writer {
     /// # Errors
     ///
     /// The earlier error.
-    pub(super) fn check(&self) -> Result<(), storage::Error> {
+    pub(super) fn check_poison(&self) -> Result<(), storage::Error> {
         self.poison.clone().map_or(Ok(()), Err)
     }
 
-    /// Overwrites the rest of a failed write with zeroes, durably. The next frame may go into
-    /// another segment, and after a crash the rest would count as damage in this one.
-    fn scrub(&mut self) -> Result<(), AppendRefused> {
-        if let Some(end) = self.scrub_to {
+    /// Durably zeroes what a failed write left. The next frame may go into another segment, and
+    /// after a crash those bytes would count as damage in this one.
+    fn zero_failed_write(&mut self) -> Result<(), AppendRefused> {
+        if let Some(end) = self.failed_write_end {
             write_zeroes(&*self.segment.file, self.segment.offset, end)
-                .map_err(|error| unwritten(&error))?;
-            self.sync_segment().map_err(poisoned)?;
-            self.scrub_to = None;
+                .map_err(|error| write_refusal(&error))?;
+            self.sync_segment().map_err(poison_refusal)?;
+            self.failed_write_end = None;
         }
         Ok(())
     }
 
-    /// Makes room for a frame of this size: with a new segment, or by enlarging one that has no
+    /// Makes space for a frame of this size: starts a new segment, or enlarges one that has no
     /// frame yet. Syncs the current segment first, whatever the durability setting: only the last
     /// segment may have a torn end.
-    fn make_room(&mut self, frame_bytes: usize, spare: &Spare) -> Result<(), AppendRefused> {
-        self.sync().map_err(poisoned)?;
+    fn roll_segment(&mut self, frame_bytes: usize, spare: &Spare) -> Result<(), AppendRefused> {
+        self.sync().map_err(poison_refusal)?;
         let bytes = (header::BYTES + frame_bytes) as u64;
         if self.segment.first == self.next {
             // The new size needs a sync.
             self.direct = None;
             let file = &*self.segment.file;
-            write_zeroes(file, self.segment.size, bytes).map_err(|error| unwritten(&error))?;
+            write_zeroes(file, self.segment.size, bytes).map_err(|error| write_refusal(&error))?;
             self.segment.size = bytes;
             return Ok(());
         }
         let header = Header {
             kind: Kind::Segment,
-            log: self.setting.log,
+            log: self.config.log,
             start: self.next.get(),
             origin: self.segment.first.get(),
         };
@@ -343,31 +346,35 @@ impl Writer {
                     offset: header::BYTES as u64,
                     size,
                 };
-                self.direct = self.segment.direct_writer(self.setting.durability);
+                self.direct = self.segment.direct_writer(self.config.durability);
                 Ok(())
             }
-            Err(TakeError::Make(error)) => Err(unwritten(&error)),
-            Err(TakeError::Names(error)) => {
+            Err(TakeError::Prepare(error)) => Err(write_refusal(&error)),
+            Err(TakeError::SyncDirectory(error)) => {
                 self.poison = Some(error.clone());
-                Err(poisoned(error))
+                Err(poison_refusal(error))
             }
         }
     }
 
-    /// An entry of an earlier opening may be in the log already. Such an entry is sent only to find
-    /// that out. So the ids of all retained entries are read only then.
-    fn learn_older(&mut self, queue: &VecDeque<Submission>) -> Result<(), ReadError> {
-        if !self.knows_older && queue.iter().any(|next| is_older(next, self.setting.opened)) {
-            let Setting { storage, log, .. } = &self.setting;
-            self.memory.known.read(storage, *log, self.next)?;
-            self.knows_older = true;
+    /// Loads the ids of all retained entries, once, when an entry from before the log was opened is
+    /// retried. Only such an entry can be a duplicate of one of them.
+    fn load_earlier_ids(&mut self, queue: &VecDeque<Submission>) -> Result<(), ReadError> {
+        if !self.has_earlier_ids
+            && queue
+                .iter()
+                .any(|next| is_from_earlier_open(next, self.config.opened))
+        {
+            let WriterConfig { storage, log, .. } = &self.config;
+            self.state.dedup.read(storage, *log, self.next)?;
+            self.has_earlier_ids = true;
         }
         Ok(())
     }
 }
 
 /// The refusal after a failed sync.
-fn poisoned(error: storage::Error) -> AppendRefused {
+fn poison_refusal(error: storage::Error) -> AppendRefused {
     AppendRefused::Poisoned {
         path: error.path().to_owned(),
         kind: error.kind(),
@@ -375,7 +382,7 @@ fn poisoned(error: storage::Error) -> AppendRefused {
 }
 
 /// The refusal for entries that are not and will not be in the log.
-fn unwritten(error: &storage::Error) -> AppendRefused {
+fn write_refusal(error: &storage::Error) -> AppendRefused {
     let path = error.path().to_owned();
     match error {
         storage::Error::Full { .. } => AppendRefused::Full { path },

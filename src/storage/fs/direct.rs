@@ -1,4 +1,4 @@
-//! Durable writes past the system's cache.
+//! Durable writes that bypass the page cache.
 
 use crate::storage::{DirectWriter, Error};
 use rustix::fs::{Advice, AtFlags, Mode, OFlags, StatxFlags, fadvise, open, statx};
@@ -12,7 +12,7 @@ use std::{fmt, fs};
 /// The alignment of the buffer, and the largest block.
 const PAGE: usize = 4096;
 
-/// It writes whole blocks, so it keeps what the last one begins with.
+/// Writes whole blocks, so it buffers the partly filled last one.
 pub(super) struct DirectFile {
     file: fs::File,
     path: PathBuf,
@@ -20,21 +20,21 @@ pub(super) struct DirectFile {
     block: usize,
     /// Where the last block begins in the file.
     offset: u64,
-    /// From its first aligned address on: the `kept` bytes of the last block, then zeroes.
+    /// From its first aligned address: the `partial_len` bytes of the last block, then zeroes.
     buffer: Vec<u8>,
-    kept: usize,
+    partial_len: usize,
 }
 
 impl DirectFile {
     /// None if the file system has no direct I/O, or if the file ends within a block.
     pub(super) fn open(file: &fs::File, path: &Path, from: u64) -> Option<Self> {
-        let block = block_of(file)?;
-        // The same file, whatever its name has become.
-        let same = format!("/proc/self/fd/{}", file.as_raw_fd());
+        let block = direct_io_block_size(file)?;
+        // Reopens the same file, even if it was renamed.
+        let fd_path = format!("/proc/self/fd/{}", file.as_raw_fd());
         let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
-        let direct = open(same, flags, Mode::empty()).ok()?;
+        let direct = open(fd_path, flags, Mode::empty()).ok()?;
         let writer = Self::new(file, direct.into(), path, block, from);
-        // Each write would search the cached pages, to drop its own.
+        // Otherwise each write would search the page cache for pages to invalidate.
         let _ = fadvise(file, 0, None, Advice::DontNeed);
         writer
     }
@@ -46,10 +46,10 @@ impl DirectFile {
         block: usize,
         from: u64,
     ) -> Option<Self> {
-        let kept = (from % block as u64) as usize;
-        let (offset, mut buffer) = (from - kept as u64, vec![0; 2 * PAGE]);
+        let partial_len = (from % block as u64) as usize;
+        let (offset, mut buffer) = (from - partial_len as u64, vec![0; 2 * PAGE]);
         cached
-            .read_exact_at(aligned(&mut buffer, kept), offset)
+            .read_exact_at(aligned(&mut buffer, partial_len), offset)
             .ok()?;
         Some(Self {
             file,
@@ -57,14 +57,14 @@ impl DirectFile {
             block,
             offset,
             buffer,
-            kept,
+            partial_len,
         })
     }
 }
 
 impl DirectWriter for DirectFile {
     fn append(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        let end = self.kept + bytes.len();
+        let end = self.partial_len + bytes.len();
         let padded = end.next_multiple_of(self.block);
         if self.buffer.len() < padded + PAGE {
             let mut larger = vec![0; padded + PAGE];
@@ -73,15 +73,15 @@ impl DirectWriter for DirectFile {
         }
         let blocks = aligned(&mut self.buffer, padded);
         blocks
-            .get_mut(self.kept..end)
+            .get_mut(self.partial_len..end)
             .expect("the blocks reach to the end")
             .copy_from_slice(bytes);
         let written = write_durably(&self.file, blocks, self.offset);
-        self.kept = end % self.block;
-        let full = end - self.kept;
+        self.partial_len = end % self.block;
+        let full = end - self.partial_len;
         if full > 0 {
             blocks.copy_within(full..end, 0);
-            blocks.split_at_mut(self.kept).1.fill(0);
+            blocks.split_at_mut(self.partial_len).1.fill(0);
             self.offset += full as u64;
         }
         written.map_err(|error| Error::of(&self.path, &error))
@@ -112,9 +112,9 @@ fn aligned(buffer: &mut [u8], len: usize) -> &mut [u8] {
 }
 
 /// The smallest direct write, if the whole file can be written in such blocks.
-fn block_of(file: &fs::File) -> Option<usize> {
-    let wanted = StatxFlags::DIOALIGN | StatxFlags::SIZE;
-    let found = statx(file, "", AtFlags::EMPTY_PATH, wanted).ok()?;
+fn direct_io_block_size(file: &fs::File) -> Option<usize> {
+    let fields = StatxFlags::DIOALIGN | StatxFlags::SIZE;
+    let found = statx(file, "", AtFlags::EMPTY_PATH, fields).ok()?;
     // Both are 0 where there is no direct I/O.
     let (memory, block) = (
         found.stx_dio_mem_align as usize,
@@ -130,7 +130,7 @@ mod tests {
 
     /// Through the cache, so that it runs on every file system.
     #[test]
-    fn the_file_has_all_bytes_and_then_zeroes_wherever_writes_begin_and_end() {
+    fn direct_writes_at_any_alignment_leave_data_then_zeroes() {
         let starts = [0, 1, PAGE - 1, PAGE, PAGE + 7];
         for (block, from) in starts
             .into_iter()
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_ends_within_a_block_is_not_written_directly() {
+    fn direct_io_is_refused_for_unaligned_file_size() {
         let file = tempfile::tempfile().unwrap();
         file.set_len(PAGE as u64 + 1).unwrap();
         assert!(DirectFile::open(&file, Path::new("a"), 0).is_none());

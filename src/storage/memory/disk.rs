@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const SECTOR_BYTES: usize = 512;
 
 /// The most older contents of a sector that are remembered.
-const OLDER_MAX: usize = 8;
+const OLD_VERSIONS_MAX: usize = 8;
 
 /// An unsynced change. A crash may or may not keep it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,13 +41,13 @@ struct Inode {
     live: Vec<u8>,
     durable: Vec<u8>,
     /// The sectors whose visible content may not be durable.
-    dirty: BTreeMap<usize, Dirty>,
+    dirty: BTreeMap<usize, DirtySector>,
     size_is_dirty: bool,
 }
 
 /// What a crash may leave in a sector instead of its durable content.
 #[derive(Clone, Debug)]
-struct Dirty {
+struct DirtySector {
     /// The contents after all writes but the last one.
     older: Vec<Vec<u8>>,
     /// Whether the next sync makes it durable. A failed sync sets it to false: the operating system
@@ -80,7 +80,7 @@ impl Inode {
         if self.live.len() < end {
             self.resize(sector_bytes, end);
         }
-        self.touch(sector_bytes, offset, end);
+        self.mark_dirty(sector_bytes, offset, end);
         if let Some(target) = self.live.get_mut(offset..end) {
             target.copy_from_slice(bytes);
         }
@@ -89,26 +89,26 @@ impl Inode {
     fn resize(&mut self, sector_bytes: usize, bytes: usize) {
         let old = self.live.len();
         // The bytes between the old end and the new one are zeroes, also on the disk.
-        self.touch(sector_bytes, old.min(bytes), bytes);
+        self.mark_dirty(sector_bytes, old.min(bytes), bytes);
         self.live.resize(bytes, 0);
         self.size_is_dirty = true;
     }
 
     /// Marks the sectors of a range as dirty, before they change.
-    fn touch(&mut self, sector_bytes: usize, start: usize, end: usize) {
+    fn mark_dirty(&mut self, sector_bytes: usize, start: usize, end: usize) {
         for sector in start / sector_bytes..end.div_ceil(sector_bytes) {
-            let now = content(&self.live, sector_bytes, sector);
+            let current = sector_content(&self.live, sector_bytes, sector);
             let dirty = self.dirty.entry(sector);
-            let dirty = dirty.and_modify(|dirty| dirty.supersede(now));
-            dirty.or_insert_with(Dirty::new).is_syncable = true;
+            let dirty = dirty.and_modify(|dirty| dirty.supersede(current));
+            dirty.or_insert_with(DirtySector::new).is_syncable = true;
         }
     }
 
     fn sync(&mut self, sector_bytes: usize) {
         for (sector, dirty) in std::mem::take(&mut self.dirty) {
             if dirty.is_syncable {
-                let now = content(&self.live, sector_bytes, sector).to_vec();
-                self.make_durable(sector_bytes, sector, &now);
+                let current = sector_content(&self.live, sector_bytes, sector).to_vec();
+                self.make_durable(sector_bytes, sector, &current);
             } else {
                 self.dirty.insert(sector, dirty);
             }
@@ -131,16 +131,16 @@ impl Inode {
     /// visible.
     fn fail_sync_and_drop(&mut self, sector_bytes: usize) {
         for (index, sector) in std::mem::take(&mut self.dirty).into_keys().enumerate() {
-            let now = content(&self.live, sector_bytes, sector).to_vec();
+            let current = sector_content(&self.live, sector_bytes, sector).to_vec();
             if index % 2 == 0 {
-                self.make_durable(sector_bytes, sector, &now);
+                self.make_durable(sector_bytes, sector, &current);
                 continue;
             }
             let start = sector * sector_bytes;
-            let mut seen = content(&self.durable, sector_bytes, sector).to_vec();
-            seen.resize(now.len(), 0);
-            if let Some(live) = self.live.get_mut(start..start + now.len()) {
-                live.copy_from_slice(&seen);
+            let mut on_disk = sector_content(&self.durable, sector_bytes, sector).to_vec();
+            on_disk.resize(current.len(), 0);
+            if let Some(live) = self.live.get_mut(start..start + current.len()) {
+                live.copy_from_slice(&on_disk);
             }
         }
         self.durable.resize(self.live.len(), 0);
@@ -162,8 +162,8 @@ impl Inode {
         let file = self.created_as.clone();
         for (sector, dirty) in std::mem::take(&mut self.dirty) {
             let offset = (sector * sector_bytes) as u64;
-            let now = content(&self.live, sector_bytes, sector).to_vec();
-            for written in dirty.older.iter().chain([&now]) {
+            let current = sector_content(&self.live, sector_bytes, sector).to_vec();
+            for written in dirty.older.iter().chain([&current]) {
                 let file = &file;
                 if keep(Unsynced::Sector { file, offset }) {
                     self.make_durable(sector_bytes, sector, written);
@@ -178,7 +178,7 @@ impl Inode {
     }
 }
 
-impl Dirty {
+impl DirtySector {
     fn new() -> Self {
         Self {
             older: Vec::new(),
@@ -188,7 +188,7 @@ impl Dirty {
 
     /// Remembers the content before a write.
     fn supersede(&mut self, content: &[u8]) {
-        if self.older.len() == OLDER_MAX {
+        if self.older.len() == OLD_VERSIONS_MAX {
             self.older.remove(0);
         }
         self.older.push(content.to_vec());
@@ -196,7 +196,7 @@ impl Dirty {
 }
 
 /// The bytes of a sector, up to the end of the file.
-fn content(bytes: &[u8], sector_bytes: usize, sector: usize) -> &[u8] {
+fn sector_content(bytes: &[u8], sector_bytes: usize, sector: usize) -> &[u8] {
     let start = (sector * sector_bytes).min(bytes.len());
     let end = (start + sector_bytes).min(bytes.len());
     bytes.get(start..end).unwrap_or_default()
@@ -243,7 +243,7 @@ impl Disk {
         self.live.get(name).copied()
     }
 
-    pub(super) fn is_named(&self, inode: u64) -> bool {
+    pub(super) fn is_linked(&self, inode: u64) -> bool {
         self.live.values().any(|named| *named == inode)
     }
 
@@ -339,14 +339,14 @@ impl Disk {
         let Some(inode) = inode.and_then(|inode| self.inodes.get_mut(&inode)) else {
             return false;
         };
-        let mut is_there = false;
+        let mut is_flipped = false;
         for bytes in [&mut inode.live, &mut inode.durable] {
             if let Some(byte) = bytes.get_mut(bit / 8) {
                 *byte ^= 1 << (bit % 8);
-                is_there = true;
+                is_flipped = true;
             }
         }
-        is_there
+        is_flipped
     }
 
     /// Keeps only the durable content, and those other changes for which `keep` returns true.

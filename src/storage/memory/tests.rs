@@ -10,7 +10,7 @@ fn bytes(storage: &MemoryStorage, name: &str) -> Vec<u8> {
 }
 
 /// A durable file `a` with 2,000 bytes of value 1.
-fn durable() -> (MemoryStorage, Arc<dyn File>) {
+fn storage_with_durable_file() -> (MemoryStorage, Arc<dyn File>) {
     let storage = MemoryStorage::new();
     let file = storage.create("a").unwrap();
     file.write_at(0, &[1; 2000]).unwrap();
@@ -20,7 +20,7 @@ fn durable() -> (MemoryStorage, Arc<dyn File>) {
 }
 
 #[test]
-fn a_name_that_was_not_synced_is_lost_with_its_file() {
+fn crash_loses_a_file_whose_name_was_not_synced() {
     let storage = MemoryStorage::new();
     let file = storage.create("a").unwrap();
     file.write_at(0, b"x").unwrap();
@@ -32,8 +32,8 @@ fn a_name_that_was_not_synced_is_lost_with_its_file() {
 }
 
 #[test]
-fn a_crash_keeps_sectors_one_by_one() {
-    let (storage, file) = durable();
+fn crash_keeps_sectors_independently() {
+    let (storage, file) = storage_with_durable_file();
     file.write_at(0, &[2; 2000]).unwrap();
     let torn = storage.crash(|change| matches!(change, Unsynced::Sector { offset: 512, .. }));
     let found = bytes(&torn, "a");
@@ -43,8 +43,8 @@ fn a_crash_keeps_sectors_one_by_one() {
 }
 
 #[test]
-fn renames_and_removals_wait_for_the_sync_of_names() {
-    let (storage, _file) = durable();
+fn rename_and_remove_are_durable_only_after_directory_sync() {
+    let (storage, _file) = storage_with_durable_file();
     storage.rename("a", "b").unwrap();
     assert_eq!(storage.list().unwrap(), ["b"]);
     let before = storage.crash(|_| false);
@@ -56,8 +56,8 @@ fn renames_and_removals_wait_for_the_sync_of_names() {
 }
 
 #[test]
-fn an_open_file_outlives_its_name() {
-    let (storage, file) = durable();
+fn open_file_survives_removal() {
+    let (storage, file) = storage_with_durable_file();
     storage.remove("a").unwrap();
     let mut byte = [0];
     assert_eq!(file.read_at(7, &mut byte).unwrap(), 1);
@@ -65,8 +65,8 @@ fn an_open_file_outlives_its_name() {
 }
 
 #[test]
-fn a_failed_sync_loses_what_it_was_to_save_until_it_is_written_again() {
-    let (storage, file) = durable();
+fn failed_sync_loses_data_until_it_is_rewritten() {
+    let (storage, file) = storage_with_durable_file();
     file.write_at(0, &[2; 10]).unwrap();
     storage.fail_next_sync();
     assert!(file.sync().is_err());
@@ -85,8 +85,8 @@ fn a_failed_sync_loses_what_it_was_to_save_until_it_is_written_again() {
 }
 
 #[test]
-fn a_full_disk_takes_a_part_and_room_inside_a_file_stays() {
-    let (storage, file) = durable();
+fn full_disk_writes_partly_and_allows_overwrites() {
+    let (storage, file) = storage_with_durable_file();
     storage.set_capacity(Some(2100));
     let full = file.write_at(1990, &[2; 200]);
     assert!(matches!(full, Err(Error::Full { .. })));
@@ -97,8 +97,8 @@ fn a_full_disk_takes_a_part_and_room_inside_a_file_stays() {
 }
 
 #[test]
-fn operations_fail_by_number() {
-    let (storage, file) = durable();
+fn fail_at_fails_the_numbered_operation() {
+    let (storage, file) = storage_with_durable_file();
     let next = storage.operation_count() + 1;
     storage.fail_at(next);
     assert!(file.write_at(0, &[9; 4]).is_err());
@@ -116,8 +116,8 @@ fn operations_fail_by_number() {
 }
 
 #[test]
-fn a_killed_process_loses_nothing_and_syncs_nothing() {
-    let (storage, file) = durable();
+fn restart_keeps_unsynced_data_unsynced() {
+    let (storage, file) = storage_with_durable_file();
     file.write_at(0, &[2; 4]).unwrap();
     let next = storage.restart();
     assert!(file.sync().is_err());
@@ -126,7 +126,7 @@ fn a_killed_process_loses_nothing_and_syncs_nothing() {
 }
 
 #[test]
-fn one_holder_of_the_lock_at_a_time() {
+fn lock_is_exclusive() {
     let storage = MemoryStorage::new();
     let lock = storage.lock().unwrap();
     assert!(matches!(storage.lock(), Err(Error::Locked { .. })));
@@ -143,8 +143,8 @@ fn one_holder_of_the_lock_at_a_time() {
 }
 
 #[test]
-fn zeroes_fill_exactly_what_was_asked_for() {
-    let (storage, file) = durable();
+fn write_zeroes_fills_exactly_its_range() {
+    let (storage, file) = storage_with_durable_file();
     super::super::write_zeroes(&*file, 10, 200_000).unwrap();
     let found = bytes(&storage, "a");
     assert_eq!(found.len(), 200_000);
@@ -152,9 +152,9 @@ fn zeroes_fill_exactly_what_was_asked_for() {
 }
 
 #[test]
-fn what_a_failed_sync_was_to_save_may_be_on_the_disk() {
+fn failed_sync_may_still_persist_data() {
     for (keep, expected) in [(false, 1), (true, 2)] {
-        let (storage, file) = durable();
+        let (storage, file) = storage_with_durable_file();
         file.write_at(0, &[2; 10]).unwrap();
         storage.fail_next_sync();
         assert!(file.sync().is_err());
@@ -163,8 +163,8 @@ fn what_a_failed_sync_was_to_save_may_be_on_the_disk() {
 }
 
 #[test]
-fn pages_that_a_failed_sync_drops_are_seen_no_more() {
-    let (storage, file) = durable();
+fn failed_sync_can_drop_pages_from_the_cache() {
+    let (storage, file) = storage_with_durable_file();
     storage.drop_pages_of_failed_syncs(true);
     file.write_at(0, &[2; 1024]).unwrap();
     storage.fail_next_sync();
@@ -175,9 +175,9 @@ fn pages_that_a_failed_sync_drops_are_seen_no_more() {
 }
 
 #[test]
-fn a_crash_may_leave_an_older_content_of_a_sector() {
+fn crash_may_keep_an_older_version_of_a_sector() {
     for kept in 0..3 {
-        let (storage, file) = durable();
+        let (storage, file) = storage_with_durable_file();
         (2..=4).for_each(|byte| file.write_at(0, &[byte; 4]).unwrap());
         let mut asked = 0;
         let after = storage.crash(|_| {
@@ -189,7 +189,7 @@ fn a_crash_may_leave_an_older_content_of_a_sector() {
 }
 
 #[test]
-fn a_disk_with_sectors_of_a_byte_tears_anywhere() {
+fn one_byte_sectors_tear_at_any_offset() {
     let storage = MemoryStorage::with_sector_bytes(1);
     let file = storage.create("a").unwrap();
     file.write_at(0, &[1; 8]).unwrap();
@@ -201,8 +201,8 @@ fn a_disk_with_sectors_of_a_byte_tears_anywhere() {
 }
 
 #[test]
-fn a_flipped_bit_is_seen_and_durable() {
-    let (storage, _file) = durable();
+fn bit_flip_is_visible_and_durable() {
+    let (storage, _file) = storage_with_durable_file();
     assert!(storage.flip("a", 11));
     assert!(!storage.flip("a", 16_000) && !storage.flip("b", 0));
     assert_eq!(bytes(&storage, "a")[..3], [1, 1 ^ 8, 1]);

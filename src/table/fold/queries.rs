@@ -86,19 +86,19 @@ impl Table {
     /// The bundles that a session holds because it owns, releases or splits them. In no particular
     /// order.
     pub fn held_by(&self, holder: &Holder) -> impl Iterator<Item = (&BundleId, &Row)> {
-        self.in_slots(self.indexes().held.get(holder))
+        self.in_slots(self.indexes().by_holder.get(holder))
     }
 
     /// The sessions that hold bundles, in order.
     pub fn holders(&self) -> impl Iterator<Item = &Holder> {
-        let mut holders: Vec<_> = self.indexes().held.keys().collect();
+        let mut holders: Vec<_> = self.indexes().by_holder.keys().collect();
         holders.sort_unstable();
         holders.into_iter()
     }
 
     /// The bundles with this broker as their destination, in no particular order.
     pub fn destined_to(&self, broker: &BrokerId) -> impl Iterator<Item = (&BundleId, &Row)> {
-        self.in_slots(self.indexes().destined.get(broker))
+        self.in_slots(self.indexes().by_destination.get(broker))
     }
 
     /// The bundles in flight, in no particular order.

@@ -9,8 +9,8 @@ use crate::state::{
 use crate::table::Error;
 use crate::table::rows::SlotHints;
 
-/// A row is prefetched this many changes before it is needed, and its hint as many before that.
-const AHEAD: usize = 8;
+/// A row is prefetched this many changes before it is needed, and its hint twice as early.
+const PREFETCH_DISTANCE: usize = 8;
 
 /// Receives a position, a bundle, and its row before and after the change.
 pub(in crate::table) type OnChange<'a> =
@@ -38,15 +38,15 @@ impl Tally {
 }
 
 /// The state of a replay, apart from its table.
-pub(in crate::table) struct Replaying<'a> {
+pub(in crate::table) struct ReplayState<'a> {
     pub(in crate::table) hints: SlotHints,
     pub(in crate::table) tally: Tally,
     pub(in crate::table) on_change: Option<OnChange<'a>>,
 }
 
-impl Replaying<'_> {
-    /// A list for the changed rows, if they are wanted.
-    fn list(&self) -> Option<Vec<RowChange>> {
+impl ReplayState<'_> {
+    /// An empty list for the changed rows, if they are reported.
+    fn change_buffer(&self) -> Option<Vec<RowChange>> {
         self.on_change.is_some().then(Vec::new)
     }
 
@@ -68,21 +68,23 @@ impl Table {
     /// As [`Table::apply`]. The table then contains everything before the entry that failed.
     pub(in crate::table) fn replay(
         &mut self,
-        replaying: &mut Replaying<'_>,
+        replay_state: &mut ReplayState<'_>,
         position: Position,
         replayed: Replayed<'_>,
     ) -> Result<(), Error> {
         match replayed {
-            Replayed::Entries(entries) => self.replay_entries(replaying, position, entries)?,
+            Replayed::Entries(entries) => self.replay_entries(replay_state, position, entries)?,
             Replayed::Payload(Payload::Entry(entry)) => {
-                let mut rows = replaying.list();
-                let ruling = self.fold_entry(position, entry, rows.as_mut())?;
-                replaying.tally.count_entry(matches!(ruling, Some(Ok(_))));
-                replaying.report(position, rows);
+                let mut rows = replay_state.change_buffer();
+                let resolution = self.fold_entry(position, entry, rows.as_mut())?;
+                replay_state
+                    .tally
+                    .count_entry(matches!(resolution, Some(Ok(_))));
+                replay_state.report(position, rows);
             }
             Replayed::Payload(Payload::Member(_)) => {
                 self.skip(position);
-                replaying.tally.records += 1;
+                replay_state.tally.records += 1;
             }
         }
         Ok(())
@@ -90,38 +92,41 @@ impl Table {
 
     fn replay_entries(
         &mut self,
-        replaying: &mut Replaying<'_>,
+        replay_state: &mut ReplayState<'_>,
         first: Position,
         entries: Entries<'_>,
     ) -> Result<(), Error> {
-        self.rows.guess_new(&mut replaying.hints, entries);
-        let (mut far, mut near) = (entries.bundles(), entries.bundles());
-        far.by_ref()
-            .take(AHEAD)
-            .for_each(|bundle| replaying.hints.prefetch(bundle));
-        let (mut lead, mut changes) = (AHEAD, Vec::new());
+        self.rows.guess_new(&mut replay_state.hints, entries);
+        let (mut hint_cursor, mut row_cursor) = (entries.bundles(), entries.bundles());
+        hint_cursor
+            .by_ref()
+            .take(PREFETCH_DISTANCE)
+            .for_each(|bundle| replay_state.hints.prefetch(bundle));
+        let (mut lead, mut changes) = (PREFETCH_DISTANCE, Vec::new());
         let positions = (first.get()..).map(Position::new);
         for (position, entry) in positions.zip(entries.iter()) {
             let count = std::mem::take(&mut lead) + entry.changes().len();
-            for bundle in near.by_ref().take(count) {
-                if let Some(later) = far.next() {
-                    replaying.hints.prefetch(later);
+            for bundle in row_cursor.by_ref().take(count) {
+                if let Some(later) = hint_cursor.next() {
+                    replay_state.hints.prefetch(later);
                 }
-                self.rows.prefetch(&mut replaying.hints, bundle);
+                self.rows.prefetch(&mut replay_state.hints, bundle);
             }
-            if let Some(is_accepted) = self.step(replaying, position, entry) {
+            if let Some(is_accepted) = self.apply_single_change(replay_state, position, entry) {
                 self.next = position.next();
-                replaying.tally.count_entry(is_accepted);
+                replay_state.tally.count_entry(is_accepted);
                 continue;
             }
             changes.clear();
             changes.extend(entry.changes());
-            let (signature, mut rows) = (entry.signature(), replaying.list());
-            let ruling = self.fold(position, signature, rows.as_mut(), |table, resolved| {
+            let (signature, mut rows) = (entry.signature(), replay_state.change_buffer());
+            let resolution = self.fold(position, signature, rows.as_mut(), |table, resolved| {
                 resolve_changes(table, position, signature, &changes, resolved)
             })?;
-            replaying.tally.count_entry(matches!(ruling, Some(Ok(_))));
-            replaying.report(position, rows);
+            replay_state
+                .tally
+                .count_entry(matches!(resolution, Some(Ok(_))));
+            replay_state.report(position, rows);
         }
         Ok(())
     }
@@ -129,18 +134,19 @@ impl Table {
     /// A fast path for most entries: a single change of an existing row under protocol version 1,
     /// by an author whose session and epoch are current. Returns whether it is accepted. Returns
     /// `None`, and changes nothing, for any other entry.
-    fn step(
+    fn apply_single_change(
         &mut self,
-        replaying: &mut Replaying<'_>,
+        replay_state: &mut ReplayState<'_>,
         position: Position,
         entry: ReplayedEntry<'_>,
     ) -> Option<bool> {
         let (number, change) = entry.only_change()?;
         let (bundle, signature) = (change.bundle, entry.signature());
-        if self.crashes.concerns(bundle, change.next.as_ref()?) || !self.is_current(signature) {
+        if self.crashes.is_affected_by(bundle, change.next.as_ref()?) || !self.is_current(signature)
+        {
             return None;
         }
-        let Some(slot) = self.rows.find(&mut replaying.hints, number, bundle) else {
+        let Some(slot) = self.rows.find(&mut replay_state.hints, number, bundle) else {
             // Only splits and merges create rows.
             return Some(false);
         };
@@ -158,7 +164,7 @@ impl Table {
         let row = self.rows.row_mut(slot);
         let row = row.filter(|row| row.record.state() != State::Splitting)?;
         let indexes = self.indexes.get_mut();
-        let before = (indexes.is_some() || replaying.on_change.is_some()).then(|| row.clone());
+        let before = (indexes.is_some() || replay_state.on_change.is_some()).then(|| row.clone());
         match change_row(row, &change, context) {
             Ok(()) => {}
             Err(Fault::Version) => return Some(false),
@@ -169,7 +175,7 @@ impl Table {
         if let Some(indexes) = indexes {
             indexes.update(slot, before.as_ref(), Some(row));
         }
-        if let Some(on_change) = &mut replaying.on_change {
+        if let Some(on_change) = &mut replay_state.on_change {
             on_change(position, bundle, before.as_ref(), Some(row));
         }
         if !self.offers.is_empty() {

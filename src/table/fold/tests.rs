@@ -4,7 +4,7 @@ use super::*;
 use crate::ids::{Cuts, Holder, Namespace};
 use crate::state::{Body, Change, Record, View};
 
-fn me() -> Holder {
+fn author() -> Holder {
     Holder::new(BrokerId::new("a").unwrap(), SessionToken::new(1))
 }
 
@@ -16,7 +16,7 @@ fn bundle(range: &str) -> BundleId {
 fn apply(table: &mut Table, body: Body) -> Applied {
     let position = table.next();
     let entry = Entry {
-        author: me(),
+        author: author(),
         counter: position.get(),
         epoch: None,
         body,
@@ -40,7 +40,7 @@ fn change(table: &mut Table, range: &str, next: Record) -> Applied {
 }
 
 /// A namespace with two bundles. The first was split at 0x1000 and is deleted.
-fn after_split() -> Table {
+fn table_after_split() -> Table {
     let mut table = Table::default();
     apply(
         &mut table,
@@ -56,15 +56,15 @@ fn after_split() -> Table {
         &mut table,
         first,
         Record::Assigning {
-            destination: me().broker,
+            destination: author().broker,
         },
     );
-    change(&mut table, first, Record::Owned { owner: me() });
+    change(&mut table, first, Record::Owned { owner: author() });
     change(
         &mut table,
         first,
         Record::Splitting {
-            source: Some(me()),
+            source: Some(author()),
             cuts,
         },
     );
@@ -78,8 +78,8 @@ fn after_split() -> Table {
 }
 
 #[test]
-fn a_key_finds_the_child_and_not_the_deleted_parent() {
-    let table = after_split();
+fn at_key_finds_the_child_of_a_split() {
+    let table = table_after_split();
     let namespace = Namespace::new("t/n").unwrap();
     let at = |key| table.at_key(&namespace, key).unwrap().0.range().to_string();
     assert_eq!(at(0), "0x00000000_0x00001000");
@@ -89,14 +89,14 @@ fn a_key_finds_the_child_and_not_the_deleted_parent() {
     assert_eq!(at(u32::MAX), "0x00002000_0xffffffff");
     assert!(table.check_whole().is_ok());
     assert_eq!(table.deleted().count(), 1);
-    assert_eq!(table.held_by(&me()).count(), 2);
-    assert_eq!(table.destined_to(&me().broker).count(), 0);
+    assert_eq!(table.held_by(&author()).count(), 2);
+    assert_eq!(table.destined_to(&author().broker).count(), 0);
     assert_eq!(table.covering(&bundle("0x00000000_0x00002000")).len(), 2);
 }
 
 #[test]
-fn rows_go_on_after_any_of_them() {
-    let mut table = after_split();
+fn rows_after_resumes_from_any_row() {
+    let mut table = table_after_split();
     let other = Namespace::new("t/other").unwrap();
     let applied = table.next();
     apply(
@@ -117,9 +117,9 @@ fn rows_go_on_after_any_of_them() {
 }
 
 #[test]
-fn the_difference_leads_from_one_table_to_the_other() {
+fn difference_turns_one_table_into_the_other() {
     let empty = Table::default();
-    let table = after_split();
+    let table = table_after_split();
     assert_eq!(empty.difference(&table).len(), 4);
     assert!(table.difference(&table).is_empty());
     let back = table.difference(&empty);
@@ -128,8 +128,8 @@ fn the_difference_leads_from_one_table_to_the_other() {
 }
 
 #[test]
-fn a_snapshot_with_a_hole_or_a_stray_row_is_refused() {
-    let table = after_split();
+fn snapshot_with_gap_or_stray_row_is_rejected() {
+    let table = table_after_split();
     let rows = || {
         table
             .rows()
@@ -148,11 +148,11 @@ fn a_snapshot_with_a_hole_or_a_stray_row_is_refused() {
 }
 
 #[test]
-fn an_entry_delivered_twice_changes_nothing() {
-    let mut table = after_split();
+fn redelivered_entry_is_ignored() {
+    let mut table = table_after_split();
     let before = table.digest();
     let entry = Entry {
-        author: me(),
+        author: author(),
         counter: 1,
         epoch: None,
         body: Body::LeaderStarted,

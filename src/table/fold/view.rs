@@ -1,4 +1,4 @@
-//! The table as the rules see it.
+//! The table's implementation of [`View`], for the rules.
 
 use super::Table;
 use crate::ids::{BrokerId, BundleId, Epoch, Namespace, Position, SessionToken};

@@ -75,7 +75,9 @@ pub fn records(storage: Arc<dyn Storage>) -> Result<Records, OpenError> {
 ///
 /// As [`records`].
 pub fn records_from(storage: Arc<dyn Storage>, from: Position) -> Result<Records, OpenError> {
-    let chain = directory::read_settled(&*storage, |listing| recovery::found(&*storage, listing))?;
+    let chain = directory::read_with_retry(&*storage, |listing| {
+        recovery::require_chain(&*storage, listing)
+    })?;
     let first = chain.segments.first().copied().unwrap_or_default();
     Ok(Records {
         reader: LogReader::new(storage.clone(), chain.log, first.max(from)),

@@ -103,11 +103,11 @@ impl Stat {
 /// # Ok::<(), deedbook::log::file::OpenError>(())
 /// ```
 pub fn stat(storage: &dyn Storage) -> Result<Stat, OpenError> {
-    directory::read_settled(storage, |listing| look(storage, listing))
+    directory::read_with_retry(storage, |listing| stat_listing(storage, listing))
 }
 
-fn look(storage: &dyn Storage, listing: &Listing) -> Result<Stat, OpenError> {
-    let chain = recovery::found(storage, listing)?;
+fn stat_listing(storage: &dyn Storage, listing: &Listing) -> Result<Stat, OpenError> {
+    let chain = recovery::require_chain(storage, listing)?;
     let size = |name: &str| storage.open(name, Access::Read)?.size();
     let mut segments = Vec::new();
     for &first in &chain.segments {
@@ -130,7 +130,7 @@ fn look(storage: &dyn Storage, listing: &Listing) -> Result<Stat, OpenError> {
     let last = chain.segments.last().copied().unwrap_or_default();
     let tail = recovery::read_tail(storage, last, chain.log)?;
     if !directory::segments(storage)?.contains(&last) {
-        // The segment was trimmed meanwhile. The bytes that were read may belong to its next use.
+        // The segment was trimmed meanwhile, and its file may have been reused while it was read.
         let path = storage.path().join(directory::segment_name(last));
         return Err(storage::Error::NotFound { path }.into());
     }

@@ -10,7 +10,8 @@ use crate::log::{ReadError, SnapshotError};
 use crate::storage::{Access, Storage};
 use std::path::PathBuf;
 
-/// How often names may change during a verification before a mismatch counts as a fault.
+/// How often a verification restarts because the directory changed, before a mismatch counts as a
+/// fault.
 const ATTEMPTS_MAX: u32 = 8;
 
 /// The content of a log's files, and all faults in them.
@@ -59,6 +60,7 @@ pub struct SnapshotReport {
 impl Report {
     /// Whether all files are intact. A torn write at the end does not count as a fault.
     #[must_use]
+    #[doc(alias = "is_intact")]
     pub fn is_sound(&self) -> bool {
         self.flaw.is_none()
             && self.segments.iter().all(|segment| segment.flaw.is_none())
@@ -115,11 +117,11 @@ impl<'a> Verification<'a> {
             bytes: 0,
             report: Report::default(),
         };
-        verification.begin_again();
+        verification.restart();
         Ok(verification)
     }
 
-    fn begin_again(&mut self) {
+    fn restart(&mut self) {
         let (chain, flaw) = match recovery::chain(self.storage, &self.listing, None) {
             Ok(chain) => (chain, None),
             Err(error) => (None, Some(error)),
@@ -142,7 +144,7 @@ impl<'a> Verification<'a> {
         segments.chain(snapshots.map(directory::snapshot_name))
     }
 
-    /// The size of a file, or zero if it cannot be opened. The report will say so.
+    /// The size of a file, or zero if it cannot be opened. That error is reported later.
     fn size(&self, name: &str) -> u64 {
         let file = self.storage.open(name, Access::Read);
         file.and_then(|file| file.size()).unwrap_or(0)
@@ -167,19 +169,19 @@ impl<'a> Verification<'a> {
     /// [`OpenError::Storage`] if the directory cannot be listed.
     pub fn step(&mut self) -> Result<bool, OpenError> {
         let Some(name) = self.names().nth(self.next) else {
-            return self.judge_whole();
+            return self.check_consistency();
         };
         let size = self.size(&name);
         if let Some(&first) = self.segments.get(self.next) {
             let following = self.segments.get(self.next + 1).copied();
             let (segment, cut) = verify_segment(self.storage, first, following);
-            if segment.flaw.is_none() || self.is_there(&name)? {
+            if segment.flaw.is_none() || self.exists(&name)? {
                 self.report.segments.push(segment);
                 self.report.cut = cut;
             }
         } else if let Some(&horizon) = self.listing.snapshots.get(self.next - self.segments.len()) {
             let snapshot = verify_snapshot(self.storage, horizon, self.report.log);
-            if snapshot.flaw.is_none() || self.is_there(&name)? {
+            if snapshot.flaw.is_none() || self.exists(&name)? {
                 self.report.snapshots.push(snapshot);
             }
         }
@@ -188,13 +190,13 @@ impl<'a> Verification<'a> {
         Ok(true)
     }
 
-    fn is_there(&self, name: &str) -> Result<bool, OpenError> {
+    fn exists(&self, name: &str) -> Result<bool, OpenError> {
         Ok(self.storage.list()?.iter().any(|other| other == name))
     }
 
-    /// Checks that the files fit together. If they do not, and the directory has changed, begins
-    /// again.
-    fn judge_whole(&mut self) -> Result<bool, OpenError> {
+    /// Checks that the files are consistent. If they are not, and the directory has changed,
+    /// restarts.
+    fn check_consistency(&mut self) -> Result<bool, OpenError> {
         let newest = self.listing.snapshots.last().copied().unwrap_or_default();
         if let Some(last) = self.report.segments.last()
             && last.flaw.is_none()
@@ -202,16 +204,16 @@ impl<'a> Verification<'a> {
         {
             self.report.flaw = recovery::check_end(newest, last.end).err();
         }
-        let is_quiet = self.report.is_sound() && self.report.cut.is_none();
-        if is_quiet || self.attempts >= ATTEMPTS_MAX {
+        let is_clean = self.report.is_sound() && self.report.cut.is_none();
+        if is_clean || self.attempts >= ATTEMPTS_MAX {
             return Ok(false);
         }
-        let now = directory::list(self.storage)?;
-        if now == self.listing {
+        let listing_now = directory::list(self.storage)?;
+        if listing_now == self.listing {
             return Ok(false);
         }
-        self.listing = now;
-        self.begin_again();
+        self.listing = listing_now;
+        self.restart();
         Ok(true)
     }
 
@@ -257,11 +259,11 @@ impl SegmentReport {
             self.used_bytes = reader.offset();
             match reader.check_frame()? {
                 Step::Frame(_) => {}
-                Step::Bad(found) => return Err(reader.damaged(found)),
+                Step::Invalid(found) => return Err(reader.damaged(found)),
                 Step::Unwritten => break,
             }
         }
-        if reader.written_rest()? > 0 {
+        if reader.trailing_bytes()? > 0 {
             return Err(reader.damaged("something else than zeroes behind the last frame"));
         }
         if reader.next() != following {

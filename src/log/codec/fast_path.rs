@@ -1,32 +1,33 @@
 //! A fast path for the most frequent record: an entry of changes without splits. It reads and
 //! writes bytes directly.
 //!
-//! It gives the same result as the way over the types of `stored`, or none; then the caller takes
-//! that way. Only those types define the format, and tests compare this module with them.
+//! It either gives the same result as the general path through the types of `stored`, or returns
+//! `None`, and the caller falls back to that path. Only those types define the format, and tests
+//! compare this module with them.
 
 use super::dictionary::{Dictionary, Mark};
-use super::numbered::{Head, NumberedChange, NumberedRecord};
+use super::interned::{EntryHeader, InternedChange, InternedRecord};
 use crate::ids::{BrokerId, Epoch, Holder, Position, SessionToken};
 use crate::log::{ENTRY_BYTES_MAX, StoredName};
 use crate::state::{Body, CHANGES_MAX, Change, Entry, Record};
 
-/// Reads an entry of changes without splits, and learns the names that it introduces. Adds its
+/// Reads an entry of changes without splits, and defines the names that it introduces. Appends its
 /// changes to `changes`.
 ///
-/// Returns none for any other record and learns nothing from it. What was added to `changes` means
-/// nothing then.
+/// For any other record it returns `None` and leaves the dictionary unchanged. The caller must then
+/// discard what was appended to `changes`.
 #[inline(always)]
 pub(super) fn read(
     dictionary: &mut Dictionary,
     bytes: &[u8],
-    changes: &mut Vec<NumberedChange>,
-) -> Option<Head> {
-    let mut bytes = Bytes::new(bytes)?;
+    changes: &mut Vec<InternedChange>,
+) -> Option<EntryHeader> {
+    let mut bytes = Cursor::new(bytes)?;
     let known = dictionary.mark();
     let count = bytes.number()?;
     if count == 0 {
-        let uses = Uses { known, names: &[] };
-        return Reading { bytes, uses }.entry(changes);
+        let tracker = NameTracker { known, names: &[] };
+        return Decoder { bytes, tracker }.entry(changes);
     }
     read_with_names(dictionary, bytes, count, changes)
 }
@@ -35,22 +36,22 @@ pub(super) fn read(
 #[inline(never)]
 fn read_with_names(
     dictionary: &mut Dictionary,
-    mut bytes: Bytes<'_>,
+    mut bytes: Cursor<'_>,
     count: u64,
-    changes: &mut Vec<NumberedChange>,
-) -> Option<Head> {
+    changes: &mut Vec<InternedChange>,
+) -> Option<EntryHeader> {
     let known = dictionary.mark();
-    // Between two records the list is empty, and only its memory is taken.
+    // The list is empty between records; this only reuses its allocation.
     let mut names = dictionary.take_introduced();
     for _ in 0..count {
         names.push(bytes.name()?);
     }
-    let uses = Uses {
+    let tracker = NameTracker {
         known,
         names: &names,
     };
-    let head = Reading { bytes, uses }.entry(changes)?;
-    if dictionary.take_in(&names).is_err() {
+    let head = Decoder { bytes, tracker }.entry(changes)?;
+    if dictionary.define_names(&names).is_err() {
         dictionary.roll_back(known);
         return None;
     }
@@ -59,8 +60,8 @@ fn read_with_names(
     Some(head)
 }
 
-/// Writes an entry of changes without splits at the end of a buffer, and introduces its new names.
-/// Returns none for any other entry, and does nothing.
+/// Appends an entry of changes without splits to a buffer, and introduces its new names. For any
+/// other entry it returns `None` and changes nothing.
 pub(super) fn write(dictionary: &mut Dictionary, entry: &Entry, bytes: &mut Vec<u8>) -> Option<()> {
     let Body::Changes(changes) = &entry.body else {
         return None;
@@ -70,61 +71,61 @@ pub(super) fn write(dictionary: &mut Dictionary, entry: &Entry, bytes: &mut Vec<
         return None;
     }
     let start = bytes.len();
-    let mut writing = Writing { dictionary, bytes };
-    writing.head(entry, changes.len() as u64);
-    changes.iter().for_each(|change| writing.change(change));
-    if !writing.dictionary.introduced.is_empty() {
-        writing.names(start);
+    let mut encoder = Encoder { dictionary, bytes };
+    encoder.write_header(entry, changes.len() as u64);
+    changes.iter().for_each(|change| encoder.change(change));
+    if !encoder.dictionary.introduced.is_empty() {
+        encoder.insert_names(start);
     }
     Some(())
 }
 
-/// The most bytes of a number: a mark and its value.
+/// The maximum size of a varint: a marker and eight bytes.
 const NUMBER_BYTES_MAX: usize = 9;
 
 /// The tags of an `Option`.
 const NONE: u64 = 0;
 const SOME: u64 = 1;
 
-/// A record that is being written.
-struct Writing<'a> {
+/// Writes one record.
+struct Encoder<'a> {
     dictionary: &'a mut Dictionary,
     bytes: &'a mut Vec<u8>,
 }
 
-impl Writing<'_> {
+impl Encoder<'_> {
     /// Writes numbers and tags, each in as few bytes as possible.
     #[inline(always)]
-    fn numbers<const N: usize>(&mut self, numbers: [u64; N]) {
+    fn write_numbers<const N: usize>(&mut self, numbers: [u64; N]) {
         let (start, mut used) = (self.bytes.len(), 0);
         self.bytes
             .extend_from_slice([[0; NUMBER_BYTES_MAX]; N].as_flattened());
-        let room = self
+        let reserved = self
             .bytes
             .get_mut(start..start + N * NUMBER_BYTES_MAX)
             .expect("it was just added");
         for number in numbers {
-            let place = room
+            let slot = reserved
                 .get_mut(used..)
                 .and_then(<[u8]>::first_chunk_mut::<NUMBER_BYTES_MAX>);
-            let [first, value @ ..] = place.expect("each number has room");
-            let (mark, width) = match number {
+            let [first, value @ ..] = slot.expect("each number has room");
+            let (marker, width) = match number {
                 0..=250 => (number as u8, 0),
                 251..=0xffff => (251, 2),
                 0x1_0000..=0xffff_ffff => (252, 4),
                 _ => (253, 8),
             };
-            (*first, *value) = (mark, number.to_le_bytes());
+            (*first, *value) = (marker, number.to_le_bytes());
             used += 1 + width;
         }
         self.bytes.truncate(start + used);
     }
 
-    /// Puts the introduced names in place of the byte at `start`, which says that there are none.
+    /// Replaces the empty list of names at `start`, which is one byte, with the introduced names.
     #[inline(never)]
-    fn names(&mut self, start: usize) {
+    fn insert_names(&mut self, start: usize) {
         let (mut names, end) = (self.dictionary.take_introduced(), self.bytes.len());
-        self.numbers([names.len() as u64]);
+        self.write_numbers([names.len() as u64]);
         for name in names.drain(..) {
             match name {
                 StoredName::Broker(text) => self.text(0, &text),
@@ -133,7 +134,7 @@ impl Writing<'_> {
                     namespace,
                     lower,
                     upper,
-                } => self.numbers([2, namespace, lower, upper].map(u64::from)),
+                } => self.write_numbers([2, namespace, lower, upper].map(u64::from)),
             }
         }
         self.dictionary.introduced = names;
@@ -142,7 +143,7 @@ impl Writing<'_> {
     }
 
     fn text(&mut self, tag: u64, text: &str) {
-        self.numbers([tag, text.len() as u64]);
+        self.write_numbers([tag, text.len() as u64]);
         self.bytes.extend_from_slice(text.as_bytes());
     }
 
@@ -156,13 +157,13 @@ impl Writing<'_> {
         (self.broker(&holder.broker), holder.session.get())
     }
 
-    /// The zeroes say: no new names, an entry, of changes.
-    fn head(&mut self, entry: &Entry, count: u64) {
+    /// The three zeroes mean: no new names, the tag of an entry, the tag of a list of changes.
+    fn write_header(&mut self, entry: &Entry, count: u64) {
         let (broker, session) = self.holder(&entry.author);
         match entry.epoch.map(Epoch::get) {
-            None => self.numbers([0, 0, broker, session, entry.counter, NONE, 0, count]),
+            None => self.write_numbers([0, 0, broker, session, entry.counter, NONE, 0, count]),
             Some(epoch) => {
-                self.numbers([0, 0, broker, session, entry.counter, SOME, epoch, 0, count])
+                self.write_numbers([0, 0, broker, session, entry.counter, SOME, epoch, 0, count])
             }
         }
     }
@@ -171,15 +172,15 @@ impl Writing<'_> {
         let bundle = self.dictionary.bundle_number(&change.bundle).into();
         let version = change.expected.get();
         match &change.next {
-            None => self.numbers([bundle, version, NONE]),
-            Some(Record::Free) => self.numbers([bundle, version, SOME, 0]),
+            None => self.write_numbers([bundle, version, NONE]),
+            Some(Record::Free) => self.write_numbers([bundle, version, SOME, 0]),
             Some(Record::Assigning { destination }) => {
                 let to = self.broker(destination);
-                self.numbers([bundle, version, SOME, 1, to]);
+                self.write_numbers([bundle, version, SOME, 1, to]);
             }
             Some(Record::Owned { owner }) => {
                 let (broker, session) = self.holder(owner);
-                self.numbers([bundle, version, SOME, 2, broker, session]);
+                self.write_numbers([bundle, version, SOME, 2, broker, session]);
             }
             Some(Record::Releasing {
                 source,
@@ -187,20 +188,22 @@ impl Writing<'_> {
             }) => {
                 let (broker, session) = self.holder(source);
                 match destination.as_ref().map(|name| self.broker(name)) {
-                    None => self.numbers([bundle, version, SOME, 3, broker, session, NONE]),
-                    Some(to) => self.numbers([bundle, version, SOME, 3, broker, session, SOME, to]),
+                    None => self.write_numbers([bundle, version, SOME, 3, broker, session, NONE]),
+                    Some(to) => {
+                        self.write_numbers([bundle, version, SOME, 3, broker, session, SOME, to])
+                    }
                 }
             }
-            Some(Record::Splitting { .. }) => unreachable!("splits take the other way"),
-            Some(Record::Deleted) => self.numbers([bundle, version, SOME, 5]),
+            Some(Record::Splitting { .. }) => unreachable!("splits take the general path"),
+            Some(Record::Deleted) => self.write_numbers([bundle, version, SOME, 5]),
         }
     }
 }
 
-/// The bytes that are left to read.
-struct Bytes<'b>(&'b [u8]);
+/// The unread bytes of a record.
+struct Cursor<'b>(&'b [u8]);
 
-impl<'b> Bytes<'b> {
+impl<'b> Cursor<'b> {
     fn new(bytes: &'b [u8]) -> Option<Self> {
         (bytes.len() <= ENTRY_BYTES_MAX).then_some(Self(bytes))
     }
@@ -213,8 +216,8 @@ impl<'b> Bytes<'b> {
     }
 
     #[inline(always)]
-    fn tag(&mut self, wanted: u8) -> Option<()> {
-        (self.byte()? == wanted).then_some(())
+    fn expect_tag(&mut self, expected: u8) -> Option<()> {
+        (self.byte()? == expected).then_some(())
     }
 
     #[inline(always)]
@@ -224,20 +227,22 @@ impl<'b> Bytes<'b> {
         Some(*bytes)
     }
 
-    /// Reads a number that takes as few bytes as possible.
+    /// Reads a varint, and rejects one that is longer than necessary.
     #[inline(always)]
     fn number(&mut self) -> Option<u64> {
         match self.byte()? {
             byte @ 0..=250 => Some(u64::from(byte)),
-            251 => Some(u64::from(u16::from_le_bytes(self.take()?))).filter(|it| *it > 250),
-            252 => Some(u64::from(u32::from_le_bytes(self.take()?))).filter(|it| *it > 0xffff),
-            253 => Some(u64::from_le_bytes(self.take()?)).filter(|it| *it > 0xffff_ffff),
+            251 => Some(u64::from(u16::from_le_bytes(self.take()?))).filter(|value| *value > 250),
+            252 => {
+                Some(u64::from(u32::from_le_bytes(self.take()?))).filter(|value| *value > 0xffff)
+            }
+            253 => Some(u64::from_le_bytes(self.take()?)).filter(|value| *value > 0xffff_ffff),
             _ => None,
         }
     }
 
     #[inline(always)]
-    fn small_number(&mut self) -> Option<u32> {
+    fn number_u32(&mut self) -> Option<u32> {
         u32::try_from(self.number()?).ok()
     }
 
@@ -256,9 +261,9 @@ impl<'b> Bytes<'b> {
             0 => StoredName::Broker(self.text()?),
             1 => StoredName::Namespace(self.text()?),
             2 => StoredName::Bundle {
-                namespace: self.small_number()?,
-                lower: self.small_number()?,
-                upper: self.small_number()?,
+                namespace: self.number_u32()?,
+                lower: self.number_u32()?,
+                upper: self.number_u32()?,
             },
             _ => return None,
         })
@@ -267,14 +272,14 @@ impl<'b> Bytes<'b> {
 
 /// The names that an entry may use: those that were known before, and those that it introduces, in
 /// the order of their first use.
-struct Uses<'n> {
+struct NameTracker<'n> {
     /// How many names of each kind are known at this point.
     known: Mark,
     /// The introduced names that were not used yet.
     names: &'n [StoredName],
 }
 
-impl Uses<'_> {
+impl NameTracker<'_> {
     fn next(&mut self) -> Option<&StoredName> {
         let (name, rest) = self.names.split_first()?;
         self.names = rest;
@@ -283,7 +288,7 @@ impl Uses<'_> {
 
     /// Checks the use of a broker's number.
     #[inline(always)]
-    fn broker(&mut self, number: u32) -> Option<()> {
+    fn use_broker(&mut self, number: u32) -> Option<()> {
         if is_below(number, self.known.brokers) {
             return Some(());
         }
@@ -294,7 +299,7 @@ impl Uses<'_> {
 
     /// Checks the use of a bundle's number, and with it that of its namespace.
     #[inline(always)]
-    fn bundle(&mut self, number: u32) -> Option<()> {
+    fn use_bundle(&mut self, number: u32) -> Option<()> {
         if is_below(number, self.known.bundles) {
             return Some(());
         }
@@ -310,9 +315,9 @@ impl Uses<'_> {
         };
         // A namespace is introduced with the first of its bundles.
         let is_new = !is_below(namespace, known);
-        let came_along = self.known.namespaces > known;
-        let is_there = is_below(namespace, self.known.namespaces);
-        (is_next && is_there && is_new == came_along).then_some(())
+        let has_new_namespace = self.known.namespaces > known;
+        let is_defined = is_below(namespace, self.known.namespaces);
+        (is_next && is_defined && is_new == has_new_namespace).then_some(())
     }
 }
 
@@ -320,16 +325,16 @@ fn is_below(number: u32, count: usize) -> bool {
     (number as usize) < count
 }
 
-/// An entry that is being read.
-struct Reading<'b> {
-    bytes: Bytes<'b>,
-    uses: Uses<'b>,
+/// Reads one entry.
+struct Decoder<'b> {
+    bytes: Cursor<'b>,
+    tracker: NameTracker<'b>,
 }
 
-impl Reading<'_> {
+impl Decoder<'_> {
     #[inline(always)]
-    fn entry(mut self, changes: &mut Vec<NumberedChange>) -> Option<Head> {
-        self.bytes.tag(0)?; // an entry
+    fn entry(mut self, changes: &mut Vec<InternedChange>) -> Option<EntryHeader> {
+        self.bytes.expect_tag(0)?; // an entry
         let author = Holder {
             broker: self.broker()?,
             session: self.session()?,
@@ -340,7 +345,7 @@ impl Reading<'_> {
             1 => Some(Epoch::new(self.bytes.number()?)),
             _ => return None,
         };
-        self.bytes.tag(0)?; // of changes
+        self.bytes.expect_tag(0)?; // of changes
         let count = usize::try_from(self.bytes.number()?).ok()?;
         if count > CHANGES_MAX {
             return None;
@@ -348,8 +353,8 @@ impl Reading<'_> {
         for _ in 0..count {
             changes.push(self.change()?);
         }
-        let all_used = self.bytes.0.is_empty() && self.uses.names.is_empty();
-        all_used.then_some(Head {
+        let all_used = self.bytes.0.is_empty() && self.tracker.names.is_empty();
+        all_used.then_some(EntryHeader {
             author,
             counter,
             epoch,
@@ -358,8 +363,8 @@ impl Reading<'_> {
 
     #[inline(always)]
     fn broker(&mut self) -> Option<u32> {
-        let number = self.bytes.small_number()?;
-        self.uses.broker(number)?;
+        let number = self.bytes.number_u32()?;
+        self.tracker.use_broker(number)?;
         Some(number)
     }
 
@@ -369,10 +374,10 @@ impl Reading<'_> {
     }
 
     #[inline(always)]
-    fn change(&mut self) -> Option<NumberedChange> {
-        let bundle = self.bytes.small_number()?;
-        self.uses.bundle(bundle)?;
-        Some(NumberedChange {
+    fn change(&mut self) -> Option<InternedChange> {
+        let bundle = self.bytes.number_u32()?;
+        self.tracker.use_bundle(bundle)?;
+        Some(InternedChange {
             bundle,
             expected: Position::new(self.bytes.number()?),
             next: match self.bytes.byte()? {
@@ -384,11 +389,11 @@ impl Reading<'_> {
     }
 
     #[inline(always)]
-    fn record(&mut self) -> Option<NumberedRecord> {
+    fn record(&mut self) -> Option<InternedRecord> {
         Some(match self.bytes.byte()? {
-            0 => NumberedRecord::Free,
-            1 => NumberedRecord::Assigning(self.broker()?),
-            2 => NumberedRecord::Owned(self.broker()?, self.session()?),
+            0 => InternedRecord::Free,
+            1 => InternedRecord::Assigning(self.broker()?),
+            2 => InternedRecord::Owned(self.broker()?, self.session()?),
             3 => {
                 let (source, session) = (self.broker()?, self.session()?);
                 let destination = match self.bytes.byte()? {
@@ -396,9 +401,9 @@ impl Reading<'_> {
                     1 => Some(self.broker()?),
                     _ => return None,
                 };
-                NumberedRecord::Releasing(source, session, destination)
+                InternedRecord::Releasing(source, session, destination)
             }
-            5 => NumberedRecord::Deleted,
+            5 => InternedRecord::Deleted,
             _ => return None,
         })
     }

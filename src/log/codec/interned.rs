@@ -5,7 +5,7 @@ use crate::state::{Change, Record};
 
 /// An entry without its changes. The author is a number.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::log) struct Head {
+pub(in crate::log) struct EntryHeader {
     pub(in crate::log) author: Holder<u32>,
     pub(in crate::log) counter: u64,
     pub(in crate::log) epoch: Option<Epoch>,
@@ -13,15 +13,15 @@ pub(in crate::log) struct Head {
 
 /// A change with numbers in place of names.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::log) struct NumberedChange {
+pub(in crate::log) struct InternedChange {
     pub(in crate::log) bundle: u32,
     pub(super) expected: Position,
-    pub(super) next: Option<NumberedRecord>,
+    pub(super) next: Option<InternedRecord>,
 }
 
-/// Any [`Record`] but that of a split, which cannot be copied as bytes.
+/// A [`Record`] with numbers in place of names. `Splitting` is left out, so that this is `Copy`.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum NumberedRecord {
+pub(super) enum InternedRecord {
     Free,
     Assigning(u32),
     Owned(u32, SessionToken),
@@ -29,7 +29,7 @@ pub(super) enum NumberedRecord {
     Deleted,
 }
 
-/// The names for these numbers.
+/// The tables in which the numbers are looked up.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Names<'a> {
     pub(in crate::log) brokers: &'a [BrokerId],
@@ -39,32 +39,32 @@ pub(in crate::log) struct Names<'a> {
 impl<'a> Names<'a> {
     /// Turns the numbers in a change into names.
     #[inline(always)]
-    pub(in crate::log) fn named<Bundle, Broker>(
+    pub(in crate::log) fn resolve<Bundle, Broker>(
         self,
-        change: &NumberedChange,
+        change: &InternedChange,
     ) -> Change<Bundle, Broker>
     where
         Bundle: From<&'a BundleId>,
         Broker: From<&'a BrokerId>,
     {
-        let broker = |number| name(self.brokers, number).into();
+        let broker = |number| name_at(self.brokers, number).into();
         let holder = |number, session| Holder {
             broker: broker(number),
             session,
         };
         let next = change.next.map(|next| match next {
-            NumberedRecord::Free => Record::Free,
-            NumberedRecord::Assigning(to) => Record::Assigning {
-                destination: broker(to),
+            InternedRecord::Free => Record::Free,
+            InternedRecord::Assigning(destination) => Record::Assigning {
+                destination: broker(destination),
             },
-            NumberedRecord::Owned(by, session) => Record::Owned {
-                owner: holder(by, session),
+            InternedRecord::Owned(owner, session) => Record::Owned {
+                owner: holder(owner, session),
             },
-            NumberedRecord::Releasing(from, session, to) => Record::Releasing {
-                source: holder(from, session),
-                destination: to.map(broker),
+            InternedRecord::Releasing(source, session, destination) => Record::Releasing {
+                source: holder(source, session),
+                destination: destination.map(broker),
             },
-            NumberedRecord::Deleted => Record::Deleted,
+            InternedRecord::Deleted => Record::Deleted,
         });
         Change {
             bundle: self.bundle_of(change).into(),
@@ -73,16 +73,16 @@ impl<'a> Names<'a> {
         }
     }
 
-    pub(in crate::log) fn bundle_of(self, change: &NumberedChange) -> &'a BundleId {
-        name(self.bundles, change.bundle)
+    pub(in crate::log) fn bundle_of(self, change: &InternedChange) -> &'a BundleId {
+        name_at(self.bundles, change.bundle)
     }
 
-    pub(in crate::log) fn author(self, head: &Head) -> Holder<&'a BrokerId> {
-        head.author.map(|number| name(self.brokers, *number))
+    pub(in crate::log) fn author(self, head: &EntryHeader) -> Holder<&'a BrokerId> {
+        head.author.map(|number| name_at(self.brokers, *number))
     }
 }
 
-fn name<T>(names: &[T], number: u32) -> &T {
+fn name_at<T>(names: &[T], number: u32) -> &T {
     names
         .get(number as usize)
         .expect("numbers are checked when read")

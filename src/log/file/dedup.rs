@@ -14,12 +14,12 @@ use std::sync::Arc;
 /// Sessions count their entries upwards, and positions grow. So a new id nearly always belongs at
 /// the end of its session's list, and a batch is one item of it.
 #[derive(Debug, Default)]
-pub(super) struct KnownIds {
+pub(super) struct DedupIndex {
     /// The runs of each session, by counter.
     sessions: BTreeMap<SessionToken, Vec<Run>>,
 }
 
-/// Entries whose counters follow each other, and whose positions do.
+/// Entries with consecutive counters at consecutive positions.
 #[derive(Debug)]
 struct Run {
     /// The first counter.
@@ -34,12 +34,12 @@ impl Run {
     }
 }
 
-impl KnownIds {
+impl DedupIndex {
     /// The position of an entry, if it is known.
     #[inline]
     pub(super) fn get(&self, id: EntryId) -> Option<Position> {
         let runs = self.sessions.get(&id.session)?;
-        let run = runs.get(count_up_to(runs, id.counter).checked_sub(1)?)?;
+        let run = runs.get(runs_up_to(runs, id.counter).checked_sub(1)?)?;
         let position = run.position(id.counter);
         (position < run.positions.end).then_some(Position::new(position))
     }
@@ -51,7 +51,7 @@ impl KnownIds {
             Some(runs) => runs,
             None => self.sessions.entry(session).or_default(),
         };
-        let (index, at) = (count_up_to(runs, counter), position.get());
+        let (index, at) = (runs_up_to(runs, counter), position.get());
         match index.checked_sub(1).and_then(|before| runs.get_mut(before)) {
             Some(run) if run.position(counter) < run.positions.end => {}
             Some(run) if run.position(counter) == at && run.positions.end == at => {
@@ -91,8 +91,8 @@ impl KnownIds {
         Ok(())
     }
 
-    /// Forgets the entries outside these positions: they were trimmed, or did not get into the log.
-    pub(super) fn keep(&mut self, kept: Range<Position>) {
+    /// Forgets the entries outside these positions, which were trimmed or never written.
+    pub(super) fn retain(&mut self, kept: Range<Position>) {
         self.sessions.retain(|_, runs| {
             runs.retain_mut(|Run { counter, positions }| {
                 let start = positions.start.max(kept.start.get());
@@ -107,7 +107,7 @@ impl KnownIds {
 
 /// How many runs begin at or below a counter.
 #[inline]
-fn count_up_to(runs: &[Run], counter: u64) -> usize {
+fn runs_up_to(runs: &[Run], counter: u64) -> usize {
     match runs.last() {
         Some(last) if last.counter > counter => runs.partition_point(|run| run.counter <= counter),
         _ => runs.len(),
@@ -128,10 +128,10 @@ mod tests {
     proptest! {
         /// Compares it with a plain map, for batches in any order and cuts at both ends.
         #[test]
-        fn it_is_a_map(
+        fn dedup_index_matches_a_map(
             steps in vec((0..2_u64, 0..35_u64, 1..6_u64, 0..60_u64, 0..3_u64), 0..40)
         ) {
-            let (mut known, mut model, mut next) = (KnownIds::default(), BTreeMap::new(), 100);
+            let (mut known, mut model, mut next) = (DedupIndex::default(), BTreeMap::new(), 100);
             for (session, first, count, retained, failed) in steps {
                 for counter in first..first + count {
                     known.insert(id((session, counter)), Position::new(next));
@@ -141,7 +141,7 @@ mod tests {
                 next -= failed;
                 let kept = Position::new(next - retained)..Position::new(next);
                 model.retain(|_, position| kept.contains(position));
-                known.keep(kept);
+                known.retain(kept);
                 for raw in (0..80).map(|both| (both / 40, both % 40)) {
                     prop_assert_eq!(known.get(id(raw)), model.get(&raw).copied());
                 }
@@ -150,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_takes_the_room_of_one_entry_and_what_was_trimmed_takes_none() {
-        let mut known = KnownIds::default();
+    fn batch_takes_one_run_and_trim_frees_it() {
+        let mut known = DedupIndex::default();
         for counter in 0..100 {
             known.insert(id((1, counter)), Position::new(1 + counter));
         }
         assert_eq!(known.sessions.values().flatten().count(), 1);
-        known.keep(Position::new(101)..Position::new(102));
+        known.retain(Position::new(101)..Position::new(102));
         assert!(known.sessions.is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! Names and their numbers, in both directions.
+//! Interns names: maps each to a number and back.
 
 use super::error::Error;
 use crate::ids::scattered_hash;
@@ -8,15 +8,15 @@ use std::hash::Hash;
 
 /// Names of one kind. The number of a name is its index in the list.
 #[derive(Clone, Debug)]
-pub(super) struct Numbers<T> {
+pub(super) struct Interner<T> {
     list: Vec<T>,
     /// The numbers, by the hash of the name.
     by_name: HashTable<u32>,
-    /// The probable numbers of the next names, the last one first.
+    /// The prefetched numbers of the next names, in reverse order. They may be wrong.
     guesses: Vec<u64>,
 }
 
-impl<T> Default for Numbers<T> {
+impl<T> Default for Interner<T> {
     fn default() -> Self {
         Self {
             list: Vec::new(),
@@ -26,17 +26,17 @@ impl<T> Default for Numbers<T> {
     }
 }
 
-impl<T: Clone + Eq + Hash> Numbers<T> {
+impl<T: Clone + Eq + Hash> Interner<T> {
     /// The number of a name that was introduced.
     #[inline(always)]
-    pub(super) fn known(&self, name: &T) -> Option<u32> {
-        let is_it = |number: &u32| self.list.get(*number as usize) == Some(name);
-        self.by_name.find(scattered_hash(name), is_it).copied()
+    pub(super) fn lookup(&self, name: &T) -> Option<u32> {
+        let is_match = |number: &u32| self.list.get(*number as usize) == Some(name);
+        self.by_name.find(scattered_hash(name), is_match).copied()
     }
 
-    /// Guesses the numbers of the names that [`next_known`](Self::next_known) will be asked for,
-    /// the last one first. No guess depends on another one, so the CPU waits for many at
-    /// once.
+    /// Guesses the numbers of the names that will be passed to
+    /// [`lookup_prefetched`](Self::lookup_prefetched), given in reverse order. The lookups are
+    /// independent, so their cache misses overlap.
     pub(super) fn prefetch<'a>(&mut self, names: impl Iterator<Item = &'a T>)
     where
         T: 'a,
@@ -52,23 +52,23 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
         }
     }
 
-    /// As [`known`](Self::known), and uses the next guess up.
+    /// Like [`lookup`](Self::lookup), but first tries the next prefetched guess.
     #[inline(always)]
-    pub(super) fn next_known(&mut self, name: &T) -> Option<u32> {
+    pub(super) fn lookup_prefetched(&mut self, name: &T) -> Option<u32> {
         match self.guesses.pop() {
             Some(guess) if self.list.get(guess as usize) == Some(name) => Some(guess as u32),
-            _ => self.known(name),
+            _ => self.lookup(name),
         }
     }
 
     /// The stored clone of a name, if the name was introduced here.
-    pub(super) fn same(&self, name: &T) -> Option<T> {
-        self.name(self.known(name)?).ok().cloned()
+    pub(super) fn get_shared(&self, name: &T) -> Option<T> {
+        self.name(self.lookup(name)?).ok().cloned()
     }
 
     /// Adds a name that was read. It must be new.
     pub(super) fn introduce(&mut self, name: T) -> Result<u32, Error> {
-        match self.known(&name) {
+        match self.lookup(&name) {
             Some(_) => Err(Error::NotCanonical),
             None => Ok(self.push(name)),
         }
@@ -80,8 +80,9 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
         let hash = |number: &u32| list.get(*number as usize).map_or(0, scattered_hash);
         let next = u32::try_from(list.len()).unwrap_or(u32::MAX);
         if by_name.len() == by_name.capacity() {
-            // By itself the table would read the names in no order, and wait for each.
-            *by_name = HashTable::with_capacity(room_for(list.len()));
+            // Rehashing in list order is sequential; the table's own rehash would miss the cache
+            // for each name.
+            *by_name = HashTable::with_capacity(grown_capacity(list.len()));
             for number in 0..next {
                 by_name.insert_unique(hash(&number), number, hash);
             }
@@ -102,15 +103,15 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
     pub(super) fn truncate(&mut self, len: usize) {
         for number in len..self.list.len() {
             let hash = self.list.get(number).map_or(0, scattered_hash);
-            let is_it = |other: &u32| *other as usize == number;
-            if let Ok(entry) = self.by_name.find_entry(hash, is_it) {
+            let is_match = |other: &u32| *other as usize == number;
+            if let Ok(entry) = self.by_name.find_entry(hash, is_match) {
                 entry.remove();
             }
         }
         self.list.truncate(len);
     }
 
-    /// How many there are.
+    /// The number of names.
     pub(super) fn len(&self) -> usize {
         self.list.len()
     }
@@ -123,6 +124,6 @@ impl<T: Clone + Eq + Hash> Numbers<T> {
 
 /// The new capacity of a table that is full at `count` names. A sparse table has fewer collisions,
 /// and costs only a few KiB for the brokers of a cluster.
-fn room_for(count: usize) -> usize {
+fn grown_capacity(count: usize) -> usize {
     (8 * count).min(2048).max(2 * count)
 }
