@@ -1,4 +1,4 @@
-//! Any bytes as the settings of a broker: properties, JSON or YAML.
+//! Fuzzes the reader of broker settings: properties, JSON or YAML.
 #![no_main]
 
 #[path = "../../tests/corpus/entries/broker_conf.rs"]

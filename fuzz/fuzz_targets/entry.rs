@@ -1,4 +1,4 @@
-//! Any bytes into the codec.
+//! Fuzzes the codec.
 #![no_main]
 #![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 

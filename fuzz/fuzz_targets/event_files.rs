@@ -1,4 +1,4 @@
-//! Any bytes as a file of ownership events, in any form, packed or not.
+//! Fuzzes the reader of ownership event files.
 #![no_main]
 
 #[path = "../../tests/corpus/entries/event_files.rs"]

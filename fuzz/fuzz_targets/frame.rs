@@ -1,4 +1,4 @@
-//! Any bytes, and damaged ones, into the files of a log.
+//! Fuzzes the files of a log.
 #![no_main]
 #![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 

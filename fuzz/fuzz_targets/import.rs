@@ -1,4 +1,4 @@
-//! Any lines into the reader of ownership events, and into audits and new logs.
+//! Fuzzes the reader of ownership events, and their import.
 #![no_main]
 #![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 

@@ -1,4 +1,4 @@
-//! Any bytes as a file of load reports, load topics or metrics, packed or not.
+//! Fuzzes the readers of load reports, load topics and metrics.
 #![no_main]
 
 #[path = "../../tests/corpus/entries/load_files.rs"]

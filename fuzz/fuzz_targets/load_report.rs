@@ -1,4 +1,4 @@
-//! Any text into the reader of load reports.
+//! Fuzzes the reader of load reports.
 #![no_main]
 #![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 

@@ -1,4 +1,4 @@
-//! Any load into the planner.
+//! Fuzzes the planner.
 #![no_main]
 #![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 

@@ -1,4 +1,4 @@
-//! Anything into one broker's brain, in any order.
+//! Fuzzes one broker's protocol, with inputs in any order.
 #![no_main]
 #![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 

@@ -1,4 +1,4 @@
-//! Any text as a scenario file.
+//! Fuzzes the reader of scenario files.
 #![no_main]
 #![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 

@@ -1,4 +1,4 @@
-//! Any blocks, and damaged ones, into the reader of snapshots.
+//! Fuzzes the snapshot reader.
 #![no_main]
 #![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 

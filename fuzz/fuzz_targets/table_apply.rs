@@ -1,4 +1,4 @@
-//! Any history into the table.
+//! Fuzzes the table, with arbitrary histories.
 #![no_main]
 #![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 

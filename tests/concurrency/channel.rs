@@ -1,7 +1,7 @@
-//! Whole brokers, with all their threads, under schedules that a checker chooses. Time stands
-//! still, so that every step must come about without any limit running out.
+//! Whole brokers, with all their threads, under schedules that shuttle chooses. The clock is
+//! stopped, so every step must happen without a timeout.
 
-use super::{explore, explore_some};
+use super::{explore, explore_with};
 use crate::support::by_hand::ByHand;
 use deedbook::channel::{Channel, Cluster, CommandError, Completion, OwnershipHandler, Route};
 use deedbook::clock::{ManualClock, Tick};
@@ -24,7 +24,7 @@ const SCHEDULES: usize = 150;
 /// No time passes, so that any value will do.
 const LIMIT: Duration = Duration::from_secs(5);
 /// How often a thread asks who owns the bundle.
-const QUESTIONS: usize = 12;
+const LOOKUPS: usize = 12;
 
 fn name(name: &str) -> BrokerId {
     BrokerId::new(name).unwrap()
@@ -43,7 +43,7 @@ fn cluster() -> Cluster {
 fn start(cluster: &Cluster, broker: &str) -> Channel {
     let builder = Channel::builder(name(broker)).cluster(cluster.clone());
     let channel = builder.start().unwrap();
-    // A wait may end before its time.
+    // A timed wait may end early.
     while !channel.wait_ready(LIMIT) {
         thread::yield_now();
     }
@@ -51,7 +51,7 @@ fn start(cluster: &Cluster, broker: &str) -> Channel {
 }
 
 /// Two brokers, the first of which owns the bundle.
-fn owned(cluster: &Cluster) -> [Channel; 2] {
+fn brokers_with_owned_bundle(cluster: &Cluster) -> [Channel; 2] {
     let [a, b] = ["a", "b"].map(|name| start(cluster, name));
     let created = a.create_namespace(bundle().namespace(), None);
     created.wait().unwrap().unwrap();
@@ -69,13 +69,13 @@ fn fence(channel: &Channel) -> Option<Fence> {
 /// A bundle moves from one broker to the other while a thread asks both who owns it. Once the next
 /// owner says "mine", the former one does not.
 #[test]
-fn no_former_owner_says_mine_once_the_next_one_does() {
-    explore_some(
+fn former_owner_stops_serving_before_the_next_starts() {
+    explore_with(
         || {
-            let [a, b] = owned(&cluster());
+            let [a, b] = brokers_with_owned_bundle(&cluster());
             let asked = [a.clone(), b.clone()];
             let asker = thread::spawn(move || {
-                for _ in 0..QUESTIONS {
+                for _ in 0..LOOKUPS {
                     let [next, before] = [fence(&asked[1]), fence(&asked[0])];
                     assert!(next.is_none() || before.is_none(), "{next:?} {before:?}");
                     thread::yield_now();
@@ -96,19 +96,19 @@ fn no_former_owner_says_mine_once_the_next_one_does() {
 /// A split replaces the layout of the routing table, and the next transfer writes to the new one.
 /// A thread that still reads the old layout must not say "here" once the next owner does.
 #[test]
-fn no_route_outlives_a_split_and_a_transfer() {
-    explore_some(
+fn stale_route_is_not_served_after_split_and_transfer() {
+    explore_with(
         || {
-            let [a, b] = owned(&cluster());
+            let [a, b] = brokers_with_owned_bundle(&cluster());
             let asked = [a.clone(), b.clone()];
-            let here = |channel: &Channel| match channel.route_key(bundle().namespace(), 0) {
+            let local_fence = |channel: &Channel| match channel.route_key(bundle().namespace(), 0) {
                 Route::Here(served) => Some(served.fence()),
                 _ => None,
             };
             let asker = thread::spawn(move || {
                 let mut highest = None;
-                for channel in asked.iter().cycle().take(4 * QUESTIONS) {
-                    let fence = here(channel);
+                for channel in asked.iter().cycle().take(4 * LOOKUPS) {
+                    let fence = local_fence(channel);
                     assert!(fence.is_none() || fence >= highest, "{fence:?} {highest:?}");
                     highest = highest.max(fence);
                     thread::yield_now();
@@ -132,8 +132,8 @@ fn no_route_outlives_a_split_and_a_transfer() {
 /// A listener drops the last handle, on any thread of the channel: the broker ends, and no thread
 /// waits for itself.
 #[test]
-fn a_listener_may_drop_the_last_handle() {
-    explore_some(
+fn listener_may_drop_the_last_handle() {
+    explore_with(
         || {
             let cluster = cluster();
             let [a, b] = ["a", "b"].map(|name| start(&cluster, name));
@@ -153,10 +153,10 @@ fn a_listener_may_drop_the_last_handle() {
     );
 }
 
-/// Its acquire hook for one namespace blocks until the test lets it go on.
-struct Blocking(Mutex<mpsc::Receiver<()>>);
+/// Its acquire hook for one namespace blocks until the test releases it.
+struct BlockingHandler(Mutex<mpsc::Receiver<()>>);
 
-impl OwnershipHandler for Blocking {
+impl OwnershipHandler for BlockingHandler {
     fn acquire(&self, bundle: &BundleId, _: Fence, done: Completion) {
         if bundle.namespace().as_str() == "acme/slow" {
             self.0.lock().unwrap().recv().unwrap();
@@ -171,13 +171,13 @@ impl OwnershipHandler for Blocking {
 
 /// The thread that steps the protocol also calls the hooks, so another one must take over.
 #[test]
-fn a_hook_that_blocks_holds_up_no_earlier_hook_and_no_command() {
-    explore_some(
+fn blocking_hook_delays_no_earlier_hook_or_command() {
+    explore_with(
         || {
             let (go_on, waits) = mpsc::channel();
             let builder = Channel::join(cluster(), name("a"));
             let a = builder
-                .handler(Blocking(Mutex::new(waits)))
+                .handler(BlockingHandler(Mutex::new(waits)))
                 .start()
                 .unwrap();
             a.ready().wait().unwrap();
@@ -200,16 +200,16 @@ fn a_hook_that_blocks_holds_up_no_earlier_hook_and_no_command() {
     );
 }
 
-/// A log that answers late: once `held` is there, it takes no changes of bundles, and the test
-/// gives the answers.
+/// A log that delays its responses: once `held` is set, it holds back changes of bundles, and the
+/// test completes them.
 #[derive(Debug)]
-struct Late {
+struct DelayedLog {
     inner: MemoryLog,
     /// Appends that wait for an answer of the test.
     held: Mutex<Option<Vec<Completer<AppendResult>>>>,
 }
 
-impl EventLog for Late {
+impl EventLog for DelayedLog {
     fn id(&self) -> LogId {
         self.inner.id()
     }
@@ -252,15 +252,15 @@ impl EventLog for Late {
 
 /// Two appends have no answer yet. The answer to the first arrives while the second one is missing.
 #[test]
-fn no_answer_waits_for_a_later_one() {
-    explore_some(
+fn append_result_does_not_wait_for_a_later_one() {
+    explore_with(
         || {
             let clock = Arc::new(ManualClock::default());
             let inner = MemoryLog::new(LogId::new(1), clock.clone());
             let members = Arc::new(inner.clone());
             let registry = LogRegistry::new(members, clock.clone(), Duration::from_secs(10));
             let held = Mutex::new(None);
-            let log = Arc::new(Late { inner, held });
+            let log = Arc::new(DelayedLog { inner, held });
             let a = start(&Cluster::on(log.clone(), Arc::new(registry), clock), "a");
             let bundles = ["acme/orders", "acme/bills"].map(|namespace| {
                 let bundle = BundleId::new(namespace.parse().unwrap(), KeyRange::FULL);
@@ -298,7 +298,7 @@ fn no_answer_waits_for_a_later_one() {
 /// and takes the bundle back. After "not mine", or after the new fence, the old fence never comes
 /// again.
 #[test]
-fn a_new_session_never_speaks_for_the_old_one() {
+fn old_fence_never_returns_after_a_new_session() {
     explore(|| {
         let mut own = ByHand::new(Box::new(AtRandom::default()), &[]);
         let create = Request::CreateNamespace {
@@ -318,20 +318,23 @@ fn a_new_session_never_speaks_for_the_old_one() {
 
         let holdings = own.protocol.holdings();
         let asker = thread::spawn(move || {
-            let said = (0..3).map(|_| holdings.is_mine(&bundle(), || Tick::ZERO));
-            said.collect::<Vec<_>>()
+            let observed = (0..3).map(|_| holdings.is_mine(&bundle(), || Tick::ZERO));
+            observed.collect::<Vec<_>>()
         });
         let taken_back = own.lose_session();
         own.read(taken_back);
-        let mut said = asker.join().unwrap();
-        said.push(own.protocol.is_mine(Tick::ZERO, &bundle()));
-        said.dedup();
-        let fences = said.iter().filter_map(|said| match said {
+        let mut observed = asker.join().unwrap();
+        observed.push(own.protocol.is_mine(Tick::ZERO, &bundle()));
+        observed.dedup();
+        let fences = observed.iter().filter_map(|observed| match observed {
             Mine::Yes { fence } => Some(*fence),
             _ => None,
         });
         let fences: Vec<_> = fences.collect();
-        assert!(fences.is_sorted_by(|one, next| one < next), "{said:?}");
-        assert!(matches!(said.last(), Some(Mine::Yes { .. })), "{said:?}");
+        assert!(fences.is_sorted_by(|one, next| one < next), "{observed:?}");
+        assert!(
+            matches!(observed.last(), Some(Mine::Yes { .. })),
+            "{observed:?}"
+        );
     });
 }

@@ -39,14 +39,14 @@ const SEGMENT_BYTES: u64 = 16 << 10;
 
 /// Runs a test with many schedules. Each run must end, with no thread left waiting.
 fn explore(test: fn()) {
-    explore_some(test, SCHEDULES);
+    explore_with(test, SCHEDULES);
 }
 
 /// The same with another number of schedules, for tests with many steps.
-fn explore_some(test: fn(), usual: usize) {
+fn explore_with(test: fn(), default_schedules: usize) {
     let wanted = std::env::var("SCHEDULES").ok();
     let count = wanted.and_then(|count| count.parse().ok());
-    let count = count.unwrap_or(usual);
+    let count = count.unwrap_or(default_schedules);
     let mut config = Config::new();
     config.stack_size = STACK_BYTES;
     Runner::new(RandomScheduler::new(count), config.clone()).run(test);
@@ -89,7 +89,7 @@ fn positions(results: &[AppendResult]) -> Vec<Position> {
 }
 
 /// The positions of the entries in a log that is opened after a crash of the machine.
-fn stands(storage: &MemoryStorage) -> BTreeSet<Position> {
+fn positions_after_crash(storage: &MemoryStorage) -> BTreeSet<Position> {
     let log = files::open(&storage.crash(|_| false)).unwrap();
     let payloads = files::read_all(&log, Position::ZERO).unwrap();
     payloads.into_iter().map(|(position, _)| position).collect()
@@ -101,7 +101,7 @@ fn is_poisoned(result: &AppendResult) -> bool {
 }
 
 #[test]
-fn every_clone_of_a_pending_is_woken() {
+fn pending_wakes_every_clone() {
     explore(|| {
         let (completer, pending) = pending::channel();
         let waiters: Vec<_> = (0..3)
@@ -118,7 +118,7 @@ fn every_clone_of_a_pending_is_woken() {
 }
 
 #[test]
-fn appends_of_many_threads_are_all_answered_in_the_order_of_the_log() {
+fn concurrent_appends_are_answered_in_log_order() {
     explore(|| {
         let storage = MemoryStorage::new();
         let small = builder(&storage).segment_bytes(files::SEGMENT_BYTES);
@@ -134,7 +134,7 @@ fn appends_of_many_threads_are_all_answered_in_the_order_of_the_log() {
         assert_eq!(all, expected, "each has a place of its own, without a gap");
         assert!(
             all.iter()
-                .all(|position| stands(&storage).contains(position))
+                .all(|position| positions_after_crash(&storage).contains(position))
         );
     });
 }
@@ -156,7 +156,7 @@ fn each_waiting_thread_becomes_the_driver() {
 
 /// One thread waits for an append, and others wait for the same one.
 #[test]
-fn any_thread_that_waits_for_an_append_may_drive() {
+fn any_waiter_of_an_append_may_drive() {
     explore(|| {
         let log = builder(&MemoryStorage::new())
             .without_threads()
@@ -178,7 +178,7 @@ fn any_thread_that_waits_for_an_append_may_drive() {
 }
 
 #[test]
-fn what_no_thread_waits_for_is_written_all_the_same() {
+fn unawaited_appends_are_written() {
     explore(|| {
         let log = open(&MemoryStorage::new());
         let end = log.end();
@@ -198,7 +198,7 @@ fn what_no_thread_waits_for_is_written_all_the_same() {
 }
 
 #[test]
-fn a_failed_sync_reaches_all_callers_and_nothing_succeeds_after_it() {
+fn failed_sync_fails_all_current_and_later_appends() {
     explore(|| {
         let storage = MemoryStorage::new();
         let log = open(&storage);
@@ -233,7 +233,7 @@ fn a_failed_sync_reaches_all_callers_and_nothing_succeeds_after_it() {
         assert!(
             taken
                 .iter()
-                .all(|position| stands(&storage).contains(position))
+                .all(|position| positions_after_crash(&storage).contains(position))
         );
     });
 }
@@ -264,13 +264,13 @@ fn closing_answers_all_callers() {
         assert!(
             taken
                 .iter()
-                .all(|position| stands(&storage).contains(position))
+                .all(|position| positions_after_crash(&storage).contains(position))
         );
     });
 }
 
 #[test]
-fn what_was_acknowledged_early_is_synced_when_it_is_due() {
+fn interval_sync_runs_when_due() {
     explore(|| {
         let storage = MemoryStorage::new();
         let clock = ManualClock::default();

@@ -22,7 +22,7 @@ fn limited(size_max: usize) -> (MemoryLimit, Queue<usize>) {
 /// An item is taken as soon as it is put, before any thread can look at the queue. Still the queue
 /// was full.
 #[test]
-fn a_hint_survives_a_concurrent_drain() {
+fn growth_hint_survives_a_concurrent_drain() {
     explore(|| {
         let queue = Queue::builder().remote(|_| {}).build();
         let takes = queue.clone();
@@ -37,7 +37,7 @@ fn a_hint_survives_a_concurrent_drain() {
 /// Producers wait for permits and consumers wait for items, in every form. All of them end, and
 /// each item arrives once.
 #[test]
-fn all_that_goes_in_comes_out_once() {
+fn items_are_delivered_exactly_once() {
     explore(|| {
         let (limit, queue) = limited(2);
         let producers: Vec<_> = (0..2)
@@ -113,7 +113,7 @@ fn closing_leaks_nothing_and_wakes_everyone() {
 
 /// Reservations wait, one of them is dropped, and a queue charges memory meanwhile.
 #[test]
-fn reservations_all_pass_and_all_come_back() {
+fn reservations_all_succeed_and_are_released() {
     explore(|| {
         let (limit, queue) = limited(1);
         let held = limit.try_reserve(101).unwrap();
@@ -143,7 +143,7 @@ fn reservations_all_pass_and_all_come_back() {
 
 /// Memory is released once, at the moment when a thread begins to wait for it.
 #[test]
-fn memory_that_comes_back_is_not_missed() {
+fn released_memory_wakes_a_new_waiter() {
     explore(|| {
         let limit = MemoryLimit::new(100);
         let held = limit.try_reserve(101).unwrap();
@@ -158,7 +158,7 @@ fn memory_that_comes_back_is_not_missed() {
 /// Memory becomes short and the queue shrinks while producers wait for permits and put. Each of
 /// them waits longer, but none is refused.
 #[test]
-fn puts_that_wait_outlast_a_shortage() {
+fn waiting_puts_survive_memory_pressure() {
     explore(|| {
         let limit = MemoryLimit::new(100);
         let queue = Queue::builder().limit(&limit).weigh(|_| 1).size_max(4);
@@ -192,7 +192,7 @@ fn puts_that_wait_outlast_a_shortage() {
 
 /// A task that was woken and is dropped wakes another one, whenever that happens.
 #[test]
-fn a_wait_that_is_given_up_takes_no_wake_along() {
+fn cancelled_wait_loses_no_wakeup() {
     explore(|| {
         let (_limit, queue) = limited(2);
         let gives_up = queue.clone();
@@ -223,11 +223,11 @@ fn a_wait_that_is_given_up_takes_no_wake_along() {
 
 /// A listener is stopped while items come. Those that it did not handle are still in the queue.
 #[test]
-fn a_listener_that_is_stopped_loses_nothing() {
+fn stopped_listener_loses_no_item() {
     explore(|| {
         let (_limit, queue) = limited(2);
-        let (told, heard) = mpsc::channel();
-        let listener = queue.listen(move |item| told.send(item).unwrap());
+        let (sender, received) = mpsc::channel();
+        let listener = queue.listen(move |item| sender.send(item).unwrap());
         let puts = queue.clone();
         let producer = thread::spawn(move || {
             puts.put(1).unwrap();
@@ -235,7 +235,7 @@ fn a_listener_that_is_stopped_loses_nothing() {
         });
         assert_eq!(listener.unwrap().stop(), Ended::Stopped);
         producer.join().unwrap();
-        let mut all: Vec<_> = heard.try_iter().collect();
+        let mut all: Vec<_> = received.try_iter().collect();
         while let Ok(Some(item)) = queue.try_take() {
             all.push(item);
         }

@@ -1,5 +1,5 @@
-//! Replays the corpus of every fuzz target: the same functions over the same bytes, without a
-//! fuzzer. A finding that was mended stays in the corpus, and so stays mended.
+//! Replays the corpus of every fuzz target without a fuzzer. Inputs that once failed stay in the
+//! corpus as regression tests.
 #![cfg(test)]
 
 mod entries;
@@ -22,12 +22,12 @@ const TARGETS: [(&str, Target); 8] = [
 ];
 
 /// The targets of the command's readers; `cli/tests/command/corpus.rs` replays them.
-const OF_THE_COMMAND: [&str; 4] = ["broker_conf", "event_files", "load_files", "scenario"];
+const CLI_TARGETS: [&str; 4] = ["broker_conf", "event_files", "load_files", "scenario"];
 
-/// More than this is no corpus to commit, in bytes.
+/// The maximum size of a committed corpus, in bytes.
 const CORPUS_BYTES_MAX: usize = 512 << 10;
 
-fn fuzz() -> PathBuf {
+fn fuzz_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz")
 }
 
@@ -43,83 +43,83 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 
 /// Runs a target over each of its files, and says which one it is if it fails.
 fn replay(name: &str) {
-    if !fuzz().is_dir() {
-        println!("there is no {}: nothing to replay", fuzz().display());
+    if !fuzz_dir().is_dir() {
+        println!("there is no {}: nothing to replay", fuzz_dir().display());
         return;
     }
     let (_, check) = TARGETS
         .into_iter()
         .find(|(known, _)| *known == name)
         .unwrap();
-    let files = files(&fuzz().join("corpus").join(name));
+    let files = files(&fuzz_dir().join("corpus").join(name));
     assert!(!files.is_empty(), "the target {name} has no corpus");
     for file in files {
         let data = fs::read(&file).unwrap();
         println!("cargo fuzz run --sanitizer none {name} {}", file.display());
         check(&data);
     }
-    // What every target must take.
+    // Inputs that every target must handle.
     for data in [&b""[..], &[0; 64], &[0xff; 64]] {
         check(data);
     }
 }
 
 #[test]
-fn entry() {
+fn entry_corpus_passes() {
     replay("entry");
 }
 
 #[test]
-fn frame() {
+fn frame_corpus_passes() {
     replay("frame");
 }
 
 #[test]
-fn import() {
+fn import_corpus_passes() {
     replay("import");
 }
 
 #[test]
-fn load_report() {
+fn load_report_corpus_passes() {
     replay("load_report");
 }
 
 #[test]
-fn plan() {
+fn plan_corpus_passes() {
     replay("plan");
 }
 
 #[test]
-fn protocol() {
+fn protocol_corpus_passes() {
     replay("protocol");
 }
 
 #[test]
-fn snapshot() {
+fn snapshot_corpus_passes() {
     replay("snapshot");
 }
 
 #[test]
-fn table_apply() {
+fn table_apply_corpus_passes() {
     replay("table_apply");
 }
 
 /// The names of all targets, in order.
 fn all() -> Vec<&'static str> {
     let mut names: Vec<_> = TARGETS.iter().map(|(name, _)| *name).collect();
-    names.extend(OF_THE_COMMAND);
+    names.extend(CLI_TARGETS);
     names.sort_unstable();
     names
 }
 
 #[test]
 fn every_target_is_replayed() {
-    if !fuzz().is_dir() {
-        println!("there is no {}: nothing to replay", fuzz().display());
+    if !fuzz_dir().is_dir() {
+        println!("there is no {}: nothing to replay", fuzz_dir().display());
         return;
     }
     let names = |folder: &str| -> Vec<String> {
-        let files = files(&fuzz().join(folder)).into_iter();
+        let files = files(&fuzz_dir().join(folder)).into_iter();
         files
             .map(|file| file.file_stem().unwrap().to_str().unwrap().to_owned())
             .collect()
@@ -130,13 +130,13 @@ fn every_target_is_replayed() {
 }
 
 #[test]
-fn the_corpus_is_small() {
-    if !fuzz().is_dir() {
-        println!("there is no {}: nothing to measure", fuzz().display());
+fn corpus_is_within_its_size_limit() {
+    if !fuzz_dir().is_dir() {
+        println!("there is no {}: nothing to measure", fuzz_dir().display());
         return;
     }
     let names = all().into_iter();
-    let files = names.flat_map(|name| files(&fuzz().join("corpus").join(name)));
+    let files = names.flat_map(|name| files(&fuzz_dir().join("corpus").join(name)));
     let bytes: usize = files.map(|file| fs::read(file).unwrap().len()).sum();
     assert!(bytes <= CORPUS_BYTES_MAX, "{bytes} bytes; prune it");
 }

@@ -1,4 +1,4 @@
-//! Many appends with one answer.
+//! Batched appends.
 
 use crate::support::files::{self, LOG, entry};
 use deedbook::clock::ManualClock;
@@ -27,7 +27,7 @@ fn append(counter: u64) -> Append {
 proptest! {
     /// Batches and single appends share groups, repeat entries, and reach over several segments.
     #[test]
-    fn a_batch_ends_like_its_appends_one_by_one(
+    fn batch_results_equal_those_of_single_appends(
         batches in vec((vec(0..150_u64, 0..60), 0..150_u64), 1..4),
     ) {
         let log = files::open(&MemoryStorage::new()).unwrap();
@@ -52,7 +52,7 @@ proptest! {
 }
 
 #[test]
-fn wherever_the_disk_fails_each_result_of_a_batch_is_true() {
+fn batch_results_are_accurate_after_any_disk_failure() {
     let mut mixed = 0;
     for operation in 1..60 {
         let storage = MemoryStorage::new();
@@ -74,8 +74,8 @@ fn wherever_the_disk_fails_each_result_of_a_batch_is_true() {
                 .find(|(_, other)| *other == payload)
                 .map(|(at, _)| *at);
             if !matches!(result, Err(AppendError::Unknown(_))) {
-                let said = result.ok().map(|appended| appended.position);
-                assert_eq!(found, said, "operation {operation}, entry {counter}");
+                let reported = result.ok().map(|appended| appended.position);
+                assert_eq!(found, reported, "operation {operation}, entry {counter}");
             }
         }
     }
@@ -83,7 +83,7 @@ fn wherever_the_disk_fails_each_result_of_a_batch_is_true() {
 }
 
 #[test]
-fn a_batch_without_room_is_refused_as_a_whole() {
+fn batch_over_the_queue_limit_is_refused_entirely() {
     let log = files::open(&MemoryStorage::new()).unwrap();
     let max = PENDING_APPENDS_MAX;
     let results = log

@@ -1,6 +1,6 @@
 //! Damage is reported (I9). Each bit of each file of a small log is flipped, one at a time. No
 //! reader accepts anything that was not written. Damage before the end is an error that names the
-//! file and the place, and stops opening, compaction and trimming.
+//! file and the offset, and stops opening, compaction and trimming.
 
 use crate::support::files;
 use crate::support::files::{append_now, entry, lead, open, put_snapshot, read_all};
@@ -43,17 +43,17 @@ fn small_log() -> (Files, Payloads) {
     (files, payloads)
 }
 
-/// Calls `f` for each bit of the file at `index`, with the files in which that bit is flipped.
-fn for_each_flip(files: &Files, index: usize, mut f: impl FnMut(&Files, usize)) {
+/// Calls `check` for each bit of the file at `index`, with the files in which that bit is flipped.
+fn for_each_flip(files: &Files, index: usize, mut check: impl FnMut(&Files, usize)) {
     let mut flipped = files.clone();
     for bit in 0..flipped[index].1.len() * 8 {
         flipped[index].1[bit / 8] ^= 1 << (bit % 8);
-        f(&flipped, bit);
+        check(&flipped, bit);
         flipped[index].1[bit / 8] ^= 1 << (bit % 8);
     }
 }
 
-fn read_through(files: &Files) -> Result<Payloads, ReadError> {
+fn read_whole_log(files: &Files) -> Result<Payloads, ReadError> {
     let log = files::builder(&files::storage_of(files)).open_read_only();
     let log = log.map_err(|error| match error {
         OpenError::Read(error) => error,
@@ -62,19 +62,18 @@ fn read_through(files: &Files) -> Result<Payloads, ReadError> {
     read_all(&log, Position::ZERO)
 }
 
-fn names_file(error: &ReadError, name: &str) -> bool {
+fn error_names_file(error: &ReadError, name: &str) -> bool {
     match error {
         ReadError::Damaged { path, .. } | ReadError::NewerFormat { path, .. } => {
             path.ends_with(name)
         }
-        // A name that was not introduced, or the id of another log, is found before the place of
-        // the checksum.
+        // An undefined name, or the id of another log, is detected before the checksum is.
         _ => false,
     }
 }
 
 #[test]
-fn a_flipped_bit_in_a_sealed_segment_is_damage_that_names_it() {
+fn bit_flip_in_sealed_segment_is_reported_with_its_file() {
     let (files, payloads) = small_log();
     let segments: Vec<usize> = (0..files.len())
         .filter(|&i| files[i].0.ends_with(".log"))
@@ -87,9 +86,9 @@ fn a_flipped_bit_in_a_sealed_segment_is_damage_that_names_it() {
             let storage = files::storage_of(flipped);
             let report = inspect::verify(&storage).unwrap();
             assert!(!report.is_sound(), "{name}: bit {bit} is not found");
-            match read_through(flipped) {
-                Err(error) => assert!(names_file(&error, name), "{name}: bit {bit}: {error}"),
-                // Nothing is read behind the last frame, so damage there has no effect.
+            match read_whole_log(flipped) {
+                Err(error) => assert!(error_names_file(&error, name), "{name}: bit {bit}: {error}"),
+                // Nothing is read after the last frame, so damage there has no effect.
                 Ok(read) => assert!(read == payloads && bit / 8 >= used, "{name}: bit {bit}"),
             }
         });
@@ -97,7 +96,7 @@ fn a_flipped_bit_in_a_sealed_segment_is_damage_that_names_it() {
 }
 
 #[test]
-fn a_flipped_bit_in_the_last_segment_is_damage_or_a_cut_that_is_reported() {
+fn bit_flip_in_last_segment_is_reported_as_damage_or_torn_write() {
     let (files, payloads) = small_log();
     let index = files
         .iter()
@@ -122,7 +121,7 @@ fn a_flipped_bit_in_the_last_segment_is_damage_or_a_cut_that_is_reported() {
                 assert!(payloads.starts_with(before), "{name}: bit {bit}");
             }
             Err(OpenError::Read(error)) => {
-                assert!(names_file(&error, name), "{name}: bit {bit}: {error}");
+                assert!(error_names_file(&error, name), "{name}: bit {bit}: {error}");
                 assert!(
                     offset < last,
                     "{name}: bit {bit} is at the end, which may be torn"
@@ -140,27 +139,32 @@ fn last_frame(storage: &MemoryStorage) -> u64 {
 }
 
 #[test]
-fn a_live_reader_reports_damage_before_the_end_and_waits_at_it() {
+fn live_reader_reports_damage_before_the_end_and_waits_at_a_torn_end() {
     let (files, payloads) = small_log();
     let index = files
         .iter()
         .rposition(|(name, _)| name.ends_with(".log"))
         .unwrap();
     let last = last_frame(&files::storage_of(&files));
-    for_each_flip(&files, index, |flipped, bit| match read_through(flipped) {
-        Ok(read) => {
-            assert!(payloads.starts_with(&read), "bit {bit}");
-            assert!(
-                (bit / 8) as u64 >= last,
-                "bit {bit}: taken for something half written"
-            );
+    for_each_flip(&files, index, |flipped, bit| {
+        match read_whole_log(flipped) {
+            Ok(read) => {
+                assert!(payloads.starts_with(&read), "bit {bit}");
+                assert!(
+                    (bit / 8) as u64 >= last,
+                    "bit {bit}: taken for something half written"
+                );
+            }
+            Err(error) => assert!(
+                error_names_file(&error, &files[index].0),
+                "bit {bit}: {error}"
+            ),
         }
-        Err(error) => assert!(names_file(&error, &files[index].0), "bit {bit}: {error}"),
     });
 }
 
 #[test]
-fn a_flipped_bit_in_a_snapshot_is_found_and_nothing_is_trimmed_by_it() {
+fn bit_flip_in_snapshot_is_detected_and_prevents_trimming() {
     let (files, _) = small_log();
     let index = files
         .iter()
@@ -191,11 +195,11 @@ fn a_flipped_bit_in_a_snapshot_is_found_and_nothing_is_trimmed_by_it() {
     });
 }
 
-/// If an operator allows it, the log opens with the older snapshot and the entries behind it,
+/// If an operator allows it, the log opens with the older snapshot and the entries after it,
 /// wherever the newest snapshot is damaged. After a crash before any operation of such an opening,
-/// the next one does it again.
+/// the next one completes it.
 #[test]
-fn a_damaged_newest_snapshot_is_passed_over_on_the_operators_word() {
+fn damaged_newest_snapshot_is_skipped_on_request() {
     let (files, payloads) = small_log();
     let snapshots: Vec<usize> = (0..files.len())
         .filter(|&i| files[i].0.ends_with(".snapshot"))
@@ -219,10 +223,10 @@ fn a_damaged_newest_snapshot_is_passed_over_on_the_operators_word() {
             block,
             format!("everything below {}", horizon(older)).as_bytes()
         );
-        let behind = read_all(log, horizon(older)).unwrap();
+        let later = read_all(log, horizon(older)).unwrap();
         let expected = payloads.iter().filter(|(at, _)| *at >= horizon(older));
         assert!(
-            behind
+            later
                 .iter()
                 .take(payloads.len())
                 .zip(expected)
@@ -230,7 +234,7 @@ fn a_damaged_newest_snapshot_is_passed_over_on_the_operators_word() {
             "{case}"
         );
         assert!(
-            behind.len() >= payloads.len() + 1 - horizon(older).get() as usize,
+            later.len() >= payloads.len() + 1 - horizon(older).get() as usize,
             "{case}"
         );
     };
@@ -269,7 +273,7 @@ fn read_snapshot(log: &FileLog) -> Result<(), SnapshotError> {
 }
 
 #[test]
-fn a_cut_anywhere_in_a_snapshot_is_found() {
+fn truncated_snapshot_is_detected_at_any_length() {
     let (files, _) = small_log();
     let index = files
         .iter()
@@ -288,7 +292,7 @@ fn a_cut_anywhere_in_a_snapshot_is_found() {
 }
 
 #[test]
-fn a_missing_segment_is_a_gap() {
+fn missing_segment_is_reported_as_a_gap() {
     let (files, _) = small_log();
     let segments: Vec<usize> = (0..files.len())
         .filter(|&i| files[i].0.ends_with(".log"))
@@ -315,7 +319,7 @@ fn a_missing_segment_is_a_gap() {
 }
 
 #[test]
-fn a_segment_of_another_log_is_told_apart_from_damage() {
+fn segment_of_another_log_is_not_reported_as_damage() {
     let (files, _) = small_log();
     let other = MemoryStorage::new();
     let log = files::builder(&other)
@@ -339,7 +343,7 @@ fn a_segment_of_another_log_is_told_apart_from_damage() {
 }
 
 #[test]
-fn a_newer_format_is_told_apart_from_damage() {
+fn newer_format_is_not_reported_as_damage() {
     let (mut files, _) = small_log();
     files[0].1[8] = 2;
     let error = open(&files::storage_of(&files)).unwrap_err();

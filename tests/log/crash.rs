@@ -19,11 +19,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The first segment.
-const FIRST: &str = "00000000000000000001.log";
+const FIRST_SEGMENT: &str = "00000000000000000001.log";
 
 /// How a run appends entries.
 #[derive(Clone, Copy, Debug)]
-struct Plan {
+struct Workload {
     durability: Durability,
     first_segment_bytes: u64,
     segment_bytes: u64,
@@ -32,7 +32,7 @@ struct Plan {
 }
 
 /// Several entries in a sector, and several in a segment.
-const NARROW: Plan = Plan {
+const NARROW: Workload = Workload {
     durability: Durability::Always,
     first_segment_bytes: files::SEGMENT_BYTES,
     segment_bytes: files::SEGMENT_BYTES,
@@ -41,7 +41,7 @@ const NARROW: Plan = Plan {
 };
 
 /// Several sectors in an entry, and several entries in a segment.
-const WIDE: Plan = Plan {
+const WIDE: Workload = Workload {
     durability: Durability::Always,
     first_segment_bytes: 4 << 10,
     segment_bytes: 4 << 10,
@@ -50,13 +50,13 @@ const WIDE: Plan = Plan {
 };
 
 /// Segments of 128, 512 and then 640 bytes.
-const GROWING: Plan = Plan {
+const GROWING: Workload = Workload {
     first_segment_bytes: SEGMENT_BYTES_MIN,
     segment_bytes: 640,
     ..NARROW
 };
 
-impl Plan {
+impl Workload {
     fn open(self, storage: &MemoryStorage) -> Result<FileLog, OpenError> {
         files::builder(storage)
             .durability(self.durability)
@@ -82,16 +82,16 @@ struct Run {
 }
 
 /// Appends entries over several segments, writes snapshots and trims, until an operation fails.
-fn run(storage: &MemoryStorage, plan: Plan) -> Run {
+fn run(storage: &MemoryStorage, workload: Workload) -> Run {
     let mut run = Run::default();
-    let Ok(log) = plan.open(storage) else {
+    let Ok(log) = workload.open(storage) else {
         return run;
     };
     let Ok(epoch) = lead(&log) else {
         return run;
     };
-    for counter in 1..=plan.count {
-        let entry = (plan.entry)(2, counter);
+    for counter in 1..=workload.count {
+        let entry = (workload.entry)(2, counter);
         run.submitted.push(Arc::clone(&entry));
         if append_now(&log, &entry).is_err() {
             return run;
@@ -112,8 +112,8 @@ fn run(storage: &MemoryStorage, plan: Plan) -> Run {
 }
 
 /// Opens the log after a crash and checks its content.
-fn check(storage: &MemoryStorage, plan: Plan, run: &Run, acknowledged: usize, case: &str) {
-    let log = plan
+fn check(storage: &MemoryStorage, workload: Workload, run: &Run, acknowledged: usize, case: &str) {
+    let log = workload
         .open(storage)
         .unwrap_or_else(|error| panic!("{case}: {error}"));
     let horizon = match log.snapshot().unwrap() {
@@ -147,7 +147,7 @@ fn check(storage: &MemoryStorage, plan: Plan, run: &Run, acknowledged: usize, ca
         append_now(&log, entry).unwrap();
     }
     drop(log);
-    let found = entries(&plan.open(storage).unwrap(), horizon).unwrap();
+    let found = entries(&workload.open(storage).unwrap(), horizon).unwrap();
     assert_eq!(
         found,
         [expected, &[further]].concat(),
@@ -170,11 +170,11 @@ fn keeps(choice: u64) -> Box<dyn FnMut(Unsynced<'_>) -> bool> {
 }
 
 /// Counts the operations in a first run. Then runs again for each operation, and stops there.
-fn stop_everywhere(plan: Plan, stop: impl Fn(&MemoryStorage, u64) -> MemoryStorage) {
+fn stop_everywhere(workload: Workload, stop: impl Fn(&MemoryStorage, u64) -> MemoryStorage) {
     let storage = MemoryStorage::new();
-    let complete = run(&storage, plan);
+    let complete = run(&storage, workload);
     assert_eq!(
-        complete.acknowledged as u64, plan.count,
+        complete.acknowledged as u64, workload.count,
         "nothing fails without a fault"
     );
     let operations = storage.operation_count();
@@ -183,28 +183,28 @@ fn stop_everywhere(plan: Plan, stop: impl Fn(&MemoryStorage, u64) -> MemoryStora
         for choice in 0..8 {
             let storage = MemoryStorage::new();
             storage.halt_at(operation);
-            let run = run(&storage, plan);
-            let acknowledged = match plan.durability {
+            let run = run(&storage, workload);
+            let acknowledged = match workload.durability {
                 Durability::Always => run.acknowledged,
                 _ => 0,
             };
-            let case = format!("operation {operation}, choice {choice} of {plan:?}");
-            check(&stop(&storage, choice), plan, &run, acknowledged, &case);
+            let case = format!("operation {operation}, choice {choice} of {workload:?}");
+            check(&stop(&storage, choice), workload, &run, acknowledged, &case);
         }
     }
 }
 
 #[test]
 fn a_crash_before_any_operation_loses_nothing_acknowledged() {
-    for plan in [NARROW, WIDE, GROWING] {
-        stop_everywhere(plan, |storage, choice| storage.crash(keeps(choice)));
+    for workload in [NARROW, WIDE, GROWING] {
+        stop_everywhere(workload, |storage, choice| storage.crash(keeps(choice)));
     }
 }
 
 #[test]
 fn without_syncs_a_crash_still_leaves_a_prefix() {
-    for plan in [NARROW.unsynced(), WIDE.unsynced()] {
-        stop_everywhere(plan, |storage, choice| storage.crash(keeps(choice)));
+    for workload in [NARROW.unsynced(), WIDE.unsynced()] {
+        stop_everywhere(workload, |storage, choice| storage.crash(keeps(choice)));
     }
 }
 
@@ -212,17 +212,17 @@ fn without_syncs_a_crash_still_leaves_a_prefix() {
 /// adding to it, because the machine may crash later.
 #[test]
 fn a_killed_process_and_then_a_crash_lose_nothing_acknowledged() {
-    for plan in [NARROW, WIDE] {
-        stop_everywhere(plan, |storage, choice| {
+    for workload in [NARROW, WIDE] {
+        stop_everywhere(workload, |storage, choice| {
             let storage = storage.restart();
-            let log = plan.open(&storage).unwrap();
+            let log = workload.open(&storage).unwrap();
             let mark = Member::Resigned {
                 epoch: Epoch::new(77),
             };
             let position = member_now(&log, mark.clone()).unwrap();
             drop(log);
             let storage = storage.crash(keeps(choice));
-            let log = plan.open(&storage).unwrap();
+            let log = workload.open(&storage).unwrap();
             let found = files::read_all(&log, position).unwrap();
             assert_eq!(found[0], (position, Payload::Member(mark)), "{choice}");
             drop(log);
@@ -233,23 +233,23 @@ fn a_killed_process_and_then_a_crash_lose_nothing_acknowledged() {
 
 /// The last write is cut off at each byte.
 #[test]
-fn a_torn_last_frame_is_cut_at_every_length() {
+fn torn_last_frame_is_truncated_at_every_length() {
     let storage = MemoryStorage::new();
     let log = files::builder(&storage).segment_bytes(4096).open().unwrap();
     for counter in 1..=3 {
         append_now(&log, &entry(2, counter)).unwrap();
     }
-    let whole = files::bytes(&storage, FIRST);
+    let whole = files::bytes(&storage, FIRST_SEGMENT);
     let start = files::used(&whole);
     append_now(&log, &entry(2, 4)).unwrap();
     drop(log);
-    let whole = files::bytes(&storage, FIRST);
+    let whole = files::bytes(&storage, FIRST_SEGMENT);
     let end = files::used(&whole);
     assert!(end > start + 12);
     for length in start..=end {
         let mut torn = whole.clone();
         torn[length..].fill(0);
-        let storage = files::storage_of(&[(FIRST, &torn)]);
+        let storage = files::storage_of(&[(FIRST_SEGMENT, &torn)]);
         let log = files::builder(&storage).segment_bytes(4096).open().unwrap();
         let expected = if length == end { 4 } else { 3 };
         let found = entries(&log, Position::ZERO).unwrap();
@@ -260,13 +260,13 @@ fn a_torn_last_frame_is_cut_at_every_length() {
     }
 }
 
-/// An old frame behind the end must not become valid once the gap before it is filled.
+/// A stale frame after the end must not become valid once the gap before it is filled.
 #[test]
-fn what_a_crash_left_behind_the_end_is_gone_for_good() {
-    let plan = NARROW.unsynced();
+fn recovery_permanently_erases_frames_after_the_end() {
+    let workload = NARROW.unsynced();
     let storage = MemoryStorage::new();
-    let log = plan.open(&storage).unwrap();
-    let end = || files::used(&files::bytes(&storage, FIRST));
+    let log = workload.open(&storage).unwrap();
+    let end = || files::used(&files::bytes(&storage, FIRST_SEGMENT));
     append_now(&log, &entry(2, 1)).unwrap();
     let lost_from = end();
     let pair = [2, 3].map(|counter| files::append(&log, &entry(2, counter)));
@@ -276,7 +276,7 @@ fn what_a_crash_left_behind_the_end_is_gone_for_good() {
     append_now(&log, &entry(2, 4)).unwrap();
     drop(log);
     // The first and the third of three frames reach the disk.
-    let mut bytes = files::bytes(&storage, FIRST);
+    let mut bytes = files::bytes(&storage, FIRST_SEGMENT);
     bytes[lost_from..lost_to].fill(0);
 
     // The next process fills the gap exactly, in bytes and positions, with its opening and one
@@ -297,24 +297,24 @@ fn what_a_crash_left_behind_the_end_is_gone_for_good() {
         })
     });
     let filled = fillings.find_map(|filling| {
-        let storage = files::storage_of(&[(FIRST, &bytes)]);
-        let log = plan.open(&storage).unwrap();
+        let storage = files::storage_of(&[(FIRST_SEGMENT, &bytes)]);
+        let log = workload.open(&storage).unwrap();
         assert_eq!(log.cut().unwrap().position, Position::new(3));
         append_now(&log, &filling).unwrap();
-        let found = files::used(&files::bytes(&storage, FIRST));
+        let found = files::used(&files::bytes(&storage, FIRST_SEGMENT));
         (found == lost_to).then_some(storage)
     });
-    let log = plan
+    let log = workload
         .open(&filled.expect("some size of entry fills the gap"))
         .unwrap();
     assert_eq!(log.cut(), None);
     assert_eq!(entries(&log, Position::ZERO).unwrap().len(), 2);
 }
 
-/// The promises in docs/guarantees.md for each durability, on a disk that only keeps what was
+/// The guarantees in docs/guarantees.md for each durability, on a disk that only keeps what was
 /// synced.
 #[test]
-fn each_durability_keeps_what_it_promises() {
+fn each_durability_keeps_its_guarantee() {
     let wait = Duration::from_millis(10);
     let count = |log: &FileLog| entries(log, Position::ZERO).unwrap().len();
     for (durability, kept) in [
@@ -365,7 +365,7 @@ fn each_durability_keeps_what_it_promises() {
 }
 
 #[test]
-fn a_late_sync_that_fails_poisons_the_log_once_and_for_all() {
+fn failed_interval_sync_poisons_the_log() {
     let storage = MemoryStorage::new();
     let clock = ManualClock::default();
     let wait = Duration::from_millis(10);
@@ -378,7 +378,7 @@ fn a_late_sync_that_fails_poisons_the_log_once_and_for_all() {
     let operations = storage.operation_count();
     assert!(!log.drive(), "and what failed is not tried again");
     let poisoned = Err(AppendError::Refused(Refusal::Poisoned {
-        path: Path::new("memory").join(FIRST),
+        path: Path::new("memory").join(FIRST_SEGMENT),
         kind: std::io::ErrorKind::Other,
     }));
     assert_eq!(append_now(&log, &entry(2, 2)), poisoned);
@@ -386,18 +386,18 @@ fn a_late_sync_that_fails_poisons_the_log_once_and_for_all() {
 }
 
 #[test]
-fn after_a_failed_sync_nothing_is_promised_until_the_log_is_opened_again() {
+fn failed_sync_refuses_appends_until_reopened() {
     let open = |storage: &MemoryStorage| WIDE.open(storage);
     let storage = MemoryStorage::new();
     let log = open(&storage).unwrap();
     append_now(&log, &entry(2, 1)).unwrap();
     storage.fail_next_sync();
     let poisoned = Err(AppendError::Refused(Refusal::Poisoned {
-        path: Path::new("memory").join(FIRST),
+        path: Path::new("memory").join(FIRST_SEGMENT),
         kind: std::io::ErrorKind::Other,
     }));
     let unknown = Err(AppendError::Unknown(Doubt::Unsynced {
-        path: Path::new("memory").join(FIRST),
+        path: Path::new("memory").join(FIRST_SEGMENT),
         kind: std::io::ErrorKind::Other,
     }));
     // It takes several sectors, so that later writes do not sync them by chance.
@@ -410,7 +410,7 @@ fn after_a_failed_sync_nothing_is_promised_until_the_log_is_opened_again() {
     assert_eq!(entries(&log, Position::ZERO).unwrap().len(), 1);
     drop(log);
 
-    // The next process makes durable what it reads of the doubtful entry.
+    // The next process makes the indeterminate entry durable if it can read it.
     let log = open(&storage).unwrap();
     assert_eq!(entries(&log, Position::ZERO).unwrap().len(), 2);
     assert!(append_now(&log, &doubtful).unwrap().already);
@@ -421,31 +421,36 @@ fn after_a_failed_sync_nothing_is_promised_until_the_log_is_opened_again() {
 /// One operation fails. The appending process opens the log again if it must, repeats appends with
 /// an unknown outcome, and continues.
 #[test]
-fn every_operation_may_fail_once_and_the_log_goes_on() {
-    for plan in [NARROW, WIDE] {
+fn log_survives_a_single_failure_of_any_operation() {
+    for workload in [NARROW, WIDE] {
         let storage = MemoryStorage::new();
-        run(&storage, plan);
+        run(&storage, workload);
         for operation in 1..=storage.operation_count() {
             let storage = MemoryStorage::new();
             storage.fail_at(operation);
-            go_on(
+            append_with_retries(
                 &storage,
-                plan,
-                &format!("operation {operation} of {plan:?}"),
+                workload,
+                &format!("operation {operation} of {workload:?}"),
             );
         }
     }
 }
 
-fn go_on(storage: &MemoryStorage, plan: Plan, case: &str) {
-    let open = || plan.open(storage).or_else(|_| plan.open(storage)).unwrap();
+fn append_with_retries(storage: &MemoryStorage, workload: Workload, case: &str) {
+    let open = || {
+        workload
+            .open(storage)
+            .or_else(|_| workload.open(storage))
+            .unwrap()
+    };
     let mut log = open();
     let mut epoch = lead(&log).or_else(|_| lead(&log)).ok();
-    let mut stands = Vec::new();
-    for counter in 1..=plan.count {
-        let entry = (plan.entry)(2, counter);
+    let mut acknowledged = Vec::new();
+    for counter in 1..=workload.count {
+        let entry = (workload.entry)(2, counter);
         match append_now(&log, &entry) {
-            Ok(_) => stands.push(entry),
+            Ok(_) => acknowledged.push(entry),
             Err(AppendError::Refused(Refusal::Unavailable { .. })) => {
                 // A refused entry is not in the log: the next one takes its position.
             }
@@ -454,26 +459,26 @@ fn go_on(storage: &MemoryStorage, plan: Plan, case: &str) {
                 log = open();
                 epoch = lead(&log).ok();
                 append_now(&log, &entry).unwrap();
-                stands.push(entry);
+                acknowledged.push(entry);
             }
             Err(error) => panic!("{case}: {error}"),
         }
         if counter % 5 == 0
             && let Some(epoch) = epoch
         {
-            // If this fails, the next attempt makes up for it.
+            // If this fails, the next attempt does the work.
             let _ = put_snapshot(&log, log.end(), epoch).map(|()| log.trim(log.end()));
         }
     }
     drop(log);
-    let log = plan.open(&storage.crash(|_| false)).unwrap();
+    let log = workload.open(&storage.crash(|_| false)).unwrap();
     let first = log
         .snapshot()
         .unwrap()
         .map_or(Position::ZERO, |s| s.horizon());
     let found = entries(&log, first).unwrap_or_else(|error| panic!("{case}: {error}"));
-    assert!(stands.ends_with(&found), "{case}: {found:?}");
-    let gone = stands.len() - found.len();
+    assert!(acknowledged.ends_with(&found), "{case}: {found:?}");
+    let gone = acknowledged.len() - found.len();
     assert!(
         first == Position::ZERO || first.get() > gone as u64,
         "{case}: {gone} are gone"

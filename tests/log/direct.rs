@@ -1,4 +1,4 @@
-//! `Durability::Direct` keeps the promises of `Always`.
+//! `Durability::Direct` has the guarantees of `Always`.
 
 use crate::support::files::watched::Watched;
 use crate::support::files::{self, LOG, append_now, entries, entry};
@@ -20,7 +20,7 @@ fn open(storage: Arc<dyn Storage>, durability: Durability) -> FileLog {
 }
 
 /// Entries for several segments. Some take several blocks, and the last more than a segment.
-fn work() -> Vec<Arc<Entry>> {
+fn workload() -> Vec<Arc<Entry>> {
     let sized = |counter: u32| {
         let mut entry = Entry::clone(&entry(1, counter.into()));
         if counter.is_multiple_of(10) {
@@ -37,11 +37,11 @@ fn work() -> Vec<Arc<Entry>> {
 
 #[cfg(unix)]
 #[test]
-fn the_files_are_the_same_and_a_reader_sees_each_entry() {
+fn direct_io_writes_the_same_files_and_readers_see_each_entry() {
     let [direct, cached] = [Durability::Direct, Durability::Always].map(|durability| {
         let dir = tempfile::tempdir().unwrap();
         let storage = Arc::new(deedbook::storage::FsStorage::create(dir.path()).unwrap());
-        for opening in work().chunks(23) {
+        for opening in workload().chunks(23) {
             let log = open(storage.clone(), durability);
             for entry in opening {
                 let position = append_now(&log, entry).unwrap().position;
@@ -64,14 +64,14 @@ fn the_files_are_the_same_and_a_reader_sees_each_entry() {
 }
 
 #[test]
-fn what_was_acknowledged_survives_a_loss_of_power_with_and_without_direct_io() {
+fn acknowledged_entries_survive_power_loss_with_and_without_direct_io() {
     for (count, has_direct_io) in (1..=50).flat_map(|count| [(count, true), (count, false)]) {
         let disk = MemoryStorage::new();
         let mut storage: Arc<dyn Storage> = Arc::new(disk.clone());
         if has_direct_io {
             storage = Arc::new(Watched::new(storage));
         }
-        let (log, appended) = (open(storage, Durability::Direct), &work()[..count]);
+        let (log, appended) = (open(storage, Durability::Direct), &workload()[..count]);
         appended
             .iter()
             .for_each(|entry| _ = append_now(&log, entry).unwrap());
@@ -81,7 +81,7 @@ fn what_was_acknowledged_survives_a_loss_of_power_with_and_without_direct_io() {
 }
 
 #[test]
-fn a_failed_direct_write_may_be_in_the_log_and_is_the_last_one() {
+fn failed_direct_write_is_indeterminate_and_poisons_the_log() {
     let storage = Watched::new(Arc::new(MemoryStorage::new()));
     let log = open(Arc::new(storage.clone()), Durability::Direct);
     storage.before(

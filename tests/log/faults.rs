@@ -13,7 +13,7 @@ use deedbook::storage::{MemoryStorage, Storage};
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-const FIRST: &str = "00000000000000000001.log";
+const FIRST_SEGMENT: &str = "00000000000000000001.log";
 
 /// Makes the write of the next frame fail half way.
 fn fail_next_write(storage: &MemoryStorage) {
@@ -28,7 +28,7 @@ fn is_refused<T: std::fmt::Debug>(result: &Result<T, AppendError>) -> bool {
 }
 
 #[test]
-fn a_failed_write_teaches_the_log_nothing() {
+fn failed_write_leaves_writer_state_unchanged() {
     let storage = MemoryStorage::new();
     let log = open(&storage).unwrap();
     fail_next_write(&storage);
@@ -55,12 +55,12 @@ fn a_failed_write_teaches_the_log_nothing() {
 }
 
 #[test]
-fn what_a_failed_write_left_is_gone_before_the_segment_is_sealed() {
+fn failed_write_is_zeroed_before_the_segment_is_sealed() {
     // A segment with room for one wide entry, or for a narrow one.
     let storage = MemoryStorage::new();
     let log = files::builder(&storage).segment_bytes(8192).open().unwrap();
     append_now(&log, &wide_entry(9, 1)).unwrap();
-    let segment_bytes = files::used(&files::bytes(&storage, FIRST)) as u64 + 8;
+    let segment_bytes = files::used(&files::bytes(&storage, FIRST_SEGMENT)) as u64 + 8;
     let storage = MemoryStorage::new();
     let log = files::builder(&storage)
         .segment_bytes(segment_bytes)
@@ -69,7 +69,7 @@ fn what_a_failed_write_left_is_gone_before_the_segment_is_sealed() {
     fail_next_write(&storage);
     assert!(is_refused(&append_now(&log, &wide_entry(9, 1))));
     assert!(
-        files::used(&files::bytes(&storage, FIRST)) > 200,
+        files::used(&files::bytes(&storage, FIRST_SEGMENT)) > 200,
         "half of it is there"
     );
     append_now(&log, &entry(9, 2)).unwrap();
@@ -80,11 +80,11 @@ fn what_a_failed_write_left_is_gone_before_the_segment_is_sealed() {
 }
 
 #[test]
-fn a_log_that_ends_before_its_snapshot_is_not_opened() {
+fn log_that_ends_before_its_snapshot_is_not_opened() {
     let storage = MemoryStorage::new();
     let log = files::builder(&storage).segment_bytes(8192).open().unwrap();
     let epoch = lead(&log).unwrap();
-    let early = files::bytes(&storage, FIRST);
+    let early = files::bytes(&storage, FIRST_SEGMENT);
     append_now(&log, &entry(9, 1)).unwrap();
     put_snapshot(&log, log.end(), epoch).unwrap();
     drop(log);
@@ -92,7 +92,7 @@ fn a_log_that_ends_before_its_snapshot_is_not_opened() {
     let mut mixed = files::files_of(&storage);
     mixed
         .iter_mut()
-        .filter(|(name, _)| name == FIRST)
+        .filter(|(name, _)| name == FIRST_SEGMENT)
         .for_each(|(_, bytes)| *bytes = early.clone());
     let expected = ReadError::Gap {
         expected: Position::new(5),
@@ -106,9 +106,9 @@ fn a_log_that_ends_before_its_snapshot_is_not_opened() {
     assert_eq!(inspect::verify(&storage).unwrap().flaw, Some(expected));
 }
 
-/// The rest of a failed compaction does not come back.
+/// The temporary file of a failed compaction is removed permanently.
 #[test]
-fn a_snapshot_that_was_not_committed_leaves_nothing_behind() {
+fn uncommitted_snapshot_leaves_no_file() {
     let names = |storage: &MemoryStorage| {
         let files = files::files_of(storage);
         files.into_iter().map(|(name, _)| name).collect::<Vec<_>>()
@@ -117,18 +117,18 @@ fn a_snapshot_that_was_not_committed_leaves_nothing_behind() {
     let log = open(&storage).unwrap();
     let epoch = lead(&log).unwrap();
     drop(log.put_snapshot(Position::new(2), epoch).unwrap());
-    assert_eq!(names(&storage), [FIRST], "it was given up");
+    assert_eq!(names(&storage), [FIRST_SEGMENT], "it was given up");
 
     let _given_up_by_a_kill = log.put_snapshot(Position::new(2), epoch).unwrap();
     let storage = storage.restart();
     assert_eq!(names(&storage).len(), 2);
     let log = open(&storage).unwrap();
-    assert_eq!(names(&storage), [FIRST], "opening removes it");
+    assert_eq!(names(&storage), [FIRST_SEGMENT], "opening removes it");
     assert!(log.snapshot().unwrap().is_none());
 }
 
 #[test]
-fn a_full_disk_refuses_loses_nothing_and_goes_on_once_there_is_room() {
+fn full_disk_refuses_appends_and_recovers_with_free_space() {
     let storage = MemoryStorage::new();
     let log = open(&storage).unwrap();
     storage.set_capacity(Some(files::SEGMENT_BYTES * 2 + 100));
@@ -163,7 +163,7 @@ fn a_full_disk_refuses_loses_nothing_and_goes_on_once_there_is_room() {
 }
 
 #[test]
-fn an_opening_that_fails_names_the_file_wherever_that_happens() {
+fn failed_open_names_the_file_at_any_operation() {
     let storage = MemoryStorage::new();
     drop(open(&storage).unwrap());
     let before = storage.operation_count();
@@ -178,16 +178,16 @@ fn an_opening_that_fails_names_the_file_wherever_that_happens() {
             storage.operation_count() + operation,
             ErrorKind::QuotaExceeded,
         );
-        let said = open(&storage).unwrap_err().to_string();
-        assert!(said.contains("memory"), "{operation}: {said}");
-        assert!(said.contains("quota"), "{operation}: {said}");
+        let message = open(&storage).unwrap_err().to_string();
+        assert!(message.contains("memory"), "{operation}: {message}");
+        assert!(message.contains("quota"), "{operation}: {message}");
         drop(open(&storage).unwrap());
     }
 }
 
 /// If a step of a trim fails, the next trim removes the rest.
 #[test]
-fn a_trim_that_failed_is_made_up_for_by_the_next() {
+fn failed_trim_is_completed_by_the_next() {
     let written = || {
         let storage = MemoryStorage::new();
         let log = open(&storage).unwrap();
@@ -221,9 +221,9 @@ fn a_trim_that_failed_is_made_up_for_by_the_next() {
     }
 }
 
-/// The spare segment is removed to make room for a snapshot, which then frees more room.
+/// The spare segment is removed to make space for a snapshot, which then frees more.
 #[test]
-fn a_snapshot_takes_the_room_of_the_spare_segment() {
+fn snapshot_uses_the_space_of_the_spare_segment() {
     let written = || {
         let storage = MemoryStorage::new();
         let log = open(&storage).unwrap();
@@ -317,18 +317,18 @@ fn open_watched(storage: &Watched) -> Result<FileLog, OpenError> {
 /// Opens a log, appends over several segments, reads, compacts, trims and opens it again. A failed
 /// step is repeated once, by the next process if the log demands that. At the end every
 /// acknowledged entry is there once, in order.
-fn live_through(storage: &Watched) {
+fn run_workload_with_retries(storage: &Watched) {
     let open = || {
         open_watched(storage)
             .or_else(|_| open_watched(storage))
             .unwrap()
     };
     let mut log = open();
-    let mut stands = Vec::new();
+    let mut acknowledged = Vec::new();
     for counter in 1..=20 {
         let entry = entry(1, counter);
         match append_now(&log, &entry) {
-            Ok(appended) => stands.push((appended.position, entry)),
+            Ok(appended) => acknowledged.push((appended.position, entry)),
             Err(error) => {
                 if let AppendError::Unknown(_) | AppendError::Refused(Refusal::Poisoned { .. }) =
                     error
@@ -337,7 +337,7 @@ fn live_through(storage: &Watched) {
                     log = open();
                 }
                 let appended = append_now(&log, &entry).unwrap();
-                stands.push((appended.position, entry));
+                acknowledged.push((appended.position, entry));
             }
         }
         let read = || files::read_all(&log, Position::ZERO);
@@ -361,25 +361,25 @@ fn live_through(storage: &Watched) {
         }
     }
     drop(log);
-    storage.calm();
+    storage.cancel_events();
     let log = open();
     let first = inspect::stat(storage).unwrap().first();
-    stands.retain(|(position, _)| *position >= first);
+    acknowledged.retain(|(position, _)| *position >= first);
     assert!(
-        stands.len() >= 12,
+        acknowledged.len() >= 12,
         "only what the older snapshot covers was trimmed"
     );
-    let stands: Vec<_> = stands.into_iter().map(|(_, entry)| entry).collect();
-    assert_eq!(entries(&log, first).unwrap(), stands);
+    let acknowledged: Vec<_> = acknowledged.into_iter().map(|(_, entry)| entry).collect();
+    assert_eq!(entries(&log, first).unwrap(), acknowledged);
     assert!(inspect::verify(storage).unwrap().is_sound());
 }
 
 /// Every kind of error at every operation, including reads and listings, causes no panic and no
 /// loss.
 #[test]
-fn whatever_the_system_says_wherever_it_is_an_error_and_no_loss() {
+fn any_io_error_at_any_operation_loses_nothing() {
     let storage = Watched::new(Arc::new(MemoryStorage::new()));
-    live_through(&storage);
+    run_workload_with_retries(&storage);
     let operations = storage.operations();
     assert!(operations > 200, "{operations}");
     // Tests each kind at some operations, and each operation with some kinds.
@@ -392,15 +392,15 @@ fn whatever_the_system_says_wherever_it_is_an_error_and_no_loss() {
                     Some(kind)
                 };
                 storage.before(operation, Box::new(fails));
-                live_through(&storage);
+                run_workload_with_retries(&storage);
             }
         }
     }
 }
 
-/// Appends report each error so that it can be told apart, and continue afterwards.
+/// Appends report each error distinguishably, and continue afterwards.
 #[test]
-fn each_error_of_a_disk_has_a_name_a_path_and_advice() {
+fn disk_errors_have_a_cause_a_path_and_advice() {
     let advice = [
         (ErrorKind::StorageFull, "free some space and append again"),
         (
@@ -425,7 +425,7 @@ fn each_error_of_a_disk_has_a_name_a_path_and_advice() {
             other => panic!("{kind}: {other}"),
         };
         assert_eq!(found.0, kind);
-        assert!(found.1.ends_with(FIRST), "{}", found.1.display());
+        assert!(found.1.ends_with(FIRST_SEGMENT), "{}", found.1.display());
         assert!(refusal.to_string().contains(advised), "{refusal}");
         assert!(
             !append_now(&log, &entry(9, 1)).unwrap().already,

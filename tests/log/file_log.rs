@@ -25,7 +25,7 @@ fn read_only(storage: &MemoryStorage) -> ReadOnlyFileLog {
 }
 
 #[test]
-fn appends_that_wait_together_share_one_write_and_one_sync() {
+fn queued_appends_share_one_write_and_one_sync() {
     let storage = MemoryStorage::new();
     let log = files::builder(&storage)
         .segment_bytes(1 << 20)
@@ -52,7 +52,7 @@ fn appends_that_wait_together_share_one_write_and_one_sync() {
 }
 
 #[test]
-fn known_names_take_few_bytes_and_each_segment_stands_alone() {
+fn dictionary_shrinks_entries_and_segments_are_self_contained() {
     let storage = MemoryStorage::new();
     let log = files::builder(&storage)
         .segment_bytes(1 << 20)
@@ -91,7 +91,7 @@ fn known_names_take_few_bytes_and_each_segment_stands_alone() {
 }
 
 #[test]
-fn a_single_entry_larger_than_a_segment_gets_one_of_its_own() {
+fn oversized_entry_gets_its_own_segment() {
     let storage = MemoryStorage::new();
     let log = files::builder(&storage).segment_bytes(128).open().unwrap();
     let mut expected = Vec::new();
@@ -111,7 +111,7 @@ fn a_single_entry_larger_than_a_segment_gets_one_of_its_own() {
 }
 
 #[test]
-fn opening_again_ends_sessions_and_remembers_entries() {
+fn reopening_ends_sessions_and_still_deduplicates() {
     let storage = MemoryStorage::new();
     let log = open(&storage).unwrap();
     let broker = broker(1);
@@ -152,7 +152,7 @@ fn opening_again_ends_sessions_and_remembers_entries() {
 /// A process that only reads follows through rotations, sees whole frames only, and notices if it
 /// fell behind.
 #[test]
-fn appends_that_cannot_be_queued_are_told_and_nothing_is_written() {
+fn full_queue_refuses_appends_without_writing() {
     let storage = MemoryStorage::new();
     let builder = files::builder(&storage).segment_bytes(file::SEGMENT_BYTES);
     let log = builder.open().unwrap();
@@ -174,7 +174,7 @@ fn appends_that_cannot_be_queued_are_told_and_nothing_is_written() {
 }
 
 #[test]
-fn a_block_that_is_too_large_is_refused_before_it_is_written() {
+fn oversized_snapshot_block_is_refused() {
     let storage = MemoryStorage::new();
     let log = open(&storage).unwrap();
     let epoch = files::lead(&log).unwrap();
@@ -195,13 +195,13 @@ fn a_block_that_is_too_large_is_refused_before_it_is_written() {
 }
 
 #[test]
-fn a_process_that_only_reads_follows_live() {
+fn read_only_log_follows_a_live_writer() {
     let storage = MemoryStorage::new();
     let log = open(&storage).unwrap();
     let reader = read_only(&storage);
     assert_eq!(reader.id(), LOG);
     let mut tail = reader.tail(at(0)).unwrap();
-    let mut behind = reader.tail(at(0)).unwrap();
+    let mut lagging = reader.tail(at(0)).unwrap();
     let mut seen = drain(&mut *tail).unwrap();
     let epoch = files::lead(&log).unwrap();
     for counter in 1..=50 {
@@ -213,11 +213,11 @@ fn a_process_that_only_reads_follows_live() {
     seen.extend(drain(&mut *tail).unwrap());
     assert_eq!(seen, read_all(&log, at(0)).unwrap());
     assert!(matches!(
-        behind.poll().unwrap(),
+        lagging.poll().unwrap(),
         Some(TailItem::Payload { .. })
     ));
 
-    // The log keeps two snapshots, with the entries behind the older one.
+    // The log keeps two snapshots, with the entries after the older one.
     for horizon in [30, 40, 50] {
         files::put_snapshot(&log, at(horizon), epoch).unwrap();
     }
@@ -225,7 +225,7 @@ fn a_process_that_only_reads_follows_live() {
     // Trimmed files are reused for new segments, and readers do not confuse the two.
     (51..=90).for_each(|counter| _ = append_now(&log, &entry(9, counter)).unwrap());
     assert_eq!(drain(&mut *tail).unwrap().len(), 40);
-    let horizon = match drain(&mut *behind) {
+    let horizon = match drain(&mut *lagging) {
         Err(ReadError::Trimmed { horizon }) => horizon,
         other => panic!("{other:?}"),
     };
@@ -259,7 +259,7 @@ fn a_process_that_only_reads_follows_live() {
 }
 
 #[test]
-fn a_reader_sees_nothing_of_a_frame_that_is_half_written() {
+fn reader_does_not_see_a_half_written_frame() {
     let storage = MemoryStorage::new();
     let log = files::builder(&storage).segment_bytes(4096).open().unwrap();
     append_now(&log, &entry(9, 1)).unwrap();
@@ -288,7 +288,7 @@ fn a_reader_sees_nothing_of_a_frame_that_is_half_written() {
 }
 
 #[test]
-fn no_other_process_writes_and_readers_write_nothing() {
+fn second_writer_is_locked_out_and_readers_cannot_write() {
     let storage = MemoryStorage::new();
     let log = open(&storage).unwrap();
     let locked = matches!(
@@ -320,7 +320,7 @@ fn no_other_process_writes_and_readers_write_nothing() {
 }
 
 #[test]
-fn an_interval_acknowledges_at_once_and_syncs_in_time() {
+fn interval_durability_acknowledges_early_and_syncs_on_time() {
     let clock = ManualClock::default();
     let storage = MemoryStorage::new();
     let log = files::builder(&storage)
@@ -344,9 +344,9 @@ fn an_interval_acknowledges_at_once_and_syncs_in_time() {
     assert_eq!(entries(&open(&after).unwrap(), at(0)).unwrap().len(), 1);
 }
 
-/// Publishes a snapshot and trims, and calls `happen` before an operation of the storage. Returns
+/// Publishes a snapshot and trims, and calls `action` before an operation of the storage. Returns
 /// how many operations there were.
-fn compact_while(operation: u64, happen: impl FnOnce(&FileLog) + Send + 'static) -> u64 {
+fn compact_while(operation: u64, action: impl FnOnce(&FileLog) + Send + 'static) -> u64 {
     let storage = Watched::new(Arc::new(MemoryStorage::new()));
     let log = deedbook::log::file::FileLogBuilder::on(Arc::new(storage.clone()))
         .segment_bytes(files::SEGMENT_BYTES)
@@ -360,11 +360,11 @@ fn compact_while(operation: u64, happen: impl FnOnce(&FileLog) + Send + 'static)
         append_now(&log, &entry(1, counter)).unwrap();
     }
     let before = storage.operations();
-    let (mut happen, other) = (Some(happen), log.clone());
+    let (mut action, other) = (Some(action), log.clone());
     storage.before(
         before + operation,
         Box::new(move || {
-            happen.take().unwrap()(&other);
+            action.take().unwrap()(&other);
             None
         }),
     );
@@ -375,7 +375,7 @@ fn compact_while(operation: u64, happen: impl FnOnce(&FileLog) + Send + 'static)
 }
 
 #[test]
-fn appends_go_on_between_any_two_operations_of_a_snapshot_and_a_trim() {
+fn appends_continue_during_snapshot_and_trim() {
     let count = compact_while(0, |_| {});
     assert!(count > 20, "{count}");
     for operation in 1..=count {
@@ -396,7 +396,7 @@ fn appends_go_on_between_any_two_operations_of_a_snapshot_and_a_trim() {
 }
 
 #[test]
-fn inspection_shows_every_record_and_where_it_is() {
+fn inspect_lists_every_record_with_its_location() {
     let storage = MemoryStorage::new();
     let log = open(&storage).unwrap();
     let epoch = files::lead(&log).unwrap();
@@ -434,16 +434,16 @@ fn inspection_shows_every_record_and_where_it_is() {
 /// A log with its own threads on real files, with many writers, some readers and small segments.
 #[cfg(unix)]
 #[test]
-fn many_threads_append_to_real_files_and_all_see_one_order() {
+fn concurrent_appends_to_real_files_have_one_order() {
     const WRITERS: u64 = 8;
-    const EACH: u64 = 60;
+    const APPENDS_PER_WRITER: u64 = 60;
     let dir = tempfile::tempdir().unwrap();
     let log = FileLog::builder(dir.path())
         .segment_bytes(4096)
         .open()
         .unwrap();
     let reader = FileLog::open_read_only(dir.path()).unwrap();
-    let count = usize::try_from(WRITERS * EACH + 1).unwrap();
+    let count = usize::try_from(WRITERS * APPENDS_PER_WRITER + 1).unwrap();
     let follow = |tail: &mut dyn Tail| {
         let mut seen = Vec::new();
         while seen.len() < count {
@@ -459,7 +459,7 @@ fn many_threads_append_to_real_files_and_all_see_one_order() {
         for session in 1..=WRITERS {
             let log = &log;
             scope.spawn(move || {
-                for counter in 1..=EACH {
+                for counter in 1..=APPENDS_PER_WRITER {
                     append(log, &entry(session, counter))
                         .wait()
                         .unwrap()

@@ -11,7 +11,7 @@ use std::sync::Arc;
 const CODEC: &str = include_str!("../golden/v1/codec.txt");
 
 /// The lines of the file without its comments: a name, and bytes.
-fn golden() -> BTreeMap<&'static str, Vec<u8>> {
+fn golden_lines() -> BTreeMap<&'static str, Vec<u8>> {
     let lines = CODEC
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -62,7 +62,7 @@ fn change(bundle: BundleId, expected: u64, next: Option<Record>) -> Body {
 }
 
 /// The payloads for the lines that stand alone.
-fn alone() -> Vec<(&'static str, Payload)> {
+fn standalone_payloads() -> Vec<(&'static str, Payload)> {
     let session = SessionToken::new;
     let entry7 = |epoch, body| entry(7, 1, epoch, body);
     let raise = Body::RaiseRules { version: 2 };
@@ -140,7 +140,7 @@ fn records() -> impl Iterator<Item = (&'static str, Record)> {
 }
 
 /// The payloads for the lines of a segment.
-fn segment() -> Vec<(&'static str, Payload)> {
+fn segment_payloads() -> Vec<(&'static str, Payload)> {
     let half = || bundle(0, 1 << 31);
     let release = Record::Releasing {
         source: a7(),
@@ -164,9 +164,9 @@ fn segment() -> Vec<(&'static str, Payload)> {
 }
 
 #[test]
-fn payloads_that_stand_alone_are_written_and_read_as_ever() {
-    let golden = golden();
-    for (name, payload) in alone() {
+fn standalone_payloads_match_golden_bytes() {
+    let golden = golden_lines();
+    for (name, payload) in standalone_payloads() {
         let bytes = &golden[name];
         assert_eq!(
             codec::encode(&payload).as_ref(),
@@ -182,10 +182,10 @@ fn payloads_that_stand_alone_are_written_and_read_as_ever() {
 }
 
 #[test]
-fn payloads_of_a_segment_are_written_and_read_as_ever() {
-    let golden = golden();
+fn segment_payloads_match_golden_bytes() {
+    let golden = golden_lines();
     let (mut writer, mut reader) = (Dictionary::default(), Dictionary::default());
-    for (name, payload) in segment() {
+    for (name, payload) in segment_payloads() {
         let bytes = &golden[name];
         assert_eq!(
             writer.encode(&payload).as_ref(),
@@ -201,7 +201,7 @@ fn payloads_of_a_segment_are_written_and_read_as_ever() {
 }
 
 #[test]
-fn every_line_of_the_file_is_tested() {
-    let tested = alone().len() + segment().len();
-    assert_eq!(golden().len(), tested);
+fn every_golden_line_is_tested() {
+    let tested = standalone_payloads().len() + segment_payloads().len();
+    assert_eq!(golden_lines().len(), tested);
 }

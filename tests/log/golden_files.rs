@@ -38,7 +38,7 @@ fn write() -> (MemoryStorage, Vec<(Position, Payload)>) {
 }
 
 #[test]
-fn the_writer_of_today_writes_what_version_1_wrote() {
+fn writer_matches_version_1_golden_files() {
     let (storage, _) = write();
     let written: BTreeMap<_, _> = files::files_of(&storage).into_iter().collect();
     assert_eq!(written.len(), GOLDEN.len(), "{:?}", written.keys());
@@ -51,7 +51,7 @@ fn the_writer_of_today_writes_what_version_1_wrote() {
 }
 
 #[test]
-fn what_version_1_wrote_still_opens() {
+fn version_1_golden_files_open() {
     let (_, expected) = write();
     let storage = files::storage_of(&GOLDEN);
     let log = open(&storage).unwrap();

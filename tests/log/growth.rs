@@ -13,7 +13,7 @@ fn segment_sizes(storage: &MemoryStorage) -> Vec<u64> {
 }
 
 #[test]
-fn a_new_log_occupies_little_space() {
+fn new_log_occupies_little_space() {
     let storage = MemoryStorage::new();
     let builder = FileLogBuilder::on(Arc::new(storage.clone()));
     let log = builder.without_threads().open().unwrap();
@@ -22,7 +22,7 @@ fn a_new_log_occupies_little_space() {
 }
 
 #[test]
-fn segments_grow_to_their_full_size_even_if_the_log_is_reopened() {
+fn segments_grow_to_full_size_across_reopening() {
     let storage = MemoryStorage::new();
     let builder = files::builder(&storage).segment_bytes(3000);
     let mut written = Vec::new();

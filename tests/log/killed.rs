@@ -70,7 +70,7 @@ impl Script {
     }
 
     /// The number of the entry that the one with this number follows. None for the first entry.
-    fn before(counter: u64) -> Option<u64> {
+    fn predecessor(counter: u64) -> Option<u64> {
         let last_round = counter.saturating_sub(BUNDLES as u64);
         (counter > 1).then_some(if last_round > 1 { last_round } else { 1 })
     }
@@ -82,7 +82,7 @@ impl Script {
     }
 
     /// Notes the position of the entry with this number.
-    fn stands(&mut self, counter: u64, position: Position) {
+    fn record_position(&mut self, counter: u64, position: Position) {
         match Self::bundle_of(counter) {
             Some(index) => self.versions[index] = position,
             None => self.versions = [position; BUNDLES],
@@ -142,15 +142,15 @@ fn victim() {
         kept,
         std::env::var(DIRECT).unwrap().parse().unwrap(),
     );
-    say("opened");
+    print_line("opened");
     let epoch = lead(&log);
     let log = &log;
     thread::scope(|scope| {
         for thread in 1..=THREADS {
             let window = if thread == THREADS { WINDOW } else { 1 };
-            scope.spawn(move || append_for_ever(log, thread, window));
+            scope.spawn(move || append_forever(log, thread, window));
         }
-        compact_for_ever(log, epoch);
+        compact_forever(log, epoch);
     });
 }
 
@@ -179,11 +179,11 @@ fn lead(log: &FileLog) -> Epoch {
     Epoch::at(member(log, Member::Elected { session }))
 }
 
-fn append_for_ever(log: &FileLog, thread: u64, window: usize) {
+fn append_forever(log: &FileLog, thread: u64, window: usize) {
     let broker = files::broker(thread);
     let session = SessionToken::at(member(log, Member::Joined { broker }));
     let mut script = Script::new(thread, session);
-    say(&format!("joined {thread} {session}"));
+    print_line(&format!("joined {thread} {session}"));
     let mut waiting: VecDeque<(u64, Pending<AppendResult>)> = VecDeque::new();
     for counter in 1.. {
         // Each entry follows the last one of its bundle, and all follow the first one.
@@ -195,25 +195,25 @@ fn append_for_ever(log: &FileLog, thread: u64, window: usize) {
         while waiting.len() >= window || waiting.iter().any(follows) {
             let (counter, pending) = waiting.pop_front().unwrap();
             let position = pending.wait().unwrap().unwrap().position;
-            script.stands(counter, position);
-            say(&format!("stands {session} {counter} {position}"));
+            script.record_position(counter, position);
+            print_line(&format!("appended {session} {counter} {position}"));
         }
         let pending = files::append(log, &script.entry(counter));
         waiting.push_back((counter, pending));
     }
 }
 
-fn compact_for_ever(log: &FileLog, epoch: Epoch) {
+fn compact_forever(log: &FileLog, epoch: Epoch) {
     let log: Arc<dyn EventLog> = Arc::new(log.clone());
     let compactor = Compactor::start(log, Config::default()).unwrap();
     loop {
         let report = compactor.request(epoch, End::CaughtUp).wait().unwrap();
-        say(&format!("compacted {}", report.unwrap().horizon_after));
+        print_line(&format!("compacted {}", report.unwrap().horizon_after));
     }
 }
 
 /// Writes a line with a single write, so that it is printed completely or not at all.
-fn say(line: &str) {
+fn print_line(line: &str) {
     io::stderr()
         .write_all(format!("{line}\n").as_bytes())
         .unwrap();
@@ -223,23 +223,23 @@ fn say(line: &str) {
 
 /// The output of the processes before they were killed.
 #[derive(Debug, Default)]
-struct Said {
+struct ChildOutput {
     /// The thread of each session.
     threads: BTreeMap<SessionToken, u64>,
-    stands: BTreeMap<EntryId, Position>,
+    positions: BTreeMap<EntryId, Position>,
     compacted: Position,
 }
 
-impl Said {
-    fn note(&mut self, line: &str) {
+impl ChildOutput {
+    fn parse_line(&mut self, line: &str) {
         let words: Vec<&str> = line.split(' ').collect();
         let number = |index: usize| words[index].parse::<u64>().unwrap();
         match words[0] {
             "joined" => _ = self.threads.insert(SessionToken::new(number(2)), number(1)),
-            "stands" => {
+            "appended" => {
                 let (session, counter) = (SessionToken::new(number(1)), number(2));
                 let id = EntryId { session, counter };
-                self.stands.insert(id, Position::new(number(3)));
+                self.positions.insert(id, Position::new(number(3)));
             }
             "compacted" => self.compacted = Position::new(number(1)),
             "opened" => {}
@@ -249,7 +249,7 @@ impl Said {
 }
 
 #[test]
-fn a_killed_process_leaves_all_that_it_acknowledged() {
+fn killed_process_loses_no_acknowledged_entry() {
     let number = |name, usual| {
         let text = std::env::var(name).ok();
         text.map_or(usual, |text| text.parse::<u64>().expect(name))
@@ -259,22 +259,22 @@ fn a_killed_process_leaves_all_that_it_acknowledged() {
     let mut dice = ChaCha8Rng::seed_from_u64(seed);
     // One log keeps everything, so that it can be folded from the beginning. The other one trims.
     let logs = [usize::MAX, 2].map(|kept| (kept, tempfile::tempdir().unwrap()));
-    let mut said = [Said::default(), Said::default()];
+    let mut output = [ChildOutput::default(), ChildOutput::default()];
     let mut entry_count = 0;
     for kill in 0..kills {
         let index = usize::from(kill % 2 == 1);
         let (kept, dir) = &logs[index];
         let lines = dice.next_u64() % LINES_MAX;
         let case = format!("kill {kill} after {lines} lines; DEEDBOOK_SEED={seed}");
-        run_and_kill(dir.path(), *kept, lines, &mut said[index]);
-        entry_count += check(dir.path(), *kept, &said[index], &case);
+        run_and_kill(dir.path(), *kept, lines, &mut output[index]);
+        entry_count += check(dir.path(), *kept, &output[index], &case);
     }
     assert!(entry_count as u64 > kills, "the processes did something");
     println!("{kills} processes killed, {entry_count} entries found by those who looked");
 }
 
 /// Lets a process work, and kills it after this many lines.
-fn run_and_kill(dir: &Path, kept: usize, lines: u64, said: &mut Said) {
+fn run_and_kill(dir: &Path, kept: usize, lines: u64, output: &mut ChildOutput) {
     let mut process = Command::new(std::env::current_exe().unwrap())
         .args(["--ignored", "--exact", "killed::victim", "--nocapture"])
         .env(DIR, dir)
@@ -284,18 +284,18 @@ fn run_and_kill(dir: &Path, kept: usize, lines: u64, said: &mut Said) {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut output = BufReader::new(process.stderr.take().unwrap()).lines();
-    for line in output.by_ref().take(usize::try_from(lines).unwrap()) {
-        said.note(&line.unwrap());
+    let mut stderr_lines = BufReader::new(process.stderr.take().unwrap()).lines();
+    for line in stderr_lines.by_ref().take(usize::try_from(lines).unwrap()) {
+        output.parse_line(&line.unwrap());
     }
     process.kill().unwrap();
     process.wait().unwrap();
     // Reads the lines that it printed before it was killed.
-    output.for_each(|line| said.note(&line.unwrap()));
+    stderr_lines.for_each(|line| output.parse_line(&line.unwrap()));
 }
 
 /// The content of a log.
-struct Found {
+struct LogContent {
     /// The first retained position.
     first: Position,
     /// All entries from that position on.
@@ -303,8 +303,8 @@ struct Found {
     by_id: BTreeMap<EntryId, Position>,
 }
 
-impl Found {
-    fn of(log: &FileLog, case: &str) -> Self {
+impl LogContent {
+    fn read(log: &FileLog, case: &str) -> Self {
         let first = match log.tail(Position::ZERO) {
             Ok(_) => Position::ZERO,
             Err(ReadError::Trimmed { horizon }) => horizon,
@@ -330,15 +330,19 @@ impl Found {
 }
 
 /// Opens the log and checks its content. Returns how many entries there are.
-fn check(dir: &Path, kept: usize, said: &Said, case: &str) -> usize {
+fn check(dir: &Path, kept: usize, output: &ChildOutput, case: &str) -> usize {
     let log = open(dir, kept, false);
     let horizon = log
         .snapshot()
         .unwrap()
         .map_or(Position::ZERO, |s| s.horizon());
-    assert!(horizon >= said.compacted, "{case}: a snapshot is gone");
-    let found = Found::of(&log, case);
-    for (id, position) in said.stands.iter().filter(|(_, at)| **at >= found.first) {
+    assert!(horizon >= output.compacted, "{case}: a snapshot is gone");
+    let found = LogContent::read(&log, case);
+    for (id, position) in output
+        .positions
+        .iter()
+        .filter(|(_, at)| **at >= found.first)
+    {
         assert_eq!(
             found.by_id.get(id),
             Some(position),
@@ -348,13 +352,13 @@ fn check(dir: &Path, kept: usize, said: &Said, case: &str) -> usize {
     let strange = found
         .by_id
         .keys()
-        .find(|id| !said.threads.contains_key(&id.session));
+        .find(|id| !output.threads.contains_key(&id.session));
     assert_eq!(strange, None, "{case}: it was never appended");
     let mut reader = Reader::new(Arc::new(log.clone()));
     while !matches!(reader.poll().unwrap(), Some(ReaderEvent::CaughtUp { .. })) {}
-    for (session, thread) in &said.threads {
+    for (session, thread) in &output.threads {
         let script = Script::new(*thread, *session);
-        check_thread(script, *thread, said, &found, reader.table(), case);
+        check_thread(script, *thread, output, &found, reader.table(), case);
     }
     if found.first == Position::ZERO {
         let digest = fold(&log).digest();
@@ -367,22 +371,22 @@ fn check(dir: &Path, kept: usize, said: &Said, case: &str) -> usize {
     found.entries.len()
 }
 
-/// The entries of a thread are those of its script, in order. Behind the last acknowledged one
-/// there are only those that were in progress. All of them are accepted.
+/// The entries of a thread are those of its script, in order. The last acknowledged one is followed
+/// only by those that were in flight. All of them are accepted.
 fn check_thread(
     mut script: Script,
     thread: u64,
-    said: &Said,
-    found: &Found,
+    output: &ChildOutput,
+    found: &LogContent,
     table: &Table,
     case: &str,
 ) {
     let session = script.author.session;
     let id = |counter| EntryId { session, counter };
-    let last_said = said.stands.range(id(0)..=id(u64::MAX)).next_back();
+    let last_said = output.positions.range(id(0)..=id(u64::MAX)).next_back();
     let last_said = last_said.map_or(0, |(id, _)| id.counter);
     let position = |counter| {
-        let known = said.stands.get(&id(counter));
+        let known = output.positions.get(&id(counter));
         known.or(found.by_id.get(&id(counter))).copied()
     };
     let own = found
@@ -394,7 +398,7 @@ fn check_thread(
         let counter = entry.counter;
         counters.push(counter);
         // The entry before it may have been trimmed, and its position was not printed in time.
-        let before = Script::before(counter).map(&position);
+        let before = Script::predecessor(counter).map(&position);
         if let (Some(before), Some(index)) = (before, Script::bundle_of(counter)) {
             script.versions[index] = before.unwrap_or(entry.changes()[0].expected);
         }

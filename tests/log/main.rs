@@ -1,8 +1,10 @@
-//! The log and its engines: their promises, crashes and damage, the bytes on disk, and readers
-//! beside a writing process.
+//! The log and its engines: their guarantees, crashes and damage, the bytes on disk, and concurrent
+//! readers.
 #![cfg(test)]
 
 mod batches;
+mod compaction_crashes;
+mod contract;
 mod corruption;
 mod crash;
 mod crash_programs;
@@ -10,13 +12,11 @@ mod direct;
 mod faults;
 mod file_log;
 mod followers;
-mod format_page;
+mod format_doc;
 mod golden;
 mod golden_files;
 mod growth;
 mod killed;
-mod logs;
-mod one_fold_in_files;
 mod opening;
 mod real_disks;
 mod replay;

@@ -27,7 +27,7 @@ fn segments(storage: &dyn Storage) -> Vec<String> {
 }
 
 /// A log with this many segments and two snapshots. The last segment has some entries.
-fn written(segment_count: usize) -> MemoryStorage {
+fn log_with_segments(segment_count: usize) -> MemoryStorage {
     let storage = MemoryStorage::new();
     let log = files::open(&storage).unwrap();
     let epoch = lead(&log).unwrap();
@@ -52,41 +52,41 @@ fn watched(storage: &MemoryStorage) -> Watched {
 }
 
 /// Checks that only the header of each of these segments was read, once.
-fn assert_headers_alone(reads: &mut Reads, segments: &[String]) {
+fn assert_only_headers_read(reads: &mut Reads, segments: &[String]) {
     for name in segments {
         assert_eq!(reads.remove(name), Some(vec![HEADER_BYTES]), "{name}");
     }
 }
 
 #[test]
-fn opening_reads_one_segment_however_many_there_are() {
+fn opening_reads_only_the_last_segment() {
     for segment_count in [3, 12, 100] {
-        let storage = watched(&written(segment_count));
+        let storage = watched(&log_with_segments(segment_count));
         let names = segments(&storage);
         assert_eq!(names.len(), segment_count);
         let (last, sealed) = names.split_last().unwrap();
 
         let log = builder(&storage).open().unwrap();
         let mut reads = storage.take_reads();
-        assert_headers_alone(&mut reads, sealed);
+        assert_only_headers_read(&mut reads, sealed);
         let of_last: usize = reads.remove(last).unwrap().iter().sum();
-        // Its header twice, its frames, the bytes behind them, and what has to be written again.
-        let most = 2 * HEADER_BYTES + 3 * usize::try_from(files::SEGMENT_BYTES).unwrap();
-        assert!(of_last <= most, "{of_last} bytes");
+        // Its header twice, its frames, the bytes after them, and what has to be written again.
+        let bytes_max = 2 * HEADER_BYTES + 3 * usize::try_from(files::SEGMENT_BYTES).unwrap();
+        assert!(of_last <= bytes_max, "{of_last} bytes");
         assert_eq!(reads, Reads::new(), "no snapshot, and nothing else");
 
         drop(log);
         storage.take_reads();
         builder(&storage).open_read_only().unwrap();
         let mut reads = storage.take_reads();
-        assert_headers_alone(&mut reads, &names);
+        assert_only_headers_read(&mut reads, &names);
         assert_eq!(reads, Reads::new());
     }
 }
 
 #[test]
-fn who_starts_at_a_snapshot_reads_it_and_what_is_behind_it() {
-    let storage = watched(&written(100));
+fn reader_from_a_snapshot_skips_older_segments() {
+    let storage = watched(&log_with_segments(100));
     let names = segments(&storage);
     let log = builder(&storage).open_read_only().unwrap();
     storage.take_reads();
@@ -98,9 +98,9 @@ fn who_starts_at_a_snapshot_reads_it_and_what_is_behind_it() {
     assert_eq!(payloads.first().unwrap().0, horizon);
 
     let reads = storage.take_reads();
-    let behind = &names[names.len() - 2..];
+    let later = &names[names.len() - 2..];
     let newest = format!("{:020}.snapshot", horizon.get());
-    let expected: Vec<_> = behind.iter().chain([&newest]).collect();
+    let expected: Vec<_> = later.iter().chain([&newest]).collect();
     let mut found: Vec<_> = reads.keys().collect();
     found.sort_by_key(|name| name.ends_with(".snapshot"));
     assert_eq!(found, expected, "{reads:?}");
@@ -112,8 +112,8 @@ fn who_starts_at_a_snapshot_reads_it_and_what_is_behind_it() {
 /// Opening does not check the segments that it does not read. Reading and `verify` find damage
 /// there.
 #[test]
-fn damage_in_an_older_segment_is_found_by_who_reads_it() {
-    let storage = written(12);
+fn damage_in_older_segment_is_found_on_read() {
+    let storage = log_with_segments(12);
     let name = &segments(&storage)[5];
     let bit = 8 * (HEADER_BYTES + 20);
     assert!(storage.flip(name, bit));
@@ -133,10 +133,11 @@ fn damage_in_an_older_segment_is_found_by_who_reads_it() {
     assert!(matches!(flaws[..], [flaw] if is_named(flaw)), "{report:?}");
 }
 
-/// A broker that asks about a very old entry gets no answer, and does not block the others.
+/// A broker that retries a very old entry gets an indeterminate result, and does not block the
+/// others.
 #[test]
-fn damage_in_an_older_segment_holds_up_only_who_asks_about_it() {
-    let storage = written(12);
+fn damage_in_older_segment_affects_only_retries_of_old_entries() {
+    let storage = log_with_segments(12);
     let name = &segments(&storage)[5];
     assert!(storage.flip(name, 8 * (HEADER_BYTES + 20)));
     let log = files::open(&storage).unwrap();

@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-const FIRST: &str = "00000000000000000001.log";
+const FIRST_SEGMENT: &str = "00000000000000000001.log";
 
 fn builder(dir: &Path) -> FileLogBuilder {
     FileLog::builder(dir)
@@ -25,22 +25,22 @@ fn builder(dir: &Path) -> FileLogBuilder {
 }
 
 #[test]
-fn a_folder_that_is_moved_away_is_named_and_the_log_goes_on_when_it_is_back() {
+fn moved_directory_is_reported_and_log_resumes_when_it_returns() {
     let place = tempfile::tempdir().unwrap();
     let (dir, elsewhere) = (place.path().join("log"), place.path().join("elsewhere"));
     let log = builder(&dir).open().unwrap();
     let epoch = lead(&log).unwrap();
-    let mut stands = Vec::new();
+    let mut acknowledged = Vec::new();
     let mut append = |count: u64| {
         let mut refused = None;
         for _ in 0..count {
-            let entry = entry(1, stands.len() as u64 + 1);
+            let entry = entry(1, acknowledged.len() as u64 + 1);
             match append_now(&log, &entry) {
-                Ok(_) => stands.push(entry),
+                Ok(_) => acknowledged.push(entry),
                 Err(error) => refused = Some(error),
             }
         }
-        (refused, stands.clone())
+        (refused, acknowledged.clone())
     };
     assert_eq!(append(6).0, None);
     fs::rename(&dir, &elsewhere).unwrap();
@@ -50,8 +50,11 @@ fn a_folder_that_is_moved_away_is_named_and_the_log_goes_on_when_it_is_back() {
         panic!("{refused:?}");
     };
     assert_eq!((path, *kind), (&dir, ErrorKind::NotFound));
-    let said = refused.as_ref().unwrap().to_string();
-    assert!(said.contains("restore the moved or deleted file"), "{said}");
+    let message = refused.as_ref().unwrap().to_string();
+    assert!(
+        message.contains("restore the moved or deleted file"),
+        "{message}"
+    );
     let error = put_snapshot(&log, log.end(), epoch).unwrap_err();
     assert!(matches!(
         error,
@@ -78,25 +81,25 @@ fn a_folder_that_is_moved_away_is_named_and_the_log_goes_on_when_it_is_back() {
     );
 
     fs::rename(&elsewhere, &dir).unwrap();
-    let (refused, stands) = append(12);
+    let (refused, acknowledged) = append(12);
     assert_eq!(refused, None);
     put_snapshot(&log, log.end(), epoch).unwrap();
-    assert_eq!(entries(&log, Position::ZERO).unwrap(), stands);
+    assert_eq!(entries(&log, Position::ZERO).unwrap(), acknowledged);
     drop(log);
     let log = builder(&dir).open().unwrap();
-    assert_eq!(entries(&log, Position::ZERO).unwrap(), stands);
+    assert_eq!(entries(&log, Position::ZERO).unwrap(), acknowledged);
     let storage = FsStorage::existing(&dir).unwrap();
     assert!(inspect::verify(&storage).unwrap().is_sound());
 }
 
 /// Later writes to a removed log would vanish with the process, even if they are synced.
 #[test]
-fn a_log_that_is_removed_takes_nothing_more_and_says_what_is_gone() {
+fn removed_log_refuses_appends_and_names_the_missing_file() {
     let removals: [fn(&Path); 2] = [
         |dir| fs::remove_dir_all(dir).unwrap(),
         |dir| {
             // A restored copy is another file.
-            let segment = dir.join(FIRST);
+            let segment = dir.join(FIRST_SEGMENT);
             let bytes = fs::read(&segment).unwrap();
             fs::remove_file(&segment).unwrap();
             fs::write(&segment, bytes).unwrap();
@@ -109,7 +112,7 @@ fn a_log_that_is_removed_takes_nothing_more_and_says_what_is_gone() {
         let epoch = lead(&log).unwrap();
         append_now(&log, &entry(1, 1)).unwrap();
         remove(&dir);
-        let (path, kind) = (dir.join(FIRST), ErrorKind::NotFound);
+        let (path, kind) = (dir.join(FIRST_SEGMENT), ErrorKind::NotFound);
         let unknown = append_now(&log, &entry(1, 2)).unwrap_err();
         let doubt = Doubt::Unsynced {
             path: path.clone(),
@@ -122,13 +125,13 @@ fn a_log_that_is_removed_takes_nothing_more_and_says_what_is_gone() {
             kind,
         };
         assert_eq!(refused, AppendError::Refused(refusal));
-        for said in [unknown.to_string(), refused.to_string()] {
+        for message in [unknown.to_string(), refused.to_string()] {
             for part in [
                 path.to_str().unwrap(),
                 "restore the moved or deleted file",
                 "reopen",
             ] {
-                assert!(said.contains(part), "{said}");
+                assert!(message.contains(part), "{message}");
             }
         }
         let put = put_snapshot(&log, log.end(), epoch);
@@ -144,14 +147,14 @@ fn a_log_that_is_removed_takes_nothing_more_and_says_what_is_gone() {
 /// Even if there is nothing to write, the next snapshot or the next segment finds out that the log
 /// is gone.
 #[test]
-fn a_log_that_is_removed_is_seen_by_the_next_writer() {
+fn removed_log_is_detected_by_the_next_snapshot_or_segment() {
     let place = tempfile::tempdir().unwrap();
     let dir = place.path().join("log");
     let log = FileLog::builder(&dir).without_threads().open().unwrap();
     let epoch = lead(&log).unwrap();
-    fs::remove_file(dir.join(FIRST)).unwrap();
+    fs::remove_file(dir.join(FIRST_SEGMENT)).unwrap();
     let gone = SnapshotError::Poisoned {
-        path: dir.join(FIRST),
+        path: dir.join(FIRST_SEGMENT),
         kind: ErrorKind::NotFound,
     };
     assert_eq!(put_snapshot(&log, log.end(), epoch), Err(gone));
@@ -161,7 +164,7 @@ fn a_log_that_is_removed_is_seen_by_the_next_writer() {
     fs::remove_dir_all(&dir).unwrap();
     let refused = (1..100).find_map(|counter| append_now(&log, &entry(1, counter)).err());
     let gone = Refusal::Poisoned {
-        path: dir.join(FIRST),
+        path: dir.join(FIRST_SEGMENT),
         kind: ErrorKind::NotFound,
     };
     assert_eq!(refused, Some(AppendError::Refused(gone)));
@@ -169,7 +172,7 @@ fn a_log_that_is_removed_is_seen_by_the_next_writer() {
 
 /// A wait with a limit never writes, just like a task or a broker.
 #[test]
-fn awaited_appends_go_on_during_the_sync_of_an_interval() {
+fn awaited_appends_continue_during_an_interval_sync() {
     let place = tempfile::tempdir().unwrap();
     let storage = Watched::new(Arc::new(FsStorage::create(place.path()).unwrap()));
     let (clock, wait) = (ManualClock::default(), Duration::from_millis(1));
@@ -187,7 +190,7 @@ fn awaited_appends_go_on_during_the_sync_of_an_interval() {
             .unwrap();
         None
     };
-    storage.before_sync(FIRST, Box::new(event));
+    storage.before_sync(FIRST_SEGMENT, Box::new(event));
     clock.advance(wait);
     let answer = answers.recv_timeout(2 * limit);
     assert!(matches!(answer, Ok(Some(Ok(Ok(_))))), "{answer:?}");
@@ -197,7 +200,7 @@ fn awaited_appends_go_on_during_the_sync_of_an_interval() {
 /// During a sync other threads may write, so that the segment is trimmed. Then only the segment is
 /// gone, and nothing of the log is lost.
 #[test]
-fn a_segment_that_is_trimmed_while_it_is_synced_is_not_missed() {
+fn segment_trimmed_during_its_sync_does_not_poison_the_log() {
     let place = tempfile::tempdir().unwrap();
     let storage = Watched::new(Arc::new(FsStorage::create(place.path()).unwrap()));
     let clock = ManualClock::default();
@@ -241,7 +244,7 @@ fn a_segment_that_is_trimmed_while_it_is_synced_is_not_missed() {
 }
 
 #[test]
-fn files_that_are_gone_are_named_and_nothing_is_trimmed() {
+fn missing_files_are_named_and_nothing_is_trimmed() {
     let place = tempfile::tempdir().unwrap();
     let dir = place.path();
     let log = builder(dir).open().unwrap();

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Writes a history with this many records in a frame. Membership records fill the gaps.
 fn write(log: &FileLog, steps: &[Step], group: usize) {
     let (mut end, mut waiting) = (log.end(), 0);
-    let mut world = World::behind(end.previous().get());
+    let mut world = World::starting_after(end.previous().get());
     for step in steps {
         let written = world.write(step);
         for _ in end.get()..written.position {
@@ -55,7 +55,7 @@ fn table_at(log: &dyn EventLog, end: Position) -> Table {
 }
 
 /// The bundles that are in flight, and those that are held.
-fn in_sets(table: &Table) -> [BTreeSet<&BundleId>; 2] {
+fn indexed_bundles(table: &Table) -> [BTreeSet<&BundleId>; 2] {
     let held = table.holders().flat_map(|holder| table.held_by(holder));
     [
         table.in_flight().map(|(bundle, _)| bundle).collect(),
@@ -65,7 +65,7 @@ fn in_sets(table: &Table) -> [BTreeSet<&BundleId>; 2] {
 
 proptest! {
     #[test]
-    fn a_replay_in_parts_comes_to_the_same_tables(
+    fn partial_replays_give_the_same_tables(
         steps in steps(1..120),
         ends in vec(any::<Index>(), 0..4),
         group in 1..40_usize,
@@ -98,7 +98,7 @@ proptest! {
             prop_assert_eq!(table.next(), expected.next());
             prop_assert_eq!(table.digest(), expected.digest());
             // From here on the table keeps its sets of rows.
-            prop_assert_eq!(in_sets(&table), in_sets(&expected));
+            prop_assert_eq!(indexed_bundles(&table), indexed_bundles(&expected));
         }
         prop_assert_eq!(count, steps.len() as u64);
         let end = feed.replay(&mut table, at(u64::MAX), Duration::ZERO);
@@ -106,7 +106,7 @@ proptest! {
     }
 
     #[test]
-    fn a_replay_reports_the_same_changes_and_counts_as_a_reader(
+    fn replay_reports_the_same_changes_and_counts_as_a_reader(
         steps in steps(1..120),
         group in 1..40_usize,
         snapshot_at in any::<Option<Index>>(),
@@ -201,7 +201,7 @@ fn long_log(storage: &MemoryStorage) -> Arc<dyn EventLog> {
 }
 
 #[test]
-fn a_long_replay_stops_where_it_is_told_to_and_at_damage() {
+fn pipelined_replay_stops_at_its_end_and_at_damage() {
     let storage = MemoryStorage::new();
     let log = long_log(&storage);
     let (mut feed, mut table) = (Feed::new(Arc::clone(&log), at(1)), Table::default());
@@ -240,7 +240,7 @@ fn next(feed: &mut Feed) -> FeedItem {
 }
 
 #[test]
-fn what_is_there_comes_at_once_and_what_members_did_since_the_log_was_opened_after_it() {
+fn gathered_feed_yields_the_table_then_membership_records() {
     let storage = MemoryStorage::new();
     let log = files::open(&storage).unwrap();
     files::lead(&log).unwrap();
@@ -287,7 +287,7 @@ fn what_is_there_comes_at_once_and_what_members_did_since_the_log_was_opened_aft
 
 /// The reader must stop there and report why.
 #[test]
-fn an_entry_that_must_not_be_applied_is_met_by_who_reads_on() {
+fn bulk_replay_stops_before_an_unsupported_entry() {
     let storage = MemoryStorage::new();
     let log = Arc::new(files::open(&storage).unwrap());
     let epoch = files::lead(&log).unwrap();
@@ -300,7 +300,7 @@ fn an_entry_that_must_not_be_applied_is_met_by_who_reads_on() {
         panic!("first what is there");
     };
     assert_eq!(table.next(), raised);
-    let met = loop {
+    let error_found = loop {
         if let FeedItem::Tail(TailItem::Payload {
             position,
             payload: Payload::Entry(_),
@@ -309,5 +309,5 @@ fn an_entry_that_must_not_be_applied_is_met_by_who_reads_on() {
             break position;
         }
     };
-    assert_eq!(met, raised);
+    assert_eq!(error_found, raised);
 }

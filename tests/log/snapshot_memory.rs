@@ -18,7 +18,7 @@ const ROWS: u32 = 1_000_000;
 const MEMORY_KIB_MAX: u64 = 4 << 10;
 
 #[test]
-fn a_snapshot_of_any_size_takes_a_few_blocks_of_memory() {
+fn snapshot_memory_is_independent_of_its_size() {
     let run = Command::new(std::env::current_exe().unwrap())
         .args([
             "--ignored",
@@ -28,9 +28,9 @@ fn a_snapshot_of_any_size_takes_a_few_blocks_of_memory() {
         ])
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&run.stdout);
-    assert!(run.status.success(), "{said}");
-    assert!(said.contains("test result: ok. 1 passed"), "{said}");
+    let report = String::from_utf8_lossy(&run.stdout);
+    assert!(run.status.success(), "{report}");
+    assert!(report.contains("test result: ok. 1 passed"), "{report}");
 }
 
 /// The peak memory of the process, in KiB.

@@ -1,7 +1,7 @@
 //! Goal: a batch ends by count, by bytes or by time, whichever comes first, in every form. Method:
 //! queues where one limit of the batch is near and the others are far.
 
-use crate::{Wakes, builder, grow, poll_once};
+use crate::{WakeCounter, builder, grow, poll_once};
 use deedbook::receive::{Batch, Closed, MemoryLimit, Queue};
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ fn queue(count_max: usize, bytes_max: usize, wait: Duration) -> Queue<usize> {
 }
 
 #[test]
-fn a_batch_ends_by_count() {
+fn batch_completes_at_its_count_limit() {
     let queue = queue(3, 1_000, Duration::MAX);
     (0..7).for_each(|item| queue.try_put(item).unwrap());
     assert_eq!(queue.take_batch().unwrap(), [0, 1, 2]);
@@ -28,7 +28,7 @@ fn a_batch_ends_by_count() {
 }
 
 #[test]
-fn a_batch_ends_by_bytes_and_a_large_item_is_one_of_its_own() {
+fn batch_completes_at_its_byte_limit_and_large_items_come_alone() {
     let queue = queue(100, 10, Duration::MAX);
     [4, 6, 5, 4, 2, 30, 1, 11]
         .iter()
@@ -39,7 +39,7 @@ fn a_batch_ends_by_bytes_and_a_large_item_is_one_of_its_own() {
 }
 
 #[test]
-fn a_batch_ends_by_time_with_what_there_is() {
+fn batch_is_returned_incomplete_at_its_timeout() {
     let queue = queue(10, 1_000, Duration::from_millis(1));
     assert_eq!(queue.take_batch(), Ok(Vec::new()));
     queue.try_put(1).unwrap();
@@ -48,9 +48,9 @@ fn a_batch_ends_by_time_with_what_there_is() {
 
 /// A task that awaits a batch is woken once the batch is complete, not for each item.
 #[test]
-fn an_awaited_batch_wakes_once() {
+fn awaited_batch_wakes_its_task_once() {
     let queue = queue(3, 1_000, Duration::MAX);
-    let wakes = Arc::new(Wakes::default());
+    let wakes = Arc::new(WakeCounter::default());
     let waker = Waker::from(Arc::clone(&wakes));
     let mut context = Context::from_waker(&waker);
     let mut batch = pin!(queue.batch_async());
@@ -68,7 +68,7 @@ fn an_awaited_batch_wakes_once() {
 
 /// A queue that is smaller than a batch grows while a consumer waits for one.
 #[test]
-fn a_waiting_batch_makes_a_queue_grow() {
+fn waiting_batch_grows_the_queue() {
     let batch = Batch {
         count_max: 5,
         wait: Duration::MAX,
@@ -78,7 +78,7 @@ fn a_waiting_batch_makes_a_queue_grow() {
     assert_eq!(queue.size(), 8, "twice the batch, less two");
     (0..3).for_each(|item| queue.try_put(item).unwrap());
     (0..3).for_each(|item| assert_eq!(queue.try_take(), Ok(Some(item))));
-    // Three permits are kept back and five are granted. Those five make a batch and fill the queue.
+    // Three permits are withheld and five are granted. Those five make a batch and fill the queue.
     let mut waiting = queue.batch_async();
     assert!(poll_once(&mut waiting).is_pending());
     (0..5).for_each(|item| queue.try_put(item).unwrap());
@@ -96,7 +96,7 @@ fn a_waiting_batch_makes_a_queue_grow() {
 
 /// Memory is too short for the queue to grow to the size of a batch. The batch ends with what fits.
 #[test]
-fn a_batch_ends_when_memory_allows_no_more() {
+fn batch_completes_when_memory_prevents_growth() {
     let limit = MemoryLimit::new(100);
     let _held = limit.try_reserve(80).unwrap();
     let batch = Batch {
@@ -112,7 +112,7 @@ fn a_batch_ends_when_memory_allows_no_more() {
 }
 
 #[test]
-fn the_end_of_a_queue_ends_batches() {
+fn closing_the_queue_completes_batches() {
     let queue = queue(10, 1_000, Duration::MAX);
     let mut waiting = queue.batch_async();
     assert!(poll_once(&mut waiting).is_pending());
@@ -125,7 +125,7 @@ fn the_end_of_a_queue_ends_batches() {
 
 /// A batch of one item needs no larger queue than a single item.
 #[test]
-fn the_least_size_suffices_for_a_batch() {
+fn minimum_size_fits_a_batch() {
     for (count_max, expected) in [(0, 1), (1, 1), (2, 2), (3, 4), (5, 8), (600, 1_000)] {
         let batch = Batch {
             count_max,

@@ -1,14 +1,14 @@
 //! Goal: faults that were reported for queues of this kind do not occur here. Method: each report,
 //! as the steps that lead to the fault.
 
-use crate::{builder, grow, poll_once, sharing};
+use crate::{builder, grow, poll_once, queues_sharing_limit};
 use deedbook::receive::{Batch, MemoryLimit, Queue};
 use std::task::Poll;
 use std::time::Duration;
 
 /// Without a limit the usage is zero, not undefined.
 #[test]
-fn without_a_limit_a_queue_grows_to_its_maximum() {
+fn unlimited_queue_grows_to_its_maximum() {
     let limit = MemoryLimit::new(0);
     let queue = builder().limit(&limit).size_max(100).build();
     let mut sizes = vec![queue.size()];
@@ -23,7 +23,7 @@ fn without_a_limit_a_queue_grows_to_its_maximum() {
 }
 
 #[test]
-fn the_configured_size_is_the_maximum() {
+fn queue_never_exceeds_size_max() {
     let queue = builder().size_max(5).build();
     let sizes: [usize; 6] = std::array::from_fn(|_| {
         let size = queue.size();
@@ -35,7 +35,7 @@ fn the_configured_size_is_the_maximum() {
 
 /// A message that leaves room comes between "full" and "found empty". So the queue is large enough.
 #[test]
-fn a_put_that_leaves_room_takes_the_hint_back() {
+fn put_that_leaves_space_clears_the_growth_hint() {
     let queue = builder().size_max(100).build();
     grow(&queue);
     grow(&queue);
@@ -54,13 +54,13 @@ fn a_put_that_leaves_room_takes_the_hint_back() {
 #[test]
 fn growth_stops_at_75_percent_and_shrinking_starts_above_95() {
     for (used, grows) in [(74, true), (75, false), (76, false)] {
-        let (limit, [queue]) = sharing(100, 100);
+        let (limit, [queue]) = queues_sharing_limit(100, 100);
         let _held = limit.try_reserve(used).unwrap();
         grow(&queue);
         assert_eq!(queue.size(), if grows { 2 } else { 1 }, "{used} % used");
     }
     for (used, size) in [(95, 8), (96, 4), (190, 4), (191, 2), (381, 1), (1_000, 1)] {
-        let (limit, [queue]) = sharing(100, 8);
+        let (limit, [queue]) = queues_sharing_limit(100, 8);
         (0..3).for_each(|_| grow(&queue));
         assert_eq!(queue.size(), 8);
         let _held = limit.try_reserve(used).unwrap();
@@ -70,8 +70,8 @@ fn growth_stops_at_75_percent_and_shrinking_starts_above_95() {
 
 /// A reservation by the producer shrinks the queue of the consumer at once.
 #[test]
-fn any_reservation_shrinks_all_queues() {
-    let (limit, [queue, other]) = sharing(100, 8);
+fn any_reservation_can_shrink_all_queues() {
+    let (limit, [queue, other]) = queues_sharing_limit(100, 8);
     (0..3).for_each(|_| grow(&queue));
     (0..2).for_each(|_| grow(&other));
     queue.try_put(50).unwrap();
@@ -79,10 +79,10 @@ fn any_reservation_shrinks_all_queues() {
     assert_eq!((queue.size(), other.size()), (4, 2));
 }
 
-/// If the use varies around the border, the queues are halved once, not each time.
+/// If the usage oscillates around the threshold, the queues are halved once, not each time.
 #[test]
-fn a_sum_that_wavers_shrinks_once() {
-    let (limit, [queue]) = sharing(100, 64);
+fn oscillating_usage_shrinks_queues_once() {
+    let (limit, [queue]) = queues_sharing_limit(100, 64);
     (0..6).for_each(|_| grow(&queue));
     let held = limit.try_reserve(90).unwrap();
     for _ in 0..10 {
@@ -97,7 +97,7 @@ fn a_sum_that_wavers_shrinks_once() {
 /// The permits of a remote producer are not taken back. So the queue may hold more than its size,
 /// once.
 #[test]
-fn permits_that_were_granted_stay_granted() {
+fn remote_permits_are_never_revoked() {
     let limit = MemoryLimit::new(100);
     let queue = builder()
         .remote(|_| {})
@@ -121,7 +121,7 @@ fn permits_that_were_granted_stay_granted() {
 
 /// Messages arrive while the consumer closes the queue. All of them are released.
 #[test]
-fn closing_while_messages_arrive_leaks_nothing() {
+fn closing_during_puts_leaks_no_memory() {
     for _ in 0..50 {
         let limit = MemoryLimit::new(1 << 20);
         let queue = builder().limit(&limit).size_min(100).build();
@@ -141,8 +141,8 @@ fn closing_while_messages_arrive_leaks_nothing() {
 
 /// A refused message is returned and not charged.
 #[test]
-fn a_failed_put_charges_nothing() {
-    let (limit, [queue]) = sharing(1_000, 1);
+fn failed_put_charges_no_memory() {
+    let (limit, [queue]) = queues_sharing_limit(1_000, 1);
     queue.try_put(10).unwrap();
     let error = queue.try_put(20).unwrap_err();
     assert_eq!(error.into_item(), 20);
@@ -154,7 +154,7 @@ fn a_failed_put_charges_nothing() {
 
 /// If a batch is larger than the queue can be, it ends with what the queue holds.
 #[test]
-fn a_batch_larger_than_the_queue_ends() {
+fn batch_larger_than_the_queue_completes() {
     let batch = Batch {
         count_max: 10,
         wait: Duration::MAX,
@@ -177,9 +177,9 @@ fn a_batch_larger_than_the_queue_ends() {
     assert!(queue.take_batch().unwrap().is_empty());
 }
 
-/// With the right size of the queue a batch fills, although permits are kept back.
+/// With the right queue size a batch fills, although permits are withheld.
 #[test]
-fn a_batch_fills_whatever_is_kept_back() {
+fn batch_fills_despite_withheld_permits() {
     for count_max in 1..12 {
         let batch = Batch {
             count_max,
@@ -204,7 +204,7 @@ fn a_batch_fills_whatever_is_kept_back() {
 
 /// A queue of size zero would never get an item.
 #[test]
-fn a_size_of_nothing_is_a_size_of_one() {
+fn size_zero_is_treated_as_one() {
     let queue = Queue::builder().size_max(0).size_min(0).build();
     queue.try_put(1).unwrap();
     assert_eq!((queue.size(), queue.try_take()), (1, Ok(Some(1))));
@@ -213,10 +213,10 @@ fn a_size_of_nothing_is_a_size_of_one() {
 
 /// The permits of skipped messages are granted again: at half the size, or one by one at size one.
 #[test]
-fn skipped_messages_keep_the_flow_going() {
+fn skipped_messages_return_their_permits() {
     for (size, expected) in [(4, &[2, 2][..]), (1, &[1, 1, 1, 1])] {
-        let (told, grants) = std::sync::mpsc::channel();
-        let on_grant = move |permits| told.send(permits).unwrap();
+        let (granted, grants) = std::sync::mpsc::channel();
+        let on_grant = move |permits| granted.send(permits).unwrap();
         let queue = builder()
             .remote(on_grant)
             .size_min(size)
@@ -230,7 +230,7 @@ fn skipped_messages_keep_the_flow_going() {
 
 /// A function that is called with each message takes only the one that it is working on.
 #[test]
-fn a_listener_leaves_to_others_what_it_has_no_time_for() {
+fn busy_listener_leaves_items_to_other_consumers() {
     let queue = builder().size_min(4).build();
     let (entered, has_entered) = std::sync::mpsc::channel();
     let (leave, may_leave) = std::sync::mpsc::channel::<()>();
@@ -254,7 +254,7 @@ fn a_listener_leaves_to_others_what_it_has_no_time_for() {
 /// Memory becomes short before a waiting put. The put loses its permit and waits for another one,
 /// instead of being refused.
 #[test]
-fn who_waits_for_a_permit_is_not_refused_when_memory_is_short() {
+fn waiting_put_is_not_refused_under_memory_pressure() {
     let limit = MemoryLimit::new(100);
     let queue = builder().size_max(8).size_min(2).limit(&limit).build();
     while queue.size() < 8 {
@@ -273,7 +273,7 @@ fn who_waits_for_a_permit_is_not_refused_when_memory_is_short() {
 
 /// The hint is set at the moment of the put, before any thread can look.
 #[test]
-fn a_put_tells_that_the_queue_was_empty_however_soon_it_is_read() {
+fn put_sets_the_growth_hint_before_any_take() {
     let queue = builder().remote(|_| {}).build();
     queue.try_put(1).unwrap();
     assert_eq!(queue.try_take(), Ok(Some(1)));

@@ -1,7 +1,7 @@
 //! Goal: reservations end, in order, and all memory is released, even if waits were dropped.
 //! Method: the limit alone, with futures that are polled by hand, and threads.
 
-use crate::{Wakes, poll_once};
+use crate::{WakeCounter, poll_once};
 use deedbook::receive::{MemoryLimit, Queue};
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::time::Duration;
 /// A reservation that is larger than the whole limit succeeds while the use is at most the limit.
 /// The others wait for it.
 #[test]
-fn an_item_larger_than_the_limit_passes_and_others_wait() {
+fn reservation_larger_than_the_limit_succeeds_and_blocks_others() {
     let limit = MemoryLimit::new(100);
     let small = limit.try_reserve(100).unwrap();
     let large = limit.try_reserve(1_000).unwrap();
@@ -27,7 +27,7 @@ fn an_item_larger_than_the_limit_passes_and_others_wait() {
 /// No reservation overtakes another: neither a small one a large one, nor a new one at the moment
 /// when memory is released.
 #[test]
-fn waiters_are_served_in_order_whatever_they_want() {
+fn waiters_are_served_in_order_regardless_of_size() {
     let limit = MemoryLimit::new(10);
     let held = limit.try_reserve(11).unwrap();
     let (mut first, mut second, mut third) = (
@@ -53,7 +53,7 @@ fn waiters_are_served_in_order_whatever_they_want() {
 
 /// A wait that is dropped takes nothing, whether before or after it got its memory.
 #[test]
-fn a_waiter_that_gives_up_takes_nothing() {
+fn cancelled_waiter_reserves_nothing() {
     let limit = MemoryLimit::new(10);
     let held = limit.try_reserve(11).unwrap();
     let (mut never, mut served, mut last) = (
@@ -61,7 +61,7 @@ fn a_waiter_that_gives_up_takes_nothing() {
         limit.reserve_async(20),
         limit.reserve_async(3),
     );
-    let wakes = Arc::new(Wakes::default());
+    let wakes = Arc::new(WakeCounter::default());
     let waker = Waker::from(Arc::clone(&wakes));
     for waiter in [&mut never, &mut served, &mut last] {
         let mut context = Context::from_waker(&waker);
@@ -81,7 +81,7 @@ fn a_waiter_that_gives_up_takes_nothing() {
 }
 
 #[test]
-fn threads_wait_for_memory_and_get_it() {
+fn blocked_threads_get_released_memory() {
     let limit = MemoryLimit::new(100);
     let held = limit.try_reserve(101).unwrap();
     assert!(limit.reserve_for(1, Duration::from_millis(1)).is_none());
@@ -105,7 +105,7 @@ fn threads_wait_for_memory_and_get_it() {
 }
 
 #[test]
-fn without_a_limit_nothing_waits() {
+fn unlimited_reservations_never_wait() {
     let limit = MemoryLimit::unlimited();
     let _held: Vec<_> = (0..10)
         .map(|_| limit.try_reserve(u64::MAX / 100).unwrap())
@@ -117,7 +117,7 @@ fn without_a_limit_nothing_waits() {
 /// Two queues share a limit. The first one has taken most of the memory for growing. It shrinks in
 /// favour of the second one, until both have their share.
 #[test]
-fn a_queue_that_came_late_gets_its_share() {
+fn late_queue_gets_its_fair_share() {
     let limit = MemoryLimit::new(100);
     let queue = || {
         Queue::builder()

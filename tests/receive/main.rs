@@ -52,22 +52,25 @@ fn poll_once<F: Future + Unpin>(future: &mut F) -> Poll<F::Output> {
 
 /// Counts how often a task is woken.
 #[derive(Default)]
-struct Wakes(AtomicUsize);
+struct WakeCounter(AtomicUsize);
 
-impl Wake for Wakes {
+impl Wake for WakeCounter {
     fn wake(self: Arc<Self>) {
         self.0.fetch_add(1, Ordering::SeqCst);
     }
 }
 
-impl Wakes {
+impl WakeCounter {
     fn count(&self) -> usize {
         self.0.load(Ordering::SeqCst)
     }
 }
 
 /// A limit, and queues that share it.
-fn sharing<const N: usize>(bytes: u64, size_max: usize) -> (MemoryLimit, [Queue<Message>; N]) {
+fn queues_sharing_limit<const N: usize>(
+    bytes: u64,
+    size_max: usize,
+) -> (MemoryLimit, [Queue<Message>; N]) {
     let limit = MemoryLimit::new(bytes);
     let queue = |_| builder().limit(&limit).size_max(size_max).build();
     let queues = std::array::from_fn(queue);

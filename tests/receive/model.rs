@@ -4,7 +4,7 @@
 //! and the invariants are checked.
 
 use crate::poll_once;
-use crate::rules::{BATCH_BYTES, BATCH_COUNT, Budget, LIMIT, Plain, QUEUES};
+use crate::rules::{BATCH_BYTES, BATCH_COUNT, LIMIT, ModelLimit, ModelQueue, QUEUES};
 use deedbook::receive::{Batch, Closed, MemoryLimit, PutError, Queue, Reservation, Reserve};
 use proptest::prelude::*;
 use proptest::test_runner::FileFailurePersistence;
@@ -40,7 +40,7 @@ enum Op {
     Await(usize),
     /// Drops the reservation or the wait with this number.
     Release(usize),
-    GiveUp(usize),
+    CancelWait(usize),
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -59,7 +59,7 @@ fn op() -> impl Strategy<Value = Op> {
         2 => bytes().prop_map(Op::Reserve),
         2 => bytes().prop_map(Op::Await),
         4 => (0_usize..4).prop_map(Op::Release),
-        1 => (0_usize..4).prop_map(Op::GiveUp),
+        1 => (0_usize..4).prop_map(Op::CancelWait),
     ]
 }
 
@@ -85,8 +85,8 @@ struct World {
     granted: Vec<Arc<AtomicUsize>>,
     held: VecDeque<Reservation>,
     waits: VecDeque<(usize, Reserve)>,
-    budget: Budget,
-    plain: Vec<Plain>,
+    model_limit: ModelLimit,
+    models: Vec<ModelQueue>,
     waiter: usize,
 }
 
@@ -115,65 +115,80 @@ impl World {
             granted,
             held: VecDeque::new(),
             waits: VecDeque::new(),
-            budget: Budget::default(),
-            plain: vec![
-                Plain::new(4, 16, false),
-                Plain::new(5, 9, true),
-                Plain::new(2, 2, false),
+            model_limit: ModelLimit::default(),
+            models: vec![
+                ModelQueue::new(4, 16, false),
+                ModelQueue::new(5, 9, true),
+                ModelQueue::new(2, 2, false),
             ],
             waiter: 0,
         }
     }
 
-    fn play(&mut self, op: &Op) {
+    fn apply(&mut self, op: &Op) {
         match *op {
-            Op::Put(at, bytes) => {
-                let goes = self.plain[at].out > 0;
-                self.put(at, bytes, goes, self.queues[at].try_put(bytes));
+            Op::Put(queue_index, bytes) => {
+                let is_accepted = self.models[queue_index].producer_permits > 0;
+                self.put(
+                    queue_index,
+                    bytes,
+                    is_accepted,
+                    self.queues[queue_index].try_put(bytes),
+                );
             }
-            Op::AwaitPut(at, bytes) => self.await_put(at, bytes),
-            Op::Push(at, bytes) => {
-                let plain = &self.plain[at];
-                let room = plain.items.len() < plain.max && self.budget.may_grow();
-                let goes = plain.out > 0 || room;
-                self.put(at, bytes, goes, self.queues[at].push(bytes));
+            Op::AwaitPut(queue_index, bytes) => self.await_put(queue_index, bytes),
+            Op::Push(queue_index, bytes) => {
+                let models = &self.models[queue_index];
+                let room = models.items.len() < models.max && self.model_limit.may_grow();
+                let is_accepted = models.producer_permits > 0 || room;
+                self.put(
+                    queue_index,
+                    bytes,
+                    is_accepted,
+                    self.queues[queue_index].push(bytes),
+                );
             }
-            Op::Force(at, bytes) => self.put(at, bytes, true, self.queues[at].force(bytes)),
-            Op::Take(at) => self.take(at),
-            Op::Batch(at) => self.batch(at),
-            Op::AwaitBatch(at) => self.await_batch(at),
-            Op::Skip(at, count) => {
-                self.queues[at].skip(count);
-                let plain = &mut self.plain[at];
-                for _ in 0..count.min(plain.out) {
-                    plain.out -= 1;
-                    plain.kept += 1;
+            Op::Force(queue_index, bytes) => self.put(
+                queue_index,
+                bytes,
+                true,
+                self.queues[queue_index].force(bytes),
+            ),
+            Op::Take(queue_index) => self.take(queue_index),
+            Op::Batch(queue_index) => self.batch(queue_index),
+            Op::AwaitBatch(queue_index) => self.await_batch(queue_index),
+            Op::Skip(queue_index, count) => {
+                self.queues[queue_index].skip(count);
+                let models = &mut self.models[queue_index];
+                for _ in 0..count.min(models.producer_permits) {
+                    models.producer_permits -= 1;
+                    models.withheld_permits += 1;
                 }
-                plain.grant();
+                models.grant();
             }
-            Op::Restart(at) => {
-                self.queues[at].restart();
-                let plain = &mut self.plain[at];
-                plain.kept = 0;
-                plain.out = plain.size.saturating_sub(plain.items.len());
-                plain.tell(plain.out);
+            Op::Restart(queue_index) => {
+                self.queues[queue_index].restart();
+                let models = &mut self.models[queue_index];
+                models.withheld_permits = 0;
+                models.producer_permits = models.size.saturating_sub(models.items.len());
+                models.issue_permits(models.producer_permits);
             }
-            Op::Finish(at) => {
-                self.queues[at].finish();
-                self.plain[at].open = false;
+            Op::Finish(queue_index) => {
+                self.queues[queue_index].finish();
+                self.models[queue_index].open = false;
             }
-            Op::Close(at) => {
-                self.queues[at].close();
-                let plain = &mut self.plain[at];
-                plain.open = false;
-                let bytes = plain.items.drain(..).sum();
-                self.budget.sub(bytes);
+            Op::Close(queue_index) => {
+                self.queues[queue_index].close();
+                let models = &mut self.models[queue_index];
+                models.open = false;
+                let bytes = models.items.drain(..).sum();
+                self.model_limit.sub(bytes);
             }
             Op::Reserve(bytes) => {
                 let reserved = self.limit.try_reserve(bytes as u64);
-                assert_eq!(reserved.is_some(), self.budget.used <= LIMIT);
+                assert_eq!(reserved.is_some(), self.model_limit.used <= LIMIT);
                 if reserved.is_some() {
-                    self.budget.add(bytes);
+                    self.model_limit.add(bytes);
                 }
                 self.held.extend(reserved);
             }
@@ -182,47 +197,55 @@ impl World {
                 if let Some(reservation) = self.held.remove(which) {
                     let bytes = usize::try_from(reservation.bytes()).unwrap();
                     drop(reservation);
-                    self.budget.sub(bytes);
+                    self.model_limit.sub(bytes);
                 }
             }
-            Op::GiveUp(which) => {
-                if let Some((who, wait)) = self.waits.remove(which) {
+            Op::CancelWait(which) => {
+                if let Some((waiter_id, wait)) = self.waits.remove(which) {
                     drop(wait);
-                    self.budget.waiting.retain(|(waiting, _)| *waiting != who);
+                    self.model_limit
+                        .waiting
+                        .retain(|(waiting, _)| *waiting != waiter_id);
                 }
             }
         }
         self.serve();
     }
 
-    fn put(&mut self, at: usize, bytes: usize, goes: bool, put: Result<(), PutError<usize>>) {
-        let plain = &mut self.plain[at];
-        let expected = match (plain.open, goes) {
+    fn put(
+        &mut self,
+        queue_index: usize,
+        bytes: usize,
+        is_accepted: bool,
+        put: Result<(), PutError<usize>>,
+    ) {
+        let models = &mut self.models[queue_index];
+        let expected = match (models.open, is_accepted) {
             (true, true) => Ok(()),
             (true, false) => Err(PutError::Full(bytes)),
             (false, _) => Err(PutError::Closed(bytes)),
         };
         assert_eq!(put, expected);
         if put.is_ok() {
-            plain.put(bytes, &mut self.budget);
+            models.put(bytes, &mut self.model_limit);
         }
     }
 
-    fn await_put(&mut self, at: usize, bytes: usize) {
-        let goes = self.plain[at].out > 0;
-        match poll_once(&mut self.queues[at].put_async(bytes)) {
-            Poll::Ready(put) => self.put(at, bytes, goes, put),
-            Poll::Pending => assert!(self.plain[at].open && !goes),
+    fn await_put(&mut self, queue_index: usize, bytes: usize) {
+        let is_accepted = self.models[queue_index].producer_permits > 0;
+        match poll_once(&mut self.queues[queue_index].put_async(bytes)) {
+            Poll::Ready(put) => self.put(queue_index, bytes, is_accepted, put),
+            Poll::Pending => assert!(self.models[queue_index].open && !is_accepted),
         }
     }
 
-    fn take(&mut self, at: usize) {
-        let taken = self.queues[at].try_take();
-        let plain = &mut self.plain[at];
-        let expected = if !plain.items.is_empty() {
-            Ok(Some(plain.leave(1, &mut self.budget)[0]))
-        } else if plain.open {
-            plain.ask(&mut self.budget);
+    fn take(&mut self, queue_index: usize) {
+        let taken = self.queues[queue_index].try_take();
+        let models = &mut self.models[queue_index];
+        let expected = if !models.items.is_empty() {
+            Ok(Some(models.remove_items(1, &mut self.model_limit)[0]))
+        } else if models.open {
+            models.on_demand(&mut self.model_limit);
             Ok(None)
         } else {
             Err(Closed)
@@ -231,33 +254,33 @@ impl World {
     }
 
     /// Takes the existing part of a batch. If it is incomplete, this is a request for more.
-    fn batch(&mut self, at: usize) {
-        let taken = self.queues[at].try_batch();
-        let plain = &mut self.plain[at];
-        if !plain.open && plain.items.is_empty() {
+    fn batch(&mut self, queue_index: usize) {
+        let taken = self.queues[queue_index].try_batch();
+        let models = &mut self.models[queue_index];
+        if !models.open && models.items.is_empty() {
             assert_eq!(taken, Err(Closed));
             return;
         }
-        if !plain.has_batch() {
-            plain.ask(&mut self.budget);
+        if !models.has_batch() {
+            models.on_demand(&mut self.model_limit);
         }
-        let count = plain.batch_count();
-        assert_eq!(taken, Ok(plain.leave(count, &mut self.budget)));
+        let count = models.batch_count();
+        assert_eq!(taken, Ok(models.remove_items(count, &mut self.model_limit)));
     }
 
-    fn await_batch(&mut self, at: usize) {
-        let polled = poll_once(&mut self.queues[at].batch_async());
-        let plain = &mut self.plain[at];
-        if !plain.open && plain.items.is_empty() {
+    fn await_batch(&mut self, queue_index: usize) {
+        let polled = poll_once(&mut self.queues[queue_index].batch_async());
+        let models = &mut self.models[queue_index];
+        if !models.open && models.items.is_empty() {
             assert_eq!(polled, Poll::Ready(Err(Closed)));
             return;
         }
-        if !plain.has_batch() {
-            plain.ask(&mut self.budget);
+        if !models.has_batch() {
+            models.on_demand(&mut self.model_limit);
         }
-        let expected = if plain.has_batch() {
-            let count = plain.batch_count();
-            Poll::Ready(Ok(plain.leave(count, &mut self.budget)))
+        let expected = if models.has_batch() {
+            let count = models.batch_count();
+            Poll::Ready(Ok(models.remove_items(count, &mut self.model_limit)))
         } else {
             Poll::Pending
         };
@@ -268,13 +291,13 @@ impl World {
         let mut wait = self.limit.reserve_async(bytes as u64);
         match poll_once(&mut wait) {
             Poll::Ready(reservation) => {
-                assert!(self.budget.used <= LIMIT);
+                assert!(self.model_limit.used <= LIMIT);
                 self.held.push_back(reservation);
-                self.budget.add(bytes);
+                self.model_limit.add(bytes);
             }
             Poll::Pending => {
-                assert!(self.budget.used > LIMIT);
-                self.budget.waiting.push_back((self.waiter, bytes));
+                assert!(self.model_limit.used > LIMIT);
+                self.model_limit.waiting.push_back((self.waiter, bytes));
                 self.waits.push_back((self.waiter, wait));
                 self.waiter += 1;
             }
@@ -283,17 +306,17 @@ impl World {
 
     /// The waits that got their memory must be those that the model served.
     fn serve(&mut self) {
-        let served = std::mem::take(&mut self.budget.served);
+        let served = std::mem::take(&mut self.model_limit.served);
         let mut waits = VecDeque::new();
-        for (who, mut wait) in self.waits.drain(..) {
+        for (waiter_id, mut wait) in self.waits.drain(..) {
             match poll_once(&mut wait) {
                 Poll::Ready(reservation) => {
-                    assert!(served.contains(&who));
+                    assert!(served.contains(&waiter_id));
                     self.held.push_back(reservation);
                 }
                 Poll::Pending => {
-                    assert!(!served.contains(&who));
-                    waits.push_back((who, wait));
+                    assert!(!served.contains(&waiter_id));
+                    waits.push_back((waiter_id, wait));
                 }
             }
         }
@@ -301,7 +324,7 @@ impl World {
     }
 
     fn compare(&mut self) {
-        assert_eq!(self.limit.used(), self.budget.used as u64);
+        assert_eq!(self.limit.used(), self.model_limit.used as u64);
         let held: u64 = self.held.iter().map(Reservation::bytes).sum();
         let inside: usize = self.queues.iter().map(|queue| queue.status().bytes).sum();
         assert_eq!(
@@ -309,22 +332,33 @@ impl World {
             held + inside as u64,
             "nothing else is used"
         );
-        assert_eq!(self.limit.waiting(), self.budget.waiting.len());
-        for (at, (queue, plain)) in self.queues.iter().zip(&mut self.plain).enumerate() {
-            plain.follow(&self.budget);
+        assert_eq!(self.limit.waiting(), self.model_limit.waiting.len());
+        for (queue_index, (queue, models)) in self.queues.iter().zip(&mut self.models).enumerate() {
+            models.apply_memory_pressure(&self.model_limit);
             let status = queue.status();
             let seen = (status.size, status.len, status.bytes, status.was_full);
-            let expected = (plain.size, plain.items.len(), plain.bytes(), plain.hint);
-            assert_eq!(seen, expected, "queue {at}");
-            if plain.open {
-                assert_eq!(status.permits, plain.out, "permits of queue {at}");
+            let expected = (
+                models.size,
+                models.items.len(),
+                models.bytes(),
+                models.was_full,
+            );
+            assert_eq!(seen, expected, "queue {queue_index}");
+            if models.open {
+                assert_eq!(
+                    status.permits, models.producer_permits,
+                    "permits of queue {queue_index}"
+                );
             }
-            assert!((plain.min..=plain.max).contains(&status.size));
-            let stalled = plain.open && status.len == 0 && status.permits == 0;
-            assert!(!stalled, "queue {at} is empty and nothing may come");
-            if plain.remote {
-                let granted = self.granted[at].load(Ordering::SeqCst);
-                assert_eq!(granted, plain.granted, "granted by queue {at}");
+            assert!((models.min..=models.max).contains(&status.size));
+            let stalled = models.open && status.len == 0 && status.permits == 0;
+            assert!(
+                !stalled,
+                "queue {queue_index} is empty and nothing may come"
+            );
+            if models.remote {
+                let granted = self.granted[queue_index].load(Ordering::SeqCst);
+                assert_eq!(granted, models.granted, "granted by queue {queue_index}");
             }
         }
     }
@@ -344,11 +378,11 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn queues_and_limit_keep_the_rules(ops in history()) {
+    fn queues_and_limit_match_the_model(ops in history()) {
         let mut world = World::new();
         world.compare();
         for op in &ops {
-            world.play(op);
+            world.apply(op);
             world.compare();
         }
         // After any steps: when all queues are closed and everything is released, no memory is in

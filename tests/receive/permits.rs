@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A queue, and the number of permits that were granted after the initial ones.
-fn counted(size: usize) -> (Queue<usize>, Arc<AtomicUsize>) {
+fn queue_with_grant_counter(size: usize) -> (Queue<usize>, Arc<AtomicUsize>) {
     let granted = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&granted);
     let on_grant = move |permits| {
@@ -23,8 +23,8 @@ fn counted(size: usize) -> (Queue<usize>, Arc<AtomicUsize>) {
 
 /// The number of permits is exactly the size, whichever comes first.
 #[test]
-fn a_return_that_races_with_a_reconnect_counts_once() {
-    let (queue, granted) = counted(4);
+fn permit_returned_during_reconnect_counts_once() {
+    let (queue, granted) = queue_with_grant_counter(4);
     for round in 0..100 {
         queue.try_put(1).unwrap();
         std::thread::scope(|scope| {
@@ -33,7 +33,7 @@ fn a_return_that_races_with_a_reconnect_counts_once() {
         });
         let status = queue.status();
         assert_eq!(status.len, 1);
-        // The skipped permit may be kept back until half the size has been used.
+        // The skipped permit may be withheld until half the size has been used.
         assert!(
             (2..=3).contains(&status.permits),
             "round {round}: {status:?}"
@@ -48,8 +48,8 @@ fn a_return_that_races_with_a_reconnect_counts_once() {
 
 /// Eight threads return a thousand permits each. None is lost.
 #[test]
-fn concurrent_returns_add_up() {
-    let (queue, granted) = counted(16_000);
+fn concurrent_permit_returns_add_up() {
+    let (queue, granted) = queue_with_grant_counter(16_000);
     std::thread::scope(|scope| {
         for _ in 0..8 {
             scope.spawn(|| (0..1_000).for_each(|_| queue.skip(1)));
@@ -60,8 +60,8 @@ fn concurrent_returns_add_up() {
 }
 
 #[test]
-fn what_cannot_be_read_gives_its_permits_back() {
-    let (queue, granted) = counted(10);
+fn unreadable_messages_return_their_permits() {
+    let (queue, granted) = queue_with_grant_counter(10);
     queue.skip(5);
     queue.skip(5);
     assert_eq!(granted.swap(0, Ordering::SeqCst), 10);

@@ -15,25 +15,25 @@ pub(crate) const BATCH_BYTES: usize = 400;
 
 /// The rules of the limit.
 #[derive(Default)]
-pub(crate) struct Budget {
+pub(crate) struct ModelLimit {
     pub(crate) used: usize,
-    pub(crate) tripped: u32,
+    pub(crate) pressure_level: u32,
     pub(crate) halvings: usize,
     /// How often a queue with less than its share was not allowed to grow.
-    pub(crate) claims: usize,
+    pub(crate) shrink_requests: usize,
     pub(crate) waiting: VecDeque<(usize, usize)>,
     pub(crate) served: Vec<usize>,
 }
 
-impl Budget {
+impl ModelLimit {
     pub(crate) fn may_grow(&self) -> bool {
         self.used * 100 < LIMIT * 75
     }
 
     pub(crate) fn add(&mut self, bytes: usize) {
         self.used += bytes;
-        while self.used * 100 > LIMIT * 95 * 2_usize.pow(self.tripped) {
-            self.tripped += 1;
+        while self.used * 100 > LIMIT * 95 * 2_usize.pow(self.pressure_level) {
+            self.pressure_level += 1;
             self.halvings += 1;
         }
     }
@@ -41,34 +41,34 @@ impl Budget {
     pub(crate) fn sub(&mut self, bytes: usize) {
         self.used -= bytes;
         if self.may_grow() {
-            self.tripped = 0;
+            self.pressure_level = 0;
         }
         while self.used <= LIMIT && !self.waiting.is_empty() {
-            let (who, bytes) = self.waiting.pop_front().unwrap();
-            self.served.push(who);
+            let (waiter_id, bytes) = self.waiting.pop_front().unwrap();
+            self.served.push(waiter_id);
             self.add(bytes);
         }
     }
 }
 
 /// The rules of a queue.
-pub(crate) struct Plain {
+pub(crate) struct ModelQueue {
     pub(crate) size: usize,
     pub(crate) min: usize,
     pub(crate) max: usize,
     pub(crate) remote: bool,
     pub(crate) items: VecDeque<usize>,
     /// The permits of the producer, and the returned ones that were not granted again.
-    pub(crate) out: usize,
-    pub(crate) kept: usize,
-    pub(crate) hint: bool,
+    pub(crate) producer_permits: usize,
+    pub(crate) withheld_permits: usize,
+    pub(crate) was_full: bool,
     pub(crate) halvings: usize,
-    pub(crate) claims: usize,
+    pub(crate) shrink_requests: usize,
     pub(crate) granted: usize,
     pub(crate) open: bool,
 }
 
-impl Plain {
+impl ModelQueue {
     pub(crate) fn new(min: usize, max: usize, remote: bool) -> Self {
         Self {
             size: min,
@@ -76,11 +76,11 @@ impl Plain {
             max,
             remote,
             items: VecDeque::new(),
-            out: min,
-            kept: 0,
-            hint: false,
+            producer_permits: min,
+            withheld_permits: 0,
+            was_full: false,
             halvings: 0,
-            claims: 0,
+            shrink_requests: 0,
             granted: min,
             open: true,
         }
@@ -93,27 +93,27 @@ impl Plain {
     /// Removes permits beyond the size: first returned ones, then those of the producer if it is
     /// not remote.
     pub(crate) fn trim(&mut self) {
-        while self.out + self.items.len() + self.kept > self.size {
-            if self.kept > 0 {
-                self.kept -= 1;
-            } else if self.out > 0 && !self.remote {
-                self.out -= 1;
+        while self.producer_permits + self.items.len() + self.withheld_permits > self.size {
+            if self.withheld_permits > 0 {
+                self.withheld_permits -= 1;
+            } else if self.producer_permits > 0 && !self.remote {
+                self.producer_permits -= 1;
             } else {
                 return;
             }
         }
     }
 
-    pub(crate) fn follow(&mut self, budget: &Budget) {
-        let was_halved = self.halvings < budget.halvings;
-        while self.halvings < budget.halvings {
+    pub(crate) fn apply_memory_pressure(&mut self, model_limit: &ModelLimit) {
+        let was_halved = self.halvings < model_limit.halvings;
+        while self.halvings < model_limit.halvings {
             self.halvings += 1;
             self.size = self.min.max(self.size / 2);
         }
         // Shrinks in favour of other queues: once for all requests since the last time, and not
         // while it is shrinking already.
-        let is_asked = self.claims < budget.claims;
-        self.claims = budget.claims;
+        let is_asked = self.shrink_requests < model_limit.shrink_requests;
+        self.shrink_requests = model_limit.shrink_requests;
         let is_shrinking = was_halved || self.items.len() > self.size;
         if is_asked && !is_shrinking && self.bytes() > SHARE {
             self.size = self.min.max(self.size / 2);
@@ -123,62 +123,66 @@ impl Plain {
 
     pub(crate) fn grant(&mut self) {
         self.trim();
-        if self.kept >= self.size / 2 && self.kept > 0 {
-            self.out += self.kept;
-            self.tell(self.kept);
-            self.kept = 0;
+        if self.withheld_permits >= self.size / 2 && self.withheld_permits > 0 {
+            self.producer_permits += self.withheld_permits;
+            self.issue_permits(self.withheld_permits);
+            self.withheld_permits = 0;
         }
     }
 
-    pub(crate) fn put(&mut self, bytes: usize, budget: &mut Budget) {
-        self.out = self.out.saturating_sub(1);
+    pub(crate) fn put(&mut self, bytes: usize, model_limit: &mut ModelLimit) {
+        self.producer_permits = self.producer_permits.saturating_sub(1);
         self.items.push_back(bytes);
-        self.hint = self.items.len() + self.kept >= self.size;
-        budget.add(bytes);
+        self.was_full = self.items.len() + self.withheld_permits >= self.size;
+        model_limit.add(bytes);
     }
 
-    pub(crate) fn ask(&mut self, budget: &mut Budget) {
-        if !self.hint {
+    pub(crate) fn on_demand(&mut self, model_limit: &mut ModelLimit) {
+        if !self.was_full {
             return;
         }
-        if self.size < self.max && !budget.may_grow() {
+        if self.size < self.max && !model_limit.may_grow() {
             if self.bytes() < SHARE {
-                budget.claims += 1;
-                self.claims = budget.claims;
+                model_limit.shrink_requests += 1;
+                self.shrink_requests = model_limit.shrink_requests;
             }
             return;
         }
-        self.hint = false;
+        self.was_full = false;
         let grown = self.max.min(self.size * 2);
         if grown > self.size {
             self.size = grown;
-            let before = self.out;
-            self.out += std::mem::take(&mut self.kept);
-            while self.out + self.items.len() < self.size {
-                self.out += 1;
+            let before = self.producer_permits;
+            self.producer_permits += std::mem::take(&mut self.withheld_permits);
+            while self.producer_permits + self.items.len() < self.size {
+                self.producer_permits += 1;
             }
-            self.tell(self.out - before);
+            self.issue_permits(self.producer_permits - before);
         }
     }
 
     /// Grants permits, unless the queue is closed for new items.
-    pub(crate) fn tell(&mut self, permits: usize) {
+    pub(crate) fn issue_permits(&mut self, permits: usize) {
         if self.open {
             self.granted += permits;
         }
     }
 
-    pub(crate) fn leave(&mut self, count: usize, budget: &mut Budget) -> Vec<usize> {
+    pub(crate) fn remove_items(
+        &mut self,
+        count: usize,
+        model_limit: &mut ModelLimit,
+    ) -> Vec<usize> {
         let left: Vec<_> = self.items.drain(..count).collect();
-        budget.sub(left.iter().sum());
-        self.kept += count;
+        model_limit.sub(left.iter().sum());
+        self.withheld_permits += count;
         self.grant();
         left
     }
 
     pub(crate) fn has_batch(&self) -> bool {
         let count = self.items.len();
-        let nothing_comes = self.out == 0 && count > 0;
+        let nothing_comes = self.producer_permits == 0 && count > 0;
         !self.open || count >= BATCH_COUNT || self.bytes() >= BATCH_BYTES || nothing_comes
     }
 

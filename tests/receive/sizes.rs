@@ -1,6 +1,6 @@
 //! How the size follows the consumer. Steps and sizes are those of Apache Pulsar's consumers.
 
-use crate::{builder, grow, grown, poll_once, sharing};
+use crate::{builder, grow, grown, poll_once, queues_sharing_limit};
 use deedbook::receive::{Batch, MemoryLimit, Queue};
 use std::task::Poll;
 
@@ -30,7 +30,7 @@ fn receive(queue: &Queue<usize>, count: usize) {
 }
 
 #[test]
-fn a_queue_grows_when_a_reader_waits_although_it_was_full() {
+fn queue_grows_when_a_reader_waits_after_it_was_full() {
     let one = queue(1, 3, 1, None);
     send(&one, 1);
     assert!(one.status().was_full);
@@ -46,7 +46,7 @@ fn a_queue_grows_when_a_reader_waits_although_it_was_full() {
 }
 
 #[test]
-fn a_queue_keeps_its_size_while_no_reader_waits() {
+fn queue_keeps_its_size_while_no_reader_waits() {
     for (size_min, size_max, size) in [(1, 3, 2), (3, 10, 6)] {
         let queue = queue(size_min, size_max, size, None);
         for _ in 0..5 {
@@ -59,7 +59,7 @@ fn a_queue_keeps_its_size_while_no_reader_waits() {
 }
 
 #[test]
-fn a_queue_begins_with_room_for_a_batch_and_grows_when_one_waits() {
+fn queue_starts_at_batch_size_and_grows_for_a_waiting_batch() {
     let batch = Batch {
         count_max: 5,
         ..Batch::default()
@@ -80,7 +80,7 @@ fn a_queue_begins_with_room_for_a_batch_and_grows_when_one_waits() {
 
 /// Ten kilobytes for two consumers, each of which gets messages of three kilobytes.
 #[test]
-fn above_the_memory_limit_queues_shrink_and_do_not_grow() {
+fn queues_shrink_above_the_memory_limit() {
     let limit = MemoryLimit::new(10_240);
     let large = grown(builder().remote(|_| {}).limit(&limit), 10);
     let small = builder().remote(|_| {}).limit(&limit).build();
@@ -96,7 +96,7 @@ fn above_the_memory_limit_queues_shrink_and_do_not_grow() {
 
 #[test]
 fn two_clients_share_one_memory_limit() {
-    let (limit, [c1, c2]) = sharing(300, 1_000);
+    let (limit, [c1, c2]) = queues_sharing_limit(300, 1_000);
     for queue in [&c1, &c2] {
         assert_eq!(queue.size(), 1);
         queue.try_put(100).unwrap();

@@ -12,25 +12,25 @@ const PER_PRODUCER: usize = 2_000;
 
 /// Takes items until the end, in one of the forms.
 fn consume(queue: &Queue<usize>, form: usize) -> Vec<usize> {
-    let mut got = Vec::new();
+    let mut received = Vec::new();
     match form {
-        0 => got.extend(std::iter::from_fn(|| queue.take().ok())),
+        0 => received.extend(std::iter::from_fn(|| queue.take().ok())),
         1 => {
             while let Ok(item) = queue.take_for(Duration::from_secs(60)) {
-                got.extend(item);
+                received.extend(item);
             }
         }
         _ => {
             while let Ok(batch) = queue.take_batch() {
-                got.extend(batch);
+                received.extend(batch);
             }
         }
     }
-    got
+    received
 }
 
 #[test]
-fn all_that_goes_in_comes_out_once_and_in_order() {
+fn items_are_delivered_once_and_in_order() {
     for (producers, consumers, size_max) in [(1, 1, 1), (3, 1, 2), (1, 3, 64), (3, 3, 1_000)] {
         let limit = MemoryLimit::new(1 << 30);
         let batch = Batch {
@@ -43,7 +43,7 @@ fn all_that_goes_in_comes_out_once_and_in_order() {
             .batch(batch)
             .size_max(size_max)
             .build();
-        let got: Vec<Vec<usize>> = thread::scope(|scope| {
+        let received: Vec<Vec<usize>> = thread::scope(|scope| {
             let taking: Vec<_> = (0..consumers)
                 .map(|form| {
                     scope.spawn({
@@ -73,14 +73,14 @@ fn all_that_goes_in_comes_out_once_and_in_order() {
                 .map(|taking| taking.join().unwrap())
                 .collect()
         });
-        for items in &got {
+        for items in &received {
             let mut last = BTreeMap::new();
             for item in items {
                 let before = last.insert(item / PER_PRODUCER, *item);
                 assert!(before < Some(*item), "items of one producer stay in order");
             }
         }
-        let mut all: Vec<_> = got.concat();
+        let mut all: Vec<_> = received.concat();
         all.sort_unstable();
         assert!(all.iter().copied().eq(0..producers * PER_PRODUCER));
         assert_eq!(limit.used(), 0);

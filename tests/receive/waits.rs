@@ -1,19 +1,19 @@
 //! Goal: every wait for a queue ends, and a dropped wait loses no wake-up. Method: futures polled
 //! by hand, one wake-up at a time.
 
-use crate::{Wakes, builder, poll_once};
+use crate::{WakeCounter, builder, poll_once};
 use deedbook::receive::{Closed, Ended, PutError, Queue};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-fn poll<F: Future + Unpin>(future: &mut F, wakes: &Arc<Wakes>) -> Poll<F::Output> {
+fn poll<F: Future + Unpin>(future: &mut F, wakes: &Arc<WakeCounter>) -> Poll<F::Output> {
     let waker = Waker::from(Arc::clone(wakes));
     std::pin::Pin::new(future).poll(&mut Context::from_waker(&waker))
 }
 
 #[test]
-fn an_awaited_item_wakes_one_task() {
+fn put_wakes_one_waiting_task() {
     let queue = builder().size_min(4).build();
     let (first_wakes, second_wakes) = (Arc::default(), Arc::default());
     let (mut first, mut second) = (queue.take_async(), queue.take_async());
@@ -33,7 +33,7 @@ fn an_awaited_item_wakes_one_task() {
 
 /// A task was woken for an item and is dropped before taking it. The next task is woken.
 #[test]
-fn a_wake_is_passed_on_by_a_waiter_that_does_not_use_it() {
+fn cancelled_take_passes_its_wakeup_on() {
     let queue = builder().size_min(4).build();
     let (first_wakes, second_wakes) = (Arc::default(), Arc::default());
     let (mut first, mut second) = (queue.take_async(), queue.take_async());
@@ -49,7 +49,7 @@ fn a_wake_is_passed_on_by_a_waiter_that_does_not_use_it() {
 
 /// The same for permits.
 #[test]
-fn a_permit_is_passed_on_by_a_waiter_that_does_not_use_it() {
+fn cancelled_put_passes_its_wakeup_on() {
     let queue = builder().build();
     queue.try_put(1).unwrap();
     let (first_wakes, second_wakes) = (Arc::default(), Arc::default());
@@ -83,7 +83,7 @@ fn growth_wakes_producers() {
 }
 
 #[test]
-fn the_end_of_a_queue_ends_every_wait() {
+fn closing_ends_every_wait() {
     for end in [Queue::finish, Queue::close] {
         let queue = builder().build();
         queue.try_put(1).unwrap();
@@ -110,7 +110,7 @@ fn the_end_of_a_queue_ends_every_wait() {
 
 /// The items of a finished queue can be taken. Those of a closed one are gone.
 #[test]
-fn finishing_keeps_what_is_inside_and_closing_does_not() {
+fn finish_keeps_items_and_close_drops_them() {
     let queue = builder().build();
     queue.try_put(1).unwrap();
     queue.finish();
@@ -126,7 +126,7 @@ fn finishing_keeps_what_is_inside_and_closing_does_not() {
 }
 
 #[test]
-fn waiting_in_vain_says_so() {
+fn timed_out_wait_reports_its_timeout() {
     let queue = builder().build();
     assert_eq!(queue.take_for(Duration::from_millis(1)), Ok(None));
     queue.try_put(1).unwrap();
@@ -136,7 +136,7 @@ fn waiting_in_vain_says_so() {
 }
 
 #[test]
-fn a_listener_that_panics_ends_and_says_so() {
+fn listener_reports_its_panic() {
     let queue = builder().size_min(4).build();
     let listener = queue.listen(|item| assert_ne!(item, 2, "told to")).unwrap();
     (1..4).for_each(|item| queue.put(item).unwrap());
@@ -146,21 +146,23 @@ fn a_listener_that_panics_ends_and_says_so() {
 
 /// A listener that waits for an item is stopped. It takes no later item.
 #[test]
-fn a_listener_that_is_stopped_takes_no_more() {
+fn stopped_listener_takes_no_more_items() {
     let queue = builder().build();
-    let (told, heard) = std::sync::mpsc::channel();
-    let listener = queue.listen(move |item| told.send(item).unwrap()).unwrap();
+    let (sender, received) = std::sync::mpsc::channel();
+    let listener = queue
+        .listen(move |item| sender.send(item).unwrap())
+        .unwrap();
     queue.put(1).unwrap();
-    assert_eq!(heard.recv(), Ok(1));
+    assert_eq!(received.recv(), Ok(1));
     assert_eq!(listener.stop(), Ended::Stopped);
     queue.put(2).unwrap();
-    assert!(heard.recv().is_err());
+    assert!(received.recv().is_err());
     assert_eq!(queue.try_take(), Ok(Some(2)));
     assert!(poll_once(&mut queue.take_async()).is_pending());
 }
 
 #[test]
-fn cancelled_waits_leave_nothing_behind() {
+fn cancelled_waits_are_unregistered() {
     let queue = builder().build();
     let (mut one, mut batch) = (queue.take_async(), queue.batch_async());
     assert!(poll_once(&mut one).is_pending() && poll_once(&mut batch).is_pending());

@@ -1,4 +1,4 @@
-//! A log, read by a table from its beginning and by others from what was compacted on the way.
+//! A log with several readers: one from its beginning, and one from each snapshot.
 
 use super::{at, bundle, change, create, entry, owned};
 use deedbook::ids::{BundleId, Position};
@@ -20,11 +20,10 @@ pub(crate) fn changes(expected: u64, next: Option<Record>) -> Body {
     Body::Changes(vec![change(&lower(), expected, next)])
 }
 
-/// The table of a newcomer that starts from the compacted output of another: written as a snapshot,
-/// in many small blocks, and read back.
+/// The table of a new reader: this one, written as a snapshot in many small blocks and read back.
 pub(crate) fn compacted(table: &Table) -> Table {
     let (sender, written) = mpsc::channel();
-    let sink = Box::new(Blocks(sender));
+    let sink = Box::new(ChannelSink(sender));
     let mut writer = Writer::begin(sink, table.next(), table.facts(), 100).unwrap();
     for (bundle, row) in table.rows() {
         writer.write_row(bundle, row).unwrap();
@@ -32,18 +31,18 @@ pub(crate) fn compacted(table: &Table) -> Table {
     writer.write_offers(table.offers()).unwrap();
     writer.seal().unwrap().commit().unwrap();
     let blocks: Vec<Vec<u8>> = written.iter().collect();
-    let source = Box::new(Written {
+    let source = Box::new(VecSource {
         horizon: table.next(),
         blocks: blocks.into_iter(),
     });
     Table::load(Snapshot::open(source).unwrap()).unwrap()
 }
 
-/// Blocks on their way out.
+/// Collects the blocks of a snapshot.
 #[derive(Debug)]
-struct Blocks(mpsc::Sender<Vec<u8>>);
+struct ChannelSink(mpsc::Sender<Vec<u8>>);
 
-impl SnapshotSink for Blocks {
+impl SnapshotSink for ChannelSink {
     fn write_block(&mut self, block: &[u8]) -> Result<(), SnapshotError> {
         self.0.send(block.to_vec()).unwrap();
         Ok(())
@@ -54,14 +53,14 @@ impl SnapshotSink for Blocks {
     }
 }
 
-/// Blocks on their way back.
+/// Returns the collected blocks.
 #[derive(Debug)]
-struct Written {
+struct VecSource {
     horizon: Position,
     blocks: std::vec::IntoIter<Vec<u8>>,
 }
 
-impl SnapshotSource for Written {
+impl SnapshotSource for VecSource {
     fn horizon(&self) -> Position {
         self.horizon
     }
@@ -74,7 +73,7 @@ impl SnapshotSource for Written {
 #[derive(Default)]
 pub(crate) struct Book {
     pub(crate) table: Table,
-    newcomers: Vec<Table>,
+    snapshot_readers: Vec<Table>,
 }
 
 impl Book {
@@ -83,21 +82,21 @@ impl Book {
     pub(crate) fn with_owner() -> Self {
         let mut book = Self::default();
         book.write("a5", None, create("t/n", &[MIDDLE], 0)); // 1
-        book.becomes("a5", super::assigning("a")); // 2
-        book.becomes("a5", owned("a5")); // 3
+        book.set_record("a5", super::assigning("a")); // 2
+        book.set_record("a5", owned("a5")); // 3
         book
     }
 
-    /// Compacts; from here on one more reader follows, from the compacted output.
+    /// Compacts, and adds a reader that starts from the snapshot.
     pub(crate) fn compact(&mut self) {
-        self.newcomers.push(compacted(&self.table));
+        self.snapshot_readers.push(compacted(&self.table));
     }
 
     /// Writes an entry. All readers must agree about it.
-    pub(crate) fn judge(&mut self, entry: &Entry) -> Result<(), Rejection> {
+    pub(crate) fn try_write(&mut self, entry: &Entry) -> Result<(), Rejection> {
         let position = self.table.next();
         let applied = self.table.apply(position, entry).unwrap().unwrap();
-        for newcomer in &mut self.newcomers {
+        for newcomer in &mut self.snapshot_readers {
             let too = newcomer.apply(position, entry).unwrap().unwrap();
             assert_eq!(
                 too, applied,
@@ -110,11 +109,11 @@ impl Book {
 
     /// Writes an entry that must be accepted.
     pub(crate) fn write(&mut self, author: &str, epoch: Option<u64>, body: Body) {
-        self.judge(&entry(author, epoch, body)).unwrap();
+        self.try_write(&entry(author, epoch, body)).unwrap();
     }
 
     /// Changes the lower half, which must be accepted.
-    pub(crate) fn becomes(&mut self, author: &str, next: Record) {
+    pub(crate) fn set_record(&mut self, author: &str, next: Record) {
         let version = self.version();
         self.write(author, None, changes(version, Some(next)));
     }
@@ -127,10 +126,15 @@ impl Book {
         self.row().version.get()
     }
 
-    /// Writes an entry that must change no row, and gives the reason.
-    pub(crate) fn refused(&mut self, author: &str, epoch: Option<u64>, body: Body) -> Rejection {
+    /// Writes an entry that must be rejected, and returns the reason.
+    pub(crate) fn expect_rejection(
+        &mut self,
+        author: &str,
+        epoch: Option<u64>,
+        body: Body,
+    ) -> Rejection {
         let before = self.table.clone();
-        let rejection = self.judge(&entry(author, epoch, body)).unwrap_err();
+        let rejection = self.try_write(&entry(author, epoch, body)).unwrap_err();
         assert_eq!(
             before.difference(&self.table),
             [],
@@ -139,8 +143,8 @@ impl Book {
         rejection
     }
 
-    /// Writes entries until the next position is the one asked for.
-    pub(crate) fn pass_until(&mut self, position: u64) {
+    /// Writes filler entries until `position` is next.
+    pub(crate) fn skip_to(&mut self, position: u64) {
         while self.table.next() < at(position) {
             self.write("a5", Some(1), Body::LeaderStarted);
         }

@@ -1,5 +1,5 @@
-//! One broker without a cluster around it: the test is its log, and its registry and its hooks
-//! answer at once. No time passes.
+//! One broker without a cluster: the test acts as its log, and its registry and hooks answer
+//! immediately. No time passes.
 #![allow(dead_code, reason = "not every test uses every one")]
 
 use deedbook::clock::Tick;
@@ -20,17 +20,17 @@ const NOW: Tick = Tick::ZERO;
 /// The broker `a`, which is ready.
 pub(crate) struct ByHand {
     pub(crate) protocol: Protocol,
-    /// What it was answered so far.
+    /// The answers that it has given so far.
     pub(crate) answers: Vec<(Ticket, Answer)>,
     members: Members,
-    /// Where the next record of a member would stand.
+    /// The position of the next membership record.
     next: Position,
     /// Whether the record of its session is part of the initial replay.
     replays_own_record: bool,
 }
 
 impl ByHand {
-    /// With other members beside it.
+    /// A broker in a cluster with these other members.
     pub(crate) fn new(placement: Box<dyn Placement>, others: &[&str]) -> Self {
         Self::start(placement, others, false)
     }
@@ -55,13 +55,13 @@ impl ByHand {
             own.join(&BrokerId::new(*name).unwrap());
         }
         let next = own.protocol.table().next();
-        own.carry_out(first);
+        own.run_effects(first);
         own.step(Input::Tail(TailItem::CaughtUp { next }));
         assert!(own.protocol.is_ready(NOW));
         own
     }
 
-    /// Asks it, and gives back what it wants to have appended.
+    /// Sends a request, and returns the entries that the broker appends.
     pub(crate) fn ask(&mut self, ticket: u64, request: Request) -> Vec<Arc<Entry>> {
         self.step(Input::Ask {
             ticket: Ticket(ticket),
@@ -70,7 +70,7 @@ impl ByHand {
         })
     }
 
-    /// Lets it read entries, and whatever it appends on reading them.
+    /// Delivers entries, and then those that the broker appends in response.
     pub(crate) fn read(&mut self, entries: Vec<Arc<Entry>>) {
         let mut unread = VecDeque::from(entries);
         while let Some(entry) = unread.pop_front() {
@@ -78,7 +78,7 @@ impl ByHand {
         }
     }
 
-    /// Lets it read one entry, and gives back what it wants to have appended.
+    /// Delivers one entry, and returns the entries that the broker appends.
     pub(crate) fn read_one(&mut self, entry: Arc<Entry>) -> Vec<Arc<Entry>> {
         self.step(Input::Tail(TailItem::Payload {
             position: self.protocol.table().next(),
@@ -86,23 +86,23 @@ impl ByHand {
         }))
     }
 
-    /// Lets it read on from a snapshot.
+    /// Delivers the table of a snapshot.
     pub(crate) fn jump(&mut self, table: Table) {
         self.step(Input::Jumped(Box::new(table)));
     }
 
-    /// Tells it what became of an append.
+    /// Delivers the result of an append.
     pub(crate) fn appended(&mut self, entry: &Entry, result: AppendResult) {
         let id = entry.id();
         self.step(Input::Appended { id, result });
     }
 
-    /// Lets another broker join, of which this one hears nothing.
+    /// Adds a member without notifying the broker.
     pub(crate) fn joins_unseen(&mut self, name: &str) {
         self.join(&BrokerId::new(name).unwrap());
     }
 
-    /// Ends its session; it begins another one.
+    /// Ends the broker's session, so that it begins another.
     pub(crate) fn lose_session(&mut self) -> Vec<Arc<Entry>> {
         let session = self.protocol.session().unwrap().session;
         self.write(&Member::Left { session });
@@ -115,10 +115,10 @@ impl ByHand {
 
     fn step(&mut self, input: Input) -> Vec<Arc<Entry>> {
         let effects = self.protocol.step(NOW, input);
-        self.carry_out(effects)
+        self.run_effects(effects)
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) -> Vec<Arc<Entry>> {
+    fn run_effects(&mut self, effects: Vec<Effect>) -> Vec<Arc<Entry>> {
         let mut effects = VecDeque::from(effects);
         let mut entries = Vec::new();
         while let Some(effect) = effects.pop_front() {

@@ -1,4 +1,4 @@
-//! Invariant I4, looked at change by change.
+//! Checks invariant I4 for each change.
 
 use deedbook::ids::{BundleId, Fence, Holder};
 use deedbook::table::RowChange;
@@ -6,7 +6,7 @@ use deedbook::table::RowChange;
 /// Invariant I4: each earlier holder of a key got a lower fence.
 #[derive(Default)]
 pub(crate) struct Fences {
-    given: Vec<(BundleId, Holder, Fence)>,
+    issued: Vec<(BundleId, Holder, Fence)>,
 }
 
 impl Fences {
@@ -16,7 +16,7 @@ impl Fences {
             let Some(holder) = row.record.holder() else {
                 continue;
             };
-            for (bundle, former, fence) in &self.given {
+            for (bundle, former, fence) in &self.issued {
                 let same = former == holder && *fence == row.fence;
                 if bundle.overlaps(&change.bundle) && !same {
                     assert!(
@@ -26,7 +26,7 @@ impl Fences {
                     );
                 }
             }
-            self.given
+            self.issued
                 .push((change.bundle.clone(), holder.clone(), row.fence));
         }
     }

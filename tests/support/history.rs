@@ -1,7 +1,7 @@
-//! Random histories: each step looks at where the model stands and writes an entry that is mostly
-//! valid there, so that deep states are reached; about three in ten are spoiled on purpose.
+//! Random histories. Each step writes an entry that is usually valid in the model's current state,
+//! so that deep states are reached. About three in ten are made invalid on purpose.
 
-use super::model::{Bundle, Life, Model, Why};
+use super::model::{Bundle, Model, NamespacePhase, Reason};
 use super::{at, broker, cuts, namespace};
 use deedbook::ids::{BundleId, Cuts, Epoch, Holder, KeyRange, SessionToken};
 use deedbook::state::{Body, Change, Entry, Record, State};
@@ -14,14 +14,14 @@ pub(crate) const BROKERS: [&str; 3] = ["a", "b", "c"];
 pub(crate) const NAMESPACES: [&str; 2] = ["t/m", "t/n"];
 const BUNDLES_MAX: usize = 12;
 
-/// Random numbers for one step; what they mean depends on where the history stands.
+/// Random numbers for one step. Their meaning depends on the model's state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Step {
     pub(super) pick: usize,
-    pub(super) act: usize,
+    pub(super) action: usize,
     pub(super) detail: usize,
     /// Out of 100.
-    pub(super) spoil: u8,
+    pub(super) corruption_roll: u8,
     /// How many positions are left out before the entry.
     pub(crate) gap: u64,
 }
@@ -33,16 +33,16 @@ pub(crate) fn steps(count: Range<usize>) -> impl Strategy<Value = Vec<Step>> {
 pub(crate) fn step() -> impl Strategy<Value = Step> {
     let number = || 0..1_usize << 20;
     let step = (number(), number(), number(), 0..100_u8, 0..3_u64);
-    step.prop_map(|(pick, act, detail, spoil, gap)| Step {
+    step.prop_map(|(pick, action, detail, corruption_roll, gap)| Step {
         pick,
-        act,
+        action,
         detail,
-        spoil,
+        corruption_roll,
         gap,
     })
 }
 
-/// Where a history stands: the model of what was written, and what is true outside of the log.
+/// The state of a history: the model of the log, and the real sessions and epoch.
 #[derive(Clone, Debug)]
 pub(crate) struct World {
     pub(crate) model: Model,
@@ -52,15 +52,15 @@ pub(crate) struct World {
     pub(super) written: Vec<Entry>,
 }
 
-/// An entry, where it stands, and what the model said.
+/// An entry, its position, and the model's verdict.
 #[derive(Clone, Debug)]
 pub(crate) struct Written {
     pub(crate) position: u64,
     pub(crate) entry: Entry,
-    pub(crate) verdict: Result<(), Why>,
+    pub(crate) verdict: Result<(), Reason>,
 }
 
-/// Something that may be done to a bundle.
+/// A possible change of a bundle.
 #[derive(Clone, Debug)]
 struct Draft {
     author: Holder,
@@ -81,28 +81,28 @@ impl Default for World {
 }
 
 impl World {
-    /// A history that begins behind a position.
-    pub(crate) fn behind(position: u64) -> Self {
+    /// A history that begins after a position.
+    pub(crate) fn starting_after(position: u64) -> Self {
         Self {
             position,
             ..Self::default()
         }
     }
 
-    /// Leaves out what stands before a position: something else was written there.
-    pub(crate) fn pass(&mut self, next: u64) {
+    /// Skips the positions before `next`, which other records have taken.
+    pub(crate) fn skip_to(&mut self, next: u64) {
         self.position = self.position.max(next - 1);
     }
 
-    /// All of a history.
+    /// Generates a whole history.
     pub(crate) fn history(steps: &[Step]) -> Vec<Written> {
         let mut world = Self::default();
         steps.iter().map(|step| world.write(step)).collect()
     }
 
-    /// Takes a step: writes an entry, and has the model judge it.
+    /// Writes the entry for a step, and applies it to the model.
     pub(crate) fn write(&mut self, step: &Step) -> Written {
-        self.happen(step);
+        self.change_membership(step);
         let (author, forced, body) = self.draft(step);
         let mut entry = Entry {
             author,
@@ -110,8 +110,8 @@ impl World {
             epoch: forced.then(|| Epoch::new(self.epoch)),
             body,
         };
-        if step.spoil < 30 {
-            self.spoil(step, &mut entry);
+        if step.corruption_roll < 30 {
+            self.corrupt(step, &mut entry);
         }
         self.position += 1 + step.gap;
         entry.counter = self.position;
@@ -125,68 +125,70 @@ impl World {
     }
 
     /// A broker comes back, or another leader is elected.
-    fn happen(&mut self, step: &Step) {
-        match step.act % 20 {
+    fn change_membership(&mut self, step: &Step) {
+        match step.action % 20 {
             0 => *self.sessions.entry(BROKERS[step.pick % 3]).or_default() += 4,
             1 => self.epoch += 2,
             _ => {}
         }
     }
 
-    pub(super) fn now(&self, name: &str) -> Holder {
+    pub(super) fn current_session(&self, name: &str) -> Holder {
         Holder::new(broker(name), SessionToken::new(self.sessions[name]))
     }
 
-    fn anyone(&self, step: &Step) -> Holder {
-        self.now(BROKERS[step.detail / 7 % 3])
+    fn random_holder(&self, step: &Step) -> Holder {
+        self.current_session(BROKERS[step.detail / 7 % 3])
     }
 
-    /// Something valid to write.
+    /// A valid entry.
     fn draft(&self, step: &Step) -> (Holder, bool, Body) {
         let name = NAMESPACES[step.pick % 2];
-        let author = self.anyone(step);
-        let Some(life) = self.model.namespaces.get(name) else {
+        let author = self.random_holder(step);
+        let Some(phase) = self.model.namespaces.get(name) else {
             return (author, false, self.create(step, name));
         };
-        let mut mine: Vec<(&BundleId, &Bundle)> = self
+        let mut own_drafts: Vec<(&BundleId, &Bundle)> = self
             .model
             .bundles
             .iter()
             .filter(|(id, _)| id.namespace().as_str() == name)
             .collect();
         let namespace = namespace(name);
-        let rare = step.act / 20 % 25;
-        match life {
-            Life::Live if rare == 0 => {
+        let rare = step.action / 20 % 25;
+        match phase {
+            NamespacePhase::Live if rare == 0 => {
                 let applied = at(self.position);
                 return (author, false, Body::DeleteNamespace { namespace, applied });
             }
-            Life::Live if rare == 1 => return (author, true, Body::LeaderStarted),
-            Life::Live if rare == 2 && step.detail.is_multiple_of(2) => {
+            NamespacePhase::Live if rare == 1 => return (author, true, Body::LeaderStarted),
+            NamespacePhase::Live if rare == 2 && step.detail.is_multiple_of(2) => {
                 return (author, true, Body::RaiseRules { version: 2 });
             }
-            Life::Live => {}
-            Life::Ending => mine.retain(|(_, b)| !matches!(b.state, State::Free | State::Deleted)),
+            NamespacePhase::Live => {}
+            NamespacePhase::Ending => {
+                own_drafts.retain(|(_, b)| !matches!(b.state, State::Free | State::Deleted))
+            }
         }
-        if mine.is_empty() {
+        if own_drafts.is_empty() {
             return (author, true, Body::EndNamespace { namespace });
         }
-        let (id, bundle) = mine[step.pick / 2 % mine.len()];
-        // Before the rules are raised it is rejected.
+        let (id, bundle) = own_drafts[step.pick / 2 % own_drafts.len()];
+        // It is rejected under protocol version 1.
         if step
             .detail
-            .is_multiple_of(if self.model.is_raised { 3 } else { 17 })
+            .is_multiple_of(if self.model.is_version_2 { 3 } else { 17 })
             && let Some((author, changes)) = self.draft_of_version_2(step, id, bundle)
         {
             return (author, false, Body::Changes(changes));
         }
-        let drafts = self.drafts(step, id, bundle, *life);
-        let draft = &drafts[step.act / 20 % drafts.len()];
+        let drafts = self.drafts(step, id, bundle, *phase);
+        let draft = &drafts[step.action / 20 % drafts.len()];
         let mut changes = vec![to_change(id, bundle, draft)];
         if step.detail.is_multiple_of(4) {
-            // More in the same entry, as far as the same author may.
-            for (id, bundle) in mine.iter().filter(|(other, _)| *other != id) {
-                let drafts = self.drafts(step, id, bundle, *life);
+            // Adds more changes to the entry, if the same author may make them.
+            for (id, bundle) in own_drafts.iter().filter(|(other, _)| *other != id) {
+                let drafts = self.drafts(step, id, bundle, *phase);
                 let fits = |d: &&Draft| d.author == draft.author && d.forced == draft.forced;
                 if let (Some(more), true) = (drafts.iter().find(fits), changes.len() < 3) {
                     changes.push(to_change(id, bundle, more));
@@ -196,7 +198,7 @@ impl World {
         (draft.author.clone(), draft.forced, Body::Changes(changes))
     }
 
-    /// An offer, its withdrawal, a split that is given up, or one of the two entries of a merge.
+    /// An offer, its withdrawal, a cancelled split, or one of the two entries of a merge.
     fn draft_of_version_2(
         &self,
         step: &Step,
@@ -210,14 +212,14 @@ impl World {
                 && other.range().lower() == id.range().upper()
                 && row.state != State::Deleted
         });
-        let (author, next, right) = match step.act / 20 % 4 {
+        let (author, next, right) = match step.action / 20 % 4 {
             0 => (
-                self.anyone(step),
-                super::assigning(BROKERS[step.act % 3]),
+                self.random_holder(step),
+                super::assigning(BROKERS[step.action % 3]),
                 None,
             ),
             1 => (owner.clone(), Record::Owned { owner }, None),
-            2 => (self.anyone(step), super::assigning(name), right),
+            2 => (self.random_holder(step), super::assigning(name), right),
             _ => (owner, Record::Deleted, right),
         };
         let parts = [(id, bundle)].into_iter().chain(right);
@@ -235,10 +237,16 @@ impl World {
         }
     }
 
-    /// Everything that may be done to a bundle; never empty, but not always valid then.
-    fn drafts(&self, step: &Step, id: &BundleId, bundle: &Bundle, life: Life) -> Vec<Draft> {
+    /// The possible changes of a bundle. Never empty, so it may hold only an invalid one.
+    fn drafts(
+        &self,
+        step: &Step,
+        id: &BundleId,
+        bundle: &Bundle,
+        phase: NamespacePhase,
+    ) -> Vec<Draft> {
         let mut drafts = Vec::new();
-        let anyone = self.anyone(step);
+        let random_holder = self.random_holder(step);
         let mut add = |author: &Holder, forced, next| {
             drafts.push(Draft {
                 author: author.clone(),
@@ -250,7 +258,7 @@ impl World {
             .holder
             .as_ref()
             .map(|(name, session)| Holder::new(broker(name), SessionToken::new(*session)));
-        let to = bundle.to.as_deref().map(|to| self.now(to));
+        let to = bundle.to.as_deref().map(|to| self.current_session(to));
         let others = || {
             BROKERS
                 .into_iter()
@@ -258,7 +266,7 @@ impl World {
         };
         match (bundle.state, &holder, &to) {
             (State::Free, _, _) => {
-                others().for_each(|name| add(&anyone, false, Some(super::assigning(name))));
+                others().for_each(|name| add(&random_holder, false, Some(super::assigning(name))));
             }
             (State::Assigning, _, Some(to)) => {
                 for _ in 0..4 {
@@ -269,11 +277,11 @@ impl World {
             }
             (State::Owned, Some(held), _) => {
                 let split = cuts_for(step, id.range()).filter(|_| self.has_room(id));
-                for cuts in split.into_iter().filter(|_| life == Life::Live) {
+                for cuts in split.into_iter().filter(|_| phase == NamespacePhase::Live) {
                     for _ in 0..3 {
                         let source = Some(held.clone());
                         add(
-                            &anyone,
+                            &random_holder,
                             false,
                             Some(Record::Splitting {
                                 source,
@@ -283,50 +291,54 @@ impl World {
                     }
                 }
                 for name in others().filter(|name| *name != held.broker.as_str()) {
-                    add(&anyone, false, Some(release(held, Some(name))));
+                    add(&random_holder, false, Some(release(held, Some(name))));
                 }
-                add(&anyone, false, Some(release(held, None)));
+                add(&random_holder, false, Some(release(held, None)));
             }
             (State::Releasing, Some(held), to) => {
-                let next = to.as_ref().filter(|_| life == Life::Live);
+                let next = to.as_ref().filter(|_| phase == NamespacePhase::Live);
                 let next = next.map_or(Record::Free, |to| super::assigning(to.broker.as_str()));
                 (0..3).for_each(|_| add(held, false, Some(next.clone())));
             }
             (State::Splitting, Some(held), _) => {
                 (0..3).for_each(|_| add(held, false, Some(Record::Deleted)));
             }
-            (State::Deleted, ..) => add(&anyone, true, None),
+            (State::Deleted, ..) => add(&random_holder, true, None),
             _ => {}
         }
-        self.force(step, bundle, &mut add);
-        self.take_over(bundle, &mut add);
-        if life == Life::Ending {
-            drafts.retain(|draft| may_end(bundle, draft));
+        self.leader_drafts(step, bundle, &mut add);
+        self.successor_drafts(bundle, &mut add);
+        if phase == NamespacePhase::Ending {
+            drafts.retain(|draft| is_allowed_during_deletion(bundle, draft));
         }
         drafts
     }
 
     /// What a newer session of the holder's broker may do to a bundle.
-    fn take_over(&self, bundle: &Bundle, add: &mut impl FnMut(&Holder, bool, Option<Record>)) {
+    fn successor_drafts(
+        &self,
+        bundle: &Bundle,
+        add: &mut impl FnMut(&Holder, bool, Option<Record>),
+    ) {
         let Some((name, session)) = &bundle.holder else {
             return;
         };
-        let now = self.now(name);
+        let now = self.current_session(name);
         if now.session.get() != *session {
             let mut next = bundle.clone();
-            next.holder = Some(super::model::plain(&now));
+            next.holder = Some(super::model::holder_pair(&now));
             (0..3).for_each(|_| add(&now, false, Some(to_record(&next))));
         }
     }
 
     /// What the leader may do to a bundle.
-    fn force(
+    fn leader_drafts(
         &self,
         step: &Step,
         bundle: &Bundle,
         add: &mut impl FnMut(&Holder, bool, Option<Record>),
     ) {
-        let leader = self.anyone(step);
+        let leader = self.random_holder(step);
         let name = BROKERS[step.detail / 3 % 3];
         match bundle.state {
             State::Assigning | State::Owned | State::Releasing => {
@@ -337,7 +349,7 @@ impl World {
             }
             State::Splitting => {
                 let mut next = bundle.clone();
-                next.holder = Some(super::model::plain(&self.now(name)));
+                next.holder = Some(super::model::holder_pair(&self.current_session(name)));
                 if next.holder == bundle.holder {
                     next.holder = None;
                 }
@@ -348,17 +360,17 @@ impl World {
     }
 
     fn has_room(&self, id: &BundleId) -> bool {
-        let mine = self
+        let own_drafts = self
             .model
             .bundles
             .keys()
             .filter(|other| other.namespace() == id.namespace());
-        mine.count() < BUNDLES_MAX
+        own_drafts.count() < BUNDLES_MAX
     }
 }
 
-/// Whether it still may be done in a namespace that is being deleted.
-fn may_end(bundle: &Bundle, draft: &Draft) -> bool {
+/// Whether the change is allowed in a namespace that is being deleted.
+fn is_allowed_during_deletion(bundle: &Bundle, draft: &Draft) -> bool {
     match &draft.next {
         Some(Record::Assigning { .. }) => false,
         Some(Record::Releasing { destination, .. }) => {
@@ -396,7 +408,7 @@ fn to_change(id: &BundleId, bundle: &Bundle, draft: &Draft) -> Change {
     }
 }
 
-/// The record of a plain bundle.
+/// The record for a bundle of the model.
 pub(crate) fn to_record(bundle: &Bundle) -> Record {
     let holder = bundle.holder.as_ref();
     let source =

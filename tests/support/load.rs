@@ -47,8 +47,8 @@ pub(crate) fn bundle_load(short_term: Traffic) -> Option<BundleLoad> {
     })
 }
 
-/// Brokers with a cpu usage in percent and no bundles: what is wanted cannot be had, but whether it
-/// is tried shows in the verdicts.
+/// Brokers with a CPU usage in percent and no bundles. Nothing can move, but the verdicts show
+/// whether the strategy tries.
 pub(crate) fn cluster(usages: &[(&str, f64)]) -> ClusterLoad {
     let mut load = ClusterLoad::default();
     for &(name, percent) in usages {
@@ -94,7 +94,7 @@ pub(crate) fn stopped(plan: &Plan, name: &str) -> Option<Stopped> {
     plan.brokers[&broker(name)].stopped.clone()
 }
 
-/// Carries a plan out; loads follow the bundles, in each broker's own capacity.
+/// Applies a plan. The load moves with the bundles, scaled to each broker's capacity.
 pub(crate) fn carry_out(load: &mut ClusterLoad, plan: &Plan, follows: Measure) {
     for planned in &plan.moves {
         let from = load.brokers.get_mut(&planned.from).unwrap();
@@ -108,8 +108,8 @@ pub(crate) fn carry_out(load: &mut ClusterLoad, plan: &Plan, follows: Measure) {
     settle(load, follows);
 }
 
-/// Makes every broker report what its bundles bear: 1000 messages a second, or 1 MB, are a unit of
-/// cpu, 1 MB is one of bandwidth.
+/// Recomputes every broker's usage from its bundles: 1,000 messages a second, or 1 MB, are a unit
+/// of CPU, and 1 MB is a unit of bandwidth.
 pub(crate) fn settle(load: &mut ClusterLoad, follows: Measure) {
     let cpu = |traffic: &Traffic| match follows {
         Measure::Messages => traffic.messages() / 1000.0,
@@ -143,8 +143,7 @@ pub(crate) fn potential(load: &ClusterLoad) -> f64 {
     scores.map(|score| score.points * score.points).sum()
 }
 
-/// A cluster whose loads follow its bundles, once it is settled: capacities and bundles of random
-/// size.
+/// A cluster with random capacities and bundles, whose usage follows from its bundles.
 pub(crate) fn closed_cluster(brokers: Range<usize>) -> impl Strategy<Value = ClusterLoad> {
     let capacity = prop_oneof![Just(50.0), Just(100.0), Just(400.0)];
     let bundle = (0.0..8000.0f64, 0.0..8e6f64);

@@ -1,4 +1,4 @@
-//! Short ways to spell names, records and entries in tests.
+//! Short constructors for names, records and entries in tests.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -12,11 +12,11 @@ pub(crate) mod by_hand;
 pub(crate) mod fences;
 pub(crate) mod files;
 pub(crate) mod history;
+mod invalid_entries;
 pub(crate) mod load;
 pub(crate) mod made_up_load;
 pub(crate) mod model;
 pub(crate) mod shedding;
-mod spoil;
 pub(crate) mod weighted_moves;
 
 use deedbook::ids::{

@@ -1,4 +1,4 @@
-//! Clusters of equal brokers that shed, for tests of the strategies.
+//! Clusters of equal brokers, for tests of the shedding strategies.
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -12,8 +12,7 @@ use deedbook::planner::{
     Traffic,
 };
 
-/// Brokers `a`, `b`, `c` ... of 100 points, each with bundles of so many points, which are MB a
-/// second.
+/// Brokers `a`, `b`, `c` ... with a capacity of 100 MB a second, and bundles of these sizes.
 pub(crate) fn cluster(brokers: &[&[f64]]) -> ClusterLoad {
     let traffic = |points: f64| bytes(points * 1e6);
     with_traffic(
@@ -23,28 +22,28 @@ pub(crate) fn cluster(brokers: &[&[f64]]) -> ClusterLoad {
     )
 }
 
-/// Brokers `a`, `b`, `c` ... of 100 points, each with bundles of such traffic.
+/// Brokers `a`, `b`, `c` ... with a capacity of 100 MB a second, and bundles with this traffic.
 pub(crate) fn with_traffic(
     brokers: impl Iterator<Item = impl Iterator<Item = Traffic>>,
 ) -> ClusterLoad {
     let mut load = ClusterLoad::default();
     let mut next = 0;
     for (index, bundles) in brokers.enumerate() {
-        let mut of = BrokerLoad {
+        let mut report = BrokerLoad {
             cpu: Some(Resource::new(0.0, 100.0)),
             ..BrokerLoad::default()
         };
         for traffic in bundles {
-            of.bundles.insert(bundle(next), bundle_load(traffic));
+            report.bundles.insert(bundle(next), bundle_load(traffic));
             next += 1;
         }
-        load.brokers.insert(broker(&name(index)), of);
+        load.brokers.insert(broker(&name(index)), report);
     }
     settle(&mut load, Measure::Bytes);
     load
 }
 
-/// In the order of the index.
+/// Broker names that sort like their indexes.
 fn name(index: usize) -> String {
     let letter = ('a'..='z').nth(index);
     letter.map_or_else(|| format!("z{index:03}"), String::from)
@@ -55,12 +54,12 @@ pub(crate) fn plan(shedder: &mut impl Shedder, load: &ClusterLoad) -> Plan {
     shedder.plan(load, &Constraints::default())
 }
 
-/// What was found about a broker.
+/// The verdict on a broker.
 pub(crate) fn of<'p>(plan: &'p Plan, name: &str) -> &'p BrokerVerdict {
     &plan.brokers[&broker(name)]
 }
 
-/// By which rule a broker gives nothing, or that it gives.
+/// The rule that stops a broker from shedding, or that it sheds.
 pub(crate) fn rule(plan: &Plan, name: &str) -> &'static str {
     of(plan, name)
         .stopped
@@ -68,7 +67,7 @@ pub(crate) fn rule(plan: &Plan, name: &str) -> &'static str {
         .map_or("gives", |stopped| stopped.rule())
 }
 
-/// Goes on until nothing moves for ten rounds; what was moved.
+/// Runs rounds until nothing moves for ten of them, and returns the plans.
 pub(crate) fn until_quiet(shedder: &mut impl Shedder, load: &mut ClusterLoad) -> Vec<Plan> {
     let mut plans = Vec::new();
     let mut quiet = 0;
@@ -83,14 +82,14 @@ pub(crate) fn until_quiet(shedder: &mut impl Shedder, load: &mut ClusterLoad) ->
     plans
 }
 
-/// How many bundles leave a broker, whether or not it is said where to.
+/// How many bundles leave a broker, with or without a destination.
 pub(crate) fn leave(plan: &Plan, name: &str) -> usize {
     let moves = plan.moves.iter().map(|one| &one.from);
     let all = moves.chain(plan.unloads.iter().map(|one| &one.from));
     all.filter(|from| **from == broker(name)).count()
 }
 
-/// Who sheds.
+/// The brokers that shed.
 pub(crate) fn sources(plan: &Plan) -> Vec<String> {
     let moves = plan.moves.iter().map(|one| &one.from);
     let all = moves.chain(plan.unloads.iter().map(|one| &one.from));
@@ -100,7 +99,7 @@ pub(crate) fn sources(plan: &Plan) -> Vec<String> {
     sources
 }
 
-/// Carries a plan out, and what it unloads goes to one broker.
+/// Applies a plan, and gives everything that it unloads to one broker.
 pub(crate) fn carry_out_to(load: &mut ClusterLoad, plan: &Plan, name: &str) {
     let moves = plan.unloads.iter().map(|one| Move {
         bundle: one.bundle.clone(),

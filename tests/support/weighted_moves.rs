@@ -1,15 +1,15 @@
-//! Weighted moves, the rebalancing that Google's Slicer is known for, to compare with.
+//! Weighted moves, the rebalancing algorithm of Google's Slicer, as a baseline.
 //!
-//! From the most loaded broker to the least loaded one goes the bundle that lowers the imbalance
-//! the most for the load that it moves; again and again, until nothing lowers it. Written from the
-//! description in "Slicer: Auto-Sharding for Datacenter Applications" (OSDI 2016), without its
-//! merging and splitting of slices.
+//! It repeatedly moves a bundle from the most loaded broker to the least loaded one, until no move
+//! lowers the imbalance. It picks the bundle with the best ratio of improvement to moved load.
+//! Written from the description in "Slicer: Auto-Sharding for Datacenter Applications" (OSDI 2016),
+//! without its merging and splitting of slices.
 
 use deedbook::ids::{BrokerId, BundleId};
 use deedbook::planner::{BundleLoad, ClusterLoad};
 use std::collections::BTreeMap;
 
-/// What it has come to after one more move.
+/// The state after a move.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stage {
     /// The share of the cluster's messages that moved so far.
@@ -18,8 +18,8 @@ pub(crate) struct Stage {
     pub(crate) hottest: f64,
 }
 
-/// Moves until nothing lowers the imbalance; what it has come to before and after each move.
-/// Brokers have one resource, which follows messages.
+/// Moves until nothing lowers the imbalance, and returns the state at the start and after each
+/// move. Brokers have one resource, which is proportional to messages.
 pub(crate) fn rebalance(load: &ClusterLoad) -> Vec<Stage> {
     let mut brokers = brokers(load);
     let all: f64 = brokers
@@ -56,9 +56,9 @@ struct Broker<'a> {
 }
 
 impl Broker<'_> {
-    /// Its load with so much more, in percent.
-    fn score(&self, more: f64) -> f64 {
-        (self.bundles.values().sum::<f64>() + more) / self.capacity * 100.0
+    /// Its load with `extra` added, in percent.
+    fn score(&self, extra: f64) -> f64 {
+        (self.bundles.values().sum::<f64>() + extra) / self.capacity * 100.0
     }
 }
 

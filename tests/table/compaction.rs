@@ -14,12 +14,12 @@ fn children() -> [BundleId; 2] {
 }
 
 #[test]
-fn compaction_in_the_middle_of_an_assignment() {
+fn assignment_continues_after_compaction() {
     let mut book = Book::default();
     book.write("a5", None, create("t/n", &[MIDDLE], 0)); // 1
-    book.becomes("c5", assigning("b")); // 2
+    book.set_record("c5", assigning("b")); // 2
     book.compact();
-    book.becomes("b5", owned("b5")); // 3
+    book.set_record("b5", owned("b5")); // 3
     book.compact();
     assert_eq!(
         book.row(),
@@ -30,23 +30,23 @@ fn compaction_in_the_middle_of_an_assignment() {
 
 /// A new reader continues the changes in progress.
 #[test]
-fn compaction_in_the_middle_of_a_transfer() {
+fn transfer_continues_after_compaction() {
     let mut book = Book::with_owner();
-    book.becomes("c5", releasing("a5", Some("b"))); // 4
+    book.set_record("c5", releasing("a5", Some("b"))); // 4
     book.compact();
     assert_eq!(book.row(), &row(releasing("a5", Some("b")), 4, 2));
-    book.becomes("a5", assigning("b")); // 5
+    book.set_record("a5", assigning("b")); // 5
     book.compact();
-    book.becomes("b5", owned("b5")); // 6
+    book.set_record("b5", owned("b5")); // 6
     assert_eq!(book.row(), &row(owned("b5"), 6, 5));
 }
 
 #[test]
-fn compaction_in_the_middle_of_a_split() {
+fn split_continues_after_compaction() {
     let mut book = Book::with_owner();
-    book.becomes("c5", splitting(Some("a5"), &[QUARTER])); // 4
+    book.set_record("c5", splitting(Some("a5"), &[QUARTER])); // 4
     book.compact();
-    book.becomes("a5", Record::Deleted); // 5
+    book.set_record("a5", Record::Deleted); // 5
     book.compact();
     for child in children() {
         assert_eq!(book.table.get(&child), Some(&row(owned("a5"), 5, 5)));
@@ -63,9 +63,9 @@ fn compaction_in_the_middle_of_a_split() {
 fn split_parent() -> Book {
     let mut book = Book::with_owner();
     book.compact();
-    book.becomes("a5", splitting(Some("a5"), &[QUARTER])); // 4
+    book.set_record("a5", splitting(Some("a5"), &[QUARTER])); // 4
     book.compact();
-    book.becomes("a5", Record::Deleted); // 5
+    book.set_record("a5", Record::Deleted); // 5
     book.compact();
     book
 }
@@ -74,7 +74,7 @@ fn split_parent() -> Book {
 /// accepts any first record for an absent bundle. Here a bundle is created only with its namespace
 /// or by a split, so no command can bring the parent back, whichever version it names.
 #[test]
-fn a_delayed_command_does_not_revive_a_parent_that_is_gone() {
+fn delayed_command_does_not_revive_a_split_parent() {
     let mut book = split_parent();
     book.write("c5", Some(9), changes(5, None)); // 6: the parent is removed
     book.compact();
@@ -87,7 +87,7 @@ fn a_delayed_command_does_not_revive_a_parent_that_is_gone() {
     for next in revivals {
         for epoch in [None, Some(9)] {
             // The delayed command as it was written, and one for an absent bundle.
-            let late = book.refused("b5", epoch, changes(3, Some(next.clone())));
+            let late = book.expect_rejection("b5", epoch, changes(3, Some(next.clone())));
             let (expected, found) = (at(3), at(0));
             assert_eq!(
                 late,
@@ -97,7 +97,7 @@ fn a_delayed_command_does_not_revive_a_parent_that_is_gone() {
                     found
                 }
             );
-            let fresh = book.refused("b5", epoch, changes(0, Some(next.clone())));
+            let fresh = book.expect_rejection("b5", epoch, changes(0, Some(next.clone())));
             assert_eq!(
                 fresh,
                 Rejection::Overlaps {
@@ -108,17 +108,18 @@ fn a_delayed_command_does_not_revive_a_parent_that_is_gone() {
     }
     // The last step of a creation cannot do it either, nor the removal of an absent bundle.
     assert_eq!(
-        book.refused("b5", Some(9), changes(0, None)).name(),
+        book.expect_rejection("b5", Some(9), changes(0, None))
+            .name(),
         "invalid_transition"
     );
     book.table.check_whole().unwrap();
 }
 
-/// The transfer names a version that is gone, and a parent can only be removed after its split.
+/// The transfer names an outdated version, and a parent can only be removed after its split.
 #[test]
-fn a_transfer_that_comes_after_the_split_is_refused() {
+fn transfer_after_a_split_is_rejected() {
     let mut book = split_parent();
-    let late = book.refused("c5", None, changes(3, Some(releasing("a5", Some("b")))));
+    let late = book.expect_rejection("c5", None, changes(3, Some(releasing("a5", Some("b")))));
     assert_eq!(late.name(), "stale_version");
     // Not even an author that knows the last version of the parent can do it, nor the leader.
     for epoch in [None, Some(9)] {
@@ -128,7 +129,7 @@ fn a_transfer_that_comes_after_the_split_is_refused() {
             owned("b5"),
             free(),
         ] {
-            let known = book.refused("c5", epoch, changes(5, Some(next)));
+            let known = book.expect_rejection("c5", epoch, changes(5, Some(next)));
             assert_eq!(known.name(), "invalid_transition");
         }
     }
@@ -138,16 +139,16 @@ fn a_transfer_that_comes_after_the_split_is_refused() {
 /// equal ones are ignored. Here the version is a position, and a change names the version that its
 /// author saw.
 #[test]
-fn a_command_from_a_delayed_view_is_refused() {
+fn command_from_a_stale_view_is_rejected() {
     let mut book = Book::with_owner();
-    book.becomes("a5", releasing("a5", Some("b"))); // 4
-    book.becomes("a5", assigning("b")); // 5
-    book.pass_until(50);
-    book.becomes("b5", owned("b5")); // 50
+    book.set_record("a5", releasing("a5", Some("b"))); // 4
+    book.set_record("a5", assigning("b")); // 5
+    book.skip_to(50);
+    book.set_record("b5", owned("b5")); // 50
     let unload = || Some(releasing("b5", None));
     // An older version, the position before the current one, and one that never existed.
     for version in [0, 5, 45, 49, 51] {
-        let rejection = book.refused("c5", None, changes(version, unload()));
+        let rejection = book.expect_rejection("c5", None, changes(version, unload()));
         let (expected, found) = (at(version), at(50));
         assert_eq!(
             rejection,
@@ -157,7 +158,7 @@ fn a_command_from_a_delayed_view_is_refused() {
                 found
             }
         );
-        let forced = book.refused("c5", Some(9), changes(version, Some(assigning("c"))));
+        let forced = book.expect_rejection("c5", Some(9), changes(version, Some(assigning("c"))));
         assert_eq!(forced.name(), "stale_version", "force does not help");
     }
     book.write("c5", None, changes(50, unload()));
@@ -167,13 +168,13 @@ fn a_command_from_a_delayed_view_is_refused() {
 /// versions, even if the transition is not allowed. Here it loads the snapshot and compares it with
 /// its table. It gets each net change once, including removals, whatever happened in between.
 #[test]
-fn a_reader_that_fell_behind_takes_the_difference() {
+fn lagging_reader_gets_net_changes() {
     let mut book = Book::with_owner();
     let upper = bundle(MIDDLE, u32::MAX);
     let slow = book.table.clone();
-    book.becomes("c5", releasing("a5", Some("b"))); // 4
-    book.becomes("a5", assigning("b")); // 5
-    book.becomes("b5", owned("b5")); // 6
+    book.set_record("c5", releasing("a5", Some("b"))); // 4
+    book.set_record("a5", assigning("b")); // 5
+    book.set_record("b5", owned("b5")); // 6
     let assign = change(&upper, 1, Some(assigning("c")));
     book.write("c5", None, Body::Changes(vec![assign])); // 7
     let take = change(&upper, 7, Some(owned("c5")));
@@ -209,7 +210,7 @@ fn a_reader_that_fell_behind_takes_the_difference() {
 /// retry in the store put both under one version. Here exactly one of them is accepted, and the
 /// other ends as a conflict. Tables that differ in anything beside the version count as different.
 #[test]
-fn of_two_changes_of_one_version_one_stands() {
+fn only_one_change_of_a_version_is_accepted() {
     let transfer = || changes(3, Some(releasing("a5", Some("b"))));
     let split = || changes(3, Some(splitting(Some("a5"), &[QUARTER])));
     for (first, second, state) in [
@@ -219,7 +220,7 @@ fn of_two_changes_of_one_version_one_stands() {
         let mut book = Book::with_owner();
         book.compact();
         book.write("b5", None, first); // 4
-        let conflict = book.refused("c5", None, second);
+        let conflict = book.expect_rejection("c5", None, second);
         let (expected, found) = (at(3), at(4));
         assert_eq!(
             conflict,
@@ -235,7 +236,7 @@ fn of_two_changes_of_one_version_one_stands() {
 
 /// Two tables with different records under the same version are not equal.
 #[test]
-fn the_difference_compares_more_than_versions() {
+fn difference_compares_records_as_well_as_versions() {
     let ours = Book::with_owner().table;
     let rows = ours.rows().map(|(bundle, kept)| {
         let other = row(owned("b5"), 3, 2);
@@ -248,24 +249,24 @@ fn the_difference_compares_more_than_versions() {
             },
         )
     });
-    let theirs =
+    let other_table =
         deedbook::table::Table::from_snapshot(ours.next(), ours.facts().clone(), rows).unwrap();
-    let difference = ours.difference(&theirs);
+    let difference = ours.difference(&other_table);
     assert_eq!(difference.len(), 1);
     assert_eq!(difference[0].after, Some(row(owned("b5"), 3, 2)));
-    assert_ne!(ours.digest(), theirs.digest());
+    assert_ne!(ours.digest(), other_table.digest());
 }
 
 /// Of two competing assignments the first one is accepted. The second is rejected, which ends the
 /// wait of its author and names the accepted record. Compaction keeps the same one.
 #[test]
-fn the_loser_of_a_race_hears_of_it() {
+fn losing_assignment_is_rejected() {
     let mut book = Book::default();
     book.write("a5", None, create("t/n", &[MIDDLE], 0)); // 1
     book.compact();
     book.write("a5", None, changes(1, Some(assigning("b")))); // 2
     book.compact();
-    let at_once = book.refused("a5", None, changes(1, Some(assigning("c"))));
+    let at_once = book.expect_rejection("a5", None, changes(1, Some(assigning("c"))));
     assert_eq!(at_once.name(), "stale_version");
     assert_eq!(
         book.row(),
@@ -273,10 +274,10 @@ fn the_loser_of_a_race_hears_of_it() {
         "the first, not the last"
     );
     book.compact();
-    book.becomes("b5", owned("b5")); // 4
-    let later = book.refused("c5", None, changes(1, Some(assigning("c"))));
+    book.set_record("b5", owned("b5")); // 4
+    let later = book.expect_rejection("c5", None, changes(1, Some(assigning("c"))));
     assert_eq!(later.name(), "stale_version");
-    let knowing = book.refused("c5", None, changes(4, Some(assigning("c"))));
+    let knowing = book.expect_rejection("c5", None, changes(4, Some(assigning("c"))));
     assert_eq!(knowing.name(), "invalid_transition");
     assert_eq!(book.row(), &row(owned("b5"), 4, 2));
 }

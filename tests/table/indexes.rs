@@ -50,16 +50,16 @@ fn check_indexes(table: &Table) {
     }
     for name in BROKERS.map(broker) {
         let to = |_: &BundleId, row: &Row| row.record.destination() == Some(&name);
-        assert_eq!(destined(table, &name), scan(table, to));
+        assert_eq!(scan_destination(table, &name), scan(table, to));
     }
 }
 
-fn destined<'a>(table: &'a Table, broker: &BrokerId) -> Rows<'a> {
+fn scan_destination<'a>(table: &'a Table, broker: &BrokerId) -> Rows<'a> {
     sorted(table.destined_to(broker))
 }
 
 /// All keys where something may change, and their neighbours.
-fn edges(table: &Table) -> BTreeSet<u32> {
+fn boundary_keys(table: &Table) -> BTreeSet<u32> {
     let bounds = table.rows().flat_map(|(bundle, _)| {
         let range = bundle.range();
         [range.lower(), range.upper()]
@@ -73,7 +73,7 @@ fn check_keys(table: &Table) {
         let alive = scan(table, |bundle, row| {
             *bundle.namespace() == name && row.record.state() != State::Deleted
         });
-        for key in edges(table) {
+        for key in boundary_keys(table) {
             let holding: Rows<'_> = alive
                 .iter()
                 .copied()
@@ -121,7 +121,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn look_ups_find_what_a_scan_finds(steps in steps(1..120)) {
+    fn indexed_lookups_match_a_scan(steps in steps(1..120)) {
         let mut table = Table::default();
         let mut digests = Vec::new();
         for written in World::history(&steps) {

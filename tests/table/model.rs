@@ -5,7 +5,7 @@ use crate::support::at;
 use crate::support::book::compacted;
 use crate::support::fences::Fences;
 use crate::support::history::{Step, World, Written, steps};
-use crate::support::model::{Model, why};
+use crate::support::model::{Model, reason_of};
 use deedbook::state::{Rejection, Row, State};
 use deedbook::table::{RowChange, Table};
 use proptest::prelude::*;
@@ -41,17 +41,17 @@ proptest! {
             let written = world.write(&step);
             let outcome = apply(&mut table, &written);
             prop_assert_eq!(
-                outcome.as_ref().map(|_| ()).map_err(why), written.verdict, "{:?}", written.entry
+                outcome.as_ref().map(|_| ()).map_err(reason_of), written.verdict, "{:?}", written.entry
             );
-            prop_assert_eq!(&Model::of(&table), &world.model, "after {:?}", written);
-            prop_assert!(world.model.is_whole(), "I5 after {:?}", written);
+            prop_assert_eq!(&Model::from_table(&table), &world.model, "after {:?}", written);
+            prop_assert!(world.model.covers_key_space(), "I5 after {:?}", written);
             prop_assert_eq!(table.check_whole(), Ok(()));
             fences.check(outcome.as_deref().unwrap_or_default());
         }
     }
 
     #[test]
-    fn a_snapshot_and_its_tail_fold_to_the_whole_log(
+    fn snapshot_and_tail_fold_like_the_whole_log(
         steps in steps(1..120),
         places in prop::collection::vec(any::<Index>(), 1..4),
     ) {
@@ -75,14 +75,14 @@ proptest! {
             }
         }
         for reader in &readers {
-            prop_assert_eq!(Model::of(reader), Model::of(&whole));
+            prop_assert_eq!(Model::from_table(reader), Model::from_table(&whole));
         }
     }
 
     #[test]
-    fn of_conflicting_changes_the_first_valid_one_stands(
+    fn first_valid_of_conflicting_changes_wins(
         steps in steps(1..80),
-        rivals in steps(2..6),
+        competing in steps(2..6),
     ) {
         // Several authors write for the same position at once, from the same view of the table.
         let mut world = World::default();
@@ -92,9 +92,9 @@ proptest! {
         }
         let mut newcomer = compacted(&table);
         // Far away, so that no invented version is correct by chance.
-        let far = table.next().get() + 1000;
+        let far_position = table.next().get() + 1000;
         let mut changed = BTreeSet::new();
-        for (position, step) in (far..).zip(rivals) {
+        for (position, step) in (far_position..).zip(competing) {
             let rival = Written { position, ..world.clone().write(&step) };
             let outcome = apply(&mut table, &rival);
             prop_assert_eq!(&apply(&mut newcomer, &rival), &outcome);
@@ -107,19 +107,19 @@ proptest! {
     }
 }
 
-/// What occurred in a run.
+/// What the histories covered.
 #[derive(Debug, Default)]
-struct Met {
+struct Coverage {
     entries: usize,
     accepted: usize,
     transitions: BTreeMap<(State, State), usize>,
     rejections: BTreeMap<&'static str, usize>,
     narrowest: usize,
-    /// How often an offer stood after an entry: for a merge, and for a transfer.
+    /// How often an offer was open after an entry: for a merge, and for a transfer.
     offers: [usize; 2],
 }
 
-impl Met {
+impl Coverage {
     fn history(&mut self, steps: &[Step]) {
         let mut table = Table::default();
         for written in World::history(steps) {
@@ -145,40 +145,46 @@ impl Met {
 
 /// The histories above are only useful if they reach every transition and every rejection.
 #[test]
-fn the_histories_reach_every_transition_and_every_rejection() {
+fn generated_histories_cover_every_transition_and_rejection() {
     let mut runner = TestRunner::deterministic();
-    let mut met = Met::default();
+    let mut coverage = Coverage::default();
     for _ in 0..400 {
         let steps = steps(1..160).new_tree(&mut runner).unwrap().current();
-        met.history(&steps);
+        coverage.history(&steps);
     }
-    let share = met.accepted * 100 / met.entries;
-    println!("{share} % of {} entries accepted; {met:#?}", met.entries);
+    let share = coverage.accepted * 100 / coverage.entries;
+    println!(
+        "{share} % of {} entries accepted; {coverage:#?}",
+        coverage.entries
+    );
     assert!((50..=85).contains(&share), "{share} % accepted");
-    assert!(met.narrowest > 0, "no range of one key was reached");
+    assert!(coverage.narrowest > 0, "no range of one key was reached");
     let all = deedbook::state::rules::ORDINARY
         .iter()
         .chain(deedbook::state::rules::FORCED);
     for rule in all {
         assert!(
-            met.transitions.contains_key(&(rule.from, rule.to)),
+            coverage.transitions.contains_key(&(rule.from, rule.to)),
             "never met: {rule:?}"
         );
     }
-    assert!(!met.offers.contains(&0), "{:?}", met.offers);
-    // A split is given up; bundles are merged; the parent of a split is born again.
+    assert!(!coverage.offers.contains(&0), "{:?}", coverage.offers);
+    // A split is cancelled; bundles are merged; a merge recreates the parent of a split.
     use State::{Deleted, Owned, Splitting};
     for new in [(Splitting, Owned), (Owned, Deleted), (Deleted, Owned)] {
-        assert!(met.transitions.contains_key(&new), "never met: {new:?}");
+        assert!(
+            coverage.transitions.contains_key(&new),
+            "never met: {new:?}"
+        );
     }
     for name in REJECTIONS {
-        assert!(met.rejections.contains_key(name), "never met: {name}");
+        assert!(coverage.rejections.contains_key(name), "never met: {name}");
     }
     assert_eq!(
-        met.rejections.len(),
+        coverage.rejections.len(),
         REJECTIONS.len(),
         "{:?}",
-        met.rejections
+        coverage.rejections
     );
 }
 

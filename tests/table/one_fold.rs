@@ -184,7 +184,7 @@ proptest! {
         beside in prop::collection::vec((0..12_u8, 0..6_usize), 120),
     ) {
         let (log, epoch) = log();
-        let mut world = World::behind(2);
+        let mut world = World::starting_after(2);
         let mut whole = Table::default();
         whole.skip(at(2));
         let mut followers = vec![Follower::new(&log)];

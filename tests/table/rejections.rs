@@ -1,4 +1,4 @@
-//! One test for each reason to reject an entry, named after it.
+//! One test for each reason to reject an entry.
 
 use crate::support::book::{Book, MIDDLE, changes, lower};
 use crate::support::*;
@@ -8,11 +8,11 @@ use deedbook::state::{Body, CHANGES_MAX, Rejection, State, rules};
 /// Only the current version is accepted. A later one is no better than an older one, and force does
 /// not help.
 #[test]
-fn stale_version() {
+fn stale_version_is_rejected() {
     for (version, epoch) in [(2, None), (2, Some(9)), (99, None), (99, Some(9))] {
         let mut book = Book::with_owner();
         let change = changes(version, Some(releasing("a5", None)));
-        let rejection = book.refused("b5", epoch, change);
+        let rejection = book.expect_rejection("b5", epoch, change);
         let (expected, found) = (at(version), at(3));
         assert_eq!(
             rejection,
@@ -27,9 +27,9 @@ fn stale_version() {
 }
 
 #[test]
-fn invalid_transition() {
+fn invalid_transition_is_rejected() {
     let mut book = Book::with_owner();
-    let rejection = book.refused("a5", None, changes(3, Some(free())));
+    let rejection = book.expect_rejection("a5", None, changes(3, Some(free())));
     let (from, to) = (State::Owned, State::Free);
     assert_eq!(
         rejection,
@@ -40,7 +40,7 @@ fn invalid_transition() {
             forced: false
         }
     );
-    let rejection = book.refused("a5", Some(9), changes(3, Some(releasing("a5", None))));
+    let rejection = book.expect_rejection("a5", Some(9), changes(3, Some(releasing("a5", None))));
     let to = State::Releasing;
     assert_eq!(
         rejection,
@@ -55,10 +55,10 @@ fn invalid_transition() {
 }
 
 #[test]
-fn wrong_author() {
+fn wrong_author_is_rejected() {
     let mut book = Book::with_owner();
-    book.becomes("c5", releasing("a5", Some("b")));
-    let rejection = book.refused("b5", None, changes(4, Some(assigning("b"))));
+    book.set_record("c5", releasing("a5", Some("b")));
+    let rejection = book.expect_rejection("b5", None, changes(4, Some(assigning("b"))));
     assert_eq!(
         rejection,
         Rejection::WrongAuthor {
@@ -70,9 +70,9 @@ fn wrong_author() {
 }
 
 #[test]
-fn term_broken() {
+fn violated_condition_is_rejected() {
     let mut book = Book::with_owner();
-    let rejection = book.refused("c5", None, changes(3, Some(releasing("a5", Some("a")))));
+    let rejection = book.expect_rejection("c5", None, changes(3, Some(releasing("a5", Some("a")))));
     let term = rules::Term::DestinationIsNotHolder;
     assert_eq!(
         rejection,
@@ -85,15 +85,15 @@ fn term_broken() {
 }
 
 #[test]
-fn not_a_partition() {
+fn cuts_outside_the_bundle_are_rejected() {
     let mut book = Book::with_owner();
-    let rejection = book.refused(
+    let rejection = book.expect_rejection(
         "c5",
         None,
         changes(3, Some(splitting(Some("a5"), &[MIDDLE]))),
     );
     assert_eq!(rejection, Rejection::NotAPartition { bundle: lower() });
-    let rejection = book.refused("c5", None, create("t/m", &[0, 7], 0));
+    let rejection = book.expect_rejection("c5", None, create("t/m", &[0, 7], 0));
     let whole = bundle_of("t/m", 0, u32::MAX);
     assert_eq!(
         rejection,
@@ -101,17 +101,17 @@ fn not_a_partition() {
             bundle: whole.clone()
         }
     );
-    let rejection = book.refused("c5", None, create("t/m", &[u32::MAX], 0));
+    let rejection = book.expect_rejection("c5", None, create("t/m", &[u32::MAX], 0));
     assert_eq!(rejection, Rejection::NotAPartition { bundle: whole });
     assert_eq!(rejection.name(), "not_a_partition");
 }
 
 #[test]
-fn stale_session() {
+fn stale_session_is_rejected() {
     let mut book = Book::with_owner();
     // Even a rejected entry announces session 6.
-    book.refused("a6", None, changes(1, None));
-    let rejection = book.refused("a5", None, changes(3, Some(releasing("a5", None))));
+    book.expect_rejection("a6", None, changes(1, None));
+    let rejection = book.expect_rejection("a5", None, changes(3, Some(releasing("a5", None))));
     let (session, highest) = (SessionToken::new(5), SessionToken::new(6));
     assert_eq!(
         rejection,
@@ -125,17 +125,17 @@ fn stale_session() {
 }
 
 #[test]
-fn stale_epoch() {
+fn stale_epoch_is_rejected() {
     let mut book = Book::with_owner();
     book.write("b5", Some(8), Body::LeaderStarted);
-    let rejection = book.refused("a5", Some(7), changes(3, Some(free())));
+    let rejection = book.expect_rejection("a5", Some(7), changes(3, Some(free())));
     let (epoch, highest) = (Epoch::new(7), Epoch::new(8));
     assert_eq!(rejection, Rejection::StaleEpoch { epoch, highest });
     assert_eq!(rejection.name(), "stale_epoch");
 }
 
 #[test]
-fn no_epoch() {
+fn leader_entry_without_epoch_is_rejected() {
     let mut book = Book::with_owner();
     book.write("a5", None, delete("t/n"));
     for body in [
@@ -143,39 +143,39 @@ fn no_epoch() {
         end("t/n"),
         Body::RaiseRules { version: 9 },
     ] {
-        assert_eq!(book.refused("a5", None, body), Rejection::NoEpoch);
+        assert_eq!(book.expect_rejection("a5", None, body), Rejection::NoEpoch);
     }
     assert_eq!(Rejection::NoEpoch.name(), "no_epoch");
 }
 
 #[test]
-fn overlaps() {
+fn overlapping_bundle_is_rejected() {
     let mut book = Book::with_owner();
     let across = bundle(0x7000_0000, 0x9000_0000);
     let body = Body::Changes(vec![change(&across, 0, Some(assigning("a")))]);
-    let rejection = book.refused("a5", None, body);
+    let rejection = book.expect_rejection("a5", None, body);
     let bundles = vec![lower(), bundle(MIDDLE, u32::MAX)];
     assert_eq!(rejection, Rejection::Overlaps { bundles });
     assert_eq!(rejection.name(), "overlaps");
 }
 
 #[test]
-fn duplicate_bundle() {
+fn duplicate_bundle_is_rejected() {
     let mut book = Book::with_owner();
     let unload = || change(&lower(), 3, Some(releasing("a5", None)));
-    let rejection = book.refused("a5", None, Body::Changes(vec![unload(), unload()]));
+    let rejection = book.expect_rejection("a5", None, Body::Changes(vec![unload(), unload()]));
     assert_eq!(rejection, Rejection::DuplicateBundle { bundle: lower() });
     assert_eq!(rejection.name(), "duplicate_bundle");
 }
 
 #[test]
-fn change_count() {
+fn invalid_change_count_is_rejected() {
     let mut book = Book::with_owner();
-    let rejection = book.refused("a5", None, Body::Changes(Vec::new()));
+    let rejection = book.expect_rejection("a5", None, Body::Changes(Vec::new()));
     assert_eq!(rejection, Rejection::ChangeCount { count: 0 });
     let unload = change(&lower(), 3, Some(releasing("a5", None)));
     let many = vec![unload; CHANGES_MAX + 1];
-    let rejection = book.refused("a5", None, Body::Changes(many));
+    let rejection = book.expect_rejection("a5", None, Body::Changes(many));
     assert_eq!(
         rejection,
         Rejection::ChangeCount {
@@ -186,28 +186,31 @@ fn change_count() {
 }
 
 #[test]
-fn namespace_being_deleted() {
+fn change_in_namespace_being_deleted_is_rejected() {
     let mut book = Book::with_owner();
     book.write("a5", None, delete("t/n"));
     let wanted = Rejection::NamespaceBeingDeleted {
         namespace: namespace("t/n"),
     };
-    assert_eq!(book.refused("b5", None, delete("t/n")), wanted);
+    assert_eq!(book.expect_rejection("b5", None, delete("t/n")), wanted);
     for next in [releasing("a5", Some("b")), splitting(Some("a5"), &[7])] {
-        assert_eq!(book.refused("b5", None, changes(3, Some(next))), wanted);
+        assert_eq!(
+            book.expect_rejection("b5", None, changes(3, Some(next))),
+            wanted
+        );
     }
     assert_eq!(
-        book.refused("b5", Some(9), changes(3, Some(assigning("b")))),
+        book.expect_rejection("b5", Some(9), changes(3, Some(assigning("b")))),
         wanted
     );
-    book.becomes("b5", releasing("a5", None));
+    book.set_record("b5", releasing("a5", None));
     assert_eq!(wanted.name(), "namespace_being_deleted");
 }
 
 #[test]
-fn namespace_exists() {
+fn existing_namespace_cannot_be_created() {
     let mut book = Book::with_owner();
-    let rejection = book.refused("a5", None, create("t/n", &[], 3));
+    let rejection = book.expect_rejection("a5", None, create("t/n", &[], 3));
     assert_eq!(
         rejection,
         Rejection::NamespaceExists {
@@ -218,22 +221,22 @@ fn namespace_exists() {
 }
 
 #[test]
-fn unknown_namespace() {
+fn unknown_namespace_is_rejected() {
     let mut book = Book::with_owner();
     let wanted = Rejection::UnknownNamespace {
         namespace: namespace("t/m"),
     };
     let elsewhere = change(&bundle_of("t/m", 0, MIDDLE), 0, Some(assigning("a")));
     for body in [Body::Changes(vec![elsewhere]), delete("t/m"), end("t/m")] {
-        assert_eq!(book.refused("a5", Some(9), body), wanted);
+        assert_eq!(book.expect_rejection("a5", Some(9), body), wanted);
     }
     assert_eq!(wanted.name(), "unknown_namespace");
 }
 
 #[test]
-fn namespace_not_marked() {
+fn unmarked_namespace_cannot_be_removed() {
     let mut book = Book::with_owner();
-    let rejection = book.refused("a5", Some(9), end("t/n"));
+    let rejection = book.expect_rejection("a5", Some(9), end("t/n"));
     assert_eq!(
         rejection,
         Rejection::NamespaceNotMarked {
@@ -244,10 +247,10 @@ fn namespace_not_marked() {
 }
 
 #[test]
-fn namespace_in_use() {
+fn namespace_in_use_cannot_be_removed() {
     let mut book = Book::with_owner();
     book.write("a5", None, delete("t/n"));
-    let rejection = book.refused("a5", Some(9), end("t/n"));
+    let rejection = book.expect_rejection("a5", Some(9), end("t/n"));
     let (bundle, state) = (lower(), State::Owned);
     assert_eq!(
         rejection,
@@ -261,12 +264,12 @@ fn namespace_in_use() {
 }
 
 #[test]
-fn stale_view() {
+fn stale_view_is_rejected() {
     let mut book = Book::with_owner();
     book.write("a5", None, create("t/m", &[], 0)); // 4
     book.write("a5", None, delete("t/m")); // 5
     book.write("a5", Some(9), end("t/m")); // 6
-    let rejection = book.refused("a5", None, create("t/m", &[], 5));
+    let rejection = book.expect_rejection("a5", None, create("t/m", &[], 5));
     assert_eq!(
         rejection,
         Rejection::StaleView {
@@ -282,15 +285,15 @@ fn stale_view() {
         namespace: namespace("t/m"),
         applied: at(4),
     };
-    let rejection = book.refused("a5", None, late);
+    let rejection = book.expect_rejection("a5", None, late);
     assert_eq!(rejection.name(), "stale_view");
     book.write("a5", None, delete("t/m"));
 }
 
 #[test]
-fn rules_not_newer() {
+fn protocol_version_must_increase() {
     let mut book = Book::with_owner();
-    let rejection = book.refused("a5", Some(9), Body::RaiseRules { version: 1 });
+    let rejection = book.expect_rejection("a5", Some(9), Body::RaiseRules { version: 1 });
     assert_eq!(
         rejection,
         Rejection::RulesNotNewer {
@@ -301,9 +304,9 @@ fn rules_not_newer() {
     assert_eq!(rejection.name(), "rules_not_newer");
 }
 
-/// In addition: a reader that meets newer rules stops there and does not skip them.
+/// In addition: a reader stops at a newer protocol version, and does not skip the entry.
 #[test]
-fn newer_rules_stop_the_reader_before_they_are_taken_in() {
+fn reader_stops_before_an_unsupported_protocol_version() {
     let mut book = Book::with_owner();
     let digest = book.table.digest();
     let raise = entry("a5", Some(9), Body::RaiseRules { version: 3 });

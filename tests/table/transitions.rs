@@ -1,9 +1,9 @@
-//! Compares every state, request, author, epoch, phase and version of a small cast with a second
-//! table.
+//! Compares every combination of state, request, author, epoch, phase and version, for a few
+//! brokers, with an independent table.
 //!
-//! The table below was written by hand from the design. It shows concrete records and shares
-//! nothing with the rules in `state`. A case is accepted exactly if a pattern shows it and nothing
-//! else forbids it. If it is rejected, the reported reason must be a true one.
+//! The table below is derived from the design. It shows concrete records and shares nothing with
+//! the rules in `state`. A case is accepted exactly if a pattern shows it and nothing else forbids
+//! it. If it is rejected, the reported reason must be a true one.
 
 use crate::support::*;
 use deedbook::ids::{BundleId, Epoch, SessionToken};
@@ -64,7 +64,7 @@ forced   | Splitting(-,x)  | any     | Splitting(c5,x)                         |
 forced   | Deleted         | any     | Init                                    | any     | zero
 ";
 
-const KEPT: [&str; 10] = [
+const CURRENT_RECORDS: [&str; 10] = [
     "Init",
     "Free",
     "Assigning(a)",
@@ -141,9 +141,9 @@ fn requests() -> Vec<String> {
 
 struct Pattern<'a> {
     mode: &'a str,
-    kept: &'a str,
+    current: &'a str,
     authors: Vec<&'a str>,
-    becomes: Vec<&'a str>,
+    next_record: Vec<&'a str>,
     phase: Option<Phase>,
     fence: &'a str,
 }
@@ -152,15 +152,15 @@ fn patterns() -> Vec<Pattern<'static>> {
     let lines = PATTERNS.lines().filter(|line| !line.is_empty());
     let pattern = |line: &'static str| {
         let columns: Vec<&str> = line.split('|').map(str::trim).collect();
-        let [mode, kept, authors, becomes, phase, fence] = columns.try_into().unwrap();
+        let [mode, current, authors, next_record, phase, fence] = columns.try_into().unwrap();
         Pattern {
             mode,
-            kept,
+            current,
             authors: match authors {
                 "any" => AUTHORS.to_vec(),
                 some => some.split_whitespace().collect(),
             },
-            becomes: becomes.split_whitespace().collect(),
+            next_record: next_record.split_whitespace().collect(),
             phase: match phase {
                 "live" => Some(Phase::Live),
                 "deleted" => Some(Phase::BeingDeleted),
@@ -175,8 +175,8 @@ fn patterns() -> Vec<Pattern<'static>> {
 /// One case.
 #[derive(Debug)]
 struct Case<'a> {
-    kept: &'a str,
-    becomes: &'a str,
+    current: &'a str,
+    next_record: &'a str,
     author: &'a str,
     /// The highest session of `a` so far.
     seen: u64,
@@ -195,12 +195,12 @@ impl Case<'_> {
     }
 
     fn entry(&self) -> Entry {
-        let change = change(&subject(), self.expected, record(self.becomes));
+        let change = change(&subject(), self.expected, record(self.next_record));
         entry(self.author, self.epoch, Body::Changes(vec![change]))
     }
 
     /// What forbids the case, whatever the patterns show.
-    fn obstacles(&self) -> BTreeSet<&'static str> {
+    fn rejection_reasons(&self) -> BTreeSet<&'static str> {
         let author = holder(self.author);
         let mut found = BTreeSet::new();
         if author.broker == broker("a") && author.session < SessionToken::new(self.seen) {
@@ -209,36 +209,42 @@ impl Case<'_> {
         if self.epoch.is_some_and(|epoch| epoch < 10) {
             found.insert("stale_epoch");
         }
-        let absent = self.kept == "Init";
+        let absent = self.current == "Init";
         if self.expected != if absent { 0 } else { VERSION } {
             found.insert("stale_version");
         }
-        if absent && self.becomes != "Init" {
+        if absent && self.next_record != "Init" {
             found.insert("overlaps");
         }
         found
     }
 
     /// Returns the pattern that shows the case, or why none does.
-    fn look_up<'p>(&self, patterns: &'p [Pattern<'p>]) -> Result<usize, BTreeSet<&'static str>> {
+    fn find_pattern<'p>(
+        &self,
+        patterns: &'p [Pattern<'p>],
+    ) -> Result<usize, BTreeSet<&'static str>> {
         let same_states = |pattern: &&Pattern<'_>| {
             pattern.mode == self.mode()
-                && state(pattern.kept) == state(self.kept)
+                && state(pattern.current) == state(self.current)
                 && pattern
-                    .becomes
+                    .next_record
                     .iter()
-                    .any(|to| state(to) == state(self.becomes))
+                    .any(|to| state(to) == state(self.next_record))
         };
         let candidates: Vec<&Pattern<'_>> = patterns.iter().filter(same_states).collect();
         if candidates.is_empty() {
             return Err(BTreeSet::from(["invalid_transition"]));
         }
-        if !candidates.iter().any(|pattern| pattern.kept == self.kept) {
+        if !candidates
+            .iter()
+            .any(|pattern| pattern.current == self.current)
+        {
             // No author may change such a record, so either reason is true.
             return Err(BTreeSet::from(["wrong_author", "term_broken"]));
         }
         let of_author = |pattern: &&&Pattern<'_>| {
-            pattern.kept == self.kept && pattern.authors.contains(&self.author)
+            pattern.current == self.current && pattern.authors.contains(&self.author)
         };
         let candidates: Vec<_> = candidates.iter().filter(of_author).collect();
         if candidates.is_empty() {
@@ -246,21 +252,21 @@ impl Case<'_> {
         }
         let in_phase =
             |pattern: &Pattern<'_>| pattern.phase.is_none_or(|phase| phase == self.phase);
-        let shows = |pattern: &Pattern<'_>, text: &str| pattern.becomes.contains(&text);
+        let shows = |pattern: &Pattern<'_>, text: &str| pattern.next_record.contains(&text);
         let found = patterns.iter().position(|pattern| {
             same_states(&pattern)
                 && of_author(&&pattern)
                 && in_phase(pattern)
-                && shows(pattern, self.becomes)
+                && shows(pattern, self.next_record)
         });
         if let Some(index) = found {
             return Ok(index);
         }
         let mut reasons = BTreeSet::new();
-        let healed = self.becomes.replace(",z)", ",x)");
-        if healed != self.becomes {
+        let healed = self.next_record.replace(",z)", ",x)");
+        if healed != self.next_record {
             reasons.insert("not_a_partition");
-            if state(self.kept) == "Splitting" {
+            if state(self.current) == "Splitting" {
                 // The cuts were chosen before. Changing them is wrong, wherever they lie.
                 reasons.insert("term_broken");
             }
@@ -277,8 +283,8 @@ impl Case<'_> {
     }
 }
 
-/// A table in which the bundle has the record `kept`, between two neighbours.
-fn table(kept: &str, seen: u64, phase: Phase) -> Table {
+/// A table in which the bundle has the record `current`, between two neighbours.
+fn table(current: &str, seen: u64, phase: Phase) -> Table {
     let facts = Facts {
         namespaces: BTreeMap::from([(namespace("t/n"), phase)]),
         sessions: BTreeMap::from([
@@ -292,13 +298,13 @@ fn table(kept: &str, seen: u64, phase: Phase) -> Table {
         (bundle(UPPER, u32::MAX), row(free(), 1, 0)),
         (bundle(0, LOWER), row(free(), 1, 0)),
     ];
-    let names_somebody = !matches!(kept, "Free" | "Deleted" | "Splitting(-,x)");
+    let names_somebody = !matches!(current, "Free" | "Deleted" | "Splitting(-,x)");
     let fence = if names_somebody { FENCE } else { 0 };
-    match record(kept) {
+    match record(current) {
         None => rows = vec![(bundle(0, u32::MAX), row(free(), 1, 0))],
         Some(record) => rows.push((subject(), row(record, VERSION, fence))),
     }
-    if kept == "Deleted" {
+    if current == "Deleted" {
         rows.extend(children().map(|child| (child, row(owned("a5"), VERSION, VERSION))));
     }
     Table::from_snapshot(at(POSITION), facts, rows).unwrap()
@@ -317,37 +323,37 @@ fn outcome(case: &Case<'_>, pattern: &Pattern<'_>) -> Vec<(BundleId, Option<Row>
         "kept" => FENCE,
         _ => 0,
     };
-    let subject_row = record(case.becomes).map(|record| row(record, POSITION, fence));
+    let subject_row = record(case.next_record).map(|record| row(record, POSITION, fence));
     let mut rows = vec![(subject(), subject_row)];
-    if case.becomes == "Deleted" {
+    if case.next_record == "Deleted" {
         let child = row(owned(case.author), POSITION, POSITION);
         rows.extend(children().map(|bundle| (bundle, Some(child.clone()))));
     }
     rows
 }
 
-/// Judges the case, applies it, and compares the result with the patterns.
+/// Resolves the case, applies it, and compares the result with the patterns.
 fn check(case: &Case<'_>, table: &Table, patterns: &[Pattern<'_>]) -> Option<usize> {
     let entry = case.entry();
     let verdict = resolve_entry(table, at(POSITION), &entry);
-    let obstacles = case.obstacles();
-    let shown = case.look_up(patterns);
-    let (Ok(index), true) = (&shown, obstacles.is_empty()) else {
-        let reasons: BTreeSet<_> = obstacles
+    let rejection_reasons = case.rejection_reasons();
+    let shown = case.find_pattern(patterns);
+    let (Ok(index), true) = (&shown, rejection_reasons.is_empty()) else {
+        let reasons: BTreeSet<_> = rejection_reasons
             .into_iter()
             .chain(shown.err().unwrap_or_default())
             .collect();
-        let told = verdict
+        let reported = verdict
             .expect_err(&format!("accepted, against {reasons:?}: {case:?}"))
             .name();
         assert!(
-            reasons.contains(told),
-            "{told} is not among {reasons:?}: {case:?}"
+            reasons.contains(reported),
+            "{reported} is not among {reasons:?}: {case:?}"
         );
         return None;
     };
     let rows = verdict
-        .unwrap_or_else(|told| panic!("rejected as {told:?}: {case:?}"))
+        .unwrap_or_else(|reported| panic!("rejected as {reported:?}: {case:?}"))
         .rows;
     let wanted = outcome(case, &patterns[*index]);
     assert_eq!(rows, wanted, "{case:?}");
@@ -364,26 +370,26 @@ fn check(case: &Case<'_>, table: &Table, patterns: &[Pattern<'_>]) -> Option<usi
 }
 
 #[test]
-fn every_case_ends_as_the_second_table_says() {
+fn every_case_matches_the_independent_table() {
     let patterns = patterns();
     let requests = requests();
     let mut hits = BTreeMap::<(usize, &str), usize>::new();
     let mut count = 0_usize;
-    for (kept, phase, seen) in KEPT
+    for (current, phase, seen) in CURRENT_RECORDS
         .into_iter()
-        .flat_map(|kept| PHASES.map(|phase| (kept, phase)))
-        .flat_map(|(kept, phase)| [4, 5, 6].map(|seen| (kept, phase, seen)))
+        .flat_map(|current| PHASES.map(|phase| (current, phase)))
+        .flat_map(|(current, phase)| [4, 5, 6].map(|seen| (current, phase, seen)))
     {
-        let table = table(kept, seen, phase);
-        for becomes in &requests {
+        let table = table(current, seen, phase);
+        for next_record in &requests {
             for author in AUTHORS {
                 for (epoch, expected) in EPOCHS
                     .into_iter()
                     .flat_map(|epoch| EXPECTED.map(|v| (epoch, v)))
                 {
                     let case = Case {
-                        kept,
-                        becomes,
+                        current,
+                        next_record,
                         author,
                         seen,
                         epoch,
@@ -392,7 +398,7 @@ fn every_case_ends_as_the_second_table_says() {
                     };
                     count += 1;
                     if let Some(index) = check(&case, &table, &patterns) {
-                        *hits.entry((index, becomes)).or_default() += 1;
+                        *hits.entry((index, next_record)).or_default() += 1;
                     }
                 }
             }
@@ -400,27 +406,31 @@ fn every_case_ends_as_the_second_table_says() {
     }
     assert_eq!(count, 10 * 2 * 3 * requests.len() * 5 * 16);
     for (index, pattern) in patterns.iter().enumerate() {
-        for becomes in &pattern.becomes {
+        for next_record in &pattern.next_record {
             assert!(
-                hits.contains_key(&(index, *becomes)),
-                "never accepted: {} {} -> {becomes}",
+                hits.contains_key(&(index, *next_record)),
+                "never accepted: {} {} -> {next_record}",
                 pattern.mode,
-                pattern.kept
+                pattern.current
             );
         }
     }
 }
 
 #[test]
-fn without_its_namespace_nothing_becomes_anything() {
+fn every_change_is_rejected_without_its_namespace() {
     let table = Table::default();
-    for becomes in requests() {
+    for next_record in requests() {
         for (author, epoch) in AUTHORS.into_iter().flat_map(|a| EPOCHS.map(|e| (a, e))) {
             for expected in EXPECTED {
-                let change = change(&subject(), expected, record(&becomes));
+                let change = change(&subject(), expected, record(&next_record));
                 let entry = entry(author, epoch, Body::Changes(vec![change]));
-                let told = resolve_entry(&table, at(POSITION), &entry).unwrap_err();
-                assert_eq!(told.name(), "unknown_namespace", "{becomes} by {author}");
+                let reported = resolve_entry(&table, at(POSITION), &entry).unwrap_err();
+                assert_eq!(
+                    reported.name(),
+                    "unknown_namespace",
+                    "{next_record} by {author}"
+                );
             }
         }
     }

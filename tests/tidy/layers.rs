@@ -13,7 +13,7 @@ const PAGE: &str = include_str!("../../ARCHITECTURE.md");
 const MOVED_UP: [(&str, &str); 1] = [("state", "crate::pulsar::rules")];
 
 /// Imports that go up or sideways, and modules without a place in the table.
-pub(crate) fn imports_go_down(source: &Source<'_>) -> Vec<Finding> {
+pub(crate) fn imports_follow_the_layers(source: &Source<'_>) -> Vec<Finding> {
     let Some(path) = module_path(source.path) else {
         return Vec::new();
     };
@@ -87,7 +87,7 @@ fn is_re_export(source: &Source<'_>, line: usize) -> bool {
     text.is_some_and(|text| text.starts_with("pub use crate::compat::"))
 }
 
-/// The number of a module's layer. Unit tests keep to it too.
+/// The number of a module's layer. It applies to unit tests too.
 fn layer(module: &str) -> Option<usize> {
     layers().get(module).copied()
 }
@@ -105,7 +105,7 @@ fn layers() -> &'static BTreeMap<&'static str, usize> {
     })
 }
 
-/// The modules that lead to a file of `src/`, none for the crate root itself.
+/// The module path of a file in `src/`; `None` for the crate root.
 fn module_path(path: &str) -> Option<Vec<&str>> {
     let inner = path.strip_prefix("src/")?.strip_suffix(".rs")?;
     let mut modules: Vec<&str> = inner.split('/').collect();
@@ -115,7 +115,7 @@ fn module_path(path: &str) -> Option<Vec<&str>> {
     Some(modules)
 }
 
-/// What a path that is named `depth` modules below the root takes from the root.
+/// The top-level item that a path refers to, from a module `depth` levels below the root.
 fn root_item(named: &str, depth: usize) -> Option<&str> {
     let mut segments = named.split("::").peekable();
     if segments.next_if_eq(&"crate").is_none() {

@@ -1,13 +1,13 @@
-//! The style as a test: what reviewers would otherwise have to say again and again.
+//! Checks the mechanical style rules.
 //!
-//! Each rule is a function from one file to findings; each finding names file and line and says
-//! what to do. The rules themselves are tested in `broken`, on small files that break them.
+//! Each rule is a function from one file to findings. Each finding names file and line, and says
+//! what to do. `self_tests` tests the rules on small files that break them.
 #![cfg(test)]
 
-mod broken;
-mod circles;
+mod cycles;
 mod layers;
 mod rules;
+mod self_tests;
 mod source;
 
 use source::Source;
@@ -16,11 +16,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// Files that need not keep a rule: the rule's name, the file, and why.
+/// Files that are exempt from a rule: the rule's name, the file, and why.
 const EXCEPTIONS: [(&str, &str, &str); 0] = [];
 
-/// Folders that hold no sources: what git, builds and fuzzing leave, and data that is kept byte
-/// for byte.
+/// Folders without sources: the output of git, builds and fuzzing, and data that is kept byte for
+/// byte.
 const SKIPPED: [&str; 6] = [
     ".git",
     "target",
@@ -30,7 +30,7 @@ const SKIPPED: [&str; 6] = [
     "tests/golden",
 ];
 
-/// A rule that a file breaks.
+/// A violation of a rule.
 #[derive(Debug)]
 struct Finding {
     path: String,
@@ -52,7 +52,7 @@ impl fmt::Display for Finding {
 }
 
 /// All text files below a folder, in order of their paths, which are relative to the root.
-fn texts(root: &Path, folder: &str, found: &mut Vec<(String, String)>) {
+fn collect_text_files(root: &Path, folder: &str, found: &mut Vec<(String, String)>) {
     let mut entries: Vec<_> = fs::read_dir(root.join(folder))
         .unwrap()
         .map(Result::unwrap)
@@ -69,9 +69,9 @@ fn texts(root: &Path, folder: &str, found: &mut Vec<(String, String)>) {
             continue;
         }
         if entry.file_type().unwrap().is_dir() {
-            // A target folder under another name carries this mark.
+            // Cargo marks its target folders with this file.
             if !entry.path().join("CACHEDIR.TAG").exists() {
-                texts(root, &path, found);
+                collect_text_files(root, &path, found);
             }
         } else if let Ok(text) = fs::read_to_string(entry.path()) {
             found.push((path, text));
@@ -84,7 +84,7 @@ fn repository() -> &'static [(String, String)] {
     static TEXTS: OnceLock<Vec<(String, String)>> = OnceLock::new();
     TEXTS.get_or_init(|| {
         let mut found = Vec::new();
-        texts(Path::new(env!("CARGO_MANIFEST_DIR")), "", &mut found);
+        collect_text_files(Path::new(env!("CARGO_MANIFEST_DIR")), "", &mut found);
         assert!(
             found.iter().any(|(path, _)| path == "src/lib.rs"),
             "the sources are missing"
@@ -104,14 +104,14 @@ fn sources() -> &'static [Source<'static>] {
     })
 }
 
-/// Fails with what breaks a rule, or with an exception that is none.
+/// Fails if there are findings, or if an exception is no longer needed.
 fn report(rule: &str, mut findings: Vec<Finding>) {
     for (_, path, reason) in EXCEPTIONS.iter().filter(|(name, ..)| *name == rule) {
         let before = findings.len();
         findings.retain(|finding| finding.path != *path);
         assert!(
             findings.len() < before,
-            "{path} keeps {rule}: remove the exception ({reason})"
+            "{path} now passes {rule}: remove the exception ({reason})"
         );
     }
     let lines: Vec<_> = findings.iter().map(Finding::to_string).collect();
@@ -133,9 +133,15 @@ fn check_rust(rule: &str, find: impl Fn(&Source<'_>) -> Vec<Finding>) {
 }
 
 #[test]
-fn imports_go_down() {
-    check_rust("imports_go_down", layers::imports_go_down);
-    check_rust("imports_go_down", layers::protocol_parts_are_ordered);
+fn imports_follow_the_layers() {
+    check_rust(
+        "imports_follow_the_layers",
+        layers::imports_follow_the_layers,
+    );
+    check_rust(
+        "imports_follow_the_layers",
+        layers::protocol_parts_are_ordered,
+    );
 }
 
 #[test]
@@ -144,8 +150,8 @@ fn examples_use_join() {
 }
 
 #[test]
-fn files_import_in_one_direction() {
-    circles::check(sources());
+fn files_have_no_import_cycles() {
+    cycles::check(sources());
 }
 
 #[test]
@@ -169,18 +175,24 @@ fn functions_are_short() {
 }
 
 #[test]
-fn files_say_their_job() {
-    check_rust("files_say_their_job", rules::files_say_their_job);
+fn files_have_module_docs() {
+    check_rust("files_have_module_docs", rules::files_have_module_docs);
 }
 
 #[test]
-fn tests_say_what_they_show() {
-    check_rust("tests_say_what_they_show", rules::tests_say_what_they_show);
+fn test_names_are_descriptive() {
+    check_rust(
+        "test_names_are_descriptive",
+        rules::test_names_are_descriptive,
+    );
 }
 
 #[test]
-fn doors_are_kept() {
-    check_rust("doors_are_kept", rules::doors_are_kept);
+fn restricted_imports_stay_in_their_module() {
+    check_rust(
+        "restricted_imports_stay_in_their_module",
+        rules::restricted_imports_stay_in_their_module,
+    );
 }
 
 #[test]
@@ -189,11 +201,14 @@ fn nothing_is_unwrapped() {
 }
 
 #[test]
-fn lines_are_narrow() {
-    check("lines_are_narrow", rules::lines_are_narrow);
+fn lines_fit_the_column_limit() {
+    check(
+        "lines_fit_the_column_limit",
+        rules::lines_fit_the_column_limit,
+    );
 }
 
 #[test]
-fn words_are_clean() {
-    check("words_are_clean", rules::words_are_clean);
+fn banned_words_are_absent() {
+    check("banned_words_are_absent", rules::banned_words_are_absent);
 }

@@ -1,34 +1,26 @@
-//! What a single file must keep to.
+//! The rules that apply to a single file.
 
 use crate::Finding;
 use crate::source::Source;
 
-/// From here on a file is worth a look: does it hold one noun?
+/// A file longer than this is reported, because it may have more than one job.
 pub(crate) const FILE_LINES_SOFT: usize = 400;
 const FILE_LINES_MAX: usize = 500;
 const FUNCTION_LINES_MAX: usize = 70;
 const RUST_COLUMNS_MAX: usize = 100;
 const MARKDOWN_COLUMNS_MAX: usize = 120;
 
-/// What only one module of the library may name, and what the others do instead.
-const DOORS: [(&str, &str, &str); 6] = [
-    (
-        "bincode",
-        "src/log/codec",
-        "bytes are made and read by the codec",
-    ),
-    (
-        "std::fs",
-        "src/storage/fs",
-        "files are reached through `storage`",
-    ),
+/// What only one module of the library may use, that module, and the advice for the others.
+const RESTRICTED_IMPORTS: [(&str, &str, &str); 6] = [
+    ("bincode", "src/log/codec", "use the codec"),
+    ("std::fs", "src/storage/fs", "use `storage`"),
     ("Instant", "src/clock", "time comes from `clock`"),
     ("SystemTime", "src/clock", "time comes from `clock`"),
     ("rustix::time", "src/clock", "time comes from `clock`"),
     ("parking_lot", "src/sync", "locks come from `sync`"),
 ];
 
-/// What no file may say. Spelled so that this file passes.
+/// Words that no file may contain. They are split so that this file passes.
 const BANNED: &[(&str, &str)] = &[
     (concat!("TO", "DO"), "finish it, or leave it out"),
     (concat!("FIX", "ME"), "fix it"),
@@ -77,8 +69,8 @@ pub(crate) fn files_are_short(source: &Source<'_>) -> Vec<Finding> {
     let lines = file_lines(source);
     let advice = || {
         format!(
-            "{lines} lines without unit tests, {FILE_LINES_MAX} are the most and {FILE_LINES_SOFT} \
-             the aim: one main noun a file; split it"
+            "{lines} lines without unit tests; the limit is {FILE_LINES_MAX} and the target \
+             {FILE_LINES_SOFT}: split it into files with one main type each"
         )
     };
     let long = lines > FILE_LINES_MAX;
@@ -103,10 +95,10 @@ pub(crate) fn functions_are_short(source: &Source<'_>) -> Vec<Finding> {
         .collect()
 }
 
-/// A test that is called after its number in a list says nothing to who reads that it failed.
-pub(crate) fn tests_say_what_they_show(source: &Source<'_>) -> Vec<Finding> {
+/// A test that is named after its number in a list is meaningless in a failure report.
+pub(crate) fn test_names_are_descriptive(source: &Source<'_>) -> Vec<Finding> {
     let functions = source.functions().into_iter();
-    let coded = functions.filter(|function| {
+    let numbered = functions.filter(|function| {
         let word = function.name.split('_').next().unwrap_or_default();
         let letters = word.trim_end_matches(|c: char| c.is_ascii_digit());
         let after = &function.name[letters.len()..];
@@ -116,34 +108,34 @@ pub(crate) fn tests_say_what_they_show(source: &Source<'_>) -> Vec<Finding> {
             .map(|(number, _)| number.parse::<u32>());
         letters.len() <= 2 && matches!(number, Some(Ok(_)))
     });
-    coded
+    numbered
         .filter(|function| source.is_test(*function.lines.start()))
         .map(|function| {
-            let advice = format!("`{}`: name a test after what it shows", function.name);
+            let advice = format!("`{}`: name the subject and the behaviour", function.name);
             Finding::new(source.path, *function.lines.start(), advice)
         })
         .collect()
 }
 
-pub(crate) fn files_say_their_job(source: &Source<'_>) -> Vec<Finding> {
+pub(crate) fn files_have_module_docs(source: &Source<'_>) -> Vec<Finding> {
     if source.text.starts_with("//! ") {
         return Vec::new();
     }
-    let advice = "the first line says the file's job: `//! ...`".to_owned();
+    let advice = "start the file with `//! ...` that states its purpose".to_owned();
     vec![Finding::new(source.path, 1, advice)]
 }
 
-/// The doors of [`DOORS`]. Unit tests may touch real files: some damage them on purpose.
-pub(crate) fn doors_are_kept(source: &Source<'_>) -> Vec<Finding> {
+/// Checks [`RESTRICTED_IMPORTS`]. Unit tests may use real files: some damage them on purpose.
+pub(crate) fn restricted_imports_stay_in_their_module(source: &Source<'_>) -> Vec<Finding> {
     if !source.path.starts_with("src/") {
         return Vec::new();
     }
     let mut findings = Vec::new();
     for (line, path) in source.paths() {
-        for (name, owner, advice) in DOORS {
+        for (name, owner, advice) in RESTRICTED_IMPORTS {
             let in_test = name == "std::fs" && source.is_test(line);
-            if names(&path, name) && !source.path.starts_with(owner) && !in_test {
-                let text = format!("`{path}`: only {owner} names `{name}`; {advice}");
+            if path_contains(&path, name) && !source.path.starts_with(owner) && !in_test {
+                let text = format!("`{path}`: only {owner} may use `{name}`; {advice}");
                 findings.push(Finding::new(source.path, line, text));
             }
         }
@@ -151,8 +143,8 @@ pub(crate) fn doors_are_kept(source: &Source<'_>) -> Vec<Finding> {
     findings
 }
 
-/// Whether a path goes through `name`.
-fn names(path: &str, name: &str) -> bool {
+/// Whether `name` is a segment of the path.
+fn path_contains(path: &str, name: &str) -> bool {
     format!("::{path}::").contains(&format!("::{name}::"))
 }
 
@@ -177,10 +169,10 @@ pub(crate) fn nothing_is_unwrapped(source: &Source<'_>) -> Vec<Finding> {
         .collect()
 }
 
-/// Width of a line of Rust or Markdown. What is worse when broken may be longer: addresses, links,
-/// tables, and in Rust a message, which people search for as they saw it.
-pub(crate) fn lines_are_narrow(path: &str, text: &str) -> Vec<Finding> {
-    let (max, free): (_, &[&str]) = match path.rsplit('.').next() {
+/// The width of a line of Rust or Markdown. Lines that must not be wrapped may be longer: URLs,
+/// links, tables, and messages, which people search for.
+pub(crate) fn lines_fit_the_column_limit(path: &str, text: &str) -> Vec<Finding> {
+    let (max, exempt_prefixes): (_, &[&str]) = match path.rsplit('.').next() {
         Some("rs") => (
             RUST_COLUMNS_MAX,
             &["// |", "//! |", "/// |", "#[error(\"", "\""],
@@ -188,14 +180,14 @@ pub(crate) fn lines_are_narrow(path: &str, text: &str) -> Vec<Finding> {
         Some("md") => (MARKDOWN_COLUMNS_MAX, &["|"]),
         _ => return Vec::new(),
     };
-    let is_free = |line: &str| {
-        let begins_so = free
+    let is_exempt = |line: &str| {
+        let has_exempt_prefix = exempt_prefixes
             .iter()
             .any(|start| line.trim_start().starts_with(start));
-        begins_so || line.contains("https://") || line.contains("](")
+        has_exempt_prefix || line.contains("https://") || line.contains("](")
     };
-    let wide = |(_, line): &(usize, &str)| line.chars().count() > max && !is_free(line);
-    let advice = |line: &str| format!("{} columns, {max} are the most", line.chars().count());
+    let wide = |(_, line): &(usize, &str)| line.chars().count() > max && !is_exempt(line);
+    let advice = |line: &str| format!("{} columns; the limit is {max}", line.chars().count());
     (1..)
         .zip(text.lines())
         .filter(wide)
@@ -203,7 +195,7 @@ pub(crate) fn lines_are_narrow(path: &str, text: &str) -> Vec<Finding> {
         .collect()
 }
 
-pub(crate) fn words_are_clean(path: &str, text: &str) -> Vec<Finding> {
+pub(crate) fn banned_words_are_absent(path: &str, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
         for (word, advice) in BANNED {
@@ -215,7 +207,7 @@ pub(crate) fn words_are_clean(path: &str, text: &str) -> Vec<Finding> {
     findings
 }
 
-/// Whether the word stands in the line and is no part of a longer one.
+/// Whether the line contains the word, other than as a part of a longer one.
 fn has_word(line: &str, word: &str) -> bool {
     let letter = |c: char| c.is_alphanumeric() || c == '_';
     line.match_indices(word).any(|(at, _)| {

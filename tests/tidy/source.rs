@@ -1,4 +1,4 @@
-//! A Rust file as the rules look at it: tokens without comments and literals, and what they span.
+//! A Rust file as the rules see it: tokens without comments and literals, and the spans of items.
 
 use std::collections::HashSet;
 use std::ops::{Range, RangeInclusive};
@@ -17,7 +17,7 @@ pub(crate) struct Source<'a> {
 struct Token<'a> {
     line: usize,
     text: &'a str,
-    /// The bytes of the file in front of it.
+    /// Its byte offset in the file.
     start: usize,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Import {
     pub(crate) line: usize,
     pub(crate) path: String,
     pub(crate) name: String,
-    /// It is passed on to others.
+    /// Whether it is a re-export.
     pub(crate) is_public: bool,
 }
 
@@ -61,7 +61,7 @@ impl<'a> Source<'a> {
         self.tests.iter().any(|lines| lines.contains(&line))
     }
 
-    /// How many modules that are written out in this file the line is in.
+    /// How many inline modules enclose the line.
     pub(crate) fn depth(&self, line: usize) -> usize {
         let around = self.modules.iter().filter(|lines| lines.contains(&line));
         around.count()
@@ -75,14 +75,14 @@ impl<'a> Source<'a> {
         self.path.ends_with("/tests.rs") || folders.iter().any(below)
     }
 
-    /// Every path that the code names, with its line; the tree of a `use` is written out:
-    /// `use a::{b, c::d}` names `a::b` and `a::c::d`.
+    /// Every path in the code, with its line. A `use` tree is expanded: `use a::{b, c::d}` gives
+    /// `a::b` and `a::c::d`.
     pub(crate) fn paths(&self) -> Vec<(usize, String)> {
         let mut found = Vec::new();
         let mut at = 0;
         while let Some(token) = self.tokens.get(at) {
             if token.is_word() {
-                at = self.path_from(at, "", &mut found);
+                at = self.parse_path(at, "", &mut found);
             } else {
                 at += 1;
             }
@@ -90,17 +90,17 @@ impl<'a> Source<'a> {
         found
     }
 
-    /// The names that the file takes into its own scope by `use`, and what they stand for.
+    /// The names that the file imports with `use`, and their paths.
     pub(crate) fn imports(&self) -> Vec<Import> {
         let mut found = Vec::new();
-        for at in (0..self.tokens.len()).filter(|&at| self.is(at, "use")) {
+        for at in (0..self.tokens.len()).filter(|&at| self.token_is(at, "use")) {
             let mut paths = Vec::new();
-            let end = self.path_from(at + 1, "", &mut paths);
+            let end = self.parse_path(at + 1, "", &mut paths);
             // `pub use`, `pub(crate) use`.
-            let is_public = at > 0 && (self.is(at - 1, "pub") || self.is(at - 1, ")"));
+            let is_public = at > 0 && (self.token_is(at - 1, "pub") || self.token_is(at - 1, ")"));
             found.extend(paths.into_iter().map(|(line, path)| {
                 let path = path.strip_suffix("::self").unwrap_or(&path).to_owned();
-                let name = self.renamed(at..end + 1, &path);
+                let name = self.local_name(at..end + 1, &path);
                 Import {
                     line,
                     path,
@@ -112,10 +112,11 @@ impl<'a> Source<'a> {
         found
     }
 
-    /// What a path is called behind `as` among these tokens, or else its last segment.
-    fn renamed(&self, tokens: Range<usize>, path: &str) -> String {
+    /// The name after `as` in these tokens, or else the last segment of the path.
+    fn local_name(&self, tokens: Range<usize>, path: &str) -> String {
         let last = path.rsplit("::").next().unwrap_or(path);
-        let mut places = tokens.filter(|&at| self.is(at, last) && self.is(at + 1, "as"));
+        let mut places =
+            tokens.filter(|&at| self.token_is(at, last) && self.token_is(at + 1, "as"));
         let name = places.next().and_then(|at| self.tokens.get(at + 2));
         name.map_or(last, |name| name.text).to_owned()
     }
@@ -131,17 +132,17 @@ impl<'a> Source<'a> {
     }
 
     /// Reads the path that begins at a token and returns where it ends.
-    fn path_from(&self, start: usize, prefix: &str, found: &mut Vec<(usize, String)>) -> usize {
+    fn parse_path(&self, start: usize, prefix: &str, found: &mut Vec<(usize, String)>) -> usize {
         let mut at = start;
         let mut path = prefix.to_owned();
         while let Some(token) = self.tokens.get(at) {
             path.push_str(token.text);
             at += 1;
-            if !self.is(at, "::") {
+            if !self.token_is(at, "::") {
                 break;
             }
-            if self.is(at + 1, "{") {
-                return self.group_from(at + 2, &format!("{path}::"), found);
+            if self.token_is(at + 1, "{") {
+                return self.parse_use_group(at + 2, &format!("{path}::"), found);
             }
             let goes_on = self.tokens.get(at + 1).is_some_and(Token::is_segment);
             if !goes_on {
@@ -155,13 +156,18 @@ impl<'a> Source<'a> {
     }
 
     /// Reads the paths between the braces of a `use` tree and returns where they end.
-    fn group_from(&self, start: usize, prefix: &str, found: &mut Vec<(usize, String)>) -> usize {
+    fn parse_use_group(
+        &self,
+        start: usize,
+        prefix: &str,
+        found: &mut Vec<(usize, String)>,
+    ) -> usize {
         let mut at = start;
         while let Some(token) = self.tokens.get(at) {
             match token.text {
                 "}" => return at + 1,
                 "as" => at += 2,
-                _ if token.is_segment() => at = self.path_from(at, prefix, found),
+                _ if token.is_segment() => at = self.parse_path(at, prefix, found),
                 _ => at += 1,
             }
         }
@@ -170,12 +176,12 @@ impl<'a> Source<'a> {
 
     /// Every function with a body.
     pub(crate) fn functions(&self) -> Vec<Function<'_>> {
-        let starts = (0..self.tokens.len()).filter(|&at| self.is(at, "fn"));
+        let starts = (0..self.tokens.len()).filter(|&at| self.token_is(at, "fn"));
         starts
             .filter_map(|at| {
                 let name = self.tokens.get(at + 1).filter(|token| token.is_word())?;
                 let end = item_end(&self.tokens, at);
-                let has_body = self.is(end, "}");
+                let has_body = self.token_is(end, "}");
                 has_body.then(|| Function {
                     name: name.text,
                     lines: self.tokens[at].line..=self.tokens[end].line,
@@ -187,8 +193,9 @@ impl<'a> Source<'a> {
     /// The lines on which a method is called, and whether a literal of at least three words is its
     /// argument.
     pub(crate) fn calls(&self, method: &str) -> Vec<(usize, bool)> {
-        let is_call =
-            |at: &usize| self.is(*at, ".") && self.is(at + 1, method) && self.is(at + 2, "(");
+        let is_call = |at: &usize| {
+            self.token_is(*at, ".") && self.token_is(at + 1, method) && self.token_is(at + 2, "(")
+        };
         (0..self.tokens.len())
             .filter(is_call)
             .map(|at| {
@@ -202,7 +209,7 @@ impl<'a> Source<'a> {
             .collect()
     }
 
-    fn is(&self, at: usize, text: &str) -> bool {
+    fn token_is(&self, at: usize, text: &str) -> bool {
         self.tokens.get(at).is_some_and(|token| token.text == text)
     }
 }
@@ -252,7 +259,7 @@ fn test_items(tokens: &[Token<'_>]) -> Vec<RangeInclusive<usize>> {
         .collect()
 }
 
-/// The lines of all modules that are written out here: `mod name { ... }`.
+/// The lines of all inline modules: `mod name { ... }`.
 fn inline_modules(tokens: &[Token<'_>]) -> Vec<RangeInclusive<usize>> {
     let starts = tokens.windows(3).enumerate();
     let starts = starts.filter(|(_, window)| window[0].text == "mod" && window[2].text == "{");
@@ -261,14 +268,14 @@ fn inline_modules(tokens: &[Token<'_>]) -> Vec<RangeInclusive<usize>> {
         .collect()
 }
 
-/// The words and marks of a text, without its comments and literals.
+/// The words and punctuation of a text, without its comments and literals.
 fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut tokens = Vec::new();
     let mut line = 1;
     let mut start = 0;
     while let Some(first) = text.as_bytes().get(start) {
         let rest = &text[start..];
-        let opaque = opaque_length(rest);
+        let opaque = comment_or_literal_length(rest);
         let length = match rest.bytes().position(|byte| !is_word_byte(byte)) {
             _ if opaque > 0 => opaque,
             Some(0) if rest.starts_with("::") => 2,
@@ -294,7 +301,7 @@ fn is_word_byte(byte: u8) -> bool {
 }
 
 /// The length in bytes of the comment or literal that begins here, 0 if none does.
-fn opaque_length(rest: &str) -> usize {
+fn comment_or_literal_length(rest: &str) -> usize {
     if !rest.starts_with(['/', '"', '\'', 'b', 'c', 'r']) {
         return 0;
     }
@@ -333,7 +340,7 @@ fn opaque_length(rest: &str) -> usize {
     let mut characters = rest.chars();
     match (characters.next(), characters.next(), characters.next()) {
         (Some('\''), Some(c), Some('\'')) => c.len_utf8() + 2,
-        // Anything else behind a quote is a lifetime.
+        // Anything else after a quote is a lifetime.
         _ => 0,
     }
 }

@@ -25,7 +25,7 @@ pub(crate) fn write(table: &Table, block_bytes: usize) -> Vec<Vec<u8>> {
     written.iter().collect()
 }
 
-/// Reads blocks that lie under a horizon.
+/// Loads a table from the blocks of a snapshot with this horizon.
 pub(crate) fn load(horizon: Position, blocks: Vec<Vec<u8>>) -> Result<Table, table::Error> {
     let blocks = blocks.into_iter();
     Table::load(Snapshot::open(Box::new(Source { horizon, blocks }))?)

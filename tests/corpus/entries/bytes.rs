@@ -1,4 +1,4 @@
-//! Decisions out of bytes: each asks for a few of them, and after the last one gets zeroes.
+//! Turns fuzzer input into choices. Each consumes a few bytes; after the end they read zeroes.
 #![allow(dead_code, reason = "not every target makes every kind of decision")]
 
 /// The bytes that are left.
@@ -18,7 +18,7 @@ impl<'a> Bytes<'a> {
         std::mem::take(&mut self.0)
     }
 
-    /// So many, or all that are left.
+    /// The next `count` bytes, or all that are left.
     pub(crate) fn take(&mut self, count: usize) -> &'a [u8] {
         let (taken, rest) = self.0.split_at(count.min(self.0.len()));
         self.0 = rest;
@@ -48,7 +48,7 @@ impl<'a> Bytes<'a> {
         list[self.below(list.len().min(256))]
     }
 
-    /// A length in two bytes, and as many bytes as it says or are left.
+    /// A chunk with a two-byte length prefix, truncated at the end of the input.
     pub(crate) fn chunk(&mut self) -> &'a [u8] {
         let length = usize::from(self.pair());
         self.take(length)

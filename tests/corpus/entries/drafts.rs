@@ -1,4 +1,4 @@
-//! Entries out of bytes, about as many valid ones as others.
+//! Generates entries from fuzzer input, about half of them valid.
 
 use super::bytes::Bytes;
 use deedbook::ids::{BrokerId, BundleId, Cuts, Epoch, Holder, KeyRange, Namespace};
@@ -10,15 +10,14 @@ pub(crate) const BROKERS: [&str; 3] = ["a", "b", "c"];
 pub(crate) const NAMESPACES: [&str; 2] = ["t/m", "t/n"];
 const BOUNDS: [u32; 6] = [0, 1, 1 << 30, 1 << 31, u32::MAX - 1, u32::MAX];
 
-/// Splits stop once there are so many rows.
+/// Splits stop at this number of rows.
 const ROWS_MAX: usize = 40;
 
 pub(crate) fn broker(name: &str) -> BrokerId {
     BrokerId::new(name).expect("a short name is a name")
 }
 
-/// An entry out of bytes; what it is about depends on where the table stands, so that many of them
-/// are valid.
+/// Generates an entry for the table's current state, so that it is often valid.
 pub(crate) fn draft(bytes: &mut Bytes<'_>, table: &Table, position: Position) -> Entry {
     let kind = bytes.below(16);
     let epoch = match bytes.below(4) {
@@ -30,16 +29,19 @@ pub(crate) fn draft(bytes: &mut Bytes<'_>, table: &Table, position: Position) ->
     let name = bytes.pick(&NAMESPACES);
     let namespace = Namespace::new(name).expect("two short parts are a namespace");
     let (author, body) = match kind {
-        0 | 1 => (anyone(bytes), create(bytes, namespace, position)),
+        0 | 1 => (any_holder(bytes), create(bytes, namespace, position)),
         2 => {
             let applied = position.previous();
-            (anyone(bytes), Body::DeleteNamespace { namespace, applied })
+            (
+                any_holder(bytes),
+                Body::DeleteNamespace { namespace, applied },
+            )
         }
-        3 => (anyone(bytes), Body::EndNamespace { namespace }),
-        4 => (anyone(bytes), Body::LeaderStarted),
+        3 => (any_holder(bytes), Body::EndNamespace { namespace }),
+        4 => (any_holder(bytes), Body::LeaderStarted),
         5 => {
             let version = u32::from(bytes.byte() / 0x80) + 1;
-            (anyone(bytes), Body::RaiseRules { version })
+            (any_holder(bytes), Body::RaiseRules { version })
         }
         _ => changes(bytes, table),
     };
@@ -51,7 +53,7 @@ pub(crate) fn draft(bytes: &mut Bytes<'_>, table: &Table, position: Position) ->
     }
 }
 
-fn anyone(bytes: &mut Bytes<'_>) -> Holder {
+fn any_holder(bytes: &mut Bytes<'_>) -> Holder {
     let name = bytes.pick(&BROKERS);
     Holder::new(broker(name), SessionToken::new(1 + bytes.number_below(3)))
 }
@@ -80,26 +82,26 @@ fn any_cuts(bytes: &mut Bytes<'_>) -> Option<Cuts> {
     Cuts::new(cuts).ok()
 }
 
-/// One to three changes, in the name of a broker that may make the first one, or of anyone.
+/// One to three changes, by a broker that may make the first one, or by any broker.
 fn changes(bytes: &mut Bytes<'_>, table: &Table) -> (Holder, Body) {
     let mut author = None;
     let mut changes = Vec::new();
     for _ in 0..=bytes.below(8).saturating_sub(5) {
         let bundle = bundle(bytes, table);
         let row = table.get(&bundle);
-        let author = author.get_or_insert_with(|| actor(bytes, table, row));
+        let author = author.get_or_insert_with(|| likely_author(bytes, table, row));
         let expected = match bytes.below(8) {
             0 => Position::new(bytes.number_below(64)),
             _ => Row::version_of(row),
         };
-        let next = next(bytes, table, &bundle, author);
+        let next = likely_next_record(bytes, table, &bundle, author);
         changes.push(Change {
             bundle,
             expected,
             next,
         });
     }
-    let author = author.unwrap_or_else(|| anyone(bytes));
+    let author = author.unwrap_or_else(|| any_holder(bytes));
     (author, Body::Changes(changes))
 }
 
@@ -115,17 +117,17 @@ fn bundle(bytes: &mut Bytes<'_>, table: &Table) -> BundleId {
     BundleId::new(namespace, range.unwrap_or(KeyRange::FULL))
 }
 
-/// Mostly the broker with the next step: the holder, or the destination in its newest session.
-fn actor(bytes: &mut Bytes<'_>, table: &Table, row: Option<&Row>) -> Holder {
+/// Usually the broker that has the next step: the holder, or the destination in its newest session.
+fn likely_author(bytes: &mut Bytes<'_>, table: &Table, row: Option<&Row>) -> Holder {
     if bytes.below(4) == 0 {
-        return anyone(bytes);
+        return any_holder(bytes);
     }
     let record = row.map(|row| &row.record);
     if let Some(holder) = record.and_then(Record::holder) {
         return holder.clone();
     }
     let to = record.and_then(Record::destination);
-    to.map_or_else(|| anyone(bytes), |to| in_newest_session(table, to))
+    to.map_or_else(|| any_holder(bytes), |to| in_newest_session(table, to))
 }
 
 fn in_newest_session(table: &Table, broker: &BrokerId) -> Holder {
@@ -136,8 +138,8 @@ fn in_newest_session(table: &Table, broker: &BrokerId) -> Holder {
     )
 }
 
-/// Mostly what may come next, else any record.
-fn next(
+/// Usually a valid next record, otherwise any.
+fn likely_next_record(
     bytes: &mut Bytes<'_>,
     table: &Table,
     bundle: &BundleId,
@@ -157,7 +159,7 @@ fn next(
         (_, State::Deleted) => State::Init,
     };
     let source = match bytes.below(4) {
-        0 => anyone(bytes),
+        0 => any_holder(bytes),
         1 => author.clone(),
         _ => holder.unwrap_or(author).clone(),
     };
@@ -182,7 +184,7 @@ fn next(
     })
 }
 
-/// The cuts that stand there already, or new ones as long as there is room.
+/// The cuts of a split in progress, or new ones if the table is not full.
 fn split(bytes: &mut Bytes<'_>, table: &Table, bundle: &BundleId) -> Option<Cuts> {
     let kept = table.get(bundle).and_then(|row| match &row.record {
         Record::Splitting { cuts, .. } => Some(cuts.clone()),

@@ -1,10 +1,10 @@
-//! Any bytes into the codec: what is read is what would be written, alone and in a run.
+//! Fuzzes the codec: whatever decodes must encode to the same bytes, alone and in a sequence.
 
 use super::bytes::Bytes;
 use deedbook::log::codec::{self, Dictionary};
 
-/// The bytes as one payload that stands alone, and as a run of payloads that share their names,
-/// each behind its length in two bytes.
+/// Decodes the bytes as one standalone payload, and as a sequence of payloads that share a
+/// dictionary, each with a two-byte length prefix.
 pub(crate) fn check(data: &[u8]) {
     if let Ok(payload) = codec::decode(data) {
         assert_eq!(
@@ -13,14 +13,14 @@ pub(crate) fn check(data: &[u8]) {
             "{payload:?} has a second spelling"
         );
     }
-    check_run(Bytes::new(data));
+    check_sequence(Bytes::new(data));
 }
 
-fn check_run(mut bytes: Bytes<'_>) {
+fn check_sequence(mut bytes: Bytes<'_>) {
     let (mut reader, mut writer) = (Dictionary::default(), Dictionary::default());
     while !bytes.is_empty() {
         let chunk = bytes.chunk();
-        // What is refused leaves no trace: the writer, which never saw it, stays in step.
+        // A rejected payload leaves the dictionary unchanged, so it still matches the writer's.
         if let Ok(payload) = reader.decode(chunk) {
             assert_eq!(
                 writer.encode(&payload).as_deref(),

@@ -1,4 +1,4 @@
-//! Any bytes as a file of ownership events, in any form, packed or not.
+//! Fuzzes the reader of ownership event files, in any format, compressed or not.
 
 /// The bytes as the input of `import pulsar`.
 pub(crate) fn check(data: &[u8]) {

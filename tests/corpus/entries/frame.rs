@@ -1,4 +1,4 @@
-//! Any bytes into the files of a log, and damage to those of a real one.
+//! Fuzzes the files of a log, with arbitrary bytes and with damage to a valid log.
 
 use super::bytes::Bytes;
 use deedbook::ids::{BrokerId, Epoch, Holder, LogId, Position, SessionToken};
@@ -14,32 +14,32 @@ const LOG: LogId = LogId::new(7);
 /// Few frames fill a segment.
 const SEGMENT_BYTES: u64 = 256;
 
-/// The first byte says what becomes of the others.
+/// The first byte selects how the others are used.
 pub(crate) fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     match bytes.below(4) {
-        0 => check_any(&mut bytes),
-        1 => check_signed(&mut bytes),
+        0 => check_raw(&mut bytes),
+        1 => check_with_valid_checksums(&mut bytes),
         2 => check_snapshot(&mut bytes),
         _ => check_damaged(&mut bytes),
     }
 }
 
-/// A segment as it is.
-fn check_any(bytes: &mut Bytes<'_>) {
+/// The bytes as a segment.
+fn check_raw(bytes: &mut Bytes<'_>) {
     let storage = MemoryStorage::new();
     put(&storage, "00000000000000000001.log", bytes.rest());
     check_files(&storage);
 }
 
-/// Frames whose place and checksums are right: what stands behind checksums.
-fn check_signed(bytes: &mut Bytes<'_>) {
+/// Frames with valid positions and checksums, to reach the decoder.
+fn check_with_valid_checksums(bytes: &mut Bytes<'_>) {
     let first = match bytes.below(2) {
         0 => 1,
         _ => bytes.number(),
     };
     let mut segment = header(first);
-    // What was written, as long as it is known what the records are.
+    // The written records, as long as they are known.
     let mut records = Vec::new();
     let mut is_known = true;
     let mut index = 0_u32;
@@ -111,18 +111,18 @@ fn checksum(parts: &[&[u8]]) -> u32 {
     hasher.finalize()
 }
 
-/// A snapshot as it is, beside a real log.
+/// The bytes as a snapshot of a valid log.
 fn check_snapshot(bytes: &mut Bytes<'_>) {
-    let storage = real();
+    let storage = valid_log();
     let name = format!("{:020}.snapshot", 1 + bytes.number_below(16));
     put(&storage, &name, bytes.rest());
     check_files(&storage);
 }
 
-/// A real log of which one byte is changed, or one file cut short. No more, because that is what
-/// the checksum is sure to find; a fuzzer that may change four bytes can make them fit.
+/// A valid log with one changed byte, or one truncated file. The checksum is guaranteed to detect
+/// that, whereas a fuzzer that may change four bytes can forge it.
 fn check_damaged(bytes: &mut Bytes<'_>) {
-    let storage = real();
+    let storage = valid_log();
     let written = records(&storage);
     let names = storage.list().expect("memory can be listed");
     let name = &names[bytes.below(names.len())];
@@ -138,14 +138,15 @@ fn check_damaged(bytes: &mut Bytes<'_>) {
         }
     }
     for (position, payload) in check_files(&storage) {
-        let stood = written.iter().find(|(at, _)| *at == position);
-        assert_eq!(stood.map(|(_, payload)| payload), Some(&payload));
+        let original = written.iter().find(|(at, _)| *at == position);
+        assert_eq!(original.map(|(_, payload)| payload), Some(&payload));
     }
 }
 
 type Records = Vec<(Position, Payload)>;
 
-/// What is read up to an error. The same again once the log was opened, and what opening adds.
+/// Returns the records up to the first error. Checks that opening the log keeps them, and only adds
+/// its own.
 fn check_files(storage: &MemoryStorage) -> Records {
     let before = records(storage);
     let is_sound = inspect::verify(storage).is_ok_and(|report| report.is_sound());
@@ -191,7 +192,7 @@ fn open(storage: &MemoryStorage) -> Result<FileLog, deedbook::log::file::OpenErr
 }
 
 /// Three segments and a snapshot.
-fn real() -> MemoryStorage {
+fn valid_log() -> MemoryStorage {
     let storage = MemoryStorage::new();
     let log = open(&storage).expect("an empty storage can be opened");
     let broker = BrokerId::new("a:1").expect("a short name is a name");

@@ -1,4 +1,4 @@
-//! Any lines into the reader of ownership events, and what it makes of them up to a new log.
+//! Fuzzes the reader of ownership events, and their import into a new log.
 
 use deedbook::ids::{BrokerId, Holder, Position, SessionToken};
 use deedbook::pulsar::ownership::{Audit, Event, Import, RuleSet, read};
@@ -21,7 +21,7 @@ pub(crate) fn check(data: &[u8]) {
     }
 }
 
-/// An event is written as it is read, and read as it was written.
+/// An event must round-trip.
 fn read_one(json: &[u8]) -> Option<Event> {
     match read(&mut serde_json::Deserializer::from_slice(json)) {
         Ok((event, _)) => {
@@ -67,7 +67,7 @@ fn check_audit(events: &[Event], mut audit: Audit) {
     check_import(&audit);
 }
 
-/// What can be imported is accepted, entry by entry, and is whole.
+/// Every imported entry must be accepted, and the result must cover the key space.
 fn check_import(audit: &Audit) {
     let Ok(import) = Import::new(audit) else {
         return;

@@ -1,4 +1,4 @@
-//! Any bytes as a file of load reports, load topics or metrics, packed or not.
+//! Fuzzes the readers of load reports, load topics and metrics, compressed or not.
 
 /// The bytes as the input of `plan`.
 pub(crate) fn check(data: &[u8]) {

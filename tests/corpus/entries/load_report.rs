@@ -1,4 +1,4 @@
-//! Any text into the reader of load reports, and what it makes of them up to the planner.
+//! Fuzzes the reader of load reports, and their conversion for the planner.
 
 use deedbook::ids::BrokerId;
 use deedbook::planner::{ClusterLoad, ResourceKind};
@@ -6,7 +6,7 @@ use deedbook::pulsar::reports::{ClusterReports, LoadReport, Note, Reading, Usage
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Stands between the reports of a cluster. No JSON text holds it, as RFC 7464 points out.
+/// Separates the reports of a cluster. No JSON text contains it, as RFC 7464 points out.
 const SEPARATOR: u8 = 0x1e;
 
 /// Room for a broker, a bundle and a shortened text, escaped, and some words.
@@ -56,10 +56,10 @@ fn check_reading(reading: &Reading) {
             traffic.throughput_in,
             traffic.throughput_out,
         ];
-        assert!(numbers.into_iter().all(is_sound), "{traffic:?}");
+        assert!(numbers.into_iter().all(is_valid_number), "{traffic:?}");
     }
     for usage in usages(report) {
-        assert!(is_sound(usage.usage()) && is_sound(usage.percent()));
+        assert!(is_valid_number(usage.usage()) && is_valid_number(usage.percent()));
         assert!(usage.limit() > 0.0);
     }
     let text = serde_json::to_vec(report).expect("a report can be written");
@@ -67,7 +67,7 @@ fn check_reading(reading: &Reading) {
     assert_eq!(again.report, *report, "written and read");
 }
 
-fn is_sound(number: f64) -> bool {
+fn is_valid_number(number: f64) -> bool {
     number.is_finite() && number.is_sign_positive()
 }
 
@@ -94,7 +94,7 @@ fn check_notes(notes: &[Note]) {
     }
 }
 
-/// Each bundle counts once, and whatever of the reports does not count has a note.
+/// Each bundle counts once, and everything that is ignored has a note.
 fn check_cluster(readings: &[Reading], cluster: &ClusterReports) {
     check_notes(&cluster.notes);
     let mut seen = BTreeSet::new();
@@ -104,7 +104,7 @@ fn check_cluster(readings: &[Reading], cluster: &ClusterReports) {
             assert!(seen.insert(bundle), "{bundle} counts twice");
         }
     }
-    let of = |notes: &[Note], broker: &BrokerId, kinds: &[&str]| {
+    let count_notes = |notes: &[Note], broker: &BrokerId, kinds: &[&str]| {
         let concerns = |note: &&Note| note.broker == *broker && kinds.contains(&note.what.kind());
         notes.iter().filter(concerns).count()
     };
@@ -114,13 +114,13 @@ fn check_cluster(readings: &[Reading], cluster: &ClusterReports) {
         .collect();
     for broker in brokers {
         let reports = readings.iter().filter(|one| one.report.broker == *broker);
-        let left_out = of(&cluster.notes, broker, &["superseded", "stale"]);
+        let left_out = count_notes(&cluster.notes, broker, &["superseded", "stale"]);
         let counts = usize::from(cluster.reports.contains_key(broker));
         assert_eq!(left_out + counts, reports.count(), "{broker}");
         let Some(report) = cluster.reports.get(broker) else {
             continue;
         };
-        let claimed = of(&cluster.notes, broker, &["claimed_by"]);
+        let claimed = count_notes(&cluster.notes, broker, &["claimed_by"]);
         let same = |one: &&Reading| {
             one.report.broker == *broker
                 && one.report.bundles.len() == report.bundles.len() + claimed
@@ -132,7 +132,7 @@ fn check_cluster(readings: &[Reading], cluster: &ClusterReports) {
     }
 }
 
-/// What the planner gets makes sense to it.
+/// The load that the planner gets must be valid.
 fn check_load(cluster: &ClusterReports) {
     let load = ClusterLoad::from(cluster);
     assert_eq!(load.brokers.len(), cluster.reports.len());

@@ -1,9 +1,7 @@
-//! What the fuzz targets check: one function a target, of any bytes, which panics where a property
-//! does not hold.
+//! The fuzz targets: each is a function of arbitrary bytes that panics if a property does not hold.
 //!
-//! The targets under fuzz/ take these files in one by one; `tests/corpus.rs` takes them all and
-//! replays what fuzzing left. `scenario.rs` is about what the command reads, and is replayed by its
-//! tests.
+//! The programs in fuzz/ include these files one by one, and `tests/corpus/main.rs` replays their
+//! corpora. The targets for the command's readers are replayed by its own tests.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -1,4 +1,4 @@
-//! Any load of any cluster into the planner: numbers that make no sense stop bundles, not it.
+//! Fuzzes the planner: invalid numbers may exclude bundles, but must not break it.
 
 use super::bytes::Bytes;
 use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace};
@@ -12,10 +12,10 @@ const BROKERS: [&str; 5] = ["a", "b", "c", "d", "e"];
 const PARTS: u32 = 16;
 const ROUNDS_MAX: usize = 12;
 
-/// How long a planner that searches may think: absurd loads make it use all of that.
+/// The step limit of strategies that search. Absurd loads make them use all of it.
 const STEPS_MAX: u64 = 2_000;
 
-/// Numbers that reports should not hold, and some.
+/// Numbers that reports should not contain, and some valid ones.
 const NUMBERS: [f64; 16] = [
     0.0,
     -0.0,
@@ -49,13 +49,13 @@ pub(crate) fn check(data: &[u8]) {
         let plan = shedder.plan(&load, &constraints);
         check_plan(&plan, &load, &constraints, mode);
         let again = same.plan(&load, &constraints);
-        // Numbers that are none are not equal to themselves, but look the same.
+        // NaN is not equal to itself, so compare the printed form.
         assert_eq!(format!("{plan:?}"), format!("{again:?}"), "two plans");
         if bytes.is_empty() {
             break;
         }
         if bytes.below(2) == 0 {
-            carry_out(&plan, &mut load);
+            apply_plan(&plan, &mut load);
         }
         for _ in 0..bytes.below(4) {
             let name = broker(bytes.pick(&BROKERS));
@@ -64,7 +64,7 @@ pub(crate) fn check(data: &[u8]) {
     }
 }
 
-/// Any strategy in any mode. Those that wait for several rounds wait less long here.
+/// Any strategy in any mode, with fewer rounds of waiting than by default.
 fn settings(bytes: &mut Bytes<'_>) -> Settings {
     let mode = bytes.pick(&[Mode::Safe, Mode::Reference]);
     let strategy = bytes.pick(&Strategy::ALL);
@@ -170,7 +170,7 @@ fn number(bytes: &mut Bytes<'_>) -> f64 {
     }
 }
 
-/// What every strategy promises.
+/// The guarantees of every strategy.
 fn check_plan(plan: &Plan, load: &ClusterLoad, constraints: &Constraints, mode: Mode) {
     let moves = plan.moves.iter();
     let moves = moves.map(|step| (&step.bundle, &step.from, step.load));
@@ -209,7 +209,7 @@ fn check_plan(plan: &Plan, load: &ClusterLoad, constraints: &Constraints, mode: 
     }
 }
 
-fn carry_out(plan: &Plan, load: &mut ClusterLoad) {
+fn apply_plan(plan: &Plan, load: &mut ClusterLoad) {
     for step in &plan.moves {
         let from = load.brokers.get_mut(&step.from);
         let stats = from.and_then(|broker| broker.bundles.remove(&step.bundle));

@@ -1,5 +1,5 @@
-//! Any inputs into one protocol, in any order: hooks run in turn, each request is answered once and
-//! in time, and the broker never says "mine" of a bundle that it has not acquired.
+//! Fuzzes one protocol with inputs in any order. Hooks must run in order, each request must be
+//! answered once and in time, and the broker must never claim a bundle that it has not acquired.
 
 use super::bytes::Bytes;
 use super::drafts::{BROKERS, NAMESPACES, broker, draft};
@@ -20,21 +20,21 @@ const STEPS_MAX: usize = 200;
 /// Runs the bytes as inputs of a broker.
 pub(crate) fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
-    let mut scene = Scene::start();
+    let mut driver = Driver::start();
     for _ in 0..STEPS_MAX {
-        if bytes.is_empty() || scene.is_closed {
+        if bytes.is_empty() || driver.is_closed {
             break;
         }
-        let input = scene.draw(&mut bytes);
-        scene.step(input);
+        let input = driver.next_input(&mut bytes);
+        driver.step(input);
     }
     // Whatever happened, all requests are answered in the end.
-    scene.now = scene.now.after(Duration::from_secs(3_600));
-    scene.step(Input::Wake);
-    assert!(scene.open.is_empty(), "{:?} wait for ever", scene.open);
+    driver.now = driver.now.after(Duration::from_secs(3_600));
+    driver.step(Input::Wake);
+    assert!(driver.open.is_empty(), "{:?} wait for ever", driver.open);
 }
 
-struct Scene {
+struct Driver {
     protocol: Protocol,
     now: Tick,
     /// The newest position of the log.
@@ -51,7 +51,7 @@ struct Scene {
     is_closed: bool,
 }
 
-impl Scene {
+impl Driver {
     fn start() -> Self {
         let now = Tick::from_nanos(1_000_000_000_000);
         let placement = Box::new(AtRandom::new(1));
@@ -73,7 +73,7 @@ impl Scene {
         }
     }
 
-    fn draw(&mut self, bytes: &mut Bytes<'_>) -> Input {
+    fn next_input(&mut self, bytes: &mut Bytes<'_>) -> Input {
         match bytes.below(16) {
             0..=2 => self.entry(bytes),
             3 | 4 => match self.take_written(bytes) {
@@ -93,19 +93,19 @@ impl Scene {
                 self.now = self.now.after(Duration::from_millis(millis));
                 Input::Wake
             }
-            _ => self.seldom(bytes),
+            _ => self.rare_input(bytes),
         }
     }
 
     /// Inputs that come once in a broker's life, or never.
-    fn seldom(&mut self, bytes: &mut Bytes<'_>) -> Input {
+    fn rare_input(&mut self, bytes: &mut Bytes<'_>) -> Input {
         match bytes.below(8) {
             0 => Input::ReadFailed,
             1 => Input::Close {
                 deadline: self.now.after(Duration::from_secs(bytes.byte().into())),
             },
             2 | 3 => {
-                // The broker fell behind, and the snapshot knows more.
+                // The broker fell behind, and continues from a snapshot.
                 let mut table = self.protocol.table().clone();
                 for _ in 0..bytes.below(4) {
                     self.last = self.last.next();
@@ -316,7 +316,7 @@ impl Scene {
                     }
                 }
                 Effect::ListMembers { request } => self.requests = request,
-                Effect::RunHook { id, hook } => self.begin(id, hook),
+                Effect::RunHook { id, hook } => self.start_hook(id, hook),
                 Effect::Answer { ticket, answer } => {
                     let asked = self.open.remove(&ticket);
                     assert!(asked.is_some(), "{ticket:?} is answered again: {answer:?}");
@@ -339,7 +339,7 @@ impl Scene {
         }
     }
 
-    fn begin(&mut self, id: HookId, hook: Hook) {
+    fn start_hook(&mut self, id: HookId, hook: Hook) {
         let bundle = hook.bundle();
         let mut running = self.running.values();
         assert!(

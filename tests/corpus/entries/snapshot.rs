@@ -1,4 +1,4 @@
-//! Any blocks into the reader of snapshots, and damaged blocks of a real one.
+//! Fuzzes the snapshot reader, with arbitrary blocks and with damage to a valid snapshot.
 
 use super::blocks::{load, write};
 use super::bytes::Bytes;
@@ -7,22 +7,22 @@ use deedbook::ids::{Fence, SessionToken};
 use deedbook::state::{Facts, Phase, Record, Row};
 use deedbook::table::Table;
 
-/// What begins the first block, and the only version there is.
+/// The start of the first block.
 const MAGIC: [u8; 8] = *b"deedsnap";
 const VERSION: u32 = 1;
 
-/// The first byte says what becomes of the others.
+/// The first byte selects how the others are used.
 pub(crate) fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     match bytes.below(3) {
-        0 => check_any(&mut bytes),
-        1 => check_signed(&mut bytes),
+        0 => check_raw(&mut bytes),
+        1 => check_with_valid_checksums(&mut bytes),
         _ => check_damaged(&mut bytes),
     }
 }
 
-/// Blocks as they are.
-fn check_any(bytes: &mut Bytes<'_>) {
+/// The bytes as blocks.
+fn check_raw(bytes: &mut Bytes<'_>) {
     let horizon = Position::new(bytes.number());
     let mut blocks = Vec::new();
     while !bytes.is_empty() {
@@ -31,8 +31,8 @@ fn check_any(bytes: &mut Bytes<'_>) {
     check_loaded(horizon, blocks);
 }
 
-/// Bodies of blocks, under a head and chains that are right: what stands behind checksums.
-fn check_signed(bytes: &mut Bytes<'_>) {
+/// Block bodies with a valid header and checksum chain, to reach the decoder.
+fn check_with_valid_checksums(bytes: &mut Bytes<'_>) {
     let horizon = Position::new(bytes.number());
     let mut head = MAGIC.to_vec();
     head.extend(VERSION.to_le_bytes());
@@ -55,7 +55,7 @@ fn next_chain(before: u32, rest: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// What is loaded is whole, and is the same after it was written and loaded once more.
+/// A table that loads must cover its key spaces, and round-trip.
 fn check_loaded(horizon: Position, blocks: Vec<Vec<u8>>) {
     if let Ok(table) = load(horizon, blocks) {
         assert_eq!(table.check_whole(), Ok(()));
@@ -65,11 +65,11 @@ fn check_loaded(horizon: Position, blocks: Vec<Vec<u8>>) {
     }
 }
 
-/// The snapshot of a table with a bundle in every state, damaged in one or two ways: an error, or
-/// the same table. No more than one byte is changed, because that is what the checksum is sure to
-/// find; a fuzzer that may change four can make them fit.
+/// Damages the snapshot of a table with a bundle in every state, in one or two ways. The result
+/// must be an error or the same table. At most one byte is changed: the checksum is guaranteed to
+/// detect that, whereas a fuzzer that may change four can forge it.
 fn check_damaged(bytes: &mut Bytes<'_>) {
-    let table = in_every_state();
+    let table = table_with_every_state();
     let mut blocks = write(&table, 40 + 8 * usize::from(bytes.byte()));
     let flip = bytes.byte();
     if flip != 0 {
@@ -96,7 +96,7 @@ fn check_damaged(bytes: &mut Bytes<'_>) {
     }
 }
 
-fn in_every_state() -> Table {
+fn table_with_every_state() -> Table {
     let holder = |name: &str, session| {
         let broker = BrokerId::new(name).expect("a short name is a name");
         Holder::new(broker, SessionToken::new(session))
@@ -124,9 +124,9 @@ fn in_every_state() -> Table {
         split(Some(b.clone())),
         split(None),
     ];
-    let of = |range| BundleId::new(namespace.clone(), range);
-    let parts = cuts.parts(KeyRange::FULL).map(of);
-    let deleted = (of(KeyRange::FULL), Record::Deleted);
+    let bundle_with_range = |range| BundleId::new(namespace.clone(), range);
+    let parts = cuts.parts(KeyRange::FULL).map(bundle_with_range);
+    let deleted = (bundle_with_range(KeyRange::FULL), Record::Deleted);
     let all = parts.zip(records).chain([deleted]);
     let rows = all.zip(10..).map(|((bundle, record), version)| {
         let row = Row {

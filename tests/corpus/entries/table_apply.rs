@@ -1,17 +1,17 @@
-//! Any history into the table: it decides like the naive model, keeps invariants I1 and I5, and
-//! entries change all or nothing.
+//! Fuzzes the table with histories: it must match the model, keep invariants I1 and I5, and apply
+//! entries atomically.
 
 use super::blocks::{load, write};
 use super::bytes::Bytes;
 use super::drafts::{BROKERS, broker, draft};
-use super::model::{Model, why};
+use super::model::{Model, reason_of};
 use deedbook::ids::Position;
 use deedbook::state::{Entry, Row, State};
 use deedbook::table::{RowChange, Table};
 
 /// Enough to reach every state, few enough for thousands of histories a second.
 const STEPS_MAX: usize = 120;
-const NEWCOMERS_MAX: usize = 3;
+const SNAPSHOT_READERS_MAX: usize = 3;
 
 /// The bytes as a history. Now and then it is compacted, and one more reader starts from there.
 pub(crate) fn check(data: &[u8]) {
@@ -26,8 +26,8 @@ pub(crate) fn check(data: &[u8]) {
             readers.compact(30 * usize::from(control & 0xf));
         }
         let gap = u64::from(control & 0x3);
-        let position = Position::new(readers.whole.next().get() + gap);
-        let entry = draft(&mut bytes, &readers.whole, position);
+        let position = Position::new(readers.full_reader.next().get() + gap);
+        let entry = draft(&mut bytes, &readers.full_reader, position);
         if !readers.write(position, &entry) {
             break;
         }
@@ -36,71 +36,97 @@ pub(crate) fn check(data: &[u8]) {
     readers.check_repeats();
 }
 
-/// One reader of the whole log, and those that started from compacted output.
+/// One reader of the whole log, and those that started from a snapshot.
 #[derive(Default)]
 struct Readers {
-    whole: Table,
+    full_reader: Table,
     model: Model,
-    newcomers: Vec<Table>,
+    snapshot_readers: Vec<Table>,
     /// Entries that changed bundles.
     accepted: Vec<Entry>,
 }
 
 impl Readers {
     fn compact(&mut self, block_bytes: usize) {
-        if self.newcomers.len() < NEWCOMERS_MAX {
-            // From what was compacted before, if there is such a thing.
-            let table = self.newcomers.last().unwrap_or(&self.whole);
+        if self.snapshot_readers.len() < SNAPSHOT_READERS_MAX {
+            // Builds on the previous snapshot, if there is one.
+            let table = self.snapshot_readers.last().unwrap_or(&self.full_reader);
             let newcomer = load(table.next(), write(table, block_bytes));
-            self.newcomers
-                .push(newcomer.expect("what was written is read"));
+            self.snapshot_readers
+                .push(newcomer.expect("the written form is readable"));
         }
     }
 
     /// False if the log cannot be read any further.
     fn write(&mut self, position: Position, entry: &Entry) -> bool {
-        let before = self.whole.clone();
-        let applied = self.whole.apply(position, entry);
-        for newcomer in &mut self.newcomers {
+        let before = self.full_reader.clone();
+        let applied = self.full_reader.apply(position, entry);
+        for newcomer in &mut self.snapshot_readers {
             let too = newcomer.apply(position, entry);
-            assert_eq!(too, applied, "a newcomer sees it otherwise: {entry:?}");
-            assert_eq!(newcomer.digest(), self.whole.digest(), "I1 after {entry:?}");
+            assert_eq!(
+                too, applied,
+                "a reader from a snapshot disagrees: {entry:?}"
+            );
+            assert_eq!(
+                newcomer.digest(),
+                self.full_reader.digest(),
+                "I1 after {entry:?}"
+            );
         }
         let Ok(applied) = applied else {
-            assert_eq!(self.whole.digest(), before.digest(), "stopped, and changed");
-            assert_eq!(self.whole.next(), before.next(), "stopped, and moved on");
+            assert_eq!(
+                self.full_reader.digest(),
+                before.digest(),
+                "the table changed despite the error"
+            );
+            assert_eq!(
+                self.full_reader.next(),
+                before.next(),
+                "the position advanced despite the error"
+            );
             return false;
         };
         let applied = applied.expect("the position is new");
         let judged = self.model.apply(position.get(), entry);
-        let found = applied.outcome.as_ref().map(|_| ()).map_err(why);
-        assert_eq!(found, judged, "the model decides otherwise: {entry:?}");
-        assert_eq!(Model::of(&self.whole), self.model, "after {entry:?}");
-        assert!(self.model.is_whole(), "I5 after {entry:?}");
+        let found = applied.outcome.as_ref().map(|_| ()).map_err(reason_of);
+        assert_eq!(found, judged, "the model disagrees: {entry:?}");
+        assert_eq!(
+            Model::from_table(&self.full_reader),
+            self.model,
+            "after {entry:?}"
+        );
+        assert!(self.model.covers_key_space(), "I5 after {entry:?}");
         match applied.outcome {
             Ok(changes) => {
-                check_changes(&before, changes, &self.whole);
+                check_changes(&before, changes, &self.full_reader);
                 if !entry.changes().is_empty() {
                     self.accepted.push(entry.clone());
                 }
             }
             Err(why) => {
-                assert_eq!(applied.fact, None, "rejected, and a fact: {why}");
-                check_unchanged(&before, &self.whole, "a rejected entry");
+                assert_eq!(
+                    applied.fact, None,
+                    "a rejected entry changed the metadata: {why}"
+                );
+                check_unchanged(&before, &self.full_reader, "a rejected entry");
             }
         }
-        let mut twice = self.whole.clone();
+        let mut twice = self.full_reader.clone();
         assert_eq!(twice.apply(position, entry), Ok(None));
-        assert_eq!(twice.digest(), self.whole.digest(), "read twice");
+        assert_eq!(twice.digest(), self.full_reader.digest(), "read twice");
         if twice.apply(position.next(), entry).is_ok() {
-            check_unchanged(&self.whole, &twice, "an entry that stands there already");
+            check_unchanged(
+                &self.full_reader,
+                &twice,
+                "an entry that was already applied",
+            );
         }
         true
     }
 
-    /// What is kept for quick answers agrees with the rows.
+    /// The indexes must agree with the rows.
     fn check_indexes(&self) {
-        let table = &self.whole;
+        let table = &self.full_reader;
         assert_eq!(table.check_whole(), Ok(()), "I5");
         assert_eq!(table.row_count(), table.rows().count());
         let count = |is: &dyn Fn(&Row) -> bool| table.rows().filter(|(_, row)| is(row)).count();
@@ -119,13 +145,13 @@ impl Readers {
         );
     }
 
-    /// A change that was accepted never is again, however late it is repeated.
+    /// An accepted change is never accepted again, however late it is repeated.
     fn check_repeats(&self) {
-        let mut table = self.whole.clone();
+        let mut table = self.full_reader.clone();
         for entry in &self.accepted {
             let position = table.next();
             if table.apply(position, entry).is_ok() {
-                check_unchanged(&self.whole, &table, "a late repeat");
+                check_unchanged(&self.full_reader, &table, "a late repeat");
             }
         }
     }
@@ -139,7 +165,7 @@ fn check_unchanged(before: &Table, after: &Table, what: &str) {
     assert_eq!(before.rules_version, after.rules_version, "{what}");
 }
 
-/// What is reported is what happened.
+/// The reported changes must be the actual ones.
 fn check_changes(before: &Table, mut changes: Vec<RowChange>, after: &Table) {
     changes.sort_by(|one, other| one.bundle.cmp(&other.bundle));
     let mut difference = before.difference(after);

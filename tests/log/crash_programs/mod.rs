@@ -14,10 +14,10 @@ use deedbook::log::{EventLog, Payload};
 use deedbook::storage::{MemoryStorage, Storage, Unsynced};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-use world::{Fate, Known, STEPS, Setting, Step};
+use world::{LogConfig, Oracle, STEPS, Step, StepOutcome};
 
 /// What a crash keeps of the unsynced changes.
-fn keeps(choice: u64) -> Box<dyn FnMut(Unsynced<'_>) -> bool> {
+fn crash_filter(choice: u64) -> Box<dyn FnMut(Unsynced<'_>) -> bool> {
     match choice {
         0 => Box::new(|_| false),
         1 => Box::new(|_| true),
@@ -31,48 +31,48 @@ fn keeps(choice: u64) -> Box<dyn FnMut(Unsynced<'_>) -> bool> {
 }
 
 /// Runs the program until it ends or is stopped.
-fn run(setting: Setting, storage: &MemoryStorage, program: &[Step], case: &str) -> Known {
-    let mut known = Known::default();
-    let Some(mut process) = setting.open(storage, &mut known, 0, case) else {
-        return known;
+fn run(config: LogConfig, storage: &MemoryStorage, program: &[Step], case: &str) -> Oracle {
+    let mut oracle = Oracle::default();
+    let Some(mut process) = config.open(storage, &mut oracle, 0, case) else {
+        return oracle;
     };
     for &step in program {
-        if process.step(step, &mut known) == Fate::GoesOn {
+        if process.step(step, &mut oracle) == StepOutcome::Continue {
             continue;
         }
         drop(process);
-        match setting.open(storage, &mut known, 0, case) {
+        match config.open(storage, &mut oracle, 0, case) {
             Some(next) => process = next,
-            None => return known,
+            None => return oracle,
         }
     }
-    known
+    oracle
 }
 
 /// Runs all programs of this length, with a crash before each of their operations, for each choice
 /// of what a crash keeps. `then` gets the storage after the crash and what is known about the log.
-fn all_crashes(
-    setting: Setting,
+fn for_each_crash(
+    config: LogConfig,
     length: usize,
     choices: std::ops::Range<u64>,
-    mut then: impl FnMut(&MemoryStorage, &Known, &str),
+    mut then: impl FnMut(&MemoryStorage, &Oracle, &str),
 ) {
     let mut program = vec![0; length];
     loop {
         let steps: Vec<_> = program.iter().map(|&index| STEPS[index]).collect();
-        let storage = setting.storage();
-        let complete = run(setting, &storage, &steps, &format!("{steps:?}"));
+        let storage = config.storage();
+        let complete = run(config, &storage, &steps, &format!("{steps:?}"));
         assert!(
-            complete.doubtful.is_empty(),
+            complete.indeterminate.is_empty(),
             "{steps:?}: nothing fails without a fault"
         );
         for operation in 1..=storage.operation_count() + 1 {
             for choice in choices.clone() {
-                let case = format!("{setting:?} {steps:?}, operation {operation}, choice {choice}");
-                let storage = setting.storage();
+                let case = format!("{config:?} {steps:?}, operation {operation}, choice {choice}");
+                let storage = config.storage();
                 storage.halt_at(operation);
-                let known = run(setting, &storage, &steps, &case);
-                then(&storage.crash(keeps(choice)), &known, &case);
+                let oracle = run(config, &storage, &steps, &case);
+                then(&storage.crash(crash_filter(choice)), &oracle, &case);
             }
         }
         let Some(place) = program.iter().rposition(|&index| index + 1 < STEPS.len()) else {
@@ -84,50 +84,50 @@ fn all_crashes(
 }
 
 /// The next process finds what it should.
-fn all_programs(setting: Setting, length: usize, choices: std::ops::Range<u64>) {
-    all_crashes(setting, length, choices, |storage, known, case| {
-        let lost = setting.may_lose(known);
-        let next = setting.open(storage, &mut known.clone(), lost, case);
+fn assert_all_programs_recover(config: LogConfig, length: usize, choices: std::ops::Range<u64>) {
+    for_each_crash(config, length, choices, |storage, oracle, case| {
+        let lost = config.max_lost_on_crash(oracle);
+        let next = config.open(storage, &mut oracle.clone(), lost, case);
         assert!(next.is_some(), "{case}: it opens");
     });
 }
 
-const ALWAYS: Setting = Setting {
+const ALWAYS: LogConfig = LogConfig {
     durability: Durability::Always,
     sector_bytes: 512,
 };
 
 #[test]
-fn every_short_program_survives_a_crash_at_every_operation() {
-    all_programs(ALWAYS, 2, 0..6);
+fn short_programs_survive_a_crash_at_every_operation() {
+    assert_all_programs_recover(ALWAYS, 2, 0..6);
 }
 
 #[test]
-fn every_short_program_survives_a_disk_that_tears_at_any_byte() {
-    let setting = Setting {
+fn short_programs_survive_writes_torn_at_any_byte() {
+    let config = LogConfig {
         sector_bytes: 1,
         ..ALWAYS
     };
-    all_programs(setting, 1, 4..7);
+    assert_all_programs_recover(config, 1, 4..7);
 }
 
 #[test]
-fn every_short_program_leaves_a_prefix_without_syncs() {
-    let setting = Setting {
+fn short_programs_leave_a_prefix_without_syncs() {
+    let config = LogConfig {
         durability: Durability::Never,
         ..ALWAYS
     };
-    all_programs(setting, 2, 0..6);
+    assert_all_programs_recover(config, 2, 0..6);
 }
 
 /// An opening repairs what a crash left, and crashes itself before each of its operations.
 #[test]
-fn an_opening_that_is_stopped_leaves_what_the_next_one_needs() {
+fn recovery_survives_a_crash_at_every_operation() {
     let mut stopped = 0;
-    all_crashes(ALWAYS, 2, 4..5, |storage, known, case| {
+    for_each_crash(ALWAYS, 2, 4..5, |storage, oracle, case| {
         let files = files_of(storage);
-        let mut known = known.clone();
-        known.learn(&readable(storage), 0, case);
+        let mut oracle = oracle.clone();
+        oracle.verify_and_update(&read_without_opening(storage), 0, case);
         for operation in 1.. {
             let mut is_open = false;
             for choice in [0, 5] {
@@ -135,11 +135,11 @@ fn an_opening_that_is_stopped_leaves_what_the_next_one_needs() {
                 let storage = ALWAYS.storage();
                 files::put_files(&storage, &files);
                 storage.halt_at(storage.operation_count() + operation);
-                let mut known = known.clone();
-                is_open |= ALWAYS.open(&storage, &mut known, 0, &case).is_some();
+                let mut oracle = oracle.clone();
+                is_open |= ALWAYS.open(&storage, &mut oracle, 0, &case).is_some();
                 stopped += u32::from(!is_open);
-                let storage = storage.crash(keeps(choice));
-                let next = ALWAYS.open(&storage, &mut known, 0, &case);
+                let storage = storage.crash(crash_filter(choice));
+                let next = ALWAYS.open(&storage, &mut oracle, 0, &case);
                 assert!(next.is_some(), "{case}: it opens");
             }
             if is_open {
@@ -151,7 +151,7 @@ fn an_opening_that_is_stopped_leaves_what_the_next_one_needs() {
 }
 
 /// What a process that only reads can see.
-fn readable(storage: &MemoryStorage) -> Vec<(Position, Payload)> {
+fn read_without_opening(storage: &MemoryStorage) -> Vec<(Position, Payload)> {
     let Ok(stat) = inspect::stat(storage) else {
         return Vec::new();
     };
@@ -160,78 +160,81 @@ fn readable(storage: &MemoryStorage) -> Vec<(Position, Payload)> {
 }
 
 /// Many crashes, with failed operations, failed syncs, dropped pages and full disks in between.
-fn long_program(seed: u64) {
+fn run_long_program(seed: u64) {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
-    let mut chance = |out_of: u32| random.next_u32() % out_of;
-    let setting = Setting {
-        durability: if chance(3) == 0 {
+    let mut random_below = |out_of: u32| random.next_u32() % out_of;
+    let config = LogConfig {
+        durability: if random_below(3) == 0 {
             Durability::Never
         } else {
             Durability::Always
         },
-        sector_bytes: [1, 64, 512, 4096][chance(4) as usize],
+        sector_bytes: [1, 64, 512, 4096][random_below(4) as usize],
     };
     let again = "DEEDBOOK_SEED={seed} cargo test --test log long";
     let case = format!(
-        "seed {seed}, {setting:?}; {}",
+        "seed {seed}, {config:?}; {}",
         again.replace("{seed}", &seed.to_string())
     );
-    let mut storage = setting.storage();
-    let mut known = Known::default();
+    let mut storage = config.storage();
+    let mut oracle = Oracle::default();
     let mut process = None;
     let mut lost = 0;
     for _ in 0..60 {
         let Some(open) = &mut process else {
-            process = setting.open(&storage, &mut known, lost, &case);
+            process = config.open(&storage, &mut oracle, lost, &case);
             lost = 0;
             continue;
         };
         let next = storage.operation_count();
-        let fault = chance(24);
-        let number = u64::from(chance(1 << 20));
-        arrange(&storage, setting, fault, number);
-        let step = STEPS[chance(5) as usize];
-        let fate = open.step(step, &mut known);
+        let fault = random_below(24);
+        let number = u64::from(random_below(1 << 20));
+        inject_fault(&storage, config, fault, number);
+        let step = STEPS[random_below(5) as usize];
+        let outcome = open.step(step, &mut oracle);
         if std::env::var_os("DEEDBOOK_SEED").is_some() {
-            let certain = known.certain.len();
-            eprintln!("fault {fault}, {step:?} from operation {next}: {fate:?}, {certain} certain");
+            let certain = oracle.certain.len();
+            eprintln!(
+                "fault {fault}, {step:?} from operation {next}: {outcome:?}, {certain} certain"
+            );
         }
         // The machine crashes: now, or because the process was stopped.
-        if chance(10) == 0 || storage.list().is_err() {
+        if random_below(10) == 0 || storage.list().is_err() {
             drop(process.take());
-            lost = setting.may_lose(&known);
+            lost = config.max_lost_on_crash(&oracle);
             storage.set_capacity(None);
-            let choice = u64::from(chance(4)) + u64::from(chance(2)) * u64::from(chance(1 << 30));
-            storage = storage.crash(keeps(choice));
-        } else if fate == Fate::MustReopen {
+            let choice = u64::from(random_below(4))
+                + u64::from(random_below(2)) * u64::from(random_below(1 << 30));
+            storage = storage.crash(crash_filter(choice));
+        } else if outcome == StepOutcome::MustReopen {
             process = None;
         }
     }
     drop(process);
     // At the end a bit flips in the durable data.
-    lost = setting.may_lose(&known);
+    lost = config.max_lost_on_crash(&oracle);
     storage.set_capacity(None);
-    let storage = storage.crash(keeps(0));
-    let Some(process) = setting.open(&storage, &mut known, lost, &case) else {
+    let storage = storage.crash(crash_filter(0));
+    let Some(process) = config.open(&storage, &mut oracle, lost, &case) else {
         panic!("{case}: it does not open");
     };
     drop(process);
     for _ in 0..20 {
         let files = files_of(&storage);
-        let (name, bytes) = &files[chance(files.len() as u32) as usize];
+        let (name, bytes) = &files[random_below(files.len() as u32) as usize];
         // An empty file counts as one bit, whose flip changes nothing.
-        let bit = chance((bytes.len() as u32 * 8).max(1)) as usize;
-        flip_and_read(&files, name, bit, &known, &case);
+        let bit = random_below((bytes.len() as u32 * 8).max(1)) as usize;
+        flip_and_read(&files, name, bit, &oracle, &case);
     }
 }
 
 /// Sets up a fault, or removes the present ones.
-fn arrange(storage: &MemoryStorage, setting: Setting, fault: u32, number: u64) {
+fn inject_fault(storage: &MemoryStorage, config: LogConfig, fault: u32, number: u64) {
     let next = storage.operation_count() + 1;
     match fault {
         0 => storage.halt_at(next + number % 12),
         1 => storage.fail_at(next + number % 6),
-        2 if setting.durability == Durability::Always => {
+        2 if config.durability == Durability::Always => {
             storage.drop_pages_of_failed_syncs(number.is_multiple_of(2));
             storage.fail_next_sync();
         }
@@ -242,7 +245,7 @@ fn arrange(storage: &MemoryStorage, setting: Setting, fault: u32, number: u64) {
 }
 
 /// After a bit has flipped, a reader gets what was written, or a part of it, or an error.
-fn flip_and_read(files: &[(String, Vec<u8>)], name: &str, bit: usize, known: &Known, case: &str) {
+fn flip_and_read(files: &[(String, Vec<u8>)], name: &str, bit: usize, oracle: &Oracle, case: &str) {
     let storage = files::storage_of(files);
     if !storage.flip(name, bit) {
         return;
@@ -256,7 +259,7 @@ fn flip_and_read(files: &[(String, Vec<u8>)], name: &str, bit: usize, known: &Kn
     };
     for (position, payload) in found.unwrap_or_default() {
         let index = usize::try_from(position.get() - 1).unwrap();
-        let written = known.certain.get(index);
+        let written = oracle.certain.get(index);
         assert_eq!(written, Some(&payload), "{case}: {name} bit {bit}");
     }
     if let Ok(Some(mut snapshot)) = log.snapshot()
@@ -269,21 +272,21 @@ fn flip_and_read(files: &[(String, Vec<u8>)], name: &str, bit: usize, known: &Kn
 
 /// `DEEDBOOK_SEED` runs a single seed; `DEEDBOOK_SEEDS` says how many to run.
 #[test]
-fn long_programs_survive_whatever_happens() {
+fn long_programs_survive_random_faults() {
     let number = |name| {
         std::env::var(name)
             .ok()
             .and_then(|text| text.parse::<u64>().ok())
     };
     if let Some(seed) = number("DEEDBOOK_SEED") {
-        return long_program(seed);
+        return run_long_program(seed);
     }
-    (0..number("DEEDBOOK_SEEDS").unwrap_or(300)).for_each(long_program);
+    (0..number("DEEDBOOK_SEEDS").unwrap_or(300)).for_each(run_long_program);
 }
 
-/// The disk becomes full after each byte in turn. Then there is room again.
+/// The disk becomes full after each byte in turn. Then space is freed.
 #[test]
-fn a_disk_that_is_full_at_any_byte_loses_nothing_and_goes_on() {
+fn full_disk_at_any_byte_loses_nothing() {
     let program = [
         Step::Append,
         Step::Group,
@@ -292,45 +295,45 @@ fn a_disk_that_is_full_at_any_byte_loses_nothing_and_goes_on() {
         Step::Compact,
     ];
     let storage = ALWAYS.storage();
-    run(ALWAYS, &storage, &program, "room");
-    let most: usize = files_of(&storage)
+    run(ALWAYS, &storage, &program, "unlimited");
+    let total_bytes: usize = files_of(&storage)
         .iter()
         .map(|(_, bytes)| bytes.len())
         .sum();
-    for capacity in 0..most as u64 + 1024 {
+    for capacity in 0..total_bytes as u64 + 1024 {
         let case = format!("{capacity} bytes");
         let storage = ALWAYS.storage();
         storage.set_capacity(Some(capacity));
-        let mut known = Known::default();
-        let process = ALWAYS.open(&storage, &mut known, 0, &case);
+        let mut oracle = Oracle::default();
+        let process = ALWAYS.open(&storage, &mut oracle, 0, &case);
         let mut refused = 0;
         if let Some(mut process) = process {
             for step in program {
-                let before = known.certain.len();
+                let before = oracle.certain.len();
                 assert_eq!(
-                    process.step(step, &mut known),
-                    Fate::GoesOn,
+                    process.step(step, &mut oracle),
+                    StepOutcome::Continue,
                     "{case}: {step:?}"
                 );
-                refused += usize::from(step != Step::Compact && known.certain.len() == before);
+                refused += usize::from(step != Step::Compact && oracle.certain.len() == before);
             }
             storage.set_capacity(None);
             // The same process continues.
-            let before = known.certain.len();
+            let before = oracle.certain.len();
             assert_eq!(
-                process.step(Step::Group, &mut known),
-                Fate::GoesOn,
+                process.step(Step::Group, &mut oracle),
+                StepOutcome::Continue,
                 "{case}"
             );
             assert_eq!(
-                known.certain.len(),
+                oracle.certain.len(),
                 before + 3,
                 "{case}: {refused} were refused"
             );
         }
         storage.set_capacity(None);
-        let storage = storage.crash(keeps(0));
-        let next = ALWAYS.open(&storage, &mut known, 0, &case);
+        let storage = storage.crash(crash_filter(0));
+        let next = ALWAYS.open(&storage, &mut oracle, 0, &case);
         assert!(next.is_some(), "{case}");
     }
 }

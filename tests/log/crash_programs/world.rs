@@ -33,11 +33,11 @@ pub(crate) const STEPS: [Step; 5] = [
 
 /// What an observer knows about a log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct Oracle {
     /// The payloads that are certainly there, from position 1 on.
     pub(crate) certain: Vec<Payload>,
-    /// The payloads submitted after those whose outcome is unknown, in order.
-    pub(crate) doubtful: Vec<Payload>,
+    /// The later payloads, whose outcome is unknown, in order.
+    pub(crate) indeterminate: Vec<Payload>,
     /// The horizon of the last committed snapshot.
     pub(crate) committed: Position,
     counter: u64,
@@ -51,39 +51,49 @@ pub(crate) struct Process {
 
 /// Whether the process can continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    GoesOn,
+pub(crate) enum StepOutcome {
+    Continue,
     MustReopen,
 }
 
-impl Known {
+impl Oracle {
     /// Notes the result of an append.
-    fn note(&mut self, payload: Payload, result: Result<Position, AppendError>) -> Fate {
+    fn record_append(
+        &mut self,
+        payload: Payload,
+        result: Result<Position, AppendError>,
+    ) -> StepOutcome {
         match result {
             Ok(position) => {
-                // Settles the earlier doubtful payloads: they are in the log, or never will be.
+                // Resolves the earlier indeterminate payloads: they are in the log, or never will
+                // be.
                 let next = self.certain.len() as u64 + 1;
                 let between = position.get() - next;
-                assert!(between <= self.doubtful.len() as u64, "{position}");
+                assert!(between <= self.indeterminate.len() as u64, "{position}");
                 let settled = usize::try_from(between).unwrap();
-                self.certain.extend(self.doubtful.drain(..settled));
-                self.doubtful.clear();
+                self.certain.extend(self.indeterminate.drain(..settled));
+                self.indeterminate.clear();
                 self.certain.push(payload);
-                Fate::GoesOn
+                StepOutcome::Continue
             }
-            Err(AppendError::Refused(Refusal::Poisoned { .. })) => Fate::MustReopen,
-            Err(AppendError::Refused(_)) => Fate::GoesOn,
+            Err(AppendError::Refused(Refusal::Poisoned { .. })) => StepOutcome::MustReopen,
+            Err(AppendError::Refused(_)) => StepOutcome::Continue,
             Err(_) => {
-                self.doubtful.push(payload);
-                Fate::MustReopen
+                self.indeterminate.push(payload);
+                StepOutcome::MustReopen
             }
         }
     }
 
-    /// Compares what can be read with what is known, and learns the outcome of the doubtful
-    /// payloads. Up to `lost` of the certain payloads may be missing.
-    pub(crate) fn learn(&mut self, found: &[(Position, Payload)], lost: usize, case: &str) {
-        let all: Vec<_> = self.certain.iter().chain(&self.doubtful).collect();
+    /// Compares the log's content with the oracle, and resolves the indeterminate payloads. Up to
+    /// `lost` of the certain payloads may be missing.
+    pub(crate) fn verify_and_update(
+        &mut self,
+        found: &[(Position, Payload)],
+        lost: usize,
+        case: &str,
+    ) {
+        let all: Vec<_> = self.certain.iter().chain(&self.indeterminate).collect();
         let mut end = self.committed.get().saturating_sub(1);
         for (position, payload) in found {
             let index = usize::try_from(position.get() - 1).unwrap();
@@ -97,28 +107,28 @@ impl Known {
             .iter()
             .map(|p| (*p).clone())
             .collect();
-        self.doubtful.clear();
+        self.indeterminate.clear();
     }
 }
 
 /// How to open the log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Setting {
+pub(crate) struct LogConfig {
     pub(crate) durability: Durability,
     pub(crate) sector_bytes: usize,
 }
 
-impl Setting {
+impl LogConfig {
     pub(crate) fn storage(self) -> MemoryStorage {
         MemoryStorage::with_sector_bytes(self.sector_bytes)
     }
 
     /// How many of the certain payloads a crash may lose.
-    pub(crate) fn may_lose(self, known: &Known) -> usize {
+    pub(crate) fn max_lost_on_crash(self, oracle: &Oracle) -> usize {
         match self.durability {
             Durability::Always => 0,
             // All except those that a committed snapshot covers.
-            _ => known.certain.len() + 1 - usize::try_from(known.committed.get().max(1)).unwrap(),
+            _ => oracle.certain.len() + 1 - usize::try_from(oracle.committed.get().max(1)).unwrap(),
         }
     }
 
@@ -126,7 +136,7 @@ impl Setting {
     pub(crate) fn open(
         self,
         storage: &MemoryStorage,
-        known: &mut Known,
+        oracle: &mut Oracle,
         lost: usize,
         case: &str,
     ) -> Option<Process> {
@@ -135,12 +145,12 @@ impl Setting {
             Ok(log) => log,
             Err(error) => {
                 // The opening was stopped or failed. Its record may be in the log.
-                known.doubtful.push(Payload::Member(Member::Opened));
+                oracle.indeterminate.push(Payload::Member(Member::Opened));
                 assert!(!error.to_string().contains("damaged"), "{case}: {error}");
                 return None;
             }
         };
-        known.doubtful.push(Payload::Member(Member::Opened));
+        oracle.indeterminate.push(Payload::Member(Member::Opened));
         let first = inspect::stat(storage);
         let first = first
             .unwrap_or_else(|error| panic!("{case}: {error}"))
@@ -154,73 +164,73 @@ impl Setting {
         // The record of this opening is the last one, and acknowledged.
         let (opened, before) = found.split_last().unwrap();
         assert_eq!(opened.1, Payload::Member(Member::Opened), "{case}");
-        let openings = known.doubtful.len() - 1;
-        let mut learned = known.clone();
-        learned.doubtful.truncate(openings);
-        learned.learn(before, lost, case);
+        let openings = oracle.indeterminate.len() - 1;
+        let mut learned = oracle.clone();
+        learned.indeterminate.truncate(openings);
+        learned.verify_and_update(before, lost, case);
         learned.certain.push(opened.1.clone());
-        *known = learned;
+        *oracle = learned;
         let snapshot = log.snapshot().unwrap();
         let horizon = snapshot.map_or(Position::ZERO, |snapshot| snapshot.horizon());
-        assert!(horizon >= known.committed, "{case}: a snapshot is gone");
+        assert!(horizon >= oracle.committed, "{case}: a snapshot is gone");
         let report = inspect::verify(storage).unwrap();
         assert!(
             report.is_sound() && report.cut.is_none(),
             "{case}: {report:?}"
         );
-        known.committed = horizon;
+        oracle.committed = horizon;
         Some(Process { log, epoch: None })
     }
 }
 
 impl Process {
-    pub(crate) fn step(&mut self, step: Step, known: &mut Known) -> Fate {
+    pub(crate) fn step(&mut self, step: Step, oracle: &mut Oracle) -> StepOutcome {
         match step {
-            Step::Append => self.append(known, 1, entry),
-            Step::Group => self.append(known, 3, entry),
-            Step::Wide => self.append(known, 1, wide_entry),
-            Step::Compact => self.compact(known),
-            Step::Reopen => Fate::MustReopen,
+            Step::Append => self.append(oracle, 1, entry),
+            Step::Group => self.append(oracle, 3, entry),
+            Step::Wide => self.append(oracle, 1, wide_entry),
+            Step::Compact => self.compact(oracle),
+            Step::Reopen => StepOutcome::MustReopen,
         }
     }
 
     fn append(
         &mut self,
-        known: &mut Known,
+        oracle: &mut Oracle,
         count: u64,
         make: fn(u64, u64) -> std::sync::Arc<deedbook::state::Entry>,
-    ) -> Fate {
+    ) -> StepOutcome {
         let mut waiting = Vec::new();
         for _ in 0..count {
-            known.counter += 1;
-            let entry = make(1 << 40, known.counter);
+            oracle.counter += 1;
+            let entry = make(1 << 40, oracle.counter);
             waiting.push((append(&self.log, &entry), entry));
         }
         while self.log.drive() {}
-        let mut fate = Fate::GoesOn;
+        let mut outcome = StepOutcome::Continue;
         for (pending, entry) in waiting {
             let result = pending
                 .wait()
                 .unwrap_or(Err(AppendError::Unknown(Doubt::NoAnswer)));
             let result = result.map(|appended| appended.position);
-            if known.note(Payload::Entry(entry), result) == Fate::MustReopen {
-                fate = Fate::MustReopen;
+            if oracle.record_append(Payload::Entry(entry), result) == StepOutcome::MustReopen {
+                outcome = StepOutcome::MustReopen;
             }
         }
-        fate
+        outcome
     }
 
-    fn compact(&mut self, known: &mut Known) -> Fate {
+    fn compact(&mut self, oracle: &mut Oracle) -> StepOutcome {
         if self.epoch.is_none() {
             let before = self.log.end();
             let led = lead(&self.log);
             let found = read_all(&self.log, before).unwrap_or_default();
             for (position, payload) in found {
-                known.note(payload, Ok(position));
+                oracle.record_append(payload, Ok(position));
             }
             match led {
                 Ok(epoch) => self.epoch = Some(epoch),
-                Err(AppendError::Refused(_)) => return Fate::GoesOn,
+                Err(AppendError::Refused(_)) => return StepOutcome::Continue,
                 Err(_) => {
                     // One of the two records may be there.
                     let session = deedbook::ids::SessionToken::at(before);
@@ -232,18 +242,18 @@ impl Process {
                     } else {
                         Member::Elected { session }
                     };
-                    known.doubtful.push(Payload::Member(record));
-                    return Fate::MustReopen;
+                    oracle.indeterminate.push(Payload::Member(record));
+                    return StepOutcome::MustReopen;
                 }
             }
         }
         let (horizon, Some(epoch)) = (self.log.end(), self.epoch) else {
-            return Fate::GoesOn;
+            return StepOutcome::Continue;
         };
         if put_snapshot(&self.log, horizon, epoch).is_ok() {
-            known.committed = horizon;
+            oracle.committed = horizon;
             let _ = self.log.trim(horizon);
         }
-        Fate::GoesOn
+        StepOutcome::Continue
     }
 }

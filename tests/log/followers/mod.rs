@@ -115,7 +115,7 @@ impl Writer {
     }
 
     /// Writes, rotates, compacts and trims, until every earlier file is used for something else.
-    fn live_on(&mut self) {
+    fn recycle_all_files(&mut self) {
         let segment = if self.scale.changes == 1 { 9 } else { 25 };
         for _ in 0..3 {
             self.append(segment);
@@ -145,7 +145,7 @@ fn follow(storage: &Watched) -> Seen {
             Ok(tail) => tail,
             Err(ReadError::Trimmed { horizon }) => {
                 assert!(next < horizon);
-                next = jump(&log, next, &mut seen);
+                next = resume_from_snapshot(&log, next, &mut seen);
                 continue;
             }
             Err(error) => panic!("{error}"),
@@ -160,7 +160,7 @@ fn follow(storage: &Watched) -> Seen {
                 Ok(_) => return seen,
                 Err(ReadError::Trimmed { horizon }) => {
                     assert!(next < horizon);
-                    next = jump(&log, next, &mut seen);
+                    next = resume_from_snapshot(&log, next, &mut seen);
                     continue 'connect;
                 }
                 Err(error) => panic!("{error}"),
@@ -169,7 +169,7 @@ fn follow(storage: &Watched) -> Seen {
     }
 }
 
-fn jump(log: &dyn EventLog, next: Position, seen: &mut Seen) -> Position {
+fn resume_from_snapshot(log: &dyn EventLog, next: Position, seen: &mut Seen) -> Position {
     seen.jumps += 1;
     let mut snapshot = log.snapshot().unwrap().expect("a snapshot covers it");
     assert!(snapshot.horizon() > next, "and leads further");
@@ -181,9 +181,9 @@ fn jump(log: &dyn EventLog, next: Position, seen: &mut Seen) -> Position {
 }
 
 /// Makes a new directory at each call.
-type Disks = fn() -> (Arc<dyn Storage>, Option<tempfile::TempDir>);
+type MakeStorage = fn() -> (Arc<dyn Storage>, Option<tempfile::TempDir>);
 
-const DISKS: [Disks; 2] = [
+const DISKS: [MakeStorage; 2] = [
     || (Arc::new(MemoryStorage::new()), None),
     || {
         let dir = tempfile::tempdir().unwrap();
@@ -191,13 +191,13 @@ const DISKS: [Disks; 2] = [
     },
 ];
 
-const WORLDS: [(Disks, Scale); 3] = [(DISKS[0], SMALL), (DISKS[1], SMALL), (DISKS[0], LARGE)];
+const SETUPS: [(MakeStorage, Scale); 3] = [(DISKS[0], SMALL), (DISKS[1], SMALL), (DISKS[0], LARGE)];
 
 /// Runs `read` once for each of its operations, and lets the writer work before that operation.
 /// Returns how many runs there were.
-fn interleave(worlds: &[(Disks, Scale)], read: impl Fn(&Watched, &Mutex<Writer>)) -> u64 {
+fn interleave(setups: &[(MakeStorage, Scale)], read: impl Fn(&Watched, &Mutex<Writer>)) -> u64 {
     let mut runs = 0;
-    for (disks, scale) in worlds {
+    for (disks, scale) in setups {
         let mut operation = 1;
         loop {
             let (storage, _dir) = disks();
@@ -205,10 +205,10 @@ fn interleave(worlds: &[(Disks, Scale)], read: impl Fn(&Watched, &Mutex<Writer>)
             let watched = Watched::new(storage);
             let other = Arc::clone(&writer);
             let happened = Arc::new(OnceLock::new());
-            let told = Arc::clone(&happened);
+            let reported = Arc::clone(&happened);
             let event = move || {
-                other.lock().live_on();
-                told.set(()).expect("once");
+                other.lock().recycle_all_files();
+                reported.set(()).expect("once");
                 None
             };
             watched.before(operation, Box::new(event));
@@ -224,9 +224,9 @@ fn interleave(worlds: &[(Disks, Scale)], read: impl Fn(&Watched, &Mutex<Writer>)
 }
 
 #[test]
-fn a_follower_sees_what_was_written_or_hears_that_it_was_overtaken() {
+fn follower_sees_written_entries_or_a_trim_error() {
     let jumps = AtomicU64::new(0);
-    let runs = interleave(&WORLDS, |storage, writer| {
+    let runs = interleave(&SETUPS, |storage, writer| {
         let seen = follow(storage);
         jumps.fetch_add(seen.jumps.into(), Ordering::Relaxed);
         let writer = writer.lock();
@@ -242,18 +242,18 @@ fn a_follower_sees_what_was_written_or_hears_that_it_was_overtaken() {
 }
 
 #[test]
-fn inspection_beside_a_writer_finds_nothing_wrong() {
-    let runs = interleave(&WORLDS[..2], |storage, _| {
+fn inspect_during_writes_reports_no_damage() {
+    let runs = interleave(&SETUPS[..2], |storage, _| {
         let report = inspect::verify(storage).unwrap();
         assert!(report.is_sound(), "{report:?}");
         assert_eq!(report.cut, None);
     });
     assert!(runs > 30, "{runs} runs");
-    interleave(&WORLDS[..1], |storage, _| {
+    interleave(&SETUPS[..1], |storage, _| {
         let stat = inspect::stat(storage).unwrap();
         assert!(stat.end > stat.first());
     });
-    interleave(&WORLDS[..1], |storage, writer| {
+    interleave(&SETUPS[..1], |storage, writer| {
         for record in inspect::records(Arc::new(storage.clone())).unwrap() {
             match record {
                 Ok(record) => {
@@ -270,8 +270,8 @@ fn inspection_beside_a_writer_finds_nothing_wrong() {
 
 /// A copy holds what was acknowledged before it began, and nothing that was not written.
 #[test]
-fn a_copy_beside_a_writer_is_whole() {
-    let runs = interleave(&WORLDS[..1], |storage, writer| {
+fn copy_during_writes_is_complete() {
+    let runs = interleave(&SETUPS[..1], |storage, writer| {
         let end = writer.lock().log.end();
         let target = MemoryStorage::new();
         let (source, copy) = (Arc::new(storage.clone()), Arc::new(target.clone()));
@@ -300,9 +300,9 @@ fn a_copy_beside_a_writer_is_whole() {
     assert!(runs > 30, "{runs} runs");
 }
 
-/// Readers stand at every record, in segments that are then trimmed and reused.
+/// Readers are positioned at every record, in segments that are then trimmed and reused.
 #[test]
-fn a_reader_in_a_file_that_is_used_again_hears_that_it_was_trimmed() {
+fn reader_of_a_recycled_segment_gets_a_trim_error() {
     for disks in DISKS {
         let (storage, _dir) = disks();
         let mut writer = Writer::new(&storage, SMALL);
@@ -316,9 +316,13 @@ fn a_reader_in_a_file_that_is_used_again_hears_that_it_was_trimmed() {
             }
             tails.push(tail);
         }
-        let before = names(&*storage);
-        writer.live_on();
-        assert!(names(&*storage).iter().all(|name| !before.contains(name)));
+        let before = segment_names(&*storage);
+        writer.recycle_all_files();
+        assert!(
+            segment_names(&*storage)
+                .iter()
+                .all(|name| !before.contains(name))
+        );
         for (stand, mut tail) in tails.into_iter().enumerate() {
             // A reader may still return what was in its buffer. Everything that it reads after that
             // is an error.
@@ -342,7 +346,7 @@ fn a_reader_in_a_file_that_is_used_again_hears_that_it_was_trimmed() {
 }
 
 /// The names of all segments.
-fn names(storage: &dyn Storage) -> Vec<String> {
+fn segment_names(storage: &dyn Storage) -> Vec<String> {
     let names = storage.list().unwrap().into_iter();
     names.filter(|name| name.ends_with(".log")).collect()
 }
@@ -350,7 +354,7 @@ fn names(storage: &dyn Storage) -> Vec<String> {
 /// Several readers and a writer take turns in an order given by a seed, with rotation, compaction
 /// and trimming. Each reader ends with the same table of records as the writer.
 #[test]
-fn several_followers_take_turns_with_the_writer() {
+fn interleaved_followers_match_the_writer() {
     use rand_chacha::rand_core::{Rng, SeedableRng};
     for seed in 0..40 {
         let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(seed);
@@ -365,19 +369,19 @@ fn several_followers_take_turns_with_the_writer() {
                 5 if turn % 3 == 0 => writer.compact(),
                 number => {
                     let reader = &mut readers[number as usize % 4];
-                    take_turn(&log, &writer, reader, seed);
+                    read_one_item(&log, &writer, reader, seed);
                 }
             }
         }
         for reader in &mut readers {
-            while take_turn(&log, &writer, reader, seed) {}
+            while read_one_item(&log, &writer, reader, seed) {}
             assert_eq!(reader.0, writer.log.end(), "seed {seed}");
         }
     }
 }
 
 /// Lets a reader read one item; false if there was none.
-fn take_turn(
+fn read_one_item(
     log: &dyn EventLog,
     writer: &Writer,
     (next, tail): &mut (Position, Option<Box<dyn Tail>>),
@@ -402,7 +406,7 @@ fn take_turn(
         Ok(None) => false,
         Err(ReadError::Trimmed { horizon }) => {
             assert!(*next < horizon, "seed {seed}");
-            *next = jump(log, *next, &mut Seen::default());
+            *next = resume_from_snapshot(log, *next, &mut Seen::default());
             *tail = None;
             true
         }

@@ -24,13 +24,13 @@ const SEGMENT_BYTES: u64 = 1 << 10;
 const BUNDLES: u32 = 8;
 /// How often the log is compacted.
 const ROUNDS: u32 = 60;
-const ENTRIES_A_ROUND: usize = 40;
+const ENTRIES_PER_ROUND: usize = 40;
 
 // ---- the following process
 
 #[test]
 #[ignore = "a process that follows; the other test starts it"]
-fn follow_on_demand() {
+fn follower_child_process() {
     let Some(dir) = std::env::var_os(DIR) else {
         return;
     };
@@ -40,7 +40,7 @@ fn follow_on_demand() {
     let mut rows = BTreeMap::new();
     // Each line permits one read.
     for _ in io::stdin().lock().lines() {
-        let how = match reader.wait(Duration::from_millis(10)).unwrap() {
+        let event = match reader.wait(Duration::from_millis(10)).unwrap() {
             Some(ReaderEvent::Applied { .. } | ReaderEvent::Member { .. }) => "read",
             Some(ReaderEvent::CaughtUp { .. }) => "caught-up",
             Some(ReaderEvent::Jumped { changes, .. }) => {
@@ -54,7 +54,7 @@ fn follow_on_demand() {
             .rows()
             .map(|(b, row)| (b.clone(), row.clone()))
             .collect();
-        let line = format!("{how} {} {}\n", table.next(), table.digest());
+        let line = format!("{event} {} {}\n", table.next(), table.digest());
         io::stderr().write_all(line.as_bytes()).unwrap();
         if table.facts().namespaces.contains_key(&end) {
             return;
@@ -146,7 +146,7 @@ impl Writer {
     }
 
     /// Moves the bundle that was changed longest ago to its next state.
-    fn go_on(&mut self) {
+    fn advance_oldest_bundle(&mut self) {
         let rows = self.reader.table().rows();
         let (bundle, row) = rows.min_by_key(|(_, row)| row.version).unwrap();
         let next = match &row.record {
@@ -177,10 +177,10 @@ impl Writer {
     }
 }
 
-/// A following process and its reports: how it came to a position, the position, and what it saw.
+/// A follower process and its reports: the kind of event, the position, and what it saw.
 struct Follower {
     process: Child,
-    told: Vec<(String, u64, String)>,
+    reports: Vec<(String, u64, String)>,
     output: BufReader<std::process::ChildStderr>,
 }
 
@@ -190,7 +190,7 @@ impl Follower {
             .args([
                 "--ignored",
                 "--exact",
-                "followers::processes::follow_on_demand",
+                "followers::processes::follower_child_process",
                 "--nocapture",
             ])
             .env(DIR, dir)
@@ -202,7 +202,7 @@ impl Follower {
         let output = BufReader::new(process.stderr.take().unwrap());
         Self {
             process,
-            told: Vec::new(),
+            reports: Vec::new(),
             output,
         }
     }
@@ -215,58 +215,63 @@ impl Follower {
     }
 
     /// Waits until it has reported this many reads, or has ended.
-    fn listen(&mut self, count: usize) -> usize {
-        let mut heard = 0;
+    fn wait_for_reports(&mut self, count: usize) -> usize {
+        let mut report_count = 0;
         let mut line = String::new();
-        while heard < count && self.output.read_line(&mut line).unwrap() > 0 {
+        while report_count < count && self.output.read_line(&mut line).unwrap() > 0 {
             let words: Vec<_> = line.split_whitespace().collect();
-            let [how, next, digest] = words[..] else {
+            let [event, next, digest] = words[..] else {
                 panic!("the follower failed: {line}");
             };
             let next = next.parse().unwrap();
-            self.told.push((how.to_owned(), next, digest.to_owned()));
+            self.reports
+                .push((event.to_owned(), next, digest.to_owned()));
             line.clear();
-            heard += 1;
+            report_count += 1;
         }
-        heard
+        report_count
     }
 }
 
 #[test]
-fn real_processes_follow_a_log_that_is_written_and_trimmed() {
+fn follower_processes_match_the_writer_across_trims() {
     let dir = tempfile::tempdir().unwrap();
     let mut writer = Writer::new(dir.path());
     let (mut free, mut slow) = (Follower::start(dir.path()), Follower::start(dir.path()));
     for _ in 0..ROUNDS {
-        (0..ENTRIES_A_ROUND).for_each(|_| writer.go_on());
+        (0..ENTRIES_PER_ROUND).for_each(|_| writer.advance_oldest_bundle());
         // The log is compacted and trimmed while it reads these.
-        free.allow(2 * ENTRIES_A_ROUND);
+        free.allow(2 * ENTRIES_PER_ROUND);
         slow.allow(3);
         writer.compact();
-        slow.listen(3);
+        slow.wait_for_reports(3);
     }
     writer.create("t/end");
     for follower in [&mut free, &mut slow] {
         loop {
             follower.allow(16);
-            if follower.listen(16) < 16 {
+            if follower.wait_for_reports(16) < 16 {
                 break;
             }
         }
         assert!(follower.process.wait().unwrap().success());
         let end = writer.reader.table().next().get();
-        let (_, next, _) = follower.told.last().unwrap();
+        let (_, next, _) = follower.reports.last().unwrap();
         assert_eq!(*next, end, "it came to the end");
-        for (how, next, digest) in &follower.told {
+        for (event, next, digest) in &follower.reports {
             let expected = writer.digests.get(next);
             assert!(
                 expected == Some(digest) || *next == 1,
-                "{how} at {next}: {digest}, not {expected:?}"
+                "{event} at {next}: {digest}, not {expected:?}"
             );
         }
-        let nexts = follower.told.iter().map(|(_, next, _)| *next);
+        let nexts = follower.reports.iter().map(|(_, next, _)| *next);
         assert!(nexts.is_sorted(), "it only goes forward");
     }
-    let jumps = slow.told.iter().filter(|(how, ..)| how == "jumped").count();
+    let jumps = slow
+        .reports
+        .iter()
+        .filter(|(event, ..)| event == "jumped")
+        .count();
     assert!(jumps >= 5, "the slow one was overtaken {jumps} times");
 }

@@ -1,4 +1,4 @@
-//! What the tests of logs share: entries to append, and logs in memory that are driven by hand.
+//! Helpers for tests of logs: entries to append, and logs in memory without threads.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -103,7 +103,7 @@ pub(crate) fn append_now(log: &FileLog, entry: &Arc<Entry>) -> AppendResult {
         .unwrap_or(Err(AppendError::Unknown(Doubt::NoAnswer)))
 }
 
-/// Writes a membership record; its position.
+/// Writes a membership record, and returns its position.
 pub(crate) fn member_now(log: &FileLog, member: Member) -> Result<Position, AppendError> {
     let pending = log.append_member(member);
     log.drive();
@@ -113,7 +113,7 @@ pub(crate) fn member_now(log: &FileLog, member: Member) -> Result<Position, Appe
     result.map(|appended| appended.position)
 }
 
-/// Registers a broker and lets it lead.
+/// Registers a broker and elects it.
 pub(crate) fn lead(log: &FileLog) -> Result<Epoch, AppendError> {
     let broker = broker(0);
     let session = SessionToken::at(member_now(log, Member::Joined { broker })?);
@@ -131,7 +131,7 @@ pub(crate) fn put_snapshot(
     sink.commit()
 }
 
-/// Everything that a tail says until it has caught up.
+/// Reads a tail until it has caught up.
 pub(crate) fn drain(tail: &mut dyn Tail) -> Result<Vec<(Position, Payload)>, ReadError> {
     let mut payloads = Vec::new();
     while let Some(TailItem::Payload { position, payload }) = tail.poll()? {
@@ -167,7 +167,7 @@ pub(crate) fn bytes(storage: &MemoryStorage, name: &str) -> Vec<u8> {
     bytes
 }
 
-/// How many bytes stand before the zeroes at the end.
+/// The length without trailing zeroes.
 pub(crate) fn used(bytes: &[u8]) -> usize {
     bytes
         .iter()

@@ -1,4 +1,4 @@
-//! A storage between whose operations something happens, or of which one fails.
+//! A storage that runs a callback before a chosen operation, or fails it.
 #![allow(dead_code, reason = "not every test uses every one")]
 
 use deedbook::storage::{Access, DirectWriter, Error, File, Lock, Storage};
@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What happens between two operations; it may let the one that follows fail.
+/// A callback that runs before an operation. If it returns an error, the operation fails.
 pub(crate) type Event = Box<dyn FnMut() -> Option<ErrorKind> + Send>;
 
 /// The sizes of the reads of each file, by name, in their order.
 pub(crate) type Reads = BTreeMap<String, Vec<usize>>;
 
-/// A storage that counts what is asked of it, and lets something happen before one operation.
+/// A storage that counts operations and reads, and runs a callback before one of them.
 #[derive(Clone)]
 pub(crate) struct Watched {
     inner: Arc<dyn Storage>,
@@ -47,13 +47,13 @@ impl Watched {
         *self.event.lock() = Some((operation, event));
     }
 
-    /// Lets something happen before the next sync of a file.
+    /// Runs a callback before the next sync of a file.
     pub(crate) fn before_sync(&self, name: &str, event: Event) {
         self.sync_events.lock().insert(name.to_owned(), event);
     }
 
-    /// What has not happened yet does not happen any more.
-    pub(crate) fn calm(&self) {
+    /// Cancels the callbacks that have not run.
+    pub(crate) fn cancel_events(&self) {
         *self.event.lock() = None;
     }
 
@@ -66,7 +66,7 @@ impl Watched {
         })
     }
 
-    /// What was read since this was asked last.
+    /// The reads since the last call.
     pub(crate) fn take_reads(&self) -> Reads {
         std::mem::take(&mut *self.reads.lock())
     }
@@ -78,13 +78,13 @@ impl Watched {
 
     fn tick(&self, path: &Path) -> Result<(), Error> {
         let operation = self.count.fetch_add(1, Ordering::Relaxed) + 1;
-        // What happens may use this storage, too.
+        // The callback may use this storage, too.
         let event = self.event.lock().take_if(|(at, _)| *at == operation);
-        happen(event.map(|(_, event)| event), path)
+        run_event(event.map(|(_, event)| event), path)
     }
 }
 
-fn happen(event: Option<Event>, path: &Path) -> Result<(), Error> {
+fn run_event(event: Option<Event>, path: &Path) -> Result<(), Error> {
     match event.and_then(|mut event| event()) {
         Some(kind) => Err(Error::of(path, &kind.into())),
         None => Ok(()),
@@ -166,7 +166,7 @@ impl File for WatchedFile {
     fn sync(&self) -> Result<(), Error> {
         self.storage.tick(&self.path)?;
         let event = self.storage.sync_events.lock().remove(&self.name);
-        happen(event, &self.path)?;
+        run_event(event, &self.path)?;
         self.file.sync()
     }
 
@@ -180,7 +180,7 @@ impl File for WatchedFile {
     }
 }
 
-/// Stands for direct I/O, at an offset: one operation, which writes even if it fails.
+/// Emulates direct I/O at an offset: one operation, which writes even if it fails.
 #[derive(Debug)]
 struct WatchedDirect(WatchedFile, u64);
 

@@ -1,6 +1,6 @@
-//! What version 2 of the rules adds to the model.
+//! What protocol version 2 adds to the model.
 
-use super::{Bundle, Life, Model, Offers, Why, Written, plain, refuse_if};
+use super::{Bundle, Model, NamespacePhase, Offers, Reason, Written, holder_pair, reject_if};
 use deedbook::ids::{BundleId, KeyRange};
 use deedbook::state::{Change, Entry, Record, State};
 
@@ -14,25 +14,28 @@ pub(super) fn owned(old: &Bundle, position: u64) -> Bundle {
     }
 }
 
-/// Whether the change makes or withdraws an offer, or gives a split up.
+/// Whether the change makes or withdraws an offer, or cancels a split.
 pub(super) fn stays_owned(
     old: &Bundle,
     change: &Change,
-    life: Life,
+    phase: NamespacePhase,
     entry: &Entry,
     offers: &mut Offers,
-) -> Result<bool, Why> {
+) -> Result<bool, Reason> {
     match (old.state, &change.next) {
         (State::Owned, Some(Record::Assigning { destination })) => {
             let is_owner = old.holder.as_ref().unwrap().0 == destination.as_str();
-            refuse_if(is_owner || life == Life::Ending, "terms")?;
+            reject_if(is_owner || phase == NamespacePhase::Ending, "terms")?;
             offers.push((change.bundle.clone(), destination.to_string()));
             Ok(true)
         }
-        (State::Owned, Some(Record::Owned { owner })) => Ok(old.holder == Some(plain(owner))),
+        (State::Owned, Some(Record::Owned { owner })) => Ok(old.holder == Some(holder_pair(owner))),
         (State::Splitting, Some(Record::Owned { owner })) => {
-            refuse_if(old.holder != Some(plain(&entry.author)), "wrong_author")?;
-            refuse_if(old.holder != Some(plain(owner)), "terms")?;
+            reject_if(
+                old.holder != Some(holder_pair(&entry.author)),
+                "wrong_author",
+            )?;
+            reject_if(old.holder != Some(holder_pair(owner)), "terms")?;
             Ok(true)
         }
         _ => Ok(false),
@@ -63,19 +66,19 @@ pub(super) fn merge(
     position: u64,
     entry: &Entry,
     [left, right]: [&Change; 2],
-) -> Result<(Written, Offers), Why> {
+) -> Result<(Written, Offers), Reason> {
     let namespace = left.bundle.namespace();
     let is_done = left.next == Some(Record::Deleted);
     let mut written = Written::new();
     for part in [left, right] {
         let old = &model.bundles[&part.bundle];
-        refuse_if(part.expected.get() != old.version, "stale_version")?;
-        refuse_if(
-            is_done && old.holder != Some(plain(&entry.author)),
+        reject_if(part.expected.get() != old.version, "stale_version")?;
+        reject_if(
+            is_done && old.holder != Some(holder_pair(&entry.author)),
             "wrong_author",
         )?;
-        refuse_if(
-            model.namespaces[namespace.as_str()] == Life::Ending,
+        reject_if(
+            model.namespaces[namespace.as_str()] == NamespacePhase::Ending,
             "terms",
         )?;
         let new = if is_done {

@@ -1,6 +1,6 @@
 //! Faults that occur in other systems with compaction, case by case.
 
-use super::cluster::{Cluster, Listener, assert_same, session, smallest_steps, step_until};
+use super::cluster::{CheckedReader, Cluster, assert_same, session, smallest_steps, step_until};
 use crate::support::{assigning, at, bundle_of, change, free, owned};
 use deedbook::compactor::{Attempt, Config, End, Error, Progress};
 use deedbook::ids::Epoch;
@@ -12,7 +12,7 @@ use std::time::Duration;
 const WHOLE: (u32, u32) = (0, u32::MAX);
 
 #[test]
-fn a_report_says_what_was_done() {
+fn report_counts_the_work_done() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 4);
     let bundle = bundle_of("t/n", 0, 0x4000_0000);
@@ -44,7 +44,7 @@ fn a_report_says_what_was_done() {
 
 /// An entry whose rows fill many blocks is read completely.
 #[test]
-fn an_entry_larger_than_a_block_stays_whole() {
+fn entry_larger_than_a_block_is_compacted_completely() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1_000);
     let changes = cluster
@@ -63,11 +63,11 @@ fn an_entry_larger_than_a_block_stays_whole() {
             },
             1,
         );
-        let log = cluster.shared();
+        let log = cluster.dyn_log();
         Attempt::new(log, cluster.epoch, End::CaughtUp, config)
             .run()
             .unwrap();
-        Listener::new(cluster.shared()).check(&cluster);
+        CheckedReader::new(cluster.dyn_log()).check(&cluster);
     }
     assert_eq!(cluster.table.row_count(), 1_002);
 }
@@ -75,12 +75,12 @@ fn an_entry_larger_than_a_block_stays_whole() {
 /// A reader has read {x, y}. Then x is removed, and two more compactions run, the second of which
 /// does not know x. The reader learns once that x is gone.
 #[test]
-fn a_reader_that_lags_hears_of_removals_that_no_entry_tells_any_more() {
+fn lagging_reader_learns_of_compacted_removals() {
     let mut cluster = Cluster::new();
     cluster.create("t/x", 1);
     cluster.create("t/y", 1);
     cluster.compact();
-    let mut view = Listener::new(cluster.shared());
+    let mut view = CheckedReader::new(cluster.dyn_log());
     view.check(&cluster);
     cluster.remove("t/x");
     cluster.compact();
@@ -99,7 +99,7 @@ fn a_reader_that_lags_hears_of_removals_that_no_entry_tells_any_more() {
 /// Compacted state remains when its entries are gone, because each compaction builds on the one
 /// before.
 #[test]
-fn compacting_again_after_trimming_loses_nothing() {
+fn repeated_compaction_after_trimming_loses_nothing() {
     let mut cluster = Cluster::new();
     for index in 0..10 {
         cluster.create(&format!("t/{index}"), 1);
@@ -110,10 +110,10 @@ fn compacting_again_after_trimming_loses_nothing() {
     let second = cluster.compact();
     assert_eq!(second.rows_after, 10);
     assert_eq!(cluster.first_retained(), second.horizon_after);
-    Listener::new(cluster.shared()).check(&cluster);
+    CheckedReader::new(cluster.dyn_log()).check(&cluster);
     cluster.remove("t/3");
     assert_eq!(cluster.compact().rows_after, 9);
-    let mut earliest = Listener::new(cluster.shared());
+    let mut earliest = CheckedReader::new(cluster.dyn_log());
     earliest.check(&cluster);
     assert_eq!(earliest.changes.len(), 9);
 }
@@ -121,7 +121,7 @@ fn compacting_again_after_trimming_loses_nothing() {
 /// A second attempt overtakes the first one after each of its steps. The horizon stays where the
 /// second put it, and readers see its snapshot.
 #[test]
-fn a_slower_attempt_is_refused_wherever_it_is_overtaken() {
+fn overtaken_attempt_is_refused_at_any_step() {
     let mut overtaken = 0;
     for steps in 0.. {
         let mut cluster = Cluster::new();
@@ -139,7 +139,7 @@ fn a_slower_attempt_is_refused_wherever_it_is_overtaken() {
         let result = slow.run();
         assert_eq!(cluster.horizon(), fast.horizon_after);
         cluster.check_snapshot();
-        Listener::new(cluster.shared()).check(&cluster);
+        CheckedReader::new(cluster.dyn_log()).check(&cluster);
         match result {
             // The first attempt had not read anything and continued from the snapshot, or it had
             // published before.
@@ -160,7 +160,7 @@ fn a_slower_attempt_is_refused_wherever_it_is_overtaken() {
 
 /// A leader that was replaced cannot publish a snapshot.
 #[test]
-fn an_attempt_of_an_epoch_that_is_over_is_refused() {
+fn attempt_of_an_ended_epoch_is_refused() {
     for until in [Progress::Replaying, Progress::Writing, Progress::Publishing] {
         let mut cluster = Cluster::new();
         cluster.create("t/n", 2);
@@ -171,13 +171,13 @@ fn an_attempt_of_an_epoch_that_is_over_is_refused() {
         assert_eq!(refused, Err(Error::Publish(SnapshotError::Fenced)));
         assert_eq!(cluster.horizon(), at(0));
         assert_eq!(cluster.first_retained(), at(1));
-        Listener::new(cluster.shared()).check(&cluster);
+        CheckedReader::new(cluster.dyn_log()).check(&cluster);
     }
 }
 
-/// Entries that are appended during an attempt stay behind its snapshot, and are not lost.
+/// Entries that are appended during an attempt stay in the log after its snapshot.
 #[test]
-fn entries_appended_between_any_two_steps_are_kept() {
+fn entries_appended_during_an_attempt_are_kept() {
     let mut cluster = Cluster::new();
     cluster.create("t/first", 2);
     let mut attempt = cluster.attempt();
@@ -197,21 +197,21 @@ fn entries_appended_between_any_two_steps_are_kept() {
     assert_eq!(report.horizon_after, at(6));
     assert_eq!(cluster.snapshot().unwrap().row_count(), 2);
     cluster.check_snapshot();
-    Listener::new(cluster.shared()).check(&cluster);
+    CheckedReader::new(cluster.dyn_log()).check(&cluster);
     assert_eq!(cluster.table.row_count(), 2 + appended);
 }
 
 #[test]
-fn an_end_that_was_fixed_before_is_kept() {
+fn attempt_stops_at_its_fixed_end() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
     let end = cluster.table.next();
     cluster.create("t/later", 1);
-    let log = cluster.shared();
-    let attempt = |end| Attempt::new(cluster.shared(), cluster.epoch, end, smallest_steps());
+    let log = cluster.dyn_log();
+    let attempt = |end| Attempt::new(cluster.dyn_log(), cluster.epoch, end, smallest_steps());
     assert_eq!(attempt(End::At(end)).run().unwrap().horizon_after, end);
     cluster.check_snapshot();
-    // If this end lies behind the horizon, the horizon does not move.
+    // If this end is below the horizon, the horizon does not move.
     let again = attempt(End::At(at(2))).run().unwrap();
     assert_eq!(again.horizon_after, end);
     // The log ends before this position.
@@ -225,7 +225,7 @@ fn an_end_that_was_fixed_before_is_kept() {
 
 /// Compaction reaches the end of a log, whatever its last record is.
 #[test]
-fn logs_of_every_shape_are_compacted_to_their_end() {
+fn compaction_reaches_the_end_for_any_last_record() {
     type Shape = (&'static str, fn(&mut Cluster), u64);
     let shapes: [Shape; 6] = [
         ("members alone", |_| {}, 0),
@@ -264,7 +264,7 @@ fn logs_of_every_shape_are_compacted_to_their_end() {
         assert_eq!(report.rows_after, rows, "{shape}");
         assert_eq!(report.horizon_after, cluster.table.next(), "{shape}");
         cluster.check_snapshot();
-        Listener::new(cluster.shared()).check(&cluster);
+        CheckedReader::new(cluster.dyn_log()).check(&cluster);
         assert_eq!(cluster.compact().horizon_after, report.horizon_after);
     }
 }
@@ -276,7 +276,7 @@ fn remove_unknown(cluster: &mut Cluster) {
 }
 
 #[test]
-fn a_log_without_anything_is_left_alone() {
+fn empty_log_is_not_compacted() {
     use deedbook::clock::ManualClock;
     use deedbook::ids::LogId;
     use deedbook::log::MemoryLog;
@@ -294,7 +294,7 @@ fn a_log_without_anything_is_left_alone() {
 /// The process ends after each step. Readers at any position get the state of the whole log, the
 /// horizon never moves back, and the next attempt finishes what was left.
 #[test]
-fn after_each_step_every_reader_comes_to_the_same_end() {
+fn readers_agree_after_a_crash_at_any_step() {
     let mut stopped_while = Vec::new();
     for steps in 0.. {
         let mut cluster = Cluster::new();
@@ -308,9 +308,9 @@ fn after_each_step_every_reader_comes_to_the_same_end() {
         cluster.create("t/new", 2);
         let before = cluster.horizon();
         // A snapshot, five entries, and the end.
-        let mut readers: Vec<Listener> = (0..8)
+        let mut readers: Vec<CheckedReader> = (0..8)
             .map(|events| {
-                let mut reader = Listener::new(cluster.shared());
+                let mut reader = CheckedReader::new(cluster.dyn_log());
                 reader.poll(events);
                 reader
             })
@@ -329,11 +329,11 @@ fn after_each_step_every_reader_comes_to_the_same_end() {
         );
         assert_eq!(cluster.horizon() > before, published, "after {steps} steps");
         cluster.check_snapshot();
-        readers.push(Listener::new(cluster.shared()));
+        readers.push(CheckedReader::new(cluster.dyn_log()));
         for reader in &mut readers {
             reader.check(&cluster);
         }
-        // What was left behind is not in the way, and brings nothing back.
+        // The leftovers of the abandoned attempt have no effect.
         cluster.remove("t/new");
         let report = cluster.compact();
         assert_eq!(report.rows_after, 3);
@@ -358,7 +358,7 @@ fn after_each_step_every_reader_comes_to_the_same_end() {
 /// The attempt ends between publishing and trimming. The next one trims although there is nothing
 /// new.
 #[test]
-fn trimming_is_made_up_for() {
+fn next_attempt_completes_an_interrupted_trim() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
     let mut attempt = cluster.attempt();
@@ -372,7 +372,7 @@ fn trimming_is_made_up_for() {
 
 /// Compaction may happen during any change. A new reader continues from there.
 #[test]
-fn a_newcomer_takes_up_what_is_in_flight() {
+fn new_reader_sees_changes_in_flight() {
     use crate::support::{releasing, splitting};
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
@@ -386,11 +386,11 @@ fn a_newcomer_takes_up_what_is_in_flight() {
         (0, splitting(Some("c3"), &[0x8000_0000])),
         (2, deedbook::state::Record::Deleted),
     ];
-    for (who, next) in path {
-        cluster.change(who, &bundle, next);
+    for (broker_index, next) in path {
+        cluster.change(broker_index, &bundle, next);
         cluster.compact();
         assert_same(&cluster.snapshot().unwrap(), &cluster.table);
     }
-    Listener::new(cluster.shared()).check(&cluster);
+    CheckedReader::new(cluster.dyn_log()).check(&cluster);
     assert_eq!(cluster.table.row_count(), 3);
 }

@@ -59,15 +59,20 @@ impl Cluster {
         position
     }
 
-    pub(crate) fn elect(&mut self, who: usize) {
-        let session = session(who);
+    pub(crate) fn elect(&mut self, broker_index: usize) {
+        let session = session(broker_index);
         self.epoch = Epoch::at(self.member(Member::Elected { session }));
     }
 
-    pub(crate) fn append(&mut self, who: usize, epoch: Option<Epoch>, body: Body) -> Applied {
+    pub(crate) fn append(
+        &mut self,
+        broker_index: usize,
+        epoch: Option<Epoch>,
+        body: Body,
+    ) -> Applied {
         self.counter += 1;
         let entry = Arc::new(Entry {
-            author: Holder::new(broker(BROKERS[who]), session(who)),
+            author: Holder::new(broker(BROKERS[broker_index]), session(broker_index)),
             counter: self.counter,
             epoch,
             body,
@@ -84,8 +89,8 @@ impl Cluster {
     }
 
     /// Appends an entry that must be accepted.
-    pub(crate) fn accept(&mut self, who: usize, epoch: Option<Epoch>, body: Body) {
-        let applied = self.append(who, epoch, body.clone());
+    pub(crate) fn accept(&mut self, broker_index: usize, epoch: Option<Epoch>, body: Body) {
+        let applied = self.append(broker_index, epoch, body.clone());
         assert!(applied.outcome.is_ok(), "{:?}: {body:?}", applied.outcome);
     }
 
@@ -113,18 +118,18 @@ impl Cluster {
     }
 
     /// Changes a bundle, using its current version.
-    pub(crate) fn change(&mut self, who: usize, bundle: &BundleId, next: Record) {
+    pub(crate) fn change(&mut self, broker_index: usize, bundle: &BundleId, next: Record) {
         let expected = Row::version_of(self.table.get(bundle));
         let change = Change {
             bundle: bundle.clone(),
             expected,
             next: Some(next),
         };
-        self.accept(who, None, Body::Changes(vec![change]));
+        self.accept(broker_index, None, Body::Changes(vec![change]));
     }
 
     /// The fold of everything below a position.
-    pub(crate) fn whole(&self, below: Position) -> Table {
+    pub(crate) fn table_below(&self, below: Position) -> Table {
         let mut table = Table::default();
         for (position, payload) in &self.history {
             if *position >= below {
@@ -138,12 +143,12 @@ impl Cluster {
         table
     }
 
-    pub(crate) fn shared(&self) -> Arc<dyn EventLog> {
+    pub(crate) fn dyn_log(&self) -> Arc<dyn EventLog> {
         Arc::new(self.log.clone())
     }
 
     pub(crate) fn attempt(&self) -> Attempt {
-        Attempt::new(self.shared(), self.epoch, End::CaughtUp, smallest_steps())
+        Attempt::new(self.dyn_log(), self.epoch, End::CaughtUp, smallest_steps())
     }
 
     pub(crate) fn compact(&self) -> Report {
@@ -176,16 +181,16 @@ impl Cluster {
         let horizon = self.horizon();
         assert!(self.first_retained() <= horizon.max(at(1)));
         if let Some(snapshot) = self.snapshot() {
-            assert_same(&snapshot, &self.whole(horizon));
+            assert_same(&snapshot, &self.table_below(horizon));
         }
     }
 }
 
-pub(crate) fn session(who: usize) -> SessionToken {
-    SessionToken::new(u64::try_from(who).unwrap() + 1)
+pub(crate) fn session(broker_index: usize) -> SessionToken {
+    SessionToken::new(u64::try_from(broker_index).unwrap() + 1)
 }
 
-/// Checks that both tables are equal, by digest and row by row, and whole.
+/// Checks that both tables are equal, by digest and row by row, and cover their key spaces.
 #[track_caller]
 pub(crate) fn assert_same(found: &Table, expected: &Table) {
     let found_rows: Vec<_> = found.rows().collect();
@@ -208,19 +213,19 @@ pub(crate) fn step_until(attempt: &mut Attempt, wanted: Progress) -> Progress {
 
 /// A reader, and the rows according to the changes that it reported.
 #[derive(Debug)]
-pub(crate) struct Listener {
+pub(crate) struct CheckedReader {
     pub(crate) reader: Reader,
-    heard: BTreeMap<BundleId, Row>,
+    reported: BTreeMap<BundleId, Row>,
     pub(crate) jumps: usize,
     /// All reported changes.
     pub(crate) changes: Vec<RowChange>,
 }
 
-impl Listener {
+impl CheckedReader {
     pub(crate) fn new(log: Arc<dyn EventLog>) -> Self {
         Self {
             reader: Reader::new(log),
-            heard: BTreeMap::new(),
+            reported: BTreeMap::new(),
             jumps: 0,
             changes: Vec::new(),
         }
@@ -234,11 +239,11 @@ impl Listener {
                 None => return,
                 Some(ReaderEvent::Applied { applied, .. }) => applied.outcome.unwrap_or_default(),
                 Some(ReaderEvent::Jumped {
-                    from: told,
+                    from: reported_from,
                     to,
                     changes,
                 }) => {
-                    assert_eq!(told, from);
+                    assert_eq!(reported_from, from);
                     assert!(to > from && to == self.reader.table().next());
                     self.jumps += 1;
                     changes
@@ -247,8 +252,8 @@ impl Listener {
             };
             for change in &changes {
                 let before = match &change.after {
-                    Some(row) => self.heard.insert(change.bundle.clone(), row.clone()),
-                    None => self.heard.remove(&change.bundle),
+                    Some(row) => self.reported.insert(change.bundle.clone(), row.clone()),
+                    None => self.reported.remove(&change.bundle),
                 };
                 assert_eq!(before, change.before, "{}", change.bundle);
                 assert_ne!(before, change.after, "{}: no change", change.bundle);
@@ -261,6 +266,6 @@ impl Listener {
     pub(crate) fn check(&mut self, cluster: &Cluster) {
         self.poll(usize::MAX);
         assert_same(self.reader.table(), &cluster.table);
-        assert!(self.heard.iter().eq(cluster.table.rows()));
+        assert!(self.reported.iter().eq(cluster.table.rows()));
     }
 }

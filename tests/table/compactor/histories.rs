@@ -1,6 +1,6 @@
 //! Random histories that are compacted, abandoned and read at any time.
 
-use super::cluster::{BROKERS, Cluster, Listener, session};
+use super::cluster::{BROKERS, CheckedReader, Cluster, session};
 use crate::support::{broker, namespace};
 use deedbook::compactor::{Attempt, End, Error, Progress};
 use deedbook::ids::{BundleId, Cuts, Holder, Position};
@@ -19,20 +19,20 @@ enum Op {
     /// Moves a bundle to one of its next states.
     Change {
         bundle: usize,
-        way: usize,
-        who: usize,
+        variant: usize,
+        broker_index: usize,
     },
     /// The same by an author that has a wrong version.
     Stale {
         bundle: usize,
-        way: usize,
-        who: usize,
+        variant: usize,
+        broker_index: usize,
     },
     /// Any change, by any author, to any state.
-    Wild {
+    Arbitrary {
         bundle: usize,
-        way: usize,
-        who: usize,
+        variant: usize,
+        broker_index: usize,
     },
     Create {
         name: usize,
@@ -45,12 +45,12 @@ enum Op {
         name: usize,
     },
     Elect {
-        who: usize,
+        broker_index: usize,
     },
     /// Begins an attempt in place of another, which is abandoned wherever it is.
     Begin {
         attempt: usize,
-        behind: Option<u64>,
+        lag: Option<u64>,
     },
     Step {
         attempt: usize,
@@ -63,7 +63,7 @@ enum Op {
         events: usize,
     },
     /// Replaces a reader with a new one.
-    Reread {
+    ReplaceReader {
         reader: usize,
     },
 }
@@ -72,26 +72,26 @@ fn op() -> impl Strategy<Value = Op> {
     let row = || (0..64_usize, 0..8_usize, 0..BROKERS.len());
     let name = || 0..NAMESPACES.len();
     prop_oneof![
-        12 => row().prop_map(|(bundle, way, who)| Op::Change { bundle, way, who }),
-        3 => row().prop_map(|(bundle, way, who)| Op::Stale { bundle, way, who }),
-        3 => row().prop_map(|(bundle, way, who)| Op::Wild { bundle, way, who }),
+        12 => row().prop_map(|(bundle, variant, broker_index)| Op::Change { bundle, variant, broker_index }),
+        3 => row().prop_map(|(bundle, variant, broker_index)| Op::Stale { bundle, variant, broker_index }),
+        3 => row().prop_map(|(bundle, variant, broker_index)| Op::Arbitrary { bundle, variant, broker_index }),
         3 => (name(), 1..4_u32).prop_map(|(name, parts)| Op::Create { name, parts }),
         1 => name().prop_map(|name| Op::Delete { name }),
         2 => name().prop_map(|name| Op::End { name }),
-        1 => (0..BROKERS.len()).prop_map(|who| Op::Elect { who }),
+        1 => (0..BROKERS.len()).prop_map(|broker_index| Op::Elect { broker_index }),
         2 => (0..ATTEMPTS, prop::option::of(0..6_u64))
-            .prop_map(|(attempt, behind)| Op::Begin { attempt, behind }),
+            .prop_map(|(attempt, lag)| Op::Begin { attempt, lag }),
         8 => (0..ATTEMPTS, 1..12_usize).prop_map(|(attempt, steps)| Op::Step { attempt, steps }),
         1 => Just(Op::Compact),
         4 => (0..READERS, 1..8_usize).prop_map(|(reader, events)| Op::Read { reader, events }),
-        1 => (0..READERS).prop_map(|reader| Op::Reread { reader }),
+        1 => (0..READERS).prop_map(|reader| Op::ReplaceReader { reader }),
     ]
 }
 
 struct World {
     cluster: Cluster,
     attempts: Vec<Option<Attempt>>,
-    readers: Vec<Listener>,
+    readers: Vec<CheckedReader>,
     horizon: Position,
     published: usize,
 }
@@ -102,7 +102,7 @@ impl World {
         Self {
             attempts: (0..ATTEMPTS).map(|_| None).collect(),
             readers: (0..READERS)
-                .map(|_| Listener::new(cluster.shared()))
+                .map(|_| CheckedReader::new(cluster.dyn_log()))
                 .collect(),
             cluster,
             horizon: Position::ZERO,
@@ -113,20 +113,36 @@ impl World {
     fn run(&mut self, op: &Op) {
         let cluster = &mut self.cluster;
         match *op {
-            Op::Change { bundle, way, who } => {
-                if let Some((bundle, version, next, who)) = next_state(cluster, bundle, way, who) {
-                    change(cluster, who, bundle, version, next);
+            Op::Change {
+                bundle,
+                variant,
+                broker_index,
+            } => {
+                if let Some((bundle, version, next, broker_index)) =
+                    next_state(cluster, bundle, variant, broker_index)
+                {
+                    change(cluster, broker_index, bundle, version, next);
                 }
             }
-            Op::Stale { bundle, way, who } => {
-                if let Some((bundle, version, next, who)) = next_state(cluster, bundle, way, who) {
-                    change(cluster, who, bundle, version.previous(), next);
+            Op::Stale {
+                bundle,
+                variant,
+                broker_index,
+            } => {
+                if let Some((bundle, version, next, broker_index)) =
+                    next_state(cluster, bundle, variant, broker_index)
+                {
+                    change(cluster, broker_index, bundle, version.previous(), next);
                 }
             }
-            Op::Wild { bundle, way, who } => {
+            Op::Arbitrary {
+                bundle,
+                variant,
+                broker_index,
+            } => {
                 if let Some((bundle, row)) = row(cluster, bundle) {
-                    let next = any_record(way, who);
-                    change(cluster, who, bundle, row.version, next);
+                    let next = any_record(variant, broker_index);
+                    change(cluster, broker_index, bundle, row.version, next);
                 }
             }
             Op::Create { name, parts } => {
@@ -149,15 +165,15 @@ impl World {
                 let epoch = Some(cluster.epoch);
                 cluster.append(0, epoch, Body::EndNamespace { namespace });
             }
-            Op::Elect { who } => cluster.elect(who),
-            Op::Begin { attempt, behind } => {
-                let end = behind.map_or(End::CaughtUp, |behind| {
-                    let end = cluster.table.next().get().saturating_sub(behind);
+            Op::Elect { broker_index } => cluster.elect(broker_index),
+            Op::Begin { attempt, lag } => {
+                let end = lag.map_or(End::CaughtUp, |lag| {
+                    let end = cluster.table.next().get().saturating_sub(lag);
                     End::At(Position::new(end))
                 });
                 let config = super::cluster::smallest_steps();
-                let begun = Attempt::new(cluster.shared(), cluster.epoch, end, config);
-                self.attempts[attempt] = Some(begun);
+                let started = Attempt::new(cluster.dyn_log(), cluster.epoch, end, config);
+                self.attempts[attempt] = Some(started);
             }
             Op::Step { attempt, steps } => self.step(attempt, steps),
             Op::Compact => {
@@ -165,9 +181,11 @@ impl World {
                 assert_eq!(cluster.first_retained(), report.horizon_after);
             }
             Op::Read { reader, events } => self.readers[reader].poll(events),
-            Op::Reread { reader } => {
-                let mut ended =
-                    std::mem::replace(&mut self.readers[reader], Listener::new(cluster.shared()));
+            Op::ReplaceReader { reader } => {
+                let mut ended = std::mem::replace(
+                    &mut self.readers[reader],
+                    CheckedReader::new(cluster.dyn_log()),
+                );
                 ended.check(cluster);
             }
         }
@@ -208,13 +226,15 @@ impl World {
     }
 
     fn check(&mut self) {
-        self.readers.push(Listener::new(self.cluster.shared()));
+        self.readers
+            .push(CheckedReader::new(self.cluster.dyn_log()));
         for reader in &mut self.readers {
             reader.check(&self.cluster);
         }
         self.cluster.compact();
         self.check_horizon();
-        self.readers.push(Listener::new(self.cluster.shared()));
+        self.readers
+            .push(CheckedReader::new(self.cluster.dyn_log()));
         for reader in &mut self.readers {
             reader.check(&self.cluster);
         }
@@ -230,7 +250,7 @@ fn row(cluster: &Cluster, bundle: usize) -> Option<(BundleId, Row)> {
 
 fn change(
     cluster: &mut Cluster,
-    who: usize,
+    broker_index: usize,
     bundle: BundleId,
     expected: Position,
     next: Option<Record>,
@@ -241,48 +261,53 @@ fn change(
         next,
     };
     let epoch = change.next.is_none().then_some(cluster.epoch);
-    cluster.append(who, epoch, Body::Changes(vec![change]));
+    cluster.append(broker_index, epoch, Body::Changes(vec![change]));
 }
 
-fn holder(who: usize) -> Holder {
-    Holder::new(broker(BROKERS[who]), session(who))
+fn holder(broker_index: usize) -> Holder {
+    Holder::new(broker(BROKERS[broker_index]), session(broker_index))
 }
 
 /// A next state, and the author that may set it.
 fn next_state(
     cluster: &Cluster,
     bundle: usize,
-    way: usize,
-    who: usize,
+    variant: usize,
+    broker_index: usize,
 ) -> Option<(BundleId, Position, Option<Record>, usize)> {
     let (bundle, row) = row(cluster, bundle)?;
-    let holds = |name: &str| BROKERS.iter().position(|broker| *broker == name);
-    let of_holder = || holds(row.record.holder()?.broker.as_str());
-    let (next, who) = match &row.record {
+    let index_of = |name: &str| BROKERS.iter().position(|broker| *broker == name);
+    let holder_index = || index_of(row.record.holder()?.broker.as_str());
+    let (next, broker_index) = match &row.record {
         Record::Free => (
             Record::Assigning {
-                destination: broker(BROKERS[way % 3]),
+                destination: broker(BROKERS[variant % 3]),
             },
-            who,
+            broker_index,
         ),
         Record::Assigning { destination } => {
-            let who = holds(destination.as_str())?;
-            (Record::Owned { owner: holder(who) }, who)
+            let broker_index = index_of(destination.as_str())?;
+            (
+                Record::Owned {
+                    owner: holder(broker_index),
+                },
+                broker_index,
+            )
         }
-        Record::Owned { owner } if way.is_multiple_of(3) => {
+        Record::Owned { owner } if variant.is_multiple_of(3) => {
             let middle = bundle.range().middle()?;
             let splitting = Record::Splitting {
                 source: Some(owner.clone()),
                 cuts: Cuts::new(vec![middle]).ok()?,
             };
-            (splitting, who)
+            (splitting, broker_index)
         }
         Record::Owned { owner } => {
             let releasing = Record::Releasing {
                 source: owner.clone(),
-                destination: (way % 3 == 1).then(|| broker(BROKERS[way % 2])),
+                destination: (variant % 3 == 1).then(|| broker(BROKERS[variant % 2])),
             };
-            (releasing, who)
+            (releasing, broker_index)
         }
         Record::Releasing { destination, .. } => {
             let next = destination
@@ -290,26 +315,28 @@ fn next_state(
                 .map_or(Record::Free, |destination| Record::Assigning {
                     destination,
                 });
-            (next, of_holder()?)
+            (next, holder_index()?)
         }
-        Record::Splitting { .. } => (Record::Deleted, of_holder()?),
-        Record::Deleted => return Some((bundle, row.version, None, who)),
+        Record::Splitting { .. } => (Record::Deleted, holder_index()?),
+        Record::Deleted => return Some((bundle, row.version, None, broker_index)),
     };
-    Some((bundle, row.version, Some(next), who))
+    Some((bundle, row.version, Some(next), broker_index))
 }
 
-fn any_record(way: usize, who: usize) -> Option<Record> {
-    match way {
+fn any_record(variant: usize, broker_index: usize) -> Option<Record> {
+    match variant {
         0 => None,
         1 => Some(Record::Free),
         2 => Some(Record::Deleted),
-        3 => Some(Record::Owned { owner: holder(who) }),
+        3 => Some(Record::Owned {
+            owner: holder(broker_index),
+        }),
         4 => Some(Record::Splitting {
-            source: Some(holder(who)),
+            source: Some(holder(broker_index)),
             cuts: Cuts::new(vec![7]).ok()?,
         }),
         _ => Some(Record::Releasing {
-            source: holder(way % 3),
+            source: holder(variant % 3),
             destination: None,
         }),
     }
@@ -322,7 +349,7 @@ proptest! {
     /// the fold of everything below its horizon. At the end every reader, from any position, has
     /// the state of the whole log and has reported each change.
     #[test]
-    fn snapshot_and_tail_fold_to_what_the_whole_log_folds_to(
+    fn snapshot_and_tail_equal_the_whole_log(
         ops in prop::collection::vec(op(), 1..150)
     ) {
         let mut world = World::new();

@@ -4,7 +4,7 @@
 //! Writing a value assigns the bundle or frees it, in turn, so that each write is one accepted
 //! entry. The value for each version is kept beside the log.
 
-use super::cluster::{Cluster, Listener};
+use super::cluster::{CheckedReader, Cluster};
 use crate::support::{assigning, bundle_of, free, namespace};
 use deedbook::ids::{BundleId, Position};
 use deedbook::state::{Record, Row};
@@ -85,7 +85,7 @@ impl Keys {
     }
 
     /// The current value of each key.
-    pub(crate) fn of(&self, table: &Table) -> BTreeMap<String, String> {
+    pub(crate) fn values_in(&self, table: &Table) -> BTreeMap<String, String> {
         let rows = table.rows();
         rows.map(|(bundle, row)| (name(bundle), self.value(row)))
             .collect()
@@ -100,14 +100,14 @@ impl Keys {
 
     /// What a new reader gets from the newest snapshot on, in order: keys with their values, or
     /// none for a removal.
-    pub(crate) fn heard(&self) -> Vec<(String, Option<String>)> {
-        let mut newcomer = Listener::new(self.cluster.shared());
+    pub(crate) fn read_from_snapshot(&self) -> Vec<(String, Option<String>)> {
+        let mut newcomer = CheckedReader::new(self.cluster.dyn_log());
         newcomer.check(&self.cluster);
-        self.told(&newcomer.changes)
+        self.to_key_values(&newcomer.changes)
     }
 
     /// Changes as keys and values, without the steps that only prepare a removal.
-    pub(crate) fn told(&self, changes: &[RowChange]) -> Vec<(String, Option<String>)> {
+    pub(crate) fn to_key_values(&self, changes: &[RowChange]) -> Vec<(String, Option<String>)> {
         let changes = changes.iter().filter_map(|change| {
             let value = match &change.after {
                 Some(row) => Some(self.values.get(&row.version)?.clone()),
@@ -121,7 +121,9 @@ impl Keys {
     /// The content of the newest snapshot.
     pub(crate) fn compacted(&self) -> BTreeMap<String, String> {
         let snapshot = self.cluster.snapshot();
-        snapshot.map(|table| self.of(&table)).unwrap_or_default()
+        snapshot
+            .map(|table| self.values_in(&table))
+            .unwrap_or_default()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Compaction loses nothing that matters. Whatever is appended, compacted, abandoned or trimmed,
-//! the fold of a snapshot and the entries behind it equals the fold of the whole log (invariants
-//! I1, I10).
+//! the fold of a snapshot and the entries after it equals the fold of the whole log (invariants I1,
+//! I10).
 
 mod cases;
 mod cluster;

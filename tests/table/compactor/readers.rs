@@ -1,6 +1,6 @@
 //! What readers of a compacted log see: new readers, slow ones, and removals.
 
-use super::cluster::{Cluster, Listener, assert_same, smallest_steps};
+use super::cluster::{CheckedReader, Cluster, assert_same, smallest_steps};
 use super::keys::Keys;
 use crate::support::{assigning, at, bundle_of, change, owned, splitting};
 use deedbook::compactor::{Attempt, End, Progress};
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// A table from the whole log and one from the compacted log agree on every key, for logs in which
 /// three in ten entries are rejected. Of two competing assignments the first one is kept.
 #[test]
-fn compaction_keeps_the_first_of_a_conflict() {
+fn compaction_keeps_the_winner_of_a_conflict() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
     let bundle = bundle_of("t/n", 0, u32::MAX);
@@ -31,13 +31,13 @@ fn compaction_keeps_the_first_of_a_conflict() {
         .clone();
     assert_eq!(kept, assigning("b"));
     // The whole log is the fold that is kept beside it. Random logs are tested in `histories`.
-    Listener::new(cluster.shared()).check(&cluster);
+    CheckedReader::new(cluster.dyn_log()).check(&cluster);
 }
 
 /// Ten thousand changes to ten keys, with a compaction after each hundred. A new reader reads ten
 /// rows and a few entries.
 #[test]
-fn a_newcomer_reads_little_however_much_was_written() {
+fn new_reader_reads_little_after_a_long_history() {
     use deedbook::clock::Tick;
     use deedbook::compactor::{Counters, Policy};
     let mut policy = Policy::default();
@@ -55,7 +55,7 @@ fn a_newcomer_reads_little_however_much_was_written() {
             counted.entries = 0;
         }
     }
-    let mut reader = Reader::new(keys.cluster.shared());
+    let mut reader = Reader::new(keys.cluster.dyn_log());
     let mut entries = 0;
     let mut rows = 0;
     while let Some(event) = reader.poll().unwrap() {
@@ -73,23 +73,23 @@ fn a_newcomer_reads_little_however_much_was_written() {
 /// Before a compaction a new reader gets every change. After it, it gets the last change of each
 /// key, and then the later ones.
 #[test]
-fn a_newcomer_hears_the_last_change_of_each_key_and_then_the_tail() {
+fn new_reader_gets_the_last_change_of_each_key_then_the_tail() {
     let mut keys = Keys::new();
     (1..=3).for_each(|value| keys.put("k", value));
     let values = |values: &[&str]| -> Vec<_> {
         let pairs = values.iter().map(|value| Some((*value).to_owned()));
         pairs.map(|value| ("k".to_owned(), value)).collect()
     };
-    assert_eq!(keys.heard(), values(&["1", "2", "3"]));
+    assert_eq!(keys.read_from_snapshot(), values(&["1", "2", "3"]));
     keys.cluster.compact();
     keys.put("k", 4);
-    assert_eq!(keys.heard(), values(&["3", "4"]));
+    assert_eq!(keys.read_from_snapshot(), values(&["3", "4"]));
 }
 
 /// A key that was removed and written again has its new value, whether that was before or after a
 /// compaction.
 #[test]
-fn a_removed_key_can_come_back() {
+fn removed_key_can_be_written_again() {
     for compacted_between in [false, true] {
         let mut keys = Keys::new();
         keys.put("k", "old");
@@ -99,12 +99,15 @@ fn a_removed_key_can_come_back() {
         }
         keys.put("k", "new");
         keys.cluster.compact();
-        assert_eq!(keys.heard(), [("k".to_owned(), Some("new".to_owned()))]);
+        assert_eq!(
+            keys.read_from_snapshot(),
+            [("k".to_owned(), Some("new".to_owned()))]
+        );
     }
 }
 
 /// The namespace `t/n`, with a parent that the second broker has split, and two more bundles.
-fn divided() -> Cluster {
+fn cluster_with_split() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 3);
     let parents: Vec<_> = cluster
@@ -125,10 +128,10 @@ fn divided() -> Cluster {
 /// A removal counts, whether it is alone in its entry or not, and whether it is compacted away or
 /// read. No value can be confused with it, because a removal has no record at all.
 #[test]
-fn a_removal_counts_alone_and_among_others() {
+fn removal_applies_alone_and_in_a_batch() {
     for together in [false, true] {
-        let mut cluster = divided();
-        let mut view = Listener::new(cluster.shared());
+        let mut cluster = cluster_with_split();
+        let mut view = CheckedReader::new(cluster.dyn_log());
         view.check(&cluster);
         let deleted: Vec<_> = cluster
             .table
@@ -162,12 +165,12 @@ fn a_removal_counts_alone_and_among_others() {
 /// such a key learns of the removal by comparing tables. A single removal is enough to make
 /// compaction useful.
 #[test]
-fn removals_leave_nothing_in_compacted_output() {
+fn removed_keys_leave_nothing_in_the_snapshot() {
     let mut keys = Keys::new();
     keys.put("a", 1);
     keys.put("b", 1);
     keys.cluster.compact();
-    let mut view = Listener::new(keys.cluster.shared());
+    let mut view = CheckedReader::new(keys.cluster.dyn_log());
     view.check(&keys.cluster);
     keys.remove("a");
     let report = keys.cluster.compact();
@@ -176,13 +179,13 @@ fn removals_leave_nothing_in_compacted_output() {
     assert!(!keys.compacted().contains_key("a"));
     view.changes.clear();
     view.check(&keys.cluster);
-    assert_eq!(keys.told(&view.changes), [("a".to_owned(), None)]);
+    assert_eq!(keys.to_key_values(&view.changes), [("a".to_owned(), None)]);
 }
 
 /// Records without a key are distinguished by their kind, not by a key that they would share.
 /// Compaction keeps the facts about leaders and sessions, and does not confuse them.
 #[test]
-fn records_without_a_key_are_kept_by_their_meaning() {
+fn compaction_keeps_epochs_and_sessions() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
     for leader in [1, 2, 0, 1] {
@@ -201,35 +204,35 @@ fn records_without_a_key_are_kept_by_their_meaning() {
     let epoch = deedbook::ids::Epoch::at(cluster.epoch.get().checked_sub(1).map(at).unwrap());
     let refused = cluster.append(0, Some(epoch), late).outcome.unwrap_err();
     assert_eq!(refused.name(), "stale_epoch");
-    Listener::new(cluster.shared()).check(&cluster);
+    CheckedReader::new(cluster.dyn_log()).check(&cluster);
 }
 
 /// No table has a removed key: neither an old one nor a new one, compacted or not. Listeners learn
 /// of the removal once. Removing an unknown key writes no entry, and no listener gets a change.
 #[test]
-fn removed_keys_are_in_no_view() {
+fn removed_keys_are_absent_from_every_table() {
     let mut keys = Keys::new();
     keys.put("x", 1);
-    let mut old = Listener::new(keys.cluster.shared());
+    let mut old = CheckedReader::new(keys.cluster.dyn_log());
     old.check(&keys.cluster);
     assert_eq!(old.reader.table().row_count(), 1);
     old.changes.clear();
     keys.remove("x");
     keys.remove("never");
     old.check(&keys.cluster);
-    assert_eq!(keys.told(&old.changes), [("x".to_owned(), None)]);
+    assert_eq!(keys.to_key_values(&old.changes), [("x".to_owned(), None)]);
     assert_eq!(old.reader.table().row_count(), 0);
     assert_eq!(old.reader.table().get(&super::keys::key_bundle("x")), None);
-    let mut fresh = Listener::new(keys.cluster.shared());
+    let mut fresh = CheckedReader::new(keys.cluster.dyn_log());
     fresh.check(&keys.cluster);
     assert_eq!(fresh.reader.table().row_count(), 0);
-    assert_eq!(keys.of(fresh.reader.table()), BTreeMap::new());
+    assert_eq!(keys.values_in(fresh.reader.table()), BTreeMap::new());
 }
 
 /// Two keys that one entry changes change together, for a reader after each of its steps and in
 /// every snapshot, wherever it ends.
 #[test]
-fn what_one_entry_changes_changes_together() {
+fn changes_of_one_entry_are_atomic() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 2);
     let bundles: Vec<_> = cluster
@@ -257,13 +260,13 @@ fn what_one_entry_changes_changes_together() {
         let versions: Vec<_> = versions.collect();
         assert_eq!(versions[0], versions[1]);
     };
-    let mut reader = Reader::new(cluster.shared());
+    let mut reader = Reader::new(cluster.dyn_log());
     while reader.poll().unwrap().is_some() {
         together(reader.table());
     }
     for end in 1..=cluster.table.next().get() {
         let mut attempt = Attempt::new(
-            cluster.shared(),
+            cluster.dyn_log(),
             cluster.epoch,
             End::At(at(end)),
             smallest_steps(),
@@ -278,9 +281,9 @@ fn what_one_entry_changes_changes_together() {
 
 /// A follower has a single reader, however often it asks.
 #[test]
-fn a_follower_has_one_reader_however_often_it_asks() {
+fn follower_opens_only_one_reader() {
     let mut keys = Keys::new();
-    let mut reader = Reader::new(keys.cluster.shared());
+    let mut reader = Reader::new(keys.cluster.dyn_log());
     for tick in 0..100 {
         keys.put("k", tick);
         while reader.poll().unwrap().is_some() {}
@@ -294,11 +297,14 @@ fn a_follower_has_one_reader_however_often_it_asks() {
 /// The positions in a snapshot count, not the place of its bytes. After loading it, the versions
 /// and the next position are those at the time of the compaction, and the tail continues there.
 #[test]
-fn a_loaded_snapshot_has_the_positions_of_its_time() {
+fn loaded_snapshot_keeps_versions_and_position() {
     let mut keys = Keys::new();
     keys.put("a", 1);
     keys.put("b", 1);
-    let (rows, horizon) = (keys.of(&keys.cluster.table), keys.cluster.table.next());
+    let (rows, horizon) = (
+        keys.values_in(&keys.cluster.table),
+        keys.cluster.table.next(),
+    );
     let versions = |table: &deedbook::table::Table| -> Vec<_> {
         table
             .rows()
@@ -311,14 +317,17 @@ fn a_loaded_snapshot_has_the_positions_of_its_time() {
     let snapshot = keys.cluster.snapshot().unwrap();
     assert_eq!(snapshot.next(), horizon);
     assert_eq!(versions(&snapshot), before);
-    assert_eq!(keys.of(&snapshot), rows);
-    let heard = keys.heard();
-    assert_eq!(heard.last(), Some(&("b".to_owned(), Some("2".to_owned()))));
+    assert_eq!(keys.values_in(&snapshot), rows);
+    let reported = keys.read_from_snapshot();
+    assert_eq!(
+        reported.last(),
+        Some(&("b".to_owned(), Some("2".to_owned())))
+    );
 }
 
 /// An entry that is delivered twice changes nothing the second time, and no listener gets a change.
 #[test]
-fn what_is_delivered_twice_counts_once() {
+fn redelivered_entry_is_applied_once() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
     let bundle = bundle_of("t/n", 0, u32::MAX);
@@ -338,7 +347,7 @@ fn what_is_delivered_twice_counts_once() {
 /// Two snapshots, and the removal is only in the newer one. Neither the older one nor an abandoned
 /// attempt brings the key back.
 #[test]
-fn what_was_removed_does_not_come_back() {
+fn removed_key_is_not_revived_by_older_snapshots() {
     let mut steps = 0;
     loop {
         let mut keys = Keys::new();
@@ -358,7 +367,7 @@ fn what_was_removed_does_not_come_back() {
         drop(attempt);
         keys.cluster.compact();
         assert_eq!(keys.compacted().into_keys().collect::<Vec<_>>(), ["kept"]);
-        assert_eq!(keys.heard().len(), 1, "after {steps} steps");
+        assert_eq!(keys.read_from_snapshot().len(), 1, "after {steps} steps");
         if done {
             break;
         }

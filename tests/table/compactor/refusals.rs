@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// A log with a fault.
 #[derive(Debug)]
-pub(crate) struct Faulty {
+pub(crate) struct FaultyLog {
     inner: MemoryLog,
     fault: Fault,
     /// Whether the fault is active.
@@ -37,7 +37,7 @@ pub(crate) enum Fault {
     Panic,
 }
 
-impl Faulty {
+impl FaultyLog {
     pub(crate) fn new(inner: &MemoryLog, fault: Fault) -> Arc<Self> {
         Arc::new(Self {
             inner: inner.clone(),
@@ -55,7 +55,7 @@ impl Faulty {
     }
 }
 
-impl EventLog for Faulty {
+impl EventLog for FaultyLog {
     fn id(&self) -> LogId {
         self.inner.id()
     }
@@ -157,20 +157,20 @@ impl Tail for FaultyTail {
     }
 }
 
-fn attempt(log: Arc<Faulty>, cluster: &Cluster) -> Attempt {
+fn attempt(log: Arc<FaultyLog>, cluster: &Cluster) -> Attempt {
     Attempt::new(log, cluster.epoch, End::CaughtUp, smallest_steps())
 }
 
 /// An entry that cannot be decoded is not compacted away.
 #[test]
-fn a_log_with_an_entry_that_cannot_be_decoded_is_not_compacted() {
+fn undecodable_entry_prevents_compaction() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
     let snapshot = cluster.compact().horizon_after;
     cluster.create("t/lost", 1);
     cluster.create("t/later", 1);
     let fault = Fault::Undecodable(snapshot);
-    let mut attempt = attempt(Faulty::new(&cluster.log, fault), &cluster);
+    let mut attempt = attempt(FaultyLog::new(&cluster.log, fault), &cluster);
     let expected = Error::Replay(table::Error::Log(ReadError::Codec {
         position: snapshot,
         source: codec::Error::Malformed,
@@ -188,7 +188,7 @@ fn a_log_with_an_entry_that_cannot_be_decoded_is_not_compacted() {
 }
 
 #[test]
-fn a_log_with_newer_rules_is_not_compacted() {
+fn newer_protocol_version_prevents_compaction() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
     // The cluster's own table would not accept this entry either, so leave it out.
@@ -212,15 +212,15 @@ fn a_log_with_newer_rules_is_not_compacted() {
     assert_eq!(cluster.first_retained(), at(1));
 }
 
-/// The entries behind the newest snapshot are gone. No reader may continue as if they had never
+/// The entries after the newest snapshot are gone. No reader may continue as if they had never
 /// existed.
 #[test]
-fn a_hole_between_snapshot_and_log_is_an_error() {
+fn gap_between_snapshot_and_log_is_an_error() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
     let trimmed = cluster.compact().horizon_after;
     cluster.create("t/later", 1);
-    let log = Faulty::new(&cluster.log, Fault::NoSnapshot);
+    let log = FaultyLog::new(&cluster.log, Fault::NoSnapshot);
     let behind = table::Error::SnapshotBehind {
         horizon: at(1),
         trimmed,
@@ -244,10 +244,10 @@ fn a_hole_between_snapshot_and_log_is_an_error() {
 }
 
 #[test]
-fn a_snapshot_is_published_even_if_trimming_fails_and_is_made_up_for() {
+fn failed_trim_keeps_the_snapshot_and_is_retried() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
-    let log = Faulty::new(&cluster.log, Fault::NoTrim);
+    let log = FaultyLog::new(&cluster.log, Fault::NoTrim);
     let failed = attempt(log.clone(), &cluster).run();
     let horizon = cluster.table.next();
     let source = TrimError::Closed;
@@ -262,11 +262,11 @@ fn a_snapshot_is_published_even_if_trimming_fails_and_is_made_up_for() {
 
 /// An attempt read entries and could not write. The next one does not use what it had read.
 #[test]
-fn an_attempt_that_could_not_write_leaves_nothing_to_the_next() {
+fn failed_write_does_not_affect_the_next_attempt() {
     let mut cluster = Cluster::new();
     cluster.create("t/kept", 1);
     cluster.create("t/removed", 1);
-    let log = Faulty::new(&cluster.log, Fault::NoWrite);
+    let log = FaultyLog::new(&cluster.log, Fault::NoWrite);
     let failed = attempt(log.clone(), &cluster).run();
     assert!(matches!(failed, Err(Error::Write(_))), "{failed:?}");
     assert!(cluster.snapshot().is_none());
@@ -278,10 +278,10 @@ fn an_attempt_that_could_not_write_leaves_nothing_to_the_next() {
 
 /// A reader continues where it was after an error of the log.
 #[test]
-fn a_reader_goes_on_after_an_error() {
+fn reader_resumes_after_an_error() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
-    let log = Faulty::new(&cluster.log, Fault::Unreadable);
+    let log = FaultyLog::new(&cluster.log, Fault::Unreadable);
     let mut reader = Reader::new(log.clone());
     for _ in 0..2 {
         assert!(reader.poll().is_err());

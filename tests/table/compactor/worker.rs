@@ -1,17 +1,17 @@
 //! The thread that compacts.
 
 use super::cluster::{Cluster, smallest_steps};
-use super::refusals::{Fault, Faulty};
+use super::refusals::{Fault, FaultyLog};
 use crate::support::at;
 use deedbook::compactor::{Compactor, Config, End, Error};
 use deedbook::log::SnapshotError;
 use std::time::Duration;
 
 #[test]
-fn it_compacts_when_asked_to_and_says_why_not() {
+fn compactor_runs_on_request_and_reports_errors() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 4);
-    let compactor = Compactor::start(cluster.shared(), smallest_steps()).unwrap();
+    let compactor = Compactor::start(cluster.dyn_log(), smallest_steps()).unwrap();
     let report = compactor
         .request(cluster.epoch, End::CaughtUp)
         .wait()
@@ -32,10 +32,10 @@ fn it_compacts_when_asked_to_and_says_why_not() {
 }
 
 #[test]
-fn while_paused_requests_wait_together() {
+fn paused_compactor_merges_requests() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
-    let compactor = Compactor::start(cluster.shared(), Config::default()).unwrap();
+    let compactor = Compactor::start(cluster.dyn_log(), Config::default()).unwrap();
     compactor.pause();
     let first = compactor.request(cluster.epoch, End::At(at(2)));
     cluster.elect(2);
@@ -49,9 +49,9 @@ fn while_paused_requests_wait_together() {
 }
 
 #[test]
-fn what_is_not_done_when_it_stops_is_answered() {
+fn stopping_fails_pending_requests() {
     let cluster = Cluster::new();
-    let compactor = Compactor::start(cluster.shared(), Config::default()).unwrap();
+    let compactor = Compactor::start(cluster.dyn_log(), Config::default()).unwrap();
     compactor.pause();
     let waiting = compactor.request(cluster.epoch, End::CaughtUp);
     compactor.stop();
@@ -60,9 +60,9 @@ fn what_is_not_done_when_it_stops_is_answered() {
 }
 
 #[test]
-fn after_a_panic_it_refuses_everything() {
+fn compactor_refuses_requests_after_a_panic() {
     let cluster = Cluster::new();
-    let log = Faulty::new(&cluster.log, Fault::Panic);
+    let log = FaultyLog::new(&cluster.log, Fault::Panic);
     let compactor = Compactor::start(log.clone(), Config::default()).unwrap();
     for _ in 0..3 {
         let request = compactor.request(cluster.epoch, End::CaughtUp);

@@ -27,15 +27,15 @@ enum Event {
     /// An entry is appended.
     Append(Step),
     /// A reader starts in another process.
-    Newcomer,
+    NewReader,
     /// A reader reads some items.
     Read { reader: usize, items: usize },
     /// A compaction begins, of everything or of half of the new entries.
-    Begin { of_half: bool },
+    Begin { half_only: bool },
     /// All compactions in progress do this many steps.
-    Compact { pieces: usize },
+    Compact { step_count: usize },
     /// A compaction is abandoned.
-    GiveUp,
+    Abandon,
     /// Compactions continue until the machine crashes before the disk operation with this number,
     /// counted from now. Each bit of `kept` then decides whether an unsynced write survives.
     Crash { operations: u64, kept: u64 },
@@ -55,11 +55,11 @@ impl ReferenceStateMachine for Events {
     fn transitions((): &()) -> BoxedStrategy<Event> {
         prop_oneof![
             8 => step().prop_map(Event::Append),
-            1 => Just(Event::Newcomer),
+            1 => Just(Event::NewReader),
             4 => (0..5_usize, 1..9_usize).prop_map(|(reader, items)| Event::Read { reader, items }),
-            1 => any::<bool>().prop_map(|of_half| Event::Begin { of_half }),
-            3 => (1..6_usize).prop_map(|pieces| Event::Compact { pieces }),
-            1 => Just(Event::GiveUp),
+            1 => any::<bool>().prop_map(|half_only| Event::Begin { half_only }),
+            3 => (1..6_usize).prop_map(|step_count| Event::Compact { step_count }),
+            1 => Just(Event::Abandon),
             1 => (1..12_u64, any::<u64>())
                 .prop_map(|(operations, kept)| Event::Crash { operations, kept }),
         ]
@@ -80,7 +80,7 @@ struct Cluster {
     horizon: Position,
     world: World,
     /// The table with every entry, applied when it was acknowledged.
-    whole: Table,
+    reference: Table,
     fences: Fences,
 }
 
@@ -97,15 +97,15 @@ impl Cluster {
             running: Vec::new(),
             horizon: Position::ZERO,
             world: World::default(),
-            whole: Table::default(),
+            reference: Table::default(),
             fences: Fences::default(),
         };
-        cluster.whole.skip(cluster.log.end().previous());
+        cluster.reference.skip(cluster.log.end().previous());
         cluster
     }
 
     fn append(&mut self, step: &Step) {
-        self.world.pass(self.log.end().get());
+        self.world.skip_to(self.log.end().get());
         let written = self.world.write(step);
         while self.log.end() < at(written.position) {
             let broker = support::broker("passer-by");
@@ -115,7 +115,7 @@ impl Cluster {
         let appended = files::append_now(&self.log, &entry).unwrap();
         assert_eq!(appended.position, at(written.position));
         let applied = self
-            .whole
+            .reference
             .apply(appended.position, &entry)
             .unwrap()
             .unwrap();
@@ -154,7 +154,7 @@ impl Cluster {
         });
         self.log = Arc::new(files::open(&self.storage).unwrap());
         self.epoch = files::lead(&self.log).unwrap();
-        self.whole.skip(self.log.end().previous());
+        self.reference.skip(self.log.end().previous());
         self.readers.push(reader(&self.storage));
     }
 
@@ -173,12 +173,12 @@ impl Cluster {
         let horizon = newest.map_or(Position::ZERO, |snapshot| snapshot.horizon());
         assert!(self.horizon <= horizon, "I10");
         self.horizon = horizon;
-        assert_eq!(self.whole.check_whole(), Ok(()), "I5");
+        assert_eq!(self.reference.check_whole(), Ok(()), "I5");
         for reader in &self.readers {
             let table = reader.table();
             assert_eq!(table.check_whole(), Ok(()), "I5 at {}", table.next());
-            if table.next() == self.whole.next() {
-                assert_eq!(table.digest(), self.whole.digest(), "I1");
+            if table.next() == self.reference.next() {
+                assert_eq!(table.digest(), self.reference.digest(), "I1");
             }
         }
     }
@@ -207,18 +207,18 @@ impl StateMachineTest for Cluster {
     fn apply(mut cluster: Self, (): &(), event: Event) -> Self {
         match event {
             Event::Append(step) => cluster.append(&step),
-            Event::Newcomer if cluster.readers.len() < READERS_MAX => {
+            Event::NewReader if cluster.readers.len() < READERS_MAX => {
                 cluster.readers.push(reader(&cluster.storage));
             }
-            Event::Newcomer => {}
+            Event::NewReader => {}
             Event::Read { reader, items } => cluster.read(reader, items),
-            Event::Begin { of_half: false } => cluster.begin(End::CaughtUp),
-            Event::Begin { of_half: true } => {
+            Event::Begin { half_only: false } => cluster.begin(End::CaughtUp),
+            Event::Begin { half_only: true } => {
                 let middle = cluster.log.end().get().midpoint(cluster.horizon.get());
                 cluster.begin(End::At(at(middle)));
             }
-            Event::Compact { pieces } => (0..pieces).for_each(|_| cluster.compact()),
-            Event::GiveUp => _ = cluster.running.pop(),
+            Event::Compact { step_count } => (0..step_count).for_each(|_| cluster.compact()),
+            Event::Abandon => _ = cluster.running.pop(),
             Event::Crash { operations, kept } => cluster.crash(operations, kept),
         }
         cluster.check();
@@ -229,8 +229,8 @@ impl StateMachineTest for Cluster {
         cluster.readers.push(reader(&cluster.storage));
         for reader in std::mem::take(&mut cluster.readers) {
             let reader = read_to_end(reader);
-            assert_eq!(reader.table().next(), cluster.whole.next());
-            assert_eq!(reader.table().digest(), cluster.whole.digest(), "I1");
+            assert_eq!(reader.table().next(), cluster.reference.next());
+            assert_eq!(reader.table().digest(), cluster.reference.digest(), "I1");
         }
     }
 }
@@ -248,7 +248,7 @@ prop_state_machine! {
     #![proptest_config(config())]
 
     #[test]
-    fn whatever_happens_to_compaction_and_disk_there_is_one_table(
+    fn table_is_consistent_across_compactions_and_crashes(
         sequential 1..120 => Cluster
     );
 }

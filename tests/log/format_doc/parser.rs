@@ -1,30 +1,30 @@
-//! Reads bytes by the structures of the page, and describes them in one line.
+//! Parses bytes with the structures of docs/format.md, and describes them in one line.
 
 use super::page::{Structures, Type};
 use std::collections::BTreeSet;
 
 /// Reads one value after another.
-pub(crate) struct Walk<'a> {
+pub(crate) struct Parser<'a> {
     structures: &'a Structures,
     rest: &'a [u8],
     /// The forms of structures that occurred.
-    pub(crate) met: BTreeSet<(String, Option<u64>)>,
+    pub(crate) seen_forms: BTreeSet<(String, Option<u64>)>,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> Parser<'a> {
     pub(crate) fn new(structures: &'a Structures, bytes: &'a [u8]) -> Self {
         Self {
             structures,
             rest: bytes,
-            met: BTreeSet::new(),
+            seen_forms: BTreeSet::new(),
         }
     }
 
     /// Reads a structure that takes all bytes.
-    pub(crate) fn whole(&mut self, structure: &str) -> String {
-        let said = self.structure(structure);
-        assert_eq!(self.rest, [0_u8; 0], "nothing follows {said}");
-        said
+    pub(crate) fn parse_all(&mut self, structure: &str) -> String {
+        let description = self.structure(structure);
+        assert_eq!(self.rest, [0_u8; 0], "nothing follows {description}");
+        description
     }
 
     fn value(&mut self, kind: &Type) -> String {
@@ -53,7 +53,7 @@ impl<'a> Walk<'a> {
         let tag = forms[0].tag.map(|_| self.number());
         let form = forms.iter().find(|form| form.tag == tag);
         let form = form.unwrap_or_else(|| panic!("the page has no {name} {tag:?}"));
-        self.met.insert((name.to_owned(), tag));
+        self.seen_forms.insert((name.to_owned(), tag));
         let fields = form.fields.iter().map(|(label, kind)| {
             let value = self.value(kind);
             format!("{label} {value}").trim().to_owned()
@@ -74,7 +74,7 @@ impl<'a> Walk<'a> {
             small @ ..=250 => return small.into(),
             other => panic!("{other:x} begins no number"),
         };
-        let number = little(self.take(bytes));
+        let number = little_endian(self.take(bytes));
         assert!(number >= least, "{number} has a shorter spelling");
         number
     }
@@ -87,7 +87,7 @@ impl<'a> Walk<'a> {
 }
 
 /// Reads a number with a fixed width.
-pub(crate) fn little(bytes: &[u8]) -> u64 {
+pub(crate) fn little_endian(bytes: &[u8]) -> u64 {
     let digits = bytes.iter().rev();
     digits.fold(0, |number, &byte| number << 8 | u64::from(byte))
 }

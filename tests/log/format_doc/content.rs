@@ -1,8 +1,8 @@
-//! Reads the content of a snapshot's blocks by the page.
+//! Decodes a snapshot's blocks as docs/format.md describes them.
 
 use super::page::{Structures, structures};
-use super::walk::{Walk, crc};
-use super::{Cut, Table, lines};
+use super::parser::{Parser, crc};
+use super::{FieldReader, Table, lines};
 use deedbook::ids::{BrokerId, BundleId, Cuts, Epoch, Fence, Holder, Namespace};
 use deedbook::ids::{KeyRange, Position, SessionToken};
 use deedbook::log::{SnapshotError, SnapshotSink, SnapshotSource};
@@ -84,7 +84,7 @@ fn example() -> (Facts, Vec<(BundleId, Row)>) {
 }
 
 /// The expected content of each block, from the example and the page.
-const SAID: [&str; 7] = [
+const EXPECTED_BLOCKS: [&str; 7] = [
     "(names [], part 0(epoch 9, floor 400, rules version 1))",
     "(names [1(name t/a)], part 1(namespaces [(namespace 0, phase 0())]))",
     "(names [1(name t/b)], part 1(namespaces [(namespace 1, phase 1())]))",
@@ -98,7 +98,7 @@ const SAID: [&str; 7] = [
 const END: &str = "(names [], part 4(rows in all 2))";
 
 #[test]
-fn the_writer_of_today_writes_what_version_1_wrote() {
+fn snapshot_writer_matches_version_1_golden_blocks() {
     let (facts, rows) = example();
     let blocks = Blocks::default();
     let horizon = Position::new(HORIZON);
@@ -119,7 +119,7 @@ fn the_writer_of_today_writes_what_version_1_wrote() {
 }
 
 #[test]
-fn what_version_1_wrote_is_still_read() {
+fn version_1_golden_blocks_are_readable() {
     let blocks = lines(GOLDEN).map(|(_, block)| block).collect();
     let source = Blocks(Arc::new(Mutex::new(blocks)));
     let snapshot = Snapshot::open(Box::new(source)).unwrap();
@@ -131,7 +131,7 @@ fn what_version_1_wrote_is_still_read() {
 }
 
 #[test]
-fn what_version_2_wrote_is_read_and_written_again() {
+fn version_2_golden_blocks_round_trip() {
     let golden: VecDeque<_> = lines(GOLDEN_2).map(|(_, block)| block).collect();
     let source = Blocks(Arc::new(Mutex::new(golden.clone())));
     let table = deedbook::table::Table::load(Snapshot::open(Box::new(source)).unwrap()).unwrap();
@@ -158,37 +158,37 @@ fn what_version_2_wrote_is_read_and_written_again() {
 }
 
 #[test]
-fn blocks_say_by_the_page_what_they_are_to_say() {
-    met(&structures());
+fn golden_blocks_decode_as_documented() {
+    seen_forms(&structures());
 }
 
 /// Reads the golden blocks by the page. Returns the forms of structures that occurred.
-pub(crate) fn met(structures: &Structures) -> BTreeSet<(String, Option<u64>)> {
+pub(crate) fn seen_forms(structures: &Structures) -> BTreeSet<(String, Option<u64>)> {
     let blocks: Vec<_> = lines(GOLDEN).map(|(_, block)| block).collect();
     let (head, following) = blocks.split_first().unwrap();
-    let cut = Cut::new(Table::Head, head);
-    assert_eq!(head.len(), cut.fixed());
+    let cut = FieldReader::new(Table::Head, head);
+    assert_eq!(head.len(), cut.fixed_size());
     assert_eq!(cut.field("magic"), b"deedsnap");
     assert_eq!(cut.number("version"), 1);
     assert_eq!(cut.number("horizon"), HORIZON);
     let covered = &head[..cut.offset("chain")];
     let mut chain = crc(&[&[0; 4], covered]);
     assert_eq!(cut.number("chain"), u64::from(chain));
-    let mut met = BTreeSet::new();
-    assert_eq!(following.len(), SAID.len() + 1);
-    for (block, said) in following.iter().zip(SAID.iter().chain([&END])) {
-        let cut = Cut::new(Table::Part, block);
+    let mut seen_forms = BTreeSet::new();
+    assert_eq!(following.len(), EXPECTED_BLOCKS.len() + 1);
+    for (block, decoded) in following.iter().zip(EXPECTED_BLOCKS.iter().chain([&END])) {
+        let cut = FieldReader::new(Table::Part, block);
         chain = crc(&[&chain.to_le_bytes(), cut.field("part")]);
         assert_eq!(cut.number("chain"), u64::from(chain));
-        let mut walk = Walk::new(structures, cut.field("part"));
-        assert_eq!(walk.whole("block"), *said);
-        met.append(&mut walk.met);
+        let mut parser = Parser::new(structures, cut.field("part"));
+        assert_eq!(parser.parse_all("block"), *decoded);
+        seen_forms.append(&mut parser.seen_forms);
     }
     for (_, block) in lines(GOLDEN_2).skip(1) {
-        let cut = Cut::new(Table::Part, &block);
-        let mut walk = Walk::new(structures, cut.field("part"));
-        walk.whole("block");
-        met.append(&mut walk.met);
+        let cut = FieldReader::new(Table::Part, &block);
+        let mut parser = Parser::new(structures, cut.field("part"));
+        parser.parse_all("block");
+        seen_forms.append(&mut parser.seen_forms);
     }
-    met
+    seen_forms
 }

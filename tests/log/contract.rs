@@ -1,6 +1,5 @@
-//! The promises of every engine, tested for the log in memory and the log in files. Also a promise
-//! that only logs within one process can keep: entries that are submitted together are judged in
-//! that order.
+//! The engine contract, tested for the log in memory and the log in files. Also a guarantee that
+//! only in-process logs give: entries that are submitted together are checked in that order.
 
 use crate::support::files;
 use crate::support::files::{LOG, broker, entries, entry, open};
@@ -47,28 +46,28 @@ mod in_files {
 }
 
 /// A log, and how to make it work.
-struct Case {
+struct TestLog {
     log: Arc<dyn MemberLog>,
     drive: Box<dyn Fn()>,
 }
 
-fn cases() -> [Case; 2] {
+fn cases() -> [TestLog; 2] {
     let memory = MemoryLog::new(LOG, Arc::new(ManualClock::default()));
     let file = open(&MemoryStorage::new()).unwrap();
     let driven = file.clone();
     [
-        Case {
+        TestLog {
             log: Arc::new(memory),
             drive: Box::new(|| {}),
         },
-        Case {
+        TestLog {
             log: Arc::new(file),
             drive: Box::new(move || while driven.drive() {}),
         },
     ]
 }
 
-impl Case {
+impl TestLog {
     fn append(&self, entry: &Arc<Entry>, guard: Guard) -> Result<Appended, AppendError> {
         let entry = Arc::clone(entry);
         let pending = self.log.append(Append { entry, guard });
@@ -84,7 +83,7 @@ impl Case {
 }
 
 #[test]
-fn guards_are_judged_in_the_order_of_the_log() {
+fn guards_are_checked_in_log_order() {
     let fenced = Err(AppendError::Refused(Refusal::Fenced));
     for case in cases() {
         let session = |broker_index| {
@@ -95,7 +94,7 @@ fn guards_are_judged_in_the_order_of_the_log() {
         let epoch = Epoch::new(case.member(Member::Elected { session: first }));
         case.append(&entry(1, 1), Guard::Session(first)).unwrap();
         case.append(&entry(1, 2), Guard::Epoch(epoch)).unwrap();
-        // Payloads that are submitted together are judged one after another.
+        // Payloads that are submitted together are checked one after another.
         let left = case.log.append_member(Member::Left { session: first });
         let guards = [
             Guard::Session(first),
@@ -127,7 +126,7 @@ fn entry_of(author: &BrokerId, changes: Vec<Change>) -> Arc<Entry> {
 }
 
 #[test]
-fn what_is_too_large_is_refused_before_anything_is_written() {
+fn oversized_entry_is_refused_before_writing() {
     for limit in conformance::at_limits() {
         let storage = MemoryStorage::new();
         let log = open(&storage).unwrap();
@@ -140,7 +139,7 @@ fn what_is_too_large_is_refused_before_anything_is_written() {
 
 /// An entry cannot have a name that is too long, because the name itself is refused.
 #[test]
-fn a_name_that_is_too_long_gets_into_no_entry() {
+fn overlong_name_cannot_enter_an_entry() {
     let too_long = |what, bytes| ids::Error::TooLong {
         what,
         bytes,

@@ -1,4 +1,4 @@
-//! Files that import each other: none of them can be read, or changed, alone.
+//! Finds import cycles between files, which make them impossible to read or change separately.
 
 use crate::source::{Import, Source};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -6,19 +6,19 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 /// The folders with the sources of a crate.
 const CRATES: [&str; 4] = ["src/", "cli/src/", "benches/src/", "engines/etcd/src/"];
 
-/// Fails if there is a circle, and says which imports make it.
+/// Fails if there is a cycle, and lists its imports.
 pub(crate) fn check(sources: &[Source<'_>]) {
-    let found: Vec<_> = circles(sources).iter().map(Circle::describe).collect();
+    let found: Vec<_> = cycles(sources).iter().map(Cycle::describe).collect();
     assert!(found.is_empty(), "\n{}", found.join("\n"));
 }
 
-/// Files that lead to each other, and the imports that make it so.
-pub(crate) struct Circle<'a> {
+/// The files of a cycle, and the imports between them.
+pub(crate) struct Cycle<'a> {
     pub(crate) files: Vec<&'a str>,
     imports: Vec<String>,
 }
 
-impl Circle<'_> {
+impl Cycle<'_> {
     fn describe(&self) -> String {
         format!(
             "these files import each other: move what both sides need to a file below them, or let \
@@ -28,16 +28,16 @@ impl Circle<'_> {
     }
 }
 
-/// All circles, by the names of their files.
-pub(crate) fn circles<'a>(sources: &[Source<'a>]) -> Vec<Circle<'a>> {
+/// All cycles, ordered by the names of their files.
+pub(crate) fn cycles<'a>(sources: &[Source<'a>]) -> Vec<Cycle<'a>> {
     let mut found = Vec::new();
     for root in CRATES {
-        let tree = Tree::new(root, sources);
+        let tree = ModuleTree::new(root, sources);
         let imports = tree.imports();
         let mut left: BTreeSet<&str> = imports.keys().copied().collect();
         while let Some(file) = left.pop_first() {
-            let leads_back = |other: &&str| reached(&imports, other).contains(file);
-            let ahead = reached(&imports, file);
+            let leads_back = |other: &&str| reachable(&imports, other).contains(file);
+            let ahead = reachable(&imports, file);
             let mut files: Vec<_> = ahead.into_iter().filter(leads_back).collect();
             if files.is_empty() {
                 continue;
@@ -52,17 +52,17 @@ pub(crate) fn circles<'a>(sources: &[Source<'a>]) -> Vec<Circle<'a>> {
                 })
             });
             let imports = between.collect();
-            found.push(Circle { files, imports });
+            found.push(Cycle { files, imports });
         }
     }
     found
 }
 
-/// From each file to those that it imports from, with the names that it takes.
+/// For each file, the files that it imports from, with the imported names.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, BTreeSet<String>>>;
 
-/// The files that a file leads to, itself only by a way through others.
-fn reached<'a>(imports: &Imports<'a>, from: &str) -> BTreeSet<&'a str> {
+/// The files that are reachable from a file. It includes the file itself only if it is in a cycle.
+fn reachable<'a>(imports: &Imports<'a>, from: &str) -> BTreeSet<&'a str> {
     let mut found = BTreeSet::new();
     let mut open = vec![from];
     while let Some(file) = open.pop() {
@@ -75,8 +75,8 @@ fn reached<'a>(imports: &Imports<'a>, from: &str) -> BTreeSet<&'a str> {
     found
 }
 
-/// Whether a file is another one's module or one around it, or the file itself.
-fn is_above(file: &str, other: &str) -> bool {
+/// Whether `file` is the module of `other`, or an ancestor of it.
+fn is_ancestor(file: &str, other: &str) -> bool {
     let folder = file
         .trim_end_matches(".rs")
         .trim_end_matches("/mod")
@@ -88,18 +88,18 @@ fn is_above(file: &str, other: &str) -> bool {
 }
 
 /// The modules of a crate that are files, each by its path from the root: `log::file`.
-struct Tree<'s, 'a> {
+struct ModuleTree<'s, 'a> {
     modules: BTreeMap<String, Module<'s, 'a>>,
 }
 
 struct Module<'s, 'a> {
     source: &'s Source<'a>,
     items: HashSet<&'a str>,
-    /// By the name that each has here.
+    /// Its imports, with their local names.
     imports: Vec<Import>,
 }
 
-impl<'s, 'a> Tree<'s, 'a> {
+impl<'s, 'a> ModuleTree<'s, 'a> {
     fn new(root: &str, sources: &'s [Source<'a>]) -> Self {
         let files = sources
             .iter()
@@ -125,9 +125,8 @@ impl<'s, 'a> Tree<'s, 'a> {
         }
     }
 
-    /// What the files take from each other. Unit tests do not count, nor do names that a module
-    /// only passes on, nor what a file takes from the modules that it is in: a parent holds what
-    /// its children share.
+    /// The imports between files. Unit tests and re-exports do not count, nor do imports from
+    /// ancestor modules: a parent holds what its children share.
     fn imports(&self) -> Imports<'a> {
         let mut found = Imports::new();
         for (path, module) in &self.modules {
@@ -150,7 +149,7 @@ impl<'s, 'a> Tree<'s, 'a> {
                     continue;
                 }
                 if let Some((file, item)) = self.find(path, &segments, 0)
-                    && !is_above(file, source.path)
+                    && !is_ancestor(file, source.path)
                 {
                     from.entry(file).or_default().insert(item);
                 }
@@ -159,8 +158,8 @@ impl<'s, 'a> Tree<'s, 'a> {
         found
     }
 
-    /// The file that defines what a path names, as seen from a module, and the name of the item
-    /// there; none for a module itself and for what is not of this crate.
+    /// Resolves a path from a module to the defining file and the item's name there. Returns `None`
+    /// for modules and for items of other crates.
     fn find(&self, from: &str, named: &[&str], followed: usize) -> Option<(&'a str, String)> {
         let mut at: Vec<&str> = from.split("::").filter(|name| !name.is_empty()).collect();
         let mut rest = named;
@@ -185,14 +184,14 @@ impl<'s, 'a> Tree<'s, 'a> {
         if module.items.contains(item) {
             return Some((module.source.path, item.to_owned()));
         }
-        // Modules that take a name from each other would lead round for ever.
+        // Bounds the recursion if modules re-export a name from each other.
         if let Some(import) = module.import(item)
             && followed < 8
         {
             let target = import.path.split("::").chain(rest[1..].iter().copied());
             return self.find(&at, &target.collect::<Vec<_>>(), followed + 1);
         }
-        // What a macro makes.
+        // An item that a macro defines.
         (rest.len() < named.len()).then(|| (module.source.path, item.to_owned()))
     }
 }

@@ -3,12 +3,12 @@
 
 mod content;
 mod page;
-mod walk;
+mod parser;
 
 use page::{Field, drawings, layouts, structures};
+use parser::{Parser, crc, little_endian};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use walk::{Walk, crc, little};
 
 const SEGMENTS: [&[u8]; 2] = [
     include_bytes!("../../golden/v1/log/00000000000000000001.log"),
@@ -28,12 +28,12 @@ pub(crate) enum Table {
 }
 
 /// The fields of a table in some bytes, by name.
-pub(crate) struct Cut<'a> {
+pub(crate) struct FieldReader<'a> {
     fields: Vec<Field>,
     bytes: &'a [u8],
 }
 
-impl<'a> Cut<'a> {
+impl<'a> FieldReader<'a> {
     pub(crate) fn new(table: Table, bytes: &'a [u8]) -> Self {
         let fields = layouts().swap_remove(table as usize);
         Self { fields, bytes }
@@ -51,7 +51,7 @@ impl<'a> Cut<'a> {
     }
 
     pub(crate) fn number(&self, name: &str) -> u64 {
-        little(self.field(name))
+        little_endian(self.field(name))
     }
 
     /// The offset of a field.
@@ -60,7 +60,7 @@ impl<'a> Cut<'a> {
     }
 
     /// How many bytes there are before a field that takes the rest, or in all.
-    fn fixed(&self) -> usize {
+    fn fixed_size(&self) -> usize {
         self.fields.iter().filter_map(|field| field.bytes).sum()
     }
 }
@@ -77,7 +77,7 @@ pub(crate) fn lines(text: &'static str) -> impl Iterator<Item = (&'static str, V
 }
 
 #[test]
-fn each_drawing_shows_what_its_table_says() {
+fn diagrams_match_their_tables() {
     let (tables, drawings) = (layouts(), drawings());
     assert_eq!(tables.len(), Table::Part as usize + 1);
     assert_eq!(tables, drawings);
@@ -91,7 +91,7 @@ fn each_drawing_shows_what_its_table_says() {
 }
 
 fn check_header(bytes: &[u8], magic: &[u8], start: u64, origin: u64) -> usize {
-    let header = Cut::new(Table::Header, bytes);
+    let header = FieldReader::new(Table::Header, bytes);
     assert_eq!(header.field("magic"), magic);
     assert_eq!(header.number("version"), 1);
     assert_eq!(header.number("codec"), 1);
@@ -103,19 +103,19 @@ fn check_header(bytes: &[u8], magic: &[u8], start: u64, origin: u64) -> usize {
     assert_eq!(header.field("zeroes"), [0; 12]);
     let covered = &bytes[..header.offset("checksum")];
     assert_eq!(header.number("checksum"), u64::from(crc(&[covered])));
-    header.fixed()
+    header.fixed_size()
 }
 
 #[test]
-fn segments_are_read_by_the_page_to_their_last_byte() {
+fn golden_segments_parse_as_documented() {
     let structures = structures();
     let mut position = 1;
     let mut records = Vec::new();
     for (bytes, start, origin) in [(SEGMENTS[0], 1, 0), (SEGMENTS[1], 16, 1)] {
         let mut rest = &bytes[check_header(bytes, b"deedlog\n", start, origin)..];
         assert_eq!(position, start);
-        while rest.len() > 4 && little(&rest[..4]) != 0 {
-            let frame = Cut::new(Table::Frame, rest);
+        while rest.len() > 4 && little_endian(&rest[..4]) != 0 {
+            let frame = FieldReader::new(Table::Frame, rest);
             let word = u32::try_from(frame.number("length")).unwrap();
             assert_ne!(word >> 31, 0, "everything before it was synced");
             let length = usize::try_from(word & (u32::MAX >> 1)).unwrap();
@@ -126,12 +126,12 @@ fn segments_are_read_by_the_page_to_their_last_byte() {
             let mut unread = payload;
             while let [length @ ..0x80, following @ ..] = unread {
                 let (record, following) = following.split_at(usize::from(*length));
-                records.push(Walk::new(&structures, record).whole("record"));
+                records.push(Parser::new(&structures, record).parse_all("record"));
                 position += 1;
                 unread = following;
             }
             assert!(unread.is_empty(), "records are short");
-            rest = &rest[frame.fixed() + length..];
+            rest = &rest[frame.fixed_size() + length..];
         }
         assert!(rest.iter().all(|&byte| byte == 0));
     }
@@ -152,10 +152,10 @@ fn segments_are_read_by_the_page_to_their_last_byte() {
 }
 
 #[test]
-fn snapshots_are_read_by_the_page_to_their_last_byte() {
+fn golden_snapshot_parses_as_documented() {
     let horizon = 12_u64.to_le_bytes();
     let rest = &SNAPSHOT[check_header(SNAPSHOT, b"deedsnp\n", 12, 3)..];
-    let block = Cut::new(Table::Block, rest);
+    let block = FieldReader::new(Table::Block, rest);
     let length = usize::try_from(block.number("length")).unwrap();
     let content = &block.field("content")[..length];
     assert_eq!(content, b"everything below 12");
@@ -167,9 +167,9 @@ fn snapshots_are_read_by_the_page_to_their_last_byte() {
     ]);
     assert_eq!(block.number("checksum"), u64::from(sum));
 
-    let rest = &rest[block.fixed() + length..];
-    let footer = Cut::new(Table::Footer, rest);
-    assert_eq!(rest.len(), footer.fixed());
+    let rest = &rest[block.fixed_size() + length..];
+    let footer = FieldReader::new(Table::Footer, rest);
+    assert_eq!(rest.len(), footer.fixed_size());
     assert_eq!(footer.field("mark"), [0xff; 4]);
     assert_eq!(footer.number("blocks"), 1);
     assert_eq!(footer.number("content bytes"), length as u64);
@@ -179,7 +179,7 @@ fn snapshots_are_read_by_the_page_to_their_last_byte() {
 }
 
 /// The meaning of the lines in the golden file, from its comments.
-fn said(name: &str) -> String {
+fn expected_record(name: &str) -> String {
     let a = "0(name a:1)";
     let n = "1(name t/n)";
     let whole = "2(namespace 0, range (lower 0, upper 4294967295))";
@@ -244,19 +244,22 @@ fn said(name: &str) -> String {
 }
 
 #[test]
-fn records_say_by_the_page_what_they_are_to_say() {
+fn golden_records_decode_as_documented() {
     let structures = structures();
-    let mut met = BTreeSet::new();
+    let mut seen_forms = BTreeSet::new();
     for (name, bytes) in lines(CODEC) {
-        let mut walk = Walk::new(&structures, &bytes);
-        assert_eq!(walk.whole("record"), said(name), "{name}");
-        met.append(&mut walk.met);
+        let mut parser = Parser::new(&structures, &bytes);
+        assert_eq!(parser.parse_all("record"), expected_record(name), "{name}");
+        seen_forms.append(&mut parser.seen_forms);
     }
-    met.append(&mut content::met(&structures));
+    seen_forms.append(&mut content::seen_forms(&structures));
     // The page describes nothing that is never written.
     for (name, forms) in &structures {
         for form in forms {
-            assert!(met.contains(&(name.clone(), form.tag)), "{name} {form:?}");
+            assert!(
+                seen_forms.contains(&(name.clone(), form.tag)),
+                "{name} {form:?}"
+            );
         }
     }
 }
