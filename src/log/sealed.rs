@@ -22,7 +22,7 @@ pub fn unseal(address: &Path, position: Position, sealed: &[u8]) -> Result<Paylo
         return Err(ReadError::Damaged {
             path: address.to_owned(),
             offset: position.get(),
-            found: "a record whose checksum does not match",
+            found: "record checksum mismatch",
         });
     };
     codec::decode(payload).map_err(|source| ReadError::Codec { position, source })

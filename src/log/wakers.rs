@@ -4,7 +4,7 @@ use std::task::Waker;
 
 /// The wakers that [`Tail::poll_ready`](super::Tail::poll_ready) registered, without duplicates.
 #[derive(Debug, Default)]
-#[must_use = "readers wait until they are woken"]
+#[must_use = "the readers must be woken"]
 pub(super) struct Wakers(Vec<Waker>);
 
 impl Wakers {

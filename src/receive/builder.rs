@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub const QUEUE_SIZE_MAX: usize = 1_000;
 
 /// Configures a [`Queue`]. Created by [`Queue::builder`].
-#[must_use = "there is no queue before it is built"]
+#[must_use = "a builder does nothing until `build` is called"]
 pub struct QueueBuilder<T> {
     size_min: usize,
     size_max: usize,

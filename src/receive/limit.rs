@@ -87,7 +87,7 @@ impl MemoryLimit {
     #[must_use]
     #[expect(
         clippy::cast_precision_loss,
-        reason = "a share to look at; decisions are made on whole numbers"
+        reason = "only for display; decisions use integers"
     )]
     pub fn usage_percent(&self) -> f64 {
         let limit = self.0.usage.limit();
@@ -134,7 +134,7 @@ impl MemoryLimit {
 
     /// Reserves memory asynchronously, on any runtime. Reservations are granted in FIFO order,
     /// regardless of size. Dropping the future early reserves nothing.
-    #[must_use = "nothing is reserved before it is awaited"]
+    #[must_use = "futures do nothing unless awaited"]
     pub fn reserve_async(&self, bytes: u64) -> Reserve {
         Reserve {
             limit: self.clone(),
@@ -246,7 +246,7 @@ impl fmt::Debug for MemoryLimit {
 
 /// Reserved memory. Dropping it releases the memory.
 #[derive(Debug)]
-#[must_use = "dropped, it is released"]
+#[must_use = "dropping it releases the memory"]
 pub struct Reservation {
     limit: MemoryLimit,
     bytes: u64,

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A thread that passes the items of a queue to a function. Dropping it stops the thread after the
 /// current call. If an item comes at the same moment, the thread may still handle that one.
-#[must_use = "dropped, it stops"]
+#[must_use = "dropping it stops the listener"]
 pub struct Listener {
     stopped: Arc<AtomicBool>,
     /// Wakes the thread, to make it check whether it has to stop.

@@ -19,7 +19,7 @@ pub(super) struct MemoryWaiters {
 
 /// The waiters to wake.
 #[derive(Debug, Default)]
-#[must_use = "they wait to be woken"]
+#[must_use = "the waiters must be woken"]
 pub(super) struct WokenWaiters {
     /// Whether there are threads among them.
     pub(super) threads: bool,

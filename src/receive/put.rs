@@ -115,7 +115,7 @@ impl<T> Queue<T> {
 
     /// Adds an item, waiting for a permit on any runtime. Dropping the future early adds nothing.
     /// The only error is [`PutError::Closed`].
-    #[must_use = "nothing is put in before it is awaited"]
+    #[must_use = "futures do nothing unless awaited"]
     pub fn put_async(&self, item: T) -> Put<T> {
         Put {
             queue: self.clone(),
@@ -146,7 +146,7 @@ impl<T> Queue<T> {
 }
 
 /// The future returned by [`Queue::put_async`].
-#[must_use = "nothing is put in before it is awaited"]
+#[must_use = "futures do nothing unless awaited"]
 pub struct Put<T> {
     queue: Queue<T>,
     /// The weight of the item, and the item. `None` once the future has completed.
@@ -172,7 +172,7 @@ impl<T> Future for Put<T> {
             state.putters.remove_task(key);
         }
         let weighed = this.weighed.take();
-        let (bytes, item) = weighed.expect("a future that has ended is not polled");
+        let (bytes, item) = weighed.expect("future polled after completion");
         Poll::Ready(
             this.queue
                 .put_locked(state, item, bytes, OnNoPermit::Refuse),

@@ -142,7 +142,7 @@ impl<T> Queue<T> {
 
     /// Takes the oldest item, waiting for it on any runtime. Dropping the future early takes
     /// nothing.
-    #[must_use = "nothing is taken before it is awaited"]
+    #[must_use = "futures do nothing unless awaited"]
     pub fn take_async(&self) -> Take<T> {
         Take(Receive::new(self))
     }
@@ -187,7 +187,7 @@ impl<T> Queue<T> {
     /// Takes a batch, waiting on any runtime until it is full or no more items can arrive. It has
     /// no timeout, because timers belong to the runtime. If you stop waiting, take the incomplete
     /// batch with [`try_batch`](Self::try_batch). Dropping the future early takes nothing.
-    #[must_use = "nothing is taken before it is awaited"]
+    #[must_use = "futures do nothing unless awaited"]
     pub fn batch_async(&self) -> TakeBatch<T> {
         TakeBatch(Receive::new(self))
     }
@@ -285,7 +285,7 @@ impl<T, W: TakeMode<T>> Drop for Receive<T, W> {
 }
 
 /// The future returned by [`Queue::take_async`].
-#[must_use = "nothing is taken before it is awaited"]
+#[must_use = "futures do nothing unless awaited"]
 pub struct Take<T>(Receive<T, SingleItem>);
 
 impl<T> Future for Take<T> {
@@ -303,7 +303,7 @@ impl<T> fmt::Debug for Take<T> {
 }
 
 /// The future returned by [`Queue::batch_async`].
-#[must_use = "nothing is taken before it is awaited"]
+#[must_use = "futures do nothing unless awaited"]
 pub struct TakeBatch<T>(Receive<T, WholeBatch>);
 
 impl<T> Future for TakeBatch<T> {

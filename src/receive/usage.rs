@@ -79,7 +79,7 @@ impl Usage {
     pub(super) fn release(&self, bytes: u64) {
         let before = self.used.fetch_sub(bytes, Ordering::SeqCst);
         let after = before.checked_sub(bytes);
-        let after = after.expect("nothing is released that was not used");
+        let after = after.expect("cannot release more than is reserved");
         if self.level.load(Ordering::Acquire) > 0 && self.allows_growth(after) {
             self.level.store(0, Ordering::Release);
         }

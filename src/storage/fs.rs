@@ -313,7 +313,7 @@ fn link_count_or_fstat(
     match found {
         Ok(found) => Ok(u64::from(found.stx_nlink)),
         // The width of the number depends on the CPU.
-        #[allow(clippy::useless_conversion, reason = "only on some processors")]
+        #[allow(clippy::useless_conversion, reason = "needed only on some CPUs")]
         Err(_) => Ok(u64::from(rustix::fs::fstat(file)?.st_nlink)),
     }
 }

@@ -233,7 +233,10 @@ mod tests {
         assert!(matches!(storage.lock(), Err(Error::Locked { .. })));
         drop(lock);
         storage.lock().unwrap();
-        assert!(storage.list().unwrap().is_empty(), "the lock is no file");
+        assert!(
+            storage.list().unwrap().is_empty(),
+            "the lock file is not listed"
+        );
     }
 
     #[test]

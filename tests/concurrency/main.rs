@@ -126,12 +126,12 @@ fn concurrent_appends_are_answered_in_log_order() {
         let mut all = Vec::new();
         for appender in appenders(&log, 3) {
             let own = positions(&appender.join().unwrap());
-            assert!(own.is_sorted(), "one thread's appends stand in its order");
+            assert!(own.is_sorted(), "one thread's appends keep their order");
             all.extend(own);
         }
         all.sort();
         let expected: Vec<_> = (2..).map(Position::new).take(3 * COUNT as usize).collect();
-        assert_eq!(all, expected, "each has a place of its own, without a gap");
+        assert_eq!(all, expected, "positions are distinct and consecutive");
         assert!(
             all.iter()
                 .all(|position| positions_after_crash(&storage).contains(position))

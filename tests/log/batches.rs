@@ -79,7 +79,7 @@ fn batch_results_are_accurate_after_any_disk_failure() {
             }
         }
     }
-    assert!(mixed > 0, "no failure fell into the middle of the batch");
+    assert!(mixed > 0, "no failure occurred in the middle of the batch");
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn small_log() -> (Files, Payloads) {
     };
     assert!(
         count(".log") >= 3 && count(".snapshot") == 2,
-        "a log with all there is"
+        "the log has every kind of file"
     );
     (files, payloads)
 }
@@ -85,7 +85,10 @@ fn bit_flip_in_sealed_segment_is_reported_with_its_file() {
         for_each_flip(&files, index, |flipped, bit| {
             let storage = files::storage_of(flipped);
             let report = inspect::verify(&storage).unwrap();
-            assert!(!report.is_sound(), "{name}: bit {bit} is not found");
+            assert!(
+                !report.is_sound(),
+                "{name}: the flip of bit {bit} is not detected"
+            );
             match read_whole_log(flipped) {
                 Err(error) => assert!(error_names_file(&error, name), "{name}: bit {bit}: {error}"),
                 // Nothing is read after the last frame, so damage there has no effect.
@@ -111,7 +114,7 @@ fn bit_flip_in_last_segment_is_reported_as_damage_or_torn_write() {
             Ok(log) => {
                 let cut = log
                     .cut()
-                    .unwrap_or_else(|| panic!("{name}: bit {bit} is not found"));
+                    .unwrap_or_else(|| panic!("{name}: the flip of bit {bit} is not detected"));
                 assert!(
                     cut.path.ends_with(name) && offset >= last,
                     "{name}: bit {bit}"
@@ -152,7 +155,7 @@ fn live_reader_reports_damage_before_the_end_and_waits_at_a_torn_end() {
                 assert!(payloads.starts_with(&read), "bit {bit}");
                 assert!(
                     (bit / 8) as u64 >= last,
-                    "bit {bit}: taken for something half written"
+                    "bit {bit}: mistaken for a torn write"
                 );
             }
             Err(error) => assert!(

@@ -376,7 +376,7 @@ fn failed_interval_sync_poisons_the_log() {
     storage.fail_next_sync();
     assert!(!log.drive(), "nothing waited");
     let operations = storage.operation_count();
-    assert!(!log.drive(), "and what failed is not tried again");
+    assert!(!log.drive(), "the failed sync is not retried");
     let poisoned = Err(AppendError::Refused(Refusal::Poisoned {
         path: Path::new("memory").join(FIRST_SEGMENT),
         kind: std::io::ErrorKind::Other,

@@ -70,7 +70,7 @@ fn failed_write_is_zeroed_before_the_segment_is_sealed() {
     assert!(is_refused(&append_now(&log, &wide_entry(9, 1))));
     assert!(
         files::used(&files::bytes(&storage, FIRST_SEGMENT)) > 200,
-        "half of it is there"
+        "half of the frame was written"
     );
     append_now(&log, &entry(9, 2)).unwrap();
     append_now(&log, &wide_entry(9, 3)).unwrap();
@@ -117,7 +117,11 @@ fn uncommitted_snapshot_leaves_no_file() {
     let log = open(&storage).unwrap();
     let epoch = lead(&log).unwrap();
     drop(log.put_snapshot(Position::new(2), epoch).unwrap());
-    assert_eq!(names(&storage), [FIRST_SEGMENT], "it was given up");
+    assert_eq!(
+        names(&storage),
+        [FIRST_SEGMENT],
+        "the snapshot was abandoned"
+    );
 
     let _given_up_by_a_kill = log.put_snapshot(Position::new(2), epoch).unwrap();
     let storage = storage.restart();
@@ -150,7 +154,7 @@ fn full_disk_refuses_appends_and_recovers_with_free_space() {
     );
     assert!(
         append_now(&log, &taken[0]).unwrap().already,
-        "it is known all the same"
+        "the entry is still deduplicated"
     );
     assert_eq!(entries(&log, Position::ZERO).unwrap(), taken);
 
@@ -171,7 +175,7 @@ fn failed_open_names_the_file_at_any_operation() {
     let operations = storage.operation_count() - before;
     assert!(
         operations >= 4,
-        "names, what is unproven, its own record: {operations}"
+        "directory sync, unsynced frames and the Opened record: {operations}"
     );
     for operation in 1..=operations {
         storage.fail_at_with(
@@ -429,7 +433,7 @@ fn disk_errors_have_a_cause_a_path_and_advice() {
         assert!(refusal.to_string().contains(advised), "{refusal}");
         assert!(
             !append_now(&log, &entry(9, 1)).unwrap().already,
-            "it goes on"
+            "the log continues"
         );
         drop(log);
         // Opening does the same, at each of its operations.

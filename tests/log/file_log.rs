@@ -39,7 +39,7 @@ fn queued_appends_share_one_write_and_one_sync() {
         pending.iter().all(|pending| pending.get().is_none()),
         "nothing is durable yet"
     );
-    assert_eq!(log.end(), at(2), "and nothing is seen");
+    assert_eq!(log.end(), at(2), "and nothing is visible");
     assert!(log.drive());
     assert_eq!(storage.operation_count() - before, 2);
     for (position, pending) in (2..).zip(&pending) {

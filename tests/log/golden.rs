@@ -24,7 +24,7 @@ fn golden_lines() -> BTreeMap<&'static str, Vec<u8>> {
         (name, bytes.collect())
     };
     let cases: BTreeMap<_, _> = lines.clone().map(case).collect();
-    assert_eq!(cases.len(), lines.count(), "a name stands there twice");
+    assert_eq!(cases.len(), lines.count(), "a name is listed twice");
     cases
 }
 
@@ -171,12 +171,12 @@ fn standalone_payloads_match_golden_bytes() {
         assert_eq!(
             codec::encode(&payload).as_ref(),
             Ok(bytes),
-            "{name} is written otherwise"
+            "{name} encodes differently"
         );
         assert_eq!(
             codec::decode(bytes),
             Ok(payload),
-            "{name} is read otherwise"
+            "{name} decodes differently"
         );
     }
 }
@@ -190,12 +190,12 @@ fn segment_payloads_match_golden_bytes() {
         assert_eq!(
             writer.encode(&payload).as_ref(),
             Ok(bytes),
-            "{name} is written otherwise"
+            "{name} encodes differently"
         );
         assert_eq!(
             reader.decode(bytes),
             Ok(payload),
-            "{name} is read otherwise"
+            "{name} decodes differently"
         );
     }
 }

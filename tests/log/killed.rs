@@ -131,7 +131,7 @@ impl Script {
 // ---- the process that is killed
 
 #[test]
-#[ignore = "the process that is killed; the other test starts it"]
+#[ignore = "a child process that another test starts and kills"]
 fn victim() {
     let Some(dir) = std::env::var_os(DIR) else {
         return;
@@ -270,7 +270,7 @@ fn killed_process_loses_no_acknowledged_entry() {
         entry_count += check(dir.path(), *kept, &output[index], &case);
     }
     assert!(entry_count as u64 > kills, "the processes did something");
-    println!("{kills} processes killed, {entry_count} entries found by those who looked");
+    println!("{kills} processes killed, {entry_count} entries checked");
 }
 
 /// Lets a process work, and kills it after this many lines.
@@ -320,7 +320,7 @@ impl LogContent {
             .iter()
             .map(|(at, entry)| (entry.id(), *at))
             .collect();
-        assert_eq!(by_id.len(), entries.len(), "{case}: an entry stands twice");
+        assert_eq!(by_id.len(), entries.len(), "{case}: an entry is duplicated");
         Self {
             first,
             entries,

@@ -106,7 +106,7 @@ fn reader_from_a_snapshot_skips_older_segments() {
     assert_eq!(found, expected, "{reads:?}");
     let bytes = storage.open(&newest, Access::Read).unwrap().size().unwrap();
     let of_snapshot: usize = reads[&newest].iter().sum();
-    assert!(of_snapshot as u64 <= 2 * bytes, "once, with a look ahead");
+    assert!(of_snapshot as u64 <= 2 * bytes, "once, with read-ahead");
 }
 
 /// Opening does not check the segments that it does not read. Reading and `verify` find damage
@@ -148,7 +148,7 @@ fn damage_in_older_segment_affects_only_retries_of_old_entries() {
     assert!(!new.wait().unwrap().unwrap().already);
     assert!(
         early.wait().unwrap().unwrap().already,
-        "it stands before the damage"
+        "the entry precedes the damage"
     );
     let Err(AppendError::Unknown(Doubt::Unreadable(error))) = old.wait().unwrap() else {
         panic!("it may be in the log");

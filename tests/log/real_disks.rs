@@ -77,7 +77,7 @@ fn moved_directory_is_reported_and_log_resumes_when_it_returns() {
                 ..
             }) | Ok(_)
         ),
-        "what is at hand is read, the rest is out of reach: {read:?}"
+        "buffered entries are read, the rest is unavailable: {read:?}"
     );
 
     fs::rename(&elsewhere, &dir).unwrap();

@@ -260,7 +260,7 @@ fn gathered_feed_yields_the_table_then_membership_records() {
 
     let mut feed = Feed::gathered(log.clone());
     let FeedItem::Jump(table) = next(&mut feed) else {
-        panic!("first what is there");
+        panic!("the table comes first");
     };
     let whole = table_at(&*log, log.end());
     assert_eq!((table.next(), table.digest()), (log.end(), whole.digest()));
@@ -297,7 +297,7 @@ fn bulk_replay_stops_before_an_unsupported_entry() {
 
     let mut feed = Feed::gathered(log);
     let FeedItem::Jump(table) = next(&mut feed) else {
-        panic!("first what is there");
+        panic!("the table comes first");
     };
     assert_eq!(table.next(), raised);
     let error_found = loop {

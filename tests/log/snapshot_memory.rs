@@ -92,7 +92,7 @@ fn write_and_read_rows(count: u32) -> u64 {
 }
 
 #[test]
-#[ignore = "the process that is watched; the other test starts it"]
+#[ignore = "a child process that another test starts and measures"]
 fn write_and_read() {
     write_and_read_rows(10_000);
     let before = peak_kib();

@@ -90,7 +90,7 @@ fn waiting_batch_grows_the_queue() {
     assert_eq!(
         queue.size(),
         8,
-        "the batch was met: no consumer asked for more"
+        "the batch was full, so there was no demand"
     );
 }
 

@@ -39,7 +39,10 @@ fn waiters_are_served_in_order_regardless_of_size() {
         assert!(poll_once(waiter).is_pending());
     }
     drop(held);
-    assert!(limit.try_reserve(0).is_none(), "it is promised already");
+    assert!(
+        limit.try_reserve(0).is_none(),
+        "the memory is already granted"
+    );
     assert!(poll_once(&mut second).is_pending());
     let Poll::Ready(first) = poll_once(&mut first) else {
         panic!("the first one is served first");

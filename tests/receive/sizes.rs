@@ -17,7 +17,7 @@ fn queue(size_min: usize, size_max: usize, size: usize, batch: Option<Batch>) ->
     while queue.size() < size {
         grow(&queue);
     }
-    assert_eq!(queue.size(), size, "growth passes by this size");
+    assert_eq!(queue.size(), size, "doubling skips this size");
     queue
 }
 

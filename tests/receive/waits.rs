@@ -138,7 +138,9 @@ fn timed_out_wait_reports_its_timeout() {
 #[test]
 fn listener_reports_its_panic() {
     let queue = builder().size_min(4).build();
-    let listener = queue.listen(|item| assert_ne!(item, 2, "told to")).unwrap();
+    let listener = queue
+        .listen(|item| assert_ne!(item, 2, "injected panic"))
+        .unwrap();
     (1..4).for_each(|item| queue.put(item).unwrap());
     assert_eq!(listener.wait(), Ended::Panicked);
     assert_eq!(queue.try_take(), Ok(Some(3)));

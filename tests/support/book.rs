@@ -98,10 +98,7 @@ impl Book {
         let applied = self.table.apply(position, entry).unwrap().unwrap();
         for newcomer in &mut self.snapshot_readers {
             let too = newcomer.apply(position, entry).unwrap().unwrap();
-            assert_eq!(
-                too, applied,
-                "a reader of compacted output sees it otherwise"
-            );
+            assert_eq!(too, applied, "a reader from a snapshot disagrees");
             assert_eq!(newcomer.digest(), self.table.digest());
         }
         applied.outcome.map(|_| ())

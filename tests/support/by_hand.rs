@@ -1,6 +1,6 @@
 //! One broker without a cluster: the test acts as its log, and its registry and hooks answer
 //! immediately. No time passes.
-#![allow(dead_code, reason = "not every test uses every one")]
+#![allow(dead_code, reason = "not every test program uses every helper")]
 
 use deedbook::clock::Tick;
 use deedbook::ids::{BrokerId, Position, SessionToken};

@@ -2,9 +2,9 @@
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
-    reason = "tests may stop at the first surprise"
+    reason = "tests may panic"
 )]
-#![allow(dead_code, reason = "not every test uses every one")]
+#![allow(dead_code, reason = "not every test program uses every helper")]
 
 use deedbook::ids::{BrokerId, BundleId, KeyRange, Namespace};
 use deedbook::planner::avg::{AvgShedder, Config, Mode};

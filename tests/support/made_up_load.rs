@@ -1,5 +1,5 @@
 //! Random clusters, constraints and settings from a seed, for tests of the planner.
-#![allow(dead_code, reason = "not every test uses every one")]
+#![allow(dead_code, reason = "not every test program uses every helper")]
 
 use deedbook::ids::{BrokerId, BundleId, KeyRange, Namespace};
 use deedbook::planner::{

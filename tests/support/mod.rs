@@ -3,9 +3,9 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "tests may stop at the first surprise"
+    reason = "tests may panic"
 )]
-#![allow(dead_code, reason = "not every test uses every one")]
+#![allow(dead_code, reason = "not every test program uses every helper")]
 
 pub(crate) mod book;
 pub(crate) mod by_hand;

@@ -2,9 +2,9 @@
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
-    reason = "tests may stop at the first surprise"
+    reason = "tests may panic"
 )]
-#![allow(dead_code, reason = "not every test uses every one")]
+#![allow(dead_code, reason = "not every test program uses every helper")]
 
 use super::load::{broker, bundle, bundle_load, bytes, carry_out, settle};
 use deedbook::planner::{

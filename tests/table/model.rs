@@ -100,7 +100,7 @@ proptest! {
             prop_assert_eq!(&apply(&mut newcomer, &rival), &outcome);
             let mut wanted = rival.entry.changes().iter().map(|change| &change.bundle);
             if wanted.any(|bundle| changed.contains(bundle)) {
-                prop_assert!(outcome.is_err(), "an earlier one stands: {:?}", rival);
+                prop_assert!(outcome.is_err(), "an earlier change has won: {:?}", rival);
             }
             changed.extend(outcome.into_iter().flatten().map(|change| change.bundle));
         }

@@ -103,12 +103,12 @@ impl Encoder<'_> {
         let reserved = self
             .bytes
             .get_mut(start..start + N * NUMBER_BYTES_MAX)
-            .expect("it was just added");
+            .expect("the buffer was just extended");
         for number in numbers {
             let slot = reserved
                 .get_mut(used..)
                 .and_then(<[u8]>::first_chunk_mut::<NUMBER_BYTES_MAX>);
-            let [first, value @ ..] = slot.expect("each number has room");
+            let [first, value @ ..] = slot.expect("the buffer fits every number");
             let (marker, width) = match number {
                 0..=250 => (number as u8, 0),
                 251..=0xffff => (251, 2),

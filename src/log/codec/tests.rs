@@ -453,5 +453,8 @@ fn size_check_shortcut_accepts_only_entries_that_fit() {
         body: Body::Changes((0..CHANGES_MAX).map(change).collect()),
     }));
     let bytes = encode(&payload).unwrap().len();
-    assert!(bytes > ENTRY_BYTES_MAX / 2, "{bytes} bytes are no test");
+    assert!(
+        bytes > ENTRY_BYTES_MAX / 2,
+        "{bytes} bytes are too few for this test"
+    );
 }

@@ -62,7 +62,7 @@ impl BlockCursor {
     pub(super) fn block_header(self, content: &[u8]) -> [u8; block::PAYLOAD] {
         assert!(
             content.len() <= SNAPSHOT_BLOCK_BYTES_MAX,
-            "a block has a limit that its writer keeps"
+            "the writer checks the size of a block"
         );
         let mut bytes = [0; block::PAYLOAD];
         let length_field = content.len() as u32;
@@ -86,7 +86,7 @@ impl BlockCursor {
     /// Reads the header of a block.
     pub(super) fn next(self, bytes: &[u8]) -> NextItem {
         if bytes.len() < block::PAYLOAD {
-            return NextItem::Invalid("a snapshot that ends without a footer");
+            return NextItem::Invalid("missing footer");
         }
         let length_field = u32_at(bytes, block::LENGTH);
         let length = usize::try_from(length_field).unwrap_or(usize::MAX);
@@ -94,7 +94,7 @@ impl BlockCursor {
         if length_field == block::FOOTER {
             NextItem::Footer
         } else if length > SNAPSHOT_BLOCK_BYTES_MAX {
-            NextItem::Invalid("a length that no block has")
+            NextItem::Invalid("invalid block length")
         } else {
             NextItem::Block { bytes: length, crc }
         }
@@ -109,17 +109,17 @@ impl BlockCursor {
     /// Checks the bytes from the footer to the end of the file.
     pub(super) fn check_footer(self, bytes: &[u8]) -> Result<(), &'static str> {
         if bytes.len() < block::FOOTER_BYTES {
-            return Err("a snapshot that ends within its footer");
+            return Err("truncated footer");
         }
         if bytes.len() > block::FOOTER_BYTES {
-            return Err("bytes behind the footer");
+            return Err("data after the footer");
         }
         if u32_at(bytes, block::CRC) != self.checksum(block::FOOTER, &self.total.to_le_bytes()) {
-            return Err("a footer whose checksum does not match");
+            return Err("footer checksum mismatch");
         }
         let counted = u64_at(bytes, block::FOOTER_COUNT) == self.count;
         if !counted || u64_at(bytes, block::FOOTER_TOTAL) != self.total {
-            return Err("a footer that counts other blocks than there are");
+            return Err("the footer's counts do not match the blocks");
         }
         Ok(())
     }

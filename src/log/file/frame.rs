@@ -143,7 +143,7 @@ pub(super) fn read(bytes: &[u8], address: FrameAddress) -> Parsed<'_> {
     }
     let length = payload_length(length_field);
     if length == 0 || length > FRAME_PAYLOAD_BYTES_MAX {
-        return Parsed::Invalid("a length that no frame has");
+        return Parsed::Invalid("invalid frame length");
     }
     let needed = frame::PAYLOAD + length;
     let Some(payload) = bytes.get(frame::PAYLOAD..needed) else {
@@ -152,10 +152,10 @@ pub(super) fn read(bytes: &[u8], address: FrameAddress) -> Parsed<'_> {
     let index = u32_at(bytes, frame::INDEX);
     let first = Position::new(address.segment.get().saturating_add(u64::from(index)));
     if u32_at(bytes, frame::CRC) != checksum(length_field, first, payload) {
-        return Parsed::Invalid("a frame whose checksum does not match");
+        return Parsed::Invalid("frame checksum mismatch");
     }
     if address.index() != Some(index) {
-        return Parsed::Invalid("a frame of another place");
+        return Parsed::Invalid("the frame belongs to another position");
     }
     let before = if length_field & frame::SYNCED_BEFORE == 0 {
         SyncState::Unsynced
@@ -211,7 +211,7 @@ impl<'a> Iterator for Records<'a> {
             Some(split) => split,
             None => {
                 self.0 = &[];
-                return Some(Err("a record whose length cannot be"));
+                return Some(Err("invalid record length"));
             }
         };
         self.0 = rest;

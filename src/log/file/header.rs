@@ -59,16 +59,14 @@ impl Header {
             return Err(FormatError::Damage("the file ends within its header"));
         };
         if !bytes.starts_with(&kind.magic()) {
-            return Err(FormatError::Damage(
-                "the file does not begin as one of its kind",
-            ));
+            return Err(FormatError::Damage("wrong magic number"));
         }
         let version = u32_at(bytes, header::VERSION);
         if version > format::FORMAT_VERSION {
             return Err(FormatError::Newer { version });
         }
         if u32_at(bytes, header::CRC) != checksum(bytes) {
-            return Err(FormatError::Damage("the header's checksum does not match"));
+            return Err(FormatError::Damage("header checksum mismatch"));
         }
         let is_zero = |bytes: &[u8]| bytes.iter().all(|&byte| byte == 0);
         let zeroes = bytes.get(header::ZEROES..header::CRC).is_some_and(is_zero);
@@ -80,17 +78,17 @@ impl Header {
         };
         if version == 0 || u32_at(bytes, header::CODEC) != format::CODEC || !zeroes {
             return Err(FormatError::Damage(
-                "the header says what no version of this library writes",
+                "invalid version, codec or padding in the header",
             ));
         }
         if !(1..=format::START_MAX).contains(&found.start) {
             return Err(FormatError::Damage(
-                "the header says a position that no log has",
+                "the position in the header is out of range",
             ));
         }
         if found.start != start {
             return Err(FormatError::Damage(
-                "the header and the file's name say different positions",
+                "the position in the header differs from the file name",
             ));
         }
         Ok(found)

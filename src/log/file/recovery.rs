@@ -186,7 +186,7 @@ pub(super) fn read_tail(
                 step = reader.check_frame()?;
                 continue;
             }
-            Step::Unwritten => "zeroes in the place of a frame",
+            Step::Unwritten => "zeroes where a frame is expected",
             Step::Invalid(found) => found,
         };
         let bytes = reader.trailing_bytes()?;

@@ -202,7 +202,7 @@ impl SegmentReader {
                 }
                 Parsed::Invalid(found) => return Ok(Step::Invalid(found)),
                 Parsed::Incomplete { .. } if rest.iter().any(|&byte| byte != 0) => {
-                    return Ok(Step::Invalid("a frame that reaches beyond the file"));
+                    return Ok(Step::Invalid("the frame extends past the end of the file"));
                 }
                 // Near its end a file has no space for a further frame.
                 Parsed::Unwritten | Parsed::Incomplete { .. } => {

@@ -70,7 +70,9 @@ impl SnapshotReader {
         };
         let header = Header::decode(bytes, Kind::Snapshot, horizon.get()).map_err(to_error)?;
         if log.is_some_and(|log| log != header.log) {
-            return Err(to_error(FormatError::Damage("the snapshot of another log")));
+            return Err(to_error(FormatError::Damage(
+                "the snapshot belongs to another log",
+            )));
         }
         Ok(Self {
             file,
@@ -142,10 +144,10 @@ impl SnapshotSource for SnapshotReader {
             NextItem::Block { bytes, crc } => {
                 let content = self.read(self.offset + block::PAYLOAD as u64, bytes)?;
                 if content.len() < bytes {
-                    return Err(self.damaged("a block that reaches beyond the file"));
+                    return Err(self.damaged("the block extends past the end of the file"));
                 }
                 if !self.cursor.verify_block(&content, crc) {
-                    return Err(self.damaged("a block whose checksum does not match"));
+                    return Err(self.damaged("block checksum mismatch"));
                 }
                 self.cursor = self.cursor.after(bytes);
                 self.offset += (block::PAYLOAD + bytes) as u64;

@@ -145,7 +145,7 @@ impl LiveTail {
         }
         // The payloads were acknowledged, so they must be there.
         Err(match reader.segment() {
-            Some(segment) => segment.damaged("zeroes in the place of a frame"),
+            Some(segment) => segment.damaged("zeroes where a frame is expected"),
             None => ReadError::Gap {
                 expected: next,
                 found: Position::ZERO,

@@ -108,7 +108,7 @@ fn aligned(buffer: &mut [u8], len: usize) -> &mut [u8] {
     let start = buffer.as_ptr().addr().wrapping_neg() % PAGE;
     buffer
         .get_mut(start..start + len)
-        .expect("it has a page to spare")
+        .expect("the buffer has a spare page")
 }
 
 /// The smallest direct write, if the whole file can be written in such blocks.

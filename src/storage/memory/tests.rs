@@ -137,7 +137,7 @@ fn lock_is_exclusive() {
     drop(kept);
     assert!(
         after.lock().is_err(),
-        "a lock of an earlier life frees nothing"
+        "dropping a lock from before the restart has no effect"
     );
     drop(lock);
 }

@@ -14,7 +14,7 @@ const BOUNDS: [u32; 6] = [0, 1, 1 << 30, 1 << 31, u32::MAX - 1, u32::MAX];
 const ROWS_MAX: usize = 40;
 
 pub(crate) fn broker(name: &str) -> BrokerId {
-    BrokerId::new(name).expect("a short name is a name")
+    BrokerId::new(name).expect("the name is valid")
 }
 
 /// Generates an entry for the table's current state, so that it is often valid.
@@ -27,7 +27,7 @@ pub(crate) fn draft(bytes: &mut Bytes<'_>, table: &Table, position: Position) ->
         )),
     };
     let name = bytes.pick(&NAMESPACES);
-    let namespace = Namespace::new(name).expect("two short parts are a namespace");
+    let namespace = Namespace::new(name).expect("the namespace is valid");
     let (author, body) = match kind {
         0 | 1 => (any_holder(bytes), create(bytes, namespace, position)),
         2 => {
@@ -112,7 +112,7 @@ fn bundle(bytes: &mut Bytes<'_>, table: &Table) -> BundleId {
         let row = table.rows().nth(index % known);
         return row.expect("the index is below the count").0.clone();
     }
-    let namespace = Namespace::new(bytes.pick(&NAMESPACES)).expect("it is a namespace");
+    let namespace = Namespace::new(bytes.pick(&NAMESPACES)).expect("the namespace is valid");
     let range = KeyRange::new(bytes.pick(&BOUNDS), bytes.pick(&BOUNDS));
     BundleId::new(namespace, range.unwrap_or(KeyRange::FULL))
 }

@@ -10,7 +10,7 @@ pub(crate) fn check(data: &[u8]) {
         assert_eq!(
             codec::encode(&payload).as_deref(),
             Ok(data),
-            "{payload:?} has a second spelling"
+            "{payload:?} has a second encoding"
         );
     }
     check_sequence(Bytes::new(data));
@@ -25,13 +25,13 @@ fn check_sequence(mut bytes: Bytes<'_>) {
             assert_eq!(
                 writer.encode(&payload).as_deref(),
                 Ok(chunk),
-                "{payload:?} has a second spelling, or the names are out of step"
+                "{payload:?} has a second encoding, or the dictionaries differ"
             );
         }
         assert_eq!(
             format!("{:?}", reader.mark()),
             format!("{:?}", writer.mark()),
-            "reader and writer count other names"
+            "the dictionaries of reader and writer differ"
         );
     }
 }

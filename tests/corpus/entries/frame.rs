@@ -79,7 +79,7 @@ fn check_with_valid_checksums(bytes: &mut Bytes<'_>) {
         assert_eq!(
             writer.encode(payload).as_deref(),
             Ok(record),
-            "{payload:?} has a second spelling"
+            "{payload:?} has a second encoding"
         );
     }
 }
@@ -152,7 +152,7 @@ fn check_files(storage: &MemoryStorage) -> Records {
     let is_sound = inspect::verify(storage).is_ok_and(|report| report.is_sound());
     match open(storage) {
         Ok(log) => log.close(),
-        Err(error) => assert!(!is_sound, "sound, and not to be opened: {error}"),
+        Err(error) => assert!(!is_sound, "verified as intact, but does not open: {error}"),
     }
     let after = records(&storage.restart());
     if let Some(((_, last), kept)) = after.split_last()
@@ -161,7 +161,7 @@ fn check_files(storage: &MemoryStorage) -> Records {
         assert_eq!(kept, before, "opening changes what is read");
         assert_eq!(*last, Payload::Member(Member::Opened));
     } else {
-        assert_eq!(after, before, "opening takes something away");
+        assert_eq!(after, before, "opening loses records");
     }
     before
 }
@@ -195,7 +195,7 @@ fn open(storage: &MemoryStorage) -> Result<FileLog, deedbook::log::file::OpenErr
 fn valid_log() -> MemoryStorage {
     let storage = MemoryStorage::new();
     let log = open(&storage).expect("an empty storage can be opened");
-    let broker = BrokerId::new("a:1").expect("a short name is a name");
+    let broker = BrokerId::new("a:1").expect("the name is valid");
     let joined = log.append_member(Member::Joined {
         broker: broker.clone(),
     });

@@ -20,7 +20,7 @@ pub(crate) fn check(data: &[u8]) {
         check_reading(reading);
     }
     for age_max in [None, Some(Duration::ZERO), Some(Duration::from_secs(60))] {
-        let cluster = merge(readings.clone(), age_max).expect("few reports make a cluster");
+        let cluster = merge(readings.clone(), age_max).expect("the reports are within the limit");
         let backwards = readings.iter().rev().cloned();
         assert_eq!(
             merge(backwards, age_max).as_ref(),
@@ -63,7 +63,7 @@ fn check_reading(reading: &Reading) {
         assert!(usage.limit() > 0.0);
     }
     let text = serde_json::to_vec(report).expect("a report can be written");
-    let again = read_one(&text).expect("what was written is read");
+    let again = read_one(&text).expect("the written form is readable");
     assert_eq!(again.report, *report, "written and read");
 }
 

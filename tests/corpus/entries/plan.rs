@@ -40,7 +40,7 @@ pub(crate) fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     let settings = settings(&mut bytes);
     let mode = settings.mode();
-    let mut shedder = settings.build().expect("the settings are sound");
+    let mut shedder = settings.build().expect("the settings are valid");
     let mut same = shedder.boxed_clone();
     let bundles = bundles();
     let constraints = constraints(&mut bytes, &bundles);
@@ -88,13 +88,13 @@ fn settings(bytes: &mut Bytes<'_>) -> Settings {
 }
 
 fn broker(name: &str) -> BrokerId {
-    BrokerId::new(name).expect("a short name is a name")
+    BrokerId::new(name).expect("the name is valid")
 }
 
 fn bundles() -> Vec<BundleId> {
-    let cuts = Cuts::even(KeyRange::FULL, PARTS).expect("the key space has so many parts");
+    let cuts = Cuts::even(KeyRange::FULL, PARTS).expect("the number of parts is valid");
     let name = |index| ["t/m", "t/n", "pulsar/system"][index % 3];
-    let namespace = |index| Namespace::new(name(index)).expect("it is a namespace");
+    let namespace = |index| Namespace::new(name(index)).expect("the namespace is valid");
     let parts = cuts.parts(KeyRange::FULL).enumerate();
     parts
         .map(|(index, range)| BundleId::new(namespace(index), range))

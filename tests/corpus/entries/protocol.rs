@@ -31,7 +31,11 @@ pub(crate) fn check(data: &[u8]) {
     // Whatever happened, all requests are answered in the end.
     driver.now = driver.now.after(Duration::from_secs(3_600));
     driver.step(Input::Wake);
-    assert!(driver.open.is_empty(), "{:?} wait for ever", driver.open);
+    assert!(
+        driver.open.is_empty(),
+        "{:?} are never answered",
+        driver.open
+    );
 }
 
 struct Driver {
@@ -231,7 +235,7 @@ impl Driver {
     }
 
     fn request(&self, bytes: &mut Bytes<'_>) -> Request {
-        let namespace = Namespace::new(bytes.pick(&NAMESPACES)).expect("it is a namespace");
+        let namespace = Namespace::new(bytes.pick(&NAMESPACES)).expect("the namespace is valid");
         let expected = (bytes.below(8) == 0).then(|| Position::new(bytes.number_below(64)));
         let table = self.protocol.table();
         let known = table.row_count();
@@ -326,7 +330,7 @@ impl Driver {
             }
         }
         let mut late = self.open.iter().filter(|(_, due)| **due < self.now);
-        assert_eq!(late.next(), None, "a question is overdue");
+        assert_eq!(late.next(), None, "a request is overdue");
         for (bundle, row) in self.protocol.table().rows() {
             if let Mine::Yes { fence } = self.protocol.is_mine(self.now, bundle) {
                 assert_eq!(fence, row.fence);

@@ -60,7 +60,7 @@ fn check_loaded(horizon: Position, blocks: Vec<Vec<u8>>) {
     if let Ok(table) = load(horizon, blocks) {
         assert_eq!(table.check_whole(), Ok(()));
         assert_eq!(table.next(), horizon);
-        let again = load(horizon, write(&table, 200)).expect("what was written is read");
+        let again = load(horizon, write(&table, 200)).expect("the written form is readable");
         assert_eq!(again.digest(), table.digest());
     }
 }
@@ -91,22 +91,22 @@ fn check_damaged(bytes: &mut Bytes<'_>) {
         assert_eq!(
             loaded.digest(),
             table.digest(),
-            "damage made another table of it"
+            "the damaged snapshot loads as a different table"
         );
     }
 }
 
 fn table_with_every_state() -> Table {
     let holder = |name: &str, session| {
-        let broker = BrokerId::new(name).expect("a short name is a name");
+        let broker = BrokerId::new(name).expect("the name is valid");
         Holder::new(broker, SessionToken::new(session))
     };
     let (a, b) = (holder("a:1", 5), holder("b:1", 7));
-    let namespace = Namespace::new("t/n").expect("two short parts are a namespace");
+    let namespace = Namespace::new("t/n").expect("the namespace is valid");
     let cuts = Cuts::even(KeyRange::FULL, 8).expect("the key space has eight parts");
     let split = |source| Record::Splitting {
         source,
-        cuts: Cuts::new(vec![0xc000_0001, 0xc000_0100]).expect("these cuts grow"),
+        cuts: Cuts::new(vec![0xc000_0001, 0xc000_0100]).expect("the cuts are increasing"),
     };
     let releasing = |destination| Record::Releasing {
         source: a.clone(),
@@ -143,5 +143,5 @@ fn table_with_every_state() -> Table {
         floor: Position::new(9),
         rules_version: 1,
     };
-    Table::from_snapshot(Position::new(42), facts, rows).expect("these rows are a table")
+    Table::from_snapshot(Position::new(42), facts, rows).expect("the rows form a valid table")
 }

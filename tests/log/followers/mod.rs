@@ -172,7 +172,7 @@ fn follow(storage: &Watched) -> Seen {
 fn resume_from_snapshot(log: &dyn EventLog, next: Position, seen: &mut Seen) -> Position {
     seen.jumps += 1;
     let mut snapshot = log.snapshot().unwrap().expect("a snapshot covers it");
-    assert!(snapshot.horizon() > next, "and leads further");
+    assert!(snapshot.horizon() > next, "and is ahead of the reader");
     let block = snapshot.next_block().unwrap().unwrap();
     let horizon = snapshot.horizon();
     assert_eq!(block, format!("everything below {horizon}").as_bytes());

@@ -29,7 +29,7 @@ const ENTRIES_PER_ROUND: usize = 40;
 // ---- the following process
 
 #[test]
-#[ignore = "a process that follows; the other test starts it"]
+#[ignore = "a child process that another test starts"]
 fn follower_child_process() {
     let Some(dir) = std::env::var_os(DIR) else {
         return;
@@ -257,7 +257,7 @@ fn follower_processes_match_the_writer_across_trims() {
         assert!(follower.process.wait().unwrap().success());
         let end = writer.reader.table().next().get();
         let (_, next, _) = follower.reports.last().unwrap();
-        assert_eq!(*next, end, "it came to the end");
+        assert_eq!(*next, end, "the follower reached the end");
         for (event, next, digest) in &follower.reports {
             let expected = writer.digests.get(next);
             assert!(
@@ -266,7 +266,7 @@ fn follower_processes_match_the_writer_across_trims() {
             );
         }
         let nexts = follower.reports.iter().map(|(_, next, _)| *next);
-        assert!(nexts.is_sorted(), "it only goes forward");
+        assert!(nexts.is_sorted(), "the follower's position only increases");
     }
     let jumps = slow
         .reports

@@ -1,5 +1,5 @@
 //! A storage that runs a callback before a chosen operation, or fails it.
-#![allow(dead_code, reason = "not every test uses every one")]
+#![allow(dead_code, reason = "not every test program uses every helper")]
 
 use deedbook::storage::{Access, DirectWriter, Error, File, Lock, Storage};
 use parking_lot::Mutex;

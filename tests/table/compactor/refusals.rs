@@ -181,7 +181,7 @@ fn undecodable_entry_prevents_compaction() {
         }
     };
     assert_eq!(step(), expected);
-    assert_eq!(step(), expected, "an attempt that failed does not go on");
+    assert_eq!(step(), expected, "a failed attempt does not continue");
     assert_eq!(cluster.horizon(), snapshot);
     assert_eq!(cluster.first_retained(), snapshot);
     cluster.check_snapshot();

@@ -264,7 +264,7 @@ impl SegmentReport {
             }
         }
         if reader.trailing_bytes()? > 0 {
-            return Err(reader.damaged("something else than zeroes behind the last frame"));
+            return Err(reader.damaged("non-zero bytes after the last frame"));
         }
         if reader.next() != following {
             return Err(ReadError::Gap {
