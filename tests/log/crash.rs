@@ -1,19 +1,14 @@
-//! Acknowledged entries survive (I8). The machine crashes before each operation on the storage, and
-//! keeps any part of what was not synced. The entries that are read back are a prefix of those that
-//! were appended, with all acknowledged ones.
+//! Acknowledged entries survive torn writes, failed syncs and failed operations (I8).
+//! `crash_programs` crashes the machine before every operation.
 
 use crate::support::files;
-use crate::support::files::{
-    append_now, entries, entry, lead, member_now, put_snapshot, wide_entry,
-};
+use crate::support::files::{append_now, entries, entry, lead, put_snapshot, wide_entry};
 use deedbook::clock::ManualClock;
-use deedbook::ids::{Epoch, Position};
-use deedbook::log::file::{Durability, FileLog, OpenError, SEGMENT_BYTES_MIN};
-use deedbook::log::{AppendError, Doubt, EventLog, Member, Payload, Refusal};
+use deedbook::ids::Position;
+use deedbook::log::file::{Durability, FileLog, OpenError};
+use deedbook::log::{AppendError, Doubt, EventLog, Refusal};
 use deedbook::state::{Body, Change, Entry};
-use deedbook::storage::{MemoryStorage, Unsynced};
-use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{Rng, SeedableRng};
+use deedbook::storage::MemoryStorage;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +20,6 @@ const FIRST_SEGMENT: &str = "00000000000000000001.log";
 #[derive(Clone, Copy, Debug)]
 struct Workload {
     durability: Durability,
-    first_segment_bytes: u64,
     segment_bytes: u64,
     entry: fn(u64, u64) -> Arc<Entry>,
     count: u64,
@@ -34,7 +28,6 @@ struct Workload {
 /// Several entries in a sector, and several in a segment.
 const NARROW: Workload = Workload {
     durability: Durability::Always,
-    first_segment_bytes: files::SEGMENT_BYTES,
     segment_bytes: files::SEGMENT_BYTES,
     entry,
     count: 30,
@@ -43,17 +36,9 @@ const NARROW: Workload = Workload {
 /// Several sectors in an entry, and several entries in a segment.
 const WIDE: Workload = Workload {
     durability: Durability::Always,
-    first_segment_bytes: 4 << 10,
     segment_bytes: 4 << 10,
     entry: wide_entry,
     count: 10,
-};
-
-/// Segments of 128, 512 and then 640 bytes.
-const GROWING: Workload = Workload {
-    first_segment_bytes: SEGMENT_BYTES_MIN,
-    segment_bytes: 640,
-    ..NARROW
 };
 
 impl Workload {
@@ -61,7 +46,6 @@ impl Workload {
         files::builder(storage)
             .durability(self.durability)
             .segment_bytes(self.segment_bytes)
-            .first_segment_bytes(self.first_segment_bytes)
             .open()
     }
 
@@ -71,163 +55,17 @@ impl Workload {
     }
 }
 
-/// The results of a run when it ended or was stopped.
-#[derive(Debug, Default)]
-struct Run {
-    submitted: Vec<Arc<Entry>>,
-    /// How many entries were acknowledged. They come first.
-    acknowledged: usize,
-    /// The horizon of the last snapshot that was committed.
-    committed: Position,
-}
-
-/// Appends entries over several segments, writes snapshots and trims, until an operation fails.
-fn run(storage: &MemoryStorage, workload: Workload) -> Run {
-    let mut run = Run::default();
-    let Ok(log) = workload.open(storage) else {
-        return run;
-    };
-    let Ok(epoch) = lead(&log) else {
-        return run;
-    };
+/// Appends entries over several segments, writes snapshots and trims, without faults.
+fn run(storage: &MemoryStorage, workload: Workload) {
+    let log = workload.open(storage).unwrap();
+    let epoch = lead(&log).unwrap();
     for counter in 1..=workload.count {
-        let entry = (workload.entry)(2, counter);
-        run.submitted.push(Arc::clone(&entry));
-        if append_now(&log, &entry).is_err() {
-            return run;
-        }
-        run.acknowledged += 1;
+        append_now(&log, &(workload.entry)(2, counter)).unwrap();
         if counter % 5 == 0 {
             let horizon = log.end();
-            if put_snapshot(&log, horizon, epoch).is_err() {
-                return run;
-            }
-            run.committed = horizon;
-            if log.trim(horizon).is_err() {
-                return run;
-            }
+            put_snapshot(&log, horizon, epoch).unwrap();
+            log.trim(horizon).unwrap();
         }
-    }
-    run
-}
-
-/// Opens the log after a crash and checks its content.
-fn check(storage: &MemoryStorage, workload: Workload, run: &Run, acknowledged: usize, case: &str) {
-    let log = workload
-        .open(storage)
-        .unwrap_or_else(|error| panic!("{case}: {error}"));
-    let horizon = match log.snapshot().unwrap() {
-        Some(mut snapshot) => {
-            while snapshot.next_block().unwrap().is_some() {}
-            snapshot.horizon()
-        }
-        None => Position::ZERO,
-    };
-    assert!(
-        horizon >= run.committed,
-        "{case}: a committed snapshot is gone"
-    );
-    // Three membership records come before the entries. Entries below the horizon may be gone.
-    let gone = usize::try_from(horizon.get().saturating_sub(4)).unwrap();
-    let expected = &run.submitted[gone.min(run.submitted.len())..];
-    let found = entries(&log, horizon).unwrap_or_else(|error| panic!("{case}: {error}"));
-    assert!(
-        expected.starts_with(&found),
-        "{case}: {} entries, not a prefix of what was appended",
-        found.len()
-    );
-    assert!(
-        gone + found.len() >= acknowledged,
-        "{case}: {gone} and {} of {acknowledged} acknowledged entries",
-        found.len()
-    );
-    // The log continues, and appending a doubtful entry again tells what became of it.
-    let further = entry(1_000, 1);
-    for entry in expected.iter().chain([&further]) {
-        append_now(&log, entry).unwrap();
-    }
-    drop(log);
-    let found = entries(&workload.open(storage).unwrap(), horizon).unwrap();
-    assert_eq!(
-        found,
-        [expected, &[further]].concat(),
-        "{case}: each once, in order"
-    );
-}
-
-/// What a crash keeps of the unsynced changes.
-fn keeps(choice: u64) -> Box<dyn FnMut(Unsynced<'_>) -> bool> {
-    match choice {
-        0 => Box::new(|_| false),
-        1 => Box::new(|_| true),
-        2 => Box::new(|change| matches!(change, Unsynced::Name { .. })),
-        3 => Box::new(|change| !matches!(change, Unsynced::Name { .. })),
-        seed => {
-            let mut random = ChaCha8Rng::seed_from_u64(seed);
-            Box::new(move |_| random.next_u32() % 2 == 0)
-        }
-    }
-}
-
-/// Counts the operations in a first run. Then runs again for each operation, and stops there.
-fn stop_everywhere(workload: Workload, stop: impl Fn(&MemoryStorage, u64) -> MemoryStorage) {
-    let storage = MemoryStorage::new();
-    let complete = run(&storage, workload);
-    assert_eq!(
-        complete.acknowledged as u64, workload.count,
-        "nothing fails without a fault"
-    );
-    let operations = storage.operation_count();
-    assert!(operations > 40, "{operations} operations");
-    for operation in 1..=operations {
-        for choice in 0..8 {
-            let storage = MemoryStorage::new();
-            storage.halt_at(operation);
-            let run = run(&storage, workload);
-            let acknowledged = match workload.durability {
-                Durability::Always => run.acknowledged,
-                _ => 0,
-            };
-            let case = format!("operation {operation}, choice {choice} of {workload:?}");
-            check(&stop(&storage, choice), workload, &run, acknowledged, &case);
-        }
-    }
-}
-
-#[test]
-fn a_crash_before_any_operation_loses_nothing_acknowledged() {
-    for workload in [NARROW, WIDE, GROWING] {
-        stop_everywhere(workload, |storage, choice| storage.crash(keeps(choice)));
-    }
-}
-
-#[test]
-fn without_syncs_a_crash_still_leaves_a_prefix() {
-    for workload in [NARROW.unsynced(), WIDE.unsynced()] {
-        stop_everywhere(workload, |storage, choice| storage.crash(keeps(choice)));
-    }
-}
-
-/// The next process sees what a killed process had not synced. It must make that durable before
-/// adding to it, because the machine may crash later.
-#[test]
-fn a_killed_process_and_then_a_crash_lose_nothing_acknowledged() {
-    for workload in [NARROW, WIDE] {
-        stop_everywhere(workload, |storage, choice| {
-            let storage = storage.restart();
-            let log = workload.open(&storage).unwrap();
-            let mark = Member::Resigned {
-                epoch: Epoch::new(77),
-            };
-            let position = member_now(&log, mark.clone()).unwrap();
-            drop(log);
-            let storage = storage.crash(keeps(choice));
-            let log = workload.open(&storage).unwrap();
-            let found = files::read_all(&log, position).unwrap();
-            assert_eq!(found[0], (position, Payload::Member(mark)), "{choice}");
-            drop(log);
-            storage
-        });
     }
 }
 

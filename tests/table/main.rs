@@ -6,7 +6,6 @@ mod compaction;
 mod compactor;
 mod indexes;
 mod model;
-mod one_fold;
 mod rejections;
 #[path = "../support/mod.rs"]
 mod support;

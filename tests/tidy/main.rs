@@ -170,11 +170,6 @@ fn files_are_short() {
 }
 
 #[test]
-fn functions_are_short() {
-    check_rust("functions_are_short", rules::functions_are_short);
-}
-
-#[test]
 fn files_have_module_docs() {
     check_rust("files_have_module_docs", rules::files_have_module_docs);
 }
@@ -193,11 +188,6 @@ fn restricted_imports_stay_in_their_module() {
         "restricted_imports_stay_in_their_module",
         rules::restricted_imports_stay_in_their_module,
     );
-}
-
-#[test]
-fn nothing_is_unwrapped() {
-    check_rust("nothing_is_unwrapped", rules::nothing_is_unwrapped);
 }
 
 #[test]

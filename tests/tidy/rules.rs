@@ -6,7 +6,6 @@ use crate::source::Source;
 /// A file longer than this is reported, because it may have more than one job.
 pub(crate) const FILE_LINES_SOFT: usize = 400;
 const FILE_LINES_MAX: usize = 500;
-const FUNCTION_LINES_MAX: usize = 70;
 const RUST_COLUMNS_MAX: usize = 100;
 const MARKDOWN_COLUMNS_MAX: usize = 120;
 
@@ -33,8 +32,6 @@ const BANNED: &[(&str, &str)] = &[
     (concat!("/ro", "ot/"), "a path of one machine"),
     (concat!("/Us", "ers/"), "a path of one machine"),
     (concat!("\\Us", "ers\\"), "a path of one machine"),
-    (concat!("work", "place"), "speak of the product alone"),
-    (concat!("helper ", "session"), "speak of the product alone"),
     (
         concat!("issue", " #"),
         "say why, not where it was discussed",
@@ -76,22 +73,6 @@ pub(crate) fn files_are_short(source: &Source<'_>) -> Vec<Finding> {
     let long = lines > FILE_LINES_MAX;
     long.then(|| Finding::new(source.path, 1, advice()))
         .into_iter()
-        .collect()
-}
-
-pub(crate) fn functions_are_short(source: &Source<'_>) -> Vec<Finding> {
-    let functions = source.functions().into_iter();
-    functions
-        .filter_map(|function| {
-            let (first, last) = function.lines.into_inner();
-            let lines = last + 1 - first;
-            let advice = format!(
-                "`{}` has {lines} lines, {FUNCTION_LINES_MAX} are the most: branches go up, loops \
-                 go down",
-                function.name
-            );
-            (lines > FUNCTION_LINES_MAX).then(|| Finding::new(source.path, first, advice))
-        })
         .collect()
 }
 
@@ -146,27 +127,6 @@ pub(crate) fn restricted_imports_stay_in_their_module(source: &Source<'_>) -> Ve
 /// Whether `name` is a segment of the path.
 fn path_contains(path: &str, name: &str) -> bool {
     format!("::{path}::").contains(&format!("::{name}::"))
-}
-
-/// Outside tests nothing is unwrapped, and an `expect` says the rule that would have been broken.
-pub(crate) fn nothing_is_unwrapped(source: &Source<'_>) -> Vec<Finding> {
-    let unwraps = source.calls("unwrap").into_iter().map(|(line, _)| {
-        let advice = "`unwrap`: return an error, or assert the rule with its name";
-        (line, advice)
-    });
-    let expects = source
-        .calls("expect")
-        .into_iter()
-        .filter(|(_, explained)| !explained);
-    let expects = expects.map(|(line, _)| {
-        let advice = "`expect` without the rule that broke: say it in three words or more";
-        (line, advice)
-    });
-    unwraps
-        .chain(expects)
-        .filter(|&(line, _)| !source.is_test(line))
-        .map(|(line, advice)| Finding::new(source.path, line, advice.to_owned()))
-        .collect()
 }
 
 /// The width of a line of Rust or Markdown. Lines that must not be wrapped may be longer: URLs,

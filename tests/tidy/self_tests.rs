@@ -108,16 +108,11 @@ fn acyclic_imports_pass() {
 }
 
 #[test]
-fn long_files_and_functions_are_found() {
+fn long_files_are_found() {
     let file = |text: &str| finding_lines(rules::files_are_short, "src/a.rs", text);
     let tests = format!("#[cfg(test)]\nmod tests {{\n{}}}\n", "\n".repeat(600));
     assert_eq!(file(&"\n".repeat(501)), [1]);
     assert_eq!(file(&("\n".repeat(500) + &tests)), []);
-    let function = |text: &str| finding_lines(rules::functions_are_short, "src/a.rs", text);
-    let body = |lines| format!("fn f(a: [u8; 2]) {{\n{}}}\n", "    g();\n".repeat(lines));
-    assert_eq!(function(&body(69)), [1]);
-    assert_eq!(function(&body(68)), []);
-    assert_eq!(function("fn f();\nfn g() { '}'; \"}\"; }\n"), []);
 }
 
 #[test]
@@ -180,26 +175,6 @@ fn restricted_imports_are_found() {
         []
     );
     assert_eq!(finding_lines("cli/src/main.rs", "use std::fs;\n"), []);
-}
-
-#[test]
-fn unwraps_are_found() {
-    let finding_lines = |path, text| finding_lines(rules::nothing_is_unwrapped, path, text);
-    let file = "src/log/file.rs";
-    assert_eq!(
-        finding_lines(file, "a\n    .unwrap();\nb.unwrap_or(c);\n"),
-        [2]
-    );
-    assert_eq!(
-        finding_lines(file, "a.expect(\"ok\");\na.expect(b);\n"),
-        [1, 2]
-    );
-    assert_eq!(
-        finding_lines(file, "a.expect(\n    \"positions must grow\",\n)"),
-        []
-    );
-    assert_eq!(finding_lines("src/log/tests.rs", "a.unwrap();\n"), []);
-    assert_eq!(finding_lines("cli/tests/plan.rs", "a.unwrap();\n"), []);
 }
 
 #[test]

@@ -17,8 +17,6 @@ pub(crate) struct Source<'a> {
 struct Token<'a> {
     line: usize,
     text: &'a str,
-    /// Its byte offset in the file.
-    start: usize,
 }
 
 /// One name that a file imports.
@@ -190,25 +188,6 @@ impl<'a> Source<'a> {
             .collect()
     }
 
-    /// The lines on which a method is called, and whether a literal of at least three words is its
-    /// argument.
-    pub(crate) fn calls(&self, method: &str) -> Vec<(usize, bool)> {
-        let is_call = |at: &usize| {
-            self.token_is(*at, ".") && self.token_is(at + 1, method) && self.token_is(at + 2, "(")
-        };
-        (0..self.tokens.len())
-            .filter(is_call)
-            .map(|at| {
-                let argument = self.text[self.tokens[at + 2].start + 1..].trim_start();
-                let literal = argument
-                    .strip_prefix('"')
-                    .and_then(|rest| rest.split('"').next());
-                let explained = literal.is_some_and(|text| text.split_whitespace().count() >= 3);
-                (self.tokens[at].line, explained)
-            })
-            .collect()
-    }
-
     fn token_is(&self, at: usize, text: &str) -> bool {
         self.tokens.get(at).is_some_and(|token| token.text == text)
     }
@@ -284,11 +263,7 @@ fn tokens(text: &str) -> Vec<Token<'_>> {
         };
         let (part, _) = rest.split_at(length);
         if opaque == 0 && !first.is_ascii_whitespace() {
-            tokens.push(Token {
-                line,
-                text: part,
-                start,
-            });
+            tokens.push(Token { line, text: part });
         }
         line += part.bytes().filter(|byte| *byte == b'\n').count();
         start += length;

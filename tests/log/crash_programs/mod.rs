@@ -9,7 +9,7 @@ mod world;
 use crate::support::files;
 use crate::support::files::{builder, files_of, read_all};
 use deedbook::ids::Position;
-use deedbook::log::file::{Durability, inspect};
+use deedbook::log::file::{Durability, SEGMENT_BYTES_MIN, inspect};
 use deedbook::log::{EventLog, Payload};
 use deedbook::storage::{MemoryStorage, Storage, Unsynced};
 use rand_chacha::ChaCha8Rng;
@@ -49,13 +49,13 @@ fn run(config: LogConfig, storage: &MemoryStorage, program: &[Step], case: &str)
     oracle
 }
 
-/// Runs all programs of this length, with a crash before each of their operations, for each choice
-/// of what a crash keeps. `then` gets the storage after the crash and what is known about the log.
-fn for_each_crash(
+/// Runs all programs of this length, and halts the process before each of their operations.
+/// `then` gets the storage and the oracle, once for each choice of what a crash keeps.
+fn for_each_halt(
     config: LogConfig,
     length: usize,
     choices: std::ops::Range<u64>,
-    mut then: impl FnMut(&MemoryStorage, &Oracle, &str),
+    mut then: impl FnMut(&MemoryStorage, &Oracle, u64, &str),
 ) {
     let mut program = vec![0; length];
     loop {
@@ -72,7 +72,7 @@ fn for_each_crash(
                 let storage = config.storage();
                 storage.halt_at(operation);
                 let oracle = run(config, &storage, &steps, &case);
-                then(&storage.crash(crash_filter(choice)), &oracle, &case);
+                then(&storage, &oracle, choice, &case);
             }
         }
         let Some(place) = program.iter().rposition(|&index| index + 1 < STEPS.len()) else {
@@ -83,9 +83,10 @@ fn for_each_crash(
     }
 }
 
-/// The next process finds what it should.
+/// After a crash before any operation, the log opens with what the oracle expects.
 fn assert_all_programs_recover(config: LogConfig, length: usize, choices: std::ops::Range<u64>) {
-    for_each_crash(config, length, choices, |storage, oracle, case| {
+    for_each_halt(config, length, choices, |storage, oracle, choice, case| {
+        let storage = &storage.crash(crash_filter(choice));
         let lost = config.max_lost_on_crash(oracle);
         let next = config.open(storage, &mut oracle.clone(), lost, case);
         assert!(next.is_some(), "{case}: it opens");
@@ -95,6 +96,7 @@ fn assert_all_programs_recover(config: LogConfig, length: usize, choices: std::o
 const ALWAYS: LogConfig = LogConfig {
     durability: Durability::Always,
     sector_bytes: 512,
+    first_segment_bytes: files::SEGMENT_BYTES,
 };
 
 #[test]
@@ -120,11 +122,39 @@ fn short_programs_leave_a_prefix_without_syncs() {
     assert_all_programs_recover(config, 2, 0..6);
 }
 
+#[test]
+fn short_programs_survive_a_crash_while_segments_grow() {
+    let config = LogConfig {
+        first_segment_bytes: SEGMENT_BYTES_MIN,
+        ..ALWAYS
+    };
+    assert_all_programs_recover(config, 2, 3..5);
+}
+
+/// The next process sees what a killed process had not synced. It must make that durable before
+/// adding to it, because the machine may crash later.
+#[test]
+fn short_programs_survive_a_kill_and_a_later_crash() {
+    for_each_halt(ALWAYS, 2, 0..3, |storage, oracle, choice, case| {
+        let (storage, mut oracle) = (storage.restart(), oracle.clone());
+        assert!(
+            ALWAYS.open(&storage, &mut oracle, 0, case).is_some(),
+            "{case}"
+        );
+        let storage = storage.crash(crash_filter(choice));
+        assert!(
+            ALWAYS.open(&storage, &mut oracle, 0, case).is_some(),
+            "{case}"
+        );
+    });
+}
+
 /// An opening repairs what a crash left, and crashes itself before each of its operations.
 #[test]
 fn recovery_survives_a_crash_at_every_operation() {
     let mut stopped = 0;
-    for_each_crash(ALWAYS, 2, 4..5, |storage, oracle, case| {
+    for_each_halt(ALWAYS, 2, 4..5, |storage, oracle, choice, case| {
+        let storage = &storage.crash(crash_filter(choice));
         let files = files_of(storage);
         let mut oracle = oracle.clone();
         oracle.verify_and_update(&read_without_opening(storage), 0, case);
@@ -170,6 +200,7 @@ fn run_long_program(seed: u64) {
             Durability::Always
         },
         sector_bytes: [1, 64, 512, 4096][random_below(4) as usize],
+        ..ALWAYS
     };
     let again = "DEEDBOOK_SEED={seed} cargo test --test log long";
     let case = format!(

@@ -116,6 +116,8 @@ impl Oracle {
 pub(crate) struct LogConfig {
     pub(crate) durability: Durability,
     pub(crate) sector_bytes: usize,
+    /// If it is below `files::SEGMENT_BYTES`, segments grow to that size.
+    pub(crate) first_segment_bytes: u64,
 }
 
 impl LogConfig {
@@ -140,7 +142,10 @@ impl LogConfig {
         lost: usize,
         case: &str,
     ) -> Option<Process> {
-        let log = builder(storage).durability(self.durability).open();
+        let log = builder(storage)
+            .first_segment_bytes(self.first_segment_bytes)
+            .durability(self.durability)
+            .open();
         let log = match log {
             Ok(log) => log,
             Err(error) => {
