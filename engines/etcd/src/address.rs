@@ -33,8 +33,9 @@ pub struct NotAnAddress;
 impl Address {
     /// Returns `true` if the string has the scheme `etcd://` or `etcds://`.
     #[must_use]
-    pub fn is_meant(line: &str) -> bool {
-        line.starts_with("etcd://") || line.starts_with("etcds://")
+    #[doc(alias = "has_etcd_scheme")]
+    pub fn is_meant(text: &str) -> bool {
+        text.starts_with("etcd://") || text.starts_with("etcds://")
     }
 
     /// The URLs of the servers.
@@ -78,8 +79,8 @@ impl Address {
 impl FromStr for Address {
     type Err = NotAnAddress;
 
-    fn from_str(line: &str) -> Result<Self, NotAnAddress> {
-        let (scheme, rest) = line.split_once("://").ok_or(NotAnAddress)?;
+    fn from_str(text: &str) -> Result<Self, NotAnAddress> {
+        let (scheme, rest) = text.split_once("://").ok_or(NotAnAddress)?;
         let scheme = match scheme {
             "etcd" => "http",
             "etcds" => "https",

@@ -1,8 +1,8 @@
 //! Connects to a cluster: the log, registry and load store that all its brokers share.
 
+use crate::connection::Connection;
 use crate::fault::Fault;
-use crate::keys::{Creation, Keys, LAYOUT_VERSION, identify};
-use crate::link::Link;
+use crate::keys::{Keys, LAYOUT_VERSION, LogHeader, history_id};
 use crate::loads::EtcdLoads;
 use crate::log::EtcdLog;
 use crate::options::Options;
@@ -25,7 +25,7 @@ use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 /// The pause between two attempts to connect.
-const CONNECT_PAUSE: Duration = Duration::from_millis(200);
+const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A connection to a cluster on etcd. Cheap to clone. It is closed when the last clone and the last
 /// channel that uses it are dropped.
@@ -111,11 +111,11 @@ impl EtcdCluster {
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
     ) -> Result<Self, Error> {
-        let endpoints = named(endpoints)?;
-        let link = Link::start(endpoints, options);
-        let link = link.map_err(|error| Error::Thread { kind: error.kind() })?;
-        let address = link.address().to_owned();
-        let opened = Self::open(Arc::new(link)).wait();
+        let endpoints = collect_endpoints(endpoints)?;
+        let connection = Connection::start(endpoints, options);
+        let connection = connection.map_err(|error| Error::Thread { kind: error.kind() })?;
+        let address = connection.address().to_owned();
+        let opened = Self::open(Arc::new(connection)).wait();
         opened.unwrap_or_else(|_| {
             let kind = Fault::NoAnswer.kind();
             Err(Error::Unreachable { address, kind })
@@ -129,17 +129,17 @@ impl EtcdCluster {
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
     ) -> Pending<Result<Self, Error>> {
-        match named(endpoints) {
-            Ok(endpoints) => Self::open(Arc::new(Link::on(runtime, endpoints, options))),
+        match collect_endpoints(endpoints) {
+            Ok(endpoints) => Self::open(Arc::new(Connection::on(runtime, endpoints, options))),
             Err(error) => deedbook::pending::ready(Err(error)),
         }
     }
 
-    fn open(link: Arc<Link>) -> Pending<Result<Self, Error>> {
-        let opening = Arc::clone(&link);
-        link.run(async move {
-            let keys = Keys::new(&opening.options().prefix);
-            let address = || opening.address().to_owned();
+    fn open(connection: Arc<Connection>) -> Pending<Result<Self, Error>> {
+        let shared = Arc::clone(&connection);
+        connection.run(async move {
+            let keys = Keys::new(&shared.options().prefix);
+            let address = || shared.address().to_owned();
             let unreachable = |fault: Fault| match fault {
                 Fault::Tls(reason) => Error::Insecure {
                     address: address(),
@@ -150,19 +150,21 @@ impl EtcdCluster {
                     kind: fault.kind(),
                 },
             };
-            let found = reach(&opening, &keys).await.map_err(unreachable)?;
-            let Some((Creation { version, base, .. }, id)) = found else {
+            let found = find_log_with_retries(&shared, &keys)
+                .await
+                .map_err(unreachable)?;
+            let Some((LogHeader { version, base, .. }, id)) = found else {
                 return Err(Error::NoLog { address: address() });
             };
-            let keys = keys.based_on(base);
+            let keys = keys.with_base(base);
             if version > LAYOUT_VERSION {
                 let address = address();
                 return Err(Error::NewerFormat { address, version });
             }
-            let loads = EtcdLoads::new(opening.clone(), keys.clone());
+            let loads = EtcdLoads::new(shared.clone(), keys.clone());
             Ok(Self {
-                log: Arc::new(EtcdLog::new(opening.clone(), keys.clone(), id)),
-                registry: Arc::new(EtcdRegistry::new(opening.clone(), keys)),
+                log: Arc::new(EtcdLog::new(shared.clone(), keys.clone(), id)),
+                registry: Arc::new(EtcdRegistry::new(shared.clone(), keys)),
                 loads: Arc::new(RemoteLoads::new(loads, Arc::new(BootClock))),
             })
         })
@@ -203,7 +205,9 @@ impl From<EtcdCluster> for Cluster {
     }
 }
 
-fn named<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> Result<Vec<String>, Error> {
+fn collect_endpoints<E: Into<String>>(
+    endpoints: impl IntoIterator<Item = E>,
+) -> Result<Vec<String>, Error> {
     let endpoints: Vec<String> = endpoints.into_iter().map(Into::into).collect();
     if endpoints.is_empty() {
         return Err(Error::NoEndpoint);
@@ -212,55 +216,60 @@ fn named<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> Result<Vec<
 }
 
 /// Finds or creates the log. Retries while etcd is down, for as long as the options allow.
-async fn reach(link: &Link, keys: &Keys) -> Result<Option<(Creation, LogId)>, Fault> {
-    let began = BootClock.now();
+async fn find_log_with_retries(
+    connection: &Connection,
+    keys: &Keys,
+) -> Result<Option<(LogHeader, LogId)>, Fault> {
+    let started = BootClock.now();
     loop {
-        let found = match link.check_ports().await {
-            Ok(()) => find_or_create(link, keys).await,
+        let found = match connection.check_ports().await {
+            Ok(()) => find_or_create(connection, keys).await,
             Err(fault) => Err(fault),
         };
-        let may_wait = BootClock.now().since(began) < link.options().connect_wait;
+        let may_wait = BootClock.now().since(started) < connection.options().connect_wait;
         match found {
-            Err(fault) if fault.may_be_outage() && may_wait => sleep(CONNECT_PAUSE).await,
+            Err(fault) if fault.may_be_outage() && may_wait => sleep(CONNECT_RETRY_INTERVAL).await,
             found => return found,
         }
     }
 }
 
-/// Reads the creation record and the id of the log under the prefix. Creates the log if that is
-/// allowed.
+/// Reads the header and the id of the log under the prefix. Creates the log if that is allowed.
 ///
 /// Reads first: at its quota etcd refuses each transaction that contains a put, even one that would
 /// not run.
-async fn find_or_create(link: &Link, keys: &Keys) -> Result<Option<(Creation, LogId)>, Fault> {
-    let key = keys.at("id");
-    let look = TxnOp::get(key.clone(), None);
-    let found = read(&link.look([look.clone()]).await?)?;
-    if found.is_some() || !link.options().may_create {
+async fn find_or_create(
+    connection: &Connection,
+    keys: &Keys,
+) -> Result<Option<(LogHeader, LogId)>, Fault> {
+    let key = keys.key("id");
+    let get = TxnOp::get(key.clone(), None);
+    let found = parse_header(&connection.read_txn([get.clone()]).await?)?;
+    if found.is_some() || !connection.options().may_create {
         return Ok(found);
     }
-    let creation = Creation {
+    let log_header = LogHeader {
         version: LAYOUT_VERSION,
-        base: link.options().begins_after.get(),
+        base: connection.options().begins_after.get(),
         id: LogId::random().get(),
     };
-    let create = TxnOp::put(key.clone(), creation.write(), None);
+    let create = TxnOp::put(key.clone(), log_header.encode(), None);
     let txn = Txn::new()
         .when([Compare::create_revision(key, CompareOp::Equal, 0)])
-        .and_then([create, look.clone()])
-        .or_else([look]);
-    read(&link.txn(&txn).await?)
+        .and_then([create, get.clone()])
+        .or_else([get]);
+    parse_header(&connection.txn(&txn).await?)
 }
 
-/// The creation record in an answer, and the id of its log. None if there is no record.
-fn read(answer: &TxnResponse) -> Result<Option<(Creation, LogId)>, Fault> {
-    let cluster = answer.header().ok_or(Fault::Unreadable)?.cluster_id();
-    let Some(TxnOpResponse::Get(found)) = answer.op_responses().pop() else {
+/// The log's header in a response, and the id of the log. `None` if there is no header.
+fn parse_header(response: &TxnResponse) -> Result<Option<(LogHeader, LogId)>, Fault> {
+    let cluster = response.header().ok_or(Fault::Unreadable)?.cluster_id();
+    let Some(TxnOpResponse::Get(found)) = response.op_responses().pop() else {
         return Err(Fault::Unreadable);
     };
     let Some(found) = found.kvs().first() else {
         return Ok(None);
     };
-    let creation = Creation::read(found).ok_or(Fault::Unreadable)?;
-    Ok(Some((creation, identify(creation.id, cluster))))
+    let log_header = LogHeader::decode(found).ok_or(Fault::Unreadable)?;
+    Ok(Some((log_header, history_id(log_header.id, cluster))))
 }

@@ -27,11 +27,11 @@ pub(crate) enum Fault {
     Denied,
     /// Since this client logged in, the users of etcd have changed, or authentication was switched
     /// on or off. The server did nothing.
-    OldLogin,
+    StaleToken,
     /// The TLS connection failed.
     Tls(TlsFault),
-    /// The connection broke before there was an answer. If that happens again and again, this may
-    /// be the cause.
+    /// The connection broke before a response arrived. If that keeps happening, this TLS fault is
+    /// the likely cause.
     Broken(TlsFault),
     /// The server does not understand the request.
     InvalidRequest,
@@ -57,15 +57,15 @@ mod code {
 impl Fault {
     /// Converts an error of the client. An error counts as no answer if another server, or the same
     /// one later, might answer differently.
-    pub(crate) fn of(error: &Error) -> Self {
+    pub(crate) fn from_client_error(error: &Error) -> Self {
         let Error::GRpcStatus(status) = error else {
             return match error {
                 Error::InvalidArgs(_) | Error::InvalidUri(_) => Self::InvalidRequest,
-                Error::LeaseKeepAliveError(what) if what.contains("not found") => Self::NoLease,
+                Error::LeaseKeepAliveError(reason) if reason.contains("not found") => Self::NoLease,
                 _ => Self::NoAnswer,
             };
         };
-        if let Some(fault) = TlsFault::of(status) {
+        if let Some(fault) = TlsFault::from_error(status) {
             return Self::Tls(fault);
         }
         let message = status.message();
@@ -78,21 +78,21 @@ impl Fault {
                 if message.contains("revision of auth store is old")
                     || message.contains("user name is empty") =>
             {
-                Self::OldLogin
+                Self::StaleToken
             }
             code::INVALID_ARGUMENT if message.contains("auth") || message.contains("user") => {
                 Self::Denied
             }
             code::INVALID_ARGUMENT | code::UNIMPLEMENTED => Self::InvalidRequest,
-            _ if Self::is_without_users(error) => Self::OldLogin,
+            _ if Self::is_auth_disabled(error) => Self::StaleToken,
             _ => Self::NoAnswer,
         }
     }
 
-    /// The same for an error on a connection that is encrypted or not.
-    pub(crate) fn on(error: &Error, is_encrypted: bool) -> Self {
-        match (Self::of(error), error) {
-            // The answers of servers have no source.
+    /// Like [`Self::from_client_error`], but also guesses the cause of a broken connection.
+    pub(crate) fn classify(error: &Error, is_encrypted: bool) -> Self {
+        match (Self::from_client_error(error), error) {
+            // Only transport errors have a source; the responses of servers have none.
             (Self::NoAnswer, Error::GRpcStatus(status)) if status.source().is_some() => {
                 match (status.code() as i32, is_encrypted) {
                     (code::UNAVAILABLE, true) if status.message().contains("handshake eof") => {
@@ -109,8 +109,8 @@ impl Fault {
         }
     }
 
-    /// Whether servers that are down cause this. A load balancer without a healthy server closes
-    /// connections, which looks like a disagreement about encryption.
+    /// Whether an outage can cause this. A load balancer without a healthy server closes
+    /// connections, which looks like a TLS mismatch.
     pub(crate) const fn may_be_outage(self) -> bool {
         use TlsFault::{ClientPlain, ClientRefused, ServerPlain};
         matches!(
@@ -122,8 +122,8 @@ impl Fault {
         )
     }
 
-    /// Whether a user cannot log in because etcd asks for none.
-    pub(crate) fn is_without_users(error: &Error) -> bool {
+    /// Whether a login failed because authentication is disabled.
+    pub(crate) fn is_auth_disabled(error: &Error) -> bool {
         matches!(error, Error::GRpcStatus(status)
             if status.message().contains("authentication is not enabled"))
     }
@@ -135,14 +135,14 @@ impl Fault {
             Self::PortClosed => ErrorKind::ConnectionRefused,
             Self::Full => ErrorKind::StorageFull,
             Self::Compacted | Self::NoLease => ErrorKind::NotFound,
-            Self::Denied | Self::OldLogin | Self::Tls(_) => ErrorKind::PermissionDenied,
+            Self::Denied | Self::StaleToken | Self::Tls(_) => ErrorKind::PermissionDenied,
             Self::InvalidRequest => ErrorKind::InvalidInput,
             Self::Unreadable => ErrorKind::InvalidData,
         }
     }
 
-    pub(crate) fn append(self, at: &Path) -> AppendError {
-        let path = at.to_owned();
+    pub(crate) fn into_append_error(self, address: &Path) -> AppendError {
+        let path = address.to_owned();
         match self {
             Self::NoAnswer | Self::Broken(_) => AppendError::Unknown(Indeterminate::NoAnswer),
             Self::Full => AppendRefused::Full { path }.into(),
@@ -153,15 +153,15 @@ impl Fault {
         }
     }
 
-    pub(crate) fn read(self, at: &Path) -> ReadError {
+    pub(crate) fn into_read_error(self, address: &Path) -> ReadError {
         ReadError::Unavailable {
-            path: at.to_owned(),
+            path: address.to_owned(),
             kind: self.kind(),
         }
     }
 
-    pub(crate) fn snapshot(self, at: &Path) -> SnapshotError {
-        let path = at.to_owned();
+    pub(crate) fn into_snapshot_error(self, address: &Path) -> SnapshotError {
+        let path = address.to_owned();
         match self {
             Self::Full => SnapshotError::Full { path },
             _ => SnapshotError::Unavailable {
@@ -171,14 +171,14 @@ impl Fault {
         }
     }
 
-    pub(crate) fn trim(self, at: &Path) -> TrimError {
+    pub(crate) fn into_trim_error(self, address: &Path) -> TrimError {
         TrimError::Unavailable {
-            path: at.to_owned(),
+            path: address.to_owned(),
             kind: self.kind(),
         }
     }
 
-    pub(crate) fn registry(self, at: &Path) -> registry::Error {
-        registry::Error::Unavailable(self.append(at))
+    pub(crate) fn into_registry_error(self, address: &Path) -> registry::Error {
+        registry::Error::Unavailable(self.into_append_error(address))
     }
 }

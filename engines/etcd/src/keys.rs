@@ -4,17 +4,17 @@
 //! | --- | --- | --- |
 //! | `id` | layout version, base of positions, log id | written once |
 //! | `log/<name>` | a sealed payload | written once; its create revision is the position |
-//! | `member/<broker>` | the newest rules that it knows; nothing for 1 | its mod revision is the session's token |
+//! | `member/<broker>` | the newest protocol version that it supports; empty for 1 | its mod revision is the session's token |
 //! | `alive/<broker>` | the session's metadata; may be empty | the same, on the session's lease |
-//! | `draining/<broker>` | | there while the session drains |
+//! | `draining/<broker>` | | present while the session drains |
 //! | `ended/<broker>` | a session, and `expired` or `closed` | on a lease; without it the end is unknown |
 //! | `ended/<session>/replaced` | a session, and `replaced` | on a lease; written before it is replaced |
 //! | `ended/<session>/lease` | a session, and `leased` | on its lease; once this is gone, it has expired |
 //! | `leader` | session and broker | its mod revision is the epoch |
 //! | `changed` | | its mod revision is the newest record about members |
-//! | `snapshot` | horizon, attempt, blocks | which snapshot counts |
+//! | `snapshot` | horizon, attempt, blocks | the committed snapshot |
 //! | `block/<horizon>/<attempt>/<index>` | a block of a snapshot | |
-//! | `floor` | a position | nothing below it is promised to be there |
+//! | `floor` | a position | records below it may have been trimmed |
 //! | `load/<broker>/<index>` | a part of a report | on a lease |
 
 use deedbook::ids::{BrokerId, EntryId, Epoch, LogId, Position, SessionToken};
@@ -32,8 +32,8 @@ pub(crate) struct Keys {
     base: u64,
 }
 
-/// A revision below all others, which no key has. Zero would not work: in comparisons it stands for
-/// an absent key, and as a limit for no limit.
+/// A revision below all others, which no key has. Zero would not work: it means an absent key in
+/// comparisons, and no limit in ranges.
 const NO_REVISION: i64 = -1;
 
 impl Keys {
@@ -42,7 +42,7 @@ impl Keys {
         Self { prefix, base: 0 }
     }
 
-    pub(crate) fn based_on(self, base: u64) -> Self {
+    pub(crate) fn with_base(self, base: u64) -> Self {
         Self { base, ..self }
     }
 
@@ -53,7 +53,7 @@ impl Keys {
     /// The revision for a position, a session token or an epoch.
     pub(crate) fn revision(&self, number: u64) -> i64 {
         let above = number.checked_sub(self.base).filter(|above| *above > 0);
-        above.map_or(NO_REVISION, whole)
+        above.map_or(NO_REVISION, to_i64)
     }
 
     pub(crate) fn session(&self, kv: &KeyValue) -> SessionToken {
@@ -64,15 +64,15 @@ impl Keys {
         Epoch::at(self.position(kv.mod_revision()))
     }
 
-    pub(crate) fn at(&self, name: &str) -> String {
+    pub(crate) fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
 
-    pub(crate) fn of(&self, kind: &str, broker: &BrokerId) -> String {
+    pub(crate) fn broker_key(&self, kind: &str, broker: &BrokerId) -> String {
         format!("{}{kind}/{broker}", self.prefix)
     }
 
-    /// The broker in a key that [`Keys::of`] made.
+    /// The broker in a key that [`Keys::broker_key`] made.
     pub(crate) fn broker(&self, kind: &str, key: &[u8]) -> Option<BrokerId> {
         let name = std::str::from_utf8(key).ok()?;
         let name = name.strip_prefix(&self.prefix)?.strip_prefix(kind)?;
@@ -107,15 +107,15 @@ impl Keys {
     }
 
     /// The broker whose load a part describes.
-    pub(crate) fn owner_of_load(&self, key: &[u8]) -> Option<BrokerId> {
+    pub(crate) fn broker_of_load_key(&self, key: &[u8]) -> Option<BrokerId> {
         let (owner, _) = key.split_at_checked(key.len().checked_sub("/0000".len())?)?;
         self.broker("load", owner)
     }
 
-    /// Holds while this epoch is that of the leader.
-    pub(crate) fn leads(&self, epoch: Epoch) -> Compare {
+    /// A condition that holds while this epoch is the leader's.
+    pub(crate) fn leader_guard(&self, epoch: Epoch) -> Compare {
         Compare::mod_revision(
-            self.at("leader"),
+            self.key("leader"),
             CompareOp::Equal,
             self.revision(epoch.get()),
         )
@@ -127,7 +127,7 @@ impl Keys {
     }
 }
 
-/// The words of a value that consists of numbers and names in readable form.
+/// Splits a text value at its spaces.
 pub(crate) fn words(kv: &KeyValue) -> Option<Vec<&str>> {
     let text = std::str::from_utf8(kv.value()).ok()?;
     Some(text.split(' ').collect())
@@ -140,14 +140,14 @@ pub(crate) fn position_in(kv: &KeyValue) -> Option<Position> {
 
 /// The value of the key `id`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Creation {
+pub(crate) struct LogHeader {
     pub(crate) version: u32,
     pub(crate) base: u64,
     pub(crate) id: u128,
 }
 
-impl Creation {
-    pub(crate) fn read(kv: &KeyValue) -> Option<Self> {
+impl LogHeader {
+    pub(crate) fn decode(kv: &KeyValue) -> Option<Self> {
         let words = words(kv)?;
         let [version, base, id] = words.as_slice() else {
             return None;
@@ -159,18 +159,18 @@ impl Creation {
         })
     }
 
-    pub(crate) fn write(&self) -> String {
+    pub(crate) fn encode(&self) -> String {
         format!("{} {} {:032x}", self.version, self.base, self.id)
     }
 }
 
 /// Converts a number to etcd's type.
-pub(crate) fn whole(number: u64) -> i64 {
+pub(crate) fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
 /// The id of a log. A restored backup must be a different history, so the id combines that of the
 /// log with that of the etcd cluster.
-pub(crate) fn identify(id: u128, cluster: u64) -> LogId {
+pub(crate) fn history_id(id: u128, cluster: u64) -> LogId {
     LogId::new(id ^ u128::from(cluster))
 }

@@ -13,14 +13,14 @@
 
 mod address;
 mod cluster;
+mod connection;
+mod cursor;
 mod fault;
 mod keys;
-mod link;
 mod loads;
 mod log;
 mod members;
 mod options;
-mod place;
 mod record;
 mod registry;
 mod server;

@@ -1,12 +1,13 @@
 //! The load reports of the brokers, for the balancer of the leader.
 //!
 //! A report is compressed and divided into parts that fit into etcd. All its parts carry the same
-//! random number. They belong to a lease, so the report of a dead broker disappears after a while.
+//! random id. They are attached to a lease, so the report of a dead broker disappears after a
+//! while.
 
+use crate::connection::Connection;
 use crate::fault::Fault;
-use crate::keys::{Keys, whole};
-use crate::link::Link;
-use crate::options::seconds;
+use crate::keys::{Keys, to_i64};
+use crate::options::ceil_seconds;
 use deedbook::balance::remote_loads::{Fetched, Transport};
 use deedbook::ids::BrokerId;
 use deedbook::pending::Pending;
@@ -23,7 +24,7 @@ const PART_BYTES_MAX: usize = 512 << 10;
 /// Writes and reads the load reports of a cluster on etcd.
 #[derive(Clone, Debug)]
 pub(crate) struct EtcdLoads {
-    link: Arc<Link>,
+    connection: Arc<Connection>,
     keys: Keys,
     /// Guards the lease of each broker's report. Held only to add or take one.
     leases: Arc<Mutex<BTreeMap<BrokerId, i64>>>,
@@ -32,14 +33,14 @@ pub(crate) struct EtcdLoads {
 /// A part of a compressed report.
 #[derive(Debug, PartialEq, Eq)]
 struct Part<'a> {
-    number: u64,
+    report_id: u64,
     count: u32,
     bytes: &'a [u8],
 }
 
 impl Part<'_> {
-    fn write(&self) -> Vec<u8> {
-        let mut value = self.number.to_le_bytes().to_vec();
+    fn encode(&self) -> Vec<u8> {
+        let mut value = self.report_id.to_le_bytes().to_vec();
         value.extend(self.count.to_le_bytes());
         value.extend(self.bytes);
         value
@@ -47,11 +48,11 @@ impl Part<'_> {
 }
 
 impl<'a> Part<'a> {
-    fn read(value: &'a [u8]) -> Option<Self> {
-        let (number, rest) = value.split_first_chunk()?;
+    fn decode(value: &'a [u8]) -> Option<Self> {
+        let (report_id, rest) = value.split_first_chunk()?;
         let (count, bytes) = rest.split_first_chunk()?;
         Some(Self {
-            number: u64::from_le_bytes(*number),
+            report_id: u64::from_le_bytes(*report_id),
             count: u32::from_le_bytes(*count),
             bytes,
         })
@@ -63,11 +64,11 @@ impl<'a> Part<'a> {
 ///
 /// The profile follows the load as a second value, which release 0.1.0 neither writes nor reads.
 fn pack(report: &LoadReport) -> Option<Vec<u8>> {
-    let mut named = rmp_serde::to_vec_named(&report.load).ok()?;
+    let mut encoded = rmp_serde::to_vec_named(&report.load).ok()?;
     if report.profile != Profile::default() {
-        rmp_serde::encode::write_named(&mut named, &report.profile).ok()?;
+        rmp_serde::encode::write_named(&mut encoded, &report.profile).ok()?;
     }
-    Some(lz4_flex::compress_prepend_size(&named))
+    Some(lz4_flex::compress_prepend_size(&encoded))
 }
 
 /// The largest uncompressed report. A larger one is not valid.
@@ -78,8 +79,8 @@ fn unpack(packed: &[u8]) -> Option<LoadReport> {
     if u32::from_le_bytes(*size) > REPORT_BYTES_MAX {
         return None;
     }
-    let named = lz4_flex::decompress_size_prepended(packed).ok()?;
-    let mut rest = named.as_slice();
+    let encoded = lz4_flex::decompress_size_prepended(packed).ok()?;
+    let mut rest = encoded.as_slice();
     let load: BrokerLoad = rmp_serde::from_read(&mut rest).ok()?;
     let mut report = LoadReport::from(load);
     if !rest.is_empty() {
@@ -89,33 +90,42 @@ fn unpack(packed: &[u8]) -> Option<LoadReport> {
 }
 
 impl EtcdLoads {
-    pub(crate) fn new(link: Arc<Link>, keys: Keys) -> Self {
+    pub(crate) fn new(connection: Arc<Connection>, keys: Keys) -> Self {
         let leases = Arc::default();
-        Self { link, keys, leases }
+        Self {
+            connection,
+            keys,
+            leases,
+        }
     }
 }
 
-/// Assembles a report from the keys of a broker. None if it is the known one, or if the keys belong
-/// to two different ones.
+/// Assembles a report from the keys of a broker. Returns `None` if it is the known one, or if the
+/// keys belong to two different reports.
 fn assemble(parts: &[KeyValue], known: Option<&u64>) -> Option<(u64, LoadReport)> {
-    let parts = parts.iter().map(|kv| Part::read(kv.value()));
+    let parts = parts.iter().map(|kv| Part::decode(kv.value()));
     let parts: Vec<_> = parts.collect::<Option<_>>()?;
-    let number = parts.first()?.number;
-    let belongs = |part: &Part<'_>| part.number == number && part.count as usize == parts.len();
-    if known == Some(&number) || !parts.iter().all(belongs) {
+    let report_id = parts.first()?.report_id;
+    let is_same_report =
+        |part: &Part<'_>| part.report_id == report_id && part.count as usize == parts.len();
+    if known == Some(&report_id) || !parts.iter().all(is_same_report) {
         return None;
     }
     let packed: Vec<u8> = parts.iter().flat_map(|part| part.bytes).copied().collect();
-    Some((number, unpack(&packed)?))
+    Some((report_id, unpack(&packed)?))
 }
 
 impl Transport for EtcdLoads {
     fn send(&self, reports: BTreeMap<BrokerId, LoadReport>) -> Pending<()> {
-        let Self { link, keys, leases } = self.clone();
-        self.link.run(async move {
+        let Self {
+            connection,
+            keys,
+            leases,
+        } = self.clone();
+        self.connection.run(async move {
             for (broker, report) in reports {
                 let lease = leases.lock().remove(&broker);
-                if let Ok(lease) = write(&link, &keys, &broker, &report, lease).await {
+                if let Ok(lease) = write_report(&connection, &keys, &broker, &report, lease).await {
                     leases.lock().insert(broker, lease);
                 }
             }
@@ -123,15 +133,17 @@ impl Transport for EtcdLoads {
     }
 
     fn fetch(&self, known: &BTreeMap<BrokerId, u64>) -> Option<Vec<Fetched>> {
-        let (link, key) = (Arc::clone(&self.link), self.keys.at("load/"));
-        let found = self.link.run(async move {
-            let found = link.list(&key, &GetOptions::new().with_prefix()).await;
+        let (connection, key) = (Arc::clone(&self.connection), self.keys.key("load/"));
+        let found = self.connection.run(async move {
+            let found = connection
+                .list(&key, &GetOptions::new().with_prefix())
+                .await;
             found.map(|mut found| found.take_kvs())
         });
         let found = found.wait().ok()?.ok()?;
-        let owner = |kv: &KeyValue| self.keys.owner_of_load(kv.key());
-        let of_brokers = found.chunk_by(|a, b| owner(a) == owner(b));
-        let reports = of_brokers.filter_map(|parts| {
+        let owner = |kv: &KeyValue| self.keys.broker_of_load_key(kv.key());
+        let by_broker = found.chunk_by(|a, b| owner(a) == owner(b));
+        let reports = by_broker.filter_map(|parts| {
             let broker = owner(parts.first()?)?;
             let report = assemble(parts, known.get(&broker));
             Some((broker, report))
@@ -141,48 +153,50 @@ impl Transport for EtcdLoads {
 }
 
 /// Writes a report, and returns its lease.
-async fn write(
-    link: &Link,
+async fn write_report(
+    connection: &Connection,
     keys: &Keys,
     broker: &BrokerId,
     load: &LoadReport,
     lease: Option<i64>,
 ) -> Result<i64, Fault> {
     let packed = pack(load).ok_or(Fault::InvalidRequest)?;
-    let id = renew(link, lease).await?;
+    let id = renew_lease(connection, lease).await?;
     let parts: Vec<_> = packed.chunks(PART_BYTES_MAX).collect();
     let count = u32::try_from(parts.len()).map_err(|_| Fault::InvalidRequest)?;
-    let number = RandomState::new().hash_one(broker);
+    let report_id = RandomState::new().hash_one(broker);
     for (index, bytes) in parts.into_iter().enumerate() {
         let part = Part {
-            number,
+            report_id,
             count,
             bytes,
         };
         let options = PutOptions::new().with_lease(id);
-        let put = TxnOp::put(keys.load(broker, index), part.write(), Some(options));
-        link.txn(&Txn::new().and_then([put])).await?;
+        let put = TxnOp::put(keys.load(broker, index), part.encode(), Some(options));
+        connection.txn(&Txn::new().and_then([put])).await?;
     }
     // Removes the rest of an earlier, larger report.
     let rest = DeleteOptions::new().with_range(keys.load_end(broker));
     let rest = TxnOp::delete(keys.load(broker, count as usize), Some(rest));
-    link.txn(&Txn::new().and_then([rest])).await?;
+    connection.txn(&Txn::new().and_then([rest])).await?;
     Ok(id)
 }
 
 /// Renews the lease of the reports, or grants a new one.
-async fn renew(link: &Link, lease: Option<i64>) -> Result<i64, Fault> {
+async fn renew_lease(connection: &Connection, lease: Option<i64>) -> Result<i64, Fault> {
     if let Some(lease) = lease {
-        let renewed = link
-            .ask(|client| async move { client.lease_client().keep_alive(lease).await.map(drop) });
+        let renewed = connection.request(|client| async move {
+            client.lease_client().keep_alive(lease).await.map(drop)
+        });
         match renewed.await {
             Ok(()) => return Ok(lease),
             Err(Fault::NoLease) => {}
             Err(fault) => return Err(fault),
         }
     }
-    let ttl = whole(seconds(link.options().load_ttl));
-    let grant = link.ask(|client| async move { client.lease_client().grant(ttl, None).await });
+    let ttl = to_i64(ceil_seconds(connection.options().load_ttl));
+    let grant =
+        connection.request(|client| async move { client.lease_client().grant(ttl, None).await });
     Ok(grant.await?.id())
 }
 
@@ -194,16 +208,16 @@ mod tests {
 
     /// Release 0.1.0 writes and reads one value, the load.
     #[test]
-    fn brokers_with_and_without_profiles_read_each_other() {
+    fn reports_with_and_without_profiles_are_compatible() {
         let bundle: BundleId = "t/n/0x00000000_0xffffffff".parse().unwrap();
         let report = LoadReport::new()
             .label("zone", "a")
             .amounts("sessions", [(bundle, 7.0)]);
         let new = pack(&report).unwrap();
         assert_eq!(unpack(&new).as_ref(), Some(&report));
-        let named = lz4_flex::decompress_size_prepended(&new).unwrap();
+        let encoded = lz4_flex::decompress_size_prepended(&new).unwrap();
         assert_eq!(
-            rmp_serde::from_slice::<BrokerLoad>(&named).unwrap(),
+            rmp_serde::from_slice::<BrokerLoad>(&encoded).unwrap(),
             report.load
         );
         let old = lz4_flex::compress_prepend_size(&rmp_serde::to_vec_named(&report.load).unwrap());
@@ -211,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn ten_thousand_bundles_take_less_than_two_parts() {
+    fn report_of_ten_thousand_bundles_fits_two_parts() {
         let namespace = "persistent-tenant/orders-of-europe".parse().unwrap();
         let whole = BundleId::new(namespace, KeyRange::FULL);
         let cuts = Cuts::even(whole.range(), 10_000).unwrap();

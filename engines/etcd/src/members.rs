@@ -1,16 +1,16 @@
 //! Reads the keys about members.
 
+use crate::connection::Connection;
 use crate::fault::Fault;
 use crate::keys::{Keys, words};
-use crate::link::Link;
 use deedbook::ids::{BrokerId, Position, SessionToken};
 use deedbook::log::{Leader, MemberInfo, Members, SessionEnd};
 use etcd_client::{GetOptions, KeyValue, TxnOp, TxnOpResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The ends of sessions that are written down. Stored; keep stable.
-const ENDS: [(SessionEnd, &str); 2] = [
+/// The session ends that are recorded, with their stored words. Stored; keep stable.
+const SESSION_ENDS: [(SessionEnd, &str); 2] = [
     (SessionEnd::Expired, "expired"),
     (SessionEnd::Closed, "closed"),
 ];
@@ -40,27 +40,28 @@ pub(crate) struct MemberKeys {
 }
 
 impl MemberKeys {
-    pub(crate) async fn read(link: &Link, keys: &Keys) -> Result<Self, Fault> {
-        let all = |kind: &str| {
+    pub(crate) async fn read(connection: &Connection, keys: &Keys) -> Result<Self, Fault> {
+        let get_prefix = |kind: &str| {
             let options = GetOptions::new().with_prefix();
-            TxnOp::get(keys.at(kind), Some(options))
+            TxnOp::get(keys.key(kind), Some(options))
         };
-        let look = [
-            all("member/"),
-            all("alive/"),
-            all("draining/"),
-            all("ended/"),
-            TxnOp::get(keys.at("leader"), None),
-            TxnOp::get(keys.at("changed"), None),
+        let gets = [
+            get_prefix("member/"),
+            get_prefix("alive/"),
+            get_prefix("draining/"),
+            get_prefix("ended/"),
+            TxnOp::get(keys.key("leader"), None),
+            TxnOp::get(keys.key("changed"), None),
         ];
-        let answer = link.look(look).await?;
-        let mut responses = answer
-            .op_responses()
-            .into_iter()
-            .map(|response| match response {
-                TxnOpResponse::Get(mut found) => found.take_kvs(),
-                _ => Vec::new(),
-            });
+        let txn_response = connection.read_txn(gets).await?;
+        let mut responses =
+            txn_response
+                .op_responses()
+                .into_iter()
+                .map(|response| match response {
+                    TxnOpResponse::Get(mut found) => found.take_kvs(),
+                    _ => Vec::new(),
+                });
         let mut next = || responses.next().unwrap_or_default();
         let broker = |kind, kv: &KeyValue| keys.broker(kind, kv.key()).ok_or(Fault::Unreadable);
         let mut found = Self::default();
@@ -81,21 +82,25 @@ impl MemberKeys {
             found.draining.insert(broker("draining", &kv)?);
         }
         let ended = next();
-        let sessions = |word| ended.iter().filter_map(move |kv| session_with(kv, word));
+        let sessions = |word| {
+            ended
+                .iter()
+                .filter_map(move |kv| session_if_marked(kv, word))
+        };
         found.leased = sessions(LEASED).collect();
         let expired = sessions(REPLACED).filter(|session| !found.leased.contains(session));
         found.ended = expired
             .map(|session| (session, SessionEnd::Expired))
             .collect();
-        for (how, word) in ENDS {
+        for (session_end, word) in SESSION_ENDS {
             found
                 .ended
-                .extend(sessions(word).map(|session| (session, how)));
+                .extend(sessions(word).map(|session| (session, session_end)));
         }
         if let Some(kv) = next().first() {
             found.leader = Some(Leader {
                 epoch: keys.epoch(kv),
-                session: named_session(kv)?,
+                session: parse_session(kv)?,
             });
         }
         found.newest = next()
@@ -104,7 +109,7 @@ impl MemberKeys {
         Ok(found)
     }
 
-    /// The sessions whose lease has expired, and of which the log does not say so yet.
+    /// The sessions whose lease has expired, but whose end is not in the log yet.
     pub(crate) fn expired(&self) -> Vec<(&SessionToken, &BrokerId)> {
         let listed = self.listed.iter();
         listed
@@ -120,7 +125,7 @@ impl MemberKeys {
         let is_alive = |(session, _): &(SessionToken, BrokerId)| self.alive.contains_key(session);
         let listed = self.listed.into_iter().filter(is_alive);
         let sessions: BTreeMap<_, _> = listed.map(info).collect();
-        let is_running_out = self
+        let has_expiring_lease = self
             .leased
             .iter()
             .any(|session| !self.alive.contains_key(session));
@@ -128,24 +133,24 @@ impl MemberKeys {
             .with_rules(self.rules)
             .with_metadata(self.alive)
             .with_ends(self.ended)
-            .with_next_expiry(is_running_out.then_some(LEASE_POLL))
+            .with_next_expiry(has_expiring_lease.then_some(LEASE_POLL))
     }
 }
 
 /// The session in the key of the leader.
-pub(crate) fn named_session(kv: &KeyValue) -> Result<SessionToken, Fault> {
+pub(crate) fn parse_session(kv: &KeyValue) -> Result<SessionToken, Fault> {
     let words = words(kv).unwrap_or_default();
     let token = words.first().and_then(|word| word.parse().ok());
     token.map(SessionToken::new).ok_or(Fault::Unreadable)
 }
 
-/// The value that says how a session ended; none if that is not written down.
-pub(crate) fn write_end(session: SessionToken, how: SessionEnd) -> Option<String> {
-    let (_, word) = ENDS.iter().find(|(end, _)| *end == how)?;
+/// The value that records how a session ended; `None` if that kind of end is not recorded.
+pub(crate) fn encode_session_end(session: SessionToken, session_end: SessionEnd) -> Option<String> {
+    let (_, word) = SESSION_ENDS.iter().find(|(end, _)| *end == session_end)?;
     Some(format!("{session} {word}"))
 }
 
 /// The session in a value that has this word after it.
-fn session_with(kv: &KeyValue, word: &str) -> Option<SessionToken> {
-    (words(kv)?.get(1) == Some(&word)).then(|| named_session(kv).ok())?
+fn session_if_marked(kv: &KeyValue, word: &str) -> Option<SessionToken> {
+    (words(kv)?.get(1) == Some(&word)).then(|| parse_session(kv).ok())?
 }

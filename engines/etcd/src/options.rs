@@ -81,7 +81,7 @@ impl Options {
     /// value for all brokers of a cluster. Default: 10 seconds.
     #[must_use]
     pub fn session_ttl(mut self, ttl: Duration) -> Self {
-        self.session_ttl = Duration::from_secs(seconds(ttl.max(SESSION_TTL_MIN)));
+        self.session_ttl = Duration::from_secs(ceil_seconds(ttl.max(SESSION_TTL_MIN)));
         self
     }
 
@@ -170,7 +170,7 @@ impl Options {
 pub(crate) const SESSION_TTL_MIN: Duration = Duration::from_secs(2);
 
 /// Whole seconds, rounded up, as etcd counts leases.
-pub(crate) fn seconds(time: Duration) -> u64 {
+pub(crate) fn ceil_seconds(time: Duration) -> u64 {
     time.as_secs() + u64::from(time.subsec_nanos() > 0)
 }
 

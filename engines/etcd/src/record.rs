@@ -1,8 +1,8 @@
 //! Writes a record of the log exactly once, if its conditions hold.
 
+use crate::connection::Connection;
 use crate::fault::Fault;
 use crate::keys::Keys;
-use crate::link::Link;
 use deedbook::ids::Position;
 use deedbook::log::sealed::seal;
 use deedbook::log::{Member, Payload};
@@ -10,76 +10,86 @@ use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp, TxnOpResponse};
 
 /// The outcome of writing a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Written {
+pub(crate) enum WriteOutcome {
     /// It was written now.
-    Now(Position),
+    Created(Position),
     /// An earlier attempt had written it.
-    Before(Position),
+    AlreadyExists(Position),
     /// It is not in the log, because a condition does not hold.
     Refused,
 }
 
 /// The conditions for writing a record, and what to write with it.
 #[derive(Debug, Default)]
-pub(crate) struct Terms {
+pub(crate) struct TxnGuard {
     pub(crate) when: Vec<Compare>,
-    pub(crate) with: Vec<TxnOp>,
+    pub(crate) extra_ops: Vec<TxnOp>,
 }
 
 /// Writes a record under its key, in a single transaction. The transaction can be repeated: if the
 /// key exists, an earlier attempt has written it.
 pub(crate) async fn write(
-    link: &Link,
+    connection: &Connection,
     keys: &Keys,
     key: &str,
     value: Vec<u8>,
-    terms: Terms,
-) -> Result<Written, Fault> {
-    let mut when = terms.when;
+    txn_guard: TxnGuard,
+) -> Result<WriteOutcome, Fault> {
+    let mut when = txn_guard.when;
     when.push(Compare::create_revision(key, CompareOp::Equal, 0));
-    let mut then = terms.with;
-    then.push(TxnOp::put(key, value, None));
-    let look = TxnOp::get(key, Some(GetOptions::new().with_keys_only()));
-    let txn = Txn::new().when(when).and_then(then).or_else([look]);
-    let answer = match link.txn(&txn).await {
-        // etcd refused the transaction without looking at it, so the record may still exist.
-        Err(Fault::Full) => return find(link, keys, key).await?.ok_or(Fault::Full),
-        answer => answer?,
+    let mut ops = txn_guard.extra_ops;
+    ops.push(TxnOp::put(key, value, None));
+    let get = TxnOp::get(key, Some(GetOptions::new().with_keys_only()));
+    let txn = Txn::new().when(when).and_then(ops).or_else([get]);
+    let response = match connection.txn(&txn).await {
+        // etcd refused the transaction without evaluating it, so the record may still exist.
+        Err(Fault::Full) => return find(connection, keys, key).await?.ok_or(Fault::Full),
+        response => response?,
     };
-    if answer.succeeded() {
-        let header = answer.header().ok_or(Fault::Unreadable)?;
-        return Ok(Written::Now(keys.position(header.revision())));
+    if response.succeeded() {
+        let header = response.header().ok_or(Fault::Unreadable)?;
+        return Ok(WriteOutcome::Created(keys.position(header.revision())));
     }
-    let responses = answer.op_responses();
+    let responses = response.op_responses();
     let Some(TxnOpResponse::Get(found)) = responses.first() else {
         return Err(Fault::Unreadable);
     };
-    Ok(found.kvs().first().map_or(Written::Refused, |kv| {
-        Written::Before(keys.position(kv.create_revision()))
+    Ok(found.kvs().first().map_or(WriteOutcome::Refused, |kv| {
+        WriteOutcome::AlreadyExists(keys.position(kv.create_revision()))
     }))
 }
 
 /// Looks for a record that an earlier attempt has written.
-async fn find(link: &Link, keys: &Keys, key: &str) -> Result<Option<Written>, Fault> {
-    let found = link.get(key, &GetOptions::new().with_keys_only()).await?;
+async fn find(
+    connection: &Connection,
+    keys: &Keys,
+    key: &str,
+) -> Result<Option<WriteOutcome>, Fault> {
+    let found = connection
+        .get(key, &GetOptions::new().with_keys_only())
+        .await?;
     let found = found.kvs().first();
-    Ok(found.map(|kv| Written::Before(keys.position(kv.create_revision()))))
+    Ok(found.map(|kv| WriteOutcome::AlreadyExists(keys.position(kv.create_revision()))))
 }
 
-/// Writes a membership record. Also notes its position, so that the list of members can say how
-/// much of the log it includes.
+/// Writes a membership record. Also updates the key `changed`, so that a member list tells how much
+/// of the log it includes.
 pub(crate) async fn write_member(
-    link: &Link,
+    connection: &Connection,
     keys: &Keys,
     name: &str,
     member: Member,
-    mut terms: Terms,
+    mut txn_guard: TxnGuard,
 ) -> Result<Option<Position>, Fault> {
     let payload = Payload::Member(member);
     let value = seal(&payload).map_err(|_| Fault::InvalidRequest)?;
-    terms.with.push(TxnOp::put(keys.at("changed"), "", None));
-    match write(link, keys, &keys.log(name), value, terms).await? {
-        Written::Now(position) | Written::Before(position) => Ok(Some(position)),
-        Written::Refused => Ok(None),
+    txn_guard
+        .extra_ops
+        .push(TxnOp::put(keys.key("changed"), "", None));
+    match write(connection, keys, &keys.log(name), value, txn_guard).await? {
+        WriteOutcome::Created(position) | WriteOutcome::AlreadyExists(position) => {
+            Ok(Some(position))
+        }
+        WriteOutcome::Refused => Ok(None),
     }
 }

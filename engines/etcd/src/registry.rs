@@ -1,16 +1,16 @@
 //! The registry: sessions are leases, and a key names the leader.
 //!
-//! Each change is a transaction that also writes a record of the log. So all readers see members
-//! come and go at the same place between the same entries. An expired lease writes nothing: the
-//! next listing of the members notices it and writes that the session is over. A process that has
-//! a session watches for that moment.
+//! Each change is a transaction that also writes a record of the log. So all readers see membership
+//! changes at the same positions. An expired lease writes nothing: the next listing of the members
+//! detects it and records the end of the session. A process that has a session watches for
+//! expiries.
 
+use crate::connection::Connection;
 use crate::fault::Fault;
-use crate::keys::{Keys, whole};
-use crate::link::Link;
-use crate::members::{LEASED, MemberKeys, REPLACED, named_session, write_end};
-use crate::options::seconds;
-use crate::record::{Terms, write_member};
+use crate::keys::{Keys, to_i64};
+use crate::members::{LEASED, MemberKeys, REPLACED, encode_session_end, parse_session};
+use crate::options::ceil_seconds;
+use crate::record::{TxnGuard, write_member};
 use deedbook::ids::{BrokerId, Epoch, Position, SessionToken};
 use deedbook::log::{AppendError, AppendRefused, Member, Members, SessionEnd};
 use deedbook::registry::{Error, Registration, Registry};
@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 /// For how many session TTLs the cause of a session's end is kept.
-const ENDS_KEPT_TTLS: u32 = 6;
+const SESSION_END_TTLS: u32 = 6;
 
 /// After how many session TTLs the watch for expired leases is restarted: its server may have
 /// failed silently.
@@ -34,16 +34,17 @@ const WATCH_TTLS: u32 = 6;
 /// The registry of a cluster on etcd.
 #[derive(Clone, Debug)]
 pub(crate) struct EtcdRegistry {
-    link: Arc<Link>,
+    connection: Arc<Connection>,
     keys: Keys,
-    /// The task that watches for expired leases, from the first session on. It ends with this.
+    /// The task that watches for expired leases, started with the first session. Dropping the
+    /// registry aborts it.
     watcher: Arc<OnceLock<JoinSet<()>>>,
 }
 
 impl EtcdRegistry {
-    pub(crate) fn new(link: Arc<Link>, keys: Keys) -> Self {
+    pub(crate) fn new(connection: Arc<Connection>, keys: Keys) -> Self {
         Self {
-            link,
+            connection,
             keys,
             watcher: Arc::default(),
         }
@@ -53,13 +54,13 @@ impl EtcdRegistry {
     fn call<T, F>(&self, request: impl FnOnce(Self) -> F) -> Result<T, Error>
     where
         T: Clone + Send + 'static,
-        F: Future<Output = Result<T, Problem>> + Send + 'static,
+        F: Future<Output = Result<T, RegistryFault>> + Send + 'static,
     {
-        let answer = self.link.run(request(self.clone())).wait();
-        let answer = answer.unwrap_or(Err(Problem::Fault(Fault::NoAnswer)));
-        answer.map_err(|problem| match problem {
-            Problem::Fault(fault) => fault.registry(self.link.address()),
-            Problem::Lost(session) => Error::SessionLost { session },
+        let response = self.connection.run(request(self.clone())).wait();
+        let response = response.unwrap_or(Err(RegistryFault::Fault(Fault::NoAnswer)));
+        response.map_err(|registry_fault| match registry_fault {
+            RegistryFault::Fault(fault) => fault.into_registry_error(self.connection.address()),
+            RegistryFault::Lost(session) => Error::SessionLost { session },
         })
     }
 
@@ -75,12 +76,12 @@ impl EtcdRegistry {
             }
             Member::Draining { session } => {
                 let session = *session;
-                self.call(|registry| registry.begin_to_drain(session))
+                self.call(|registry| registry.mark_draining(session))
                     .map(Some)
             }
             Member::Left { session } => {
                 let session = *session;
-                self.call(|registry| registry.go(session, SessionEnd::Unknown))
+                self.call(|registry| registry.end_session(session, SessionEnd::Unknown))
             }
             Member::Elected { session } => {
                 let elected = self.campaign(*session);
@@ -88,7 +89,7 @@ impl EtcdRegistry {
             }
             Member::Resigned { epoch } => {
                 let epoch = *epoch;
-                self.call(|registry| registry.give_up(epoch))
+                self.call(|registry| registry.resign_epoch(epoch))
             }
         };
         match written {
@@ -99,12 +100,18 @@ impl EtcdRegistry {
     }
 
     /// The session, if it is alive.
-    async fn find(&self, session: SessionToken) -> Result<(BrokerId, KeyValue), Problem> {
+    async fn find_session(
+        &self,
+        session: SessionToken,
+    ) -> Result<(BrokerId, KeyValue), RegistryFault> {
         let token = self.keys.revision(session.get());
-        let only = GetOptions::new().with_prefix().with_min_mod_revision(token);
-        let only = only.with_max_mod_revision(token);
-        let mut found = self.link.get(&self.keys.at("alive/"), &only).await?;
-        let found = found.take_kvs().pop().ok_or(Problem::Lost(session))?;
+        let filter = GetOptions::new().with_prefix().with_min_mod_revision(token);
+        let filter = filter.with_max_mod_revision(token);
+        let mut found = self
+            .connection
+            .get(&self.keys.key("alive/"), &filter)
+            .await?;
+        let found = found.take_kvs().pop().ok_or(RegistryFault::Lost(session))?;
         let broker = self
             .keys
             .broker("alive", found.key())
@@ -112,22 +119,22 @@ impl EtcdRegistry {
         Ok((broker, found))
     }
 
-    fn is(&self, kind: &str, broker: &BrokerId, session: SessionToken) -> Compare {
+    fn session_guard(&self, kind: &str, broker: &BrokerId, session: SessionToken) -> Compare {
         let token = self.keys.revision(session.get());
-        Compare::mod_revision(self.keys.of(kind, broker), CompareOp::Equal, token)
+        Compare::mod_revision(self.keys.broker_key(kind, broker), CompareOp::Equal, token)
     }
 
     /// Grants a lease that lasts this many session TTLs.
-    async fn lease(&self, ttls: u32) -> Result<i64, Fault> {
-        let ttl = whole(seconds(self.link.options().session_ttl * ttls));
+    async fn grant_lease(&self, ttls: u32) -> Result<i64, Fault> {
+        let ttl = to_i64(ceil_seconds(self.connection.options().session_ttl * ttls));
         let grant = |client: Client| async move { client.lease_client().grant(ttl, None).await };
-        Ok(self.link.ask(grant).await?.id())
+        Ok(self.connection.request(grant).await?.id())
     }
 
-    /// Lists the members as soon as a lease expires, so that the log tells all brokers. Without
-    /// this they learn it from their next list in turn.
+    /// Lists the members as soon as a lease expires, so that all brokers learn of it from the log.
+    /// Otherwise they would learn of it at their next periodic listing.
     async fn watch_leases(self) {
-        let options = self.link.options();
+        let options = self.connection.options();
         loop {
             let watch = timeout(options.session_ttl * WATCH_TTLS, self.watch_once());
             if watch.await.is_ok() {
@@ -136,67 +143,71 @@ impl EtcdRegistry {
         }
     }
 
-    /// Ends with the watch.
+    /// Runs until the watch ends.
     async fn watch_once(&self) -> Option<()> {
-        let (_, login) = self.link.login(self.link.options().timeout).await.ok()?;
+        let (_, login) = self
+            .connection
+            .login(self.connection.options().timeout)
+            .await
+            .ok()?;
         let deletions = WatchOptions::new()
             .with_prefix()
             .with_filters([WatchFilterType::NoPut]);
         let mut watcher = login.client.watch_client();
-        let watching = watcher.watch(self.keys.at("alive/"), Some(deletions));
+        let watching = watcher.watch(self.keys.key("alive/"), Some(deletions));
         let mut stream = watching.await.ok()?;
         while !stream.message().await.ok()??.canceled() {
-            self.clone().list().await.ok()?;
+            self.clone().list_members().await.ok()?;
         }
         None
     }
 
-    /// Leaves a key on the lease of the session that is about to be replaced. When it disappears,
+    /// Attaches a key to the lease of the session that is about to be replaced. When it disappears,
     /// all brokers know that the old process has stopped serving, as if it had not been replaced.
     async fn watch_replaced_lease(&self, broker: &BrokerId) -> Result<(), Fault> {
         let found = self
-            .link
-            .get(&self.keys.of("alive", broker), &GetOptions::new())
+            .connection
+            .get(&self.keys.broker_key("alive", broker), &GetOptions::new())
             .await?;
         let Some(alive) = found.kvs().first() else {
             return Ok(());
         };
         let session = self.keys.session(alive);
         let put = |name: &str, word: &str, lease| {
-            let key = self.keys.at(&format!("ended/{session}/{name}"));
+            let key = self.keys.key(&format!("ended/{session}/{name}"));
             TxnOp::put(
                 key,
                 format!("{session} {word}"),
                 Some(PutOptions::new().with_lease(lease)),
             )
         };
-        let kept = self.lease(ENDS_KEPT_TTLS).await?;
-        let both = Txn::new().and_then([
-            put("replaced", REPLACED, kept),
+        let record_lease = self.grant_lease(SESSION_END_TTLS).await?;
+        let txn = Txn::new().and_then([
+            put("replaced", REPLACED, record_lease),
             put("lease", LEASED, alive.lease()),
         ]);
         let write = |client: Client| {
-            let both = both.clone();
-            async move { client.kv_client().txn(both).await }
+            let txn = txn.clone();
+            async move { client.kv_client().txn(txn).await }
         };
-        match self.link.ask(write).await {
-            // It has expired meanwhile, which the next list records.
+        match self.connection.request(write).await {
+            // It has expired meanwhile, which the next listing records.
             Ok(_) | Err(Fault::NoLease) => Ok(()),
             Err(fault) => Err(fault),
         }
     }
 
-    async fn begin(
+    async fn create_session(
         self,
         broker: BrokerId,
         registration: Registration,
         metadata: String,
-    ) -> Result<SessionToken, Problem> {
+    ) -> Result<SessionToken, RegistryFault> {
         self.watch_replaced_lease(&broker).await?;
         // If the broker's last session has expired, that is written before its keys are replaced.
-        self.clone().list().await?;
-        let lease = self.lease(1).await?;
-        let mark = self.keys.of("draining", &broker);
+        self.clone().list_members().await?;
+        let lease = self.grant_lease(1).await?;
+        let mark = self.keys.broker_key("draining", &broker);
         let mark = if registration.is_guest {
             TxnOp::put(mark, "", None)
         } else {
@@ -205,62 +216,80 @@ impl EtcdRegistry {
         let rules = registration.rules.to_string();
         // Writing the keys again removes them from the lease of an earlier session.
         let alive = PutOptions::new().with_lease(lease);
-        let terms = Terms {
+        let txn_guard = TxnGuard {
             when: Vec::new(),
-            with: vec![
-                TxnOp::put(self.keys.of("member", &broker), rules, None),
-                TxnOp::put(self.keys.of("alive", &broker), metadata, Some(alive)),
+            extra_ops: vec![
+                TxnOp::put(self.keys.broker_key("member", &broker), rules, None),
+                TxnOp::put(
+                    self.keys.broker_key("alive", &broker),
+                    metadata,
+                    Some(alive),
+                ),
                 mark,
             ],
         };
         let name = format!("joined-{lease:016x}");
         let joined = write_member(
-            &self.link,
+            &self.connection,
             &self.keys,
             &name,
             Member::Joined { broker },
-            terms,
+            txn_guard,
         );
         let position = joined.await?.ok_or(Fault::Unreadable)?;
         Ok(SessionToken::at(position))
     }
 
-    /// Writes that a session is over, if it is still the last one of its broker.
-    async fn end(
+    /// Records the end of a session, if it is still the last one of its broker.
+    async fn record_session_end(
         &self,
         broker: &BrokerId,
         session: SessionToken,
-        how: SessionEnd,
+        session_end: SessionEnd,
     ) -> Result<Option<Position>, Fault> {
-        let mut when = vec![self.is("member", broker, session)];
-        if how == SessionEnd::Expired {
+        let mut when = vec![self.session_guard("member", broker, session)];
+        if session_end == SessionEnd::Expired {
             let token = self.keys.revision(session.get());
-            let alive = self.keys.of("alive", broker);
+            let alive = self.keys.broker_key("alive", broker);
             when.push(Compare::mod_revision(alive, CompareOp::NotEqual, token));
         }
-        let mut with = ["member", "alive", "draining"]
-            .map(|kind| TxnOp::delete(self.keys.of(kind, broker), None))
+        let mut extra_ops = ["member", "alive", "draining"]
+            .map(|kind| TxnOp::delete(self.keys.broker_key(kind, broker), None))
             .to_vec();
-        if let Some(value) = write_end(session, how) {
-            let kept = PutOptions::new().with_lease(self.lease(ENDS_KEPT_TTLS).await?);
-            with.push(TxnOp::put(self.keys.of("ended", broker), value, Some(kept)));
+        if let Some(value) = encode_session_end(session, session_end) {
+            let record_lease =
+                PutOptions::new().with_lease(self.grant_lease(SESSION_END_TTLS).await?);
+            extra_ops.push(TxnOp::put(
+                self.keys.broker_key("ended", broker),
+                value,
+                Some(record_lease),
+            ));
         }
         let name = format!("left-{session}");
         let member = Member::Left { session };
-        let left = write_member(&self.link, &self.keys, &name, member, Terms { when, with });
+        let left = write_member(
+            &self.connection,
+            &self.keys,
+            &name,
+            member,
+            TxnGuard { when, extra_ops },
+        );
         left.await
     }
 
-    async fn list(self) -> Result<Members, Problem> {
+    async fn list_members(self) -> Result<Members, RegistryFault> {
         loop {
-            let found = MemberKeys::read(&self.link, &self.keys).await?;
-            let lost = found.expired();
-            if lost.is_empty() {
+            let found = MemberKeys::read(&self.connection, &self.keys).await?;
+            let expired = found.expired();
+            if expired.is_empty() {
                 return Ok(found.members());
             }
-            for (session, broker) in lost {
-                match self.end(broker, *session, SessionEnd::Expired).await {
-                    // The next broker that can write notes it in the log.
+            for (session, broker) in expired {
+                match self
+                    .record_session_end(broker, *session, SessionEnd::Expired)
+                    .await
+                {
+                    // The next broker that can write records it in the log.
                     Err(Fault::Denied | Fault::Full) => return Ok(found.members()),
                     ended => ended?,
                 };
@@ -268,108 +297,118 @@ impl EtcdRegistry {
         }
     }
 
-    async fn keep(self, session: SessionToken) -> Result<(), Problem> {
-        let (_, alive) = self.find(session).await?;
+    async fn keep_alive_once(self, session: SessionToken) -> Result<(), RegistryFault> {
+        let (_, alive) = self.find_session(session).await?;
         let lease = alive.lease();
         let renew = |client: Client| async move {
             // Opening the stream renews the lease once, and no more is needed.
             client.lease_client().keep_alive(lease).await.map(drop)
         };
-        match self.link.ask(renew).await {
-            Err(Fault::NoLease) => Err(Problem::Lost(session)),
+        match self.connection.request(renew).await {
+            Err(Fault::NoLease) => Err(RegistryFault::Lost(session)),
             renewed => Ok(renewed?),
         }
     }
 
-    async fn elect(self, candidate: SessionToken) -> Result<Option<Epoch>, Problem> {
-        let (broker, _) = self.find(candidate).await?;
-        let key = self.keys.at("leader");
-        let found = self.link.get(&key, &GetOptions::new()).await?;
-        let seen = found
+    async fn run_election(self, candidate: SessionToken) -> Result<Option<Epoch>, RegistryFault> {
+        let (broker, _) = self.find_session(candidate).await?;
+        let key = self.keys.key("leader");
+        let found = self.connection.get(&key, &GetOptions::new()).await?;
+        let read_revision = found
             .header()
             .map_or(0, etcd_client::ResponseHeader::revision);
         let leader = found.kvs().first();
         if let Some(leader) = leader {
-            match self.find(named_session(leader)?).await {
+            match self.find_session(parse_session(leader)?).await {
                 Ok(_) => return Ok(None),
-                Err(Problem::Lost(_)) => {}
-                Err(problem) => return Err(problem),
+                Err(RegistryFault::Lost(_)) => {}
+                Err(registry_fault) => return Err(registry_fault),
             }
         }
         let replaced = leader.map_or(0, KeyValue::mod_revision);
-        let terms = Terms {
+        let txn_guard = TxnGuard {
             when: vec![
                 Compare::mod_revision(key.clone(), CompareOp::Equal, replaced),
-                self.is("alive", &broker, candidate),
+                self.session_guard("alive", &broker, candidate),
             ],
-            with: vec![TxnOp::put(key, format!("{candidate} {broker}"), None)],
+            extra_ops: vec![TxnOp::put(key, format!("{candidate} {broker}"), None)],
         };
         // A session may be elected several times, but only once after this read.
-        let name = format!("elected-{candidate}-{seen}");
+        let name = format!("elected-{candidate}-{read_revision}");
         let member = Member::Elected { session: candidate };
-        let elected = write_member(&self.link, &self.keys, &name, member, terms).await?;
+        let elected = write_member(&self.connection, &self.keys, &name, member, txn_guard).await?;
         if elected.is_none() {
             // Another session was faster, or this one is over.
-            self.find(candidate).await?;
+            self.find_session(candidate).await?;
         }
         Ok(elected.map(Epoch::at))
     }
 
-    async fn begin_to_drain(self, session: SessionToken) -> Result<Position, Problem> {
-        let (broker, _) = self.find(session).await?;
-        let terms = Terms {
-            when: vec![self.is("alive", &broker, session)],
-            with: vec![TxnOp::put(self.keys.of("draining", &broker), "", None)],
+    async fn mark_draining(self, session: SessionToken) -> Result<Position, RegistryFault> {
+        let (broker, _) = self.find_session(session).await?;
+        let txn_guard = TxnGuard {
+            when: vec![self.session_guard("alive", &broker, session)],
+            extra_ops: vec![TxnOp::put(
+                self.keys.broker_key("draining", &broker),
+                "",
+                None,
+            )],
         };
         let name = format!("draining-{session}");
         let member = Member::Draining { session };
-        let drains = write_member(&self.link, &self.keys, &name, member, terms).await?;
-        drains.ok_or(Problem::Lost(session))
+        let position = write_member(&self.connection, &self.keys, &name, member, txn_guard).await?;
+        position.ok_or(RegistryFault::Lost(session))
     }
 
-    async fn give_up(self, epoch: Epoch) -> Result<Option<Position>, Problem> {
-        let key = self.keys.at("leader");
-        let terms = Terms {
+    async fn resign_epoch(self, epoch: Epoch) -> Result<Option<Position>, RegistryFault> {
+        let key = self.keys.key("leader");
+        let txn_guard = TxnGuard {
             when: vec![Compare::mod_revision(
                 key.clone(),
                 CompareOp::Equal,
                 self.keys.revision(epoch.get()),
             )],
-            with: vec![TxnOp::delete(key, None)],
+            extra_ops: vec![TxnOp::delete(key, None)],
         };
         let name = format!("resigned-{epoch}");
         let member = Member::Resigned { epoch };
-        Ok(write_member(&self.link, &self.keys, &name, member, terms).await?)
+        Ok(write_member(&self.connection, &self.keys, &name, member, txn_guard).await?)
     }
 
-    async fn go(self, session: SessionToken, how: SessionEnd) -> Result<Option<Position>, Problem> {
-        match self.find(session).await {
+    async fn end_session(
+        self,
+        session: SessionToken,
+        session_end: SessionEnd,
+    ) -> Result<Option<Position>, RegistryFault> {
+        match self.find_session(session).await {
             Ok((broker, alive)) => {
-                let left = self.end(&broker, session, how).await?;
+                let left = self
+                    .record_session_end(&broker, session, session_end)
+                    .await?;
                 let lease = alive.lease();
                 let revoke =
                     |client: Client| async move { client.lease_client().revoke(lease).await };
                 // A successor may have put a key on the lease, whose end tells all brokers that
                 // the process has stopped serving. A lease that is not revoked expires by itself.
-                if how.proves_silence() {
-                    let _ = self.link.ask(revoke).await;
+                if session_end.proves_silence() {
+                    let _ = self.connection.request(revoke).await;
                 }
                 Ok(left)
             }
-            Err(Problem::Lost(_)) => Ok(None),
-            Err(problem) => Err(problem),
+            Err(RegistryFault::Lost(_)) => Ok(None),
+            Err(registry_fault) => Err(registry_fault),
         }
     }
 }
 
 /// Why a request to the registry failed.
 #[derive(Clone, Copy, Debug)]
-enum Problem {
+enum RegistryFault {
     Fault(Fault),
     Lost(SessionToken),
 }
 
-impl From<Fault> for Problem {
+impl From<Fault> for RegistryFault {
     fn from(fault: Fault) -> Self {
         Self::Fault(fault)
     }
@@ -377,7 +416,7 @@ impl From<Fault> for Problem {
 
 impl Registry for EtcdRegistry {
     fn ttl(&self) -> Duration {
-        self.link.options().session_ttl
+        self.connection.options().session_ttl
     }
 
     fn register(&self, broker: &BrokerId) -> Result<SessionToken, Error> {
@@ -399,48 +438,49 @@ impl Registry for EtcdRegistry {
         metadata: &str,
     ) -> Result<SessionToken, Error> {
         let (broker, metadata) = (broker.clone(), metadata.to_owned());
-        let session = self.call(|registry| registry.begin(broker, registration, metadata))?;
+        let session =
+            self.call(|registry| registry.create_session(broker, registration, metadata))?;
         self.watcher.get_or_init(|| {
             let (mut task, keys) = (JoinSet::new(), self.keys.clone());
-            let watch = Self::new(Arc::clone(&self.link), keys).watch_leases();
-            task.spawn_on(watch, self.link.handle());
+            let watch = Self::new(Arc::clone(&self.connection), keys).watch_leases();
+            task.spawn_on(watch, self.connection.handle());
             task
         });
         if registration.is_guest {
-            // The mark is there already; this writes the record about it.
+            // The key is already set; this writes the log record.
             self.drain(session)?;
         }
         Ok(session)
     }
 
     fn renew(&self, session: SessionToken) -> Result<(), Error> {
-        self.call(|registry| registry.keep(session))
+        self.call(|registry| registry.keep_alive_once(session))
     }
 
     fn members(&self) -> Result<Members, Error> {
-        self.call(Self::list)
+        self.call(Self::list_members)
     }
 
     fn campaign(&self, session: SessionToken) -> Result<Option<Epoch>, Error> {
-        self.call(|registry| registry.elect(session))
+        self.call(|registry| registry.run_election(session))
     }
 
     fn drain(&self, session: SessionToken) -> Result<(), Error> {
-        let drains = self.call(|registry| registry.begin_to_drain(session));
-        drains.map(drop)
+        let position = self.call(|registry| registry.mark_draining(session));
+        position.map(drop)
     }
 
     fn resign(&self, epoch: Epoch) -> Result<(), Error> {
-        self.call(|registry| registry.give_up(epoch)).map(drop)
+        self.call(|registry| registry.resign_epoch(epoch)).map(drop)
     }
 
     fn leave(&self, session: SessionToken) -> Result<(), Error> {
-        self.call(|registry| registry.go(session, SessionEnd::Unknown))
+        self.call(|registry| registry.end_session(session, SessionEnd::Unknown))
             .map(drop)
     }
 
     fn close_session(&self, session: SessionToken) -> Result<(), Error> {
-        self.call(|registry| registry.go(session, SessionEnd::Closed))
+        self.call(|registry| registry.end_session(session, SessionEnd::Closed))
             .map(drop)
     }
 }

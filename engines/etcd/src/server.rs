@@ -11,14 +11,14 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// How long to wait for an answer from a port before assuming that a server listens there.
+/// How long to wait for a port to refuse a connection before assuming that a server listens there.
 const PORT_CHECK_MAX: Duration = Duration::from_millis(250);
 
 pub(crate) struct Server {
     endpoint: String,
     /// Created when it is first needed, because that may take a request. Held while logging in.
     login: Mutex<Option<Login>>,
-    /// How many connections were given up.
+    /// How many connections were abandoned.
     abandoned: AtomicU64,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Login {
     pub(crate) client: Client,
     /// How often it has logged in again.
     renewals: u64,
-    /// How many connections were given up before this one.
+    /// How many connections were abandoned before this one.
     generation: u64,
 }
 
@@ -49,25 +49,28 @@ impl Server {
         host.map_or(&self.endpoint, |(_, host)| host)
     }
 
-    /// Whether the machine says that no program listens at the port.
-    pub(crate) async fn is_closed(&self) -> bool {
+    /// Whether connections to the port are refused.
+    pub(crate) async fn is_port_closed(&self) -> bool {
         let connecting = timeout(PORT_CHECK_MAX, TcpStream::connect(self.host())).await;
         matches!(connecting, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
     }
 
     /// Logs in, unless that was done before.
     pub(crate) async fn login(&self, options: &Options) -> Result<Login, Fault> {
-        let mut known = self.login.lock().await;
+        let mut cached = self.login.lock().await;
         let generation = self.abandoned.load(Ordering::Relaxed);
-        if let Some(login) = known.as_ref().filter(|of| of.generation == generation) {
+        if let Some(login) = cached
+            .as_ref()
+            .filter(|login| login.generation == generation)
+        {
             return Ok(login.clone());
         }
         let connecting = options.connect_options(&self.endpoint)?;
         let connecting = Client::connect([&self.endpoint], Some(connecting)).await;
         let mut client = connecting.map_err(|error| match error {
-            // Nothing was sent yet: the client does not take the certificates.
-            Error::TransportError(_) => Fault::Tls(refused(options)),
-            error => Fault::of(&error),
+            // Nothing was sent yet, so the client has rejected the certificates.
+            Error::TransportError(_) => Fault::Tls(certificate_fault(options)),
+            error => Fault::from_client_error(&error),
         })?;
         self.log_in(&mut client, options).await?;
         let renewals = 0;
@@ -76,30 +79,34 @@ impl Server {
             renewals,
             generation,
         };
-        *known = Some(login.clone());
+        *cached = Some(login.clone());
         Ok(login)
     }
 
-    /// Gives up a connection that does not answer, so that the next request opens a new one.
+    /// Abandons a connection that does not respond, so that the next request opens a new one.
     ///
     /// The address may be a load balancer's. It sends new connections to a healthy server, but
-    /// leaves this one with a server that may be partitioned for good.
+    /// leaves this one with a server that may be partitioned permanently.
     pub(crate) fn abandon(&self, login: &Login) {
         self.abandoned
             .fetch_max(login.generation + 1, Ordering::Relaxed);
     }
 
     /// Gets a new token, unless another request has done so since `login`.
-    pub(crate) async fn log_in_again(&self, login: &Login, options: &Options) -> Result<(), Fault> {
+    pub(crate) async fn refresh_token(
+        &self,
+        login: &Login,
+        options: &Options,
+    ) -> Result<(), Fault> {
         if options.user.is_none() {
             return Err(Fault::Denied);
         }
-        let mut known = self.login.lock().await;
-        if let Some(known) = known.as_mut()
-            && (known.generation, known.renewals) == (login.generation, login.renewals)
+        let mut cached = self.login.lock().await;
+        if let Some(cached) = cached.as_mut()
+            && (cached.generation, cached.renewals) == (login.generation, login.renewals)
         {
-            self.log_in(&mut known.client, options).await?;
-            known.renewals += 1;
+            self.log_in(&mut cached.client, options).await?;
+            cached.renewals += 1;
         }
         Ok(())
     }
@@ -111,22 +118,22 @@ impl Server {
         };
         match client.update_user(Some(user.clone())).await {
             // An earlier token would be refused.
-            Err(error) if Fault::is_without_users(&error) => client.update_user(None).await,
+            Err(error) if Fault::is_auth_disabled(&error) => client.update_user(None).await,
             logged_in => logged_in,
         }
-        .map_err(|error| self.fault(&error, options))
+        .map_err(|error| self.classify_error(&error, options))
     }
 
     /// Why a request to this server failed.
-    pub(crate) fn fault(&self, error: &Error, options: &Options) -> Fault {
+    pub(crate) fn classify_error(&self, error: &Error, options: &Options) -> Fault {
         let is_encrypted = self.endpoint.starts_with("https://") || options.tls.is_some();
-        Fault::on(error, is_encrypted)
+        Fault::classify(error, is_encrypted)
     }
 }
 
-fn refused(options: &Options) -> TlsFault {
+fn certificate_fault(options: &Options) -> TlsFault {
     options
         .tls
         .as_ref()
-        .map_or(TlsFault::NoAuthority, Tls::refused)
+        .map_or(TlsFault::NoAuthority, Tls::likely_fault)
 }

@@ -3,10 +3,10 @@
 //! Blocks are invisible until that key names them. The transaction that changes it succeeds only
 //! while the leader's epoch is valid and the key has not changed. So the horizon never moves back.
 
+use crate::connection::Connection;
 use crate::fault::Fault;
 use crate::keys::{Keys, words};
-use crate::link::Link;
-use crate::members::named_session;
+use crate::members::parse_session;
 use deedbook::ids::{BrokerId, Epoch, Position, SessionToken};
 use deedbook::log::{SnapshotError, SnapshotSink, SnapshotSource};
 use deedbook::pending::Pending;
@@ -18,30 +18,32 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 /// How many blocks to read or write at once.
-const BLOCKS_AT_ONCE: usize = 8;
+const BLOCKS_IN_FLIGHT_MAX: usize = 8;
 
 /// The value of the key `snapshot`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Pointer {
+pub(crate) struct SnapshotPointer {
     pub(crate) horizon: Position,
     attempt: u64,
     blocks: u64,
     /// The revision at which it was read.
-    found_at: i64,
-    changed_at: i64,
+    read_revision: i64,
+    mod_revision: i64,
 }
 
-impl Pointer {
-    pub(crate) async fn find(link: &Link, keys: &Keys) -> Result<Option<Self>, Fault> {
-        let found = link.get(&keys.at("snapshot"), &GetOptions::new()).await?;
-        let found_at = found
+impl SnapshotPointer {
+    pub(crate) async fn find(connection: &Connection, keys: &Keys) -> Result<Option<Self>, Fault> {
+        let found = connection
+            .get(&keys.key("snapshot"), &GetOptions::new())
+            .await?;
+        let read_revision = found
             .header()
             .map_or(0, etcd_client::ResponseHeader::revision);
-        let pointer = found.kvs().first().map(|kv| Self::read(kv, found_at));
+        let pointer = found.kvs().first().map(|kv| Self::read(kv, read_revision));
         pointer.transpose()
     }
 
-    fn read(kv: &KeyValue, found_at: i64) -> Result<Self, Fault> {
+    fn read(kv: &KeyValue, read_revision: i64) -> Result<Self, Fault> {
         let words = words(kv).unwrap_or_default();
         let mut numbers = words.iter().map(|word| word.parse().ok());
         let mut next = || numbers.next().flatten().ok_or(Fault::Unreadable);
@@ -49,16 +51,16 @@ impl Pointer {
             horizon: Position::new(next()?),
             attempt: next()?,
             blocks: next()?,
-            found_at,
-            changed_at: kv.mod_revision(),
+            read_revision,
+            mod_revision: kv.mod_revision(),
         })
     }
 }
 
 /// A snapshot that is being read.
 #[derive(Debug)]
-pub(crate) struct Source {
-    link: Arc<Link>,
+pub(crate) struct EtcdSnapshotSource {
+    connection: Arc<Connection>,
     horizon: Position,
     /// The prefix of its block keys.
     name: String,
@@ -66,33 +68,33 @@ pub(crate) struct Source {
     revision: i64,
     next: u64,
     count: u64,
-    read: VecDeque<Vec<u8>>,
+    buffered: VecDeque<Vec<u8>>,
 }
 
-impl Source {
-    pub(crate) fn new(link: Arc<Link>, keys: &Keys, pointer: &Pointer) -> Self {
+impl EtcdSnapshotSource {
+    pub(crate) fn new(connection: Arc<Connection>, keys: &Keys, pointer: &SnapshotPointer) -> Self {
         Self {
-            link,
+            connection,
             horizon: pointer.horizon,
             name: keys.blocks(pointer.horizon, pointer.attempt),
-            revision: pointer.found_at,
+            revision: pointer.read_revision,
             next: 0,
             count: pointer.blocks,
-            read: VecDeque::new(),
+            buffered: VecDeque::new(),
         }
     }
 
     /// Reads some more blocks.
     fn fetch(&mut self) -> Result<(), Fault> {
-        let link = Arc::clone(&self.link);
-        let from = block(&self.name, self.next);
-        let options = GetOptions::new().with_range(block(&self.name, self.count));
-        let options = options.with_limit(BLOCKS_AT_ONCE as i64);
+        let connection = Arc::clone(&self.connection);
+        let from = block_key(&self.name, self.next);
+        let options = GetOptions::new().with_range(block_key(&self.name, self.count));
+        let options = options.with_limit(BLOCKS_IN_FLIGHT_MAX as i64);
         let at = options.clone().with_revision(self.revision);
-        let found = self.link.run(async move {
-            match link.list(&from, &at).await {
+        let found = self.connection.run(async move {
+            match connection.list(&from, &at).await {
                 // Blocks are never rewritten. If they still exist, they are the same.
-                Err(Fault::Compacted) => link.list(&from, &options).await,
+                Err(Fault::Compacted) => connection.list(&from, &options).await,
                 found => found,
             }
             .map(|mut found| {
@@ -102,14 +104,14 @@ impl Source {
         });
         let found = found.wait().unwrap_or(Err(Fault::NoAnswer))?;
         for (key, value) in found {
-            if key != block(&self.name, self.next).into_bytes() {
+            if key != block_key(&self.name, self.next).into_bytes() {
                 return Err(Fault::Compacted);
             }
             self.next += 1;
-            self.read.push_back(value);
+            self.buffered.push_back(value);
         }
         // A newer snapshot has replaced this one, and etcd has compacted it.
-        if self.read.is_empty() {
+        if self.buffered.is_empty() {
             Err(Fault::Compacted)
         } else {
             Ok(())
@@ -117,28 +119,28 @@ impl Source {
     }
 }
 
-fn block(name: &str, index: u64) -> String {
+fn block_key(name: &str, index: u64) -> String {
     format!("{name}{index:08}")
 }
 
-impl SnapshotSource for Source {
+impl SnapshotSource for EtcdSnapshotSource {
     fn horizon(&self) -> Position {
         self.horizon
     }
 
     fn next_block(&mut self) -> Result<Option<Vec<u8>>, SnapshotError> {
-        if self.read.is_empty() && self.next < self.count {
+        if self.buffered.is_empty() && self.next < self.count {
             let fetched = self.fetch();
-            fetched.map_err(|fault| fault.snapshot(self.link.address()))?;
+            fetched.map_err(|fault| fault.into_snapshot_error(self.connection.address()))?;
         }
-        Ok(self.read.pop_front())
+        Ok(self.buffered.pop_front())
     }
 }
 
 /// A leader's request to publish a snapshot with this horizon.
 #[derive(Clone, Debug)]
 pub(crate) struct Publication {
-    link: Arc<Link>,
+    connection: Arc<Connection>,
     keys: Keys,
     horizon: Position,
     epoch: Epoch,
@@ -146,7 +148,7 @@ pub(crate) struct Publication {
 
 /// Whether a snapshot may be published.
 #[derive(Debug)]
-enum Check {
+enum PublishCheck {
     /// It may, if these conditions still hold.
     Allowed(Vec<Compare>),
     /// It is published already.
@@ -154,49 +156,60 @@ enum Check {
 }
 
 impl Publication {
-    pub(crate) fn new(link: Arc<Link>, keys: Keys, horizon: Position, epoch: Epoch) -> Self {
+    pub(crate) fn new(
+        connection: Arc<Connection>,
+        keys: Keys,
+        horizon: Position,
+        epoch: Epoch,
+    ) -> Self {
         Self {
-            link,
+            connection,
             keys,
             horizon,
             epoch,
         }
     }
 
-    fn fail(&self) -> impl Fn(Fault) -> SnapshotError + use<> {
-        let link = Arc::clone(&self.link);
-        move |fault| fault.snapshot(link.address())
+    fn error_mapper(&self) -> impl Fn(Fault) -> SnapshotError + use<> {
+        let connection = Arc::clone(&self.connection);
+        move |fault| fault.into_snapshot_error(connection.address())
     }
 
-    async fn look(&self, attempt: u64) -> Result<Check, SnapshotError> {
-        let fail = self.fail();
-        let key = self.keys.at("snapshot");
-        let look = [
-            TxnOp::get(self.keys.at("leader"), None),
+    async fn check(&self, attempt: u64) -> Result<PublishCheck, SnapshotError> {
+        let to_error = self.error_mapper();
+        let key = self.keys.key("snapshot");
+        let gets = [
+            TxnOp::get(self.keys.key("leader"), None),
             TxnOp::get(key.clone(), None),
         ];
-        let answer = self.link.look(look).await.map_err(&fail)?;
-        let end = answer
+        let response = self.connection.read_txn(gets).await.map_err(&to_error)?;
+        let end = response
             .header()
             .map_or(0, etcd_client::ResponseHeader::revision);
-        let responses = answer.op_responses();
+        let responses = response.op_responses();
         let [TxnOpResponse::Get(leader), TxnOpResponse::Get(pointer)] = responses.as_slice() else {
-            return Err(fail(Fault::Unreadable));
+            return Err(to_error(Fault::Unreadable));
         };
-        let pointer = pointer.kvs().first().map(|kv| Pointer::read(kv, end));
-        let pointer = pointer.transpose().map_err(&fail)?;
+        let pointer = pointer
+            .kvs()
+            .first()
+            .map(|kv| SnapshotPointer::read(kv, end));
+        let pointer = pointer.transpose().map_err(&to_error)?;
         if pointer
             .as_ref()
             .is_some_and(|pointer| pointer.attempt == attempt)
         {
-            return Ok(Check::Published);
+            return Ok(PublishCheck::Published);
         }
         let leader = leader.kvs().first();
         let leader = leader.filter(|kv| kv.mod_revision() == self.keys.revision(self.epoch.get()));
         let leader = leader.ok_or(SnapshotError::Fenced)?;
-        let session = named_session(leader).map_err(&fail)?;
-        let broker = named_broker(leader).ok_or_else(|| fail(Fault::Unreadable))?;
-        let alive = self.alive(&broker, session).await.map_err(&fail)?;
+        let session = parse_session(leader).map_err(&to_error)?;
+        let broker = parse_broker(leader).ok_or_else(|| to_error(Fault::Unreadable))?;
+        let alive = self
+            .session_guard(&broker, session)
+            .await
+            .map_err(&to_error)?;
         let committed = pointer
             .as_ref()
             .map_or(Position::ZERO, |pointer| pointer.horizon);
@@ -207,101 +220,109 @@ impl Publication {
         if wanted > end {
             return Err(SnapshotError::BeyondEnd { wanted, end });
         }
-        let changed_at = pointer.map_or(0, |pointer| pointer.changed_at);
-        Ok(Check::Allowed(vec![
-            self.keys.leads(self.epoch),
+        let mod_revision = pointer.map_or(0, |pointer| pointer.mod_revision);
+        Ok(PublishCheck::Allowed(vec![
+            self.keys.leader_guard(self.epoch),
             alive.ok_or(SnapshotError::Fenced)?,
-            Compare::mod_revision(key, CompareOp::Equal, changed_at),
+            Compare::mod_revision(key, CompareOp::Equal, mod_revision),
         ]))
     }
 
-    /// The condition that the session is alive; none if it is not.
-    async fn alive(
+    /// A condition that holds while the session is alive; `None` if it has ended.
+    async fn session_guard(
         &self,
         broker: &BrokerId,
         session: SessionToken,
     ) -> Result<Option<Compare>, Fault> {
-        let key = self.keys.of("alive", broker);
+        let key = self.keys.broker_key("alive", broker);
         let token = self.keys.revision(session.get());
-        let found = self.link.get(&key, &GetOptions::new()).await?;
-        let lives = found
+        let found = self.connection.get(&key, &GetOptions::new()).await?;
+        let is_alive = found
             .kvs()
             .first()
             .is_some_and(|kv| kv.mod_revision() == token);
-        Ok(lives.then(|| Compare::mod_revision(key, CompareOp::Equal, token)))
+        Ok(is_alive.then(|| Compare::mod_revision(key, CompareOp::Equal, token)))
     }
 
     async fn publish(self, attempt: u64, blocks: u64) -> Result<(), SnapshotError> {
-        while let Check::Allowed(when) = self.look(attempt).await? {
+        while let PublishCheck::Allowed(when) = self.check(attempt).await? {
             let value = format!("{} {attempt} {blocks}", self.horizon);
-            let put = TxnOp::put(self.keys.at("snapshot"), value, None);
+            let put = TxnOp::put(self.keys.key("snapshot"), value, None);
             let txn = Txn::new().when(when).and_then([put]);
-            if self.link.txn(&txn).await.map_err(self.fail())?.succeeded() {
+            if self
+                .connection
+                .txn(&txn)
+                .await
+                .map_err(self.error_mapper())?
+                .succeeded()
+            {
                 break;
             }
         }
-        self.sweep(attempt).await.map_err(self.fail())
+        self.delete_obsolete_blocks(attempt)
+            .await
+            .map_err(self.error_mapper())
     }
 
     /// Removes the blocks of lower horizons and of other attempts at this one. Blocks of higher
     /// horizons may still be in progress.
-    async fn sweep(&self, attempt: u64) -> Result<(), Fault> {
+    async fn delete_obsolete_blocks(&self, attempt: u64) -> Result<(), Fault> {
         let range = |from: String, end: String| {
             TxnOp::delete(from, Some(DeleteOptions::new().with_range(end)))
         };
         let all = self.keys.blocks(Position::ZERO, 0);
         let own = self.keys.blocks(self.horizon, attempt);
-        let behind = self.keys.blocks(self.horizon, attempt.saturating_add(1));
+        let after_own = self.keys.blocks(self.horizon, attempt.saturating_add(1));
         let above = self.keys.blocks(self.horizon.next(), 0);
-        for removal in [range(all, own), range(behind, above)] {
-            self.link.txn(&Txn::new().and_then([removal])).await?;
+        for removal in [range(all, own), range(after_own, above)] {
+            self.connection.txn(&Txn::new().and_then([removal])).await?;
         }
         Ok(())
     }
 }
 
-fn named_broker(kv: &KeyValue) -> Option<BrokerId> {
+fn parse_broker(kv: &KeyValue) -> Option<BrokerId> {
     BrokerId::new(words(kv)?.get(1)?).ok()
 }
 
 /// A snapshot that is being written.
 #[derive(Debug)]
-pub(crate) struct Sink {
+pub(crate) struct EtcdSnapshotSink {
     publication: Publication,
     attempt: u64,
     blocks: u64,
-    under_way: VecDeque<Pending<Result<(), Fault>>>,
-    /// Whether the blocks may belong to the newest snapshot.
-    may_count: bool,
+    in_flight: VecDeque<Pending<Result<(), Fault>>>,
+    /// Whether the snapshot may have been published, so that its blocks must stay.
+    may_be_published: bool,
 }
 
-impl Sink {
+impl EtcdSnapshotSink {
     pub(crate) fn begin(publication: Publication) -> Result<Self, SnapshotError> {
         // The operating system seeds the hasher, so no other attempt gets the same number.
         let attempt = RandomState::new().hash_one(publication.horizon) >> 1;
-        let look = publication.clone();
+        let checker = publication.clone();
         let found = publication
-            .link
-            .run(async move { look.look(attempt).await.map(drop) });
+            .connection
+            .run(async move { checker.check(attempt).await.map(drop) });
         found
             .wait()
-            .unwrap_or_else(|_| Err(publication.fail()(Fault::NoAnswer)))?;
+            .unwrap_or_else(|_| Err(publication.error_mapper()(Fault::NoAnswer)))?;
         Ok(Self {
             publication,
             attempt,
             blocks: 0,
-            under_way: VecDeque::new(),
-            may_count: false,
+            in_flight: VecDeque::new(),
+            may_be_published: false,
         })
     }
 
-    /// Waits until at most `left` blocks are in progress.
-    fn settle(&mut self, left: usize) -> Result<(), SnapshotError> {
-        while self.under_way.len() > left {
-            let written = self.under_way.pop_front().map(|written| written.wait());
+    /// Waits until at most `in_flight_max` blocks are in progress.
+    fn wait_for_writes(&mut self, in_flight_max: usize) -> Result<(), SnapshotError> {
+        while self.in_flight.len() > in_flight_max {
+            let written = self.in_flight.pop_front().map(|written| written.wait());
             if let Some(written) = written {
                 let written = written.unwrap_or(Err(Fault::NoAnswer));
-                written.map_err(self.publication.fail())?;
+                written.map_err(self.publication.error_mapper())?;
             }
         }
         Ok(())
@@ -314,24 +335,26 @@ impl Sink {
     }
 }
 
-impl SnapshotSink for Sink {
+impl SnapshotSink for EtcdSnapshotSink {
     fn write_block(&mut self, content: &[u8]) -> Result<(), SnapshotError> {
-        self.settle(BLOCKS_AT_ONCE - 1)?;
-        let put = TxnOp::put(block(&self.name(), self.blocks), content, None);
-        let link = Arc::clone(&self.publication.link);
-        let written = async move { link.txn(&Txn::new().and_then([put])).await.map(drop) };
-        self.under_way.push_back(self.publication.link.run(written));
+        self.wait_for_writes(BLOCKS_IN_FLIGHT_MAX - 1)?;
+        let put = TxnOp::put(block_key(&self.name(), self.blocks), content, None);
+        let connection = Arc::clone(&self.publication.connection);
+        let written = async move { connection.txn(&Txn::new().and_then([put])).await.map(drop) };
+        self.in_flight
+            .push_back(self.publication.connection.run(written));
         self.blocks += 1;
         Ok(())
     }
 
     fn commit(mut self: Box<Self>) -> Result<(), SnapshotError> {
-        self.settle(0)?;
+        self.wait_for_writes(0)?;
         let published = self.publication.clone().publish(self.attempt, self.blocks);
-        let published = self.publication.link.run(published).wait();
-        let published = published.unwrap_or_else(|_| Err(self.publication.fail()(Fault::NoAnswer)));
+        let published = self.publication.connection.run(published).wait();
+        let published =
+            published.unwrap_or_else(|_| Err(self.publication.error_mapper()(Fault::NoAnswer)));
         // Without an answer, the snapshot may still have been published.
-        self.may_count = !matches!(
+        self.may_be_published = !matches!(
             published,
             Err(SnapshotError::Fenced | SnapshotError::Stale { .. })
         );
@@ -339,21 +362,22 @@ impl SnapshotSink for Sink {
     }
 }
 
-impl Drop for Sink {
+impl Drop for EtcdSnapshotSink {
     fn drop(&mut self) {
-        if self.may_count || self.blocks == 0 {
+        if self.may_be_published || self.blocks == 0 {
             return;
         }
         // If this fails, the next snapshot removes the blocks.
         let name = self.name();
-        let link = Arc::clone(&self.publication.link);
-        let under_way = std::mem::take(&mut self.under_way);
-        let removed = self.publication.link.run(async move {
-            for written in under_way {
+        let connection = Arc::clone(&self.publication.connection);
+        let in_flight = std::mem::take(&mut self.in_flight);
+        let removed = self.publication.connection.run(async move {
+            for written in in_flight {
                 let _ = written.await;
             }
             let all = DeleteOptions::new().with_prefix();
-            link.txn(&Txn::new().and_then([TxnOp::delete(name, Some(all))]))
+            connection
+                .txn(&Txn::new().and_then([TxnOp::delete(name, Some(all))]))
                 .await
                 .map(drop)
         });

@@ -53,28 +53,32 @@ pub enum TlsFault {
 }
 
 impl TlsFault {
-    /// Looks for the cause of a failed request. None if it is not about encryption.
-    pub(crate) fn of(error: &(dyn Error + 'static)) -> Option<Self> {
+    /// Finds a TLS fault among the causes of a failed request.
+    pub(crate) fn from_error(error: &(dyn Error + 'static)) -> Option<Self> {
         let mut causes = std::iter::successors(Some(error), |error| (*error).source());
         causes.find_map(|cause| {
             let inner = cause
                 .downcast_ref::<io::Error>()
                 .and_then(io::Error::get_ref);
             let inner = inner.and_then(|inner| inner.downcast_ref::<rustls::Error>());
-            inner.or_else(|| cause.downcast_ref()).map(Self::named)
+            inner
+                .or_else(|| cause.downcast_ref())
+                .map(Self::from_rustls)
         })
     }
 
-    fn named(error: &rustls::Error) -> Self {
-        use rustls::CertificateError as Of;
+    fn from_rustls(error: &rustls::Error) -> Self {
+        use rustls::CertificateError as CertError;
         match error {
             rustls::Error::InvalidCertificate(found) => match found {
-                Of::UnknownIssuer => Self::UnknownAuthority,
-                Of::NotValidForName | Of::NotValidForNameContext { .. } => Self::OtherName,
-                Of::Expired
-                | Of::ExpiredContext { .. }
-                | Of::NotValidYet
-                | Of::NotValidYetContext { .. } => Self::Expired,
+                CertError::UnknownIssuer => Self::UnknownAuthority,
+                CertError::NotValidForName | CertError::NotValidForNameContext { .. } => {
+                    Self::OtherName
+                }
+                CertError::Expired
+                | CertError::ExpiredContext { .. }
+                | CertError::NotValidYet
+                | CertError::NotValidYetContext { .. } => Self::Expired,
                 _ => Self::InvalidCertificate,
             },
             rustls::Error::AlertReceived(_) => Self::ClientRefused,
@@ -123,8 +127,8 @@ impl Tls {
         })
     }
 
-    /// Why these certificates cannot be used, if the client has refused them.
-    pub(crate) const fn refused(&self) -> TlsFault {
+    /// The likely fault if the client has rejected these certificates.
+    pub(crate) const fn likely_fault(&self) -> TlsFault {
         if self.authority.is_none() && self.identity.is_none() {
             TlsFault::NoAuthority
         } else {

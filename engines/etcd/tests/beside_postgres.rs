@@ -1,5 +1,5 @@
-//! What needs both engines: moving a log between them, and the same measurements on each, with one
-//! server that syncs and three brokers.
+//! Tests that need both engines: migrating a log between them, and the same measurements on each,
+//! with one server that syncs and three brokers.
 //!
 //! ```sh
 //! cargo test --profile bench -p deedbook-etcd --test beside_postgres figures -- \
@@ -31,9 +31,9 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 type Engine<'a> = &'a dyn Fn(&str, Duration) -> Cluster;
 
 /// Hooks that end at once, except that `prepare` takes 200 ms.
-struct Warming;
+struct SlowPrepare;
 
-impl OwnershipHandler for Warming {
+impl OwnershipHandler for SlowPrepare {
     fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
         done.done();
     }
@@ -53,7 +53,7 @@ impl OwnershipHandler for Warming {
 fn start(engine: Engine<'_>, name: &str, ttl_seconds: u64) -> Vec<Channel> {
     let start = |number| {
         let cluster = engine(name, Duration::from_secs(ttl_seconds));
-        let channel = Channel::join(cluster, broker(number)).handler(Warming);
+        let channel = Channel::join(cluster, broker(number)).handler(SlowPrepare);
         let channel = channel.start().unwrap();
         assert!(channel.wait_ready(TIMEOUT));
         channel
@@ -62,14 +62,14 @@ fn start(engine: Engine<'_>, name: &str, ttl_seconds: u64) -> Vec<Channel> {
 }
 
 /// Creates bundles in ten namespaces, and returns how long their assignment takes.
-fn assign(asked: &Channel, count: u32) -> Duration {
+fn assign(channel: &Channel, count: u32) -> Duration {
     let names = (0..10).map(|number| Namespace::new(format!("tenant/space-{number}")).unwrap());
     for name in names.clone() {
-        let created = asked.create_namespace(&name, Cuts::even(KeyRange::FULL, count / 10));
+        let created = channel.create_namespace(&name, Cuts::even(KeyRange::FULL, count / 10));
         created.wait_result().unwrap();
     }
     let began = BootClock.now();
-    let placed: Vec<_> = names.map(|name| asked.place_namespace(&name)).collect();
+    let placed: Vec<_> = names.map(|name| channel.place_namespace(&name)).collect();
     for (_, result) in placed.into_iter().flat_map(|all| all.wait().unwrap()) {
         result.unwrap();
     }
@@ -77,7 +77,7 @@ fn assign(asked: &Channel, count: u32) -> Duration {
 }
 
 /// The times at which a broker reads that a bundle has entered a state.
-fn times_of(watcher: &Channel, state: State) -> Receiver<Tick> {
+fn state_entry_times(watcher: &Channel, state: State) -> Receiver<Tick> {
     let (sender, times) = mpsc::channel();
     watcher.listen(move |_, row| {
         if Row::state_of(row) == state {
@@ -92,7 +92,8 @@ fn times_of(watcher: &Channel, state: State) -> Receiver<Tick> {
 fn crash(mut brokers: Vec<Channel>, then: impl FnOnce(SessionToken)) -> (Duration, Duration) {
     let dead = Holder::new(broker(0), brokers[0].status().session.unwrap());
     let held = brokers[2].read(|table| table.held_by(&dead).count());
-    let [assigned, owned] = [State::Assigning, State::Owned].map(|to| times_of(&brokers[2], to));
+    let [assigned, owned] =
+        [State::Assigning, State::Owned].map(|to| state_entry_times(&brokers[2], to));
     let crashed = BootClock.now();
     drop(brokers.remove(0));
     then(dead.session);
@@ -116,8 +117,8 @@ fn handover_pauses(brokers: &[Channel]) -> Vec<Duration> {
     let pause = |round: usize| {
         pass(Duration::from_millis(300 + 7 * round as u64));
         let (from, to) = (round % 2, (round + 1) % 2);
-        let released = times_of(&brokers[from], State::Releasing);
-        let owned = times_of(&brokers[to], State::Owned);
+        let released = state_entry_times(&brokers[from], State::Releasing);
+        let owned = state_entry_times(&brokers[to], State::Owned);
         brokers[2]
             .transfer(&bundle, &broker(to as u64))
             .wait_result()
@@ -133,14 +134,17 @@ fn handover_pauses(brokers: &[Channel]) -> Vec<Duration> {
     (0..21).map(pause).collect()
 }
 
-fn spread(mut times: Vec<Duration>) -> String {
+fn format_spread(mut times: Vec<Duration>) -> String {
     times.sort();
     let [median, longest] = [times.len() / 2, times.len() - 1].map(|at| times[at].as_millis());
     format!("{median} ms ({longest} ms)")
 }
 
 /// Prints rows of the table in docs/postgres.md: what is measured, on PostgreSQL, and on etcd.
-fn rows<const N: usize>(what: [&str; N], measure: impl Fn(Engine<'_>) -> [Vec<Duration>; N]) {
+fn print_rows<const N: usize>(
+    labels: [&str; N],
+    measure: impl Fn(Engine<'_>) -> [Vec<Duration>; N],
+) {
     let (server, etcd) = (Postgres::durable(), Etcd::durable());
     let on_postgres = |name: &str, ttl| {
         let url = format!("{}?schema={name}", server.url());
@@ -151,17 +155,17 @@ fn rows<const N: usize>(what: [&str; N], measure: impl Fn(Engine<'_>) -> [Vec<Du
         etcd.connect(options.session_ttl(ttl)).into()
     };
     let engines: [Engine<'_>; 2] = [&on_postgres, &on_etcd];
-    let [postgres, etcd] = engines.map(|engine| measure(engine).map(spread));
-    for ((what, postgres), etcd) in what.iter().zip(postgres).zip(etcd) {
-        println!("\n| {what} | {postgres} | {etcd} |");
+    let [postgres, etcd] = engines.map(|engine| measure(engine).map(format_spread));
+    for ((labels, postgres), etcd) in labels.iter().zip(postgres).zip(etcd) {
+        println!("\n| {labels} | {postgres} | {etcd} |");
     }
 }
 
 #[test]
 #[ignore = "figures; takes a minute"]
 fn figures_of_a_crash() {
-    let what = "bundles without an owner after a crash; sessions of 1 s, on etcd 2 s";
-    rows([what], |engine| {
+    let labels = "bundles without an owner after a crash; sessions of 1 s, on etcd 2 s";
+    print_rows([labels], |engine| {
         let unserved = (0..9).map(|round| {
             let brokers = start(engine, &format!("crash_{round}"), 1);
             assign(&brokers[2], 100);
@@ -176,7 +180,7 @@ fn figures_of_a_crash() {
 #[test]
 #[ignore = "figures; takes half a minute"]
 fn figures_of_a_handover() {
-    rows(["pause of a prepared handover"], |engine| {
+    print_rows(["pause of a prepared handover"], |engine| {
         [handover_pauses(&start(engine, "handover", 10))]
     });
 }
@@ -184,13 +188,13 @@ fn figures_of_a_handover() {
 #[test]
 #[ignore = "figures; takes a minute"]
 fn figures_of_many_bundles() {
-    let what = [
+    let labels = [
         "100,000 bundles assigned",
         "a dead broker's third of them reassigned",
     ];
-    rows(what, |engine| {
+    print_rows(labels, |engine| {
         let runs = (0..3).map(|round| {
-            // The sessions outlast any load; that of the dead broker is ended for it.
+            // The sessions outlast any load, so the test ends that of the dead broker.
             let name = format!("bulk_{round}");
             let (brokers, cluster) = (start(engine, &name, 600), engine(&name, TIMEOUT));
             let end = |session| cluster.registry().close_session(session).unwrap();
@@ -203,7 +207,7 @@ fn figures_of_many_bundles() {
 
 #[test]
 #[ignore = "needs PostgreSQL; `scripts/verify postgres` runs it"]
-fn fences_keep_growing_from_etcd_to_postgres_and_back() {
+fn fences_increase_across_migration_between_engines() {
     let (server, etcd) = (Postgres::start(), Etcd::one());
     let on_etcd = |prefix| format!("{}/{prefix}/", etcd.endpoints()[0].replace("http", "etcd"));
     let addresses = [on_etcd("first"), server.url(), on_etcd("last")];

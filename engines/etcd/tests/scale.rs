@@ -26,23 +26,23 @@ use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(300);
 
-fn seconds<T>(work: impl FnOnce() -> T) -> (f64, T) {
+fn timed<T>(work: impl FnOnce() -> T) -> (f64, T) {
     let began = BootClock.now();
     let done = work();
     (BootClock.now().since(began).as_secs_f64(), done)
 }
 
-/// Appends all entries with up to `at_once` of them in progress, and waits for the results.
-fn append_all(log: &dyn EventLog, entries: impl Iterator<Item = Arc<Entry>>, at_once: usize) {
-    let mut under_way: VecDeque<Pending<AppendResult>> = VecDeque::new();
+/// Appends all entries with up to `in_flight_max` of them in progress, and waits for the results.
+fn append_all(log: &dyn EventLog, entries: impl Iterator<Item = Arc<Entry>>, in_flight_max: usize) {
+    let mut in_flight: VecDeque<Pending<AppendResult>> = VecDeque::new();
     for entry in entries {
         let guard = Guard::None;
-        under_way.push_back(log.append(Append { entry, guard }));
-        if under_way.len() >= at_once {
-            under_way.pop_front().unwrap().wait().unwrap().unwrap();
+        in_flight.push_back(log.append(Append { entry, guard }));
+        if in_flight.len() >= in_flight_max {
+            in_flight.pop_front().unwrap().wait().unwrap().unwrap();
         }
     }
-    for pending in under_way {
+    for pending in in_flight {
         pending.wait().unwrap().unwrap();
     }
 }
@@ -65,17 +65,17 @@ fn options() -> Options {
 
 #[test]
 #[ignore = "figures; takes a minute"]
-fn appends_beside_plain_puts() {
+fn append_throughput_is_compared_with_plain_puts() {
     for servers in [1, 3] {
         let etcd = Etcd::start(servers, &[]);
         let log = etcd.connect(options()).log();
-        for (session, at_once) in [(101, 1), (102, 8), (103, 64)] {
-            let count = 2_000 * at_once.min(8) as u64;
-            let (ours, ()) = seconds(|| append_all(&*log, entries(session, count), at_once));
-            let (plain, ()) = seconds(|| etcd.put_plainly(count, at_once));
+        for (session, in_flight_max) in [(101, 1), (102, 8), (103, 64)] {
+            let count = 2_000 * in_flight_max.min(8) as u64;
+            let (ours, ()) = timed(|| append_all(&*log, entries(session, count), in_flight_max));
+            let (plain, ()) = timed(|| etcd.put_plainly(count, in_flight_max));
             let rate = |seconds| count as f64 / seconds;
             println!(
-                "| {servers} servers, {at_once} at once | {:.0} appends/s | {:.0} plain puts/s | {:.2} |",
+                "| {servers} servers, {in_flight_max} at once | {:.0} appends/s | {:.0} plain puts/s | {:.2} |",
                 rate(ours),
                 rate(plain),
                 plain / ours
@@ -86,12 +86,12 @@ fn appends_beside_plain_puts() {
 
 #[test]
 #[ignore = "figures; takes a minute"]
-fn catching_up_and_following() {
+fn catch_up_and_follow_throughput_is_measured() {
     const FOLLOWERS: usize = 100;
     let etcd = Etcd::start(3, &[]);
     let cluster = etcd.connect(options());
     append_all(&*cluster.log(), entries(101, 100_000), 64);
-    let (caught_up, read) = seconds(|| {
+    let (caught_up, read) = timed(|| {
         let mut reader = Reader::new(etcd.connect(options()).log());
         let mut read = 0;
         while !matches!(
@@ -106,7 +106,7 @@ fn catching_up_and_following() {
 
     let (_, epoch) = lead(&cluster);
     let report = Attempt::new(cluster.log(), epoch, End::CaughtUp, Config::default());
-    let (compacted, report) = seconds(|| report.run().unwrap());
+    let (compacted, report) = timed(|| report.run().unwrap());
     println!("| compacting and trimming them | {compacted:.2} s |");
     assert!(report.entries_read >= 100_000);
 
@@ -116,7 +116,7 @@ fn catching_up_and_following() {
     let followers: Vec<_> = followers
         .map(|connection| Follower::follow(connection.log()).unwrap())
         .collect();
-    let (followed, last) = seconds(|| {
+    let (followed, last) = timed(|| {
         let log = cluster.log();
         append_all(&*log, entries(102, 5_000), 8);
         let last = entry(102, 5_001);
@@ -155,17 +155,17 @@ fn create_namespaces(log: &dyn EventLog, author: &Holder, count: u64) -> Positio
 
 #[test]
 #[ignore = "figures; takes a minute"]
-fn a_snapshot_of_a_million_bundles() {
+fn snapshot_of_a_million_bundles_is_measured() {
     let etcd = Etcd::start(3, &[]);
     let cluster = etcd.connect(options());
     let (leader, epoch) = lead(&cluster);
     create_namespaces(&*cluster.log(), &leader, 1_000);
     let attempt = Attempt::new(cluster.log(), epoch, End::CaughtUp, Config::default());
-    let (written, report) = seconds(|| attempt.run().unwrap());
+    let (written, report) = timed(|| attempt.run().unwrap());
     assert_eq!(report.rows_after, 1_000_000);
     let size = report.bytes_written as f64 / f64::from(1 << 20);
     println!("| writing a snapshot of 1000000 bundles, {size:.1} MiB | {written:.2} s |");
-    let (loaded, rows) = seconds(|| {
+    let (loaded, rows) = timed(|| {
         let mut reader = Reader::new(etcd.connect(options()).log());
         while !matches!(
             reader.wait(LIMIT).unwrap(),
@@ -178,7 +178,7 @@ fn a_snapshot_of_a_million_bundles() {
     println!("| etcd's file with it | {:.1} MiB |", etcd.file_mib());
 }
 
-/// Promises bundles to a broker, which returns them, again and again.
+/// Repeatedly assigns bundles to a broker, which returns them.
 struct Changes {
     author: Holder,
     counter: u64,
@@ -217,7 +217,7 @@ impl Changes {
 /// history of etcd grow from that, and the last change causes no more traffic than the first.
 #[test]
 #[ignore = "figures; takes a minute"]
-fn nothing_grows_without_bound() {
+fn keys_and_history_stay_bounded() {
     let etcd = Etcd::start(1, &[]);
     let cluster = etcd.connect(options().compact_etcd());
     let (author, epoch) = lead(&cluster);
@@ -290,7 +290,7 @@ fn pauses(watcher: &Channel) -> std::sync::mpsc::Receiver<Duration> {
 /// Three brokers on three servers, with sessions of 10 s and hooks that end at once.
 #[test]
 #[ignore = "figures; takes a minute"]
-fn many_bundles_at_once() {
+fn bulk_moves_are_measured() {
     println!(
         "| bundles | all assigned | transactions a bundle and step | rolling restart | pause: median, longest | a killed broker's |"
     );
@@ -312,7 +312,7 @@ fn many_bundles_at_once() {
                 .unwrap();
         }
         let before = asked.status().next.get();
-        let (assigned, ()) = seconds(|| {
+        let (assigned, ()) = timed(|| {
             let placed: Vec<_> = names.map(|name| asked.place_namespace(&name)).collect();
             for (_, result) in placed.into_iter().flat_map(|all| all.wait().unwrap()) {
                 result.unwrap();
@@ -328,7 +328,7 @@ fn many_bundles_at_once() {
         brokers.push_back(start(0));
 
         let mut all = Vec::new();
-        let (restarted, ()) = seconds(|| {
+        let (restarted, ()) = timed(|| {
             for number in [1, 2, 0] {
                 let leaving = brokers.pop_front().unwrap();
                 let pauses = pauses(&leaving);

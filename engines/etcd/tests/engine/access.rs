@@ -12,32 +12,32 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Far more time than it takes to find out what is wrong.
-const FOREVER: Duration = Duration::from_secs(600);
+/// Far longer than it takes to detect the fault.
+const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Why there is no connection.
-fn refused(options: Options, endpoints: Vec<String>) -> Error {
+/// The error of a connection attempt that must fail.
+fn connect_error(options: Options, endpoints: Vec<String>) -> Error {
     EtcdCluster::connect(endpoints, options).unwrap_err()
 }
 
-fn kind(options: Options, etcd: &Etcd) -> ErrorKind {
-    match refused(options.timeout(FOREVER), etcd.endpoints()) {
+fn connect_error_kind(options: Options, etcd: &Etcd) -> ErrorKind {
+    match connect_error(options.timeout(LONG_TIMEOUT), etcd.endpoints()) {
         Error::Unreachable { kind, .. } => kind,
         error => panic!("{error}"),
     }
 }
 
-fn insecure(options: Options, endpoints: Vec<String>) -> TlsFault {
-    match refused(options, endpoints) {
+fn tls_fault(options: Options, endpoints: Vec<String>) -> TlsFault {
+    match connect_error(options, endpoints) {
         Error::Insecure { reason, .. } => reason,
         error => panic!("{error}"),
     }
 }
 
 /// Makes the servers accept known users only. `root` has the password `secret`.
-fn ask_for_passwords(etcd: &Etcd) {
+fn enable_auth(etcd: &Etcd) {
     etcd.operate(0, |mut client| async move {
         client.user_add("root", "secret", None).await?;
         client.role_add("root").await?;
@@ -46,12 +46,12 @@ fn ask_for_passwords(etcd: &Etcd) {
     });
 }
 
-/// Adds a user with the password `secret`, who may do this with all keys.
-fn add_user(etcd: &Etcd, name: &str, may: PermissionType) {
+/// Adds a user with the password `secret`, who has this permission for all keys.
+fn add_user(etcd: &Etcd, name: &str, permission: PermissionType) {
     etcd.operate(0, |mut client| async move {
         client.user_add(name, "secret", None).await?;
         client.role_add(name).await?;
-        let all = Permission::new(may, "").with_all_keys();
+        let all = Permission::new(permission, "").with_all_keys();
         client.role_grant_permission(name, all).await?;
         client.user_grant_role(name, name).await.map(drop)
     });
@@ -62,13 +62,19 @@ fn root() -> Option<(String, String)> {
 }
 
 #[test]
-fn with_passwords_only_those_who_are_known_get_in() {
+fn password_auth_admits_only_known_users() {
     let etcd = Etcd::one();
-    ask_for_passwords(&etcd);
+    enable_auth(&etcd);
     let options = patient;
-    assert_eq!(kind(options(), &etcd), ErrorKind::PermissionDenied);
+    assert_eq!(
+        connect_error_kind(options(), &etcd),
+        ErrorKind::PermissionDenied
+    );
     let wrong = options().user("root", "guessed");
-    assert_eq!(kind(wrong, &etcd), ErrorKind::PermissionDenied);
+    assert_eq!(
+        connect_error_kind(wrong, &etcd),
+        ErrorKind::PermissionDenied
+    );
     let cluster = etcd.connect(options().user("root", "secret"));
     let session = cluster
         .registry()
@@ -79,22 +85,24 @@ fn with_passwords_only_those_who_are_known_get_in() {
 
 /// Checking a password is slow on purpose, and slower on a busy server.
 #[test]
-fn a_login_may_take_longer_than_the_first_attempt() {
+fn login_may_outlast_the_attempt_timeout() {
     let etcd = Etcd::start(1, &["--bcrypt-cost", "10"]);
-    ask_for_passwords(&etcd);
-    let options = Options::default().user("root", "secret").timeout(FOREVER);
+    enable_auth(&etcd);
+    let options = Options::default()
+        .user("root", "secret")
+        .timeout(LONG_TIMEOUT);
     let cluster = etcd.connect(options.attempt_timeout(Duration::from_millis(60)));
     assert!(cluster.registry().members().unwrap().sessions().is_empty());
 }
 
 /// So brokers can be given their user before authentication is switched on.
 #[test]
-fn a_user_is_no_obstacle_while_authentication_is_off() {
+fn user_is_accepted_while_auth_is_disabled() {
     let etcd = Etcd::one();
     let cluster = etcd.connect(patient().user("root", "secret"));
     let registry = cluster.registry();
     let session = registry.register(&"a:1".parse().unwrap()).unwrap();
-    ask_for_passwords(&etcd);
+    enable_auth(&etcd);
     assert_eq!(registry.renew(session), Ok(()));
     etcd.operate(0, |mut client| async move {
         client.update_user(root()).await?;
@@ -106,13 +114,13 @@ fn a_user_is_no_obstacle_while_authentication_is_off() {
 /// With JSON Web Tokens the servers refuse every token that is older than the last change of a
 /// user.
 #[test]
-fn a_change_of_the_users_stops_no_broker() {
+fn changing_users_stops_no_broker() {
     let folder = tempfile::tempdir().unwrap();
     let key = folder.path().join("key");
     std::fs::write(&key, "signs the tokens").unwrap();
     let tokens = format!("jwt,priv-key={},sign-method=HS256,ttl=10m", key.display());
     let etcd = Etcd::start(1, &["--auth-token", &tokens]);
-    ask_for_passwords(&etcd);
+    enable_auth(&etcd);
     let cluster = etcd.connect(patient().user("root", "secret"));
     let (registry, log) = (cluster.registry(), cluster.log());
     let session = registry.register(&"a:1".parse().unwrap()).unwrap();
@@ -126,20 +134,20 @@ fn a_change_of_the_users_stops_no_broker() {
         let (entry, guard) = (entry(9, counter), Guard::None);
         let appended = log.append(Append { entry, guard }).wait().unwrap();
         let position = appended.unwrap().position;
-        until("the entry is read", PATIENCE, || {
+        until("the entry is read", TIMEOUT, || {
             let item = tail.next(Duration::from_secs(1)).unwrap();
             matches!(item, Some(TailItem::Payload { position: read, .. }) if read == position)
         });
     }
 }
 
-/// The next listing of the members notes in the log that a lease has ended. A user who may only
-/// read sees all the same that its broker is gone.
+/// The next listing of the members records an expired lease in the log. A read-only user cannot do
+/// that, but still sees that the broker is gone.
 #[test]
-fn who_may_only_read_can_list_the_members() {
+fn read_only_user_can_list_members() {
     let etcd = Etcd::one();
     add_user(&etcd, "reader", PermissionType::Read);
-    ask_for_passwords(&etcd);
+    enable_auth(&etcd);
     let connect = |name| etcd.connect(patient().user(name, "secret")).registry();
     let (brokers, reader) = (connect("root"), connect("reader"));
     let session = brokers.register(&"a:1".parse().unwrap()).unwrap();
@@ -153,16 +161,15 @@ fn who_may_only_read_can_list_the_members() {
     assert!(!brokers.members().unwrap().is_alive(session));
 }
 
-/// An attempt without an answer may have done its work. The refusal of a later one does not say
-/// that it has not.
+/// An attempt without a response may have taken effect, even if a later one is refused.
 #[test]
-fn a_refusal_after_silence_leaves_the_outcome_unknown() {
+fn refusal_after_a_timeout_leaves_the_outcome_unknown() {
     let etcd = Etcd::one();
     add_user(&etcd, "writer", PermissionType::Readwrite);
-    ask_for_passwords(&etcd);
+    enable_auth(&etcd);
     let (deaf, late) = (Lines::default(), Lines::default());
     let server = etcd.endpoints().remove(0);
-    let options = patient().user("writer", "secret").timeout(FOREVER);
+    let options = patient().user("writer", "secret").timeout(LONG_TIMEOUT);
     let cluster = EtcdCluster::connect([deaf.lay(&server), late.lay(&server)], options).unwrap();
     deaf.hold_answers(true);
     late.hold(true);
@@ -175,7 +182,7 @@ fn a_refusal_after_silence_leaves_the_outcome_unknown() {
             Ok(client.get("deedbook/log/", Some(count)).await?.count())
         })
     };
-    until("the entry is in the log", PATIENCE, || entries() == 1);
+    until("the entry is in the log", TIMEOUT, || entries() == 1);
     etcd.operate(0, |mut client| async move {
         client.update_user(root()).await?;
         client.user_revoke_role("writer", "writer").await.map(drop)
@@ -191,10 +198,10 @@ fn a_refusal_after_silence_leaves_the_outcome_unknown() {
 
 /// There is nothing to wait for where no server listens.
 #[test]
-fn a_closed_port_is_reported_at_once() {
+fn closed_port_is_reported_immediately() {
     let closed = format!("http://127.0.0.1:{}", free_port());
     let Error::Unreachable { kind, .. } =
-        refused(Options::default().timeout(FOREVER), vec![closed])
+        connect_error(Options::default().timeout(LONG_TIMEOUT), vec![closed])
     else {
         panic!("no server listens there");
     };
@@ -214,29 +221,33 @@ fn read(name: &str) -> Vec<u8> {
     std::fs::read(file(name)).unwrap()
 }
 
-fn trusting() -> Tls {
+fn tls_with_ca() -> Tls {
     Tls::default().authority(read("authority.pem"))
 }
 
-fn known() -> Tls {
-    trusting().identity(read("client.pem"), read("client.key"))
+fn tls_with_client_certificate() -> Tls {
+    tls_with_ca().identity(read("client.pem"), read("client.key"))
 }
 
-/// A server that encrypts.
+/// A server with TLS.
 fn encrypted(flags: &[&str]) -> Etcd {
     let (certificate, key) = (path("server.pem"), path("server.key"));
     let files = ["--cert-file", &certificate, "--key-file", &key];
     let etcd = Etcd::encrypted(&[&files, flags].concat());
-    until("it answers", PATIENCE, || {
-        EtcdCluster::connect(etcd.endpoints(), patient().tls(known())).is_ok()
+    until("it answers", TIMEOUT, || {
+        EtcdCluster::connect(
+            etcd.endpoints(),
+            patient().tls(tls_with_client_certificate()),
+        )
+        .is_ok()
     });
     etcd
 }
 
-/// Servers close the connections of clients without a certificate and do not say why. So it takes
-/// the whole time to be sure.
+/// Servers close the connections of clients without a certificate and give no reason. So the
+/// diagnosis takes the whole timeout.
 #[test]
-fn with_certificates_only_those_who_have_one_get_in() {
+fn mutual_tls_admits_only_clients_with_a_certificate() {
     let etcd = encrypted(&[
         "--client-cert-auth",
         "--trusted-ca-file",
@@ -246,13 +257,13 @@ fn with_certificates_only_those_who_have_one_get_in() {
     let is_named = |options: Options, endpoint: String, expected| {
         // The time has to last for several attempts, which a busy machine may not manage at first.
         let mut timeout = Duration::from_millis(500);
-        until("the cause is named", 2 * PATIENCE, || {
+        until("the cause is named", 2 * TIMEOUT, || {
             timeout *= 2;
-            let error = refused(options.clone().timeout(timeout), vec![endpoint.clone()]);
+            let error = connect_error(options.clone().timeout(timeout), vec![endpoint.clone()]);
             matches!(error, Error::Insecure { reason, .. } if reason == expected)
         });
     };
-    let (tls, endpoint) = (patient().tls(trusting()), etcd.endpoints().remove(0));
+    let (tls, endpoint) = (patient().tls(tls_with_ca()), etcd.endpoints().remove(0));
     is_named(tls.clone(), endpoint.clone(), TlsFault::ClientRefused);
     let endpoint = endpoint.replace("https:", "http:");
     is_named(patient(), endpoint, TlsFault::ClientPlain);
@@ -261,41 +272,37 @@ fn with_certificates_only_those_who_have_one_get_in() {
 }
 
 #[test]
-fn a_wrong_certificate_is_reported_at_once() {
+fn wrong_certificate_is_reported_immediately() {
     let etcd = encrypted(&[]);
     let fault = |tls| {
-        insecure(
-            Options::default().timeout(FOREVER).tls(tls),
+        tls_fault(
+            Options::default().timeout(LONG_TIMEOUT).tls(tls),
             etcd.endpoints(),
         )
     };
     let other = Tls::default().authority(read("client.pem"));
     assert_eq!(fault(other), TlsFault::UnknownAuthority);
-    let elsewhere = trusting().server_name("elsewhere.example");
+    let elsewhere = tls_with_ca().server_name("elsewhere.example");
     assert_eq!(fault(elsewhere), TlsFault::OtherName);
     let swapped = Tls::default().authority(read("client.key"));
     assert_eq!(fault(swapped), TlsFault::Unreadable);
-    let swapped = trusting().identity(read("client.key"), read("client.pem"));
+    let swapped = tls_with_ca().identity(read("client.key"), read("client.pem"));
     assert_eq!(fault(swapped), TlsFault::Unreadable);
     let plain = vec![etcd.endpoints()[0].replace("https:", "http:")];
-    let unused = Options::default().timeout(FOREVER).tls(trusting());
-    assert_eq!(insecure(unused, plain), TlsFault::Unused);
+    let unused = Options::default().timeout(LONG_TIMEOUT).tls(tls_with_ca());
+    assert_eq!(tls_fault(unused, plain), TlsFault::Unused);
 }
 
-/// The endpoint for [`trusts_what_the_machine_trusts`], which reads the authorities of its machine
+/// The endpoint for [`system_roots_child_process`], which reads the authorities of its machine
 /// from the file that `SSL_CERT_FILE` names.
 const ENDPOINT: &str = "DEEDBOOK_ENDPOINT";
 
 #[test]
-fn the_authorities_of_the_machine_are_trusted() {
+fn system_root_certificates_are_trusted() {
     let etcd = encrypted(&[]);
     let connects = |authorities| {
         Command::new(std::env::current_exe().unwrap())
-            .args([
-                "--exact",
-                "access::trusts_what_the_machine_trusts",
-                "--ignored",
-            ])
+            .args(["--exact", "access::system_roots_child_process", "--ignored"])
             .env("SSL_CERT_FILE", file(authorities))
             .env_remove("SSL_CERT_DIR")
             .env(ENDPOINT, &etcd.endpoints()[0])
@@ -310,7 +317,7 @@ fn the_authorities_of_the_machine_are_trusted() {
 
 #[test]
 #[ignore = "a process that another test starts"]
-fn trusts_what_the_machine_trusts() {
+fn system_roots_child_process() {
     if let Ok(endpoint) = std::env::var(ENDPOINT) {
         EtcdCluster::connect([endpoint], patient()).unwrap();
     }

@@ -1,5 +1,5 @@
-//! The example of an HTTP service, `examples/tokio_axum.rs`: two processes of it answer alike, and
-//! one of them may leave at any time.
+//! The HTTP service in `examples/tokio_axum.rs`: two processes give the same responses, and either
+//! may leave at any time.
 
 // Its `main` is `pub(crate)` for this test.
 #[path = "../../examples/tokio_axum.rs"]
@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::process::{Child, Command};
 use std::time::Duration;
 
-/// What the example takes from its environment. With it, this test program is the example.
+/// The example's environment variable. If it is set, this test program runs the example.
 const ADDRESS: &str = "BROKER";
 
 const NAMES: [&str; 6] = ["apples", "pears", "plums", "figs", "limes", "dates"];
@@ -32,7 +32,7 @@ fn start(etcd: &Etcd) -> (Running, String) {
     let process = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "axum_example::a_process_leaves_and_the_other_one_answers",
+            "axum_example::service_stays_available_when_a_process_leaves",
             "--nocapture",
         ])
         .env("ETCD", &etcd.endpoints()[0])
@@ -41,8 +41,8 @@ fn start(etcd: &Etcd) -> (Running, String) {
     (Running(process.unwrap()), address)
 }
 
-/// One request: the answer with its head.
-fn ask(address: &str, name: &str) -> io::Result<String> {
+/// Sends one request, and returns the response with its headers.
+fn http_get(address: &str, name: &str) -> io::Result<String> {
     let mut connection = TcpStream::connect(address)?;
     write!(
         connection,
@@ -53,12 +53,12 @@ fn ask(address: &str, name: &str) -> io::Result<String> {
     Ok(answer)
 }
 
-/// Asks as a client does: goes where it is sent, and asks again if no broker serves yet. Gives the
-/// count, and who counts.
-fn count(asked: &str, name: &str) -> (u64, String) {
-    let mut address = asked.to_owned();
+/// Acts as a client: follows redirects, and retries while no broker serves. Returns the count and
+/// the broker that served it.
+fn count(first_address: &str, name: &str) -> (u64, String) {
+    let mut address = first_address.to_owned();
     loop {
-        let answer = ask(&address, name).unwrap_or_default();
+        let answer = http_get(&address, name).unwrap_or_default();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
         let target = head
             .lines()
@@ -69,14 +69,14 @@ fn count(asked: &str, name: &str) -> (u64, String) {
             address = next.to_owned();
         } else {
             // The broker that it was sent to may have left.
-            address = asked.to_owned();
+            address = first_address.to_owned();
             pass(Duration::from_millis(10));
         }
     }
 }
 
 #[test]
-fn a_process_leaves_and_the_other_one_answers() {
+fn service_stays_available_when_a_process_leaves() {
     if std::env::var_os(ADDRESS).is_some() {
         return service::main().unwrap();
     }

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Counts the acquisitions of all brokers. A sick broker refuses to prepare, and a slow one leaves
 /// that to the test.
@@ -36,7 +36,7 @@ impl Hooks {
     }
 
     fn until_preparing(&self, count: usize) {
-        until("prepares begin", PATIENCE, || {
+        until("prepares begin", TIMEOUT, || {
             self.preparing.lock().len() >= count
         });
     }
@@ -77,7 +77,7 @@ fn start(etcd: &Etcd, name: &str, hooks: &Hooks, balancer: Option<ByCount>) -> C
         builder = builder.balance(balancer);
     }
     let broker = builder.start().unwrap();
-    assert!(broker.wait_ready(PATIENCE));
+    assert!(broker.wait_ready(TIMEOUT));
     broker
 }
 
@@ -97,7 +97,8 @@ fn fill(broker: &Channel, parts: u32) {
     let cuts = Cuts::even(KeyRange::FULL, parts).unwrap();
     let created = broker.create_namespace(whole.namespace(), Some(cuts.clone()));
     created.wait_result().unwrap();
-    let locate = |of: BundleId| broker.locate_key(of.namespace(), of.range().lower(), PATIENCE);
+    let locate =
+        |bundle: BundleId| broker.locate_key(bundle.namespace(), bundle.range().lower(), TIMEOUT);
     for pending in whole.children(&cuts).map(locate).collect::<Vec<_>>() {
         pending.wait_result().unwrap();
     }
@@ -108,7 +109,7 @@ fn full_and_empty(etcd: &Etcd, parts: u32, hooks: &Hooks) -> (Channel, Channel) 
     let a = start(etcd, "a:1", &Hooks::default(), None);
     fill(&a, parts);
     let b = start(etcd, "b:1", hooks, None);
-    until("a can offer bundles to b", PATIENCE, || {
+    until("a can offer bundles to b", TIMEOUT, || {
         a.status().rules_version == 2 && a.members().sessions().len() == 2
     });
     (a, b)
@@ -123,31 +124,36 @@ fn only_a() -> Constraints {
 
 /// No round is scheduled, so the arrivals alone start the moves. `--nocapture` shows their time.
 #[test]
-fn three_brokers_that_become_five_are_even_after_48_moves() {
+fn scaling_from_three_to_five_brokers_takes_48_moves() {
     let (etcd, hooks) = (Etcd::one(), Hooks::default());
     let mut by_count = ByCount::default();
     by_count.schedule.interval = Duration::from_secs(3600);
     let join = |name| start(&etcd, name, &hooks, Some(by_count.clone()));
     let old = ["a:1", "b:1", "c:1"].map(join);
     // A round between the two arrivals would add moves.
-    let switch = |to| old.iter().all(|of| of.switch_balancing(to));
+    let switch = |to| old.iter().all(|broker| broker.switch_balancing(to));
     assert!(switch(Switch::Off));
-    let all_list = |count| old.iter().all(|of| of.members().sessions().len() == count);
-    until("they know each other", PATIENCE, || all_list(3));
+    let all_list = |count| {
+        old.iter()
+            .all(|broker| broker.members().sessions().len() == count)
+    };
+    until("they know each other", TIMEOUT, || all_list(3));
     fill(&old[2], 120);
     let began = BootClock.now();
     let new = ["d:1", "e:1"].map(join);
-    until("they know the new ones", PATIENCE, || all_list(5));
+    until("they know the new ones", TIMEOUT, || all_list(5));
     assert!(switch(Switch::On));
-    until("each has 24", PATIENCE, || {
-        old.iter().chain(&new).all(|of| of.owned().len() == 24)
+    until("each has 24", TIMEOUT, || {
+        old.iter()
+            .chain(&new)
+            .all(|broker| broker.owned().len() == 24)
     });
     println!("even after {:.1?}", BootClock.now().since(began));
     assert_eq!(hooks.acquired.load(Ordering::SeqCst), 120 + 48);
 }
 
 #[test]
-fn the_command_balances_by_count_and_says_who_is_avoided() {
+fn balance_command_evens_counts_and_lists_avoided_brokers() {
     let (etcd, hooks) = (Etcd::one(), Hooks::default());
     let run = |args: &[&str]| run(&etcd, args);
     let (a, b) = full_and_empty(&etcd, 12, &hooks);
@@ -163,27 +169,27 @@ fn the_command_balances_by_count_and_says_who_is_avoided() {
         (&"count".into(), 8)
     );
     run(&["balance", "now"]);
-    until("a avoids c", PATIENCE, || !a.status().avoided.is_empty());
+    until("a avoids c", TIMEOUT, || !a.status().avoided.is_empty());
     assert_eq!(run(&["status"])["problems"][0]["rule"], "avoided");
     let plan = run(&["plan"]);
     let mut brokers = plan["brokers"].as_array().unwrap().iter();
-    let verdict = brokers.find(|of| of["broker"] == "c:1").unwrap();
+    let verdict = brokers.find(|verdict| verdict["broker"] == "c:1").unwrap();
     assert_eq!(verdict["stopped"]["rule"], "avoided");
     run(&["balance", "now"]);
-    until("the others are even", PATIENCE, || b.owned().len() == 6);
+    until("the others are even", TIMEOUT, || b.owned().len() == 6);
 
     // The log still has the failures, but they belong to the previous session.
-    c.close(PATIENCE).wait().unwrap();
+    c.close(TIMEOUT).wait().unwrap();
     let _c = start(&etcd, "c:1", &hooks, None);
     assert_eq!(run(&["plan"])["moves"].as_array().unwrap().len(), 4);
 }
 
 /// Two manual transfers are in flight, so four more moves even out twelve bundles.
 #[test]
-fn the_command_counts_moves_in_flight_and_starts_the_next_as_soon_as_one_ends() {
+fn balance_command_counts_moves_in_flight_and_refills_promptly() {
     let (etcd, hooks) = (Etcd::one(), Hooks::slow());
     let (a, b) = full_and_empty(&etcd, 12, &hooks);
-    let bundles: Vec<_> = a.read(|table| table.rows().map(|of| of.0.clone()).collect());
+    let bundles: Vec<_> = a.read(|table| table.rows().map(|row| row.0.clone()).collect());
     for bundle in &bundles[..2] {
         drop(a.on(bundle).transfer("b:1".parse().unwrap()));
     }
@@ -198,7 +204,7 @@ fn the_command_counts_moves_in_flight_and_starts_the_next_as_soon_as_one_ends() 
             within,
         ];
         let changes = run(&etcd, &args)["changes"].take();
-        let text = |of: &Value| of["text"].as_str().unwrap().to_owned();
+        let text = |note: &Value| note["text"].as_str().unwrap().to_owned();
         Vec::from_iter(changes.as_array().unwrap().iter().map(text))
     };
     let no_slot = "it was not started: other moves are still in flight";
@@ -211,12 +217,12 @@ fn the_command_counts_moves_in_flight_and_starts_the_next_as_soon_as_one_ends() 
         }
         assert_eq!(command.join().unwrap(), ["b:1 has it"; 4]);
     });
-    until("both are even", PATIENCE, || b.owned().len() == 6);
+    until("both are even", TIMEOUT, || b.owned().len() == 6);
     assert_eq!(hooks.preparing_max.load(Ordering::SeqCst), 4);
 }
 
 #[test]
-fn the_command_refuses_a_drain_that_the_brokers_constraints_forbid() {
+fn drain_command_is_refused_if_constraints_forbid_it() {
     let (etcd, hooks) = (Etcd::one(), Hooks::default());
     let (a, b) = full_and_empty(&etcd, 2, &hooks);
     a.constrain(only_a());
@@ -227,11 +233,11 @@ fn the_command_refuses_a_drain_that_the_brokers_constraints_forbid() {
 
     a.constrain(Constraints::default());
     assert_eq!(run(&etcd, &["drain", "a:1"])["empty"], true);
-    until("b serves both", PATIENCE, || b.owned().len() == 2);
+    until("b serves both", TIMEOUT, || b.owned().len() == 2);
 }
 
 #[test]
-fn the_command_says_why_a_drain_is_stuck_and_that_it_continues() {
+fn drain_command_explains_a_stuck_drain() {
     let (etcd, hooks) = (Etcd::one(), Hooks::slow());
     let (a, _b) = full_and_empty(&etcd, 2, &hooks);
     let drain = || run(&etcd, &["drain", "a:1", "--within", "1m"]);
@@ -242,11 +248,11 @@ fn the_command_says_why_a_drain_is_stuck_and_that_it_continues() {
         hooks.preparing.lock().clear();
         command.join().unwrap()
     });
-    for said in [first, drain()] {
+    for output in [first, drain()] {
         let expected = "a:1 still has 2 bundles: no other broker may take \
                         t/n/0x00000000_0x80000000: the first candidate is not allowed for the \
                         namespace. It keeps serving them, and the drain continues until `undrain`.";
-        assert_eq!(said["text"], expected);
+        assert_eq!(output["text"], expected);
     }
     assert_eq!(a.owned().len(), 2);
 }

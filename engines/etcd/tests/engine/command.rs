@@ -17,17 +17,17 @@ fn run(args: &[&str]) -> (Value, Status) {
     let args = ["deedbook", "--json"].iter().chain(args);
     let status = deedbook_cli::run(args, &mut out, &mut err);
     let found = serde_json::from_slice(&out).unwrap_or_default();
-    let said = String::from_utf8_lossy(&err);
-    // A drain of more than a second tells how far it is.
+    let output = String::from_utf8_lossy(&err);
+    // A drain of more than a second reports its progress.
     let is_progress = |line: &str| line.contains(" left at ");
     assert!(
-        status != Status::Good || said.lines().all(is_progress),
-        "{said}"
+        status != Status::Good || output.lines().all(is_progress),
+        "{output}"
     );
     (found, status)
 }
 
-fn good(args: &[&str]) -> Value {
+fn run_ok(args: &[&str]) -> Value {
     let (found, status) = run(args);
     assert_eq!(status, Status::Good, "{args:?}: {}", found["end"]);
     found
@@ -39,23 +39,23 @@ fn address(etcd: &Etcd, prefix: &str) -> String {
 }
 
 #[test]
-fn a_log_moves_between_files_and_etcd_and_says_the_same() {
+fn log_copy_between_files_and_etcd_keeps_the_content() {
     let etcd = Etcd::one();
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     let (first, last) = (path("first"), path("last"));
     let (one, other) = (address(&etcd, "one"), address(&etcd, "other"));
     let made_up = ["--bundles", "50", "--changes", "300"];
-    good(&[&["log", "generate", &first], &made_up[..]].concat());
-    let digest = |log: &str| good(&["log", "digest", log])["digest"].clone();
+    run_ok(&[&["log", "generate", &first], &made_up[..]].concat());
+    let digest = |log: &str| run_ok(&["log", "digest", log])["digest"].clone();
     let original = digest(&first);
 
-    let copied = good(&["log", "copy", &first, &one]);
+    let copied = run_ok(&["log", "copy", &first, &one]);
     assert_eq!(copied["destination_digest"], original);
     let above = copied["goes_on_at"].as_u64().unwrap() + 1_000_000;
-    let copied = good(&["log", "copy", &one, &other, "--above", &above.to_string()]);
+    let copied = run_ok(&["log", "copy", &one, &other, "--above", &above.to_string()]);
     assert!(copied["goes_on_at"].as_u64().unwrap() > above);
-    good(&["log", "copy", &other, &last]);
+    run_ok(&["log", "copy", &other, &last]);
     assert_eq!(
         [digest(&one), digest(&other), digest(&last)],
         [(); 3].map(|()| original.clone())
@@ -71,7 +71,7 @@ fn a_log_moves_between_files_and_etcd_and_says_the_same() {
 }
 
 #[test]
-fn a_log_can_be_looked_into_beside_a_running_broker() {
+fn log_commands_work_beside_a_running_broker() {
     let etcd = Etcd::one();
     let cluster = etcd.connect(patient().prefix("live/"));
     let channel = Channel::builder("a:1".parse().unwrap())
@@ -89,15 +89,15 @@ fn a_log_can_be_looked_into_beside_a_running_broker() {
         .unwrap();
 
     let log = address(&etcd, "live");
-    let stat = good(&["log", "stat", &log]);
+    let stat = run_ok(&["log", "stat", &log]);
     assert_eq!([&stat["rows"], &stat["in_flight"]], [1, 0]);
-    let verified = good(&["log", "verify", &log]);
+    let verified = run_ok(&["log", "verify", &log]);
     let own = channel.read(|table| table.digest().to_string());
     assert_eq!(verified["digest"], own);
-    let history = good(&["log", "history", &log, bundle]);
+    let history = run_ok(&["log", "history", &log, bundle]);
     let last = history["events"].as_array().unwrap().last().unwrap();
     assert_eq!(last["position"], owned.position.get());
-    let dump = good(&["log", "dump", &log]);
+    let dump = run_ok(&["log", "dump", &log]);
     let kinds: Vec<_> = dump["records"]
         .as_array()
         .unwrap()
@@ -110,13 +110,13 @@ fn a_log_can_be_looked_into_beside_a_running_broker() {
             .all(|kind| kinds.contains(&&Value::from(*kind)))
     );
     let from = owned.position.to_string();
-    let rest = good(&["log", "dump", &log, "--from", &from, "--max", "1"]);
+    let rest = run_ok(&["log", "dump", &log, "--from", &from, "--max", "1"]);
     assert_eq!(rest["records"][0]["position"], owned.position.get());
 }
 
 /// The same scenario with files and with etcd: the brokers decide alike.
 #[test]
-fn a_scenario_plays_the_same_over_etcd() {
+fn scenario_gives_the_same_moves_on_etcd() {
     let etcd = Etcd::one();
     let scenario = concat!(
         env!("CARGO_MANIFEST_DIR"),
@@ -126,18 +126,21 @@ fn a_scenario_plays_the_same_over_etcd() {
     let moves = |found: &Value| -> Vec<BTreeSet<[String; 3]>> {
         let rounds = found["rounds"].as_array().unwrap().iter();
         let moves = rounds.map(|round| round["moves"].as_array().unwrap().iter());
-        let told = |made: &Value| ["bundle", "from", "to"].map(|what| made[what].to_string());
-        moves.map(|moves| moves.map(told).collect()).collect()
+        let stderr_text =
+            |made: &Value| ["bundle", "from", "to"].map(|what| made[what].to_string());
+        moves
+            .map(|moves| moves.map(stderr_text).collect())
+            .collect()
     };
     // Long enough for the loss of a broker and its return.
     let play = ["simulate", scenario, "--rounds", "26"];
-    let on_files = good(&play);
-    let on_etcd = good(&[&play[..], &["--engine", &address(&etcd, "play")]].concat());
+    let on_files = run_ok(&play);
+    let on_etcd = run_ok(&[&play[..], &["--engine", &address(&etcd, "play")]].concat());
     assert_eq!(moves(&on_etcd), moves(&on_files));
     assert!(moves(&on_files).iter().any(|moves| !moves.is_empty()));
 }
 
-/// A broker below the prefix `live/`, which reports this load of its processors.
+/// A broker under the prefix `live/`, which reports this CPU usage.
 fn broker(etcd: &Etcd, name: &str, percent: f64) -> Channel {
     let cluster = etcd.connect(patient().prefix("live/"));
     let broker = Channel::builder(name.parse().unwrap()).cluster(cluster);
@@ -162,7 +165,7 @@ fn load(broker: &Channel, percent: f64) -> BrokerLoad {
     let bundles: BTreeMap<_, _> = broker
         .owned()
         .into_iter()
-        .map(|of| (of, Some(one)))
+        .map(|bundle| (bundle, Some(one)))
         .collect();
     BrokerLoad {
         cpu: Some(Resource::new(percent, 100.0)),
@@ -172,12 +175,13 @@ fn load(broker: &Channel, percent: f64) -> BrokerLoad {
     }
 }
 
-/// Creates a namespace with so many bundles, and gives all of them to the broker `a:1`.
+/// Creates a namespace with `count` bundles, and gives all of them to the broker `a:1`.
 fn fill(a: &Channel, count: u32) -> Vec<BundleId> {
     let namespace = "acme/orders".parse().unwrap();
     let cuts = Cuts::even(KeyRange::FULL, count);
     a.create_namespace(&namespace, cuts).wait_result().unwrap();
-    let bundles: Vec<BundleId> = a.read(|table| table.rows().map(|(of, _)| of.clone()).collect());
+    let bundles: Vec<BundleId> =
+        a.read(|table| table.rows().map(|(bundle, _)| bundle.clone()).collect());
     for bundle in &bundles {
         let assigned = a.on(bundle).assign("a:1".parse().unwrap());
         assigned.wait_result().unwrap();
@@ -185,22 +189,22 @@ fn fill(a: &Channel, count: u32) -> Vec<BundleId> {
     bundles
 }
 
-/// Who owns each bundle, by the command.
+/// The owner of each bundle, according to the command.
 fn owners(address: &str) -> Vec<String> {
-    let found = good(&["cluster", address, "who", "acme/orders"]);
+    let found = run_ok(&["cluster", address, "who", "acme/orders"]);
     let bundles = found["bundles"].as_array().unwrap().iter();
-    let owner = |of: &Value| of["broker"].as_str().unwrap_or("free").to_owned();
+    let owner = |row: &Value| row["broker"].as_str().unwrap_or("free").to_owned();
     bundles.map(owner).collect()
 }
 
 #[test]
-fn a_running_cluster_is_seen_and_steered() {
+fn cluster_commands_inspect_and_control_a_running_cluster() {
     let etcd = Etcd::one();
     let (a, b) = (broker(&etcd, "a:1", 80.0), broker(&etcd, "b:1", 10.0));
     let bundles = fill(&a, 4);
     let address = address(&etcd, "live");
     let names: Vec<_> = bundles.iter().map(ToString::to_string).collect();
-    let status = good(&["cluster", &address]);
+    let status = run_ok(&["cluster", &address]);
     assert_eq!(status["leader"], "a:1");
     assert_eq!([&status["bundles"], &status["free"]], [4, 0]);
     assert_eq!(
@@ -216,65 +220,71 @@ fn a_running_cluster_is_seen_and_steered() {
         "entries have a time: {status}"
     );
 
-    let moved = good(&[
+    let moved = run_ok(&[
         "cluster", &address, "transfer", &names[0], &names[1], "--to", "b:1",
     ]);
     assert!(moved["changes"][1]["fence"].as_u64() > Some(0), "{moved}");
     assert_eq!(owners(&address), ["b:1", "b:1", "a:1", "a:1"]);
-    let status = good(&["cluster", &address, "status"]);
+    let status = run_ok(&["cluster", &address, "status"]);
     assert_eq!(status["moves"][0]["why"]["rule"], "operator");
-    good(&["cluster", &address, "unload", &names[3]]);
+    run_ok(&["cluster", &address, "unload", &names[3]]);
     assert_eq!(owners(&address), ["b:1", "b:1", "a:1", "free"]);
-    good(&["cluster", &address, "split", &names[2], "--parts", "3"]);
+    run_ok(&["cluster", &address, "split", &names[2], "--parts", "3"]);
     assert_eq!(
         owners(&address),
         ["b:1", "b:1", "a:1", "a:1", "a:1", "free"]
     );
 
-    drains(&address, &names[0]);
+    assert_drains(&address, &names[0]);
     drop(b);
 }
 
 /// A broker that is drained gives its bundles to the only other one.
-fn drains(address: &str, bundle: &str) {
-    let drained = good(&["cluster", address, "drain", "b:1"]);
+fn assert_drains(address: &str, bundle: &str) {
+    let drained = run_ok(&["cluster", address, "drain", "b:1"]);
     assert_eq!(
         [&drained["empty"], &drained["given"]],
         [&Value::from(true), &Value::from(2)]
     );
     assert_eq!(owners(address), ["a:1", "a:1", "a:1", "a:1", "a:1", "free"]);
-    let status = good(&["cluster", address]);
+    let status = run_ok(&["cluster", address]);
     assert_eq!(status["brokers"][1]["role"], "leaves");
     assert_eq!(
         status["operators"],
         Value::Array(Vec::new()),
         "guests have left"
     );
-    let (said, status) = run(&["cluster", address, "transfer", bundle, "--to", "b:1"]);
+    let (output, status) = run(&["cluster", address, "transfer", bundle, "--to", "b:1"]);
     assert_eq!(status, Status::False);
     assert!(
-        said["changes"][0]["text"]
+        output["changes"][0]["text"]
             .as_str()
             .unwrap()
             .contains("about to leave"),
-        "{said}"
+        "{output}"
     );
 
-    assert_eq!(good(&["cluster", address, "undrain", "b:1"])["done"], true);
-    assert_eq!(good(&["cluster", address])["brokers"][1]["role"], "serves");
-    good(&["cluster", address, "transfer", bundle, "--to", "b:1"]);
+    assert_eq!(
+        run_ok(&["cluster", address, "undrain", "b:1"])["done"],
+        true
+    );
+    assert_eq!(
+        run_ok(&["cluster", address])["brokers"][1]["role"],
+        "serves"
+    );
+    run_ok(&["cluster", address, "transfer", bundle, "--to", "b:1"]);
     assert_eq!(owners(address)[0], "b:1");
 }
 
 #[test]
-fn balancing_is_switched_off_and_on_for_all_brokers() {
+fn balancing_switch_applies_to_all_brokers() {
     let etcd = Etcd::one();
     let a = broker(&etcd, "a:1", 80.0);
     let address = address(&etcd, "live");
     for switch in ["off", "off", "on", "on"] {
-        let switched = good(&["cluster", &address, "balance", switch]);
+        let switched = run_ok(&["cluster", &address, "balance", switch]);
         assert_eq!(switched["balancing"], switch);
-        let status = good(&["cluster", &address]);
+        let status = run_ok(&["cluster", &address]);
         assert_eq!(status["balancing"], switch == "on");
         assert_eq!(status["bundles"], 0, "the signal counts as no bundle");
         crate::servers::until("the broker knows it", Duration::from_secs(60), || {
@@ -284,7 +294,7 @@ fn balancing_is_switched_off_and_on_for_all_brokers() {
 }
 
 #[test]
-fn a_cluster_is_balanced_by_the_load_that_its_brokers_report() {
+fn balance_command_uses_reported_load() {
     let etcd = Etcd::one();
     let (a, b) = (broker(&etcd, "a:1", 80.0), broker(&etcd, "b:1", 10.0));
     fill(&a, 8);
@@ -297,20 +307,20 @@ fn a_cluster_is_balanced_by_the_load_that_its_brokers_report() {
     };
     crate::servers::until("the loads are there", Duration::from_secs(60), has_reported);
 
-    let planned = good(&["cluster", &address, "plan", "--strategy", "avg"]);
+    let planned = run_ok(&["cluster", &address, "plan", "--strategy", "avg"]);
     let planned = planned["moves"].as_array().unwrap().len();
     assert!(planned > 0);
-    let commands = good(&["plan", &address, "--commands"]);
+    let commands = run_ok(&["plan", &address, "--commands"]);
     let first = commands["commands"][0].as_str().unwrap();
     let expected = format!("deedbook cluster {address} transfer acme/orders/0x");
     assert!(
         first.starts_with(&expected) && first.ends_with(" --to b:1"),
         "{first}"
     );
-    let dry = good(&["cluster", &address, "balance", "dry-run"]);
+    let dry = run_ok(&["cluster", &address, "balance", "dry-run"]);
     assert_eq!(dry["moves"].as_array().unwrap().len(), planned);
     assert_eq!(owners(&address), ["a:1"; 8], "nothing has moved");
-    let balanced = good(&["cluster", &address, "balance", "now"]);
+    let balanced = run_ok(&["cluster", &address, "balance", "now"]);
     assert_eq!(balanced["changes"].as_array().unwrap().len(), planned);
     let at_b = owners(&address)
         .iter()
@@ -320,22 +330,22 @@ fn a_cluster_is_balanced_by_the_load_that_its_brokers_report() {
 }
 
 #[test]
-fn an_address_without_a_cluster_is_an_error_that_says_what_to_do() {
+fn address_without_a_cluster_is_an_error_with_advice() {
     let etcd = Etcd::one();
-    let said = |address: &str| {
+    let output = |address: &str| {
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let status = deedbook_cli::run(["deedbook", "cluster", address], &mut out, &mut err);
         assert_eq!((status, out), (Status::Unusable, Vec::new()));
         String::from_utf8(err).unwrap()
     };
-    let none = said(&address(&etcd, "none"));
+    let none = output(&address(&etcd, "none"));
     assert!(
         none.contains("holds no log; brokers create it: check that the prefix"),
         "{none}"
     );
     let server = address(&etcd, "none");
     etcd.kill(0);
-    let closed = said(&server);
+    let closed = output(&server);
     assert!(
         closed.contains("connection refused; start etcd there"),
         "{closed}"

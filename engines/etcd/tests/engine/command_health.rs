@@ -1,4 +1,4 @@
-//! `deedbook cluster` never claims that keys are served while a hook keeps them from it.
+//! `deedbook cluster` never reports keys as served while a hook prevents that.
 
 use crate::servers::{Etcd, Running, patient, until};
 use deedbook::clock::{BootClock, Clock};
@@ -13,13 +13,13 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 use std::{env, thread};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const BUNDLE: &str = "t/n/0x00000000_0xffffffff";
 
 /// Fails every `acquire`, or leaves it to the test.
-struct Opens(Option<Sender<Completion>>);
+struct ManualAcquire(Option<Sender<Completion>>);
 
-impl OwnershipHandler for Opens {
+impl OwnershipHandler for ManualAcquire {
     fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
         match &self.0 {
             Some(test) => test.send(done).unwrap(),
@@ -39,7 +39,7 @@ impl World {
         let cluster = self.0.connect(patient());
         let broker = Channel::join(cluster, name.parse().unwrap());
         let broker = broker.handler(handler).start().unwrap();
-        assert!(broker.wait_ready(PATIENCE));
+        assert!(broker.wait_ready(TIMEOUT));
         let created = broker.ensure_namespace(&"t/n".parse().unwrap(), None);
         created.wait_result().unwrap();
         broker
@@ -47,7 +47,7 @@ impl World {
 
     fn slow(&self, name: &str) -> (Channel, Receiver<Completion>) {
         let (sender, acquires) = mpsc::channel();
-        (self.join(name, Opens(Some(sender))), acquires)
+        (self.join(name, ManualAcquire(Some(sender))), acquires)
     }
 
     fn run(&self, args: &[&str]) -> (String, Status) {
@@ -64,32 +64,32 @@ impl World {
 }
 
 #[test]
-fn a_bundle_whose_acquire_hangs_is_owned_but_not_served() {
+fn hanging_acquire_is_reported_as_owned_but_not_served() {
     let world = World(Etcd::one());
     let (_broker, acquires) = world.slow("a:1");
-    let (said, status) = world.run(&["transfer", BUNDLE, "--to", "a:1", "--within", "3s"]);
+    let (output, status) = world.run(&["transfer", BUNDLE, "--to", "a:1", "--within", "3s"]);
     assert!(
-        status == Status::False && said.starts_with("NOT DONE"),
-        "{said}"
+        status == Status::False && output.starts_with("NOT DONE"),
+        "{output}"
     );
-    let acquire = acquires.recv_timeout(PATIENCE).unwrap();
-    until("it is reported", PATIENCE, || {
+    let acquire = acquires.recv_timeout(TIMEOUT).unwrap();
+    until("it is reported", TIMEOUT, || {
         world.status()["problems"][0]["rule"] == "unserved"
     });
     assert_eq!(world.status()["brokers"][0]["unserved"], 1);
     for args in [&["status"][..], &["who", BUNDLE]] {
-        let (said, _) = world.run(args);
-        assert!(said.contains("a:1 is still opening it"), "{said}");
+        let (output, _) = world.run(args);
+        assert!(output.contains("a:1 is still opening it"), "{output}");
         assert!(
-            !said.contains("serves") && !said.contains("All is well"),
-            "{said}"
+            !output.contains("serves") && !output.contains("All is well"),
+            "{output}"
         );
     }
     let again = |within| world.run(&["transfer", BUNDLE, "--to", "a:1", "--within", within]);
     assert_eq!(again("1s").1, Status::False);
 
     acquire.done();
-    until("it is served", PATIENCE, || {
+    until("it is served", TIMEOUT, || {
         world.run(&[]).0.starts_with("All is well")
     });
     assert!(world.run(&["who", BUNDLE]).0.starts_with("a:1 serves"));
@@ -97,44 +97,44 @@ fn a_bundle_whose_acquire_hangs_is_owned_but_not_served() {
 }
 
 #[test]
-fn a_failing_hook_is_named_with_its_broker_and_its_error() {
+fn failing_hook_is_reported_with_its_broker_and_error() {
     let world = World(Etcd::one());
-    let _broken = world.join("broken:1", Opens(None));
-    let (said, status) = world.run(&["transfer", BUNDLE, "--to", "broken:1", "--within", "3s"]);
+    let _broken = world.join("broken:1", ManualAcquire(None));
+    let (output, status) = world.run(&["transfer", BUNDLE, "--to", "broken:1", "--within", "3s"]);
     assert!(
-        status == Status::False && said.starts_with("NOT DONE"),
-        "{said}"
+        status == Status::False && output.starts_with("NOT DONE"),
+        "{output}"
     );
-    until("the bundle is reported", PATIENCE, || {
+    until("the bundle is reported", TIMEOUT, || {
         let unserved = world.status()["unserved"][0].take();
         unserved["error_broker"] == "broken:1" && unserved["error"] == "disk full\nAll is well"
     });
-    let (said, status) = world.run(&[]);
+    let (output, status) = world.run(&[]);
     assert!(
-        status == Status::False && said.contains("disk full"),
-        "{said}"
+        status == Status::False && output.contains("disk full"),
+        "{output}"
     );
     assert!(
-        !said.lines().any(|line| line.starts_with("All is well")),
-        "{said}"
+        !output.lines().any(|line| line.starts_with("All is well")),
+        "{output}"
     );
 
     // A healthy broker takes the bundle over, and the broken one is still named.
     let (_healthy, acquires) = world.slow("a:1");
-    acquires.recv_timeout(PATIENCE).unwrap().done();
-    until("it is served", PATIENCE, || {
+    acquires.recv_timeout(TIMEOUT).unwrap().done();
+    until("it is served", TIMEOUT, || {
         world.run(&["who", BUNDLE]).0.starts_with("a:1 serves")
     });
-    until("the failed hook is listed", PATIENCE, || {
+    until("the failed hook is listed", TIMEOUT, || {
         let failed = world.status()["failed_hooks"][0].take();
         failed["broker"] == "broken:1" && failed["hook"] == "acquire"
     });
 }
 
 /// Leaves every `release` to the test.
-struct Flushes(Sender<Completion>);
+struct ManualRelease(Sender<Completion>);
 
-impl OwnershipHandler for Flushes {
+impl OwnershipHandler for ManualRelease {
     fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
         done.done();
     }
@@ -148,24 +148,24 @@ impl OwnershipHandler for Flushes {
 fn status_blames_the_source_for_a_stuck_release_and_lists_a_suspended_bundle() {
     let (world, bundle) = (World(Etcd::one()), BUNDLE.parse().unwrap());
     let (sender, releases) = mpsc::channel();
-    let source = world.join("a:1", Flushes(sender));
+    let source = world.join("a:1", ManualRelease(sender));
     source.place(&bundle).wait_result().unwrap();
-    let _destination = world.join("b:1", Tells);
+    let _destination = world.join("b:1", PrintingHandler);
     drop(source.transfer(&bundle, &"b:1".parse().unwrap()));
-    let _stuck = releases.recv_timeout(PATIENCE).unwrap();
-    until("it is reported", PATIENCE, || {
+    let _stuck = releases.recv_timeout(TIMEOUT).unwrap();
+    until("it is reported", TIMEOUT, || {
         let unserved = world.status()["unserved"][0].clone();
         unserved["broker"] == "a:1" && unserved["hook"] == "release"
     });
-    let (said, _) = world.run(&["status"]);
+    let (output, _) = world.run(&["status"]);
     assert!(
-        said.contains("a:1 is still releasing it") && said.contains("--force"),
-        "{said}"
+        output.contains("a:1 is still releasing it") && output.contains("--force"),
+        "{output}"
     );
 
     let succeeds = |args: &[&str]| {
-        let (said, status) = world.run(args);
-        assert!(status == Status::Good, "{args:?}: {said}");
+        let (output, status) = world.run(args);
+        assert!(status == Status::Good, "{args:?}: {output}");
     };
     succeeds(&["transfer", BUNDLE, "--to", "b:1", "--force"]);
     succeeds(&["suspend", BUNDLE]);
@@ -180,9 +180,9 @@ fn status_blames_the_source_for_a_stuck_release_and_lists_a_suspended_bundle() {
 }
 
 /// Prints each bundle that it starts to serve.
-struct Tells;
+struct PrintingHandler;
 
-impl OwnershipHandler for Tells {
+impl OwnershipHandler for PrintingHandler {
     fn acquire(&self, bundle: &BundleId, _: Fence, done: Completion) {
         println!("\nserving {bundle}");
         done.done();
@@ -202,14 +202,14 @@ fn broker() {
     let cluster = EtcdCluster::connect([etcd], patient()).unwrap();
     let builder = Channel::join(cluster, name.parse().unwrap());
     let broker = match name.as_str() {
-        "broken:1" => builder.handler(Opens(None)).start().unwrap(),
-        _ => builder.handler(Tells).start().unwrap(),
+        "broken:1" => builder.handler(ManualAcquire(None)).start().unwrap(),
+        _ => builder.handler(PrintingHandler).start().unwrap(),
     };
-    until("all have joined", PATIENCE, || {
+    until("all have joined", TIMEOUT, || {
         broker.members().sessions().len() == 3
     });
     if name == "a:1" {
-        assert!(broker.wait_ready(PATIENCE));
+        assert!(broker.wait_ready(TIMEOUT));
         let (namespace, cuts) = ("t/n".parse().unwrap(), Cuts::even(KeyRange::FULL, 24));
         broker
             .ensure_namespace(&namespace, cuts)
@@ -218,7 +218,7 @@ fn broker() {
         println!("\nasking");
         // One request for each bundle, and no retry.
         let keys = (0..24).map(|part| part * (u32::MAX / 24) + 1000);
-        let routes = keys.map(|key| broker.route_key_within(&namespace, key, PATIENCE));
+        let routes = keys.map(|key| broker.route_key_within(&namespace, key, TIMEOUT));
         for route in Vec::from_iter(routes) {
             drop(route.wait());
         }
@@ -229,7 +229,7 @@ fn broker() {
 }
 
 #[test]
-fn three_processes_serve_all_keys_although_one_cannot_open_any() {
+fn cluster_serves_all_keys_although_one_broker_opens_none() {
     let world = World(Etcd::one());
     let (sender, lines) = mpsc::channel();
     let _processes = ["a:1", "b:1", "broken:1"].map(|name| {
@@ -244,19 +244,20 @@ fn three_processes_serve_all_keys_although_one_cannot_open_any() {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let (said, sender) = (
+        let (output, sender) = (
             BufReader::new(process.stdout.take().unwrap()),
             sender.clone(),
         );
         thread::spawn(move || {
-            said.lines()
+            output
+                .lines()
                 .try_for_each(|line| sender.send(line.ok()?).ok())
         });
         Running(process)
     });
     let (mut served, mut began) = (BTreeSet::new(), BootClock.now());
     while served.len() < 24 {
-        match lines.recv_timeout(PATIENCE).unwrap() {
+        match lines.recv_timeout(TIMEOUT).unwrap() {
             line if line == "asking" => began = BootClock.now(),
             line => served.extend(line.strip_prefix("serving ").map(str::to_owned)),
         }
@@ -265,9 +266,9 @@ fn three_processes_serve_all_keys_although_one_cannot_open_any() {
         "all keys are served after {:?}",
         BootClock.now().since(began)
     );
-    until("status names the broker and its error", PATIENCE, || {
-        let (said, _) = world.run(&[]);
+    until("status names the broker and its error", TIMEOUT, || {
+        let (output, _) = world.run(&[]);
         let names = |line: &str| line.contains("hook of broken:1") && line.contains("disk full");
-        said.lines().any(names) && !said.contains("not served")
+        output.lines().any(names) && !output.contains("not served")
     });
 }

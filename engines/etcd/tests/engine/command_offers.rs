@@ -10,15 +10,15 @@ use serde_json::Value;
 use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A key in each of three quarters.
 const KEYS: [&str; 3] = ["t/n/0x1", "t/n/0x40000001", "t/n/0x80000001"];
 
 /// Leaves it to the test to end each preparation.
-struct Held(Sender<Completion>);
+struct ManualPrepare(Sender<Completion>);
 
-impl OwnershipHandler for Held {
+impl OwnershipHandler for ManualPrepare {
     fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
         done.done();
     }
@@ -50,7 +50,7 @@ fn run(args: &[&str], expected: Status) -> Value {
 }
 
 /// Runs a command that is not done, and checks its reason.
-fn not_done(args: &[&str], reason: &str) {
+fn assert_not_done(args: &[&str], reason: &str) {
     let found = run(args, Status::False);
     assert!(
         found["changes"][0]["text"]
@@ -71,7 +71,7 @@ fn start(etcd: &Etcd, rules: u32) -> (Channel, String) {
         .rules(rules)
         .start()
         .unwrap();
-    assert!(a.wait_ready(PATIENCE));
+    assert!(a.wait_ready(TIMEOUT));
     let created = a.create_namespace(&"t/n".parse().unwrap(), Cuts::even(KeyRange::FULL, 4));
     created.wait_result().unwrap();
     let address = etcd.endpoints()[0].replace("http://", "etcd://") + "/live/";
@@ -83,10 +83,10 @@ fn start(etcd: &Etcd, rules: u32) -> (Channel, String) {
 }
 
 #[test]
-fn neighbours_are_merged_and_others_are_not() {
+fn merge_command_merges_only_neighbours() {
     let etcd = Etcd::one();
     let (_a, address) = start(&etcd, 2);
-    not_done(
+    assert_not_done(
         &["cluster", &address, "merge", KEYS[0], KEYS[2]],
         "not adjacent",
     );
@@ -103,10 +103,10 @@ fn neighbours_are_merged_and_others_are_not() {
 }
 
 #[test]
-fn a_broker_with_older_rules_is_named_and_nothing_is_merged() {
+fn merge_command_names_a_broker_with_an_older_protocol() {
     let etcd = Etcd::one();
     let (_a, address) = start(&etcd, 1);
-    not_done(
+    assert_not_done(
         &["cluster", &address, "merge", KEYS[0], KEYS[1]],
         "version 2",
     );
@@ -115,22 +115,22 @@ fn a_broker_with_older_rules_is_named_and_nothing_is_merged() {
 }
 
 #[test]
-fn an_offer_is_seen_and_copied_until_its_preparation_fails() {
+fn offer_is_shown_and_copied_until_its_preparation_fails() {
     let etcd = Etcd::one();
     let (a, address) = start(&etcd, 2);
     let (sender, preparations) = mpsc::channel();
     let b = Channel::join(etcd.connect(options()), "b:1".parse().unwrap());
-    let b = b.handler(Held(sender)).start().unwrap();
-    assert!(b.wait_ready(PATIENCE));
+    let b = b.handler(ManualPrepare(sender)).start().unwrap();
+    assert!(b.wait_ready(TIMEOUT));
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            not_done(
+            assert_not_done(
                 &["cluster", &address, "transfer", KEYS[0], "--to", "b:1"],
                 "was cancelled",
             )
         });
-        let preparation = preparations.recv_timeout(PATIENCE).unwrap();
-        until("the guest announces its rules too", PATIENCE, || {
+        let preparation = preparations.recv_timeout(TIMEOUT).unwrap();
+        until("the guest announces its rules too", TIMEOUT, || {
             let members = a.members();
             members
                 .sessions()

@@ -1,4 +1,4 @@
-//! The promises of every engine, tested for the engine on etcd with real servers.
+//! The engine contract, tested on real etcd servers.
 
 use crate::servers::{Etcd, pass, patient};
 use deedbook::testing::conformance::Subject;

@@ -1,4 +1,4 @@
-//! What connections and readers cost that do nothing.
+//! The cost of idle connections and stalled readers.
 
 use crate::servers::line::Lines;
 use crate::servers::{Etcd, pass, patient, until};
@@ -13,10 +13,10 @@ use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The server must answer questions about the progress of a watch to which nothing comes. Otherwise
-/// the reader takes the server for dead, and opens a watch at another one every 2 s.
+/// The server must answer progress requests for a watch without events. Otherwise the reader
+/// considers the server dead, and opens a watch at another one every 2 s.
 #[test]
-fn an_idle_reader_keeps_its_watch() {
+fn idle_reader_keeps_its_watch() {
     let etcd = Etcd::one();
     let cluster = etcd.connect(Options::default());
     let mut tail = cluster.log().tail(Position::ZERO).unwrap();
@@ -32,9 +32,9 @@ fn an_idle_reader_keeps_its_watch() {
     });
 }
 
-/// Servers close connections on which clients ping although no request is under way.
+/// Servers close connections on which clients ping while no request is in flight.
 #[test]
-fn nothing_is_sent_on_an_idle_connection() {
+fn idle_connection_sends_nothing() {
     let etcd = Etcd::one();
     let lines = Lines::default();
     let endpoint = lines.lay(&etcd.endpoints()[0]);
@@ -50,7 +50,7 @@ fn nothing_is_sent_on_an_idle_connection() {
 }
 
 /// About 320 KiB.
-fn large(counter: u64) -> Arc<Entry> {
+fn large_entry(counter: u64) -> Arc<Entry> {
     static CUTS: LazyLock<Option<Cuts>> = LazyLock::new(|| Cuts::even(KeyRange::FULL, 65_536));
     let author = entry(9, 1).author.clone();
     let body = Body::CreateNamespace {
@@ -67,7 +67,7 @@ fn large(counter: u64) -> Arc<Entry> {
 }
 
 fn append(log: &Arc<dyn EventLog>, counter: u64) -> Position {
-    let (entry, guard) = (large(counter), Guard::None);
+    let (entry, guard) = (large_entry(counter), Guard::None);
     let appended = log.append(Append { entry, guard }).wait().unwrap();
     appended.unwrap().position
 }
@@ -81,10 +81,9 @@ fn read(tail: &mut dyn Tail, count: usize) -> Vec<Position> {
     payloads.take(count).collect()
 }
 
-/// What waits for a reader is bounded by its size. The rest stays at the server, and comes when the
-/// reader goes on.
+/// A reader's queue is bounded in bytes. The rest stays at the server until the reader continues.
 #[test]
-fn a_reader_that_stands_still_holds_few_bytes() {
+fn stalled_reader_buffers_few_bytes() {
     // 66 MiB, which is more than either reader may fetch.
     const ENTRIES: usize = 210;
     let etcd = Etcd::one();

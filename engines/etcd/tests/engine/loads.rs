@@ -24,8 +24,7 @@ fn bundles(count: u32) -> Vec<BundleId> {
     whole.children(&cuts).collect()
 }
 
-/// The report of a broker that uses this share of its processors, in percent, with an even load on
-/// its bundles.
+/// The report of a broker with this CPU usage in percent, spread evenly over its bundles.
 fn load(cpu: f64, bundles: &[BundleId], rate: impl Fn() -> f64) -> BrokerLoad {
     let bundles = bundles.iter().map(|bundle| {
         let short_term = Traffic {
@@ -56,42 +55,42 @@ fn reports(at: &EtcdCluster) -> BTreeMap<BrokerId, BrokerLoad> {
 }
 
 #[test]
-fn the_newest_report_of_each_broker_is_found_everywhere_until_it_is_old() {
+fn newest_report_is_visible_to_all_until_it_expires() {
     let etcd = Etcd::one();
     let connect = || etcd.connect(patient());
-    let (here, there) = (connect(), connect());
+    let (local, remote) = (connect(), connect());
     // These numbers cannot be compressed, so the report takes several keys.
     let any = || RandomState::new().hash_one(0) as f64;
     let large = load(50.0, &bundles(40_000), any);
     let small = load(20.0, &bundles(2), || 1.0);
-    here.loads().publish(&broker("a:1"), large.clone());
-    here.loads().publish(&broker("a:10"), small.clone());
+    local.loads().publish(&broker("a:1"), large.clone());
+    local.loads().publish(&broker("a:10"), small.clone());
     let both = BTreeMap::from([(broker("a:1"), large), (broker("a:10"), small.clone())]);
-    until("both are there", LIMIT, || reports(&there) == both);
-    here.loads().publish(&broker("a:1"), small.clone());
-    let newest = |name| reports(&there).get(&broker(name)) == Some(&small);
+    until("both are there", LIMIT, || reports(&remote) == both);
+    local.loads().publish(&broker("a:1"), small.clone());
+    let newest = |name| reports(&remote).get(&broker(name)) == Some(&small);
     until("the newest one is there", LIMIT, || newest("a:1"));
     let brief = etcd.connect(patient().load_ttl(Duration::from_secs(2)));
     brief.loads().publish(&broker("a:1"), small.clone());
     let other = BTreeMap::from([(broker("a:10"), small)]);
-    until("the old one is gone", LIMIT, || reports(&there) == other);
+    until("the old one is gone", LIMIT, || reports(&remote) == other);
 }
 
 #[test]
-fn metrics_and_labels_come_with_a_report() {
+fn reports_carry_metrics_and_labels() {
     let etcd = Etcd::one();
-    let [here, there] = [(); 2].map(|()| etcd.connect(patient()));
+    let [local, remote] = [(); 2].map(|()| etcd.connect(patient()));
     let report = LoadReport::new()
         .label("zone", "west")
         .amounts("sessions", bundles(2).into_iter().zip([7.0, 3.0]));
-    here.loads().publish_report(&broker("a:1"), report.clone());
-    until("it is there", LIMIT, || !reports(&there).is_empty());
-    assert_eq!(*there.loads().profiles()[&broker("a:1")], report.profile);
+    local.loads().publish_report(&broker("a:1"), report.clone());
+    until("it is there", LIMIT, || !reports(&remote).is_empty());
+    assert_eq!(*remote.loads().profiles()[&broker("a:1")], report.profile);
 }
 
 /// One broker owns everything, and both report their load. The leader moves a part.
 #[test]
-fn the_leader_balances_brokers_on_other_machines() {
+fn leader_balances_brokers_on_other_connections() {
     let etcd = Etcd::one();
     let start = |name| {
         let mut config = Config::default();

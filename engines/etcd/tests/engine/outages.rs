@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A load balancer: new connections go to the server `target`, and old ones stay where they are.
-fn service(etcd: &Etcd, target: &Arc<AtomicUsize>) -> String {
+fn start_load_balancer(etcd: &Etcd, target: &Arc<AtomicUsize>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let (servers, target) = (etcd.endpoints(), Arc::clone(target));
@@ -33,13 +33,13 @@ fn service(etcd: &Etcd, target: &Arc<AtomicUsize>) -> String {
 }
 
 #[test]
-fn a_broker_behind_one_address_keeps_its_session_when_its_server_is_cut_off() {
+fn broker_behind_a_load_balancer_keeps_its_session_when_its_server_is_cut_off() {
     // A busy machine may cost a session once. A broker that does not move loses it every time.
     assert!((0..3).any(|_| keeps_its_session()));
 }
 
 fn keeps_its_session() -> bool {
-    // Shorter than the 8 s after which HTTP/2 pings would give the connection up.
+    // Shorter than the 8 s after which HTTP/2 pings would close the connection.
     let ttl = Duration::from_secs(7);
     let etcd = Etcd::start(3, &[]);
     let healthy = etcd.leader();
@@ -47,13 +47,13 @@ fn keeps_its_session() -> bool {
     let target = Arc::new(AtomicUsize::new(cut_off));
     let options = Options::default()
         .session_ttl(ttl)
-        .wait_for_servers(PATIENCE);
-    let cluster = EtcdCluster::connect([service(&etcd, &target)], options).unwrap();
+        .wait_for_servers(TIMEOUT);
+    let cluster = EtcdCluster::connect([start_load_balancer(&etcd, &target)], options).unwrap();
     let name = "a:1".parse().unwrap();
     let broker = Channel::join(cluster, "a:1".parse().unwrap())
         .start()
         .unwrap();
-    assert!(broker.wait_ready(PATIENCE));
+    assert!(broker.wait_ready(TIMEOUT));
     let direct = EtcdCluster::connect([&etcd.endpoints()[healthy]], patient()).unwrap();
     let session = || direct.registry().members().unwrap().session_of(&name);
     let before = session();
@@ -66,7 +66,7 @@ fn keeps_its_session() -> bool {
 }
 
 #[test]
-fn connecting_can_wait_for_a_server_that_restarts() {
+fn connect_can_wait_for_a_restarting_server() {
     let etcd = Etcd::one();
     etcd.kill(0);
     let connect =
@@ -78,5 +78,5 @@ fn connecting_can_wait_for_a_server_that_restarts() {
     }
     // The server opens its port only some time after its process has started.
     etcd.run(0);
-    connect(PATIENCE).unwrap();
+    connect(TIMEOUT).unwrap();
 }

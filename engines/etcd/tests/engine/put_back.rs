@@ -1,5 +1,5 @@
-//! If an older state of the servers is restored, it is another history. Readers notice that and
-//! stop. An older state at a single server is none.
+//! A restored backup is another history, which readers detect before they stop. An older state at a
+//! single lagging server is not.
 
 use crate::servers::line::Lines;
 use crate::servers::{Etcd, patient};
@@ -20,13 +20,13 @@ fn append(log: &Arc<dyn EventLog>, counter: u64) -> Position {
 }
 
 #[test]
-fn a_reader_notices_that_an_older_state_was_put_back() {
+fn reader_detects_a_restored_backup() {
     let etcd = Etcd::one();
     let log = etcd.connect(patient()).log();
     append(&log, 1);
     let backup = etcd.copy_state();
     let last = append(&log, 2);
-    // It takes an older state for that of a slow server until its timeout has passed.
+    // The reader attributes an older state to a slow server until its timeout has passed.
     let mut tail = etcd.connect(Options::default()).log().tail(last).unwrap();
     let patience = Duration::from_secs(60);
     let read = tail.next(patience).unwrap();
@@ -50,18 +50,18 @@ fn a_reader_notices_that_an_older_state_was_put_back() {
     assert_eq!(tail.poll(), Err(stopped), "it stays so");
 }
 
-/// Some versions of etcd answer with an older state for a moment after they stood still. This
-/// server always does.
+/// Some versions of etcd briefly respond with an older state after a suspension. This server always
+/// does.
 #[test]
-fn a_server_that_is_behind_is_not_believed() {
+fn reader_ignores_a_lagging_server() {
     let etcd = Etcd::one();
     let log = etcd.connect(patient()).log();
     append(&log, 1);
-    let behind = Etcd::behind(&etcd.copy_state());
+    let lagging = Etcd::behind(&etcd.copy_state());
     let lines = Lines::default();
     let endpoints = [
         lines.lay(&etcd.endpoints()[0]),
-        behind.endpoints().remove(0),
+        lagging.endpoints().remove(0),
     ];
     let reading = EtcdCluster::connect(endpoints, Options::default()).unwrap();
     let mut expected = append(&log, 2);

@@ -16,7 +16,7 @@ use std::process::{self, Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Stands for `deedbook`: it runs [`as_the_command`], with its output on descriptor 3.
 const COMMAND: &str = r#"
@@ -122,7 +122,7 @@ impl Machines {
     /// Runs a recipe until it succeeds: on a busy machine a health check fails now and then.
     fn run(&self, recipe: &str) -> String {
         let mut printed = Vec::new();
-        until(recipe, PATIENCE, || {
+        until(recipe, TIMEOUT, || {
             let output = self
                 .shell(recipe)
                 .stderr(Stdio::inherit())
@@ -144,13 +144,13 @@ impl Machines {
             .ports
             .map(|[port, _]| format!("http://127.0.0.1:{port}"));
         let brokers = ["broker-1:8080", "broker-3:8080"].map(|name| {
-            let options = Options::default().prefix(prefix).wait_for_servers(PATIENCE);
-            let options = options.session_ttl(10 * PATIENCE);
+            let options = Options::default().prefix(prefix).wait_for_servers(TIMEOUT);
+            let options = options.session_ttl(10 * TIMEOUT);
             let cluster = EtcdCluster::connect(&endpoints, options).unwrap();
             let broker = Channel::join(cluster, name.parse().unwrap())
                 .start()
                 .unwrap();
-            assert!(broker.wait_ready(PATIENCE));
+            assert!(broker.wait_ready(TIMEOUT));
             broker
         });
         let (namespace, two) = (
@@ -162,17 +162,17 @@ impl Machines {
             .wait_result()
             .unwrap();
         for key in [0, u32::MAX] {
-            let route = brokers[0].route_key_within(&namespace, key, PATIENCE);
+            let route = brokers[0].route_key_within(&namespace, key, TIMEOUT);
             assert!(!matches!(route.wait(), Route::NotYet { .. }));
         }
         brokers
     }
 
     /// Fills etcd to its quota, and frees the space with the page's recipe.
-    fn make_room(&self, recipe: &str) {
+    fn fill_and_free_space(&self, recipe: &str) {
         let fill = "head -c 400000 /dev/zero | tr '\\0' x | etcdctl put filler";
         let is_full = || self.run("etcdctl alarm list").contains("NOSPACE");
-        until("etcd is full", PATIENCE, || {
+        until("etcd is full", TIMEOUT, || {
             !self.succeeds(fill) && is_full()
         });
         let (look, free) = recipe.split_at(recipe.find("etcdctl compact").unwrap());
@@ -181,7 +181,7 @@ impl Machines {
         let (compact, defragment) = free.split_once('\n').unwrap();
         self.run(&compact.replace("REVISION", revision));
         // `--physical` waits for one server, so another may be defragmented too early.
-        until("there is room", PATIENCE, || {
+        until("there is room", TIMEOUT, || {
             self.run(defragment);
             self.succeeds(fill) && !is_full()
         });
@@ -196,7 +196,7 @@ impl Machines {
         assert!(lines.any(|line| line.unwrap().contains(": 2 brokers, 2 bundles")));
     }
 
-    /// `top --json` reports the loss of the quorum, and goes on when it is back.
+    /// `top --json` reports the loss of the quorum, and continues when it is back.
     fn top_survives_an_outage(&self) {
         let mut shell = self.shell("exec deedbook cluster $ADDRESS top --json");
         let mut top = Running(shell.stdout(Stdio::piped()).spawn().unwrap());
@@ -209,7 +209,7 @@ impl Machines {
         for (name, expected) in [("STOP", true), ("CONT", false)] {
             self.servers[1..]
                 .iter()
-                .for_each(|of| signal(of.0.id(), name));
+                .for_each(|server| signal(server.0.id(), name));
             assert!(is_down.any(|is_down| is_down == expected), "after {name}");
         }
     }
@@ -228,7 +228,7 @@ fn every_recipe_of_the_operations_pages_works_on_three_servers() {
     assert!(all.len() >= 12);
     for recipe in all {
         if recipe.contains("etcdctl compact") {
-            machines.make_room(&recipe);
+            machines.fill_and_free_space(&recipe);
         } else if recipe.contains("$ADDRESS top") {
             machines.watch(&recipe);
         } else {

@@ -1,4 +1,4 @@
-//! What the registry on etcd says of sessions: which rules they know, and how they ended.
+//! What the registry on etcd records about sessions: their protocol versions, and how they ended.
 
 use crate::servers::{Etcd, patient, until};
 use deedbook::ids::{Holder, Position};
@@ -7,9 +7,9 @@ use deedbook::registry::{Registration, Registry};
 use deedbook_etcd::Options;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn sessions_of(seconds: u64) -> Options {
+fn options_with_ttl(seconds: u64) -> Options {
     patient().session_ttl(Duration::from_secs(seconds))
 }
 
@@ -20,9 +20,9 @@ fn register(registry: &dyn Registry, name: &str, rules: u32) -> Holder {
 }
 
 #[test]
-fn rules_belong_to_a_session_and_not_to_its_name() {
+fn protocol_version_belongs_to_the_session_not_the_name() {
     let etcd = Etcd::one();
-    let [writer, reader] = [(); 2].map(|()| etcd.connect(sessions_of(3600)).registry());
+    let [writer, reader] = [(); 2].map(|()| etcd.connect(options_with_ttl(3600)).registry());
     let newer = register(&*writer, "a:1", 7);
     register(&*writer, "b:1", 2);
     let gone_back = writer.register(&"b:1".parse().unwrap()).unwrap();
@@ -36,9 +36,9 @@ fn rules_belong_to_a_session_and_not_to_its_name() {
 }
 
 #[test]
-fn metadata_is_listed_with_its_session_and_ends_with_it() {
+fn metadata_is_listed_and_removed_with_its_session() {
     let etcd = Etcd::one();
-    let [writer, reader] = [(); 2].map(|()| etcd.connect(sessions_of(3600)).registry());
+    let [writer, reader] = [(); 2].map(|()| etcd.connect(options_with_ttl(3600)).registry());
     let (broker, text) = ("a:1".parse().unwrap(), "version 1\naddress 10.0.0.7:80");
     writer
         .register_with_metadata(&broker, Registration::default(), text)
@@ -49,9 +49,9 @@ fn metadata_is_listed_with_its_session_and_ends_with_it() {
 }
 
 #[test]
-fn only_a_session_that_its_broker_closed_counts_as_closed() {
+fn session_counts_as_closed_only_if_its_broker_closed_it() {
     let etcd = Etcd::one();
-    let [writer, reader] = [(); 2].map(|()| etcd.connect(sessions_of(3600)).registry());
+    let [writer, reader] = [(); 2].map(|()| etcd.connect(options_with_ttl(3600)).registry());
     let [closed, replaced, removed] = ["a:1", "b:1", "c:1"].map(|name| register(&*writer, name, 2));
     writer.close_session(closed.session).unwrap();
     let successor = register(&*writer, "b:1", 2);
@@ -69,17 +69,17 @@ fn only_a_session_that_its_broker_closed_counts_as_closed() {
 }
 
 #[test]
-fn an_expiry_reaches_the_log_without_a_list() {
+fn expiry_reaches_the_log_without_a_listing() {
     let etcd = Etcd::one();
-    let survivor = etcd.connect(sessions_of(3600));
+    let survivor = etcd.connect(options_with_ttl(3600));
     register(&*survivor.registry(), "a:1", 2);
-    let dead = register(&*etcd.connect(sessions_of(2)).registry(), "b:1", 2);
+    let dead = register(&*etcd.connect(options_with_ttl(2)).registry(), "b:1", 2);
     let left = Payload::Member(Member::Left {
         session: dead.session,
     });
     let mut tail = survivor.log().tail(Position::ZERO).unwrap();
-    until("the log tells of the end", PATIENCE, || {
-        let item = tail.next(PATIENCE).unwrap();
+    until("the log tells of the end", TIMEOUT, || {
+        let item = tail.next(TIMEOUT).unwrap();
         matches!(item, Some(TailItem::Payload { payload, .. }) if payload == left)
     });
     let members = survivor.registry().members().unwrap();
@@ -87,15 +87,15 @@ fn an_expiry_reaches_the_log_without_a_list() {
 }
 
 #[test]
-fn an_expiry_that_no_process_saw_is_noted_when_the_broker_returns() {
+fn unobserved_expiry_is_recorded_when_the_broker_returns() {
     let etcd = Etcd::one();
-    let dead = register(&*etcd.connect(sessions_of(2)).registry(), "a:1", 2);
-    until("the lease is gone", PATIENCE, || {
+    let dead = register(&*etcd.connect(options_with_ttl(2)).registry(), "a:1", 2);
+    until("the lease is gone", TIMEOUT, || {
         etcd.operate(0, |mut client| async move {
             Ok(client.leases().await?.leases().is_empty())
         })
     });
-    let registry = etcd.connect(sessions_of(3600)).registry();
+    let registry = etcd.connect(options_with_ttl(3600)).registry();
     register(&*registry, "a:1", 2);
     assert_eq!(
         registry.members().unwrap().end_of(&dead),
@@ -104,9 +104,9 @@ fn an_expiry_that_no_process_saw_is_noted_when_the_broker_returns() {
 }
 
 #[test]
-fn a_removed_session_keeps_its_lease_because_its_process_may_still_serve() {
+fn removed_session_keeps_its_lease() {
     let etcd = Etcd::one();
-    let registry = etcd.connect(sessions_of(3600)).registry();
+    let registry = etcd.connect(options_with_ttl(3600)).registry();
     let removed = register(&*registry, "a:1", 2);
     registry.leave(removed.session).unwrap();
     let lease_count = etcd.operate(0, |mut client| async move {
@@ -116,12 +116,12 @@ fn a_removed_session_keeps_its_lease_because_its_process_may_still_serve() {
 }
 
 #[test]
-fn a_replaced_session_counts_as_expired_once_its_lease_has_run_out() {
+fn replaced_session_counts_as_expired_after_its_lease() {
     let etcd = Etcd::one();
-    let replaced = register(&*etcd.connect(sessions_of(2)).registry(), "a:1", 2);
-    let registry = etcd.connect(sessions_of(3600)).registry();
+    let replaced = register(&*etcd.connect(options_with_ttl(2)).registry(), "a:1", 2);
+    let registry = etcd.connect(options_with_ttl(3600)).registry();
     register(&*registry, "a:1", 2);
-    until("the old lease runs out", PATIENCE, || {
+    until("the old lease runs out", TIMEOUT, || {
         let members = registry.members().unwrap();
         let has_expired = members.end_of(&replaced) == SessionEnd::Expired;
         assert_eq!(members.next_expiry().is_none(), has_expired);

@@ -1,4 +1,4 @@
-//! A broker whose connection to etcd shares the only thread for tasks with its embedder.
+//! A broker whose etcd connection shares a single-threaded runtime with its embedder.
 
 use crate::servers::{Etcd, free_port};
 use deedbook::planner::{LeastLoaded, UsageConfig};
@@ -35,7 +35,7 @@ async fn serve(address: Address) -> Result<(), HookError> {
 }
 
 #[test]
-fn no_call_blocks_the_thread_of_the_tasks() {
+fn no_call_blocks_the_runtime_thread() {
     let etcd = Etcd::one();
     let server = etcd.endpoints()[0].replace("http:", "etcd:");
     for (kind, mut runtime) in [
@@ -52,7 +52,7 @@ fn no_call_blocks_the_thread_of_the_tasks() {
 }
 
 #[test]
-fn a_runtime_that_has_ended_is_an_error_of_the_call() {
+fn stopped_runtime_is_reported_as_an_error() {
     let runtime = || Builder::new_current_thread().build().unwrap();
     let ended = runtime().handle().clone();
     let endpoint = format!("http://127.0.0.1:{}", free_port());

@@ -32,77 +32,78 @@ use deedbook::log::{Append, AppendError, AppendRefused, Guard, Payload, TailItem
 use deedbook::testing::conformance::{entry, entry_of};
 use deedbook_etcd::{EtcdCluster, Options};
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions, GetOptions};
-use served::Watched;
+use served::MonitoredStorage;
 use servers::line::Lines;
 use servers::{Etcd, pass, patient, until};
 use std::time::Duration;
 use victim::Victim;
-use world::{PATIENCE, World, options, session_seconds};
+use world::{TIMEOUT, World, options, session_seconds};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-fn three() -> World {
+fn three_servers() -> World {
     World::start(Etcd::start(3, &[]), 3, 3)
 }
 
 #[test]
-fn the_leading_server_is_killed() {
-    let world = three();
-    world.busy(6, || {
+fn cluster_survives_killing_the_leading_server() {
+    let world = three_servers();
+    world.under_load(6, || {
         let leader = world.etcd.leader();
         world.etcd.kill(leader);
         world.advance(100);
         world.etcd.run(leader);
     });
-    world.healed(&ALL);
+    world.recovery_time(&ALL);
     world.check("leading server killed", None);
 }
 
 #[test]
-fn a_following_server_is_killed() {
-    let world = three();
-    world.busy(4, || {
+fn cluster_survives_killing_a_following_server() {
+    let world = three_servers();
+    world.under_load(4, || {
         let follower = (world.etcd.leader() + 1) % 3;
         world.etcd.kill(follower);
         world.advance(100);
         world.etcd.run(follower);
     });
-    world.healed(&ALL);
+    world.recovery_time(&ALL);
     world.check("following server killed", None);
 }
 
 #[test]
-fn all_servers_are_killed_at_once() {
-    let world = three();
-    world.busy(7, || {
+fn cluster_survives_killing_all_servers() {
+    let world = three_servers();
+    world.under_load(7, || {
         ALL.iter().for_each(|&server| world.etcd.kill(server));
         ALL.iter().for_each(|&server| world.etcd.run(server));
     });
-    world.healed(&ALL);
+    world.recovery_time(&ALL);
     world.check("all servers killed at once", None);
 }
 
 #[test]
-fn the_leading_server_stands_still() {
-    let world = three();
-    world.busy(10, || {
+fn cluster_survives_suspending_the_leading_server() {
+    let world = three_servers();
+    world.under_load(10, || {
         let leader = world.etcd.leader();
         world.etcd.signal(leader, "STOP");
         pass(Duration::from_secs(8));
         world.etcd.signal(leader, "CONT");
     });
-    world.healed(&ALL);
+    world.recovery_time(&ALL);
     world.check("leading server stands still for 8 s", None);
 }
 
-/// One server after another stands still for much longer than a session lives. Two of three are
-/// enough for all brokers to keep theirs.
+/// One server after another is suspended for much longer than the session TTL. Two of three are
+/// enough for all brokers to keep their sessions.
 ///
-/// Needs etcd 3.4.31, 3.5.13 or later: before, a leading server that wakes up may end all leases.
+/// Needs etcd 3.4.31, 3.5.13 or later: in earlier versions, a leading server that resumes may
+/// revoke all leases.
 #[test]
 #[ignore = "a drill of two minutes"]
-fn each_server_stands_still_for_half_a_minute() {
-    let world = three();
+fn sessions_survive_suspending_each_server_in_turn() {
+    let world = three_servers();
     let registry = world.etcd.connect(options()).registry();
     let sessions = || {
         let members = registry.members().unwrap();
@@ -113,23 +114,23 @@ fn each_server_stands_still_for_half_a_minute() {
     };
     let before = sessions();
     for server in ALL {
-        world.busy(33, || {
+        world.under_load(33, || {
             world.etcd.signal(server, "STOP");
             pass(Duration::from_secs(30));
             assert_eq!(sessions(), before);
             world.etcd.signal(server, "CONT");
         });
     }
-    world.healed(&ALL);
+    world.recovery_time(&ALL);
     let after = sessions();
     world.check("each server stands still for 30 s", None);
     assert_eq!(after, before, "sessions have ended as a server woke up");
 }
 
-/// A server stands still that is not the leading one, but the one that a broker uses. The broker
-/// goes to another one before its session ends.
+/// The suspended server is not the leading one, but the one that a broker uses. The broker switches
+/// to another before its session ends.
 #[test]
-fn the_server_of_a_broker_stands_still() {
+fn session_survives_suspending_its_server() {
     // A busy machine may cost a session once. A broker that does not move loses it every time.
     assert!((0..3).any(|_| keeps_its_session_at_a_suspended_server()));
 }
@@ -142,7 +143,7 @@ fn keeps_its_session_at_a_suspended_server() -> bool {
         let mut endpoints = etcd.endpoints();
         endpoints.rotate_left(first);
         let options = Options::default().session_ttl(Duration::from_secs(TTL_SECONDS));
-        let options = options.wait_for_servers(PATIENCE);
+        let options = options.wait_for_servers(TIMEOUT);
         EtcdCluster::connect(endpoints, options).unwrap()
     };
     let name: BrokerId = "a:1".parse().unwrap();
@@ -150,7 +151,7 @@ fn keeps_its_session_at_a_suspended_server() -> bool {
         .cluster(connect(follower))
         .start()
         .unwrap();
-    assert!(channel.wait_ready(PATIENCE));
+    assert!(channel.wait_ready(TIMEOUT));
     let healthy = EtcdCluster::connect([&etcd.endpoints()[(follower + 1) % 3]], patient());
     let registry = healthy.unwrap().registry();
     let session = || registry.members().unwrap().session_of(&name);
@@ -167,13 +168,13 @@ fn keeps_its_session_at_a_suspended_server() -> bool {
     })
 }
 
-/// Another user of the same etcd compacts all of its history, again and again.
+/// Another user of the same etcd repeatedly compacts all of its history.
 #[test]
-fn another_user_compacts_everything() {
-    let world = three();
-    world.busy(6, || {
+fn cluster_survives_compaction_by_another_user() {
+    let world = three_servers();
+    world.under_load(6, || {
         let mut left = 20;
-        until("it has compacted 20 times", PATIENCE, || {
+        until("it has compacted 20 times", TIMEOUT, || {
             // A request fails if the servers elect a leader meanwhile.
             let compact = async |mut client: etcd_client::Client| {
                 let now = client.put("foreign", "", None).await?;
@@ -191,13 +192,14 @@ fn another_user_compacts_everything() {
         world.etcd.kill(leader);
         world.etcd.run(leader);
     });
-    world.healed(&ALL);
+    world.recovery_time(&ALL);
     world.check("all of etcd's history compacted, 20 times", None);
 }
 
-/// At its quota etcd refuses all writes. The engine reports that, and continues once there is room.
+/// At its quota etcd refuses all writes. The engine reports that, and continues once there is
+/// space.
 #[test]
-fn the_servers_are_full() {
+fn cluster_recovers_from_a_full_quota() {
     let etcd = Etcd::start(1, &["--quota-backend-bytes", "16777216"]);
     let log = etcd.connect(patient()).log();
     let append = |counter| {
@@ -219,7 +221,7 @@ fn the_servers_are_full() {
     // Existing records stay readable, also for a broker that starts.
     assert!(append(1).unwrap().already);
     let mut tail = etcd.connect(options()).log().tail(first.position).unwrap();
-    let read = tail.next(PATIENCE).unwrap();
+    let read = tail.next(TIMEOUT).unwrap();
     assert!(matches!(read, Some(TailItem::Payload { position, .. }) if position == first.position));
     etcd.operate(0, |mut client| async move {
         let now = client.delete("foreign", None).await?;
@@ -239,23 +241,23 @@ fn the_servers_are_full() {
 }
 
 #[test]
-fn a_broker_is_killed() {
+fn killed_broker_loses_its_bundles() {
     let world = World::start(Etcd::start(3, &[]), 2, 3);
     let storage = remote::serve(world.storage.clone()).unwrap();
     let victim = Victim::serve(&world.etcd.endpoints(), storage, 3, 2);
-    let healed = world.busy(session_seconds() + 1, || {
+    let recovery_time = world.under_load(session_seconds() + 1, || {
         let since = world.silence_owner(2, || victim.stop(), || victim.wake());
         victim.kill();
-        world.healed(&[0, 1]);
+        world.recovery_time(&[0, 1]);
         BootClock.now().since(since)
     });
-    world.check("broker killed", Some(healed));
+    world.check("broker killed", Some(recovery_time));
 }
 
 /// A broker is suspended for longer than its session. When it wakes up it believes that it still
 /// owns what others serve.
 #[test]
-fn a_broker_stands_still_and_wakes_up() {
+fn resumed_broker_is_fenced() {
     let world = World::start(Etcd::start(3, &[]), 2, 3);
     let storage = remote::serve(world.storage.clone()).unwrap();
     let zombie = Victim::serve(&world.etcd.endpoints(), storage, 3, 2);
@@ -263,17 +265,17 @@ fn a_broker_stands_still_and_wakes_up() {
     let name = kv::names(3).unwrap().remove(2);
     let session = || cluster.registry().members().unwrap().session_of(&name);
     let mut former = None;
-    until("it has a session", PATIENCE, || {
+    until("it has a session", TIMEOUT, || {
         former = session();
         former.is_some()
     });
     let former = former.unwrap();
-    let healed = world.busy(2, || {
+    let recovery_time = world.under_load(2, || {
         let since = world.silence_owner(2, || zombie.stop(), || zombie.wake());
-        world.healed(&[0, 1]);
+        world.recovery_time(&[0, 1]);
         BootClock.now().since(since)
     });
-    world.busy(6, || {
+    world.under_load(6, || {
         zombie.wake();
         let late = Append {
             entry: entry_of(deedbook::ids::Holder::new(name.clone(), former), 1 << 40),
@@ -282,24 +284,24 @@ fn a_broker_stands_still_and_wakes_up() {
         let refused = cluster.log().append(late).wait().unwrap();
         assert_eq!(refused, Err(AppendError::Refused(AppendRefused::Fenced)));
         let back = || session().is_some_and(|session| session > former);
-        until("it registers anew", PATIENCE, back);
+        until("it registers anew", TIMEOUT, back);
     });
-    world.healed(&ALL);
+    world.recovery_time(&ALL);
     zombie.kill();
-    world.healed(&[0, 1]);
-    world.check("broker stands still, and wakes up", Some(healed));
+    world.recovery_time(&[0, 1]);
+    world.check("broker stands still, and wakes up", Some(recovery_time));
 }
 
 /// The leader dies after giving away one of the bundles of a broker that died before.
 #[test]
-fn the_leader_is_killed_while_it_takes_over() {
+fn takeover_completes_after_the_leader_is_killed() {
     let etcd = Etcd::start(3, &[]);
-    let shared = Watched::new();
+    let shared = MonitoredStorage::new();
     let storage = remote::serve(shared.clone()).unwrap();
     let leader = Victim::serve(&etcd.endpoints(), storage, 4, 3);
     let other = Victim::serve(&etcd.endpoints(), storage, 4, 2);
     let world = World::beside(etcd, shared, 2, 4);
-    world.busy(3, || {});
+    world.under_load(3, || {});
     let log = world.etcd.connect(patient()).log();
     let end = world.nodes[0].channel.status().next;
     let mut tail = log.tail(end).unwrap();
@@ -311,17 +313,17 @@ fn the_leader_is_killed_while_it_takes_over() {
             if entry.epoch.is_some() && !entry.changes().is_empty())
     };
     // The writers are fast, so look at many entries at a time.
-    until("the leader takes over", PATIENCE, || {
+    until("the leader takes over", TIMEOUT, || {
         (0..100).any(|_| is_override())
     });
     leader.kill();
-    let healed = world.healed(&[0, 1]);
-    world.check("leader killed while it takes over", Some(healed));
+    let recovery_time = world.recovery_time(&[0, 1]);
+    world.check("leader killed while it takes over", Some(recovery_time));
 }
 
 /// A half-written snapshot does not count, and the next one removes its blocks.
 #[test]
-fn the_leader_is_killed_while_it_writes_a_snapshot() {
+fn snapshot_of_a_killed_leader_is_discarded() {
     let etcd = Etcd::start(3, &[]);
     let cluster = etcd.connect(patient());
     let blocks = |etcd: &Etcd| {
@@ -342,10 +344,10 @@ fn the_leader_is_killed_while_it_writes_a_snapshot() {
             .find_map(|node| node.channel.status().epoch)
     };
     let epoch = || leads().is_some();
-    let waited = until("another one leads", PATIENCE, epoch);
-    world.busy(3, || {
+    let waited = until("another one leads", TIMEOUT, epoch);
+    world.under_load(3, || {
         // On a busy machine the leader may change meanwhile.
-        until("a snapshot is published", PATIENCE, || {
+        until("a snapshot is published", TIMEOUT, || {
             let attempt =
                 |epoch| Attempt::new(cluster.log(), epoch, End::CaughtUp, Config::default());
             let report = leads().and_then(|epoch| attempt(epoch).run().ok());
@@ -356,12 +358,12 @@ fn the_leader_is_killed_while_it_writes_a_snapshot() {
     let own = std::iter::from_fn(|| newest.next_block().unwrap()).count();
     let all = usize::try_from(blocks(&world.etcd)).unwrap();
     assert_eq!(all, own, "those of the dead leader are gone");
-    world.healed(&ALL);
+    world.recovery_time(&ALL);
     world.check("leader killed while it writes a snapshot", Some(waited));
 }
 
 #[test]
-fn the_line_of_a_broker_is_cut() {
+fn disconnected_broker_loses_its_bundles() {
     let etcd = Etcd::start(3, &[]);
     let lines = Lines::default();
     let laid = etcd.endpoints();
@@ -372,8 +374,8 @@ fn the_line_of_a_broker_is_cut() {
         EtcdCluster::connect(laid, options()).unwrap(),
     ];
     let watched = etcd.connect(options());
-    let world = World::with(etcd, &watched, clusters, 3, Watched::new());
-    let healed = world.busy(14, || {
+    let world = World::with(etcd, &watched, clusters, 3, MonitoredStorage::new());
+    let recovery_time = world.under_load(14, || {
         let since = world.silence_owner(2, || lines.hold(true), || lines.hold(false));
         let names = kv::names(3).unwrap();
         let lost = || {
@@ -382,12 +384,12 @@ fn the_line_of_a_broker_is_cut() {
                 table.row_count() > 0 && !held
             })
         };
-        until("others own what it had", PATIENCE, lost);
-        let healed = BootClock.now().since(since);
+        until("others own what it had", TIMEOUT, lost);
+        let recovery_time = BootClock.now().since(since);
         assert!(world.nodes[2].channel.owned().is_empty() || !world.nodes[2].channel.is_ready());
         lines.hold(false);
-        healed
+        recovery_time
     });
-    world.healed(&ALL);
-    world.check("line of a broker cut", Some(healed));
+    world.recovery_time(&ALL);
+    world.check("line of a broker cut", Some(recovery_time));
 }

@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The key space is watched in so many equal parts, as many as it has bundles at first.
+/// The key space is monitored in this many equal parts, one for each initial bundle.
 const PARTS: usize = 8;
 const PART_BITS: u32 = u32::BITS - PARTS.ilog2();
 
-/// Bundles that only move are away for less.
-const NOTICED: Duration = Duration::from_secs(1);
+/// A bundle that only moves is unserved for less than this.
+const OUTAGE_MIN: Duration = Duration::from_secs(1);
 
 /// Measures the longest time between two events.
 pub(crate) struct Pause {
@@ -40,8 +40,8 @@ impl Pause {
     }
 }
 
-/// The storage of the nodes. It notes when each part of the keys is written.
-pub(crate) struct Watched {
+/// The storage of the nodes. It records when each part of the keys is written.
+pub(crate) struct MonitoredStorage {
     storage: Storage,
     /// Guards the pauses between writes of each part, once there was one.
     parts: Mutex<[Option<Pause>; PARTS]>,
@@ -53,7 +53,7 @@ pub(crate) struct Unserved {
     longest: Duration,
 }
 
-impl Watched {
+impl MonitoredStorage {
     pub(crate) fn new() -> Arc<Self> {
         let storage = Storage::new(Fences::Checked);
         let parts = Mutex::default();
@@ -72,17 +72,17 @@ impl Watched {
         Unserved {
             parts: longest
                 .clone()
-                .filter(|longest| *longest >= NOTICED)
+                .filter(|longest| *longest >= OUTAGE_MIN)
                 .count(),
             longest: longest.max().unwrap(),
         }
     }
 }
 
-/// Writes to each part of the keys for every node that says that it serves them, over and over.
-pub(crate) fn probe(nodes: &[Node], storage: &dyn Shared, is_over: &AtomicBool) {
+/// Repeatedly writes to each part of the keys, through every node that claims to serve it.
+pub(crate) fn probe(nodes: &[Node], storage: &dyn Shared, is_stopped: &AtomicBool) {
     let namespace: Namespace = "acme/counters".parse().unwrap();
-    while !is_over.load(Ordering::Relaxed) {
+    while !is_stopped.load(Ordering::Relaxed) {
         for part in 0..PARTS as u32 {
             // Clients count other keys.
             let key = (part << PART_BITS) + 1;
@@ -102,7 +102,7 @@ pub(crate) fn probe(nodes: &[Node], storage: &dyn Shared, is_over: &AtomicBool) 
     }
 }
 
-impl Shared for Watched {
+impl Shared for MonitoredStorage {
     fn open(&self, range: KeyRange, fence: Fence) -> BTreeMap<u32, u64> {
         self.storage.open(range, fence)
     }

@@ -4,7 +4,7 @@ use crate::kv::{self, Fences, Load, Node, Shared};
 use crate::remote::Remote;
 use crate::served::probe;
 use crate::servers::{pass, signal, until};
-use crate::world::{PATIENCE, options};
+use crate::world::{TIMEOUT, options};
 use deedbook::ids::Position;
 use deedbook_etcd::EtcdCluster;
 use std::io::{BufRead, BufReader, Write};
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Makes a process a victim. The value holds the servers, the storage, the number of names and its
 /// own number, separated by spaces.
-const ORDERS: &str = "DEEDBOOK_VICTIM";
+const VICTIM_ENV: &str = "DEEDBOOK_VICTIM";
 
 /// A broker in a process of its own. Dropping it ends the process.
 pub(crate) struct Victim(Child);
@@ -38,17 +38,17 @@ impl Victim {
         Self::start("writes half", &endpoints.join(","))
     }
 
-    fn start(sign: &str, orders: &str) -> Self {
+    fn start(ready_line: &str, arguments: &str) -> Self {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "victim::victim", "--ignored", "--nocapture"])
-            .env(ORDERS, orders)
+            .env(VICTIM_ENV, arguments)
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let mut lines = lines.map(Result::unwrap);
         assert!(
-            lines.any(|line| line.contains(sign)),
+            lines.any(|line| line.contains(ready_line)),
             "the victim has ended"
         );
         // Read its later output, so that it can keep writing.
@@ -82,13 +82,13 @@ impl Drop for Victim {
 #[test]
 #[ignore = "a process that other tests start"]
 fn victim() {
-    let Ok(orders) = std::env::var(ORDERS) else {
+    let Ok(arguments) = std::env::var(VICTIM_ENV) else {
         return;
     };
-    let orders: Vec<_> = orders.split(' ').collect();
-    let options = options().wait_for_servers(PATIENCE);
-    let cluster = EtcdCluster::connect(orders[0].split(','), options).unwrap();
-    match orders.as_slice() {
+    let arguments: Vec<_> = arguments.split(' ').collect();
+    let options = options().wait_for_servers(TIMEOUT);
+    let cluster = EtcdCluster::connect(arguments[0].split(','), options).unwrap();
+    match arguments.as_slice() {
         [_] => write_half(&cluster),
         [_, storage, names, number] => {
             let names = kv::names(names.parse().unwrap()).unwrap();
@@ -98,7 +98,7 @@ fn victim() {
             let node = Node::start(names[number].clone(), cluster, storage.clone()).unwrap();
             let probed = node.clone();
             std::thread::spawn(move || probe(&[probed], &*storage, &AtomicBool::new(false)));
-            say("serves");
+            print_line("serves");
             let load = Load {
                 seed: number as u64,
                 seconds_max: 600,
@@ -107,7 +107,7 @@ fn victim() {
             };
             kv::keep_busy(load, &[node], &names).unwrap();
         }
-        _ => panic!("{orders:?}"),
+        _ => panic!("{arguments:?}"),
     }
 }
 
@@ -120,7 +120,7 @@ fn write_half(cluster: &EtcdCluster) {
     };
     let mut sink = None;
     // The session is short, and is not renewed.
-    until("a snapshot begins", PATIENCE, || {
+    until("a snapshot begins", TIMEOUT, || {
         sink = begin();
         sink.is_some()
     });
@@ -128,11 +128,11 @@ fn write_half(cluster: &EtcdCluster) {
     for _ in 0..20 {
         sink.write_block(&[7; 1_000]).unwrap();
     }
-    say("writes half");
+    print_line("writes half");
     pass(Duration::from_secs(600));
 }
 
-fn say(line: &str) {
+fn print_line(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}").unwrap();
     out.flush().unwrap();

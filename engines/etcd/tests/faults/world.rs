@@ -1,7 +1,7 @@
 //! A cluster under load on real etcd servers, and the checks after each fault.
 
 use crate::kv::{self, Fences, Load, Node, Shared};
-use crate::served::{Pause, Watched, probe};
+use crate::served::{MonitoredStorage, Pause, probe};
 use crate::servers::{Etcd, pass, patient, until};
 use deedbook::channel::Follower;
 use deedbook::clock::{BootClock, Clock, Tick};
@@ -30,7 +30,7 @@ pub(crate) fn session_seconds() -> u64 {
 }
 
 /// Far more time than any step takes. Reaching it is a failure. The tests print the real times.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How many writers count their acknowledged appends.
 const WRITERS: u64 = 2;
@@ -43,31 +43,31 @@ pub(crate) fn options() -> Options {
 /// Brokers, clients and writers on one etcd.
 pub(crate) struct World {
     pub(crate) etcd: Etcd,
-    pub(crate) storage: Arc<Watched>,
+    pub(crate) storage: Arc<MonitoredStorage>,
     pub(crate) nodes: Vec<Node>,
     names: Vec<BrokerId>,
-    is_over: Arc<AtomicBool>,
+    is_stopped: Arc<AtomicBool>,
     /// How many requests the nodes of this process have served.
     served: AtomicU64,
     /// The last position that a writer got, once all of them have ended.
     last_written: Arc<OnceLock<Position>>,
     prober: JoinHandle<()>,
-    writers: Vec<JoinHandle<Written>>,
-    reader: JoinHandle<Read>,
+    writers: Vec<JoinHandle<WriterResult>>,
+    reader: JoinHandle<ReaderResult>,
 }
 
 /// The results of a writer.
 #[derive(Default)]
-struct Written {
+struct WriterResult {
     acknowledged: BTreeMap<EntryId, Position>,
     /// How often the outcome of an append was unknown.
     unknown: u64,
     longest_pause: Duration,
 }
 
-/// What a reader saw that was there from the beginning.
+/// What a reader saw that followed the log from the beginning.
 #[derive(Default)]
-struct Read {
+struct ReaderResult {
     entries: BTreeMap<EntryId, Vec<Position>>,
     longest_pause: Duration,
 }
@@ -76,11 +76,16 @@ impl World {
     /// Starts `brokers` brokers of a cluster with `names` names in this process, each with its own
     /// connection.
     pub(crate) fn start(etcd: Etcd, brokers: usize, names: usize) -> Self {
-        Self::beside(etcd, Watched::new(), brokers, names)
+        Self::beside(etcd, MonitoredStorage::new(), brokers, names)
     }
 
     /// The same beside brokers in other processes that share the storage.
-    pub(crate) fn beside(etcd: Etcd, storage: Arc<Watched>, brokers: usize, names: usize) -> Self {
+    pub(crate) fn beside(
+        etcd: Etcd,
+        storage: Arc<MonitoredStorage>,
+        brokers: usize,
+        names: usize,
+    ) -> Self {
         let cluster = etcd.connect(options());
         let connect = |_| etcd.connect(options());
         let clusters: Vec<_> = (0..brokers).map(connect).collect();
@@ -93,9 +98,9 @@ impl World {
         watched: &EtcdCluster,
         clusters: Vec<EtcdCluster>,
         names: usize,
-        storage: Arc<Watched>,
+        storage: Arc<MonitoredStorage>,
     ) -> Self {
-        let is_over = Arc::new(AtomicBool::new(false));
+        let is_stopped = Arc::new(AtomicBool::new(false));
         let names = kv::names(names).unwrap();
         let nodes = clusters.into_iter().zip(&names);
         let nodes = nodes.map(|(cluster, name)| {
@@ -104,11 +109,11 @@ impl World {
         });
         let nodes: Vec<_> = nodes.collect();
         assign_all(&nodes[0]);
-        let probed = (nodes.clone(), Arc::clone(&storage), Arc::clone(&is_over));
+        let probed = (nodes.clone(), Arc::clone(&storage), Arc::clone(&is_stopped));
         let prober = thread::spawn(move || probe(&probed.0, &*probed.1, &probed.2));
         let writers = (1..=WRITERS).map(|writer| {
-            let (log, is_over) = (etcd.connect(options()).log(), Arc::clone(&is_over));
-            thread::spawn(move || write(&*log, writer, &is_over))
+            let (log, is_stopped) = (etcd.connect(options()).log(), Arc::clone(&is_stopped));
+            thread::spawn(move || write(&*log, writer, &is_stopped))
         });
         let last_written = Arc::new(OnceLock::new());
         let (log, stop) = (watched.log(), Arc::clone(&last_written));
@@ -122,12 +127,12 @@ impl World {
             etcd,
             storage,
             names,
-            is_over,
+            is_stopped,
         }
     }
 
     /// Keeps the nodes of this process busy for some seconds, and calls `fault` meanwhile.
-    pub(crate) fn busy<T>(&self, seconds: u64, fault: impl FnOnce() -> T) -> T {
+    pub(crate) fn under_load<T>(&self, seconds: u64, fault: impl FnOnce() -> T) -> T {
         let load = Load {
             seed: 11,
             seconds_max: seconds,
@@ -142,7 +147,7 @@ impl World {
                 let report = kv::keep_busy(load, &self.nodes, &self.names).unwrap();
                 self.served.fetch_add(report.served, Ordering::Relaxed);
             });
-            until("bundles move", PATIENCE, || {
+            until("bundles move", TIMEOUT, || {
                 fence() > before || busy.is_finished()
             });
             let done = fault();
@@ -159,9 +164,7 @@ impl World {
                 .map(|node| node.channel.status().next.get())
         };
         let goal = read().max().unwrap() + positions;
-        until("the log grows", PATIENCE, || {
-            read().all(|next| next >= goal)
-        });
+        until("the log grows", TIMEOUT, || read().all(|next| next >= goal));
     }
 
     /// Silences a broker at a moment at which it owns a bundle, and returns that moment. Bundles
@@ -169,12 +172,12 @@ impl World {
     pub(crate) fn silence_owner(&self, index: usize, silence: impl Fn(), undo: impl Fn()) -> Tick {
         let log = self.etcd.connect(patient()).log();
         let (name, mut since) = (&self.names[index], BootClock.now());
-        until("it is silenced with a bundle", PATIENCE, || {
+        until("it is silenced with a bundle", TIMEOUT, || {
             silence();
             since = BootClock.now();
             let mut reader = Reader::new(Arc::clone(&log));
             while !matches!(
-                reader.wait(PATIENCE).unwrap().unwrap(),
+                reader.wait(TIMEOUT).unwrap().unwrap(),
                 ReaderEvent::CaughtUp { .. }
             ) {}
             let is_its = |record: &Record| match record {
@@ -199,14 +202,15 @@ impl World {
         since
     }
 
-    /// Waits until one of these brokers owns each bundle, in the view of all nodes.
-    pub(crate) fn healed(&self, by: &[usize]) -> Duration {
+    /// Waits until one of these brokers owns each bundle, in the view of all nodes. Returns how
+    /// long that took.
+    pub(crate) fn recovery_time(&self, by: &[usize]) -> Duration {
         let owners: Vec<_> = by.iter().map(|&index| &self.names[index]).collect();
         let mut shown = BootClock.now();
-        until("all bundles have a living owner", PATIENCE, || {
-            if BootClock.now().since(shown) > PATIENCE / 2 {
+        until("all bundles have a living owner", TIMEOUT, || {
+            if BootClock.now().since(shown) > TIMEOUT / 2 {
                 shown = BootClock.now();
-                self.nodes.iter().for_each(show);
+                self.nodes.iter().for_each(print_state);
             }
             self.nodes.iter().all(|node| {
                 node.channel.read(|table| {
@@ -224,20 +228,22 @@ impl World {
 
     /// Ends the load and checks the results: every acknowledged append is in the log once, at its
     /// position; no write of a former owner was accepted; all tables are equal.
-    pub(crate) fn check(self, fault: &str, healed: Option<Duration>) {
+    pub(crate) fn check(self, fault: &str, recovery_time: Option<Duration>) {
         let unserved = self.storage.unserved();
-        until("requests are served", PATIENCE, || {
+        until("requests are served", TIMEOUT, || {
             let is_served = self.served.load(Ordering::Relaxed) > 0;
-            is_served || self.busy(1, || false)
+            is_served || self.under_load(1, || false)
         });
-        self.is_over.store(true, Ordering::Relaxed);
+        self.is_stopped.store(true, Ordering::Relaxed);
         self.prober.join().unwrap();
         let written: Vec<_> = self
             .writers
             .into_iter()
             .map(|w| w.join().unwrap())
             .collect();
-        let positions = written.iter().flat_map(|of| of.acknowledged.values());
+        let positions = written
+            .iter()
+            .flat_map(|writer| writer.acknowledged.values());
         self.last_written.set(*positions.max().unwrap()).unwrap();
         let mut read = self.reader.join().unwrap();
         let (mut acknowledged, mut unknown, mut pause) = (0, 0, Duration::ZERO);
@@ -261,9 +267,9 @@ impl World {
         assert!(twice.is_empty(), "{fault}: twice in the log: {twice:?}");
         assert_eq!(self.storage.violations(), 0, "{fault}");
 
-        // The last moves may still be under way.
+        // The last moves may still be in flight.
         let newcomer = Follower::open(&self.etcd.connect(options()).into()).unwrap();
-        until("all tables are equal", PATIENCE, || {
+        until("all tables are equal", TIMEOUT, || {
             let digest = newcomer.read(Table::digest);
             let mut nodes = self.nodes.iter();
             nodes.all(|node| node.channel.read(Table::digest) == digest)
@@ -275,13 +281,13 @@ impl World {
             self.etcd.version(),
             seconds(pause),
             seconds(read.longest_pause),
-            healed.map_or_else(|| "-".to_owned(), seconds),
+            recovery_time.map_or_else(|| "-".to_owned(), seconds),
         );
     }
 }
 
 /// Prints what a node knows, to explain a failure.
-fn show(node: &Node) {
+fn print_state(node: &Node) {
     eprintln!("{:?}", node.channel.status());
     node.channel.read(|table| {
         table
@@ -293,23 +299,23 @@ fn show(node: &Node) {
 /// Gives every bundle an owner before the first fault. One that nobody has asked for stays free.
 fn assign_all(node: &Node) {
     let (channel, namespace) = (&node.channel, "acme/counters".parse().unwrap());
-    until("all bundles are assigned", PATIENCE, || {
+    until("all bundles are assigned", TIMEOUT, || {
         let created = channel.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 8));
-        let locate = |part: u32| channel.locate_key(&namespace, (part << 29) + 1, PATIENCE / 6);
+        let locate = |part: u32| channel.locate_key(&namespace, (part << 29) + 1, TIMEOUT / 6);
         created.wait_result().is_ok()
             && Vec::from_iter((0..8).map(locate))
                 .into_iter()
-                .all(|of| of.wait_result().is_ok())
+                .all(|pending| pending.wait_result().is_ok())
     });
 }
 
 /// Appends one entry after another, and repeats each one until it is acknowledged.
-fn write(log: &dyn EventLog, writer: u64, is_over: &AtomicBool) -> Written {
+fn write(log: &dyn EventLog, writer: u64, is_stopped: &AtomicBool) -> WriterResult {
     let pace = Duration::from_millis(if is_for_figures() { 2 } else { 20 });
-    let mut written = Written::default();
+    let mut written = WriterResult::default();
     let mut pause = Pause::new();
     for counter in 1.. {
-        if is_over.load(Ordering::Relaxed) {
+        if is_stopped.load(Ordering::Relaxed) {
             break;
         }
         let entry = entry(1_000_000 + writer, counter);
@@ -332,8 +338,8 @@ fn write(log: &dyn EventLog, writer: u64, is_over: &AtomicBool) -> Written {
 }
 
 /// Reads everything that is written, until the writers have ended.
-fn read(log: &dyn EventLog, last_written: &OnceLock<Position>) -> Read {
-    let mut read = Read::default();
+fn read(log: &dyn EventLog, last_written: &OnceLock<Position>) -> ReaderResult {
+    let mut read = ReaderResult::default();
     let mut pause = Pause::new();
     let mut tail = log.tail(Position::ZERO).unwrap();
     let (mut next, mut quiet) = (Position::ZERO, 0);

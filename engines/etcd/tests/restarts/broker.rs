@@ -44,8 +44,9 @@ impl Bundles {
     /// Counts a key, if this broker serves it and storage takes the write.
     fn count(&self, channel: &Channel, key: u32) -> Option<u64> {
         let mut served = self.served.lock();
-        let (bundle, (fence, counts)) =
-            served.iter_mut().find(|(of, _)| of.range().contains(key))?;
+        let (bundle, (fence, counts)) = served
+            .iter_mut()
+            .find(|(bundle, _)| bundle.range().contains(key))?;
         if channel.is_mine(bundle) != (Mine::Yes { fence: *fence }) {
             return None;
         }

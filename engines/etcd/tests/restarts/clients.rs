@@ -1,4 +1,4 @@
-//! A client for each topic, which notes the time between two answers.
+//! A client for each topic, which measures the time between two responses.
 
 use crate::servers::pass;
 use deedbook::BrokerId;
@@ -18,56 +18,56 @@ const RETRY: Duration = Duration::from_millis(1);
 
 /// What a client has seen.
 #[derive(Clone, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct ClientStats {
     /// The broker of the last answer.
     pub(crate) broker: Option<BrokerId>,
     /// When the request for that answer was sent.
-    pub(crate) asked_at: Tick,
+    pub(crate) requested_at: Tick,
     /// The longest time between two answers.
     pub(crate) pause: Duration,
     /// How often a count was no higher than the one before.
     pub(crate) lost_counts: u64,
 }
 
-/// Asks for one topic over and over, until it is dropped.
-pub(crate) struct Client(Arc<Mutex<Seen>>);
+/// Requests one topic repeatedly, until it is dropped.
+pub(crate) struct Client(Arc<Mutex<ClientStats>>);
 
 impl Client {
     pub(crate) fn start(path: String, brokers: Vec<BrokerId>) -> Self {
-        let seen = Arc::new(Mutex::new(Seen {
+        let seen = Arc::new(Mutex::new(ClientStats {
             broker: None,
-            asked_at: BootClock.now(),
+            requested_at: BootClock.now(),
             pause: Duration::ZERO,
             lost_counts: 0,
         }));
         let shared = Arc::downgrade(&seen);
-        std::thread::spawn(move || keep_asking(&path, &brokers, &shared));
+        std::thread::spawn(move || request_loop(&path, &brokers, &shared));
         Self(seen)
     }
 
-    pub(crate) fn seen(&self) -> Seen {
+    pub(crate) fn seen(&self) -> ClientStats {
         self.0.lock().clone()
     }
 
-    pub(crate) fn forget_pause(&self) {
+    pub(crate) fn reset_pause(&self) {
         self.0.lock().pause = Duration::ZERO;
     }
 }
 
-fn keep_asking(path: &str, brokers: &[BrokerId], seen: &Weak<Mutex<Seen>>) {
+fn request_loop(path: &str, brokers: &[BrokerId], seen: &Weak<Mutex<ClientStats>>) {
     let mut connections = Connections::default();
     let mut in_turn = brokers.iter().cycle().cloned();
     let mut broker = in_turn.next().unwrap();
     let (mut answered_at, mut last_count) = (BootClock.now(), 0);
     while let Some(seen) = seen.upgrade() {
-        let asked_at = BootClock.now();
+        let requested_at = BootClock.now();
         let answer = connections.get(&broker, path);
         let now = BootClock.now();
         let pause = now.since(answered_at);
         match answer {
             Ok(Answer::Count(count)) => {
                 let mut seen = seen.lock();
-                (seen.broker, seen.asked_at) = (Some(broker.clone()), asked_at);
+                (seen.broker, seen.requested_at) = (Some(broker.clone()), requested_at);
                 seen.pause = seen.pause.max(pause);
                 seen.lost_counts += u64::from(count <= last_count);
                 drop(seen);

@@ -2,7 +2,7 @@
 
 use crate::clients::Client;
 use crate::process::Program::{self, Axum, Current, Released};
-use crate::process::{PATIENCE, Settings};
+use crate::process::{Settings, TIMEOUT};
 use crate::servers::{pass, until};
 use crate::world::{BROKERS, TOPICS, World};
 use std::time::Duration;
@@ -21,7 +21,7 @@ struct Pauses {
 impl Pauses {
     fn begin(world: &World) {
         world.wait_served();
-        world.clients.iter().for_each(Client::forget_pause);
+        world.clients.iter().for_each(Client::reset_pause);
     }
 
     fn end(&mut self, world: &World, affected: &[usize]) {
@@ -37,7 +37,12 @@ impl Pauses {
     }
 
     /// Measures an event that affects the topics of one broker.
-    fn of_broker(&mut self, world: &mut World, index: usize, event: impl FnOnce(&mut World)) {
+    fn measure_broker_event(
+        &mut self,
+        world: &mut World,
+        index: usize,
+        event: impl FnOnce(&mut World),
+    ) {
         Self::begin(world);
         let affected = world.topics_of(index);
         event(world);
@@ -71,7 +76,7 @@ fn transfer_all(world: &World) -> Pauses {
 }
 
 fn transfer(program: Program) {
-    let world = World::start(Settings::of(program));
+    let world = World::start(Settings::for_program(program));
     let pauses = transfer_all(&world);
     world.check();
     pauses.print(program, "planned transfer");
@@ -81,12 +86,12 @@ fn rolling_restart(program: Program) {
     let balances = program == Current;
     let mut world = World::start(Settings {
         balances,
-        ..Settings::of(program)
+        ..Settings::for_program(program)
     });
     let (mut restarts, mut shares_after) = (Pauses::default(), Vec::new());
     for _ in 0..2 {
         for index in 0..BROKERS {
-            restarts.of_broker(&mut world, index, |world| {
+            restarts.measure_broker_event(&mut world, index, |world| {
                 if program != Axum {
                     world.drain(index);
                 }
@@ -95,7 +100,7 @@ fn rolling_restart(program: Program) {
             world.start_again(index);
         }
         if balances {
-            shares_after.push(until("all have their share", PATIENCE, || {
+            shares_after.push(until("all have their share", TIMEOUT, || {
                 (0..BROKERS).all(|index| world.topics_of(index).len() == TOPICS / BROKERS)
             }));
         } else {
@@ -122,7 +127,7 @@ fn kill(program: Program, seconds: u64, victim: Victim) {
     let mut world = World::start(Settings {
         session,
         predecessor_is_gone: victim == Victim::Restarted,
-        ..Settings::of(program)
+        ..Settings::for_program(program)
     });
     let mut pauses = Pauses::default();
     for round in 0..KILLS {
@@ -130,7 +135,7 @@ fn kill(program: Program, seconds: u64, victim: Victim) {
         // Kills fall on different moments between two renewals, a third of a session apart.
         pass(session / 3 * round / KILLS);
         let index = (world.leader() + usize::from(victim != Victim::Leader)) % BROKERS;
-        pauses.of_broker(&mut world, index, |world| {
+        pauses.measure_broker_event(&mut world, index, |world| {
             world.processes[index].kill();
             if victim != Victim::Restarted {
                 world.wait_served();
@@ -147,11 +152,14 @@ fn kill(program: Program, seconds: u64, victim: Victim) {
 
 /// Upgrades one broker after the other. `leader` leads while the last old broker is a member.
 fn upgrade(leader: Program) {
-    let (mut world, mut pauses) = (World::start(Settings::of(Released)), Pauses::default());
+    let (mut world, mut pauses) = (
+        World::start(Settings::for_program(Released)),
+        Pauses::default(),
+    );
     let first = (world.leader() + 1) % BROKERS;
     for index in (first..first + BROKERS).map(|index| index % BROKERS) {
         world.settings.program = Current;
-        pauses.of_broker(&mut world, index, |world| {
+        pauses.measure_broker_event(&mut world, index, |world| {
             world.drain(index);
             assert_eq!(world.rules(), 1, "an old broker is a member");
             assert!(world.processes[index].terminate().success());
@@ -160,7 +168,7 @@ fn upgrade(leader: Program) {
         if index == first && leader == Current {
             // The old brokers restart, one at a time, until the new one is elected.
             world.settings.program = Released;
-            until("the new broker leads", PATIENCE, || {
+            until("the new broker leads", TIMEOUT, || {
                 let leader = world.leader();
                 if leader != first {
                     assert!(world.processes[leader].terminate().success());
@@ -171,7 +179,7 @@ fn upgrade(leader: Program) {
         }
         world.spread();
     }
-    until("the rules are raised", PATIENCE, || world.rules() == 2);
+    until("the rules are raised", TIMEOUT, || world.rules() == 2);
     let afterwards = transfer_all(&world);
     world.check();
     pauses.print(leader, "leads a rolling upgrade");

@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 /// After this time a test gives up waiting.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Which broker a process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) const fn of(program: Program) -> Self {
+    pub(crate) const fn for_program(program: Program) -> Self {
         Self {
             program,
             session: Duration::from_secs(10),
@@ -78,7 +78,7 @@ impl Process {
                 settings.predecessor_is_gone.to_string(),
             );
         let mut process = Self(command.stdout(Stdio::null()).spawn().unwrap());
-        until("the broker listens", PATIENCE, || {
+        until("the broker listens", TIMEOUT, || {
             assert_eq!(process.0.try_wait().unwrap(), None, "{name} has ended");
             TcpStream::connect(name.as_str()).is_ok()
         });
@@ -88,7 +88,7 @@ impl Process {
     /// Sends SIGTERM, and waits for the end.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
         signal(self.0.id(), "TERM");
-        until("the broker ends", PATIENCE, || {
+        until("the broker ends", TIMEOUT, || {
             self.0.try_wait().unwrap().is_some()
         });
         self.0.wait().unwrap()

@@ -13,12 +13,12 @@ fn settings() -> Settings {
         session: HOUR,
         open: Duration::ZERO,
         close: Duration::from_secs(60),
-        ..Settings::of(Program::Current)
+        ..Settings::for_program(Program::Current)
     }
 }
 
 #[test]
-fn a_terminated_leader_hands_over_and_leaves() {
+fn terminated_leader_hands_over_and_exits() {
     let mut world = World::start(settings());
     let leader = world.leader();
     assert_eq!(world.processes[leader].terminate().code(), Some(0));
@@ -28,7 +28,7 @@ fn a_terminated_leader_hands_over_and_leaves() {
 }
 
 #[test]
-fn a_broker_ends_although_no_other_one_gets_ready() {
+fn broker_exits_although_no_other_is_ready() {
     let mut world = World::start(Settings {
         // The unprepared handovers get the last 4 s before the reserve.
         close: Duration::from_secs(18),
@@ -46,7 +46,7 @@ fn a_broker_ends_although_no_other_one_gets_ready() {
 }
 
 #[test]
-fn a_broker_without_time_says_so_and_others_take_over() {
+fn broker_out_of_time_reports_it_and_others_take_over() {
     let mut world = World::start(Settings {
         close: Duration::ZERO,
         ..settings()
@@ -56,7 +56,7 @@ fn a_broker_without_time_says_so_and_others_take_over() {
 }
 
 #[test]
-fn a_successor_takes_the_bundles_of_a_killed_process_back() {
+fn successor_reclaims_the_bundles_of_a_killed_process() {
     let mut world = World::start(Settings {
         predecessor_is_gone: true,
         ..settings()

@@ -3,7 +3,7 @@
 use crate::broker::topic;
 use crate::clients::{Answer, Client, Connections};
 use crate::kv::{Fences, Storage};
-use crate::process::{PATIENCE, Process, Program, Settings};
+use crate::process::{Process, Program, Settings, TIMEOUT};
 use crate::remote;
 use crate::servers::{Etcd, free_port, patient, until};
 use deedbook::clock::{BootClock, Clock};
@@ -20,7 +20,7 @@ pub(crate) struct World {
     pub(crate) clients: Vec<Client>,
     pub(crate) processes: Vec<Process>,
     pub(crate) names: Vec<BrokerId>,
-    /// Of the processes that are started from here on.
+    /// The settings for processes that are started from now on.
     pub(crate) settings: Settings,
     pub(crate) cluster: EtcdCluster,
     bundles: Vec<BundleId>,
@@ -79,8 +79,8 @@ impl World {
         self.processes[index] = self.spawn(index);
     }
 
-    /// Gives commands as a guest. It has a connection of its own for just this time: a connection
-    /// that had a session reports expired leases, which would help brokers of release 0.1.0.
+    /// Sends commands as a guest, over a temporary connection: a connection that had a session
+    /// reports expired leases, which would help brokers of release 0.1.0.
     pub(crate) fn operate(&self, commands: impl FnOnce(&Channel)) {
         let cluster = self.etcd.connect(patient());
         let registry = Arc::new(GuestRegistry::new(cluster.registry()));
@@ -88,14 +88,14 @@ impl World {
         let operator = Channel::join(cluster, "operator:test".parse().unwrap())
             .start()
             .unwrap();
-        assert!(operator.wait_ready(PATIENCE));
+        assert!(operator.wait_ready(TIMEOUT));
         commands(&operator);
-        operator.close(PATIENCE).wait().unwrap();
+        operator.close(TIMEOUT).wait().unwrap();
     }
 
     pub(crate) fn transfer(&self, operator: &Channel, topic: usize, to: usize) {
         let to = &self.names[to];
-        until("the topic is transferred", PATIENCE, || {
+        until("the topic is transferred", TIMEOUT, || {
             // It may be there already, or a balancer may move it.
             let moved = operator.transfer(&self.bundles[topic], to).wait_result();
             moved.is_ok() || self.clients[topic].seen().broker.as_ref() == Some(to)
@@ -120,10 +120,10 @@ impl World {
     /// Waits until each client has an answer to a new request.
     pub(crate) fn wait_served(&self) {
         let now = BootClock.now();
-        until("all topics are served", PATIENCE, || {
+        until("all topics are served", TIMEOUT, || {
             self.clients
                 .iter()
-                .all(|client| client.seen().asked_at > now)
+                .all(|client| client.seen().requested_at > now)
         });
     }
 
@@ -137,7 +137,7 @@ impl World {
 
     pub(crate) fn leader(&self) -> usize {
         let mut leader = None;
-        until("a broker leads", PATIENCE, || {
+        until("a broker leads", TIMEOUT, || {
             leader = self.cluster.registry().members().unwrap().leader_holder();
             leader.is_some()
         });
@@ -148,11 +148,11 @@ impl World {
             .unwrap()
     }
 
-    /// The version of the rules at the end of the log.
+    /// The protocol version at the end of the log.
     pub(crate) fn rules(&self) -> u32 {
         let mut reader = Reader::new(self.cluster.log());
         while !matches!(
-            reader.wait(PATIENCE).unwrap().unwrap(),
+            reader.wait(TIMEOUT).unwrap().unwrap(),
             ReaderEvent::CaughtUp { .. }
         ) {}
         reader.table().facts().rules_version

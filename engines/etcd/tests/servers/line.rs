@@ -1,4 +1,4 @@
-//! Lines to servers that can be disturbed.
+//! TCP proxies to servers, with injected faults.
 
 use super::pass;
 use std::io::{ErrorKind, Read, Write};
@@ -8,17 +8,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// How often a silent line checks whether it is disturbed.
-const LOOK: Duration = Duration::from_millis(20);
+/// How often an idle connection checks for faults.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Disturbs all lines that were laid with it.
+/// Injects faults into all proxies that were created with it.
 #[derive(Clone, Default)]
 pub(crate) struct Lines(Arc<State>);
 
 #[derive(Default)]
 struct State {
-    holds_questions: AtomicBool,
-    holds_answers: AtomicBool,
+    holds_requests: AtomicBool,
+    holds_responses: AtomicBool,
     /// How often all connections were broken.
     breaks: AtomicU64,
     /// How many bytes clients have sent.
@@ -26,15 +26,15 @@ struct State {
 }
 
 impl Lines {
-    /// Holds back all data, or lets it go on. Neither side gets an error.
+    /// Holds back all data, or releases it. Neither side gets an error.
     pub(crate) fn hold(&self, holds: bool) {
-        self.0.holds_questions.store(holds, Ordering::Relaxed);
+        self.0.holds_requests.store(holds, Ordering::Relaxed);
         self.hold_answers(holds);
     }
 
     /// The same for what servers send.
     pub(crate) fn hold_answers(&self, holds: bool) {
-        self.0.holds_answers.store(holds, Ordering::Relaxed);
+        self.0.holds_responses.store(holds, Ordering::Relaxed);
     }
 
     /// Breaks all connections. New ones work.
@@ -47,7 +47,7 @@ impl Lines {
         self.0.asked_bytes.load(Ordering::Relaxed)
     }
 
-    /// Lays a line to a server. Returns the endpoint to use instead of the server's.
+    /// Starts a proxy to a server. Returns the endpoint to use instead of the server's.
     pub(crate) fn lay(&self, endpoint: &str) -> String {
         let server: SocketAddr = endpoint.split_once("://").unwrap().1.parse().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -55,39 +55,43 @@ impl Lines {
         let lines = self.clone();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                wait_while(&lines.0.holds_questions);
+                wait_while(&lines.0.holds_requests);
                 let Ok(server) = TcpStream::connect(server) else {
                     continue;
                 };
                 let answers = (server.try_clone().unwrap(), client.try_clone().unwrap());
                 let questions = lines.clone();
-                thread::spawn(move || questions.carry(client, server, true));
+                thread::spawn(move || questions.forward(client, server, true));
                 let lines = lines.clone();
-                thread::spawn(move || lines.carry(answers.0, answers.1, false));
+                thread::spawn(move || lines.forward(answers.0, answers.1, false));
             }
         });
         format!("http://{address}")
     }
 
     /// Copies bytes in one direction until either side closes.
-    fn carry(&self, mut from: TcpStream, mut to: TcpStream, asks: bool) {
+    fn forward(&self, mut from: TcpStream, mut to: TcpStream, is_request: bool) {
         let State {
-            holds_questions,
-            holds_answers,
+            holds_requests,
+            holds_responses,
             breaks,
             asked_bytes,
         } = &*self.0;
-        let holds = if asks { holds_questions } else { holds_answers };
+        let holds = if is_request {
+            holds_requests
+        } else {
+            holds_responses
+        };
         let before = breaks.load(Ordering::Relaxed);
         let mut bytes = vec![0; 64 << 10];
-        from.set_read_timeout(Some(LOOK)).unwrap();
+        from.set_read_timeout(Some(POLL_INTERVAL)).unwrap();
         while breaks.load(Ordering::Relaxed) == before {
             let read = from.read(&mut bytes);
             wait_while(holds);
             match read {
                 Ok(0) => break,
                 Ok(count) => {
-                    if asks {
+                    if is_request {
                         asked_bytes.fetch_add(count as u64, Ordering::Relaxed);
                     }
                     if to.write_all(&bytes[..count]).is_err() {
@@ -107,6 +111,6 @@ impl Lines {
 
 fn wait_while(holds: &AtomicBool) {
     while holds.load(Ordering::Relaxed) {
-        pass(LOOK);
+        pass(POLL_INTERVAL);
     }
 }

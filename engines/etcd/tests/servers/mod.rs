@@ -76,9 +76,9 @@ pub(crate) fn free_port() -> u16 {
 }
 
 /// Waits until a condition holds. Returns how long that took.
-pub(crate) fn until(what: &str, limit: Duration, mut is_so: impl FnMut() -> bool) -> Duration {
+pub(crate) fn until(what: &str, limit: Duration, mut condition: impl FnMut() -> bool) -> Duration {
     let began = BootClock.now();
-    while !is_so() {
+    while !condition() {
         let waited = BootClock.now().since(began);
         assert!(waited < limit, "not so after {waited:?}: {what}");
         pass(Duration::from_millis(10));
@@ -137,7 +137,7 @@ impl Etcd {
         }
     }
 
-    /// A server of the same cluster that stands at a copied state.
+    /// A server of the same cluster that starts from a copied state.
     pub(crate) fn behind(backup: &Path) -> Self {
         let etcd = Self::prepare(1, "http", &[]);
         copy_folder(backup, &etcd.folder.path().join("n0"));
@@ -245,7 +245,7 @@ impl Etcd {
         leader.unwrap()
     }
 
-    /// Does the work of an operator at one server.
+    /// Runs an administrative request at one server.
     pub(crate) fn operate<T, F>(&self, index: usize, work: impl FnOnce(Client) -> F) -> T
     where
         F: Future<Output = Result<T, etcd_client::Error>>,

@@ -16,22 +16,22 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::time::{sleep, timeout};
 
 /// The pause between two attempts, to spare servers without a leader.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Requests that read or write much may take this many times longer than others.
-const HEAVY: u32 = 10;
+/// The timeout of a large request, as a multiple of the normal one.
+const LARGE_REQUEST_FACTOR: u32 = 10;
 
-/// How many attempts with different servers fit into the time to live of a session.
-const ATTEMPTS_IN_SESSION: u32 = 4;
+/// How many attempts with different servers fit into a session's TTL.
+const ATTEMPTS_PER_TTL: u32 = 4;
 
-/// How often the time for an attempt doubles at most.
+/// The maximum number of doublings of an attempt's timeout.
 const DOUBLINGS_MAX: usize = 8;
 
 /// The servers of an etcd cluster. One of them is the current one, which gets requests first.
 ///
 /// There is one client for each server. A single client that balances over all of them would keep
 /// asking a stopped server as long as the connection to it lives.
-pub(crate) struct Link {
+pub(crate) struct Connection {
     servers: Vec<Server>,
     /// The index of the current server.
     current: AtomicUsize,
@@ -39,55 +39,56 @@ pub(crate) struct Link {
     address: PathBuf,
     handle: Handle,
     /// Present if the connection has its own threads.
-    _runtime: Option<Threads>,
+    _runtime: Option<OwnedRuntime>,
 }
 
-/// Why no server did what was asked.
+/// How the attempts of one request have failed so far.
 #[derive(Clone, Copy, Debug, Default)]
-struct Failure {
-    /// Whether an attempt got no answer. It may have done its work.
-    was_silent: bool,
-    /// What a server said last.
-    refusal: Option<Fault>,
-    /// By how many the broken connections lead the other silent attempts.
-    broken_lead: u32,
+struct AttemptHistory {
+    /// Whether an attempt got no response. It may have taken effect.
+    had_no_response: bool,
+    /// The last error that a server returned.
+    last_error: Option<Fault>,
+    /// How many more attempts ended with a broken connection than with a plain timeout.
+    broken_surplus: u32,
 }
 
-impl Failure {
-    /// Notes that there was no answer, perhaps for this reason. A reason that came again and again
-    /// outlasts an attempt without one.
-    fn be_silent(&mut self, cause: Option<TlsFault>) {
-        self.was_silent = true;
-        self.broken_lead =
-            self.broken_lead
-                .saturating_add_signed(if cause.is_some() { 1 } else { -1 });
-        let outlasts = cause.is_none() && self.broken_lead > 0;
-        if !outlasts && !matches!(self.refusal, Some(Fault::Tls(_))) {
-            self.refusal = cause.map(Fault::Broken);
+impl AttemptHistory {
+    /// Records an attempt without a response, with its likely cause. A cause that was seen
+    /// repeatedly is kept despite an attempt without one.
+    fn record_no_response(&mut self, cause: Option<TlsFault>) {
+        self.had_no_response = true;
+        self.broken_surplus = self
+            .broken_surplus
+            .saturating_add_signed(if cause.is_some() { 1 } else { -1 });
+        let keeps_cause = cause.is_none() && self.broken_surplus > 0;
+        if !keeps_cause && !matches!(self.last_error, Some(Fault::Tls(_))) {
+            self.last_error = cause.map(Fault::Broken);
         }
     }
 
-    fn fault(self) -> Fault {
-        match self.refusal {
+    fn into_fault(self) -> Fault {
+        match self.last_error {
             Some(Fault::Broken(cause)) => Fault::Tls(cause),
-            refusal => refusal.unwrap_or(Fault::NoAnswer),
+            last_error => last_error.unwrap_or(Fault::NoAnswer),
         }
     }
 
-    /// A refusal says nothing about earlier attempts that got no answer.
-    fn of_change(self) -> Fault {
-        if self.was_silent {
+    /// The fault of a write. After an attempt without a response the outcome is unknown, whatever
+    /// later attempts returned.
+    fn into_write_fault(self) -> Fault {
+        if self.had_no_response {
             Fault::NoAnswer
         } else {
-            self.fault()
+            self.into_fault()
         }
     }
 }
 
 /// A runtime that can be dropped anywhere, even on one of its own threads.
-struct Threads(Option<Runtime>);
+struct OwnedRuntime(Option<Runtime>);
 
-impl Drop for Threads {
+impl Drop for OwnedRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
@@ -95,13 +96,13 @@ impl Drop for Threads {
     }
 }
 
-impl fmt::Debug for Link {
+impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Link").field(&self.address).finish()
     }
 }
 
-impl Link {
+impl Connection {
     /// A connection with its own thread.
     pub(crate) fn start(endpoints: Vec<String>, options: Options) -> std::io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -110,9 +111,9 @@ impl Link {
             .enable_all()
             .build()?;
         let handle = runtime.handle().clone();
-        let mut link = Self::on(handle, endpoints, options);
-        link._runtime = Some(Threads(Some(runtime)));
-        Ok(link)
+        let mut connection = Self::on(handle, endpoints, options);
+        connection._runtime = Some(OwnedRuntime(Some(runtime)));
+        Ok(connection)
     }
 
     /// A connection that uses the threads of a given runtime.
@@ -155,57 +156,64 @@ impl Link {
         &self.handle
     }
 
-    /// Sends a request to one server after another until one answers. An attempt without an answer
-    /// may have done its work, so the request must be idempotent.
-    pub(crate) async fn ask<T, F>(&self, request: impl Fn(Client) -> F) -> Result<T, Fault>
+    /// Sends a request to one server after another until one responds. An attempt without a
+    /// response may have taken effect, so the request must be idempotent.
+    pub(crate) async fn request<T, F>(&self, request: impl Fn(Client) -> F) -> Result<T, Fault>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        self.ask_for(1, request).await.map_err(Failure::fault)
+        self.request_with_retries(1, request)
+            .await
+            .map_err(AttemptHistory::into_fault)
     }
 
-    /// Like [`Link::ask`], for requests that read or write much.
-    pub(crate) async fn ask_much<T, F>(&self, request: impl Fn(Client) -> F) -> Result<T, Fault>
-    where
-        F: Future<Output = Result<T, Error>>,
-    {
-        self.ask_for(HEAVY, request).await.map_err(Failure::fault)
-    }
-
-    async fn ask_for<T, F>(
+    /// Like [`Connection::request`], with a longer timeout.
+    pub(crate) async fn large_request<T, F>(
         &self,
-        patience: u32,
         request: impl Fn(Client) -> F,
-    ) -> Result<T, Failure>
+    ) -> Result<T, Fault>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let mut failure = Failure::default();
+        self.request_with_retries(LARGE_REQUEST_FACTOR, request)
+            .await
+            .map_err(AttemptHistory::into_fault)
+    }
+
+    async fn request_with_retries<T, F>(
+        &self,
+        timeout_factor: u32,
+        request: impl Fn(Client) -> F,
+    ) -> Result<T, AttemptHistory>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let mut history = AttemptHistory::default();
         let attempts = async {
             let mut untried = self.servers.len();
             for attempt in 0.. {
-                let limit = self.attempt_limit(attempt) * patience;
+                let limit = self.attempt_timeout(attempt) * timeout_factor;
                 match self.attempt(limit, &request).await {
-                    Ok(answer) => return Some(answer),
-                    Err(Fault::NoAnswer) => failure.be_silent(None),
-                    Err(Fault::Broken(cause)) => failure.be_silent(Some(cause)),
-                    Err(Fault::OldLogin) => {}
+                    Ok(response) => return Some(response),
+                    Err(Fault::NoAnswer) => history.record_no_response(None),
+                    Err(Fault::Broken(cause)) => history.record_no_response(Some(cause)),
+                    Err(Fault::StaleToken) => {}
                     // Another server may have another certificate.
                     Err(fault @ Fault::Tls(_)) if untried > 1 => {
-                        failure.refusal = Some(fault);
+                        history.last_error = Some(fault);
                         untried -= 1;
                     }
                     Err(fault) => {
-                        failure.refusal = Some(fault);
+                        history.last_error = Some(fault);
                         break;
                     }
                 }
-                sleep(RETRY_PAUSE).await;
+                sleep(RETRY_INTERVAL).await;
             }
             None
         };
-        let answer = timeout(self.options.timeout * patience, attempts).await;
-        answer.ok().flatten().ok_or(failure)
+        let response = timeout(self.options.timeout * timeout_factor, attempts).await;
+        response.ok().flatten().ok_or(history)
     }
 
     /// Sends a request to the current server. If it does not answer, the next one becomes current.
@@ -219,16 +227,16 @@ impl Link {
     {
         let (index, login) = self.login(limit).await?;
         let server = self.servers.get(index).ok_or(Fault::InvalidRequest)?;
-        let answer = timeout(limit, request(login.client.clone())).await;
-        let mut fault = match answer {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(error)) => server.fault(&error, &self.options),
+        let response = timeout(limit, request(login.client.clone())).await;
+        let mut fault = match response {
+            Ok(Ok(response)) => return Ok(response),
+            Ok(Err(error)) => server.classify_error(&error, &self.options),
             Err(_) => Fault::NoAnswer,
         };
-        if fault == Fault::OldLogin {
-            let again = timeout(limit, server.log_in_again(&login, &self.options)).await;
-            let again = again.unwrap_or(Err(Fault::NoAnswer));
-            fault = again.err().unwrap_or(fault);
+        if fault == Fault::StaleToken {
+            let refreshed = timeout(limit, server.refresh_token(&login, &self.options)).await;
+            let refreshed = refreshed.unwrap_or(Err(Fault::NoAnswer));
+            fault = refreshed.err().unwrap_or(fault);
         }
         if matches!(fault, Fault::NoAnswer | Fault::Broken(_) | Fault::Tls(_)) {
             self.abandon(index, &login);
@@ -236,12 +244,12 @@ impl Link {
         Err(fault)
     }
 
-    /// How long to wait for one server. A session must survive a server that does not answer, so
-    /// this is a small part of its time to live. It doubles after each round through all servers,
-    /// because all of them may be slow.
-    fn attempt_limit(&self, attempt: usize) -> Duration {
+    /// How long to wait for one server. A session must survive a server that does not respond, so
+    /// this is a small part of its TTL. It doubles after each round through all servers, because
+    /// all of them may be slow.
+    fn attempt_timeout(&self, attempt: usize) -> Duration {
         let limit = self.options.attempt_timeout;
-        let limit = limit.min(self.options.session_ttl / ATTEMPTS_IN_SESSION);
+        let limit = limit.min(self.options.session_ttl / ATTEMPTS_PER_TTL);
         let rounds = attempt / self.servers.len().max(1);
         limit * (1 << rounds.min(DOUBLINGS_MAX))
     }
@@ -254,7 +262,7 @@ impl Link {
         let login = timeout(limit, server.login(&self.options)).await;
         let login = login.unwrap_or(Err(Fault::NoAnswer));
         if login.is_err() {
-            self.turn_from(index);
+            self.switch_server_from(index);
         }
         Ok((index, login?))
     }
@@ -262,7 +270,7 @@ impl Link {
     /// Fails at once if no server listens at its port. A client would only keep trying.
     pub(crate) async fn check_ports(&self) -> Result<(), Fault> {
         for server in &self.servers {
-            if !server.is_closed().await {
+            if !server.is_port_closed().await {
                 return Ok(());
             }
         }
@@ -274,16 +282,16 @@ impl Link {
         if let Some(server) = self.servers.get(index) {
             server.abandon(login);
         }
-        self.turn_from(index);
+        self.switch_server_from(index);
     }
 
     /// Makes the next server the current one.
-    pub(crate) fn turn(&self) {
-        self.turn_from(self.current.load(Ordering::Relaxed));
+    pub(crate) fn switch_server(&self) {
+        self.switch_server_from(self.current.load(Ordering::Relaxed));
     }
 
     /// Makes the next server the current one, unless another request has done so already.
-    fn turn_from(&self, index: usize) {
+    fn switch_server_from(&self, index: usize) {
         let next = (index + 1) % self.servers.len().max(1);
         // If this fails, another request has already changed it.
         let _ = self
@@ -294,35 +302,37 @@ impl Link {
     /// Sends a transaction that changes something.
     pub(crate) async fn txn(&self, txn: &Txn) -> Result<TxnResponse, Fault> {
         let send = |client| async move { kv(client).txn(txn.clone()).await };
-        self.ask_for(1, send).await.map_err(Failure::of_change)
+        self.request_with_retries(1, send)
+            .await
+            .map_err(AttemptHistory::into_write_fault)
     }
 
     /// Reads a few small keys at one revision.
-    pub(crate) async fn look<const N: usize>(
+    pub(crate) async fn read_txn<const N: usize>(
         &self,
         gets: [TxnOp; N],
     ) -> Result<TxnResponse, Fault> {
         let txn = &Txn::new().and_then(gets);
-        self.ask(|client| async move { kv(client).txn(txn.clone()).await })
+        self.request(|client| async move { kv(client).txn(txn.clone()).await })
             .await
     }
 
     /// Reads several keys of any size at one revision.
-    pub(crate) async fn look_much(&self, gets: Vec<TxnOp>) -> Result<TxnResponse, Fault> {
+    pub(crate) async fn read_large_txn(&self, gets: Vec<TxnOp>) -> Result<TxnResponse, Fault> {
         let txn = &Txn::new().and_then(gets);
-        self.ask_much(|client| async move { kv(client).txn(txn.clone()).await })
+        self.large_request(|client| async move { kv(client).txn(txn.clone()).await })
             .await
     }
 
     /// Reads a few small keys.
     pub(crate) async fn get(&self, key: &str, options: &GetOptions) -> Result<GetResponse, Fault> {
-        self.ask(|client| async move { kv(client).get(key, Some(options.clone())).await })
+        self.request(|client| async move { kv(client).get(key, Some(options.clone())).await })
             .await
     }
 
     /// Reads any number of keys.
     pub(crate) async fn list(&self, key: &str, options: &GetOptions) -> Result<GetResponse, Fault> {
-        self.ask_much(|client| async move { kv(client).get(key, Some(options.clone())).await })
+        self.large_request(|client| async move { kv(client).get(key, Some(options.clone())).await })
             .await
     }
 }
@@ -339,11 +349,13 @@ mod tests {
     use tokio::time::Instant;
 
     #[test]
-    fn the_last_attempt_alone_does_not_decide_the_cause() {
+    fn failure_cause_does_not_depend_on_the_last_attempt_alone() {
         let after = |attempts: &[_]| {
-            let mut failure = Failure::default();
-            attempts.iter().for_each(|cause| failure.be_silent(*cause));
-            failure.fault()
+            let mut history = AttemptHistory::default();
+            attempts
+                .iter()
+                .for_each(|cause| history.record_no_response(*cause));
+            history.into_fault()
         };
         let broken = Some(TlsFault::ServerPlain);
         assert_eq!(
@@ -355,27 +367,27 @@ mod tests {
     }
 
     /// How much virtual time a small request takes if the first of two servers hangs.
-    async fn time_to_answer(options: Options) -> Duration {
+    async fn response_time(options: Options) -> Duration {
         let servers = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let endpoint = |server: &TcpListener| format!("http://{}", server.local_addr().unwrap());
         let endpoints = servers.iter().map(endpoint).collect();
-        let link = &Link::on(Handle::current(), endpoints, options);
+        let connection = &Connection::on(Handle::current(), endpoints, options);
         let began = Instant::now();
         let request = |_| async move {
-            if link.current.load(Ordering::Relaxed) == 0 {
+            if connection.current.load(Ordering::Relaxed) == 0 {
                 std::future::pending::<()>().await;
             }
             Ok(began.elapsed())
         };
-        link.ask(request).await.unwrap()
+        connection.request(request).await.unwrap()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_next_server_is_asked_after_a_second_or_a_quarter_of_the_session() {
+    async fn attempt_times_out_after_a_second_or_a_quarter_of_the_ttl() {
         for (session_seconds, millis) in [(10, 1_000), (3, 750), (2, 500)] {
             let options = Options::default().session_ttl(Duration::from_secs(session_seconds));
-            let expected = Duration::from_millis(millis) + RETRY_PAUSE;
-            assert_eq!(time_to_answer(options).await, expected);
+            let expected = Duration::from_millis(millis) + RETRY_INTERVAL;
+            assert_eq!(response_time(options).await, expected);
         }
     }
 }
