@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a measurement may stop at the first surprise"
+    reason = "benchmarks may panic"
 )]
 
 pub mod compare;

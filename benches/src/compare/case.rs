@@ -47,7 +47,7 @@ impl Case {
         for round in 0..rounds {
             for index in (0..count).map(|index| (index + round) % count) {
                 let figures = (self.subjects[index].run)();
-                add(&mut series[index], &figures);
+                record_round(&mut series[index], &figures);
             }
         }
         let names = self.subjects.iter().map(|subject| subject.name);
@@ -61,7 +61,7 @@ impl Case {
     }
 }
 
-fn add(series: &mut Vec<Series>, figures: &[Figure]) {
+fn record_round(series: &mut Vec<Series>, figures: &[Figure]) {
     if series.is_empty() {
         let empty = figures
             .iter()
@@ -83,8 +83,12 @@ fn ratio(goal: &Goal, rows: &[(&'static str, Vec<Series>)]) -> Option<Ratio> {
         let (_, series) = rows.iter().find(|(name, _)| *name == subject)?;
         series.iter().find(|series| series.name == goal.figure)
     };
-    let (of, to) = (find(goal.of)?, find(goal.to)?);
-    let ratios = of.values.iter().zip(&to.values).map(|(of, to)| of / to);
+    let (numerator, denominator) = (find(goal.of)?, find(goal.to)?);
+    let ratios = numerator
+        .values
+        .iter()
+        .zip(&denominator.values)
+        .map(|(numerator, denominator)| numerator / denominator);
     Some(Ratio {
         goal: *goal,
         spread: Spread::of(&ratios.collect::<Vec<_>>()),

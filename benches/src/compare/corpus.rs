@@ -1,4 +1,4 @@
-//! The entries of the measurements. Each moves one bundle one step on its way, as brokers do.
+//! The entries that the benchmarks append. Each makes one transition of one bundle, as brokers do.
 
 use deedbook::ids::{
     BrokerId, BundleId, Cuts, Holder, KeyRange, Namespace, Position, SessionToken,
@@ -80,7 +80,7 @@ pub fn unguarded(entry: &Arc<Entry>) -> Append {
     }
 }
 
-/// The entries as bytes that stand alone, for logs without a dictionary of names.
+/// The entries as self-contained bytes, for logs without a dictionary of names.
 #[must_use]
 pub fn encoded(entries: &[Arc<Entry>]) -> Vec<Vec<u8>> {
     let encode = |entry: &Arc<Entry>| codec::encode(&Payload::Entry(Arc::clone(entry))).unwrap();

@@ -33,8 +33,8 @@ pub fn sections() -> &'static [&'static Section] {
 #[must_use]
 pub fn run(section: &Section, setting: &Setting) -> Vec<CaseResult> {
     let cases = (section.cases)(setting).into_iter();
-    let wanted = cases.filter(|case| case.name.contains(&setting.only));
-    let measured = wanted.map(|mut case| {
+    let selected = cases.filter(|case| case.name.contains(&setting.only));
+    let measured = selected.map(|mut case| {
         eprintln!("{}: {}", section.name, case.name);
         case.measure(setting.rounds)
     });

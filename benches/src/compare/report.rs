@@ -11,16 +11,16 @@ pub fn print(section: &Section, results: &[CaseResult]) {
     println!("\n{}: {}", section.name, section.what);
     for result in results {
         println!("\n  {}", result.name);
-        for line in table(result) {
+        for line in format_table(result) {
             println!("    {}", line.trim_end());
         }
         for ratio in &result.ratios {
-            println!("    {}", sentence(ratio));
+            println!("    {}", format_ratio(ratio));
         }
     }
 }
 
-fn table(result: &CaseResult) -> Vec<String> {
+fn format_table(result: &CaseResult) -> Vec<String> {
     let mut figures: Vec<&str> = Vec::new();
     for series in result.rows.iter().flat_map(|(_, series)| series) {
         if !figures.contains(&series.name) {
@@ -32,7 +32,9 @@ fn table(result: &CaseResult) -> Vec<String> {
     for (subject, series) in &result.rows {
         let cell = |figure: &&str| {
             let found = series.iter().find(|series| series.name == *figure);
-            found.map_or_else(String::new, |series| spread(series.spread(), series.unit))
+            found.map_or_else(String::new, |series| {
+                format_spread(series.spread(), series.unit)
+            })
         };
         let mut row = vec![(*subject).to_owned()];
         row.extend(figures.iter().map(cell));
@@ -51,10 +53,10 @@ fn table(result: &CaseResult) -> Vec<String> {
     rows.iter().map(padded).collect()
 }
 
-fn sentence(ratio: &Ratio) -> String {
+fn format_ratio(ratio: &Ratio) -> String {
     let Spread { median, min, max } = ratio.spread;
     let goal = ratio.goal;
-    let (sign, bound) = sign(goal.bound);
+    let (sign, bound) = bound_parts(goal.bound);
     let verdict = if ratio.is_met() { "met" } else { "missed" };
     format!(
         "{} = {median:.2} ({min:.2}-{max:.2}), goal {sign} {bound}: {verdict}",
@@ -62,15 +64,16 @@ fn sentence(ratio: &Ratio) -> String {
     )
 }
 
-fn sign(bound: Bound) -> (&'static str, f64) {
+fn bound_parts(bound: Bound) -> (&'static str, f64) {
     match bound {
         Bound::AtLeast(bound) => (">=", bound),
         Bound::AtMost(bound) => ("<=", bound),
     }
 }
 
-fn spread(spread: Spread, unit: Unit) -> String {
-    let [median, min, max] = [spread.median, spread.min, spread.max].map(|v| value(v, unit));
+fn format_spread(spread: Spread, unit: Unit) -> String {
+    let [median, min, max] =
+        [spread.median, spread.min, spread.max].map(|number| format_value(number, unit));
     if min == max {
         return median;
     }
@@ -78,15 +81,18 @@ fn spread(spread: Spread, unit: Unit) -> String {
 }
 
 /// A number with three digits and a unit.
-fn value(value: f64, unit: Unit) -> String {
+fn format_value(value: f64, unit: Unit) -> String {
     let steps: &[(f64, &str)] = match unit {
         Unit::PerSecond => &[(1e6, " M/s"), (1e3, " k/s"), (1.0, " /s")],
         Unit::Nanoseconds => &[(1e9, " s"), (1e6, " ms"), (1e3, " us"), (1.0, " ns")],
         Unit::Bytes => &[(1048576.0, " MiB"), (10240.0, " KiB"), (1.0, " B")],
         Unit::Count => &[(1e6, " M"), (1e3, " k"), (1.0, "")],
     };
-    let fits = steps.iter().find(|(step, _)| value >= *step);
-    let (step, name) = fits.or(steps.last()).copied().unwrap_or((1.0, ""));
+    let step_that_fits = steps.iter().find(|(step, _)| value >= *step);
+    let (step, name) = step_that_fits
+        .or(steps.last())
+        .copied()
+        .unwrap_or((1.0, ""));
     let scaled = value / step;
     let digits = if step == 1.0 && scaled.fract() == 0.0 || scaled >= 100.0 {
         0
@@ -101,11 +107,11 @@ fn value(value: f64, unit: Unit) -> String {
 /// The cases of a section as one JSON object.
 #[must_use]
 pub fn json(section: &Section, results: &[CaseResult]) -> Value {
-    let cases: Vec<Value> = results.iter().map(case).collect();
+    let cases: Vec<Value> = results.iter().map(case_to_json).collect();
     object!({ "section": section.name, "cases": cases })
 }
 
-fn case(result: &CaseResult) -> Value {
+fn case_to_json(result: &CaseResult) -> Value {
     let subject = |(name, series): &(&str, Vec<Series>)| {
         let figures = series.iter().map(|series| {
             object!({
@@ -122,7 +128,7 @@ fn case(result: &CaseResult) -> Value {
         object!({ "name": name, "figures": figures.collect::<Vec<_>>() })
     };
     let goal = |ratio: &Ratio| {
-        let (sign, bound) = sign(ratio.goal.bound);
+        let (sign, bound) = bound_parts(ratio.goal.bound);
         object!({
             "name": ratio.goal.name(),
             "figure": ratio.goal.figure,
@@ -157,7 +163,7 @@ mod tests {
             (0.0, Unit::Count, "0"),
         ];
         for (number, unit, text) in cases {
-            assert_eq!(value(number, unit), text);
+            assert_eq!(format_value(number, unit), text);
         }
     }
 }

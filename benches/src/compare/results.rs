@@ -96,10 +96,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_in_the_middle() {
-        let of = |values: &[f64]| Spread::of(values).median;
+    fn spread_has_the_median_and_the_extremes() {
+        let median = |values: &[f64]| Spread::of(values).median;
         assert_eq!(
-            [of(&[3.0, 1.0, 2.0]), of(&[4.0, 1.0]), of(&[5.0])],
+            [
+                median(&[3.0, 1.0, 2.0]),
+                median(&[4.0, 1.0]),
+                median(&[5.0])
+            ],
             [2.0, 2.5, 5.0]
         );
         let Spread { min, max, .. } = Spread::of(&[2.0, 9.0, 1.0]);

@@ -34,26 +34,26 @@ fn cases(setting: &Setting) -> Vec<Case> {
 
 fn cases_of(shape: RandomLoad) -> [Case; 3] {
     let mut one_pair = shape.load();
-    for (percent, at) in [(5.0, 0), (95.0, 1)] {
-        let broker = one_pair.brokers.values_mut().nth(at).unwrap();
+    for (percent, index) in [(5.0, 0), (95.0, 1)] {
+        let broker = one_pair.brokers.values_mut().nth(index).unwrap();
         broker.cpu = Some(Resource::new(percent, 100.0));
         // Half of the difference in traffic is to move.
-        let factor = if at == 0 { 0.1 } else { 1.9 };
+        let factor = if index == 0 { 0.1 } else { 1.9 };
         broker.traffic.message_rate_in *= factor;
         broker.traffic.message_rate_out *= factor;
     }
-    let most = RandomLoad {
+    let most_pairs = RandomLoad {
         spread_points: 90.0,
         ..shape
     };
     [
         case("no pair sheds", shape.load(), shape),
         case("one pair sheds", one_pair, shape),
-        case("most pairs shed", most.load(), shape),
+        case("most pairs shed", most_pairs.load(), shape),
     ]
 }
 
-fn case(what: &str, load: ClusterLoad, shape: RandomLoad) -> Case {
+fn case(label: &str, load: ClusterLoad, shape: RandomLoad) -> Case {
     let load = Rc::new(load);
     let mut subjects = vec![Subject::new(LIMIT, {
         let load = Rc::clone(&load);
@@ -77,18 +77,18 @@ fn case(what: &str, load: ClusterLoad, shape: RandomLoad) -> Case {
         unload_ratio_max: 0.09,
         ..brief.clone()
     };
-    let briefly = [
+    let brief_settings = [
         ("avg, brief", Settings::Avg(brief)),
         ("avg, brief, fewer moves", Settings::Avg(sparing)),
     ];
     let all = Strategy::all().map(|strategy| (strategy.name(), strategy.settings(Mode::Safe)));
-    for (name, settings) in briefly.into_iter().chain(all) {
+    for (name, settings) in brief_settings.into_iter().chain(all) {
         let load = Rc::clone(&load);
-        subjects.push(Subject::new(name, move || round(&settings, &load)));
+        subjects.push(Subject::new(name, move || time_round(&settings, &load)));
     }
     Case {
         name: format!(
-            "{what} ({} brokers, {} bundles)",
+            "{label} ({} brokers, {} bundles)",
             shape.brokers, shape.bundles
         ),
         subjects,
@@ -98,7 +98,7 @@ fn case(what: &str, load: ClusterLoad, shape: RandomLoad) -> Case {
 
 /// The first round that moves something, with all explanations unless the settings say otherwise,
 /// or the eighth round if none does.
-fn round(settings: &Settings, load: &ClusterLoad) -> Vec<Figure> {
+fn time_round(settings: &Settings, load: &ClusterLoad) -> Vec<Figure> {
     let mut shedder = settings.clone().build().unwrap();
     let constraints = Constraints::default();
     let mut rounds = 0;

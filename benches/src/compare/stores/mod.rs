@@ -1,4 +1,4 @@
-//! Logs and stores that others have built, each used as its documentation says.
+//! Other logs and stores, each used as its documentation recommends.
 
 #[cfg(feature = "peers")]
 mod fjall;

@@ -22,7 +22,7 @@ pub(super) struct Log {
 }
 
 impl Log {
-    pub(super) fn make(setting: &Setting, bundles: usize, changes: usize) -> Rc<Self> {
+    pub(super) fn generate(setting: &Setting, bundles: usize, changes: usize) -> Rc<Self> {
         let dir = setting.scratch();
         let log = FileLog::builder(dir.path()).durability(Durability::Never);
         let log = log.open().unwrap();

@@ -60,7 +60,7 @@ fn subject(
 
 fn replay(setting: &Setting) -> Vec<Case> {
     let (bundles, changes) = (setting.count(100_000, 50), setting.count(1_000_000, 500));
-    let log = Log::make(setting, bundles, changes);
+    let log = Log::generate(setting, bundles, changes);
     let mut subjects = vec![
         subject(BYTES, &log, Log::checksum),
         subject(TAIL, &log, |log| read_tail(&*log.read())),
@@ -79,15 +79,17 @@ fn replay(setting: &Setting) -> Vec<Case> {
         }),
         subject(READER, &log, |log| follow(Reader::new(log.read()))),
     ];
-    subjects.extend(peers::rebuilt(setting, &log));
-    let goal = |of, to, ratio| Goal {
+    subjects.extend(peers::replay_subjects(setting, &log));
+    let goal = |numerator, denominator, ratio| Goal {
         figure: "time",
-        of,
-        to,
+        of: numerator,
+        to: denominator,
         bound: Bound::AtMost(ratio),
     };
     vec![Case {
-        name: format!("{changes} changes of {bundles} bundles, {INVALID_PERCENT} % of them wrong"),
+        name: format!(
+            "{changes} changes of {bundles} bundles, {INVALID_PERCENT} % of them invalid"
+        ),
         subjects,
         goals: vec![
             goal(FOLD, RAFT_ENGINE, 0.57),
@@ -141,7 +143,7 @@ fn follow(mut reader: Reader) -> usize {
 
 fn snapshot(setting: &Setting) -> Vec<Case> {
     let bundles = setting.count(1_000_000, 50);
-    let log = Log::make(setting, bundles, bundles);
+    let log = Log::generate(setting, bundles, bundles);
     compact(&log);
     vec![Case {
         name: format!("{bundles} bundles"),
@@ -168,7 +170,7 @@ fn compact(log: &Log) -> usize {
     let writer = Arc::new(FileLog::open(log.dir.path()).unwrap());
     let report = Attempt::new(
         writer.clone(),
-        lead(&writer),
+        elect_leader(&writer),
         End::CaughtUp,
         Config::default(),
     )
@@ -180,14 +182,14 @@ fn compact(log: &Log) -> usize {
 fn compact_open(writer: &Arc<FileLog>) {
     let compactor = Compactor::start(writer.clone(), Config::default()).unwrap();
     compactor
-        .request(lead(writer), End::CaughtUp)
+        .request(elect_leader(writer), End::CaughtUp)
         .wait()
         .unwrap()
         .unwrap();
 }
 
 /// Elects a new leader.
-fn lead(writer: &Arc<FileLog>) -> Epoch {
+fn elect_leader(writer: &Arc<FileLog>) -> Epoch {
     let clock = Arc::new(BootClock);
     let registry = LogRegistry::new(writer.clone(), clock, Duration::from_secs(60));
     let broker = BrokerId::new("compactor").unwrap();
@@ -197,20 +199,20 @@ fn lead(writer: &Arc<FileLog>) -> Epoch {
 
 fn compaction(setting: &Setting) -> Vec<Case> {
     let (bundles, changes) = (setting.count(100_000, 50), setting.count(10_000_000, 500));
-    let log = Log::make(setting, bundles, changes);
+    let log = Log::generate(setting, bundles, changes);
     let compacting = Case {
         name: format!("{changes} changes of {bundles} bundles"),
         subjects: vec![
             subject(BYTES, &log, Log::checksum),
-            compacted(&log, setting),
+            compaction_subject(&log, setting),
         ],
         goals: Vec::new(),
     };
-    vec![compacting, appending(setting, &log)]
+    vec![compacting, append_latency_case(setting, &log)]
 }
 
 /// Compacts a copy each time, as a compacted log cannot be compacted again.
-fn compacted(log: &Rc<Log>, setting: &Setting) -> Subject {
+fn compaction_subject(log: &Rc<Log>, setting: &Setting) -> Subject {
     let (log, setting) = (Rc::clone(log), setting.clone());
     Subject::new("snapshot, published and trimmed", move || {
         let copy = log.copy(&setting);
@@ -221,10 +223,10 @@ fn compacted(log: &Rc<Log>, setting: &Setting) -> Subject {
 }
 
 const ALONE: &str = "alone";
-const MEANWHILE: &str = "while the log is compacted";
+const DURING_COMPACTION: &str = "while the log is compacted";
 
 /// The latencies of durable appends, one at a time.
-fn appending(setting: &Setting, log: &Rc<Log>) -> Case {
+fn append_latency_case(setting: &Setting, log: &Rc<Log>) -> Case {
     let appends = setting.count(5_000, 20);
     let subject = |name, compacts: bool| {
         let (log, setting) = (Rc::clone(log), setting.clone());
@@ -233,11 +235,11 @@ fn appending(setting: &Setting, log: &Rc<Log>) -> Case {
             let writer = Arc::new(FileLog::open(copy.dir.path()).unwrap());
             let latencies = thread::scope(|scope| {
                 let compaction = compacts.then(|| scope.spawn(|| compact_open(&writer)));
-                let goes_on = |count| match &compaction {
+                let should_continue = |count| match &compaction {
                     Some(compaction) => !compaction.is_finished(),
                     None => count < appends,
                 };
-                append_while(&writer, goes_on)
+                append_while(&writer, should_continue)
             });
             latencies.figures().to_vec()
         })
@@ -247,22 +249,22 @@ fn appending(setting: &Setting, log: &Rc<Log>) -> Case {
             "durable appends, one at a time ({} changes in the log)",
             log.entries
         ),
-        subjects: vec![subject(ALONE, false), subject(MEANWHILE, true)],
+        subjects: vec![subject(ALONE, false), subject(DURING_COMPACTION, true)],
         goals: vec![Goal {
             figure: "p99",
-            of: MEANWHILE,
+            of: DURING_COMPACTION,
             to: ALONE,
             bound: Bound::AtMost(3.0),
         }],
     }
 }
 
-fn append_while(log: &FileLog, goes_on: impl Fn(usize) -> bool) -> Latencies {
+fn append_while(log: &FileLog, should_continue: impl Fn(usize) -> bool) -> Latencies {
     let bundles = corpus::bundles(1_000);
     let entries = corpus::entries(&bundles, 1 << 40, 100_000);
     let mut latencies = Latencies::default();
     for (count, entry) in entries.iter().enumerate() {
-        if !goes_on(count) {
+        if !should_continue(count) {
             break;
         }
         let append = Append {

@@ -1,5 +1,5 @@
-//! How long others take to give the newest state of each bundle. They are opened, and all their
-//! records go into a map that is never read.
+//! How long other stores take to rebuild the newest state of each bundle. Each is opened, and all
+//! its records go into a map that is never read.
 
 use super::history::Log;
 use crate::compare::stores::{self, OKAYWAL, Store, Sync};
@@ -16,10 +16,10 @@ use tempfile::TempDir;
 const BATCH: usize = 1024;
 
 /// Each peer with the entries of the log, except the one that keeps no history.
-pub(super) fn rebuilt(setting: &Setting, log: &Rc<Log>) -> Vec<Subject> {
+pub(super) fn replay_subjects(setting: &Setting, log: &Rc<Log>) -> Vec<Subject> {
     let records = Rc::new(OnceCell::new());
-    let others = stores::ALL.iter().filter(|(name, _)| *name != OKAYWAL);
-    others
+    let peers = stores::ALL.iter().filter(|(name, _)| *name != OKAYWAL);
+    peers
         .map(|&(name, open)| {
             let (setting, log, records) = (setting.clone(), Rc::clone(log), Rc::clone(&records));
             let written = OnceCell::new();
@@ -39,7 +39,7 @@ pub(super) fn rebuilt(setting: &Setting, log: &Rc<Log>) -> Vec<Subject> {
         .collect()
 }
 
-/// Records in one piece of memory. A million small pieces would slow down all other subjects.
+/// Records in one allocation. A million small ones would slow down all other subjects.
 #[derive(Default)]
 struct Records {
     bytes: Vec<u8>,
@@ -55,8 +55,8 @@ impl Records {
 
     fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let starts = std::iter::once(&0).chain(&self.ends);
-        let places = starts.zip(&self.ends);
-        places.map(|(start, end)| &self.bytes[*start..*end])
+        let ranges = starts.zip(&self.ends);
+        ranges.map(|(start, end)| &self.bytes[*start..*end])
     }
 }
 
@@ -87,15 +87,15 @@ fn write(setting: &Setting, open: stores::Open, records: &Records) -> TempDir {
     dir
 }
 
-/// Keeps the newest record of each bundle; gives the number of all records.
+/// Keeps the newest record of each bundle, and returns the number of all records.
 fn rebuild(store: &dyn Store) -> usize {
     let mut newest: HashMap<Box<[u8]>, Vec<u8>> = HashMap::new();
     let mut count = 0;
     store.read(&mut |record| {
         let (name, entry) = record[1..].split_at(record[0].into());
-        if let Some(kept) = newest.get_mut(name) {
-            kept.clear();
-            kept.extend_from_slice(entry);
+        if let Some(latest) = newest.get_mut(name) {
+            latest.clear();
+            latest.extend_from_slice(entry);
         } else {
             newest.insert(name.into(), entry.to_vec());
         }

@@ -18,7 +18,7 @@ pub(super) fn groups(name: &'static str, setting: &Setting, work: &Work, size: u
     subject(name, setting, work, move |setting, work| {
         let dir = setting.scratch();
         let file_bytes = setting.count(FILE_BYTES, 1 << 20);
-        let file = zeroed(&dir.path().join("limit"), file_bytes);
+        let file = create_zeroed_file(&dir.path().join("limit"), file_bytes);
         let records: Vec<&Vec<u8>> = work.encoded.iter().flatten().collect();
         let mut latencies = Latencies::default();
         let mut buffer = Vec::new();
@@ -27,7 +27,9 @@ pub(super) fn groups(name: &'static str, setting: &Setting, work: &Work, size: u
         for group in records.chunks(size) {
             latencies.time(|| {
                 buffer.clear();
-                group.iter().for_each(|record| push(&mut buffer, record));
+                group
+                    .iter()
+                    .for_each(|record| push_record(&mut buffer, record));
                 if offset + buffer.len() > file_bytes {
                     offset = 0;
                 }
@@ -52,20 +54,20 @@ pub(super) fn memory(name: &'static str, work: &Work) -> Subject {
                 black_box(&buffer);
                 buffer.clear();
             }
-            push(&mut buffer, record);
+            push_record(&mut buffer, record);
         }
         black_box(&buffer);
         vec![watch.rate("rate", work.count())]
     })
 }
 
-fn push(buffer: &mut Vec<u8>, record: &[u8]) {
+fn push_record(buffer: &mut Vec<u8>, record: &[u8]) {
     buffer.extend((record.len() as u32).to_le_bytes());
     buffer.extend(crc32fast::hash(record).to_le_bytes());
     buffer.extend_from_slice(record);
 }
 
-fn zeroed(path: &Path, bytes: usize) -> File {
+fn create_zeroed_file(path: &Path, bytes: usize) -> File {
     let file = File::create(path).unwrap();
     // In small pieces, as the log does: later writes are faster then.
     let zeroes = [0; 8 << 10];

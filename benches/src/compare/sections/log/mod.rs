@@ -121,12 +121,12 @@ fn batches(setting: &Setting) -> Case {
 fn unsynced(setting: &Setting, size: usize) -> Case {
     let count = setting.count(500_000, 1100);
     let work = Work::new(count, 1);
-    let how = match size {
+    let batching = match size {
         1 => "one by one".to_owned(),
         size => format!("in batches of {size}"),
     };
     case(
-        format!("not synced, {how} ({count} appends)"),
+        format!("not synced, {batching} ({count} appends)"),
         [
             limit::memory("memcpy + crc32", &work),
             ours::unsynced(OURS, setting, &work, size),
@@ -137,7 +137,7 @@ fn unsynced(setting: &Setting, size: usize) -> Case {
 
 /// A case with the goal to be ahead of every peer.
 fn case(name: String, own: [Subject; 2], peers: Vec<Subject>) -> Case {
-    let ahead = |peer: &Subject| Goal {
+    let goal_against = |peer: &Subject| Goal {
         figure: "rate",
         of: OURS,
         to: peer.name,
@@ -145,7 +145,7 @@ fn case(name: String, own: [Subject; 2], peers: Vec<Subject>) -> Case {
     };
     Case {
         name,
-        goals: peers.iter().map(ahead).collect(),
+        goals: peers.iter().map(goal_against).collect(),
         subjects: own.into_iter().chain(peers).collect(),
     }
 }

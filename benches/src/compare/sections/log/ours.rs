@@ -42,22 +42,22 @@ pub(super) fn in_flight(
     subject(name, setting, work, move |setting, work| {
         let dir = setting.scratch();
         let log = open(dir.path(), setting, Durability::Always);
-        let mut waiting = VecDeque::with_capacity(window);
+        let mut in_flight_appends = VecDeque::with_capacity(window);
         let watch = Stopwatch::start();
         for entry in work.first() {
-            if waiting.len() == window {
-                wait(waiting.pop_front().unwrap());
-                // An answer makes room for the next append.
-                while waiting
+            if in_flight_appends.len() == window {
+                wait(in_flight_appends.pop_front().unwrap());
+                // Each result makes space for the next append.
+                while in_flight_appends
                     .front()
                     .is_some_and(|pending: &Pending<_>| pending.get().is_some())
                 {
-                    waiting.pop_front();
+                    in_flight_appends.pop_front();
                 }
             }
-            waiting.push_back(append(&log, entry));
+            in_flight_appends.push_back(append(&log, entry));
         }
-        waiting.into_iter().for_each(wait);
+        in_flight_appends.into_iter().for_each(wait);
         vec![watch.rate("rate", work.count())]
     })
 }
@@ -90,14 +90,14 @@ pub(super) fn unsynced(name: &'static str, setting: &Setting, work: &Work, size:
         let log = open(dir.path(), setting, Durability::Never);
         let watch = Stopwatch::start();
         if size == 1 {
-            let mut waiting = VecDeque::new();
+            let mut in_flight_appends = VecDeque::new();
             for entry in work.first() {
-                waiting.push_back(append(&log, entry));
-                if waiting.len() > IN_FLIGHT_MAX {
-                    wait(waiting.pop_front().unwrap());
+                in_flight_appends.push_back(append(&log, entry));
+                if in_flight_appends.len() > IN_FLIGHT_MAX {
+                    wait(in_flight_appends.pop_front().unwrap());
                 }
             }
-            waiting.into_iter().for_each(wait);
+            in_flight_appends.into_iter().for_each(wait);
         } else {
             in_batches(&log, work, size);
         }
@@ -109,7 +109,7 @@ pub(super) fn unsynced(name: &'static str, setting: &Setting, work: &Work, size:
     })
 }
 
-/// The most appends in flight where single answers are not waited for.
+/// The most appends in flight if single results are not awaited.
 const IN_FLIGHT_MAX: usize = 4096;
 
 /// Opens a log whose segments have their full size from the start, as those of an older log do.

@@ -46,28 +46,28 @@ fn in_batches(store: &dyn Store, work: &Work, size: usize) -> Vec<Figure> {
 /// All but the one that always syncs.
 pub(super) fn unsynced(setting: &Setting, work: &Work, size: usize) -> Vec<Subject> {
     let run = move |store: &dyn Store, work: &Work| in_batches(store, work, size);
-    let others = stores::ALL.iter().filter(|(name, _)| *name != OKAYWAL);
-    others
-        .map(|peer| on(peer, setting, work, 10, Sync::Never, run))
+    let peers = stores::ALL.iter().filter(|(name, _)| *name != OKAYWAL);
+    peers
+        .map(|peer| peer_subject(peer, setting, work, 10, Sync::Never, run))
         .collect()
 }
 
-/// How each makes the appends durable.
+/// A subject for each peer that can make appends durable.
 fn durable(
     setting: &Setting,
     work: &Work,
     parts: usize,
     run: impl Fn(&dyn Store, &Work) -> Vec<Figure> + Copy + 'static,
 ) -> Vec<Subject> {
-    let others = stores::ALL.iter().filter(|(name, _)| *name != MRECORDLOG);
-    others
-        .map(|peer| on(peer, setting, work, parts, Sync::Always, run))
+    let peers = stores::ALL.iter().filter(|(name, _)| *name != MRECORDLOG);
+    peers
+        .map(|peer| peer_subject(peer, setting, work, parts, Sync::Always, run))
         .collect()
 }
 
-/// Measures each peer in a new directory. Peers without group commit get only one of so many parts
-/// of the work, so that they do not take minutes.
-fn on(
+/// Measures a peer in a new directory. Peers without group commit get only `1 / parts` of the work,
+/// so that they do not take minutes.
+fn peer_subject(
     &(name, open): &Peer,
     setting: &Setting,
     work: &Work,

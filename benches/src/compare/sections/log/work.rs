@@ -14,7 +14,7 @@ pub(in crate::compare) const MANY: usize = THREADS_MAX;
 pub(super) struct Work {
     /// The entries of each thread.
     pub(super) entries: Arc<Vec<Vec<Arc<Entry>>>>,
-    /// The same, encoded so that each stands alone.
+    /// The same, each encoded as a self-contained payload.
     pub(super) encoded: Arc<Vec<Vec<Vec<u8>>>>,
 }
 
@@ -33,9 +33,9 @@ impl Work {
         }
     }
 
-    /// One part of it: the first entries of each thread.
-    pub(super) fn part(&self, of: usize) -> Self {
-        let shorter = |len: usize| (len / of).max(1);
+    /// A fraction of it: the first entries of each thread.
+    pub(super) fn part(&self, divisor: usize) -> Self {
+        let shorter = |len: usize| (len / divisor).max(1);
         let entries = self.entries.iter();
         let encoded = self.encoded.iter();
         Self {
@@ -62,7 +62,7 @@ impl Work {
     }
 }
 
-/// Appends all items on one thread; gives the rate and the latencies.
+/// Appends all items on one thread, and returns the rate and the latencies.
 pub(super) fn one_by_one<T>(items: &[T], mut append: impl FnMut(&T)) -> Vec<Figure> {
     let mut latencies = Latencies::default();
     let watch = Stopwatch::start();
@@ -73,7 +73,7 @@ pub(super) fn one_by_one<T>(items: &[T], mut append: impl FnMut(&T)) -> Vec<Figu
     [vec![rate], latencies.figures().to_vec()].concat()
 }
 
-/// Appends the items of each list on a thread of its own; gives the common rate and the latencies.
+/// Appends the items of each list on its own thread, and returns the total rate and the latencies.
 pub(super) fn threads<T: Sync>(lists: &[Vec<T>], append: impl Fn(usize, &T) + Sync) -> Vec<Figure> {
     let append = &append;
     let mut all = Latencies::default();

@@ -7,7 +7,7 @@ mod run;
 
 use crate::compare::{Bound, Case, Goal, Section, Setting, Stopwatch, Subject};
 use deedbook::receive::MemoryLimit;
-use run::{QUEUES, SIZE, Sides};
+use run::{Endpoints, QUEUES, SIZE};
 use std::sync::mpsc;
 
 pub(super) const SECTION: Section = Section {
@@ -26,17 +26,17 @@ const BATCHES: &str = "deedbook, in batches";
 const STD: &str = "std sync_channel";
 
 /// The memory that the queues may share, in bytes: much more than they use.
-const PLENTY: u64 = 1 << 30;
+const LARGE_LIMIT: u64 = 1 << 30;
 
 fn cases(setting: &Setting) -> Vec<Case> {
     vec![
-        handing_over(setting, 1),
-        handing_over(setting, MANY),
-        sharing(setting),
+        throughput_case(setting, 1),
+        throughput_case(setting, MANY),
+        shared_limit_case(setting),
     ]
 }
 
-fn handing_over(setting: &Setting, producers: usize) -> Case {
+fn throughput_case(setting: &Setting, producers: usize) -> Case {
     let count = setting.count(2_000_000, 1_000) / producers;
     #[cfg_attr(
         not(feature = "peers"),
@@ -44,14 +44,14 @@ fn handing_over(setting: &Setting, producers: usize) -> Case {
     )]
     let mut subjects = vec![
         subject(FIXED, producers, count, || {
-            ours::sides(ours::fixed().build())
+            ours::endpoints(ours::fixed().build())
         }),
         subject(GROWING, producers, count, || {
-            ours::sides(ours::growing().build())
+            ours::endpoints(ours::growing().build())
         }),
         subject(LIMITED, producers, count, || {
-            let limit = MemoryLimit::new(PLENTY);
-            ours::sides(ours::fixed().limit(&limit).build())
+            let limit = MemoryLimit::new(LARGE_LIMIT);
+            ours::endpoints(ours::fixed().limit(&limit).build())
         }),
         Subject::new(BATCHES, move || {
             let watch = Stopwatch::start();
@@ -60,7 +60,7 @@ fn handing_over(setting: &Setting, producers: usize) -> Case {
         }),
         subject(STD, producers, count, || {
             let (sender, receiver) = mpsc::sync_channel(SIZE);
-            Sides {
+            Endpoints {
                 put: Box::new(move || {
                     let sender = sender.clone();
                     Box::new(move |item| sender.send(item).unwrap())
@@ -74,11 +74,11 @@ fn handing_over(setting: &Setting, producers: usize) -> Case {
         subject(peers::CROSSBEAM, producers, count, peers::crossbeam),
         subject(peers::FLUME, producers, count, peers::flume),
     ]);
-    let goal = |to, least| Goal {
+    let goal = |to, ratio_min| Goal {
         figure: "rate",
         of: FIXED,
         to,
-        bound: Bound::AtLeast(least),
+        bound: Bound::AtLeast(ratio_min),
     };
     Case {
         name: format!("{producers} to 1 ({count} items each)"),
@@ -105,7 +105,7 @@ fn handing_over(setting: &Setting, producers: usize) -> Case {
 }
 
 /// Several pairs of threads, each with a queue of its own, on one limit.
-fn sharing(setting: &Setting) -> Case {
+fn shared_limit_case(setting: &Setting) -> Case {
     let count = setting.count(2_000_000, 200);
     let each = "deedbook, a limit each";
     let shared = "deedbook, one limit";
@@ -120,8 +120,8 @@ fn sharing(setting: &Setting) -> Case {
     Case {
         name: format!("{QUEUES} pairs of threads ({count} items each)"),
         subjects: vec![
-            Subject::new(each, pairs(|_| MemoryLimit::new(PLENTY), false)),
-            Subject::new(shared, pairs(|_| MemoryLimit::new(PLENTY), true)),
+            Subject::new(each, pairs(|_| MemoryLimit::new(LARGE_LIMIT), false)),
+            Subject::new(shared, pairs(|_| MemoryLimit::new(LARGE_LIMIT), true)),
             // The limit is half of what the queues would use.
             Subject::new(
                 scarce,
@@ -142,12 +142,12 @@ fn subject(
     name: &'static str,
     producers: usize,
     count: usize,
-    make: impl Fn() -> Sides + 'static,
+    make: impl Fn() -> Endpoints + 'static,
 ) -> Subject {
     Subject::new(name, move || {
-        let sides = make();
+        let endpoints = make();
         let watch = Stopwatch::start();
-        run::hand_over(sides, producers, count);
+        run::produce_and_consume(endpoints, producers, count);
         vec![watch.rate("rate", producers * count)]
     })
 }

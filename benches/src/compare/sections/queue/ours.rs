@@ -1,6 +1,6 @@
 //! The receiver queue.
 
-use super::run::{QUEUES, SIZE, Sides, share};
+use super::run::{Endpoints, QUEUES, SIZE, slowest_share};
 use crate::compare::{Figure, Stopwatch};
 use deedbook::receive::{Batch, MemoryLimit, PutError, Queue, QueueBuilder};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,9 +14,9 @@ pub(super) fn fixed() -> QueueBuilder<u64> {
     growing().size_min(SIZE)
 }
 
-pub(super) fn sides(queue: Queue<u64>) -> Sides {
+pub(super) fn endpoints(queue: Queue<u64>) -> Endpoints {
     let producers = queue.clone();
-    Sides {
+    Endpoints {
         put: Box::new(move || {
             let queue = producers.clone();
             Box::new(move |item| queue.put(item).unwrap())
@@ -32,21 +32,21 @@ pub(super) fn batches(producers: usize, count: usize) {
         ..Batch::default()
     };
     let queue = fixed().batch(batch).build();
-    let mut left = producers * count;
+    let mut remaining = producers * count;
     thread::scope(|scope| {
         for _ in 0..producers {
             scope.spawn(|| (0..count as u64).for_each(|item| queue.put(item).unwrap()));
         }
-        while left > 0 {
-            left -= 1;
+        while remaining > 0 {
+            remaining -= 1;
             queue.take().unwrap();
-            left -= queue.try_batch().unwrap().len();
+            remaining -= queue.try_batch().unwrap().len();
         }
     });
 }
 
-/// Pairs of a producer and a consumer, each with its own queue on a common limit, until the first
-/// pair is done. Gives the items a second, and how far the slowest pair had come by then.
+/// Runs pairs of a producer and a consumer, each with its own queue, until the first pair is done.
+/// Returns the items per second, and the progress of the slowest pair.
 pub(super) fn pairs(limits: &[MemoryLimit], count: usize) -> Vec<Figure> {
     let queues: Vec<_> = limits
         .iter()
@@ -82,5 +82,8 @@ pub(super) fn pairs(limits: &[MemoryLimit], count: usize) -> Vec<Figure> {
     let slowest = taken.iter().min().copied().unwrap_or(0);
     let rate = watch.rate("rate", taken.iter().sum());
     assert!(limits.iter().all(|limit| limit.used() == 0));
-    vec![rate, share((slowest + 1) as f64 / (count + 1) as f64)]
+    vec![
+        rate,
+        slowest_share((slowest + 1) as f64 / (count + 1) as f64),
+    ]
 }

@@ -1,13 +1,13 @@
-//! Channels that others have built.
+//! Channels from other crates.
 
-use super::run::{SIZE, Sides};
+use super::run::{Endpoints, SIZE};
 
 pub(super) const CROSSBEAM: &str = "crossbeam-channel";
 pub(super) const FLUME: &str = "flume";
 
-pub(super) fn crossbeam() -> Sides {
+pub(super) fn crossbeam() -> Endpoints {
     let (sender, receiver) = crossbeam_channel::bounded(SIZE);
-    Sides {
+    Endpoints {
         put: Box::new(move || {
             let sender = sender.clone();
             Box::new(move |item| sender.send(item).unwrap())
@@ -16,9 +16,9 @@ pub(super) fn crossbeam() -> Sides {
     }
 }
 
-pub(super) fn flume() -> Sides {
+pub(super) fn flume() -> Endpoints {
     let (sender, receiver) = flume::bounded(SIZE);
-    Sides {
+    Endpoints {
         put: Box::new(move || {
             let sender = sender.clone();
             Box::new(move |item| sender.send(item).unwrap())

@@ -13,7 +13,7 @@ pub(super) const QUEUES: usize = 8;
 pub(super) type Put = Box<dyn FnMut(u64) + Send>;
 
 /// The two sides of a channel.
-pub(super) struct Sides {
+pub(super) struct Endpoints {
     /// Makes another producer.
     pub(super) put: Box<dyn Fn() -> Put + Send>,
     /// Takes an item; none once all producers are gone.
@@ -21,8 +21,8 @@ pub(super) struct Sides {
 }
 
 /// Lets each producer put `count` numbers, and the consumer add them all.
-pub(super) fn hand_over(sides: Sides, producers: usize, count: usize) {
-    let Sides { put, mut take } = sides;
+pub(super) fn produce_and_consume(endpoints: Endpoints, producers: usize, count: usize) {
+    let Endpoints { put, mut take } = endpoints;
     let puts: Vec<_> = (0..producers).map(|_| put()).collect();
     drop(put);
     let total = producers * count;
@@ -40,6 +40,6 @@ pub(super) fn hand_over(sides: Sides, producers: usize, count: usize) {
 }
 
 /// The part of its work that the slowest pair had done when the first pair was done.
-pub(super) fn share(value: f64) -> Figure {
+pub(super) fn slowest_share(value: f64) -> Figure {
     ("slowest share", Unit::Count, value)
 }

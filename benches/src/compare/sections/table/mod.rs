@@ -44,8 +44,11 @@ const TWO_THREADS: &str = "table, by bundle, two threads";
 
 fn cases(setting: &Setting) -> Vec<Case> {
     let bundles = Rc::new(corpus::bundles(setting.count(corpus::BUNDLE_COUNT, 100)));
-    let mut cases = vec![alone(setting, &bundles)];
-    cases.extend(shared::CANDIDATES.map(|(name, make)| beside(setting, &bundles, name, make)));
+    let mut cases = vec![single_reader_case(setting, &bundles)];
+    cases.extend(
+        shared::CANDIDATES
+            .map(|(name, make)| concurrent_writer_case(setting, &bundles, name, make)),
+    );
     cases
 }
 
@@ -61,10 +64,10 @@ fn table(bundles: &[BundleId]) -> Table {
     Table::from_snapshot(Position::new(2), facts, rows).unwrap()
 }
 
-/// Numbers without a pattern, the same each time.
-struct Scatter(u64);
+/// A deterministic pseudo-random generator.
+struct XorShift(u64);
 
-impl Scatter {
+impl XorShift {
     fn below(&mut self, bound: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -73,19 +76,19 @@ impl Scatter {
     }
 }
 
-fn alone(setting: &Setting, bundles: &Rc<Vec<BundleId>>) -> Case {
+fn single_reader_case(setting: &Setting, bundles: &Rc<Vec<BundleId>>) -> Case {
     let count = setting.count(2_000_000, 100);
     let table = Arc::new(table(bundles));
-    let plain: HashMap<BundleId, Row> = (bundles.iter().enumerate())
+    let std_map: HashMap<BundleId, Row> = (bundles.iter().enumerate())
         .map(|(index, bundle)| (bundle.clone(), row(index, 1)))
         .collect();
     let subject = |name, mut find: Box<dyn FnMut(&BundleId) -> bool>| {
         let bundles = Rc::clone(bundles);
         Subject::new(name, move || {
-            let mut scatter = Scatter(7);
+            let mut rng = XorShift(7);
             let watch = Stopwatch::start();
             let found = (0..count)
-                .filter(|_| find(black_box(&bundles[scatter.below(bundles.len())])))
+                .filter(|_| find(black_box(&bundles[rng.below(bundles.len())])))
                 .count();
             assert_eq!(found, count, "every bundle has a row");
             vec![watch.rate("rate", count)]
@@ -97,7 +100,7 @@ fn alone(setting: &Setting, bundles: &Rc<Vec<BundleId>>) -> Case {
         subjects: vec![
             subject(
                 "std's map",
-                Box::new(move |bundle| plain.contains_key(bundle)),
+                Box::new(move |bundle| std_map.contains_key(bundle)),
             ),
             subject(
                 BY_BUNDLE,
@@ -138,9 +141,9 @@ fn from_two_threads(table: Arc<Table>, bundles: &[BundleId], count: usize) -> Su
         thread::scope(|scope| {
             for seed in [7, 11] {
                 scope.spawn(move || {
-                    let mut scatter = Scatter(seed);
+                    let mut rng = XorShift(seed);
                     for _ in 0..count {
-                        let bundle = &bundles[scatter.below(bundles.len())];
+                        let bundle = &bundles[rng.below(bundles.len())];
                         assert!(black_box(table.get(bundle)).is_some());
                     }
                 });
@@ -151,28 +154,28 @@ fn from_two_threads(table: Arc<Table>, bundles: &[BundleId], count: usize) -> Su
 }
 
 /// One reader, without and with a writer beside it.
-fn beside(
+fn concurrent_writer_case(
     setting: &Setting,
     bundles: &[BundleId],
     name: &'static str,
     make: fn(&[BundleId]) -> Arc<dyn Owners>,
 ) -> Case {
-    let span = Duration::from_millis(setting.count(300, 2) as u64);
+    let duration = Duration::from_millis(setting.count(300, 2) as u64);
     let bundles: Arc<Vec<BundleId>> = Arc::new(bundles.to_vec());
     let owners = make(&bundles);
     let subject = |name, writer| {
         let (owners, bundles) = (Arc::clone(&owners), Arc::clone(&bundles));
         Subject::new(name, move || {
-            let (reads, writes) = run(&owners, &bundles, writer, span);
+            let (reads, writes) = run(&owners, &bundles, writer, duration);
             vec![
                 ("reads", crate::compare::Unit::PerSecond, reads),
                 ("writes", crate::compare::Unit::PerSecond, writes),
             ]
         })
     };
-    let goal = |of| Goal {
+    let goal = |subject| Goal {
         figure: "reads",
-        of,
+        of: subject,
         to: ALONE,
         bound: Bound::AtLeast(0.8),
     };
@@ -191,17 +194,17 @@ fn run(
     owners: &Arc<dyn Owners>,
     bundles: &Arc<Vec<BundleId>>,
     writer: Writer,
-    span: Duration,
+    duration: Duration,
 ) -> (f64, f64) {
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         let writer = (writer != Writer::None).then(|| {
             scope.spawn(|| {
-                let mut scatter = Scatter(11);
+                let mut rng = XorShift(11);
                 let mut writes = 0_u64;
                 while !stop.load(Ordering::Relaxed) {
                     for _ in 0..BURST {
-                        let index = scatter.below(bundles.len());
+                        let index = rng.below(bundles.len());
                         owners.set(&bundles[index], row(index, writes));
                         writes += 1;
                     }
@@ -214,11 +217,11 @@ fn run(
             })
         });
         let watch = Stopwatch::start();
-        let mut scatter = Scatter(7);
+        let mut rng = XorShift(7);
         let mut reads = 0_u64;
-        while watch.elapsed() < span {
+        while watch.elapsed() < duration {
             for _ in 0..64 {
-                let bundle = &bundles[scatter.below(bundles.len())];
+                let bundle = &bundles[rng.below(bundles.len())];
                 assert!(black_box(owners.owner(bundle)).is_some());
             }
             reads += 64;

@@ -25,28 +25,28 @@ type Candidate = (&'static str, fn(&[BundleId]) -> Arc<dyn Owners>);
 
 pub(super) const CANDIDATES: [Candidate; 6] = [
     ("one lock (parking_lot)", |bundles| {
-        Arc::new(One(RwLock::new(plain(bundles))))
+        Arc::new(SingleLock(RwLock::new(row_map(bundles))))
     }),
     ("one lock, readers first (std)", |bundles| {
-        Arc::new(Std::new(plain(bundles)))
+        Arc::new(StdLock::new(row_map(bundles)))
     }),
     ("256 locks (parking_lot)", |bundles| {
         Arc::new(Shards::new(bundles))
     }),
     ("papaya", |bundles| {
-        Arc::new(Papaya(plain(bundles).into_iter().collect()))
+        Arc::new(Papaya(row_map(bundles).into_iter().collect()))
     }),
     ("arc-swap of a persistent map (rpds)", |bundles| {
-        Arc::new(Swapped(ArcSwap::from_pointee(
-            plain(bundles).into_iter().collect(),
+        Arc::new(ArcSwapMap(ArcSwap::from_pointee(
+            row_map(bundles).into_iter().collect(),
         )))
     }),
-    ("left-right", |bundles| Arc::new(Twins::new(bundles))),
+    ("left-right", |bundles| Arc::new(LeftRight::new(bundles))),
 ];
 
-type Plain = HashMap<BundleId, Row>;
+type RowMap = HashMap<BundleId, Row>;
 
-fn plain(bundles: &[BundleId]) -> Plain {
+fn row_map(bundles: &[BundleId]) -> RowMap {
     let rows = bundles.iter().enumerate();
     rows.map(|(index, bundle)| (bundle.clone(), row(index, 1)))
         .collect()
@@ -56,9 +56,9 @@ fn owner(row: &Row) -> Option<BrokerId> {
     row.record.holder().map(|holder| holder.broker.clone())
 }
 
-struct One(RwLock<Plain>);
+struct SingleLock(RwLock<RowMap>);
 
-impl Owners for One {
+impl Owners for SingleLock {
     fn set(&self, bundle: &BundleId, row: Row) {
         self.0.write().insert(bundle.clone(), row);
     }
@@ -69,16 +69,16 @@ impl Owners for One {
 }
 
 #[expect(clippy::disallowed_types, reason = "it is one of those compared")]
-struct Std(std::sync::RwLock<Plain>);
+struct StdLock(std::sync::RwLock<RowMap>);
 
 #[expect(clippy::disallowed_types, reason = "it is one of those compared")]
-impl Std {
-    fn new(plain: Plain) -> Self {
-        Self(std::sync::RwLock::new(plain))
+impl StdLock {
+    fn new(rows: RowMap) -> Self {
+        Self(std::sync::RwLock::new(rows))
     }
 }
 
-impl Owners for Std {
+impl Owners for StdLock {
     fn set(&self, bundle: &BundleId, row: Row) {
         self.0.write().unwrap().insert(bundle.clone(), row);
     }
@@ -92,7 +92,7 @@ const SHARD_COUNT: usize = 256;
 
 struct Shards {
     hasher: RandomState,
-    shards: Vec<RwLock<Plain>>,
+    shards: Vec<RwLock<RowMap>>,
 }
 
 impl Shards {
@@ -101,13 +101,13 @@ impl Shards {
             hasher: RandomState::new(),
             shards: (0..SHARD_COUNT).map(|_| RwLock::default()).collect(),
         };
-        for (bundle, row) in plain(bundles) {
+        for (bundle, row) in row_map(bundles) {
             shards.set(&bundle, row);
         }
         shards
     }
 
-    fn of(&self, bundle: &BundleId) -> &RwLock<Plain> {
+    fn shard_for(&self, bundle: &BundleId) -> &RwLock<RowMap> {
         let hash = self.hasher.hash_one(bundle);
         &self.shards[hash as usize % SHARD_COUNT]
     }
@@ -115,11 +115,11 @@ impl Shards {
 
 impl Owners for Shards {
     fn set(&self, bundle: &BundleId, row: Row) {
-        self.of(bundle).write().insert(bundle.clone(), row);
+        self.shard_for(bundle).write().insert(bundle.clone(), row);
     }
 
     fn owner(&self, bundle: &BundleId) -> Option<BrokerId> {
-        self.of(bundle).read().get(bundle).and_then(owner)
+        self.shard_for(bundle).read().get(bundle).and_then(owner)
     }
 }
 
@@ -135,9 +135,9 @@ impl Owners for Papaya {
     }
 }
 
-struct Swapped(ArcSwap<rpds::HashTrieMapSync<BundleId, Row>>);
+struct ArcSwapMap(ArcSwap<rpds::HashTrieMapSync<BundleId, Row>>);
 
-impl Owners for Swapped {
+impl Owners for ArcSwapMap {
     fn set(&self, bundle: &BundleId, row: Row) {
         let next = self.0.load().insert(bundle.clone(), row);
         self.0.store(Arc::new(next));
@@ -149,15 +149,15 @@ impl Owners for Swapped {
 }
 
 /// Two maps: readers see one while the writer changes the other.
-struct Twins {
-    writer: Mutex<WriteHandle<Twin, (BundleId, Row)>>,
-    readers: ReadHandleFactory<Twin>,
+struct LeftRight {
+    writer: Mutex<WriteHandle<LeftRightMap, (BundleId, Row)>>,
+    readers: ReadHandleFactory<LeftRightMap>,
 }
 
 #[derive(Clone, Default)]
-struct Twin(Plain);
+struct LeftRightMap(RowMap);
 
-impl Absorb<(BundleId, Row)> for Twin {
+impl Absorb<(BundleId, Row)> for LeftRightMap {
     fn absorb_first(&mut self, (bundle, row): &mut (BundleId, Row), _: &Self) {
         self.0.insert(bundle.clone(), row.clone());
     }
@@ -167,10 +167,10 @@ impl Absorb<(BundleId, Row)> for Twin {
     }
 }
 
-impl Twins {
+impl LeftRight {
     fn new(bundles: &[BundleId]) -> Self {
-        let (mut writer, reader) = left_right::new::<Twin, (BundleId, Row)>();
-        for row in plain(bundles) {
+        let (mut writer, reader) = left_right::new::<LeftRightMap, (BundleId, Row)>();
+        for row in row_map(bundles) {
             writer.append(row);
         }
         writer.publish();
@@ -181,7 +181,7 @@ impl Twins {
     }
 }
 
-impl Owners for Twins {
+impl Owners for LeftRight {
     fn set(&self, bundle: &BundleId, row: Row) {
         let mut writer = self.writer.lock();
         writer.append((bundle.clone(), row));
@@ -190,12 +190,12 @@ impl Owners for Twins {
 
     fn owner(&self, bundle: &BundleId) -> Option<BrokerId> {
         thread_local! {
-            static READER: RefCell<Option<(usize, left_right::ReadHandle<Twin>)>> =
+            static READER: RefCell<Option<(usize, left_right::ReadHandle<LeftRightMap>)>> =
                 const { RefCell::new(None) };
         }
         let key = std::ptr::from_ref(self) as usize;
         READER.with_borrow_mut(|reader| {
-            if reader.as_ref().is_none_or(|(of, _)| *of != key) {
+            if reader.as_ref().is_none_or(|(address, _)| *address != key) {
                 *reader = Some((key, self.readers.handle()));
             }
             let (_, reader) = reader.as_ref()?;
