@@ -41,7 +41,9 @@ proptest! {
             let written = world.write(&step);
             let outcome = apply(&mut table, &written);
             prop_assert_eq!(
-                outcome.as_ref().map(|_| ()).map_err(reason_of), written.verdict, "{:?}", written.entry
+                outcome.as_ref().map(|_| ()).map_err(reason_of),
+                written.verdict,
+                "{:?}", written.entry
             );
             prop_assert_eq!(&Model::from_table(&table), &world.model, "after {:?}", written);
             prop_assert!(world.model.covers_key_space(), "I5 after {:?}", written);

@@ -72,9 +72,15 @@ fn op() -> impl Strategy<Value = Op> {
     let row = || (0..64_usize, 0..8_usize, 0..BROKERS.len());
     let name = || 0..NAMESPACES.len();
     prop_oneof![
-        12 => row().prop_map(|(bundle, variant, broker_index)| Op::Change { bundle, variant, broker_index }),
-        3 => row().prop_map(|(bundle, variant, broker_index)| Op::Stale { bundle, variant, broker_index }),
-        3 => row().prop_map(|(bundle, variant, broker_index)| Op::Arbitrary { bundle, variant, broker_index }),
+        12 => row().prop_map(|(bundle, variant, broker_index)| {
+            Op::Change { bundle, variant, broker_index }
+        }),
+        3 => row().prop_map(|(bundle, variant, broker_index)| {
+            Op::Stale { bundle, variant, broker_index }
+        }),
+        3 => row().prop_map(|(bundle, variant, broker_index)| {
+            Op::Arbitrary { bundle, variant, broker_index }
+        }),
         3 => (name(), 1..4_u32).prop_map(|(name, parts)| Op::Create { name, parts }),
         1 => name().prop_map(|name| Op::Delete { name }),
         2 => name().prop_map(|name| Op::End { name }),
