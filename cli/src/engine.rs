@@ -74,6 +74,10 @@ pub(crate) fn without_password(argument: OsString) -> Result<OsString, Error> {
     for (spelled, plain) in [(" =", "="), ("%3a", ":"), ("%2f", "/")] {
         lower = lower.replace(spelled, plain);
     }
+    // Such as `service=orders/log`.
+    if !is_address(Path::new(value)) && !may_hold_password(&lower) && Path::new(value).exists() {
+        return Ok(argument);
+    }
     if is_for_postgres(&lower) {
         return Ok(format!("{flag}{}", postgres::redact(value)?).into());
     }
@@ -87,13 +91,14 @@ pub(crate) fn without_password(argument: OsString) -> Result<OsString, Error> {
     Err(Error::MalformedAddress)
 }
 
-/// Whether lower-case text contains a PostgreSQL URL or a `key=value` connection string.
+/// Whether lower-case text has a PostgreSQL URL, a `key=value` connection string or a call of psql.
 fn is_for_postgres(text: &str) -> bool {
     let schemes = ["postgres:/", "postgresql:/", "postgres+", "postgresql+"];
     let is_url = text.contains(":/") && schemes.iter().any(|scheme| text.contains(scheme));
     let keys = ["host=", "hostaddr=", "dbname=", "service="];
     let mut words = text.split(|c: char| c.is_whitespace() || matches!(c, '"' | '\''));
-    is_url || words.any(|word| keys.iter().any(|key| word.starts_with(key)))
+    let is_call = text.trim_start().starts_with("psql -");
+    is_url || is_call || words.any(|word| keys.iter().any(|key| word.starts_with(key)))
 }
 
 /// Whether lower-case text has a password parameter or `user:password@`, with or without a scheme.

@@ -207,7 +207,7 @@ impl fmt::Debug for Address {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio_postgres::config::Host;
+    use tokio_postgres::config::{Host, SslMode};
 
     fn parse(text: &str, variables: &[(&str, &str)]) -> Result<Address, Error> {
         let variable = |name: &str| {
@@ -293,6 +293,12 @@ mod tests {
     }
 
     #[test]
+    fn the_variable_pgrequiressl_forbids_plain_text() {
+        let address = parse("host=h", &[("PGREQUIRESSL", "1")]).unwrap();
+        assert_eq!(address.tls.modes(), (SslMode::Require, None));
+    }
+
+    #[test]
     fn errors_name_the_cause_but_no_part_of_a_password() {
         for (text, cause) in [
             ("postgres://a:hunter2@h/d?currentSchema=x", "currentSchema"),
@@ -327,5 +333,7 @@ mod tests {
         }
         let unchecked = parse("postgres://h", &[("PGSSLCRL", "revoked.pem")]);
         assert!(unchecked.unwrap_err().to_string().contains("PGSSLCRL"));
+        let nested = parse("host=h", &[("PGDATABASE", "postgres://a:hunter2@h/d")]);
+        assert!(nested.unwrap_err().to_string().contains("PGDATABASE"));
     }
 }

@@ -84,6 +84,12 @@ impl Parameters {
     /// Also returns the string as a URL without its password.
     pub(crate) fn parse(text: &str) -> Result<(Self, String), Error> {
         let unwrapped = successors(Some(text), |text| unwrap(text)).take(WRAPPERS_MAX);
+        // What follows it is a password, which must not be unwrapped and read as parameters.
+        if text.contains("PGPASSWORD=") {
+            return Err(Error::address(
+                "set PGPASSWORD in the environment, and give only the address",
+            ));
+        }
         let text = trim(unwrapped.last().unwrap_or(text));
         let scheme = text
             .split_once("://")
@@ -100,10 +106,9 @@ impl Parameters {
 
     fn parse_url(scheme: &str, rest: &str) -> Result<(Self, String), Error> {
         let has_query = |text: &str| {
-            let query = text
-                .split_once('?')
-                .and_then(|(_, query)| query.split_once('='));
-            query.is_some_and(|(name, _)| is_known(name))
+            let (_, query) = text.split_once('?').unwrap_or_default();
+            let mut names = query.split('&').filter_map(|pair| pair.split_once('='));
+            names.any(|(name, _)| is_known(&name.to_ascii_lowercase()))
         };
         let login = rest.split_once('@').filter(|(login, _)| !has_query(login));
         let (login, rest) = login.unwrap_or(("", rest));
@@ -206,9 +211,16 @@ impl Parameters {
             .iter()
             .filter(|(_, variable)| !variable.is_empty())
         {
-            if let Some(value) = environment(variable) {
+            if let Some(value) = environment(variable).filter(|_| !self.0.contains_key(name)) {
+                // The server would repeat it, with its password, as the name that it does not know.
+                if matches!(*name, "dbname" | "user") && value.contains("://") {
+                    return Err(Error::address(format!("{variable} must not be a URL")));
+                }
                 defaults.0.entry(name).or_insert(value.into());
             }
+        }
+        if let Some(value) = environment("PGREQUIRESSL") {
+            defaults.set("requiressl", value.into())?;
         }
         defaults.0.append(&mut self.0);
         *self = defaults;

@@ -28,6 +28,9 @@ fn invalid_addresses_are_explained_without_their_password() {
         ("postgres://127.0.0.1/db&password=hunter2", "separate"),
         ("postgres://127.0.0.1?user=a;password=hunter2", "separate"),
         ("postgres://app:hunter2@127.0.0.1:port/db", "port"),
+        ("postgres://127.0.0.1:1?x=1&password=a@hunter2", "unknown"),
+        ("postgres://127.0.0.1:1?Password=a@hunter2", "unknown"),
+        ("PGPASSWORD=hunter2== host=127.0.0.1", "PGPASSWORD"),
         (
             "postgres://app:hunter2@127.0.0.1/db?sslmode=yes",
             "verify-full",
@@ -38,7 +41,7 @@ fn invalid_addresses_are_explained_without_their_password() {
         ),
         ("postgres://app:hunter2@127.0.0.1/db?schema=", "lower-case"),
     ] {
-        let message = url.parse::<Address>().unwrap_err().to_string();
+        let message = url.parse::<Address>().expect_err(url).to_string();
         assert!(
             message.contains(advice) && !message.contains("hunter2"),
             "{message}"

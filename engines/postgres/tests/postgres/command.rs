@@ -186,6 +186,8 @@ fn a_mistyped_address_is_an_error_that_does_not_show_its_password() {
         format!("Host={server};Username=app;Password={PASSWORD}"),
         format!("PGPASSWORD={PASSWORD} psql -h {server}"),
         format!("password = {PASSWORD}"),
+        format!("PGPASSWORD={PASSWORD}== host=127.0.0.1"),
+        "psql -h 127.0.0.1 -U app".to_owned(),
     ] {
         let flag = format!("--above={address}");
         for arguments in [
@@ -201,6 +203,16 @@ fn a_mistyped_address_is_an_error_that_does_not_show_its_password() {
             );
         }
     }
+}
+
+#[test]
+fn an_existing_directory_is_not_taken_for_an_address() {
+    let directory = tempfile::tempdir().unwrap();
+    let files = directory.path().join("logs of service=orders");
+    let plain = directory.path().join("log");
+    succeeds(&["log", "generate", plain.to_str().unwrap(), "--changes", "1"]);
+    std::fs::rename(plain, &files).unwrap();
+    succeeds(&["log", "stat", files.to_str().unwrap()]);
 }
 
 #[test]
