@@ -102,33 +102,27 @@ end $$;
 create or replace function deedbook.guard(namespace text, first_key bigint, last_key bigint,
     fence bigint)
 returns void language plpgsql as $$
-declare
-    -- Unlike PERFORM, an assignment starts no executor.
-    locked text := pg_advisory_xact_lock_shared(deedbook.gate(namespace, first_key, fence));
 begin
-    if current_setting('transaction_isolation') = 'read committed' and not pg_is_in_recovery() then
-        -- A new statement, so it sees a claim that committed while this one waited.
+    -- The usual case runs one query, whose snapshot is taken after the lock.
+    if current_setting('transaction_isolation') = 'read committed' and not pg_is_in_recovery()
+            and pg_try_advisory_xact_lock_shared(deedbook.gate(namespace, first_key, fence)) then
         perform from deedbook.fences f, deedbook.continuous_since()
             where (f.namespace, f.first_key, f.last_key, f.fence)
             = (guard.namespace, guard.first_key, guard.last_key, guard.fence);
-    elsif pg_is_in_recovery() then
-        raise 'the server is a standby' using errcode = 'read_only_sql_transaction';
-    else
-        -- The snapshot may be older than a claim. Locking the row then fails with SQLSTATE 40001.
-        perform from deedbook.fences f, deedbook.continuous_since()
-            where (f.namespace, f.first_key, f.last_key, f.fence)
-            = (guard.namespace, guard.first_key, guard.last_key, guard.fence) for share of f;
+        if found then
+            return;
+        end if;
     end if;
-    if found then
-        return;
+    perform pg_advisory_xact_lock_shared(deedbook.gate(namespace, first_key, fence));
+    if pg_is_in_recovery() then
+        raise 'the server is a standby' using errcode = 'read_only_sql_transaction';
     elsif deedbook.interruption(null, 0) = 'loss' then
         raise 'fence % is from before a failover or restore', fence using errcode = 'DB001';
-    end if;
-    -- The claim is stale, or a lossless failover has not been followed by `resume` yet.
-    if current_setting('transaction_isolation') = 'read committed' then
+    elsif current_setting('transaction_isolation') = 'read committed' then
         perform from deedbook.fences f where (f.namespace, f.first_key, f.last_key, f.fence)
             = (guard.namespace, guard.first_key, guard.last_key, guard.fence);
     else
+        -- The snapshot may be older than a claim. Locking the row then fails with SQLSTATE 40001.
         perform from deedbook.fences f where (f.namespace, f.first_key, f.last_key, f.fence)
             = (guard.namespace, guard.first_key, guard.last_key, guard.fence) for share;
     end if;

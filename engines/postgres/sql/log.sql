@@ -4,7 +4,8 @@
 
 -- Restarts, failovers and restores --------------------------------------------------------------
 
-create or replace function deedbook.database_oid() returns oid language plpgsql stable as $$
+-- IMMUTABLE makes it a constant of each cached plan. No plan outlives its connection.
+create or replace function deedbook.database_oid() returns oid language plpgsql immutable as $$
 begin
     return (select oid from pg_database where datname = current_database());
 end $$;
@@ -12,7 +13,7 @@ end $$;
 create or replace function deedbook.mark_continuity() returns void language sql as $$
     delete from deedbook.continuity;
     insert into deedbook.continuity values (pg_postmaster_start_time(), deedbook.database_oid());
-    update deedbook.continuity set writer = concat(tableoid, '/', xmin);
+    update deedbook.continuity set relation = tableoid, writer = xmin;
     update deedbook.lossless set database = deedbook.database_oid();
     update deedbook.lossless set writer = concat(tableoid, '/', xmin);
 $$;
@@ -21,8 +22,8 @@ $$;
 -- inlined into its callers.
 create or replace function deedbook.continuous_since() returns setof timestamptz
 language sql stable as $$
-    select started from deedbook.continuity where writer = concat(tableoid, '/', xmin)
-        and database = (select oid from pg_database where datname = current_database());
+    select started from deedbook.continuity
+        where writer = xmin and relation = tableoid and database = deedbook.database_oid();
 $$;
 
 -- What happened to the server since the last `resume`: nothing (null), 'restart' or 'loss'. `seen`

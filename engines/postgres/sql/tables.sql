@@ -72,9 +72,9 @@ create type deedbook.entry as (
 );
 
 -- Evidence that no commit was lost. PostgreSQL keeps the row of an unlogged table across a clean
--- restart only: a crash, a standby and a base backup do not have it. Restoring a dump changes
--- `writer`, and copying the database changes `database`. The xmin alone would not do: a new server
--- that was set up like the old one restores the row under the same transaction ID.
+-- restart only: a crash, a standby and a base backup do not have it. The row names its own table
+-- and transaction, which a restored dump changes, and its database, which a copy changes. The
+-- transaction alone would not do: a new server that was set up like the old one uses the same ID.
 create unlogged table deedbook.continuity (
     started  timestamptz not null,
     database oid not null,
@@ -100,12 +100,14 @@ end $version_1$;
 do $version_3$
 declare
     granted record;
+    h jsonb;
 begin
 -- Every call of the engine reads `head` first, so none runs during the upgrade. They queue behind
 -- this lock, so it must not wait for long.
 perform set_config('lock_timeout', '500ms', true);
 lock table deedbook.head;
-if (select version from deedbook.head) > 3 then
+h := (select to_jsonb(head) from deedbook.head);
+if greatest(h -> 'version', h -> 'revision') > '3' then
     raise 'the schema is newer than this script';
 end if;
 
@@ -137,6 +139,18 @@ end if;
 if to_regprocedure('deedbook.register(text, bigint, bigint, boolean)') is not null then
     drop function deedbook.register(text, bigint, bigint, boolean);
 end if;
-update deedbook.head set version = 3;
+
+if h -> 'revision' is null then
+    -- `revision` is the version of the schema. `version` is the one that a broker must know to
+    -- start, and brokers of version 2 work on this one.
+    alter table deedbook.head add column revision integer not null default 3;
+    update deedbook.head set version = 2;
+
+    -- The guard reads this row in every transaction, and numbers compare faster than text.
+    delete from deedbook.continuity where writer is distinct from concat(tableoid, '/', xmin);
+    alter table deedbook.continuity drop writer, add relation oid, add writer xid;
+    update deedbook.continuity set relation = tableoid;
+    update deedbook.continuity set writer = xmin;
+end if;
 end $version_3$;
 

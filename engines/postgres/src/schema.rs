@@ -4,13 +4,12 @@ use crate::address::Address;
 use crate::error::{Error, code};
 use crate::options::Options;
 use crate::pool::Pool;
-use crate::sql::Row;
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::LogId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The version in the table `head`. The engine also runs on the earlier ones.
+/// The version of the schema. The engine also runs on the earlier ones.
 const VERSION: u64 = 3;
 
 /// How often to try an upgrade that does not get its locks in time.
@@ -58,12 +57,9 @@ pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, E
 async fn try_open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, Error> {
     let address = pool.address().to_string();
     match find(pool).await? {
-        Some((id, version)) => {
-            let attempts = if options.may_create && version < VERSION {
-                UPGRADE_ATTEMPTS
-            } else {
-                0
-            };
+        Some((id, is_current)) => {
+            let upgrades = options.may_create && !is_current;
+            let attempts = if upgrades { UPGRADE_ATTEMPTS } else { 0 };
             // A role that does not own the schema keeps using the version that is there.
             for _ in 0..attempts {
                 match apply(pool).await {
@@ -94,21 +90,27 @@ async fn apply(pool: &Arc<Pool>) -> Result<(), Error> {
     pool.run(&script).await.map(drop)
 }
 
-async fn find(pool: &Arc<Pool>) -> Result<Option<(LogId, u64)>, Error> {
+/// The id of the log, and whether the schema needs no upgrade.
+async fn find(pool: &Arc<Pool>) -> Result<Option<(LogId, bool)>, Error> {
     let schema = &pool.address().schema;
-    let query = format!("select version, replace(log::text, '-', '') from {schema}.head");
-    let rows = match pool.run(&query).await {
-        Err(error) if error.has_code("42P01") => return Ok(None),
-        rows => rows?,
+    // `version` is what a broker must know. Older schemas have no column `revision`.
+    let query = format!(
+        "select version, replace(log::text, '-', ''), to_jsonb(head) -> 'revision' \
+         from {schema}.head"
+    );
+    let head = match pool.run(&query).await {
+        Err(error) if error.has_code("42P01") => None,
+        rows => rows?.pop(),
     };
-    let parse = |head: &Row| Some((log_id(head.text(1)?)?, head.number(0)?));
-    match rows.first().and_then(parse) {
-        Some((_, version)) if version > VERSION => {
-            let address = pool.address().to_string();
-            Err(Error::NewerFormat { address, version })
-        }
-        found => Ok(found),
+    let Some(head) = head else {
+        return Ok(None);
+    };
+    if let Some(version) = head.number(0).filter(|version| *version > VERSION) {
+        let address = pool.address().to_string();
+        return Err(Error::NewerFormat { address, version });
     }
+    let is_current = head.number(2) >= Some(VERSION);
+    Ok(head.text(1).and_then(log_id).map(|id| (id, is_current)))
 }
 
 /// Parses a UUID without hyphens.

@@ -159,11 +159,11 @@ end $$;
 CREATE FUNCTION deedbook.continuous_since() RETURNS SETOF timestamp with time zone
     LANGUAGE sql STABLE
     AS $$
-    select started from "deedbook".continuity where writer = concat(tableoid, '/', xmin)
-        and database = (select oid from pg_database where datname = current_database());
+    select started from "deedbook".continuity
+        where writer = xmin and relation = tableoid and database = "deedbook".database_oid();
 $$;
 CREATE FUNCTION deedbook.database_oid() RETURNS oid
-    LANGUAGE plpgsql STABLE
+    LANGUAGE plpgsql IMMUTABLE
     AS $$
 begin
     return (select oid from pg_database where datname = current_database());
@@ -223,33 +223,27 @@ $$;
 CREATE FUNCTION deedbook.guard(namespace text, first_key bigint, last_key bigint, fence bigint) RETURNS void
     LANGUAGE plpgsql
     AS $$
-declare
-    -- Unlike PERFORM, an assignment starts no executor.
-    locked text := pg_advisory_xact_lock_shared("deedbook".gate(namespace, first_key, fence));
 begin
-    if current_setting('transaction_isolation') = 'read committed' and not pg_is_in_recovery() then
-        -- A new statement, so it sees a claim that committed while this one waited.
+    -- The usual case runs one query, whose snapshot is taken after the lock.
+    if current_setting('transaction_isolation') = 'read committed' and not pg_is_in_recovery()
+            and pg_try_advisory_xact_lock_shared("deedbook".gate(namespace, first_key, fence)) then
         perform from "deedbook".fences f, "deedbook".continuous_since()
             where (f.namespace, f.first_key, f.last_key, f.fence)
             = (guard.namespace, guard.first_key, guard.last_key, guard.fence);
-    elsif pg_is_in_recovery() then
-        raise 'the server is a standby' using errcode = 'read_only_sql_transaction';
-    else
-        -- The snapshot may be older than a claim. Locking the row then fails with SQLSTATE 40001.
-        perform from "deedbook".fences f, "deedbook".continuous_since()
-            where (f.namespace, f.first_key, f.last_key, f.fence)
-            = (guard.namespace, guard.first_key, guard.last_key, guard.fence) for share of f;
+        if found then
+            return;
+        end if;
     end if;
-    if found then
-        return;
+    perform pg_advisory_xact_lock_shared("deedbook".gate(namespace, first_key, fence));
+    if pg_is_in_recovery() then
+        raise 'the server is a standby' using errcode = 'read_only_sql_transaction';
     elsif "deedbook".interruption(null, 0) = 'loss' then
         raise 'fence % is from before a failover or restore', fence using errcode = 'DB001';
-    end if;
-    -- The claim is stale, or a lossless failover has not been followed by `resume` yet.
-    if current_setting('transaction_isolation') = 'read committed' then
+    elsif current_setting('transaction_isolation') = 'read committed' then
         perform from "deedbook".fences f where (f.namespace, f.first_key, f.last_key, f.fence)
             = (guard.namespace, guard.first_key, guard.last_key, guard.fence);
     else
+        -- The snapshot may be older than a claim. Locking the row then fails with SQLSTATE 40001.
         perform from "deedbook".fences f where (f.namespace, f.first_key, f.last_key, f.fence)
             = (guard.namespace, guard.first_key, guard.last_key, guard.fence) for share;
     end if;
@@ -280,6 +274,7 @@ CREATE TABLE deedbook.head (
     blocks bigint,
     ttl_ms bigint DEFAULT 0 NOT NULL,
     recovering boolean DEFAULT false NOT NULL,
+    revision integer DEFAULT 3 NOT NULL,
     CONSTRAINT head_one_check CHECK (one)
 );
 CREATE FUNCTION deedbook.interruption(h deedbook.head, seen bigint) RETURNS text
@@ -361,7 +356,7 @@ CREATE FUNCTION deedbook.mark_continuity() RETURNS void
     AS $$
     delete from "deedbook".continuity;
     insert into "deedbook".continuity values (pg_postmaster_start_time(), "deedbook".database_oid());
-    update "deedbook".continuity set writer = concat(tableoid, '/', xmin);
+    update "deedbook".continuity set relation = tableoid, writer = xmin;
     update "deedbook".lossless set database = "deedbook".database_oid();
     update "deedbook".lossless set writer = concat(tableoid, '/', xmin);
 $$;
@@ -555,7 +550,8 @@ CREATE TABLE deedbook.blocks (
 CREATE UNLOGGED TABLE deedbook.continuity (
     started timestamp with time zone NOT NULL,
     database oid NOT NULL,
-    writer text
+    relation oid,
+    writer xid
 );
 CREATE TABLE deedbook.ended_sessions (
     token bigint NOT NULL,
@@ -674,8 +670,8 @@ COPY deedbook.blocks (attempt, number, horizon, body) FROM stdin;
 1279165704186407867	4	9	\\x1167c5d30003020000fc00000080070602000100fc00000080fcffffffff040000
 1279165704186407867	5	9	\\x12a242d6000402
 \.
-COPY deedbook.continuity (started, database, writer) FROM stdin;
-2026-12-26 09:49:52.879+00	17288	17337/28758
+COPY deedbook.continuity (started, database, relation, writer) FROM stdin;
+2026-12-26 13:14:53.282767+00	17198	17253	55292
 \.
 COPY deedbook.ended_sessions (token, how, keep_until, beats, ttl_ms) FROM stdin;
 11	closed	2026-12-25 20:22:44.546034+00	\N	\N
@@ -684,8 +680,8 @@ COPY deedbook.fences (namespace, first_key, last_key, fence) FROM stdin;
 acme/orders	0	2147483647	7
 acme/orders	2147483648	4294967295	-9
 \.
-COPY deedbook.head (one, version, log, next, floor, newest_member, leader, epoch, horizon, attempt, blocks, ttl_ms, recovering) FROM stdin;
-t	3	73a9a71d-4d4d-4833-8837-cf3e60e27926	15	9	14	\N	\N	9	1279165704186407867	6	1000	f
+COPY deedbook.head (one, version, log, next, floor, newest_member, leader, epoch, horizon, attempt, blocks, ttl_ms, recovering, revision) FROM stdin;
+t	2	73a9a71d-4d4d-4833-8837-cf3e60e27926	15	9	14	\N	\N	9	1279165704186407867	6	1000	f	3
 \.
 COPY deedbook.heartbeats (token, beat, renewed_at) FROM stdin;
 1	2	2026-12-26 10:33:29.696901+00
@@ -694,7 +690,7 @@ COPY deedbook.loads (broker, stamp, report, published_at) FROM stdin;
 a:1	449965754671441979	\\x82a46c6f61648ca3637075c0a66d656d6f7279c0ad6469726563745f6d656d6f7279c0ac62616e6477696474685f696ec0ad62616e6477696474685f6f7574c0a77472616666696384af6d6573736167655f726174655f696ecb0000000000000000b06d6573736167655f726174655f6f7574cb0000000000000000ad7468726f7567687075745f696ecb0000000000000000ae7468726f7567687075745f6f7574cb0000000000000000a96c6f6e675f7465726dc0a762756e646c657380ac707265616c6c6f636174656480a8736d6f6f74686564c0a361676582a47365637300a56e616e6f7300ac73696e63655f756e6c6f6164c0a770726f66696c6583a66c6162656c7381a47a6f6e65a26575a76d65747269637380ac6d6f76655f7365636f6e647380	2026-12-25 20:22:38.55714+00
 \.
 COPY deedbook.lossless (database, writer) FROM stdin;
-17288	17407/28758
+17198	17279/55291
 \.
 COPY deedbook.records ("position", kind, subject, counter, body) FROM stdin;
 9	entry	1	1885580986155013	\\x7d6fa9ff040003613a31010b61636d652f6f72646572730200fc00000080fcffffffff0003623a31000001fd0500e008edb206000000010004010101

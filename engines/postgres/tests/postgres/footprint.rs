@@ -65,7 +65,7 @@ fn the_guard_is_one_statement_in_the_statistics() {
     for served in [&owner.served, &other] {
         drop(owner.runtime.block_on(owner.store.begin(served)).unwrap());
     }
-    let calls = "select calls from pg_stat_statements where query ~* '^(select|call) \\S*guard'";
+    let calls = "select calls from pg_stat_statements where query ~* '^(select|call) .*\\.guard'";
     assert_eq!(server.admin(calls), "2");
 }
 

@@ -13,7 +13,13 @@ use deedbook_postgres::{Address, Error, FencedStore, Options};
 use std::time::Duration;
 
 const VERSION_1: &str = include_str!("../golden/v1.sql");
-const VERSION_2: &str = include_str!("../golden/v2.sql");
+pub(crate) const VERSION_2: &str = include_str!("../golden/v2.sql");
+/// Never released. It locked out the brokers of version 2.
+const VERSION_3_DRAFT: &str = include_str!("../golden/v3_draft.sql");
+
+fn version(server: &Postgres) -> String {
+    server.admin("select coalesce(to_jsonb(h) ->> 'revision', version::text) from deedbook.head h")
+}
 
 #[test]
 fn a_dump_of_schema_version_1_opens_with_and_without_an_upgrade() {
@@ -30,6 +36,7 @@ fn a_dump_of_schema_version_2_opens_with_and_without_an_upgrade() {
 #[test]
 fn a_dump_of_schema_version_3_opens() {
     assert_eq!(opens(include_str!("../golden/v3.sql"), options()), "3");
+    assert_eq!(opens(VERSION_3_DRAFT, options()), "3");
 }
 
 /// Creates the schema of a dump, without its log.
@@ -37,7 +44,7 @@ fn create_empty(server: &Postgres, dump: &str) {
     server.script(dump);
     server.admin(
         "set search_path = deedbook;
-         truncate records, sessions, ended_sessions, blocks, loads, fences;
+         truncate records, sessions, ended_sessions, blocks, loads, fences cascade;
          with old as (delete from head returning version) insert into head (version) table old;
          select mark_continuity()",
     );
@@ -54,8 +61,31 @@ fn an_upgraded_schema_equals_a_new_one() {
         lines.collect::<Vec<_>>().join("\n")
     };
     let new = definition(None);
-    assert_eq!(definition(Some(VERSION_1)), new);
-    assert_eq!(definition(Some(VERSION_2)), new);
+    for dump in [VERSION_1, VERSION_2, VERSION_3_DRAFT] {
+        assert_eq!(definition(Some(dump)), new);
+    }
+}
+
+#[test]
+fn an_upgrade_keeps_claims_and_admits_brokers_of_version_2() {
+    for dump in [VERSION_2, VERSION_3_DRAFT] {
+        let server = Postgres::start();
+        create_empty(&server, dump);
+        server.admin("select deedbook.claim('a/b', 0, 9, 1)");
+        server.connect(options());
+        server.admin("call deedbook.guarded('a/b', 0, 9, 1)");
+        // They refuse to start on any higher number.
+        assert_eq!(server.admin("select version from deedbook.head"), "2");
+    }
+}
+
+#[test]
+fn a_later_schema_that_admits_this_release_is_used_as_it_is() {
+    let server = Postgres::start();
+    server.connect(options());
+    server.admin("update deedbook.head set revision = 4");
+    append(&server.connect(options()), 1).unwrap();
+    assert_eq!(version(&server), "4");
 }
 
 #[test]
@@ -69,12 +99,12 @@ fn an_upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
     ));
     // They may not upgrade the schema, so they use it as it is.
     let brokers = Brokers::start(&server.url().replace("app:", "worker:"), LONG);
-    assert_eq!(server.admin("select version from deedbook.head"), "2");
+    assert_eq!(version(&server), "2");
     let sessions = || Vec::from_iter(brokers.channels.iter().map(|at| at.status().session));
     let before = sessions();
 
     server.script(&server.url().parse::<Address>().unwrap().schema_sql());
-    assert_eq!(server.admin("select version from deedbook.head"), "3");
+    assert_eq!(version(&server), "3");
     brokers.rotate();
     assert_eq!(sessions(), before);
     // The calls of the release that created version 2.
@@ -102,18 +132,22 @@ fn an_upgrade_under_load_keeps_the_sessions_of_an_earlier_release() {
         let mut world = World::of_program(server, 10, Some(program.clone().into()));
         let before = world.operator.members().sessions().clone();
         world.server.connect(options());
-        assert_eq!(world.server.admin("select version from deedbook.head"), "3");
+        assert_eq!(version(&world.server), "3");
         pass(Duration::from_secs(12));
         world.progress();
         assert_eq!(*world.operator.members().sessions(), before);
-        // Earlier brokers end the dead session and take over; then they are replaced one by one.
-        world.program = None;
+        // An earlier broker restarts, a rolling deploy replaces all, and a rollback undoes that.
         let owner = world.owner();
-        for (index, signal) in [
-            (owner, "KILL"),
-            ((owner + 1) % 3, "TERM"),
-            ((owner + 2) % 3, "KILL"),
-        ] {
+        let earlier = world.program.clone();
+        let deploy = ["KILL", "TERM", "KILL"].map(|signal| (signal, None));
+        let rollback = ["TERM"; 3].map(|signal| (signal, earlier.clone()));
+        let steps = [("KILL", earlier)]
+            .into_iter()
+            .chain(deploy)
+            .chain(rollback);
+        for (step, (signal, program)) in steps.enumerate() {
+            let index = (owner + step) % 3;
+            world.program = program;
             world.end(index, signal);
             world.progress();
             world.run(index);
@@ -168,5 +202,5 @@ fn opens(dump: &str, options: Options) -> String {
         abandon(store.begin(&served).await.unwrap().commit());
         store.begin(&served).await.unwrap().commit().await.unwrap();
     });
-    server.admin("select version from deedbook.head")
+    version(&server)
 }
