@@ -52,7 +52,7 @@ impl Database {
         Ok(Self {
             log: schema::open(&pool, options).await?,
             pool,
-            heartbeats: Pool::reserved(connector),
+            heartbeats: Pool::reserved(Arc::clone(connector)),
             quick_turns: Semaphore::new(1),
             write_turns: Semaphore::new(WRITES_MAX),
             only_reads: options.only_reads,

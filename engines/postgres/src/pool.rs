@@ -27,11 +27,16 @@ const IDLE_CHECK: Duration = Duration::from_secs(1);
 const CANCEL_AFTER: Duration = Duration::from_millis(250);
 const CANCEL_FOR: Duration = Duration::from_secs(30);
 
+/// ROLLBACK alone would log a warning each time that no transaction is open. In a failed
+/// transaction BEGIN fails, and the connection is closed.
+pub(crate) const ROLL_BACK_IF_OPEN: &str = "begin; rollback";
+
 /// Connections to one address, opened on demand on the runtime of the caller.
 pub(crate) struct Pool {
     pub(crate) connector: Arc<Connector>,
     permits: Arc<Semaphore>,
-    idle_max: Duration,
+    /// Its connection is closed only by a failure of its own, or by a new primary.
+    is_reserved: bool,
     /// Guards the unused connections, with the time of their last use. Never held during a call.
     idle: Mutex<Vec<(Arc<Open>, Tick)>>,
 }
@@ -51,19 +56,20 @@ pub struct Connection {
 
 impl Pool {
     pub(crate) fn new(connector: &Arc<Connector>, size: usize) -> Arc<Self> {
-        Self::with_idle_max(connector, size, IDLE_MAX)
-    }
-
-    /// One connection that stays open, so that a full server cannot lock it out.
-    pub(crate) fn reserved(connector: &Arc<Connector>) -> Arc<Self> {
-        Self::with_idle_max(connector, 1, Duration::MAX)
-    }
-
-    fn with_idle_max(connector: &Arc<Connector>, size: usize, idle_max: Duration) -> Arc<Self> {
         Arc::new(Self {
             connector: Arc::clone(connector),
             permits: Arc::new(Semaphore::new(size)),
-            idle_max,
+            is_reserved: false,
+            idle: Mutex::default(),
+        })
+    }
+
+    /// One connection that stays open, so that a full server cannot lock it out.
+    pub(crate) fn reserved(connector: Arc<Connector>) -> Arc<Self> {
+        Arc::new(Self {
+            connector,
+            permits: Arc::new(Semaphore::new(1)),
+            is_reserved: true,
             idle: Mutex::default(),
         })
     }
@@ -88,13 +94,29 @@ impl Pool {
     /// server ends a statement just before the client gives up. Unlike a cancel request, that also
     /// works for a client that is cut off, and never releases a commit that waits for a standby.
     pub(crate) async fn run(self: &Arc<Self>, statements: &str) -> Result<Vec<Row>, Error> {
+        // Each call ahead of this one has a timeout, so a long queue is no failure.
+        let mut connection = self.get(Duration::MAX).await?;
+        connection.send(&self.transaction(statements)).await
+    }
+
+    /// As [`run`](Self::run), but a call that times out or is dropped is also cancelled, and holds
+    /// its place in the pool until it ends. The server's timeout does not cover the commit.
+    pub(crate) async fn run_or_cancel(self: &Arc<Self>, statements: &str) -> Result<(), Error> {
+        let mut connection = self.get(Duration::MAX).await?;
+        connection.cleanup = Some((Handle::current(), ROLL_BACK_IF_OPEN));
+        let answer = connection.send(&self.transaction(statements)).await;
+        if !matches!(answer, Err(Error::Unknown { .. })) {
+            connection.cleanup = None;
+        }
+        answer.map(drop)
+    }
+
+    fn transaction(&self, statements: &str) -> String {
         let limit = (self.connector.timeout.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
-        let message = format!(
+        format!(
             "set transaction isolation level read committed; set local jit = off; \
              set local statement_timeout = {limit}; {statements}"
-        );
-        // Each call ahead of this one has a timeout, so a long queue is no failure.
-        self.get(Duration::MAX).await?.send(&message).await
+        )
     }
 
     async fn get(self: &Arc<Self>, wait: Duration) -> Result<Connection, Error> {
@@ -133,9 +155,8 @@ impl Pool {
     fn close_unfit(&self) {
         let (generation, now) = (self.connector.primary.generation(), BootClock.now());
         self.idle.lock().retain(|(open, used_at)| {
-            open.generation == generation
-                && !open.client.is_closed()
-                && now.since(*used_at) < self.idle_max
+            let is_fresh = open.generation == generation && now.since(*used_at) < IDLE_MAX;
+            (is_fresh || self.is_reserved) && !open.client.is_closed()
         });
     }
 }

@@ -4,7 +4,9 @@
 //! reaches a new writable server, all connections to the previous one are closed, in use or not.
 
 use crate::address::Address;
+use crate::ownerships::Ownerships;
 use deedbook::clock::{BootClock, Clock, Tick};
+use deedbook::ids::LogId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,6 +30,8 @@ pub(crate) struct Primary {
     answered_at: AtomicU64,
     /// One permit, for the task that looks for a new primary.
     pub(crate) search: Arc<Semaphore>,
+    /// Guards the ownerships of each schema, which all its stores share.
+    ownerships: Mutex<BTreeMap<LogId, Arc<Ownerships>>>,
 }
 
 impl Primary {
@@ -45,10 +49,15 @@ impl Primary {
                 generation: AtomicU64::default(),
                 answered_at: AtomicU64::default(),
                 search: Arc::new(Semaphore::new(1)),
+                ownerships: Mutex::default(),
             });
             *known = Arc::downgrade(&primary);
             primary
         })
+    }
+
+    pub(crate) fn ownerships(&self, log: LogId) -> Arc<Ownerships> {
+        Arc::clone(self.ownerships.lock().entry(log).or_default())
     }
 
     pub(crate) fn generation(&self) -> u64 {

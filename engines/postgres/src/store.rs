@@ -3,10 +3,10 @@
 use crate::address::Address;
 use crate::cluster::PostgresCluster;
 use crate::connector::Connector;
-use crate::doubts::Doubts;
 use crate::error::{Error, code};
 use crate::options::Options;
-use crate::pool::{Connection, Pool};
+use crate::ownerships::Ownerships;
+use crate::pool::{Connection, Pool, ROLL_BACK_IF_OPEN};
 use crate::{schema, sql};
 use deedbook::channel::Builder;
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError, Served};
@@ -54,7 +54,7 @@ pub struct FencedStore {
     pool: Arc<Pool>,
     /// Apart from `pool`, so that claims and transactions never wait for each other's connections.
     claims: Arc<Pool>,
-    doubts: Arc<Doubts>,
+    ownerships: Arc<Ownerships>,
     options: Options,
 }
 
@@ -86,7 +86,7 @@ pub struct Transaction {
 /// Records a doubt if it is dropped between the start of a commit and its answer.
 #[derive(Debug)]
 struct Outcome {
-    doubts: Arc<Doubts>,
+    ownerships: Arc<Ownerships>,
     bundle: BundleId,
     fence: Fence,
     is_unknown: bool,
@@ -95,7 +95,7 @@ struct Outcome {
 impl Drop for Outcome {
     fn drop(&mut self) {
         if self.is_unknown {
-            self.doubts.add(&self.bundle, self.fence);
+            self.ownerships.note_doubt(&self.bundle, self.fence);
         }
     }
 }
@@ -122,9 +122,9 @@ impl FencedStore {
             }
         }
         Ok(Self {
+            ownerships: pool.connector.primary.ownerships(log),
             pool,
             claims,
-            doubts: Arc::default(),
             options,
         })
     }
@@ -159,13 +159,21 @@ impl FencedStore {
     ///
     /// # Errors
     ///
-    /// [`Error::Fenced`] if a later owner has claimed any of the keys; others if the call fails.
+    /// [`Error::Fenced`] if a later owner has claimed any of the keys, or if the server may have
+    /// lost commits since this fence first claimed them. Other errors if the call fails.
     pub async fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
-        let schema = &self.claims.address().schema;
-        let (arguments, patience) = (arguments(bundle, fence), self.patience());
-        let claim = format!("select {schema}.claim({arguments}, {patience})");
-        let claimed = self.claims.run(&claim).await;
-        claimed.map(drop).map_err(fenced(bundle, fence))
+        let (schema, arguments) = (&self.claims.address().schema, arguments(bundle, fence));
+        // If the server has lost the first claim, a second one would revive the ownership.
+        let call = if self.ownerships.has_claimed(bundle, fence) {
+            self.settle(bundle, fence).await?;
+            format!("select {schema}.guard({arguments})")
+        } else {
+            format!("select {schema}.claim({arguments}, {})", self.patience())
+        };
+        let claimed = self.claims.run_or_cancel(&call).await;
+        claimed.map_err(fenced(bundle, fence))?;
+        self.ownerships.note_claim(bundle, fence);
+        Ok(())
     }
 
     /// Begins a transaction, at the database's default isolation level, that a later owner's claim
@@ -185,17 +193,18 @@ impl FencedStore {
         let (schema, arguments) = (&self.pool.address().schema, arguments(bundle, fence));
         let settle = || self.settle(bundle, fence);
         // The commit in doubt may hold the last connection, and another may arise during the wait.
-        self.doubts.resolve(bundle, fence, settle).await?;
+        self.ownerships.resolve(bundle, fence, settle).await?;
         let mut connection = self.pool.lend("rollback").await?;
-        self.doubts.resolve(bundle, fence, settle).await?;
-        let begin = format!("begin; select {schema}.guard({arguments})");
+        self.ownerships.resolve(bundle, fence, settle).await?;
+        // In this form the server prepares no column and sends no row.
+        let begin = format!("begin; select where {schema}.guard({arguments}) is null");
         let begun = connection.send(&begin).await.map_err(fenced(bundle, fence));
         if let Err(Error::Fenced { .. }) = begun {
             served.fence_rejected();
         }
         begun?;
         let outcome = Outcome {
-            doubts: Arc::clone(&self.doubts),
+            ownerships: Arc::clone(&self.ownerships),
             bundle: bundle.clone(),
             fence,
             is_unknown: false,
@@ -210,16 +219,16 @@ impl FencedStore {
         let (schema, arguments) = (&self.claims.address().schema, arguments(bundle, fence));
         let patience = self.patience();
         let settle = format!("select {schema}.settle({arguments}, {patience})");
-        match self.claims.run(&settle).await {
+        match self.claims.run_or_cancel(&settle).await {
             // Schemas before version 3 have only the part that waits.
             Err(error) if error.has_code(code::NO_FUNCTION) => {
                 let namespace = sql::text(bundle.namespace().as_str());
                 let gate = format!("gate({namespace}, {}, {fence})", bundle.range().lower());
                 let close =
                     format!("select {schema}.close_gate({schema}.{gate}, now() + {patience})");
-                self.claims.run(&close).await.map(drop)
+                self.claims.run_or_cancel(&close).await
             }
-            settled => settled.map(drop),
+            settled => settled,
         }
     }
 
@@ -235,9 +244,7 @@ impl FencedStore {
     ///
     /// [`Error::Refused`] if no connection can be made, or none becomes free in time.
     pub async fn connection(&self) -> Result<Connection, Error> {
-        // ROLLBACK alone would log a warning each time that no transaction is open. In a failed
-        // transaction BEGIN fails, and the connection is closed.
-        self.pool.lend("begin; rollback").await
+        self.pool.lend(ROLL_BACK_IF_OPEN).await
     }
 }
 

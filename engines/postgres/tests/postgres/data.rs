@@ -48,6 +48,12 @@ impl Owner {
         })
     }
 
+    fn second_store(&self, server: &Postgres) -> FencedStore {
+        let url = server.url();
+        let store = FencedStore::connect(&url, options());
+        self.runtime.block_on(store).unwrap()
+    }
+
     /// Whether the guard rejects the fence, once the server answers.
     fn is_fenced(&self) -> bool {
         eventually("the guard answers", || {
@@ -79,16 +85,14 @@ fn a_commit_in_doubt_is_over_before_the_next_transaction_begins() {
     let stalled = "select count(*) from pg_stat_activity where query like '%commit'
         and state = 'active' and usename = 'app'";
     let owner = Owner::start(&server.url(), options().timeout(Duration::from_secs(2)));
-    let begin = || {
+    let begin = |store: &FencedStore| {
         eventually("a transaction begins", || {
-            owner
-                .runtime
-                .block_on(owner.store.begin(&owner.served))
-                .ok()
+            owner.runtime.block_on(store.begin(&owner.served)).ok()
         })
     };
-    for is_abandoned in [true, false] {
-        let transaction = begin();
+    let second = owner.second_store(&server);
+    for (is_abandoned, next_store) in [(true, &second), (false, &owner.store)] {
+        let transaction = begin(&owner.store);
         let insert = transaction.batch_execute("insert into data values (1)");
         owner.runtime.block_on(insert).unwrap();
         if is_abandoned {
@@ -100,7 +104,7 @@ fn a_commit_in_doubt_is_over_before_the_next_transaction_begins() {
             let outcome = owner.runtime.block_on(transaction.commit());
             assert!(matches!(outcome, Err(Error::Unknown { .. })), "{outcome:?}");
         }
-        let _next = begin();
+        let _next = begin(next_store);
         let writers = "select count(*) from pg_locks where relation = 'data'::regclass";
         assert_eq!(server.admin(writers), "0", "abandoned: {is_abandoned}");
     }
@@ -149,6 +153,56 @@ fn the_guard_rejects_a_replaced_fence_after_a_restore_even_if_failovers_are_loss
         server.admin("drop schema deedbook cascade");
         server.script(&dump);
     });
+}
+
+#[test]
+fn a_claim_that_was_acknowledged_and_lost_cannot_be_repeated() {
+    let server = Postgres::start();
+    server.connect(options());
+    let dump = server.dump();
+    let mut owner = Owner::start(&server.url(), options());
+    let fence = owner.served.fence().get();
+    owner.claim(fence).unwrap();
+    owner.claim(fence + 1).unwrap();
+    server.admin("drop schema deedbook cascade");
+    server.script(&dump);
+    for store in [owner.store.clone(), owner.second_store(&server)] {
+        owner.store = store;
+        for lost in [fence, fence + 1] {
+            let repeated = owner.claim(lost);
+            assert!(matches!(repeated, Err(Error::Fenced { .. })), "{lost}");
+        }
+        assert!(owner.is_fenced());
+    }
+    owner.claim(fence + 2).unwrap();
+}
+
+#[test]
+fn the_guard_notices_a_restore_of_rows_or_a_copied_database_at_every_isolation_level() {
+    for level in ["read committed", "repeatable read"] {
+        let server = Postgres::start();
+        server.set("default_transaction_isolation", level);
+        let owner = Owner::start(&server.url(), options().connections(1));
+        // From its sixth run on, a statement of the guard has a cached plan.
+        (0..7).for_each(|_| assert!(!owner.is_fenced()));
+        let rows = server.dump_with(&["--data-only"]);
+        server.admin("delete from deedbook.head; delete from deedbook.continuity");
+        server.admin("delete from deedbook.fences");
+        server.script(&rows);
+        assert!(owner.is_fenced(), "{level}");
+
+        owner.claim(1_000).unwrap();
+        let Owner { runtime, store, .. } = owner;
+        drop(store);
+        server.admin("create database copy template postgres");
+        let url = format!("{}?dbname=copy", server.url());
+        let guarded = runtime.block_on(async {
+            let store = FencedStore::connect(&url, options()).await.unwrap();
+            let guard = "select deedbook.guard('a/b', 0, 4294967295, 1000)";
+            store.connection().await.unwrap().batch_execute(guard).await
+        });
+        assert!(format!("{guarded:?}").contains("DB001"), "{guarded:?}");
+    }
 }
 
 #[test]

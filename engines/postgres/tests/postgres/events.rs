@@ -7,37 +7,90 @@ use crate::server::{PATIENCE, Postgres, eventually, options, until};
 use crate::tls::{self_sign, serve};
 use deedbook::compactor::Policy;
 use deedbook::testing::conformance::broker;
-use deedbook::{Channel, Namespace};
-use deedbook_postgres::FencedStore;
+use deedbook::{Channel, Fence, Namespace};
+use deedbook_postgres::{FencedStore, PostgresCluster};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
 const WAITS: &str = "wait_event_type = 'Lock'";
 
-fn heartbeats(server: &Postgres) -> u64 {
-    let count = server.admin("select coalesce(sum(beat), 0) from deedbook.heartbeats");
-    count.parse().unwrap()
+/// Runs `attempt` with ever longer time limits, until one suffices on this machine.
+fn with_short_limit(what: &str, mut attempt: impl FnMut(Duration) -> Option<()>) {
+    let mut limit = Duration::from_millis(125);
+    eventually(what, || {
+        limit *= 2;
+        attempt(limit)
+    });
 }
 
 #[test]
-fn heartbeats_go_on_while_an_election_or_an_expiry_waits_for_the_log() {
+fn a_broker_sends_heartbeats_while_another_call_to_the_registry_waits() {
     let server = Postgres::start();
-    let cluster = server.connect(options().session_ttl(Duration::from_secs(1)));
-    let channel = Channel::join(cluster, broker(1)).start().unwrap();
-    assert!(channel.wait_ready(PATIENCE));
-    let _stuck = server.hold(
-        "select deedbook.register('dead:1', 2, 1000, false); commit;
-         begin; select from deedbook.head for update",
-    );
-    let waiting = format!(
-        "select query_start from pg_stat_activity where {WAITS}
-        and query ~ 'leave|campaign'"
-    );
-    until("one call waits through two heartbeats", || {
-        let (call, before) = (server.admin(&waiting), heartbeats(&server));
-        until("two heartbeats", || heartbeats(&server) >= before + 2);
-        !call.is_empty() && server.admin(&waiting) == call
+    let heartbeats = || server.admin("select sum(beat) from deedbook.heartbeats");
+    with_short_limit("one call waits through a heartbeat", |limit| {
+        let cluster = server.connect(options().session_ttl(limit * 4));
+        let channel = Channel::join(cluster, broker(1)).start().unwrap();
+        assert!(channel.wait_ready(PATIENCE));
+        let _lock = server.hold(
+            "select deedbook.register('dead:1', 2, 1, false); commit;
+             begin; select from deedbook.head for update",
+        );
+        let query = format!("select query_start from pg_stat_activity where {WAITS}");
+        let waiting = || server.admin(&format!("{query} and query ~ 'leave|campaign'"));
+        eventually("a heartbeat arrives, or the lease ends", || {
+            let (call, before) = (waiting(), heartbeats());
+            let is_renewed = !call.is_empty() && heartbeats() != before && waiting() == call;
+            (is_renewed || !channel.is_ready()).then(|| is_renewed.then_some(()))
+        })
     });
+}
+
+#[test]
+fn heartbeats_continue_while_an_election_an_expiry_and_appends_wait_for_the_log() {
+    let server = Postgres::start();
+    let cluster = server.connect(options().session_ttl(LONG));
+    let registry = cluster.registry();
+    let session = registry.register(&broker(1)).unwrap();
+    server.admin("select deedbook.register('dead:1', 2, 1, false)");
+    let writes: [&(dyn Fn() + Sync); 4] = [
+        &|| drop(registry.members()),
+        &|| drop(registry.campaign(session)),
+        &|| drop(registry.drain(session)),
+        &|| drop(append(&cluster, 1)),
+    ];
+    let is_done = AtomicBool::new(false);
+    let waiting = format!("select pid, query_start from pg_stat_activity where {WAITS} order by 1");
+    let lock = server.hold("select from deedbook.head for update");
+    thread::scope(|scope| {
+        for write in writes {
+            scope.spawn(|| until("the test ends", || (write(), is_done.load(SeqCst)).1));
+        }
+        // The server ends each wait after a few seconds, so a slow round is repeated.
+        until("four calls wait through a heartbeat", || {
+            let calls = server.admin(&waiting);
+            registry.renew(session).unwrap();
+            calls.lines().count() == 4 && server.admin(&waiting) == calls
+        });
+        is_done.store(true, SeqCst);
+        drop(lock);
+    });
+}
+
+#[test]
+fn heartbeats_keep_their_connection_when_another_one_fails_on_a_full_server() {
+    let server = Postgres::start();
+    let registry = server.connect(options().session_ttl(LONG)).registry();
+    let session = registry.register(&broker(1)).unwrap();
+    registry.renew(session).unwrap();
+    let owner = Owner::start(&server.url(), options());
+    let begin = owner.store.begin(&owner.served);
+    let paused = owner.runtime.block_on(begin).unwrap();
+    server.admin("alter role app connection limit 0");
+    server.admin("select deedbook.claim('a/b', 0, 9, 1000, '0')");
+    owner.runtime.block_on(paused.commit()).unwrap_err();
+    registry.renew(session).unwrap();
 }
 
 #[test]
@@ -47,8 +100,9 @@ fn sessions_that_die_together_end_in_one_commit_although_calls_keep_failing() {
         .connect(options().session_ttl(Duration::from_secs(1)))
         .registry();
     server.admin(
-        "select deedbook.register('dead:' || n, 2, 1000, false) from generate_series(1, 5) n",
+        "select deedbook.register('dead:' || n, 2, 250, false) from generate_series(1, 5) n",
     );
+    // A round counts for a tenth of the observer's TTL at most, however long it takes.
     until("all have expired", || {
         server.admin("revoke select on deedbook.members from app");
         assert!(registry.members().is_err());
@@ -64,13 +118,44 @@ fn sessions_that_die_together_end_in_one_commit_although_calls_keep_failing() {
 fn a_call_that_times_out_does_not_stay_at_the_server() {
     let server = Postgres::start();
     server.connect(options());
-    let impatient = options().timeout(Duration::from_millis(500));
-    let cluster = server.connect(impatient.startup_timeout(PATIENCE));
     let _migration = server.hold("lock deedbook.records");
-    for counter in 1..=3 {
-        append(&cluster, counter).unwrap_err();
-    }
+    with_short_limit("an append waits for the lock", |limit| {
+        let options = options().timeout(limit);
+        let cluster = PostgresCluster::connect(&server.url(), options).wait_result();
+        let (cluster, mut has_waited) = (cluster.ok()?, false);
+        thread::scope(|scope| {
+            let call = scope.spawn(|| append(&cluster, 1).unwrap_err());
+            until("the call ends", || {
+                has_waited |= server.connections(WAITS) > 0;
+                call.is_finished()
+            });
+        });
+        has_waited.then_some(())
+    });
     until("nothing waits", || server.connections(WAITS) == 0);
+}
+
+#[test]
+fn a_claim_that_times_out_does_not_keep_waiting_for_a_standby() {
+    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    server.connect(options());
+    server.set("synchronous_standby_names", "absent");
+    let bundle = "a/b/0x00000000_0xffffffff".parse().unwrap();
+    let mut stores = Vec::new();
+    with_short_limit("a claim waits for the standby", |limit| {
+        let options = options().timeout(limit);
+        let store = runtime.block_on(FencedStore::connect(&server.url(), options));
+        stores.push(store.ok()?);
+        let claimed = runtime.block_on(stores.last()?.claim(&bundle, Fence::new(1)));
+        let has_waited = || {
+            server.connections("wait_event = 'SyncRep'") > 0
+                || server.admin("select count(*) from deedbook.fences") == "1"
+        };
+        (claimed.is_err() && has_waited()).then_some(())
+    });
+    until("nothing waits", || {
+        server.connections("state = 'active'") == 0
+    });
 }
 
 #[test]
