@@ -3,10 +3,12 @@
 use crate::address::{Address, Target};
 use crate::cancel::Canceller;
 use crate::error::{Error, code};
+use crate::hints::Hints;
 use crate::options::{Options, PasswordSource};
 use crate::primary::{Primary, SILENCE};
 use crate::{passfile, sql};
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::config::{Host, LoadBalanceHosts, SslMode};
-use tokio_postgres::{Client, Config};
+use tokio_postgres::{AsyncMessage, Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 /// How long a host may be silent before the next one is tried as well.
@@ -29,6 +31,7 @@ const IDENTIFY: &str = "select (extract(epoch from pg_postmaster_start_time()) *
     current_setting('transaction_read_only')::boolean";
 
 /// Connects to one address, on the runtime of the caller.
+#[derive(Clone)]
 pub(crate) struct Connector {
     pub(crate) address: Address,
     pub(crate) timeout: Duration,
@@ -36,7 +39,9 @@ pub(crate) struct Connector {
     password: Option<PasswordSource>,
     only_reads: bool,
     /// The host that was reached last, which is tried first.
-    preferred: AtomicUsize,
+    preferred: Arc<AtomicUsize>,
+    /// Receives the notifications, if the connections listen.
+    hints: Option<Arc<Hints>>,
 }
 
 /// An open connection.
@@ -56,7 +61,15 @@ impl Connector {
             timeout: options.timeout,
             password: options.password.clone(),
             only_reads: options.only_reads,
-            preferred: AtomicUsize::default(),
+            preferred: Arc::default(),
+            hints: None,
+        })
+    }
+
+    pub(crate) fn listening(&self, hints: &Arc<Hints>) -> Arc<Self> {
+        Arc::new(Self {
+            hints: Some(Arc::clone(hints)),
+            ..self.clone()
         })
     }
 
@@ -178,7 +191,7 @@ impl Connector {
             _ => (SslMode::Disable, None),
         };
         let connect = async |mode| host.clone().ssl_mode(mode).connect(tls.clone()).await;
-        let (client, connection) = match (connect(mode).await, fallback) {
+        let (client, mut connection) = match (connect(mode).await, fallback) {
             (Err(error), Some(mode)) if is_about_tls(&error) => match connect(mode).await {
                 Err(second) if is_about_tls(&second) => Err(error),
                 connected => connected,
@@ -186,11 +199,20 @@ impl Connector {
             (connected, _) => connected,
         }
         .map_err(failed)?;
-        let mut tasks = JoinSet::new();
-        // The client reports the error of its connection.
-        let driver = tasks.spawn(async { drop(connection.await) });
+        let (mut tasks, hints) = (JoinSet::new(), self.hints.clone());
+        let driver = tasks.spawn(async move {
+            // The client reports the error of its connection.
+            while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
+                if let (AsyncMessage::Notification(notification), Some(hints)) = (message, &hints) {
+                    hints.receive(notification.payload());
+                }
+            }
+        });
 
-        let row = sql::rows(client.simple_query(IDENTIFY).await.map_err(failed)?).pop();
+        let name = host.get_application_name().unwrap_or_default();
+        let listen = self.hints.as_ref().map(|hints| hints.listen(name));
+        let first = listen.unwrap_or_default() + IDENTIFY;
+        let row = sql::rows(client.simple_query(&first).await.map_err(failed)?).pop();
         let is_read_only = row.as_ref().is_some_and(|row| row.is_true(1));
         if target == Target::Writable && is_read_only {
             return Err(Error::read_only(&self.address));

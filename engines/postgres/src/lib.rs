@@ -18,6 +18,7 @@ mod connector;
 mod conninfo;
 mod error;
 mod expiry;
+mod hints;
 mod link;
 mod loads;
 mod log;

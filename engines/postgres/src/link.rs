@@ -3,6 +3,7 @@
 use crate::address::Address;
 use crate::connector::Connector;
 use crate::error::{Error, code};
+use crate::hints::Hints;
 use crate::options::Options;
 use crate::pool::Pool;
 use crate::schema;
@@ -14,12 +15,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 /// The most writes in flight: an append, a change of membership, a snapshot and its cleanup.
 const WRITES_MAX: usize = 4;
 
-/// What a call may wait for. Calls of different lanes never wait for each other's connections.
+/// How long a call waits for a busy connection before it opens another, which takes longer.
+const REUSE_WAIT: Duration = Duration::from_millis(5);
+
+/// What a call may wait for. No lane can keep another one from getting a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
     /// On a connection of its own.
@@ -37,27 +42,33 @@ pub(crate) struct Database {
     heartbeats: Arc<Pool>,
     quick_turns: Semaphore,
     write_turns: Semaphore,
+    /// Held by one of the calls in `pool`, so that others can wait for its connection.
+    first_turn: Semaphore,
     pub(crate) only_reads: bool,
     pub(crate) log: LogId,
     /// The highest position that this process has read or written. A server that lacks it has
     /// lost commits.
     seen: AtomicU64,
-    /// The highest position that this process has written. Readers wake up when it changes.
-    pub(crate) written: watch::Sender<Position>,
+    pub(crate) hints: Arc<Hints>,
 }
 
 impl Database {
     pub(crate) async fn open(connector: &Arc<Connector>, options: &Options) -> Result<Self, Error> {
         let pool = Pool::new(connector, 1 + WRITES_MAX);
+        let log = schema::open(&pool, options).await?;
+        let hints = Hints::new(log);
+        let heartbeats = Pool::reserved(connector.listening(&hints));
+        tokio::spawn(Arc::clone(&hints).send_all(Arc::clone(&heartbeats)));
         Ok(Self {
-            log: schema::open(&pool, options).await?,
+            log,
             pool,
-            heartbeats: Pool::reserved(Arc::clone(connector)),
+            heartbeats,
             quick_turns: Semaphore::new(1),
             write_turns: Semaphore::new(WRITES_MAX),
+            first_turn: Semaphore::new(1),
             only_reads: options.only_reads,
             seen: AtomicU64::new(0),
-            written: watch::Sender::default(),
+            hints,
         })
     }
 
@@ -76,6 +87,11 @@ impl Database {
             Lane::Heartbeat => (&self.heartbeats, None),
             Lane::Quick => (&self.pool, self.quick_turns.acquire().await.ok()),
             Lane::Write => (&self.pool, self.write_turns.acquire().await.ok()),
+        };
+        let _first_turn = match lane {
+            Lane::Heartbeat => None,
+            _ if pool.has_idle() => self.first_turn.try_acquire().ok(),
+            _ => (timeout(REUSE_WAIT, self.first_turn.acquire()).await.ok()).and_then(Result::ok),
         };
         let (schema, log) = (self.schema(), self.log.get());
         if self.only_reads {
@@ -105,13 +121,14 @@ impl Database {
 
     pub(crate) fn note_read(&self, position: Position) {
         let position = sql::number(position.get()).unsigned_abs();
-        self.seen.fetch_max(position, Ordering::AcqRel);
+        if self.seen.fetch_max(position, Ordering::AcqRel) < position {
+            self.hints.note_change();
+        }
     }
 
     pub(crate) fn note_written(&self, position: Position) {
         self.note_read(position);
-        self.written
-            .send_modify(|written| *written = position.max(*written));
+        self.hints.note_written(position);
     }
 
     /// The error for an answer that the functions of the schema do not give.

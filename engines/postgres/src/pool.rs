@@ -74,6 +74,10 @@ impl Pool {
         })
     }
 
+    pub(crate) fn has_idle(&self) -> bool {
+        !self.idle.lock().is_empty()
+    }
+
     pub(crate) fn address(&self) -> &Address {
         &self.connector.address
     }

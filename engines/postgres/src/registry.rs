@@ -179,6 +179,7 @@ impl PostgresRegistry {
         metadata: &str,
     ) -> Result<Position, Error> {
         let (name, ttl) = (sql::text(broker.as_str()), self.ttl.as_millis());
+        self.link().database.hints.enable();
         let register = |more: &str| {
             self.change(&format!(
                 "register({name}, {rules}, {ttl}, {is_guest}{more})"

@@ -1,6 +1,8 @@
-//! Follows the log by polling: often while it changes, and seldom while it is idle.
+//! Follows the log by polling: often while it changes, and seldom while it is idle. A write
+//! of this process or a notification ends the wait for the next poll.
 
 use crate::error::{Error, code};
+use crate::hints::Activity;
 use crate::link::{Database, Lane, Link};
 use crate::schema::log_id;
 use crate::sql::{self, Row};
@@ -30,8 +32,8 @@ pub(crate) struct PostgresTail {
     has_more: bool,
     /// Whether `CaughtUp` was queued after the last record.
     has_reported: bool,
-    /// The last write of this process that a poll has covered.
-    written: Position,
+    /// The writes and notifications that a poll has covered.
+    covered: Activity,
     wrote_at: Option<Tick>,
     changed_at: Tick,
     live_at: Tick,
@@ -43,7 +45,7 @@ pub(crate) struct PostgresTail {
 #[derive(Debug)]
 struct Page {
     asked_at: Tick,
-    written: Position,
+    covered: Activity,
     rows: Result<Vec<Row>, Error>,
 }
 
@@ -58,7 +60,7 @@ impl PostgresTail {
             poll: None,
             has_more: true,
             has_reported: false,
-            written: Position::ZERO,
+            covered: Activity::default(),
             wrote_at: None,
             changed_at: now,
             live_at: now,
@@ -84,13 +86,17 @@ impl PostgresTail {
         interval.clamp(Duration::from_millis(2), IDLE_INTERVAL)
     }
 
+    fn lacks_own_write(&self) -> bool {
+        self.link.database.hints.activity.borrow().written > self.covered.written
+    }
+
     /// Waits for a page, no longer than `limit` unless records are known to be there.
     fn fetch(&mut self, limit: Duration) -> Result<(), ReadError> {
         let (database, interval) = (&self.link.database, self.interval());
-        let is_behind = self.has_more || *database.written.borrow() > self.written;
+        let is_behind = self.has_more || self.lacks_own_write();
         let (_, answer) = self.poll.get_or_insert_with(|| {
             let ((sender, answer), mut task) = (mpsc::channel(), JoinSet::new());
-            let page = poll(Arc::clone(database), self.next, self.written, interval);
+            let page = poll(Arc::clone(database), self.next, self.covered, interval);
             let send = async move { drop(sender.send(page.await)) };
             task.spawn_on(send, &self.link.thread.handle);
             (task, answer)
@@ -101,9 +107,10 @@ impl PostgresTail {
             Err(mpsc::RecvTimeoutError::Disconnected) => return Err(ReadError::Closed),
         };
         self.poll = None;
-        if page.written > self.written {
-            (self.written, self.wrote_at) = (page.written, Some(page.asked_at));
+        if page.covered.written > self.covered.written {
+            self.wrote_at = Some(page.asked_at);
         }
+        self.covered = page.covered;
         match page.rows {
             Ok(rows) => {
                 self.live_at = page.asked_at;
@@ -163,16 +170,19 @@ impl PostgresTail {
     }
 }
 
-/// Reads a page after `interval`, or as soon as this process has written beyond `known`.
+/// Reads a page after `interval`, or as soon as there is activity beyond `known`.
 async fn poll(
     database: Arc<Database>,
     from: Position,
-    known: Position,
+    known: Activity,
     interval: Duration,
 ) -> Page {
-    let mut writes = database.written.subscribe();
-    let _ = timeout(interval, writes.wait_for(|written| *written > known)).await;
-    let (asked_at, written) = (BootClock.now(), *writes.borrow());
+    let mut activity = database.hints.activity.subscribe();
+    // Even a timeout of zero waits for the next tick of the timer.
+    if !interval.is_zero() {
+        let _ = timeout(interval, activity.wait_for(|current| *current != known)).await;
+    }
+    let (asked_at, covered) = (BootClock.now(), *activity.borrow());
     let (schema, from) = (database.schema(), sql::number(from.get()));
     let query = if database.only_reads {
         // The end as it will be after `resume`, so that a copy continues above all lost positions.
@@ -187,7 +197,7 @@ async fn poll(
     };
     Page {
         asked_at,
-        written,
+        covered,
         rows: database.run(Lane::Quick, &query).await,
     }
 }
@@ -225,7 +235,7 @@ impl Tail for PostgresTail {
             }
             let left = deadline.since(BootClock.now());
             self.fetch(left)?;
-            let is_behind = *self.link.database.written.borrow() > self.written;
+            let is_behind = self.lacks_own_write();
             if left.is_zero() && !is_behind && self.items.is_empty() && self.failure.is_none() {
                 return Ok(None);
             }

@@ -12,6 +12,7 @@ mod faults;
 mod fencing;
 mod figures;
 mod footprint;
+mod hints;
 mod inspection;
 mod outbox;
 mod recovery;

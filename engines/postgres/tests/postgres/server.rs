@@ -265,6 +265,11 @@ impl Postgres {
         output(self.command("psql").args(["-XAtq", "-c", sql]))
     }
 
+    /// Starts SQL as the superuser, and does not wait for it.
+    pub(crate) fn background(&self, sql: &str) -> Process {
+        self.spawn(self.command("psql").args(["-Xq", "-c", sql]), "psql-log")
+    }
+
     /// Runs a script as the role `app`, in one transaction.
     pub(crate) fn script(&self, sql: &str) {
         let mut command = self.command("psql");

@@ -1,0 +1,159 @@
+//! Wakes idle readers with `NOTIFY`, so that they need not wait for their next poll.
+//!
+//! A notification is only a hint: it carries no data, and may be lost. `NOTIFY` holds a server-wide
+//! lock during its commit, so it has a transaction of its own that does not wait for the disk.
+
+use crate::pool::Pool;
+use crate::sql;
+use deedbook::clock::{BootClock, Clock, Tick};
+use deedbook::ids::{LogId, Position};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+
+/// A log that has not changed for this long is quiet. Readers of a busier one poll often enough.
+const QUIET: Duration = Duration::from_millis(40);
+
+/// How many notifications all brokers together send after a quiet period: enough for a few
+/// handovers. Each makes every broker poll.
+const BURST_MAX: u32 = 16;
+
+/// What makes a reader poll at once when it changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Activity {
+    /// The highest position that this process has written.
+    pub(crate) written: Position,
+    /// The number of notifications from other processes.
+    notifications: u64,
+}
+
+/// The notifications of one log.
+#[derive(Debug)]
+pub(crate) struct Hints {
+    pub(crate) activity: watch::Sender<Activity>,
+    channel: String,
+    /// The payload, by which this process recognises its own notifications.
+    sender: String,
+    /// Guards the count of notifications. None until this process registers a session.
+    burst: Mutex<Option<Burst>>,
+    is_due: Notify,
+}
+
+/// The notifications since the log was last quiet.
+#[derive(Debug, Default)]
+struct Burst {
+    changed_at: Tick,
+    notifications: u32,
+}
+
+impl Burst {
+    fn note_change(&mut self, now: Tick) {
+        if now.since(self.changed_at) >= QUIET {
+            self.notifications = 0;
+        }
+        self.changed_at = now;
+    }
+
+    const fn note_notification(&mut self) {
+        self.notifications = self.notifications.saturating_add(1);
+    }
+
+    const fn allows_more(&self) -> bool {
+        self.notifications < BURST_MAX
+    }
+}
+
+impl Hints {
+    pub(crate) fn new(log: LogId) -> Arc<Self> {
+        Arc::new(Self {
+            activity: watch::Sender::default(),
+            channel: format!("deedbook_{:032x}", log.get()),
+            sender: sql::unique().to_string(),
+            burst: Mutex::default(),
+            is_due: Notify::new(),
+        })
+    }
+
+    /// The statement that makes a new connection listen, unless it leads to a pooler, whose other
+    /// clients would inherit that. Only a direct connection passes its name in the startup message.
+    pub(crate) fn listen(&self, application_name: &str) -> String {
+        let (channel, name) = (&self.channel, sql::text(application_name));
+        format!(
+            "do $$ begin perform from pg_settings where name = 'application_name' \
+             and source = 'client' and setting = left({name}, 63); \
+             if found then listen {channel}; end if; exception when others then null; end $$;"
+        )
+    }
+
+    /// Starts to send notifications. The first one opens the connection that listens.
+    pub(crate) fn enable(&self) {
+        *self.burst.lock() = Some(Burst::default());
+    }
+
+    /// A record has been read or written for the first time.
+    pub(crate) fn note_change(&self) {
+        if let Some(burst) = &mut *self.burst.lock() {
+            burst.note_change(BootClock.now());
+        }
+    }
+
+    pub(crate) fn note_written(&self, position: Position) {
+        self.activity
+            .send_modify(|activity| activity.written = position.max(activity.written));
+        if self.burst.lock().as_ref().is_some_and(Burst::allows_more) {
+            self.is_due.notify_one();
+        }
+    }
+
+    pub(crate) fn receive(&self, payload: &str) {
+        if payload != self.sender {
+            self.count_notification();
+            self.activity
+                .send_modify(|activity| activity.notifications += 1);
+        }
+    }
+
+    fn count_notification(&self) {
+        if let Some(burst) = &mut *self.burst.lock() {
+            burst.note_notification();
+        }
+    }
+
+    /// Sends the notifications that become due, one at a time. They share the connection of the
+    /// heartbeats, so one gives up soon if a commit of the application holds the lock.
+    pub(crate) async fn send_all(self: Arc<Self>, heartbeats: Arc<Pool>) {
+        let notify = format!(
+            "set local synchronous_commit = off; set local lock_timeout = 50; notify {}, '{}'",
+            self.channel, self.sender
+        );
+        loop {
+            self.is_due.notified().await;
+            self.count_notification();
+            let _ = heartbeats.run(&notify).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many of 100 writes, this far apart, send a notification.
+    fn announced(gap: Duration) -> usize {
+        let mut burst = Burst::default();
+        let write = |number: &u32| {
+            burst.note_change(Tick::ZERO.after(gap * *number));
+            let is_sent = burst.allows_more();
+            burst.note_notification();
+            is_sent
+        };
+        (0..100).filter(write).count()
+    }
+
+    #[test]
+    fn a_busy_log_announces_only_its_first_writes() {
+        assert_eq!(announced(QUIET / 2), BURST_MAX as usize);
+        assert_eq!(announced(QUIET), 100);
+    }
+}
