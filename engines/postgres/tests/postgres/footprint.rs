@@ -14,10 +14,10 @@ pub(crate) fn age(server: &Postgres, heartbeats: u32) {
     server.admin(&format!(
         "do $$ begin for round in 1..{heartbeats} loop
              perform deedbook.renew(token) from deedbook.sessions;
-             perform deedbook.put_load(broker, round, repeat('x', 300)::bytea)
-                 from deedbook.sessions where round % 18 = 0;
-             update deedbook.loads set published_at = now() - interval '10 min'
-                 where round % 18 = 0;
+             insert into deedbook.loads
+                 select broker, round, repeat('x', 300)::bytea, now() - interval '10 min'
+                 from deedbook.sessions where round % 18 = 0 on conflict (broker)
+                 do update set stamp = round, published_at = excluded.published_at;
              commit;
          end loop; end $$"
     ));
