@@ -97,7 +97,7 @@ begin
     insert into deedbook.fences values (namespace, first_key, last_key, fence);
 end $$;
 
--- Fails unless this claim still stands, and keeps it standing until the transaction ends. Call it
+-- Fails unless this claim is still valid, and keeps it valid until the transaction ends. Call it
 -- first in every transaction that writes keys of the range.
 create or replace function deedbook.guard(namespace text, first_key bigint, last_key bigint,
     fence bigint)

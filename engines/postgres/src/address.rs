@@ -127,7 +127,7 @@ fn hosts(parameters: &Parameters) -> Result<Vec<Config>, Error> {
         let entry = |list: &[&'_ str]| {
             list.get(index)
                 .or(list.first())
-                .map_or("", |it| it.trim())
+                .map_or("", |entry| entry.trim())
                 .to_owned()
         };
         let (name, ip, port) = (entry(&names), entry(&ips), entry(&ports));

@@ -25,7 +25,7 @@ pub(crate) struct Canceller {
 }
 
 impl Canceller {
-    /// The server does not tell whether it has cancelled anything.
+    /// The server does not report whether it has cancelled anything.
     pub(crate) async fn cancel(&self) -> Option<()> {
         let port = *self.host.get_ports().first()?;
         match self.host.get_hosts().first()? {

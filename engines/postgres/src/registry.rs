@@ -40,7 +40,7 @@ pub(crate) struct Listing {
     leases: Vec<Lease>,
     /// The leases that have run out.
     expired: Vec<Lease>,
-    /// After a failover or restore: a lease that stands for all lost ones. Its token is the
+    /// After a failover or restore: a lease that represents all lost ones. Its token is the
     /// position at which the log continues.
     recovery: Option<Lease>,
     /// The longest TTL of the sessions that look dead by the server's clock.

@@ -25,7 +25,8 @@ impl Source {
             Lane::Quick,
             format!("select horizon, attempt, blocks from {schema}.head"),
         )?;
-        let [Some(horizon), Some(attempt), Some(blocks)] = [0, 1, 2].map(|at| head.number(at))
+        let [Some(horizon), Some(attempt), Some(blocks)] =
+            [0, 1, 2].map(|column| head.number(column))
         else {
             return Ok(None);
         };

@@ -81,7 +81,9 @@ impl PostgresTail {
         }
         let now = BootClock.now();
         let after_change = (now.since(self.changed_at) / 4).max(Duration::from_millis(20));
-        let after_write = self.wrote_at.map_or(IDLE_INTERVAL, |at| now.since(at) / 16);
+        let after_write = self
+            .wrote_at
+            .map_or(IDLE_INTERVAL, |time| now.since(time) / 16);
         let interval = after_change.min(after_write);
         interval.clamp(Duration::from_millis(2), IDLE_INTERVAL)
     }

@@ -123,8 +123,8 @@ fn names_and_load_reports_are_data() {
         writer.loads().publish_report(&name, report.clone());
         until("the report arrives", || {
             let collected = loads.collect();
-            collected.iter().any(|of| of.load == report.load)
-                && loads.profiles().get(&name).map(|of| &**of) == Some(&report.profile)
+            collected.iter().any(|other| other.load == report.load)
+                && loads.profiles().get(&name).map(|profile| &**profile) == Some(&report.profile)
         });
         assert_eq!(loads.collect(), loads.collect(), "it arrives once");
     }

@@ -97,7 +97,9 @@ impl Brokers {
             let owner = |bundle: &BundleId| {
                 let (namespace, key) = (bundle.namespace(), bundle.range().lower());
                 let _ = first.route_key_within(namespace, key, PATIENCE / 60).wait();
-                self.channels.iter().find_map(|at| serves(at, bundle))
+                self.channels
+                    .iter()
+                    .find_map(|channel| serves(channel, bundle))
             };
             let fences = self.bundles.iter().map(owner).collect::<Option<_>>()?;
             let digest = |channel: &Channel| channel.read(|table| table.digest());
@@ -114,7 +116,7 @@ impl Brokers {
                 let owner = self
                     .channels
                     .iter()
-                    .position(|at| serves(at, bundle).is_some());
+                    .position(|channel| serves(channel, bundle).is_some());
                 let next = broker((owner.unwrap_or(0) as u64 + 1) % 3);
                 let transfer = self.channels[0].transfer(bundle, &next);
                 transfer.wait_result().is_ok()

@@ -36,7 +36,7 @@ fn an_operator_inspects_and_steers_a_cluster() {
     let owner = brokers
         .channels
         .iter()
-        .position(|at| at.owned().contains(&brokers.bundles[0]));
+        .position(|channel| channel.owned().contains(&brokers.bundles[0]));
     let next = broker((owner.unwrap() as u64 + 1) % 3).to_string();
     succeeds(&["cluster", &url, "transfer", &bundle, "--to", &next]);
     assert!(succeeds(&["cluster", &url, "who", &bundle]).contains(&next));

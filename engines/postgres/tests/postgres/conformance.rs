@@ -1,4 +1,4 @@
-//! The promises of every engine, directly and through PgBouncer in transaction mode.
+//! The guarantees of every engine, directly and through PgBouncer in transaction mode.
 
 use crate::server::{Postgres, Process, connect, options, pass};
 use deedbook::testing::conformance::Subject;

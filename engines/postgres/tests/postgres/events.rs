@@ -203,9 +203,12 @@ fn the_first_write_on_a_read_only_server_retires_every_connection() {
     });
     let read_only = eventually("three connections work", || {
         let all = fill();
-        let works =
-            |at: &deedbook_postgres::Connection| owner.runtime.block_on(at.batch_execute(""));
-        all.iter().all(|at| works(at).is_ok()).then_some(all)
+        let works = |connection: &deedbook_postgres::Connection| {
+            owner.runtime.block_on(connection.batch_execute(""))
+        };
+        all.iter()
+            .all(|connection| works(connection).is_ok())
+            .then_some(all)
     });
     server.admin("alter role app reset default_transaction_read_only");
     drop(read_only);

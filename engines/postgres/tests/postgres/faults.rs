@@ -31,7 +31,12 @@ pub(crate) fn append(cluster: &PostgresCluster, counter: u64) -> AppendResult {
 fn a_clean_restart_and_dropped_connections_change_no_owner() {
     let server = Postgres::start();
     let brokers = Brokers::start(&server.url(), LONG);
-    let sessions = || brokers.channels.iter().map(|at| at.status().session);
+    let sessions = || {
+        brokers
+            .channels
+            .iter()
+            .map(|channel| channel.status().session)
+    };
     let before: Vec<_> = sessions().collect();
     server.stop();
     server.run();
@@ -73,7 +78,7 @@ fn a_read_only_or_full_server_is_named_and_outlasted() {
     let refused = refusal();
     assert!(refused.to_string().contains("read-only"), "{refused}");
     until("all leases are over", || {
-        !brokers.channels.iter().any(|at| at.is_ready())
+        !brokers.channels.iter().any(|channel| channel.is_ready())
     });
     server.set("default_transaction_read_only", "off");
     brokers.rotate();

@@ -250,7 +250,7 @@ fn only_a_committed_transaction_of_the_owner_counts() {
 }
 
 #[test]
-fn a_paused_owner_is_terminated_and_its_successor_goes_on() {
+fn a_paused_owner_is_terminated_and_its_successor_proceeds() {
     let server = Postgres::start();
     let (_pooler, pooled) = server.pooler();
     server.script("create table data (value int)");

@@ -114,7 +114,7 @@ fn time_moves(what: &str, count: u32, moved: usize, rounds: u64) {
         builder.handler(stopwatch.clone()).start().unwrap()
     };
     let brokers = [0, 1, 2].map(start);
-    assert!(brokers.iter().all(|at| at.wait_ready(PATIENCE)));
+    assert!(brokers.iter().all(|channel| channel.wait_ready(PATIENCE)));
     let whole = BundleId::new("a/b".parse().unwrap(), KeyRange::FULL);
     let cuts = Cuts::even(KeyRange::FULL, count).unwrap();
     let created = brokers[0].ensure_namespace(whole.namespace(), Some(cuts.clone()));
@@ -161,7 +161,7 @@ fn unserved_after_kill_with_sessions_of_one_second() {
         let served = eventually("another process serves", || {
             let ledger = world.ledgers[0].lock();
             let by_others = ledger.acknowledged.iter().filter(|ack| ack.2 != owner);
-            by_others.map(|ack| ack.1).find(|at| *at > killed)
+            by_others.map(|ack| ack.1).find(|time| *time > killed)
         });
         world.run(owner);
         served.since(killed)
@@ -198,7 +198,7 @@ fn fleet(count: u32, url: impl Fn() -> String) -> Vec<Channel> {
     let start = |(cluster, number)| Channel::join(cluster, broker(number)).start().unwrap();
     let clusters = Vec::from_iter((0..count).map(connect));
     let brokers = Vec::from_iter(clusters.into_iter().zip(0..).map(start));
-    assert!(brokers.iter().all(|at| at.wait_ready(PATIENCE)));
+    assert!(brokers.iter().all(|channel| channel.wait_ready(PATIENCE)));
     let (namespace, cuts) = (
         "a/b".parse().unwrap(),
         Cuts::even(KeyRange::FULL, 10 * count),
@@ -215,7 +215,7 @@ fn fleet(count: u32, url: impl Fn() -> String) -> Vec<Channel> {
 }
 
 fn served(brokers: &[Channel]) -> usize {
-    brokers.iter().map(|at| at.served().len()).sum()
+    brokers.iter().map(|channel| channel.served().len()).sum()
 }
 
 #[test]
@@ -226,11 +226,14 @@ fn takeover_from_16_of_48_brokers_with_slow_commits() {
     let mut brokers = fleet(48, || server.url());
     server.set("commit_delay", "30000");
     // The leader is among the dead.
-    brokers.sort_by_key(|at| at.status().epoch.is_some());
+    brokers.sort_by_key(|channel| channel.status().epoch.is_some());
     let dead = brokers.split_off(32);
-    let sessions = || Vec::from_iter(brokers.iter().map(|at| at.status().session));
+    let sessions = || Vec::from_iter(brokers.iter().map(|channel| channel.status().session));
     let (before, killed) = (sessions(), BootClock.now());
-    std::thread::scope(|scope| dead.into_iter().for_each(|at| _ = scope.spawn(|| drop(at))));
+    std::thread::scope(|scope| {
+        dead.into_iter()
+            .for_each(|channel| _ = scope.spawn(|| drop(channel)))
+    });
     until("all keys are served", || served(&brokers) == 480);
     let time = BootClock.now().since(killed);
     let lost = sessions()
@@ -301,7 +304,7 @@ fn failover_from_a_silent_primary() {
     let (primary, is_silent) = (Postgres::start(), Arc::default());
     let standby = primary.synchronous_standby();
     let brokers = fleet(3, || url(&[relay(primary.port, &is_silent), standby.port]));
-    let sessions = || brokers.iter().map(|at| at.status().session);
+    let sessions = || brokers.iter().map(|channel| channel.status().session);
     let newest = sessions().max().unwrap();
     is_silent.store(true, SeqCst);
     primary.crash();

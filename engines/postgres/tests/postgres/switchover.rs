@@ -52,7 +52,14 @@ fn a_lossless_failover_from_a_silent_primary_keeps_sessions_and_claims_and_ends_
     let standby = primary.synchronous_standby();
     let url = url(&[relay(primary.port, &is_silent), standby.port]);
     let brokers = Brokers::start(&url, LONG);
-    let sessions = || Vec::from_iter(brokers.channels.iter().map(|at| at.status().session));
+    let sessions = || {
+        Vec::from_iter(
+            brokers
+                .channels
+                .iter()
+                .map(|channel| channel.status().session),
+        )
+    };
     let (before, fences) = (sessions(), brokers.settle());
     // No timeout of this store can end a call.
     let owner = Owner::start(&url, options().timeout(Duration::from_secs(86_400)));

@@ -100,7 +100,14 @@ fn an_upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
     // They may not upgrade the schema, so they use it as it is.
     let brokers = Brokers::start(&server.url().replace("app:", "worker:"), LONG);
     assert_eq!(version(&server), "2");
-    let sessions = || Vec::from_iter(brokers.channels.iter().map(|at| at.status().session));
+    let sessions = || {
+        Vec::from_iter(
+            brokers
+                .channels
+                .iter()
+                .map(|channel| channel.status().session),
+        )
+    };
     let before = sessions();
 
     server.script(&server.url().parse::<Address>().unwrap().schema_sql());
