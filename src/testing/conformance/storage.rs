@@ -26,7 +26,8 @@ pub trait FencedStorage: Sync {
     fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Box<dyn Error>>;
 
     /// What an owner does after a write whose outcome is unknown, before it reads again. When it
-    /// returns, that write has taken effect or never will. The default repeats the claim.
+    /// returns, that write has taken effect or never will. The default repeats the claim, which is
+    /// safe only if the storage never loses one.
     ///
     /// # Errors
     ///
