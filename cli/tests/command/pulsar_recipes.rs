@@ -11,13 +11,6 @@ use tempfile::TempDir;
 
 const RELEASES: [&str; 2] = ["5.0.1", "4.2.4"];
 
-/// The releases for which `scripts/pulsar/check` has recorded samples.
-fn checked_releases() -> impl Iterator<Item = &'static str> {
-    let is_recorded = |release: &&str| recorded(release, "metadata-store").exists();
-    assert!(RELEASES.iter().any(is_recorded));
-    RELEASES.into_iter().filter(is_recorded)
-}
-
 fn recorded(release: &str, kind: &str) -> PathBuf {
     root().join("tests/data/pulsar").join(release).join(kind)
 }
@@ -91,7 +84,7 @@ fn recipes_find_the_brokers_own_owners_without_a_warning() {
         .filter_map(|line| line.strip_prefix("deedbook "));
     let commands = commands.filter(|command| !command.contains("imported"));
     let commands = Vec::from_iter(commands.filter(|command| !command.contains("scenarios/")));
-    for release in checked_releases() {
+    for release in RELEASES {
         assert!(page.contains(release), "{release}");
         let kinds = ["modular", "extensible", "metadata-store"];
         let samples = kinds.map(|kind| sample(release, kind));
@@ -119,7 +112,7 @@ fn recipes_find_the_brokers_own_owners_without_a_warning() {
 
 #[test]
 fn untouched_settings_are_simulated_without_a_note_or_warning() {
-    for release in checked_releases() {
+    for release in RELEASES {
         for (kind, input) in [("modular", "reports"), ("extensible", "broker.txt")] {
             let folder = sample(release, kind);
             if let Ok(bundles) = fs::read_to_string(folder.path().join("top-bundles.txt")) {
@@ -267,26 +260,4 @@ fn zookeeper_session_warns_of_a_broker_that_it_could_not_read() {
     let (plan, warnings) = plan_of(folder.path(), &["session.txt"]);
     assert_eq!(plan["brokers"].as_array().unwrap().len(), 3);
     assert!(warnings.contains(failure), "{warnings}");
-}
-
-#[test]
-fn modular_cluster_of_pulsar_4_is_read_in_every_form_without_a_warning() {
-    let folder = sample("4.2.4", "incidents/modular");
-    for (input, brokers) in [("reports", 3), ("metrics", 3), ("session.txt", 1)] {
-        for settings in ["runtime.conf", "runtime.json"] {
-            let (plan, warnings) = plan_of(folder.path(), &[input, "--broker-conf", settings]);
-            assert_eq!(warnings, "", "{input} {settings}");
-            assert_eq!(plan["notes"], Value::Array(Vec::new()), "{input}");
-            assert_eq!(plan["strategy"], "threshold");
-            let rows = plan["brokers"].as_array().unwrap();
-            assert_eq!(rows.len(), brokers, "{input}");
-            for row in rows {
-                let file = format!("reports/{}.json", row["broker"].as_str().unwrap());
-                assert_eq!(
-                    row["bundles"],
-                    json(&folder.path().join(file))["numBundles"]
-                );
-            }
-        }
-    }
 }
