@@ -2,6 +2,7 @@
 
 mod path;
 
+use crate::change::{split_keys, strategy_keys};
 use crate::text::list;
 use deedbook::channel::{CommandError, StartError};
 use deedbook::ids::{BrokerId, BundleId, Namespace, Position};
@@ -87,7 +88,7 @@ pub enum Error {
     /// Of the two topics with the load of a cluster one is missing.
     #[error(
         "the load of the {what} is missing; save its topic too and pass both files: pulsar-client \
-         consume {topic} --subscription-name deedbook --num-messages 0 (docs/pulsar.md)"
+         consume {topic} --subscription-name deedbook --num-messages 0"
     )]
     TopicMissing {
         /// Whose load is missing.
@@ -96,7 +97,7 @@ pub enum Error {
         topic: &'static str,
     },
     /// The load inputs are readable one by one, but unusable together.
-    #[error("{0}; see docs/pulsar.md")]
+    #[error("{0}")]
     NoLoadInput(String),
     /// The reports cannot be combined into a cluster.
     #[error(transparent)]
@@ -105,7 +106,7 @@ pub enum Error {
     #[error(transparent)]
     Planner(#[from] planner::Error),
     /// A setting of a strategy is invalid.
-    #[error("--set {key}={value}: {reason} ({strategy}); see docs/strategies.md")]
+    #[error("--set {key}={value}: {reason} ({strategy}){}", strategy_keys(reason, *strategy))]
     NoSetting {
         /// Which setting.
         key: String,
@@ -125,7 +126,7 @@ pub enum Error {
         reason: &'static str,
     },
     /// A setting of splits is invalid.
-    #[error("--set-split {key}={value}: {reason}; see docs/planner.md")]
+    #[error("--set-split {key}={value}: {reason}{}", split_keys(reason))]
     NoSplitSetting {
         /// Which setting.
         key: String,
@@ -135,7 +136,7 @@ pub enum Error {
         reason: String,
     },
     /// A file of constraints is invalid.
-    #[error("{} is not a valid constraints file: {reason}; see docs/planner.md", path.display())]
+    #[error("{} is not a valid constraints file: {reason}", path.display())]
     NoConstraints {
         /// The file.
         path: PathBuf,
@@ -143,7 +144,7 @@ pub enum Error {
         reason: String,
     },
     /// A `broker.conf` is invalid.
-    #[error("{} cannot be used as a broker.conf: {reason}; see docs/pulsar.md", path.display())]
+    #[error("{} cannot be used as a broker.conf: {reason}", path.display())]
     NoBrokerConf {
         /// The file.
         path: PathBuf,
@@ -170,7 +171,7 @@ pub enum Error {
         fitting: Vec<BrokerId>,
     },
     /// A file of profiles is invalid.
-    #[error("{} is not a valid profiles file: {reason}; see docs/strategies.md", path.display())]
+    #[error("{} is not a valid profiles file: {reason}", path.display())]
     NoProfiles {
         /// The file.
         path: PathBuf,
@@ -178,7 +179,7 @@ pub enum Error {
         reason: String,
     },
     /// A scenario file is invalid.
-    #[error("{} is not a valid scenario: {reason}; see docs/simulating.md", path.display())]
+    #[error("{} is not a valid scenario: {reason}", path.display())]
     NoScenario {
         /// The file.
         path: PathBuf,
@@ -460,10 +461,7 @@ pub enum Error {
         path: PathBuf,
     },
     /// The rules accept none of the events.
-    #[error(
-        "the rules {rules} accept none of these events; see docs/pulsar.md for how to choose \
-        --rules"
-    )]
+    #[error("the rules {rules} accept none of these events; choose others with --rules")]
     NothingAccepted {
         /// The rules.
         rules: deedbook::pulsar::ownership::RuleSet,

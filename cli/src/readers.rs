@@ -13,8 +13,8 @@ use std::path::Path;
 ///
 /// As for `plan`.
 pub fn load(bytes: &[u8]) -> Result<ClusterLoad, Error> {
-    let reports = reports_in(Path::new("input"), bytes)?;
-    Ok(reports.cluster(None, &[])?.0)
+    let mut reports = reports_in(Path::new("input"), bytes)?;
+    Ok(reports.take_cluster(None, &[])?.0)
 }
 
 /// Reads everything that `--broker-conf` takes from a file. Warnings go to `warnings`.

@@ -1,23 +1,25 @@
 //! Scenario files in TOML: a cluster on which to try a strategy.
 
+mod recording;
+
 use crate::Error;
 use crate::broker_conf::BrokerConf;
 use crate::constraints::{Names, Unknown};
-use crate::load::{moments, read_reports, read_text};
+use crate::load::read_text;
 use crate::reference::Reference;
 use crate::text::warn;
 use crate::trials::Variant;
 use crate::written::{one_line, parse as parse_toml};
 use deedbook::ids::{BrokerId, Namespace};
 use deedbook::planner::{Constraints, Mode, PlacementKind, Settings, Strategy, split};
-use deedbook::pulsar::reports::Issue;
 use deedbook::sim::Reporting;
 use deedbook::sim::load::{
     Described, DescribedBroker, DescribedNamespace, SyntheticHooks, SyntheticMetric,
 };
 use deedbook::sim::scenario::{CrashLoop, Deploy, Event, Rounds, Scenario};
+use recording::{Recording, recorded};
 use serde::Deserialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::mem;
 use std::path::{Path, PathBuf};
@@ -70,6 +72,10 @@ impl Loaded {
         if let Some(conf) = &self.conf {
             conf.warn(err);
         }
+        self.warn_of_unseen_load(err);
+    }
+
+    pub(crate) fn warn_of_unseen_load(&self, err: &mut dyn Write) {
         let Rounds { interval, max, .. } = self.scenario.rounds;
         // The round that is the first to see a moment, counted from 0.
         let round = |from: &Duration| from.as_nanos().div_ceil(interval.as_nanos().max(1));
@@ -441,51 +447,4 @@ pub(crate) fn is_open(settings: &Settings) -> bool {
         Strategy::Threshold | Strategy::Overload | Strategy::Uniform
     );
     open && settings.mode() == Mode::Reference
-}
-
-/// A scenario with the load of reports.
-struct Recording {
-    scenario: Scenario,
-    notes: Vec<String>,
-    moments: Vec<(Duration, String)>,
-}
-
-/// The load that was recorded in one directory, or in a directory for each moment.
-fn recorded(folder: &Path, every: Duration, others: &[&Path]) -> Result<Recording, Error> {
-    let (folders, skipped) = moments(folder)?;
-    let mut history = Vec::new();
-    let mut notes = Vec::from_iter(skipped);
-    if let [first, .., last] = folders.as_slice() {
-        let (first, last) = (first.display(), last.display());
-        notes.push(format!(
-            "one directory for each point in time, from {first} to {last}"
-        ));
-    }
-    let mut moments = Vec::new();
-    if folders.len() > 1 {
-        let names = folders.iter().map(|folder| folder.file_name());
-        let names = names.map(|name| name.unwrap_or_default().to_string_lossy().into_owned());
-        moments = (0..).map(|moment| every * moment).zip(names).collect();
-    }
-    let mut about_values = Vec::new();
-    for (moment, folder) in (0..).zip(folders) {
-        let mut reports = read_reports(&[folder], others)?;
-        notes.append(&mut reports.warnings);
-        let (load, of_reports) = reports.cluster(None, &[])?;
-        history.push((every * moment, load));
-        // A number that is written as text counts all the same.
-        let of_reports = of_reports.iter();
-        let of_reports = of_reports.filter(|note| !matches!(note.what, Issue::NumberAsText { .. }));
-        about_values.extend(of_reports.map(ToString::to_string));
-    }
-    // What was not read comes first. Every moment may have the same.
-    notes.append(&mut about_values);
-    let mut told = BTreeSet::new();
-    notes.retain(|note| told.insert(note.clone()));
-    let scenario = Scenario::recorded(history.iter().map(|(from, load)| (*from, load)));
-    Ok(Recording {
-        scenario,
-        notes,
-        moments,
-    })
 }

@@ -47,19 +47,24 @@ pub(crate) fn paragraph(f: &mut Formatter<'_>, label: &str, text: &str) -> fmt::
     Ok(())
 }
 
-/// Writes notes, in a summary only the first ones.
-pub(crate) fn notes(f: &mut Formatter<'_>, notes: &[String], details: Details) -> fmt::Result {
-    let shown = details.shown(notes.len());
-    for note in notes.iter().take(shown) {
-        paragraph(f, "note: ", note)?;
-    }
-    match notes.len().saturating_sub(shown) {
-        0 => Ok(()),
-        rest => writeln!(
-            f,
-            "... and {}; --details lists all",
-            count(rest, "more note")
-        ),
+/// Displays notes; in a summary only the first ones.
+pub(crate) struct Notes<'a>(pub(crate) &'a [String], pub(crate) Details);
+
+impl fmt::Display for Notes<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self(notes, details) = self;
+        let shown = details.shown(notes.len());
+        for note in notes.iter().take(shown) {
+            paragraph(f, "note: ", note)?;
+        }
+        match notes.len().saturating_sub(shown) {
+            0 => Ok(()),
+            rest => writeln!(
+                f,
+                "... and {}; --details lists all",
+                count(rest, "more note")
+            ),
+        }
     }
 }
 

@@ -35,7 +35,7 @@ const WARNINGS_MAX: usize = 100;
 #[derive(Debug, Args)]
 pub(crate) struct BrokerConfFlag {
     /// Read the strategy and its settings from a Pulsar broker's configuration: broker.conf, the
-    /// runtime config, a compose file or Helm values (see docs/pulsar.md)
+    /// runtime config, a compose file or Helm values
     #[arg(long, value_name = "FILE")]
     broker_conf: Option<PathBuf>,
 }
@@ -397,6 +397,8 @@ pub(crate) fn as_keys(
 /// The key that was probably meant.
 fn closest(name: &str) -> Option<&'static str> {
     const LIKE_MIN: f64 = 0.9;
+    // The comparison is slow for long names, and no key is that long.
+    (name.len() <= 100).then_some(())?;
     let like = all().map(|known| (strsim::jaro_winkler(name, known), known));
     let best = like.max_by(|(a, _), (b, _)| a.total_cmp(b))?;
     (best.0 >= LIKE_MIN).then_some(best.1)

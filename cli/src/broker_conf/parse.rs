@@ -1,15 +1,12 @@
 //! Reads broker settings in the forms that operators have: a `broker.conf`, the output of
 //! `pulsar-admin`, the JSON of the REST API, and YAML.
 
-use super::keys::{ENVIRONMENT, is_about_load};
-use super::properties::properties;
+use super::keys::{ENVIRONMENT, all, is_about_load};
+use super::properties::{Pair, properties};
 use super::yaml::{self, Found};
 use crate::json::{Budget, explain};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// How Helm, compose files and Kubernetes start a placeholder.
-const PLACEHOLDERS: [&str; 2] = ["{{", "$"];
 
 /// The largest settings file, in bytes. A complete `broker.conf` has about 100 KiB.
 const BYTES_MAX: usize = 1 << 20;
@@ -33,6 +30,7 @@ pub(super) fn parse(text: &str) -> Result<Parsed, String> {
         }
         reason
     })?;
+    let mentioned = mentioned_keys(&pairs);
     let (mut plain, mut prefixed) = (BTreeMap::new(), BTreeMap::new());
     for (key, value) in pairs {
         let value = without_java_wrapping(&value).to_owned();
@@ -44,16 +42,43 @@ pub(super) fn parse(text: &str) -> Result<Parsed, String> {
     // The container's start script applies the prefixed variables last.
     plain.append(&mut prefixed);
     plain.retain(|key, value| {
-        // The name of a nested Java class has a dollar sign too.
-        let starts = |part: &str| PLACEHOLDERS.iter().any(|start| part.starts_with(start));
-        let is_open = is_about_load(key) && value.split([',', '/', ' ']).any(starts);
+        let is_open = is_about_load(key) && has_placeholder(value);
         if is_open {
             unread.insert(format!("{key} is the placeholder {value}"));
         }
         !is_open
     });
+    for key in mentioned {
+        if !plain.contains_key(key) && !unread.iter().any(|reason| reason.contains(key)) {
+            unread.insert(format!("{key} is inside another value, such as a script"));
+        }
+    }
     let keys = plain;
     Ok(Parsed { keys, unread })
+}
+
+/// The load balancer keys that occur anywhere in these pairs, except in comments.
+fn mentioned_keys(pairs: &[Pair]) -> BTreeSet<&'static str> {
+    let known = BTreeSet::from_iter(all());
+    let lines = pairs
+        .iter()
+        .flat_map(|(key, value)| key.lines().chain(value.lines()));
+    let lines = lines.filter(|line| !line.trim_start().starts_with('#'));
+    let words = lines.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric()));
+    words.filter_map(|word| known.get(word).copied()).collect()
+}
+
+/// Whether Helm, compose or Kubernetes would replace a part of this value.
+fn has_placeholder(value: &str) -> bool {
+    // The name of a nested Java class has a dollar sign too, as in `Outer$Inner`.
+    let is_variable = |part: &str| {
+        let (before, name) = part.split_once('$')?;
+        Some(before.is_empty() || !name.contains(char::is_lowercase))
+    };
+    ["{{", "${", "$("].iter().any(|start| value.contains(start))
+        || value
+            .split([',', '/', ' '])
+            .any(|part| is_variable(part) == Some(true))
 }
 
 fn settings(text: &str) -> Result<Found, String> {
@@ -96,7 +121,8 @@ fn is_yaml(text: &str) -> bool {
     let line = first_line(text);
     let word = line.split_whitespace().next().unwrap_or_default();
     // `helm get values` starts with `USER-SUPPLIED VALUES:` or `COMPUTED VALUES:`.
-    let starts = word == "---" || word == "-" || word.ends_with(':') || line.ends_with(" VALUES:");
+    let starts =
+        ["%YAML", "---", "-"].contains(&word) || word.ends_with(':') || line.ends_with(':');
     // Properties may use a colon too, and then mix it with `=`, which YAML cannot.
     let assigns = |line: &str| {
         let word = line.split_whitespace().next().unwrap_or_default();
@@ -108,11 +134,13 @@ fn is_yaml(text: &str) -> bool {
 /// A value without what Java's `toString` adds to collections and optionals.
 fn without_java_wrapping(value: &str) -> &str {
     let value = value.trim();
-    if matches!(value, "null" | "Optional.empty") {
+    if matches!(value, "null" | "~" | "Optional.empty") {
         return "";
     }
     let listed = value.strip_prefix("Optional").unwrap_or(value);
-    let inner = listed.strip_prefix('[').and_then(|of| of.strip_suffix(']'));
+    let inner = listed
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
     inner.unwrap_or(value)
 }
 

@@ -17,7 +17,7 @@ pub(super) type Id = usize;
 pub(super) enum Node {
     Scalar(String),
     Sequence(Vec<Id>),
-    /// Keys and values, with merge keys resolved.
+    /// Keys and values, with merge keys resolved, sorted by key.
     Mapping(Vec<(Id, Id)>),
 }
 
@@ -139,8 +139,9 @@ impl Tree {
     /// Follows keys through nested mappings.
     pub(super) fn get(&self, id: Id, path: &[&str]) -> Option<Id> {
         path.iter().try_fold(id, |id, name| {
-            let mut entries = self.entries(id).iter();
-            Some(entries.find(|(key, _)| self.text(*key) == Some(name))?.1)
+            let entries = self.entries(id);
+            let index = entries.binary_search_by_key(&Some(*name), |(key, _)| self.text(*key));
+            Some(entries.get(index.ok()?)?.1)
         })
     }
 
@@ -179,6 +180,7 @@ impl Tree {
                 entries.push((key, value));
             }
         }
+        entries.sort_by_key(|(key, _)| self.text(*key));
         self.merged.extend(sources);
         Ok(entries)
     }

@@ -9,7 +9,8 @@ use std::fmt;
 
 /// Print a shell completion script
 ///
-/// See docs/cli.md for how to load it in each shell.
+/// In bash and zsh, load it with `source <(deedbook completions SHELL)`; in fish, with
+/// `deedbook completions fish | source`.
 #[derive(Debug, Args)]
 pub(crate) struct Completions {
     shell: Shell,

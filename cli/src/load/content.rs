@@ -1,6 +1,7 @@
 //! The load reports in one file, in whichever form they were saved.
 
 use super::size::Size;
+use super::{BROKER_TOPIC, BUNDLE_TOPIC};
 use crate::json::{Budget, explain};
 use crate::messages::{Message, is_log, messages};
 use deedbook::pulsar::reports::{
@@ -103,7 +104,7 @@ fn reason(error: &ReadError<serde_json::Error>, text: &str) -> String {
     match error {
         ReadError::Format(error) => explain(error, text),
         ReadError::Report(ReportError::NoBundles) => {
-            format!("{error}; see docs/pulsar.md for how to save both topics")
+            format!("{error}; save {BROKER_TOPIC} and {BUNDLE_TOPIC} with `pulsar-client consume`")
         }
         other => other.to_string(),
     }

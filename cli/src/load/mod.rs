@@ -2,6 +2,7 @@
 
 mod content;
 mod files;
+mod left_out;
 mod sample;
 mod scrape;
 mod size;
@@ -9,6 +10,7 @@ mod zookeeper;
 
 pub use content::{REPORT_BYTES_MAX, parse_report};
 pub(crate) use files::moments;
+pub(crate) use left_out::{UnlistedTraffic, lacks_bundle_load};
 
 use crate::Error;
 use crate::text::{count, rate};
@@ -54,12 +56,17 @@ impl Reports {
     /// The load of the whole cluster, with notes on what was ignored or repaired. Reports older
     /// than the newest by more than `age_max` do not count. A strategy that decides by smoothed
     /// load gives the weights for it.
-    pub(crate) fn cluster(
-        self,
+    pub(crate) fn take_cluster(
+        &mut self,
         age_max: Option<Duration>,
         strategies: &[Settings],
     ) -> Result<(ClusterLoad, Vec<Note>), Error> {
-        let cluster = merge(self.readings, age_max)?;
+        let reports = self.readings.iter().map(|reading| &reading.report);
+        let rates = reports.map(|report| (report.broker.clone(), report.traffic.messages()));
+        let mut rates = BTreeMap::from_iter(rates);
+        let cluster = merge(std::mem::take(&mut self.readings), age_max)?;
+        rates.retain(|broker, _| !cluster.reports.contains_key(broker));
+        self.warnings.extend(left_out::stale_brokers(&rates));
         let mut load = ClusterLoad::from(&cluster);
         let weights = strategies.iter().find_map(|settings| match settings {
             Settings::Transfer(config) => Some(config.weights),

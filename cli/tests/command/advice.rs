@@ -16,6 +16,10 @@ fn run(args: &[&str]) -> (Value, String, i32) {
     (json, said, output.status.code().unwrap())
 }
 
+fn bundle_stats(messages: u32) -> Value {
+    json!({"msgRateIn": messages, "msgRateOut": 0, "msgThroughputIn": 1, "msgThroughputOut": 0})
+}
+
 fn tune(scenario: &str, flags: &[&str]) -> (Value, i32) {
     let few = ["tune", scenario, "--tries", "16", "--seeds", "1"];
     let (json, _, status) = run(&[&few[..], flags].concat());
@@ -152,12 +156,17 @@ fn an_export_without_its_compacted_part_is_explained_and_writes_no_log() {
 #[test]
 fn recipe_decides_whether_an_export_is_complete() {
     let begin = |compacted| format!("{{\"export\": \"begin\", \"readCompacted\": {compacted}}}\n");
+    let store = |bundles| format!("{{\"export\": \"store\", \"bundles\": {bundles}}}\n");
     let end = "{\"export\": \"end\"}\n";
     let in_flight = events(&[(1, "Assigning", 7), (2, "Assigning", 4), (1, "Owned", 8)]);
     let at_rest = events(&[(1, "Owned", 8), (2, "Owned", 5)]);
     for (begin, events, end, missing) in [
         (begin(true), &in_flight, end, None),
         (begin(true), &at_rest, "", Some("stopped early")),
+        (begin(true), &at_rest, "{\"export\": \"end\",}", None),
+        (String::new(), &at_rest, end, Some("no begin line")),
+        (store(2), &at_rest, "", None),
+        (store(3), &at_rest, "", Some("2 of the store's 3 bundles")),
         (
             begin(false),
             &at_rest,
@@ -175,6 +184,27 @@ fn recipe_decides_whether_an_export_is_complete() {
         );
         import(&path, &["--allow-partial"], 0);
     }
+}
+
+#[test]
+fn truncated_export_is_partial_under_every_rule_set() {
+    let store = b"{\"export\": \"store\", \"bundles\": 2}\n";
+    let (_folder, path) = file_with(&[&store[..], &events(&[(1, "Owned", 8)])].concat());
+    let output = import(&path, &["--rules", "pulsar-metadata-store"], 1);
+    assert!(output["missing_history"].is_string());
+}
+
+#[test]
+fn client_output_with_only_new_bundles_is_a_warning() {
+    let record = json!({"state": "Assigning", "dstBroker": "b:1", "versionId": 1});
+    let line = format!("key:[a/b/0x00000000_0xffffffff], properties:[], content:{record}");
+    let (_folder, path) = file_with(line.as_bytes());
+    let (_, warnings, status) = run(&["import", "pulsar", &path]);
+    assert!(
+        warnings.contains("read without readCompacted"),
+        "{warnings}"
+    );
+    assert_eq!(status, 0);
 }
 
 #[test]
@@ -218,4 +248,59 @@ fn history_is_simulated_to_its_end_or_with_a_warning() {
     assert_eq!(said, "");
     let (_, said, _) = run(&["simulate", path, "--rounds", "1"]);
     assert!(said.contains("only 1 of 2 points in time"), "{said}");
+}
+
+#[test]
+fn tune_names_what_each_of_its_inputs_leaves_out() {
+    let [hot, idle] = crate::load_reports::reports();
+    let input = folder(&[("a.json", &*hot), ("b.json", &idle), ("c.txt", "timed out")]);
+    let inputs = ["tune", &sample("scale-out"), input.path().to_str().unwrap()];
+    let few = ["--tries", "2", "--seeds", "1", "--held-back", "1"];
+    let (_, notes, _) = run(&[&inputs[..], &few].concat());
+    assert!(notes.contains("c.txt was not read"), "{notes}");
+}
+
+#[test]
+fn simulation_says_how_much_traffic_has_no_bundle() {
+    let report = json!({
+        "name": "a:1", "cpu": {"usage": 50, "limit": 100}, "msgRateIn": 500, "msgRateOut": 0,
+        "bundles": ["a/b/0x00000000_0x80000000", "a/b/0x80000000_0xffffffff"],
+        "lastStats": {"a/b/0x00000000_0x80000000": bundle_stats(200)},
+    });
+    let input = folder(&[("a.json", report.to_string())]);
+    let (output, _, _) = run(&["simulate", input.path().to_str().unwrap(), "--rounds", "1"]);
+    let notes = output["notes"].to_string();
+    assert!(notes.contains("300 of 500 messages/s"), "{notes}");
+}
+
+#[test]
+fn commands_warn_of_a_broker_whose_report_is_too_old() {
+    let report = |name, time_ms| json!({"name": name, "lastUpdate": time_ms, "msgRateIn": 700});
+    let reports = json!([report("old:1", 1), report("new:1", 900_000)]);
+    let input = folder(&[("all.json", reports.to_string())]);
+    let path = input.path().to_str().unwrap();
+    let (_, warnings, _) = run(&["plan", path, "--max-age", "10m", "--commands"]);
+    assert!(
+        warnings.contains("leaves out old:1, with 700 messages/s"),
+        "{warnings}"
+    );
+}
+
+#[test]
+fn history_says_which_recorded_moves_it_does_not_replay() {
+    let stats = json!({"a/b/0x00000000_0xffffffff": bundle_stats(200)});
+    let owner = |name| json!({"name": name, "lastStats": stats});
+    let idle = |name| json!({"name": name, "lastStats": {}});
+    let history = folder(&[
+        ("1/all.json", json!([owner("a:1"), idle("b:1")]).to_string()),
+        ("2/all.json", json!([idle("a:1"), owner("b:1")]).to_string()),
+        // A move off a broker that leaves is replayed.
+        ("3/all.json", json!([owner("a:1")]).to_string()),
+    ]);
+    let path = history.path().to_str().unwrap();
+    let notes = run(&["simulate", path, "--rounds", "3"]).0["notes"].to_string();
+    assert!(
+        notes.contains("1 recorded move with 200 messages/s"),
+        "{notes}"
+    );
 }

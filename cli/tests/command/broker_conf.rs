@@ -87,8 +87,7 @@ fn an_unusable_file_is_an_error_that_names_the_key() {
         ),
     ] {
         let (_folder, path) = conf(text);
-        let expected =
-            format!("error: {path} cannot be used as a broker.conf: {says}; see docs/pulsar.md\n");
+        let expected = format!("error: {path} cannot be used as a broker.conf: {says}\n");
         deedbook()
             .args(["plan", &sample("scale-out"), "--broker-conf", &path])
             .assert()
@@ -232,6 +231,9 @@ fn yaml_aliases_merge_keys_and_config_maps_are_resolved() {
         ),
         format!("x-a:\n  b: &b {{{EXCLUDED}: a/b}}\nc: {{<<: [*b], {EXCLUDED}: acme/orders}}\n"),
         format!("{service}broker:\n  {EXCLUDED}: acme/orders\n"),
+        format!("%YAML 1.2\n---\nenv:\n- name: {EXCLUDED}\n  value: acme/orders\n"),
+        format!("my broker:\n- name: {EXCLUDED}\n  value: acme/orders\n"),
+        format!("{EXCLUDED}: acme/orders\nminUnloadMessage: ~\nrun: '# maxUnloadPercentage=1'\n"),
         format!("{config_map}env:\n- name: {EXCLUDED}\n  {reference}\n"),
     ] {
         assert_eq!(with_settings(&text), (false, String::new()), "{text}");
@@ -260,6 +262,17 @@ fn setting_whose_value_is_elsewhere_is_a_warning() {
             EXCLUDED,
         ),
         (format!("environment:\n- {EXCLUDED}"), EXCLUDED),
+        (format!("{EXCLUDED}=acme/orders-${{stage}}"), EXCLUDED),
+        (format!("{EXCLUDED}=acme/orders-$STAGE"), EXCLUDED),
+        (format!("command: export {EXCLUDED}=a/b; pulsar"), EXCLUDED),
+        (
+            format!("args: [-c, 'env PULSAR_PREFIX_{EXCLUDED}=a/b pulsar']"),
+            EXCLUDED,
+        ),
+        (
+            format!("data:\n  my.properties: |\n    {EXCLUDED}=a/b"),
+            EXCLUDED,
+        ),
         (
             "envFrom:\n- configMapRef: {name: rules}".to_owned(),
             "rules",

@@ -46,6 +46,36 @@ fn help_and_version_are_data() {
 }
 
 #[test]
+fn help_names_no_file_of_the_repository() {
+    let mut commands = vec![Vec::new()];
+    while let Some(command) = commands.pop() {
+        let run = deedbook().arg("help").args(&command).assert().code(0);
+        let help = String::from_utf8(run.get_output().stdout.clone()).unwrap();
+        assert!(!help.contains(".md"), "{help}");
+        let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+        let lines = lines.take_while(|line| !line.is_empty());
+        let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        for name in names.filter(|name| !["", "help"].contains(name)) {
+            commands.push([command.clone(), vec![name.to_owned()]].concat());
+        }
+    }
+}
+
+#[test]
+fn unknown_key_is_answered_with_the_known_ones() {
+    let input = folder_with("rules.toml", "fast = 1");
+    let rules = input.path().join("rules.toml");
+    for (flag, value, key) in [
+        ("--set", "fast=1", "weights.cpu"),
+        ("--set-split", "fast=1", "topics_max"),
+        ("--constraints", rules.to_str().unwrap(), "pinned"),
+    ] {
+        let run = deedbook().args(["plan", SAMPLE, flag, value]).assert();
+        run.code(2).stderr_eq(format!("error: [..]{key}[..]\n"));
+    }
+}
+
+#[test]
 fn wrong_arguments_are_reported_on_standard_error() {
     for (args, expected) in [
         (

@@ -164,8 +164,7 @@ fn an_import_that_accepts_nothing_writes_no_log() {
     let event = json!({"key": "acme/orders/0x00000000_0xffffffff", "value": value});
     let (_folder, path) = file_with(event.to_string().as_bytes());
     let (_other, log) = folder();
-    let says = "the rules native accept none of these events; see docs/pulsar.md for how to \
-        choose --rules\n";
+    let says = "the rules native accept none of these events; choose others with --rules\n";
     let command = |flags: &[&str]| {
         let command = deedbook().args(["import", "pulsar", &path, "--rules", "native"]);
         command.args(flags).assert()

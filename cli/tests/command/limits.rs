@@ -132,3 +132,23 @@ fn file_names_and_other_input_cannot_forge_a_line() {
         assert!(!said.lines().any(is_forged), "{args:?}: {said}");
     }
 }
+
+#[test]
+fn settings_within_the_size_limit_are_read_in_linear_time() {
+    let keys = String::from_iter((0..50_000).map(|number| format!("k{number}: 1,")));
+    let aliases = format!("a: &a {{{keys}}}\nenvFrom: [{}]", "*a,".repeat(150_000));
+    let long_key = format!("loadBalancer{}=1", "x".repeat(1_000_000));
+    for settings in [aliases, long_key] {
+        let input = folder(&[("input", settings + "\nloadBalancerEnabled: true")]);
+        // Quadratic work on either file takes minutes of CPU time.
+        let output = Command::new("sh")
+            .args(["-c", "ulimit -t 20; exec \"$@\"", "sh"])
+            .arg(env!("CARGO_BIN_EXE_deedbook"))
+            .args(["plan", &sample("scale-out"), "--broker-conf"])
+            .arg(input.path().join("input"))
+            .current_dir(root())
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(0));
+    }
+}

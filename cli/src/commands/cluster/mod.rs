@@ -37,7 +37,7 @@ use std::path::{Path, PathBuf};
 
 /// Inspect and control a running cluster
 ///
-/// `deedbook cluster ADDRESS` alone shows the status and any problems. See docs/cli.md.
+/// `deedbook cluster ADDRESS` alone shows the status and any problems.
 #[derive(Debug, Args)]
 pub(crate) struct Cluster {
     /// Address of the cluster, such as postgres://app@db/shop or etcd://10.0.0.1:2379/brokers/;

@@ -10,6 +10,9 @@ use serde::Deserialize;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
+const READ_COMPACTED: &str = "A reader with readCompacted sees the whole topic, such as that of \
+                              Pulsar's Python client with is_read_compacted=True";
+
 /// A line in which the recipe says what it has read.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "export", rename_all = "lowercase")]
@@ -19,6 +22,10 @@ pub(super) enum Marker {
         read_compacted: bool,
     },
     End,
+    /// The metadata store has this many bundles, with one record each.
+    Store {
+        bundles: usize,
+    },
 }
 
 /// How an export was read, and how the history of each bundle starts in it.
@@ -28,6 +35,10 @@ pub(super) struct History {
     read_compacted: Option<bool>,
     /// Whether the recipe has begun and not ended.
     is_open: bool,
+    /// Whether it has ended and not begun.
+    lacks_begin: bool,
+    /// How many bundles the metadata store had, if the export is of one.
+    stored: Option<usize>,
     /// Hashes of the bundles that had an event, including removed ones.
     seen: HashSet<u64>,
     /// Whether a bundle had a second event, so that any compacted part is over.
@@ -49,9 +60,12 @@ struct Start {
 
 impl History {
     pub(super) const fn mark(&mut self, marker: &Marker) {
-        self.is_open = matches!(marker, Marker::Begin { .. });
-        if let Marker::Begin { read_compacted } = marker {
-            self.read_compacted = Some(*read_compacted);
+        match *marker {
+            Marker::Begin { read_compacted } => {
+                (self.is_open, self.read_compacted) = (true, Some(read_compacted));
+            }
+            Marker::End => self.lacks_begin |= !std::mem::replace(&mut self.is_open, false),
+            Marker::Store { bundles } => self.stored = Some(bundles),
         }
     }
 
@@ -96,22 +110,44 @@ impl History {
         self.seen.len()
     }
 
-    /// Whether events were compacted, and nothing says whether the reader has seen them.
-    pub(super) fn is_unconfirmed(&self) -> bool {
-        self.read_compacted.is_none() && self.first.is_some() && self.missing().is_none()
+    /// Why an export that is not known to be partial may still lack the compacted part.
+    pub(super) fn doubt(&self) -> Option<String> {
+        let reason = match self.read_compacted {
+            _ if self.truncation().is_some() || self.missing_compacted().is_some() => return None,
+            Some(false) => {
+                "was read without readCompacted, so it lacks any bundle whose events \
+                            were trimmed"
+            }
+            None if self.first.is_some() && self.stored.is_none() => {
+                "does not say whether it was read with readCompacted"
+            }
+            _ => return None,
+        };
+        Some(format!(
+            "the export {reason}; it is taken as complete. {READ_COMPACTED}"
+        ))
     }
 
-    /// Why the export is partial, and what to do; `None` unless that is known.
-    pub(super) fn missing(&self) -> Option<String> {
-        if self.is_open {
-            let reason = "the export has no end line, so its reader stopped early. Export again";
-            return Some(reason.to_owned());
-        }
+    /// How the recipe's own lines show that the export is cut short, if they do.
+    pub(super) fn truncation(&self) -> Option<String> {
+        let found = self.count();
+        let reason = match self.stored {
+            Some(stored) if found < stored => format!("{found} of the store's {stored} bundles"),
+            _ if self.is_open => "no end line, so its reader stopped early".to_owned(),
+            _ if self.lacks_begin => "no begin line, so its first events are missing".to_owned(),
+            _ => return None,
+        };
+        Some(format!("the export has {reason}. Export again"))
+    }
+
+    /// How the events show that the compacted part is missing, if they do.
+    pub(super) fn missing_compacted(&self) -> Option<String> {
         let Start {
             line,
             bundle,
             version,
         } = match self.read_compacted {
+            _ if self.stored.is_some() => None,
             Some(true) => None,
             // The compacted part has at least the owner of the load topics, which is at rest.
             None if self.has_resting => self.late.as_ref(),
@@ -119,8 +155,8 @@ impl History {
         }?;
         Some(format!(
             "the export lacks the compacted part of the topic: {bundle} first appears at version \
-             {version} (line {line}), and bundles that did not change recently are missing. Read \
-             the topic with readCompacted, as docs/pulsar.md shows"
+             {version} (line {line}), and bundles that did not change recently are missing. \
+             {READ_COMPACTED}"
         ))
     }
 }

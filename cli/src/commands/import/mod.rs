@@ -22,9 +22,6 @@ pub use replay::LISTED_MAX;
 use replay::Replay;
 use std::path::PathBuf;
 
-const UNCONFIRMED: &str = "the export does not say whether it was read with readCompacted, and is \
-                           taken as complete; the recipe in docs/pulsar.md says so";
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum Import {
     Pulsar(Pulsar),
@@ -33,8 +30,8 @@ pub(crate) enum Import {
 /// Replay Apache Pulsar ownership events under a rule set
 ///
 /// Each line of the file is an event: {"key": BUNDLE, "value": RECORD}, with the record as brokers
-/// publish it, or null for a removal. docs/pulsar.md shows how to get such a file, and explains the
-/// rule sets.
+/// publish it, or null for a removal. Read the topic
+/// `persistent://pulsar/system/loadbalancer-service-unit-state` from its start, with readCompacted.
 ///
 /// Exit status 0 if every line was read, no history is missing and no key has two owners; 1 if not;
 /// 2 if the file cannot be read or the log cannot be written.
@@ -95,15 +92,16 @@ impl Pulsar {
             }
             warn(printer.err, &none.to_string());
         }
-        if replay.is_unconfirmed() && !replay.interrupted {
-            warn(printer.err, UNCONFIRMED);
+        if let Some(doubt) = replay.doubt() {
+            warn(printer.err, &doubt);
         }
         let missing = replay.missing_history().filter(|_| !self.allow_partial);
         let wrong_owners = replay.wrong_owners();
         let is_usable = replay.accepted > 0 && !replay.interrupted;
         if let Some(folder) = self.out.as_ref().filter(|_| is_usable) {
             let missing = missing.as_ref();
-            let missing = missing.map(|reason| format!("{reason}, or pass --allow-partial"));
+            let missing =
+                missing.map(|reason| format!("{reason}. --allow-partial accepts this export"));
             if let Some(reason) = missing.or_else(|| wrong_owners.clone()) {
                 return Err(Error::MissingHistory(reason));
             }

@@ -132,16 +132,23 @@ impl Replay {
         }
     }
 
-    /// Why the file cannot be the whole topic, if it cannot. A metadata store has no history.
+    /// Why the export is partial, if that is known.
     pub(super) fn missing_history(&self) -> Option<String> {
-        self.history.missing().filter(|_| self.has_history())
+        let compacted = self
+            .history
+            .missing_compacted()
+            .filter(|_| self.has_history());
+        self.history.truncation().or(compacted)
     }
 
-    /// Whether the file may lack the compacted part of the topic.
-    pub(super) fn is_unconfirmed(&self) -> bool {
-        self.has_history() && self.history.is_unconfirmed()
+    /// Why the export may be partial, although that is not known.
+    pub(super) fn doubt(&self) -> Option<String> {
+        self.history
+            .doubt()
+            .filter(|_| self.has_history() && !self.interrupted)
     }
 
+    /// A metadata store has no history.
     fn has_history(&self) -> bool {
         self.audit.rules() != RuleSet::PulsarMetadataStore
     }

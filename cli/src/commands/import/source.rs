@@ -217,7 +217,7 @@ impl Source<'_> {
                 Err(_) if is_comment(line) => return,
                 // People leave a comma too many.
                 Err(_) => match Budget::default().json5(&String::from_utf8_lossy(line)) {
-                    Ok(Some(value)) => read_value(value),
+                    Ok(Some(value)) => return self.take_any(value, line),
                     Ok(None) => Err(ReadError::Format(error)),
                     Err(limit) => return self.replay.reject_line(limit),
                 },

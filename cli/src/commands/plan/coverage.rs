@@ -1,7 +1,8 @@
 //! What a plan or a drain does not cover, and what in it is an estimate.
 
 use super::drained::Drained;
-use crate::text::{count, rate};
+use crate::load::UnlistedTraffic;
+use crate::text::count;
 use deedbook::ids::BrokerId;
 use deedbook::planner::{BrokerLoad, ClusterLoad, Constraints, DryRunResult, Mode, ModularLeader};
 use deedbook::pulsar::reports::{Issue, Note};
@@ -140,16 +141,6 @@ impl<'a> Coverage<'a> {
 
 /// A sentence on the traffic of these brokers that belongs to no bundle of the input, if any does.
 fn traffic_left_out<'a>(reports: impl Iterator<Item = &'a BrokerLoad>) -> String {
-    let (mut total, mut left_out) = (0.0, 0.0);
-    for report in reports {
-        let bundles = report.bundles.values().flatten();
-        let listed: f64 = bundles.map(|bundle| bundle.short_term.messages()).sum();
-        total += report.traffic.messages();
-        left_out += (report.traffic.messages() - listed).max(0.0);
-    }
-    if left_out <= 0.0 {
-        return String::new();
-    }
-    let (left_out, total) = (rate(left_out), rate(total));
-    format!(" Those without load data carry {left_out} of {total} messages/s.")
+    let traffic = UnlistedTraffic::new(reports).describe();
+    String::from_iter(traffic.map(|traffic| format!(" Those without load data carry {traffic}.")))
 }

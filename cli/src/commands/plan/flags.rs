@@ -71,8 +71,8 @@ pub(super) struct StrategyFlags {
     #[arg(long, value_name = "WEIGHT", value_parser = number)]
     bandwidth_out_weight: Option<f64>,
 
-    /// Change a setting of the strategy, such as threshold_points=5; docs/strategies.md lists
-    /// them; may be repeated
+    /// Change a setting of the strategy, such as threshold_points=5; an unknown key lists all;
+    /// may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = assignment)]
     set: Vec<(String, String)>,
 }
@@ -80,8 +80,7 @@ pub(super) struct StrategyFlags {
 /// The settings of splits.
 #[derive(Debug, Args)]
 pub(super) struct SplitFlags {
-    /// Change a split setting, such as topics_max=500; docs/planner.md lists them; may be
-    /// repeated
+    /// Change a split setting, such as topics_max=500; an unknown key lists all; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = assignment)]
     set_split: Vec<(String, String)>,
 }
@@ -109,8 +108,7 @@ pub(super) struct ConstraintFlags {
     #[arg(long, value_name = "BUNDLE")]
     pin: Vec<BundleId>,
 
-    /// Read constraints from a TOML file, whose names may be patterns; docs/planner.md lists the
-    /// keys
+    /// Read constraints from a TOML file, whose names may be patterns; an unknown key lists all
     #[arg(long, value_name = "FILE")]
     constraints: Option<PathBuf>,
 }

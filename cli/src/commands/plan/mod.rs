@@ -54,7 +54,7 @@ use std::time::Duration;
 /// load stayed the same, until bundles move or it is clear that none will. The avg strategy scores
 /// each broker by its most utilised resource, pairs the highest score with the lowest, the second
 /// highest with the second lowest and so on, and balances a pair that differs by enough for long
-/// enough. docs/strategies.md describes the other strategies. Bundles that are too big for any
+/// enough. --compare shows what the other strategies would do. Bundles that are too big for any
 /// broker are listed with the keys at which to split them.
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
@@ -70,7 +70,8 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     strategy: Vec<Strategy>,
 
-    /// Metrics, labels and move costs of the brokers, as JSON (see docs/strategies.md)
+    /// Metrics, labels and move costs of the brokers, as JSON, such as
+    /// {"broker-1:8080": {"labels": {"zone": "a"}}}
     #[arg(long, value_name = "FILE", conflicts_with = "generate")]
     profiles: Option<PathBuf>,
 
@@ -202,7 +203,8 @@ impl Plan {
             self.profiles.as_deref(),
         ];
         let others: Vec<&Path> = others.into_iter().flatten().collect();
-        let reports = read_reports(&self.paths, &others)?;
+        let mut reports = read_reports(&self.paths, &others)?;
+        let cluster = reports.take_cluster(self.max_age, &strategies);
         for warning in &reports.warnings {
             warn(err, warning);
         }
@@ -211,7 +213,7 @@ impl Plan {
         } else {
             Source::Reports
         };
-        let (load, notes) = reports.cluster(self.max_age, &strategies)?;
+        let (load, notes) = cluster?;
         let seen = Seen {
             load,
             context: Context::default(),

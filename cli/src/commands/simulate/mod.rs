@@ -46,7 +46,7 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 /// Exit status 0 if both agree, 1 if not, 2 if the scenario or the log cannot be used.
 #[derive(Debug, Args)]
 pub(crate) struct Simulate {
-    /// Scenario: a TOML file (see docs/simulating.md), or a directory of load reports
+    /// Scenario: a TOML file, or a directory of load reports
     #[arg(required_unless_present_any = ["queue", "chaos"])]
     scenario: Option<PathBuf>,
     /// Write the log to this directory, which must be empty or new [default: a temporary one]

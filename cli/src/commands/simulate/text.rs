@@ -4,7 +4,7 @@ use super::figures::{Figure, headline, write_plot};
 use super::output::{BrokerOutput, EndOutput, Output, RoundOutput, TEMPORARY, extremes};
 use crate::measures::{MOVED_OFTEN, is_of_summary, moved_often};
 use crate::measures::{label, shown};
-use crate::text::{Grid, Plot, count, notes, one_line, or_dash, paragraph, points, rate, time};
+use crate::text::{Grid, Notes, Plot, count, one_line, or_dash, paragraph, points, rate, time};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::iter::repeat;
@@ -15,7 +15,7 @@ impl fmt::Display for Output {
         paragraph(f, "", &self.verdict)?;
         let headline = headline(&self.scenario, &self.about);
         writeln!(f, "\n{headline} (seed {})", self.seed)?;
-        notes(f, &self.notes, self.details)?;
+        write!(f, "{}", Notes(&self.notes, self.details))?;
         self.show_plot(f)?;
         if self.details.wanted {
             self.show_rounds(f)?;

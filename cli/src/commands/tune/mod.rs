@@ -10,12 +10,13 @@ use crate::broker_conf::{BrokerConfFlag, pulsar_class};
 use crate::judge::MOVE_PRICE;
 use crate::printer::Printer;
 use crate::scenario::{self, Loaded};
-use crate::text::{Details, count};
+use crate::text::{Details, Notes, count};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::planner::{Mode, Strategy};
 use output::Output;
 use search::Search;
+use std::io::Write;
 use std::path::PathBuf;
 
 /// Search for better settings of a strategy by simulating scenarios
@@ -29,7 +30,7 @@ use std::path::PathBuf;
 /// Exit status 0 if the validation confirms a gain of at least half a point, 1 if not.
 #[derive(Debug, Args)]
 pub(crate) struct Tune {
-    /// Scenarios: TOML files (see docs/simulating.md), or load reports or scrapes
+    /// Scenarios: TOML files, load reports or scrapes
     #[arg(required = true)]
     scenarios: Vec<PathBuf>,
     #[command(flatten)]
@@ -70,6 +71,17 @@ impl Tune {
         Ok(loaded)
     }
 
+    /// Says what the scenarios leave out. The brokers' settings are the same in all of them.
+    fn warn(&self, loaded: &[Loaded], err: &mut dyn Write) {
+        if let Some(conf) = loaded.first().and_then(Loaded::conf) {
+            conf.warn(err);
+        }
+        for scenario in loaded {
+            scenario.warn_of_unseen_load(err);
+            let _ = write!(err, "{}", Notes(&scenario.notes, self.details));
+        }
+    }
+
     pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let loaded = self.load()?;
         let Some(first) = loaded.first() else {
@@ -80,7 +92,7 @@ impl Tune {
             Some(strategy) if strategy != own.strategy() => first.settings(strategy, own.mode())?,
             _ => own.clone(),
         };
-        first.warn(printer.err);
+        self.warn(&loaded, printer.err);
         let is_of_pulsar = pulsar_class(base.strategy()).is_some();
         let mut search = Search::new(&loaded, base, self.move_price);
         if is_of_pulsar && first.conf().is_some() {

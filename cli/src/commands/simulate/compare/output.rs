@@ -4,7 +4,7 @@ use super::ideal::{self, IdealRow};
 use super::merits::Merits;
 use crate::commands::simulate::figures::{headline, over_time, write_plot};
 use crate::measures::{MOVED_OFTEN, Range, is_of_summary, label, moved_often, shown};
-use crate::text::{Details, Grid, Plot, notes, one_line, paragraph, time};
+use crate::text::{Details, Grid, Notes, Plot, one_line, paragraph, time};
 use crate::trials::Variant;
 use deedbook::sim::measures::{History, MEASURES, Measure};
 use serde::Serialize;
@@ -188,7 +188,7 @@ impl fmt::Display for Compared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         paragraph(f, "", &self.verdict)?;
         writeln!(f, "\n{}", headline(&self.scenario, &self.about))?;
-        notes(f, &self.notes, self.details)?;
+        write!(f, "{}", Notes(&self.notes, self.details))?;
         self.show_plot(f)?;
         let seeds = match self.seeds.as_slice() {
             [seed] => format!("with seed {seed}"),
