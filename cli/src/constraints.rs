@@ -24,7 +24,7 @@ pub(crate) struct Names {
 /// A name in constraints that the cluster does not have.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Unknown {
-    /// The key under which it stands.
+    /// The key that contains it.
     pub(crate) key: &'static str,
     pub(crate) name: String,
 }
@@ -80,7 +80,7 @@ impl Names {
         }
     }
 
-    /// The brokers that a name stands for: itself, or those that fit the pattern.
+    /// Expands a broker name or pattern.
     fn brokers_like(&self, name: &BrokerId) -> Vec<BrokerId> {
         let fits = |pattern: &Regex, broker: &BrokerId| {
             pattern.is_match(broker.as_str()) || pattern.is_match(host(broker))
@@ -179,7 +179,7 @@ impl Names {
     }
 }
 
-/// The names that a text stands for; the text itself if nothing fits.
+/// The names that match a pattern; the pattern itself if none does.
 fn like<T: Clone + Ord>(
     name: &T,
     text: &str,

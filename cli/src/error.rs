@@ -383,7 +383,7 @@ pub enum Error {
         /// Some that exist.
         known: Vec<Namespace>,
     },
-    /// A command about one bundle was given a name that stands for several.
+    /// A command about one bundle was given a name that matches several.
     #[error("{name} matches several bundles; choose one: {}", list(bundles))]
     SeveralBundles {
         /// The name.

@@ -88,7 +88,7 @@ pub(crate) fn in_words(text: &str) -> String {
         "sequence" => "a list",
         "null" => "`null`",
         other => other.find(['`', '"']).map_or(other, |at| {
-            // The value itself says enough: the kind before it is the parser's word.
+            // Keep only the value: the type name before it is a term of the parser.
             other.get(at..).unwrap_or(other)
         }),
     };

@@ -42,7 +42,7 @@ impl Outcome {
         }
     }
 
-    /// What is to be low: the deviation, plus the price of the traffic that moved.
+    /// The cost to minimise: the deviation, plus the price of the traffic that moved.
     pub(crate) fn cost(&self, move_price: f64) -> f64 {
         self.deviation + move_price * self.moved
     }

@@ -50,9 +50,9 @@ use text::{harmless, one_line};
 #[non_exhaustive]
 #[repr(u8)]
 pub enum Status {
-    /// Done; what was checked is true.
+    /// Success; any check passed.
     Good = 0,
-    /// What was checked is false.
+    /// A check failed.
     False = 1,
     /// Wrong arguments, or something that cannot be read or written.
     Unusable = 2,
@@ -105,7 +105,7 @@ pub fn run<A: Into<OsString> + Clone>(
 }
 
 fn report(error: &Error, err: &mut dyn Write) -> Status {
-    // If standard error is closed, the exit status still tells.
+    // If standard error is closed, the exit status still reports the failure.
     let _ = writeln!(err, "error: {}", one_line(&error.to_string()));
     match error {
         Error::Interrupted => Status::Interrupted,

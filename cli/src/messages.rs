@@ -136,7 +136,7 @@ pub(crate) fn messages(text: &str) -> Option<Vec<Message>> {
         }
     }
     all.extend(printout.end());
-    // A tool's log may stand above something that is no message.
+    // A tool's log may precede output that is not a message.
     let is_printed = printout.is_known && !(has_other && all.is_empty());
     is_printed.then_some(all)
 }

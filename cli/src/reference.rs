@@ -22,19 +22,19 @@ pub(crate) struct Reference {
 }
 
 impl Reference {
-    /// Takes note of namespaces that the user has excluded by name.
+    /// Records the namespaces that the user has excluded by name.
     pub(crate) fn excluding<'a>(mut self, mut names: impl Iterator<Item = &'a str>) -> Self {
         self.keeps_system |= names.any(|name| name == SYSTEM_NAMESPACE);
         self
     }
 
-    /// Takes note of a TOML table of constraints. Its list of namespaces replaces the default.
+    /// Applies a TOML table of constraints. Its list of namespaces replaces the default.
     pub(crate) fn constrained_by(mut self, table: Option<&toml::Table>) -> Self {
         self.keeps_system |= table.is_some_and(|table| table.contains_key("excluded_namespaces"));
         self
     }
 
-    /// Takes over the brokers' settings.
+    /// Applies the brokers' settings.
     pub(crate) fn configured_by(mut self, conf: &BrokerConf) -> Result<Self, Error> {
         self.leader = conf.leader()?;
         // Asking a copy does not mark the key as needed.

@@ -234,7 +234,7 @@ fn parse(toml: &str) -> Result<(File, Settings), String> {
     Ok((file, shedder))
 }
 
-/// Reads a scenario file and the load reports that it names. The file of the brokers may stand
+/// Reads a scenario file and the load reports that it names. The brokers' settings file may be
 /// beside them.
 pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
     // Load reports are a scenario with defaults for everything else.

@@ -36,7 +36,7 @@ fn terminal_width() -> Option<usize> {
     Some(width.into())
 }
 
-/// Writes text behind an indented label. A terminal wraps it between words.
+/// Writes text after an indented label. A terminal wraps it between words.
 pub(crate) fn paragraph(f: &mut Formatter<'_>, label: &str, text: &str) -> fmt::Result {
     let indent = label.chars().count();
     let width = terminal_width().map(|width| width.min(WIDTH_MAX).saturating_sub(indent));

@@ -1,4 +1,4 @@
-//! TOML files that people write, and what is wrong with them in their words.
+//! Parses hand-written TOML, and explains errors without the parser's terms.
 
 use crate::json::in_words;
 use serde::de::DeserializeOwned;

@@ -1,5 +1,5 @@
-//! Beside Apache Pulsar: its recorded decisions, the rules of its ownership logs, and its load
-//! reports.
+//! Compatibility with Apache Pulsar: its recorded decisions, the rules of its ownership logs, and
+//! its load reports.
 #![cfg(test)]
 
 mod histories;
@@ -18,7 +18,7 @@ fn sample() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data")
 }
 
-/// A folder with more of them, in the same files, if `DEEDBOOK_RECORDED_DECISIONS` names one.
+/// A directory with further recordings, if `DEEDBOOK_RECORDED_DECISIONS` names one.
 fn full_set() -> Option<PathBuf> {
     std::env::var_os("DEEDBOOK_RECORDED_DECISIONS").map(PathBuf::from)
 }

@@ -161,7 +161,7 @@ proptest! {
     }
 }
 
-/// Events by hand: bundle, state, destination, source, version; a state of "" removes the bundle.
+/// Builds events from bundle, state, destination, source and version. A state of "" is a removal.
 fn events(lines: &[(&str, &str, &str, &str, i64)]) -> Vec<Event> {
     let event = |&(range, state, destination, source, version): &(&str, &str, &str, &str, i64)| {
         let name = |name: &str| (!name.is_empty()).then(|| name.to_owned());

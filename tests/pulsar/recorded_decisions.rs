@@ -1,6 +1,6 @@
-//! Goal: in its reference mode the planner decides like Apache Pulsar, and the judge of that misses
-//! nothing. Method: decisions recorded there, a sample of which is in `tests/data`; the same
-//! recordings with one fact changed, which the judge must find.
+//! In reference mode the planner makes the decisions of Apache Pulsar that are recorded in
+//! `tests/data`. To test the comparison itself, single values of the recordings are changed, and
+//! each change must be detected.
 
 use crate::vectors;
 use crate::vectors::cluster::{Cluster, Shown};
@@ -38,7 +38,7 @@ fn scenarios(folder: &Path, file: &str) -> Vec<Value> {
 }
 
 fn judge(scenario: &Value) -> Summary {
-    // The name says nothing here: the content must do.
+    // This name matches no kind of file, so the content must decide.
     vectors::judge(Path::new("one scenario"), scenario.to_string().as_bytes()).unwrap()
 }
 
@@ -57,7 +57,7 @@ fn recorded_decisions_are_ours_too() {
     assert!(judged >= FILES.len(), "no files to judge");
 }
 
-/// The words of a name, numbers apart, say what kind of scenario it is.
+/// The kind of a scenario is its name without the numbers.
 fn kind(scenario: &Value) -> String {
     let name = scenario["name"].as_str().unwrap();
     let is_word = |part: &&str| !part.starts_with(|first: char| first.is_ascii_digit());
@@ -85,13 +85,13 @@ fn the_sample_holds_every_kind_of_scenario_and_every_flag() {
     }
 }
 
-/// What a flag of a scenario allows from some round on.
+/// The round from which a flag of a scenario applies.
 fn from(scenario: &Value, flag: &str) -> usize {
     let from = scenario.get(flag).and_then(Value::as_u64);
     from.map_or(usize::MAX, |from| from.try_into().unwrap())
 }
 
-/// Changes one recorded fact; the name of what was changed, and none if there is nothing to change.
+/// A named change of one recorded value. It returns `None` if the value is absent.
 type Change = (&'static str, fn(&mut Value) -> Option<()>);
 
 fn add(result: &mut Value, map: &str, entry: Value) -> Option<()> {
@@ -100,7 +100,7 @@ fn add(result: &mut Value, map: &str, entry: Value) -> Option<()> {
     Some(())
 }
 
-/// What stays comparable after decisions have diverged.
+/// The fields that stay comparable after the decisions have diverged.
 const FIGURES: [&str; 4] = ["score", "usage", "avg", "std"];
 
 /// A number that is off by more than the tolerance, also if it was zero.
@@ -172,7 +172,7 @@ fn a_recorded_fact_that_is_changed_is_found_wherever_it_can_be_compared() {
         for scenario in scenarios(&sample(), file) {
             let diverges = from(&scenario, "order_dependent_from");
             for round in 0..scenario["rounds"].as_array().unwrap().len() {
-                // Later rounds have no part in the verdict on this one.
+                // Later rounds do not affect the outcome of this one.
                 let mut scenario = scenario.clone();
                 for list in ["rounds", "expected"] {
                     scenario[list].as_array_mut().unwrap().truncate(round + 1);
@@ -255,7 +255,7 @@ fn a_decision_that_is_no_alternative_passes_only_where_not_all_of_them_are_known
     assert_eq!(unknown.not_comparable, different.not_comparable + 1);
 }
 
-/// Three questions: the last is about the first one's bundle, and `earlier` says what answers it.
+/// Three placement requests. The last repeats the first bundle, and expects round `earlier`'s answer.
 fn asked_again(earlier: usize) -> Value {
     json!({
         "name": "asked again",
@@ -332,7 +332,7 @@ fn where_the_order_is_open_a_list_still_falls() {
     assert!(!falls(["small", "big", "tiny"]));
 }
 
-/// What the command prints, what it complains of, and its exit status.
+/// The standard output, standard error and exit status of the command.
 fn run(arguments: &[&Path]) -> (String, String, u8) {
     let (mut out, mut errors) = (Vec::new(), Vec::new());
     let arguments = arguments.iter().map(OsString::from);
@@ -345,7 +345,7 @@ fn run(arguments: &[&Path]) -> (String, String, u8) {
 fn the_command_ends_each_file_with_its_counts() {
     let (out, errors, status) = run(&[]);
     assert_eq!((errors.as_str(), status), ("", 0));
-    // And the two that are about ownership, which `super::rules` looks at.
+    // The two files about ownership are covered by `super::rules`.
     let counts = out.lines().filter(|line| line.contains(": exact "));
     assert_eq!(counts.count(), FILES.len() + 2);
     let named: BTreeSet<_> = out
@@ -373,8 +373,8 @@ fn the_command_ends_each_file_with_its_counts() {
     assert!(out.starts_with("different: avg-select-000, round 1: u6 goes to b"));
 }
 
-/// Whatever a file is called, what stands in it says how to judge it; and each round is counted
-/// once, and each that is not exact for a reason.
+/// The content of a file determines its kind, not the name. Each round is counted once, and each
+/// inexact round has a reason.
 #[test]
 fn files_are_known_by_what_stands_in_them_and_every_round_is_accounted_for() {
     let folder = tempfile::tempdir().unwrap();

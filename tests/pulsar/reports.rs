@@ -1,5 +1,5 @@
-//! The sample clusters under scenarios/reports are read as they are, with no note but those that
-//! the samples are made to give.
+//! The sample clusters in scenarios/reports are read unchanged, and cause only the notes that they
+//! were designed to cause.
 
 use deedbook::pulsar::reports::{ClusterReports, Reading, merge, read};
 use std::collections::BTreeMap;
@@ -35,8 +35,8 @@ fn note_kinds(cluster: &ClusterReports) -> BTreeMap<&'static str, usize> {
 
 #[test]
 fn the_sample_clusters_are_read_whole() {
-    // Folder, brokers, bundles as they stand in the files, and what they make a note of.
-    // hot-bundle: containers, no speed of the network card, in and out, on each of three brokers.
+    // The directory, its brokers and bundles, and the expected notes.
+    // hot-bundle: three containers without a NIC speed, so one note each for in and out.
     // simple-shape: on each of two brokers no list of names, no totals of bytes in and out, and a
     // total of messages out that is smaller than its bundles together.
     let expected = [
@@ -69,7 +69,7 @@ fn the_sample_clusters_are_read_whole() {
 
 #[test]
 fn percentages_are_those_that_the_reports_were_made_with() {
-    // `maxResourceUsage` in the files, times 100: written there by their makers, not by us.
+    // The files' own `maxResourceUsage`, times 100. Our code did not compute it.
     for (name, percents) in [
         ("scale-out", vec![90.0, 10.0]),
         ("six-brokers", vec![40.0, 40.0, 40.0, 40.0, 69.0, 70.0]),

@@ -1,6 +1,6 @@
-//! Goal: under the rule sets of Apache Pulsar the library judges ownership records as Apache Pulsar
-//! does. Method: its recorded decisions, a sample of which is in `tests/data`. What the native
-//! rules make of the same situations stands in `tests/table/transitions.rs`.
+//! Under Pulsar's rule sets, the library accepts and drops the same ownership records as Pulsar
+//! did in the recordings of `tests/data`. `tests/table/transitions.rs` covers the same situations
+//! under the native rules.
 
 use crate::vectors::ownership::{CONFLICTS, STATES, judge_conflict, judge_file};
 use crate::vectors::summary::Agreement;
@@ -34,7 +34,7 @@ fn recorded_conflicts_and_tables_are_decided_alike() {
     }
 }
 
-/// The judge of this test misses nothing: turned around, each recorded decision differs.
+/// Tests the comparison itself: each inverted decision must be reported as different.
 #[test]
 fn a_recording_turned_around_differs() {
     let text = read(&sample(), &format!("{CONFLICTS}.jsonl"));
@@ -69,7 +69,7 @@ fn the_sample_is_part_of_the_full_set_and_lacks_no_kind() {
     assert_eq!(kinds(&sample), kinds(&full));
 }
 
-/// An owned bundle names a broker; an empty name names none.
+/// An owned record needs a broker, and an empty name is not one.
 #[test]
 fn an_owned_record_names_a_broker() {
     for name in [None, Some("")] {
@@ -87,7 +87,7 @@ fn an_owned_record_names_a_broker() {
     }
 }
 
-/// The page on importing shows each table as it is.
+/// The manual's transition tables match the code.
 #[test]
 fn the_page_on_importing_shows_the_tables() {
     let page = read(Path::new(env!("CARGO_MANIFEST_DIR")), "docs/pulsar.md");

@@ -1,4 +1,4 @@
-//! The keys of `broker.conf` that decide about load, and the settings that they are here.
+//! Maps the load balancer keys of `broker.conf` to our settings.
 
 use crate::change::part;
 use deedbook::planner::{Mode, Strategy, split};
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 const MEBIBYTE: f64 = 1_048_576.0;
 
-/// A key, and the setting that it is here.
+/// A key, and the corresponding setting.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Key {
     pub(super) name: &'static str,
@@ -24,9 +24,9 @@ enum Form {
     Same,
     /// In MiB, while the setting is in bytes.
     Mebibytes,
-    /// A number that switches its rule off unless it is above 0; 0 does so here.
+    /// A number that disables its rule unless it is positive. Our setting uses 0 for that.
     AboveZero,
-    /// A number, or -1 for no limit, which is this text here.
+    /// A number, or -1 for no limit. Our setting uses this text for that.
     Limit(&'static str),
 }
 
@@ -188,7 +188,7 @@ pub(super) const SPLITS: &[Key] = &[
     same("defaultNamespaceBundleSplitAlgorithm", "algorithm"),
 ];
 
-/// Keys about load that are no setting here, with their defaults. Some have none that would matter.
+/// Load balancer keys without a corresponding setting, with their defaults where those matter.
 const OTHERS: &[(&str, &str)] = &[
     ("loadBalancerAutoBundleSplitEnabled", "true"),
     ("loadBalancerAutoUnloadSplitBundlesEnabled", "true"),
@@ -340,20 +340,20 @@ fn default_in<T: Serialize>(name: &str, keys: &[Key], settings: &T) -> Option<St
 }
 
 impl Key {
-    /// The value as a setting has it.
+    /// Converts a value of `broker.conf` to that of the setting.
     pub(super) fn to_setting(self, text: &str) -> String {
         match (self.form, text.parse::<f64>()) {
             (Form::Mebibytes, Ok(value)) => (value * MEBIBYTE).to_string(),
             (Form::AboveZero, Ok(value)) => value.max(0.0).to_string(),
             (Form::Limit(none), Ok(-1.0)) => none.to_owned(),
-            // Java takes truth values in capitals, too.
+            // Java parses booleans case-insensitively.
             (_, Err(_)) if text.eq_ignore_ascii_case("true") => "true".to_owned(),
             (_, Err(_)) if text.eq_ignore_ascii_case("false") => "false".to_owned(),
             _ => text.to_owned(),
         }
     }
 
-    /// The value of a setting as `broker.conf` has it.
+    /// Converts a value of the setting to that of `broker.conf`.
     pub(super) fn to_conf(self, value: f64) -> String {
         let value = match self.form {
             Form::Mebibytes => value / MEBIBYTE,

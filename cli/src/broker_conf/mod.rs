@@ -25,7 +25,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How the keys start that a broker's settings have even if none of them is about load.
+/// Key prefixes that identify a broker's settings even if no key is about load.
 const OF_BROKERS: [&str; 2] = ["PULSAR_MEM", "managedLedger"];
 
 /// The most warnings about one file.
@@ -47,7 +47,7 @@ pub(crate) struct BrokerConf {
     keys: BTreeMap<String, String>,
     /// The settings whose values the file does not contain, in words.
     unread: BTreeSet<String>,
-    /// The keys that something was read from.
+    /// The keys that the command has looked up.
     used: RefCell<BTreeSet<&'static str>>,
 }
 
@@ -202,7 +202,7 @@ impl BrokerConf {
         }
     }
 
-    /// Adds what the brokers leave alone.
+    /// Adds the brokers' excluded namespaces and topic limit.
     pub(crate) fn constrain(&self, mut constraints: Constraints) -> Result<Constraints, Error> {
         for name in self.excluded_namespaces() {
             constraints

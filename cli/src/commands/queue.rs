@@ -9,7 +9,7 @@ use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
 
-/// The largest size of a queue that finds its own, and the size of one that does not.
+/// The maximum size of an auto-scaled queue, and the size of a fixed one.
 const SIZE_MAX: usize = 1_000_000;
 
 /// How many messages a second are offered.
@@ -18,7 +18,7 @@ const RATES: [u32; 5] = [1, 10, 100, 1_000, 10_000];
 /// What runs at a rate are called.
 const RATE: &str = "rate";
 
-/// What was published of a run of Apache Pulsar, one queue, at those rates.
+/// Apache Pulsar's published results for one queue at those rates.
 const PUBLISHED: [usize; 5] = [2, 2, 4, 32, 512];
 
 /// The rate of the published run over three partitions.
@@ -104,7 +104,7 @@ impl Bench {
         receiver::run(setups, limit, self.seed, time)
     }
 
-    /// Plays consumers beside each other, and each of them alone with a large fixed queue.
+    /// Simulates the consumers together, and each of them alone with a large fixed queue.
     fn compare(
         &self,
         what: &'static str,
@@ -188,7 +188,7 @@ impl Bench {
     }
 }
 
-/// What was published of a run like this one.
+/// The published results of a comparable run.
 fn published(what: &str, setup: &Setup) -> Option<Published> {
     let rate = setup.rate_per_s.filter(|_| what == RATE)?;
     if (setup.parts, rate) == (3, RATE_OF_THREE) {

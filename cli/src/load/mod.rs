@@ -88,7 +88,7 @@ impl Reports {
     }
 }
 
-/// Reads a text that people write, as they and their editors save it.
+/// Reads a hand-written file in any common encoding.
 pub(crate) fn read_text(path: &Path) -> Result<String, Error> {
     as_text(path, &read_bytes(path)?)
 }
@@ -233,7 +233,7 @@ impl Collector {
             .push(format!("{} was not read: {reason}", path.display()));
     }
 
-    /// Puts the topics together.
+    /// Combines both load topics into reports.
     fn add_topics(&mut self) -> Result<BTreeMap<BrokerId, Smoothed>, Error> {
         let topics = std::mem::take(&mut self.topics);
         if topics.is_empty() {

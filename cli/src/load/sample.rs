@@ -26,7 +26,7 @@ impl<'a> Sample<'a> {
                 if skip(&mut rest, '=') {
                     labels.push((label, quoted(&mut rest)?));
                 } else if name.replace(label).is_some() {
-                    // The name may stand among the labels instead, but not in both places.
+                    // The name may be among the labels instead, but not in both places.
                     return None;
                 }
                 if !skip(&mut rest, ',') && !rest.trim_start().starts_with('}') {

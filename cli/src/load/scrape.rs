@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// The usage metrics, in percent, and the fields of a load report that they stand for.
+/// The usage metrics, in percent, and the corresponding fields of a load report.
 const RESOURCES: [(&str, &str); 5] = [
     ("pulsar_lb_cpu_usage", "cpu"),
     ("pulsar_lb_memory_usage", "memory"),

@@ -4,10 +4,10 @@ use super::{WIDTH_MAX, one_line, terminal_width, wrap};
 use comfy_table::{CellAlignment, ColumnConstraint, LineStyle, Width, presets};
 use std::fmt::{self, Display, Formatter};
 
-/// What stands beside the text of a column: its padding and the gap to the next one.
+/// The width of a column's padding and of the gap to the next column.
 const GAP: usize = 3;
 
-/// Stands for a space at which no line may end.
+/// The placeholder for a non-breaking space.
 const NO_BREAK: &str = "\u{a0}";
 
 /// The heading of a column, and its alignment.

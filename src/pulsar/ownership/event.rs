@@ -233,7 +233,7 @@ fn observe(wire: WireRecord, notes: &mut Vec<Note>) -> Result<Observed, EventErr
     })
 }
 
-/// Keeps what was read, and notes another spelling than the canonical one.
+/// Returns the parsed value, and adds a note if its spelling is not canonical.
 fn spelled<T>((value, spelling): (T, Spelling), notes: &mut Vec<Note>) -> T {
     if spelling == Spelling::Other {
         notes.push(Note::Respelt);

@@ -126,5 +126,5 @@ fn complete(
     record
 }
 
-/// Stands for a broker that the log no longer names.
+/// The placeholder for a broker that the log no longer names.
 const UNKNOWN: &str = "unknown";

@@ -4,7 +4,7 @@ use super::note::shorten;
 use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 
-/// What a report has where a number belongs.
+/// The raw value of a numeric field.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) enum Number {
     /// Nothing, or null.

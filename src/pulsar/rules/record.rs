@@ -70,7 +70,7 @@ pub(super) fn is_blank(name: Option<&str>) -> bool {
     name.is_none_or(|name| name.trim().is_empty())
 }
 
-/// The state that a name stands for, in any spelling of any draft or release.
+/// The state with this name, in any spelling of any draft or release.
 ///
 /// `Assigned` and `Transfer_Assigned` became `Assigning`, `Released` became `Releasing`.
 #[must_use]

@@ -1,4 +1,4 @@
-//! The avg strategy: rounds of shedding, and questions where a bundle should go.
+//! The avg strategy: rounds of shedding, and placement requests.
 
 use super::Wrong;
 use super::cluster::{Cluster, Shown};
@@ -12,7 +12,7 @@ use deedbook::planner::{Constraints, Mode, Placement, Plan, Shedder, Sticky};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Any seed must do: where the original draws lots, every candidate agrees.
+/// Any seed works: where Pulsar draws at random, every candidate counts as a match.
 const SEED: u64 = 1;
 
 /// Whether a scenario is one of this strategy.
@@ -30,28 +30,28 @@ pub(super) fn judge(line: &Line) -> Result<Vec<Agreement>, Wrong> {
     })
 }
 
-/// A scenario while its rounds go by.
+/// The state of a scenario during its replay.
 struct Scene {
     avg: Avg,
     cluster: Cluster,
-    /// What we chose, by round; none where nothing was asked.
+    /// Our placement in each round; `None` for rounds without a request.
     choices: Vec<Option<String>>,
 }
 
-/// A question where a bundle should go.
+/// A placement request.
 #[derive(Clone, Debug, Deserialize)]
 struct Question {
     select: String,
     candidates: Vec<String>,
 }
 
-/// What we decide in a round.
+/// Our decision in a round.
 enum Decided<'a> {
     Shed(Box<Shed>),
     Choice(Choice<'a>),
 }
 
-/// A choice of ours.
+/// Our answer to a placement request.
 struct Choice<'a> {
     question: Question,
     ours: Option<String>,
@@ -59,15 +59,15 @@ struct Choice<'a> {
     choices: &'a [Option<String>],
 }
 
-/// A choice of a broker as it was recorded.
+/// The recorded answer to a placement request.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum RecordedChoice {
-    /// This one.
+    /// This broker.
     Pick(String),
     /// Any candidate, to be remembered.
     Random(bool),
-    /// What was chosen in that round, if it is a candidate; else any, to be remembered.
+    /// The choice of that round if it is a candidate; otherwise any, to be remembered.
     StickyOrRandom(usize),
 }
 
@@ -128,7 +128,7 @@ impl Compare for Choice<'_> {
     }
 }
 
-/// What can be set about the avg strategy, as Apache Pulsar calls it; the defaults are those of its
+/// The settings of the avg strategy, under Pulsar's names. The defaults are those of Pulsar's
 /// releases 3 and 4.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
@@ -141,7 +141,7 @@ pub(crate) struct Knobs {
     pub(crate) hit_count_low: i32,
     #[serde(rename = "loadBalancerAvgShedderHitCountHighThreshold")]
     pub(crate) hit_count_high: i32,
-    /// A ratio, whatever its name says.
+    /// A ratio, despite its name.
     #[serde(rename = "maxUnloadPercentage")]
     pub(crate) max_unload_ratio: f64,
     #[serde(rename = "minUnloadMessage")]
@@ -186,7 +186,7 @@ impl Knobs {
     }
 }
 
-/// The avg strategy that decides like the original, both halves of it.
+/// The avg strategy in reference mode, for both shedding and placement.
 #[derive(Debug)]
 pub(crate) struct Avg {
     shedder: AvgShedder,
@@ -239,7 +239,7 @@ impl Avg {
         Ok(shed)
     }
 
-    /// Where a bundle should go.
+    /// Answers a placement request.
     pub(crate) fn place(
         &mut self,
         bundle: &str,

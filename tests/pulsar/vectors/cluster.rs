@@ -1,4 +1,4 @@
-//! What the recording shows of a cluster, in its own names.
+//! The state of a cluster, in the recording's own names.
 
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 /// A usage and its limit.
 pub(crate) type Pair = [f64; 2];
 
-/// Messages in and out, bytes in and out, a second.
+/// Messages in and out, and bytes in and out, per second.
 pub(crate) type Rates = [f64; 4];
 
-/// A broker, as it is reported in a round. What is not reported is zero, but for the bundles.
+/// A broker's report in a round. Missing values are zero, except for the bundles.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Broker {
@@ -18,19 +18,19 @@ pub(crate) struct Broker {
     pub(crate) dmem: Option<Pair>,
     pub(crate) bw_in: Option<Pair>,
     pub(crate) bw_out: Option<Pair>,
-    /// Messages in and out, a second.
+    /// Messages in and out, per second.
     pub(crate) rate: [f64; 2],
-    /// Bytes in and out, a second.
+    /// Bytes in and out, per second.
     pub(crate) thr: [f64; 2],
     /// None: as in the round before.
     pub(crate) bundles: Option<Vec<String>>,
-    /// Messages in and out a second, over a long time.
+    /// The long-term rate of messages in and out.
     pub(crate) long_rate: Option<Pair>,
-    /// The same of bundles that were given to it and are not reported yet.
+    /// The same for bundles that are assigned to it and not yet reported.
     pub(crate) preallocated: BTreeMap<String, Pair>,
 }
 
-/// What a round shows: all brokers, what is new about bundles, all bundles in their grace period.
+/// The input of a round: all brokers, changed bundle data, and bundles in their grace period.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Shown {
     pub(crate) brokers: BTreeMap<String, Broker>,
@@ -41,7 +41,7 @@ pub(crate) struct Shown {
     pub(crate) recent: Vec<String>,
 }
 
-/// What is known after some rounds.
+/// The state after some rounds.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cluster {
     /// With the bundles of each.
@@ -53,7 +53,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Takes over what a round shows. Who is not listed has left.
+    /// Applies the input of a round. Brokers that it does not list have left.
     pub(crate) fn show(&mut self, shown: Shown) {
         for (bundle, rates) in shown.bundles {
             match rates {
@@ -69,7 +69,7 @@ impl Cluster {
         self.recent = shown.recent;
     }
 
-    /// Whether some bundles come biggest first, by messages or by bytes.
+    /// Whether bundles are sorted by descending messages or bytes.
     pub(crate) fn falls(&self, bundles: &[String]) -> bool {
         let rates = bundles.iter().filter_map(|name| self.bundles.get(name));
         let messages = rates.clone().map(|rates| rates[0] + rates[1]);

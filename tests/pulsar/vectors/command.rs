@@ -1,4 +1,4 @@
-//! The command that judges files and says what it found.
+//! The command that compares files of recorded decisions with ours.
 
 use super::{judge_file, known_files};
 use std::ffi::OsString;
@@ -12,7 +12,7 @@ tests/data; a file of any name is known by what stands in it. Each file ends wit
 before it stand the reasons of all rounds that are not exact. Exit status: 0 all agree, 1 a decision
 differs, 2 a file cannot be judged.";
 
-/// Does what the arguments say; the exit status.
+/// Runs the command and returns its exit status.
 pub(crate) fn run(
     arguments: impl Iterator<Item = OsString>,
     out: &mut impl Write,
@@ -48,7 +48,7 @@ pub(crate) fn run(
     Ok(status)
 }
 
-/// Says what was found about a file; the exit status that it deserves.
+/// Prints the result for a file and returns its exit status.
 fn judge(file: &Path, out: &mut impl Write, errors: &mut impl Write) -> Result<u8> {
     match judge_file(file) {
         Ok(summary) => {

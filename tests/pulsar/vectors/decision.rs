@@ -1,4 +1,4 @@
-//! What is decided in a round, and what differs between two decisions.
+//! The decisions of one round, and how two of them differ.
 
 use super::Wrong;
 use super::cluster::Cluster;
@@ -8,16 +8,16 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-/// The original adds up in the order of its hash maps, so the last digits are open.
+/// Pulsar sums in the order of its hash maps, so the last digits may vary.
 const TOLERANCE: f64 = 1e-9;
 
-/// What moves: bundles by broker, in the order of selection.
+/// The bundles that each broker sheds, in the order of selection.
 pub(crate) type Unload = BTreeMap<String, Vec<String>>;
 
-/// A number of each broker.
+/// One number for each broker.
 pub(crate) type Figures = BTreeMap<String, f64>;
 
-/// A round of shedding as we decide it.
+/// Our decisions in a round of shedding.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shed {
     pub(crate) unload: Unload,
@@ -31,7 +31,7 @@ pub(crate) struct Shed {
     pub(crate) scores: Figures,
     /// Loads with history after the round, as ratios.
     pub(crate) usage: Figures,
-    /// A broker's list that does not begin with the biggest, if there is one.
+    /// A broker's list that is not sorted by descending load, if there is one.
     pub(crate) out_of_order: Option<String>,
 }
 
@@ -49,7 +49,7 @@ struct RecordedShed {
 }
 
 impl Shed {
-    /// Sees whether every list comes biggest first.
+    /// Checks that every list is sorted by descending load.
     pub(crate) fn look_at_order(&mut self, cluster: &Cluster) {
         let mut lists = self.unload.iter();
         let out = lists.find(|(_, list)| !cluster.falls(list));
@@ -78,7 +78,7 @@ impl Compare for Shed {
 }
 
 impl RecordedShed {
-    /// The first thing that we decide otherwise, figures and the order inside lists apart.
+    /// The first decision that differs, ignoring figures and the order inside lists.
     fn difference(&self, ours: &Shed) -> Option<String> {
         let sets = |unload: &Unload| -> BTreeMap<String, BTreeSet<String>> {
             let set = |bundles: &Vec<String>| bundles.iter().cloned().collect();
@@ -103,12 +103,12 @@ impl RecordedShed {
     }
 }
 
-/// Whether two numbers are the same but for the last digits.
+/// Whether two numbers are equal within the tolerance.
 pub(crate) fn near(a: &f64, b: &f64) -> bool {
     (a - b).abs() <= TOLERANCE * a.abs().max(b.abs())
 }
 
-/// The first entry of two maps that is not the same in both, in words.
+/// Describes the first entry that differs between two maps.
 pub(crate) fn first<V: Debug>(
     what: &str,
     ours: &BTreeMap<String, V>,

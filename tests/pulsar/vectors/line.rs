@@ -5,11 +5,11 @@ use super::summary::Agreement;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// Each scenario was run with 100 random names. Where so many outcomes were seen, others may have
+/// Each scenario was run with 100 random names. With this many distinct outcomes, others may have
 /// been missed.
 const MANY_ALTERNATIVES: usize = 8;
 
-/// Another order of what ties, inside a list.
+/// Tied bundles in another order.
 const OTHER_ORDER: &str = "a list in another order of what ties";
 
 /// Another of the outcomes that were seen.
@@ -18,19 +18,19 @@ const OTHER_OUTCOME: &str = "another outcome of those recorded for other orders 
 /// No round after it can be compared.
 const DIVERGED: &str = "after a round whose outcome hangs on the order of hash maps";
 
-/// More outcomes are possible than are known.
+/// Some possible outcomes were not recorded.
 const STRANGER: &str = "an outcome of many that ties allow, of which only some are recorded";
 
-/// A scenario as recorded, rounds counted from 0. Knobs, rounds and decisions differ from form to
-/// form.
+/// A recorded scenario; rounds count from 0. The types of its settings, rounds and decisions depend
+/// on the strategy.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Line {
     pub(crate) name: String,
     pub(crate) config: Map<String, Value>,
     pub(crate) rounds: Vec<Value>,
     pub(crate) expected: Vec<Value>,
-    /// The first round that the original decides in more than one way, depending on the order of
-    /// its hash maps.
+    /// The first round in which Pulsar's decision depends on the iteration order of its hash
+    /// maps.
     order_dependent_from: Option<usize>,
     /// Decisions seen in that round; not all, if there were many.
     #[serde(default)]
@@ -38,57 +38,57 @@ pub(crate) struct Line {
     /// How many were seen.
     #[serde(default)]
     alternatives_seen: usize,
-    /// From this round on the order inside lists is open.
+    /// From this round on, tied bundles may come in any order.
     list_order_dependent_from: Option<usize>,
-    /// In turn: how many turns there were before.
+    /// For round robin: the initial value of the counter.
     #[serde(default)]
     pub(crate) initial_count: u32,
-    /// The first round that double precision decides in another way.
+    /// The first round in which double precision gives another decision.
     float_sensitive_from: Option<usize>,
-    /// What it decides.
+    /// That decision.
     float_alternative: Option<Value>,
 }
 
-/// What the recording says about a round.
+/// How strictly a round can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Certainty {
-    /// There is one outcome, lists in one order.
+    /// One outcome, with lists in a fixed order.
     Exact,
-    /// There is one outcome, lists in any order that ties allow.
+    /// One outcome, with tied bundles in any order.
     AnyListOrder,
     /// There are alternatives.
     Alternatives,
-    /// The state of the original has diverged.
+    /// Pulsar's state has diverged from ours.
     Diverged,
 }
 
-/// What a decision of ours has otherwise than a recorded one.
+/// How our decision differs from a recorded one.
 #[derive(Debug, Default)]
 pub(crate) struct Differences {
     /// Numbers that do not depend on earlier decisions, so they stay comparable to the end.
     pub(crate) figures: Option<String>,
-    /// What was decided.
+    /// The decision itself.
     pub(crate) decision: Option<String>,
     /// The order inside lists, if all else is the same.
     pub(crate) order: Option<String>,
-    /// Where the order is open, only what ties may change places.
+    /// If the order may vary, only tied bundles may change places.
     pub(crate) out_of_order: Option<String>,
 }
 
-/// A strategy of ours that goes through the rounds of a scenario.
+/// One of our strategies, which replays the rounds of a scenario.
 pub(crate) trait Player {
-    /// Decides one round; how that differs from a recorded decision, whichever it is.
+    /// Decides one round. The result can be compared with any recorded decision.
     fn play(&mut self, round: &Value) -> Result<impl Compare, Wrong>;
 }
 
-/// A decision of ours.
+/// Our decision in a round.
 pub(crate) trait Compare {
     /// How it differs from a recorded one.
     fn compare(&self, recorded: &Value) -> Result<Differences, Wrong>;
 }
 
 impl Line {
-    /// Whether something is set, to whatever.
+    /// Whether a setting is present.
     pub(crate) fn has_setting(&self, name: &str) -> bool {
         self.config.contains_key(name)
     }
@@ -100,12 +100,12 @@ impl Line {
             .any(|recorded| recorded.get(what).is_some())
     }
 
-    /// Whether rounds have something of this name.
+    /// Whether the rounds have a field of this name.
     pub(crate) fn shows(&self, what: &str) -> bool {
         self.rounds.iter().any(|round| round.get(what).is_some())
     }
 
-    /// Judges all rounds: one strategy lives through them.
+    /// Compares all rounds, with one instance of the strategy.
     pub(crate) fn judge(&self, mut player: impl Player) -> Result<Vec<Agreement>, Wrong> {
         let mut agreements = Vec::with_capacity(self.rounds.len());
         for (index, (round, recorded)) in self.rounds.iter().zip(&self.expected).enumerate() {
@@ -171,7 +171,7 @@ impl Line {
         Agreement::Different(format!("{difference}, nor any of {seen} alternatives"))
     }
 
-    /// What to add if double precision explains a difference.
+    /// A remark to append if double precision explains a difference.
     fn note_on_floats(&self, round: usize, ours: &impl Compare) -> Result<&'static str, Wrong> {
         if let (Some(from), Some(other)) = (self.float_sensitive_from, &self.float_alternative)
             && from == round
@@ -192,7 +192,7 @@ impl Line {
         Ok(line)
     }
 
-    /// What can be said of a round.
+    /// How strictly this round can be compared.
     fn certainty(&self, round: usize) -> Certainty {
         match (self.order_dependent_from, self.list_order_dependent_from) {
             (Some(from), _) if round > from => Certainty::Diverged,

@@ -1,9 +1,9 @@
-//! Judges the planner by recorded decisions of Apache Pulsar: files of one scenario a line.
+//! Compares the planner with recorded decisions of Apache Pulsar, one scenario per line.
 //!
-//! A scenario has a configuration, rounds of input, and what was decided in each of them. `line`
-//! reads and judges it, `cluster` is what is known in a round, `names` turns that into the terms of
-//! the library, `decision` is what can be decided and compared; each strategy has its settings and
-//! its rounds in a file of its own.
+//! A scenario has a configuration, and the input and decisions of each round. `line` reads and
+//! compares it, `cluster` holds the state of a round, `names` converts that to the library's
+//! types, and `decision` compares decisions. Each strategy has its own file for its settings and
+//! rounds.
 #![allow(dead_code, reason = "each test and the example use a part")]
 
 pub(crate) mod avg;
@@ -25,7 +25,7 @@ use std::io::{BufRead, BufReader, Error as IoError};
 use std::path::{Path, PathBuf};
 use summary::{Agreement, Summary};
 
-/// What is wrong with a line, in its own words.
+/// Why a line is invalid.
 pub(crate) type Wrong = Box<dyn std::error::Error>;
 
 /// Why a file cannot be judged.
@@ -48,9 +48,9 @@ pub(crate) enum Failure {
 /// A kind of file.
 #[derive(Clone, Copy)]
 struct Form {
-    /// How the names of its files begin.
+    /// The name prefix of its files.
     prefix: &'static str,
-    /// Whether a scenario looks like it.
+    /// Whether a scenario is of this kind.
     fits: fn(&Line) -> bool,
     /// Judges each round of a scenario.
     judge: fn(&Line) -> Result<Vec<Agreement>, Wrong>,
@@ -92,7 +92,7 @@ const FORMS: [Form; 10] = [
         placement::fits_long_term,
         placement::judge_long_term,
     ),
-    // Before the next one, whose name its own begins with.
+    // Must precede the next kind, whose name is a prefix of this one's.
     form(
         "placement_resource_usage_ext",
         placement::fits_reported,
@@ -126,8 +126,8 @@ pub(crate) fn judge_file(path: &Path) -> Result<Summary, Failure> {
     judge(path, BufReader::new(file))
 }
 
-/// Judges what stands in a file, a line at a time. The first scenario decides which form it has, or
-/// the file's name if that says nothing.
+/// Compares a file line by line. The first scenario determines the kind of file, or else the file
+/// name does.
 pub(crate) fn judge(path: &Path, text: impl BufRead) -> Result<Summary, Failure> {
     let own = || path.to_owned();
     let unreadable = |error| Failure::Unreadable { path: own(), error };

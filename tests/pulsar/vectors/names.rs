@@ -1,4 +1,4 @@
-//! The load of a recording in the terms of the library.
+//! Converts the load of a recording to the library's types.
 
 use super::Wrong;
 use super::cluster::{Broker, Cluster, Pair, Rates};
@@ -7,10 +7,10 @@ use deedbook::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource, Traffic};
 use std::collections::BTreeMap;
 
 const SYSTEM_NAMESPACE: &str = "pulsar/system";
-/// Other bundles have no namespace in the recording, and none has a meaning.
+/// The namespace for bundles that have none in the recording.
 const NAMESPACE: &str = "public/default";
 
-/// The names of bundles, each of which stands for a range of its own.
+/// The recorded bundle names. Each maps to a separate range.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     bundles: BTreeMap<String, BundleId>,

@@ -1,4 +1,4 @@
-//! Judges the rules of ownership: rows of recorded conflicts, and tables of transitions.
+//! Compares the ownership rules with recorded conflicts and transition tables.
 
 use super::summary::{Agreement, Summary};
 use super::{Failure, Wrong};
@@ -12,22 +12,22 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// How the name of a file of conflicts begins.
+/// The name prefix of a file of conflicts.
 pub(crate) const CONFLICTS: &str = "conflict_matrix";
 
-/// How the name of a file of tables begins.
+/// The name prefix of a file of tables.
 pub(crate) const STATES: &str = "state_matrix";
 
 /// The names of the tables that rows of conflicts belong to.
 const TABLES: [&str; 3] = ["version_rules", "broker_rules", "older_broker_rules"];
 
-/// Whether a file is known by its name to hold conflicts or tables.
+/// Whether a file name is that of conflicts or tables.
 pub(crate) fn is_known(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str());
     name.is_some_and(|name| name.starts_with(CONFLICTS) || name.starts_with(STATES))
 }
 
-/// Judges a file of conflicts or of tables, whatever it is called; none if it is neither.
+/// Compares a file of conflicts or tables, by its content; `None` if it is neither.
 pub(crate) fn judge_file(path: &Path) -> Option<Result<Summary, Failure>> {
     let text = std::fs::read_to_string(path).ok()?;
     let text = text.trim_start();
@@ -61,12 +61,12 @@ pub(crate) fn judge_conflicts(path: &Path, text: &str) -> Result<Summary, Failur
 /// A broker as recorded: missing, or a name that may be empty.
 type Name = Option<String>;
 
-/// What was recorded of two records: what happened to the new one.
+/// The recorded outcome for the new record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Accepted,
     Dropped,
-    /// The judge there failed.
+    /// Pulsar's resolver threw an exception.
     Failed,
 }
 
@@ -135,7 +135,7 @@ fn by_versions(row: VersionRow) -> Result<(Outcome, Value), Wrong> {
     ))
 }
 
-/// The brokers of a record that is there.
+/// The brokers of the existing record.
 fn standing(state: &str) -> (Name, Name) {
     let named = |name: &str| Some(name.to_owned());
     match state {
@@ -157,7 +157,7 @@ type BrokerRow = (
     Value,
 );
 
-/// Versions are not recorded in these rows: each new one follows.
+/// These rows have no versions: each new record has the next one.
 fn by_brokers(row: BrokerRow) -> Result<(Outcome, Value), Wrong> {
     let (_, storage, from, dst, src, to, next_dst, next_src, recorded) = row;
     let rules = storage_rules(&storage)?;

@@ -1,4 +1,4 @@
-//! The placements that go by load, and the one in turn.
+//! Placement by load, and round robin.
 
 use super::Wrong;
 use super::cluster::{Broker, Cluster, Shown};
@@ -17,18 +17,18 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Any seed must do: what is compared is the set that the original draws lots from.
+/// Any seed works, because only the set from which Pulsar draws is compared.
 const SEED: u64 = 1;
 /// Which bundle is placed makes no difference.
 const BUNDLE: &str = "u0";
 
-/// What can be set about placement by usage, as Apache Pulsar calls it.
+/// The settings of placement by usage, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
 pub(crate) struct UsageKnobs {
     #[serde(rename = "loadBalancerAverageResourceUsageDifferenceThresholdPercentage")]
     pub(crate) difference: f64,
-    /// A ratio, whatever its name says.
+    /// A ratio, despite its name.
     #[serde(rename = "loadBalancerHistoryResourcePercentage")]
     pub(crate) history: f64,
     #[serde(flatten)]
@@ -55,20 +55,20 @@ impl UsageKnobs {
     }
 }
 
-/// A question for the best brokers.
+/// A request for the best brokers.
 #[derive(Clone, Debug, Deserialize)]
 struct Question {
     candidates: Vec<String>,
     #[serde(default)]
     brokers: BTreeMap<String, Broker>,
-    /// Before it: these brokers alone are active.
+    /// The brokers that are active from this request on.
     active: Option<Vec<String>>,
-    /// What brokers smoothed themselves; none: they have not reported.
+    /// The load as the brokers smoothed it; `None` if they have not reported.
     #[serde(default)]
     loads: BTreeMap<String, Option<f64>>,
 }
 
-/// The brokers of which one is to be taken, and what is remembered of all.
+/// The best candidates, and the usage history of all brokers.
 #[derive(Debug)]
 struct Best {
     best: Vec<String>,
@@ -159,7 +159,7 @@ impl Player for LongTerm {
     }
 }
 
-/// Placement by usage; who left stays listed until it is told who is active.
+/// Placement by usage. A departed broker stays until the active ones are given.
 pub(crate) struct Usage {
     pub(crate) placement: LeastResourceUsage,
     cluster: Cluster,
@@ -202,7 +202,7 @@ impl Player for Usage {
     }
 }
 
-/// Placement by what brokers smooth themselves.
+/// Placement by the load that the brokers smooth themselves.
 pub(crate) struct Reported {
     placement: LeastReportedUsage,
 }
@@ -213,7 +213,7 @@ impl Reported {
         Ok(Self { placement })
     }
 
-    /// The good ones of some candidates.
+    /// The best of these candidates.
     pub(crate) fn best(
         &mut self,
         loads: &BTreeMap<String, Option<f64>>,
@@ -244,7 +244,7 @@ impl Player for Reported {
     }
 }
 
-/// Placement in turn.
+/// Round-robin placement.
 pub(crate) struct Turns {
     pub(crate) placement: RoundRobin,
     names: Names,
@@ -258,7 +258,7 @@ impl Turns {
         })
     }
 
-    /// Whose turn it is, of candidates in their order.
+    /// The next of these candidates in round-robin order.
     pub(crate) fn next(&mut self, candidates: &[String]) -> Result<Option<String>, Wrong> {
         let candidates: Result<Vec<_>, _> = candidates.iter().map(BrokerId::new).collect();
         let chosen = self

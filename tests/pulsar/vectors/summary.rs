@@ -1,32 +1,32 @@
-//! How rounds of ours compare with recorded ones, and how many of a file do.
+//! The outcome of comparing rounds, and the totals of a file.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// How a round of ours compares with the recorded one.
+/// How our decision in a round compares with the recorded one.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Agreement {
-    /// What was recorded.
+    /// The same as recorded.
     Exact,
-    /// What the original decides as well, when its hash maps happen to be in another order; what is
-    /// other about it.
+    /// A decision that Pulsar also makes when its hash maps are in another order, with the kind of
+    /// difference.
     Alternative(&'static str),
-    /// It cannot be judged, and why not.
+    /// Not comparable, with the reason.
     NotComparable(&'static str),
-    /// Something else, in words.
+    /// Different, with a description.
     Different(String),
 }
 
-/// How many rounds of a file compare how.
+/// The number of rounds of a file with each outcome.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Summary {
     pub(crate) exact: usize,
     pub(crate) alternative: usize,
     pub(crate) not_comparable: usize,
     pub(crate) different: usize,
-    /// How many are an alternative or not comparable for each reason, by what they are.
+    /// The number of alternative and incomparable rounds, by reason.
     pub(crate) reasons: BTreeMap<(&'static str, &'static str), usize>,
-    /// Of each that is different: scenario, round and what differs there.
+    /// The scenario, round and description of each difference.
     pub(crate) differences: Vec<String>,
 }
 

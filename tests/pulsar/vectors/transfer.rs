@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What can be set about the transfer strategy, as Apache Pulsar calls it.
+/// The settings of the transfer strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
 pub(crate) struct Knobs {
@@ -70,15 +70,15 @@ impl Knobs {
     }
 }
 
-/// A broker, as it is reported in a round.
+/// A broker's report in a round.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Broker {
     /// None: it has not reported.
     pub(crate) load: Option<f64>,
-    /// Bytes in and out, a second.
+    /// Bytes in and out, per second.
     pub(crate) thr: [f64; 2],
-    /// Smoothed bytes a second, in and out together.
+    /// Smoothed bytes per second, in and out together.
     pub(crate) thr_ema: f64,
     pub(crate) age_s: f64,
     pub(crate) since_unload_s: Option<f64>,
@@ -86,7 +86,7 @@ pub(crate) struct Broker {
     pub(crate) top: Option<Vec<(String, f64, f64)>>,
 }
 
-/// What a round shows: all there is.
+/// The complete input of a round.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Shown {
     pub(crate) brokers: BTreeMap<String, Broker>,
@@ -97,17 +97,17 @@ pub(crate) struct Shown {
 /// Source, bundle, destination if there is one, reason.
 pub(crate) type Decision = (String, String, Option<String>, String);
 
-/// A round as we decide it.
+/// Our decisions in a round.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Decided {
     pub(crate) decisions: BTreeSet<Decision>,
-    /// Why the round was skipped, in the words of the original.
+    /// Why the round was skipped, under Pulsar's name for the reason.
     pub(crate) skipped: Option<&'static str>,
     pub(crate) statistics: Option<Statistics>,
     hits: u32,
-    /// Brokers that gave something away too short a while ago.
+    /// Brokers that are still in their cool-down after shedding.
     cooling: BTreeSet<String>,
-    /// Brokers that gave something away lately.
+    /// Brokers that have shed recently.
     marked: BTreeSet<String>,
 }
 
@@ -132,7 +132,7 @@ pub(super) fn judge(line: &Line) -> Result<Vec<Agreement>, Wrong> {
     line.judge(Scene::new(&Knobs::deserialize(&line.config)?)?)
 }
 
-/// The strategy that decides like the original.
+/// The strategy in reference mode.
 #[derive(Debug)]
 pub(crate) struct Scene {
     shedder: TransferShedder,
@@ -263,8 +263,8 @@ impl Decided {
             let (ours, theirs) = (self.hits, recorded.hit_count);
             return Some(format!("hit_count is {ours}, recorded {theirs:?}"));
         }
-        // Which marks were cleared before the scan stopped is a matter of order; those of brokers
-        // that cool down were not.
+        // Which marks were cleared before the scan stopped depends on the order. Those of brokers
+        // in their cool-down never are.
         let left = recorded.recent_brokers_left.as_ref()?;
         let agrees = self.cooling.is_subset(left) && left.is_subset(&self.marked);
         let ours = &self.cooling;
@@ -272,13 +272,13 @@ impl Decided {
     }
 }
 
-/// Why a bundle moves, in the words of the original.
+/// Pulsar's name for the reason of a move.
 pub(crate) fn why(plan: &Plan, from: &BrokerId, to: Option<&BrokerId>) -> &'static str {
     let uneven = |broker: &BrokerId| match plan.brokers.get(broker)?.triggered {
         Some(Trigger::Uneven(why)) => Some(why),
         _ => None,
     };
-    // What is given in return has the reason of what it is in return for.
+    // The second move of a swap has the reason of the first.
     match uneven(from).or_else(|| uneven(to?)) {
         Some(Uneven::Underloaded) => "Underloaded",
         Some(_) => "Overloaded",
@@ -286,7 +286,7 @@ pub(crate) fn why(plan: &Plan, from: &BrokerId, to: Option<&BrokerId>) -> &'stat
     }
 }
 
-/// Why a round decides nothing, in the words of the original.
+/// Pulsar's name for the reason of a skipped round.
 pub(crate) const fn word(skip: Skip) -> &'static str {
     match skip {
         Skip::NoReports => "NoBrokers",

@@ -22,16 +22,16 @@ const EQUAL: Weights = Weights {
     bandwidth_out: 1.0,
 };
 
-/// What can be set about the threshold strategy, as Apache Pulsar calls it.
+/// The settings of the threshold strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
 pub(crate) struct ThresholdKnobs {
     #[serde(rename = "loadBalancerBrokerThresholdShedderPercentage")]
     pub(crate) threshold: f64,
-    /// A ratio, whatever its name says.
+    /// A ratio, despite its name.
     #[serde(rename = "loadBalancerHistoryResourcePercentage")]
     pub(crate) history: f64,
-    /// MiB a second.
+    /// MiB per second.
     #[serde(rename = "loadBalancerBundleUnloadMinThroughputThreshold")]
     pub(crate) min_throughput: f64,
     #[serde(rename = "lowerBoundarySheddingEnabled")]
@@ -66,7 +66,7 @@ impl From<ThresholdKnobs> for Settings {
     }
 }
 
-/// What can be set about the overload strategy, as Apache Pulsar calls it.
+/// The settings of the overload strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
 pub(crate) struct OverloadKnobs {
@@ -92,7 +92,7 @@ impl From<OverloadKnobs> for Settings {
     }
 }
 
-/// What can be set about the uniform strategy, as Apache Pulsar calls it.
+/// The settings of the uniform strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
 pub(crate) struct UniformKnobs {
@@ -101,7 +101,7 @@ pub(crate) struct UniformKnobs {
     pub(crate) rate_difference: f64,
     #[serde(rename = "loadBalancerMsgThroughputMultiplierDifferenceShedderThreshold")]
     pub(crate) throughput_factor: f64,
-    /// A ratio, whatever its name says.
+    /// A ratio, despite its name.
     #[serde(rename = "maxUnloadPercentage")]
     pub(crate) max_unload_ratio: f64,
     #[serde(rename = "minUnloadMessage")]
@@ -171,7 +171,7 @@ pub(super) fn judge_uniform(line: &Line) -> Result<Vec<Agreement>, Wrong> {
     line.judge(Scene::new(UniformKnobs::deserialize(&line.config)?)?)
 }
 
-/// A strategy that decides like the original, and the cluster it was shown.
+/// A strategy in reference mode, and the state of its cluster.
 #[derive(Debug)]
 pub(crate) struct Scene {
     shedder: Box<dyn Shedder>,

@@ -1,4 +1,4 @@
-//! How much each resource counts, as Apache Pulsar calls it.
+//! The resource weights, under Pulsar's names.
 
 use deedbook::planner::Weights;
 use serde::Deserialize;
@@ -10,7 +10,7 @@ pub(crate) struct WeightKnobs {
     cpu: f64,
     #[serde(rename = "loadBalancerDirectMemoryResourceWeight")]
     direct_memory: f64,
-    // Older releases spell the names of both in another way.
+    // Older releases spell both names differently.
     #[serde(rename = "loadBalancerBandwidthInResourceWeight")]
     #[serde(alias = "loadBalancerBandwithInResourceWeight")]
     bandwidth_in: f64,

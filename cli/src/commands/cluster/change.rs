@@ -134,7 +134,7 @@ pub(super) struct Given {
     to: Option<BrokerId>,
     /// The fence of the bundle before.
     fence: Fence,
-    /// What it says if it succeeds.
+    /// The message to print if it succeeds.
     done: String,
     /// Whether `--force` would help if the bundle is stuck.
     can_force: bool,

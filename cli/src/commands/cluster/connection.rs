@@ -19,7 +19,7 @@ pub(super) struct Connection {
     pub(super) log: Arc<dyn EventLog>,
     /// The same log with all that it retains: in files the newest snapshot covers a part of that.
     pub(super) history: Arc<dyn EventLog>,
-    /// What the brokers share beside the log; none for files, whose process keeps it to itself.
+    /// The brokers' shared state outside the log; `None` for files, where it stays in the process.
     shared: Option<Inspected>,
 }
 

@@ -20,7 +20,7 @@ use std::fmt;
 use std::io::Write;
 use std::time::Duration;
 
-/// How often to say how many bundles are left.
+/// How often to print the number of remaining bundles.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How long to wait for the broker to check its constraints. Earlier releases never answer.
@@ -173,7 +173,7 @@ impl Drain {
         connection::health(&guest.cluster, &guest.channel.members()).remove(&self.broker)
     }
 
-    /// The bundles that the broker holds or is promised, in order.
+    /// The bundles that the broker holds or is assigned, in order.
     fn held(&self, guest: &Guest) -> Vec<BundleId> {
         guest.channel.read(|table| {
             let holders = table

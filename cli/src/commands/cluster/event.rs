@@ -99,7 +99,7 @@ impl Event {
         Some(Self { why, ..event })
     }
 
-    /// A change beside the rows.
+    /// A change that affects no row.
     pub(super) fn of_fact(at: At, fact: &Fact, rows: usize) -> Option<Self> {
         let (kind, namespace, text) = match fact {
             Fact::NamespaceCreated(name) if name == balancing_off() => {

@@ -46,7 +46,7 @@ impl Guest {
         if let Some(error) = status.apply_error.or(status.read_error) {
             return Err(error.into());
         }
-        // The channel goes on trying, and does not say why it fails.
+        // The channel keeps retrying, and does not report the cause.
         let refused = GuestRegistry::new(Arc::clone(guest.cluster.registry()))
             .register(&name)
             .err();

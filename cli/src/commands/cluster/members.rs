@@ -1,4 +1,4 @@
-//! The members, as far as the retained part of a log tells.
+//! Derives the members from the retained part of a log.
 
 use crate::commands::{COPIER, IMPORTER};
 use deedbook::ids::{BrokerId, Epoch, Holder, Position, SessionToken};
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What names of guests begin with.
 const GUEST: &str = "operator:";
 
-/// The fold of the membership records that were read, and what entries say of their authors.
+/// The fold of the membership records that were read, and the authors of entries.
 #[derive(Debug, Default)]
 pub(super) struct LogMembers {
     told: Members,
@@ -52,7 +52,7 @@ impl LogMembers {
         }
     }
 
-    /// Takes in the leader that the registry knows, unless the log has told of one.
+    /// Uses the registry's leader unless the log names one.
     pub(super) fn know_leader(&mut self, members: &Members) {
         if self.leader.is_none() {
             self.leader = members.leader_holder();

@@ -46,7 +46,7 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    /// Forgets everything: the reader went on from a snapshot.
+    /// Clears all moves, because the reader has jumped to a snapshot.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
@@ -61,7 +61,7 @@ impl Moves {
         self.ended.iter().rev()
     }
 
-    /// Takes in a changed row.
+    /// Applies a changed row.
     pub(super) fn read(
         &mut self,
         position: Position,

@@ -18,7 +18,7 @@ impl OwnedSince {
         }
     }
 
-    /// Takes in a changed row.
+    /// Applies a changed row.
     pub(super) fn read(&mut self, change: &RowChange) {
         let bundle = &change.bundle;
         match (&change.before, &change.after) {

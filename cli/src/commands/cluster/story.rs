@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What the log has told so far.
+/// The state and the moves that were read from the log so far.
 #[derive(Debug)]
 pub(super) struct Story {
     reader: Reader,
@@ -54,13 +54,13 @@ impl Story {
         self.reader.table()
     }
 
-    /// Takes in the members, whose handovers are judged from here on.
+    /// Sets the members whose handovers are tracked from here on.
     pub(super) fn know_members(&mut self, members: &Members) {
         let now = tick(UnixTime::now());
         self.handovers.on_members(now, members, self.reader.table());
     }
 
-    /// The brokers that are avoided, as far as the retained log tells.
+    /// The avoided brokers, according to the retained log.
     pub(super) fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
         self.handovers.avoided(tick(UnixTime::now()))
     }
@@ -97,7 +97,7 @@ impl Story {
         Ok(event.map_or_else(Vec::new, |event| self.read(event)))
     }
 
-    /// Reads what has come since.
+    /// Reads the new records.
     pub(super) fn refresh(&mut self) -> Result<(), Error> {
         while let Some(event) = self.reader.poll()? {
             self.read(event);

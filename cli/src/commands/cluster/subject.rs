@@ -18,7 +18,7 @@ pub(super) enum Subject {
 }
 
 impl Subject {
-    /// The bundles that it stands for, with their rows. A bundle that was split stands for its
+    /// The matching bundles, with their rows. A bundle that was split resolves to its
     /// parts.
     pub(super) fn find<'a>(&self, table: &'a Table) -> Result<Vec<(&'a BundleId, &'a Row)>, Error> {
         let (namespace, found): (_, Vec<_>) = match self {
@@ -46,7 +46,7 @@ impl Subject {
         Ok(found)
     }
 
-    /// The one bundle that it stands for, for a command that changes it.
+    /// Resolves it to a single bundle, for a command that changes one.
     pub(super) fn bundle(&self, table: &Table) -> Result<BundleId, Error> {
         let found = self.find(table)?;
         match found.as_slice() {

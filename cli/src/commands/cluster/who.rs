@@ -42,7 +42,7 @@ struct Answer {
     #[serde(serialize_with = "as_stamp")]
     at: Option<UnixTime>,
     bundles: Vec<Ownership>,
-    /// The first time of which the log tells.
+    /// The earliest time in the log.
     #[serde(serialize_with = "as_stamp")]
     history_from: Option<UnixTime>,
 }

@@ -1,4 +1,4 @@
-//! Why a bundle changes, as far as the log tells.
+//! Derives the reason for a change from the log.
 
 use super::members::{LogMembers, guest};
 use deedbook::state::{Entry, Phase, Record, View};

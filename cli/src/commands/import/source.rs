@@ -135,7 +135,7 @@ impl Source<'_> {
         }
     }
 
-    /// Applies an event and starts counting the bytes of the next. Returns whether to go on.
+    /// Applies an event and starts counting the bytes of the next. Returns whether to continue.
     fn take_value(&mut self, event: Value, bytes: &Cell<u64>) -> bool {
         bytes.set(0);
         self.replay.lines += 1;

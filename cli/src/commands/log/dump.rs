@@ -254,7 +254,7 @@ fn describe(member: &Member, position: Position) -> (&'static str, Option<String
     }
 }
 
-/// Writes when an entry was written, and by the leader of which epoch, as far as it says.
+/// Writes when an entry was written, and the epoch of its leader, if the entry has them.
 pub(super) fn write_stamp(
     f: &mut fmt::Formatter<'_>,
     time: Option<UnixTime>,

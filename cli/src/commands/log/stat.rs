@@ -40,7 +40,7 @@ struct Output {
     /// How many records a new broker reads after the snapshot.
     records_behind_snapshot: u64,
     rejected: u64,
-    /// How many percent of what a new broker reads is obsolete.
+    /// The obsolete percentage of the records that a new broker reads.
     dead_percent: f64,
     /// The version of the rules that the log follows.
     rules: u32,

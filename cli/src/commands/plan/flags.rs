@@ -92,7 +92,7 @@ enum ModeName {
     Reference,
 }
 
-/// What a plan must leave alone.
+/// The flags for constraints.
 #[derive(Debug, Args)]
 pub(super) struct ConstraintFlags {
     /// Never move the bundles of this namespace, as with pulsar/system; may be repeated

@@ -46,7 +46,7 @@ pub(super) fn stays(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::Re
         for Staying { reason, .. } in &broker.kept {
             add((false, reason.rule()), broker, 1, reason.to_string());
         }
-        // The rules of its bundles say more.
+        // The reasons of its bundles are more specific.
         if let Some(rule) = broker.stopped.as_ref().filter(|_| broker.kept.is_empty()) {
             let text = rule.to_string();
             add((true, rule.rule()), broker, broker.bundles, text);

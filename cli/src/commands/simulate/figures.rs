@@ -58,7 +58,7 @@ pub(super) fn write_plot(f: &mut Formatter<'_>, heading: &str, plot: &Plot) -> f
     Ok(())
 }
 
-/// The scenario, and what it shows if it says so.
+/// The scenario's name, and its description if it has one.
 pub(super) fn headline(scenario: &str, about: &str) -> String {
     let (scenario, about) = (one_line(scenario), one_line(about));
     if about.is_empty() {

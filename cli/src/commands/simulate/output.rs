@@ -9,7 +9,7 @@ use deedbook::protocol::Answer;
 use deedbook::sim::run::{Ending, Round};
 use serde::Serialize;
 
-/// Stands for the directory of a log that is not kept.
+/// The placeholder for the directory of a temporary log.
 pub(super) const TEMPORARY: &str = "temporary";
 
 /// The output of a simulation.

@@ -1,4 +1,4 @@
-//! Several reports: which one counts, and which bundles are whose.
+//! Merging reports: which one counts, and who owns each bundle.
 
 use super::{LOWER, UPPER, bundle, plain, read_json};
 use crate::ids::{BrokerId, BundleId};

@@ -5,7 +5,7 @@ use crate::text::Grid;
 use deedbook::sim::measures::{History, Ideal, Measure};
 use serde::Serialize;
 
-/// What the table says.
+/// The caption of the table.
 pub(super) const ABOUT: &str = "Compared with the ideal, the lowest spread of any assignment";
 
 /// A strategy, or the ideal itself, over all seeds.

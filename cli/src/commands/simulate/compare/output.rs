@@ -127,7 +127,7 @@ impl EventOutput {
 }
 
 impl Compared {
-    /// Whether a measure belongs to what is read first: all that the user chose, else five.
+    /// Whether a measure is in the summary: those that the user chose, or else the default five.
     pub(super) fn is_shown(&self, measure: &Measure) -> bool {
         self.measures.len() < MEASURES.len() || is_of_summary(measure.name)
     }
