@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_of_people_and_of_policies_stand_for_what_fits() {
+    fn globs_and_regular_expressions_expand_to_matching_names() {
         let names = names();
         for (text, count) in [
             ("eu-*", 2),
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_counts_more_than_a_pattern_and_what_fits_nothing_is_told() {
+    fn exact_name_overrides_a_pattern_and_unmatched_names_are_reported() {
         let text = r#"
             drained = ["asia-*"]
             [allowed."shop/.*"]

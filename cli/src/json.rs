@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_line_and_the_text() {
+    fn error_names_the_line_and_the_text() {
         for (text, expected) in [
             ("", "it is empty"),
             (" \n", "it is empty"),

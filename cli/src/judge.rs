@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gain_is_sure_if_it_is_more_than_chance() {
+    fn gain_is_significant_only_beyond_noise() {
         let sure = Gain::new(&[5.0, 6.0, 7.0], &[3.0, 4.5, 4.5]);
         assert_eq!((sure.runs, sure.better, sure.mean), (3, 3, 2.0));
         // The squares are 0, 0.25 and 0.25; divided by 2 and by 3 runs.

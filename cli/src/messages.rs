@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn every_release_prints_the_same_message() {
+    fn message_is_parsed_in_the_format_of_every_release() {
         let key = Some("broker-1:8080");
         let json = r#"{"a": 1}"#;
         let begin = "key:[broker-1:8080], properties:[";
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dump_is_read_over_all_its_lines() {
+    fn hex_dump_is_joined_across_lines() {
         let text = "\
 Message ID: 12:0
 Publish time: 1700000000000
@@ -284,7 +284,7 @@ Key: shop/carts/0x00000000_0xffffffff
     }
 
     #[test]
-    fn json_is_no_printout_and_a_log_without_messages_is_an_empty_one() {
+    fn plain_json_is_not_client_output_and_a_bare_log_has_no_messages() {
         for text in ["", "{\"key\": 1}", "[\n]", "2026-01-02T03:04:05 INFO a\n{}"] {
             assert_eq!(messages(text), None, "{text}");
         }

@@ -101,7 +101,7 @@ mod tests {
     const NOW: UnixTime = UnixTime::new(1_798_120_800);
 
     #[test]
-    fn a_time_is_read_as_people_type_it() {
+    fn time_is_parsed_in_common_formats() {
         let ago = |text| Moment::read(text, NOW).map(|time| NOW.since(time).as_secs());
         assert_eq!(ago("10m"), Some(600));
         assert_eq!(ago("2026-12-24T13:00:00Z"), Some(3600));

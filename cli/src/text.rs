@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn text_does_not_command_a_terminal() {
+    fn control_characters_are_escaped() {
         assert_eq!(harmless("a\n\tb"), "a\n\tb");
         assert_eq!(harmless("\u{1b}[2Ja\u{9b}b\r"), "\\u{1b}[2Ja\\u{9b}b\\r");
     }

@@ -53,7 +53,7 @@ mod tests {
     use serde::Deserialize;
 
     #[test]
-    fn an_error_names_the_line_and_what_is_expected() {
+    fn error_names_the_line_and_what_is_expected() {
         #[derive(Debug, Deserialize)]
         #[serde(deny_unknown_fields)]
         struct Limits {

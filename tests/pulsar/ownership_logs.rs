@@ -119,7 +119,7 @@ proptest! {
     })]
 
     #[test]
-    fn an_exported_log_gives_the_same_owners(
+    fn exported_log_gives_the_same_owners(
         steps in steps(1..120),
         cut in 0_usize..120,
     ) {
@@ -200,7 +200,7 @@ fn bundle(range: &str) -> BundleId {
 }
 
 #[test]
-fn a_transfer_in_the_current_and_in_the_first_form() {
+fn transfer_is_accepted_only_by_the_rules_of_its_release() {
     let today = events(&[
         (ALL, "Assigning", "a", "", 1),
         (ALL, "Owned", "a", "", 2),
@@ -238,7 +238,7 @@ fn a_transfer_in_the_current_and_in_the_first_form() {
 
 /// The system topic lets a parent come back after its split, because its versions have a gap.
 #[test]
-fn a_parent_that_comes_back_after_its_split() {
+fn parent_returning_after_a_split_is_judged_by_each_rule_set() {
     let mut lines = vec![
         (ALL, "Owned", "a", "", 1),
         (ALL, "Splitting", "", "a", 2),
@@ -282,7 +282,7 @@ fn a_parent_that_comes_back_after_its_split() {
 
 /// A bundle in flight keeps its state in the new log.
 #[test]
-fn a_bundle_in_flight_is_imported_in_flight() {
+fn bundle_in_flight_is_imported_in_flight() {
     let events = events(&[
         (LOW, "Owned", "a", "", 1),
         (LOW, "Releasing", "b", "a", 2),
@@ -304,7 +304,7 @@ fn a_bundle_in_flight_is_imported_in_flight() {
 }
 
 #[test]
-fn a_gap_is_imported_as_a_free_bundle() {
+fn gap_is_imported_as_a_free_bundle() {
     let events = events(&[
         ("0x10000000_0x80000000", "Owned", "a", "", 1),
         ("0xc0000000_0xe0000000", "Free", "", "", 1),
@@ -331,7 +331,7 @@ fn a_gap_is_imported_as_a_free_bundle() {
 }
 
 #[test]
-fn a_namespace_with_too_many_bundles_is_an_error() {
+fn namespace_with_too_many_bundles_is_an_error() {
     let count = u32::try_from(deedbook::state::PARTS_MAX).unwrap();
     let mut audit = Audit::new(RuleSet::PulsarSystemTopic);
     for i in 0..=count {
@@ -345,7 +345,7 @@ fn a_namespace_with_too_many_bundles_is_an_error() {
 
 /// No entry of an import exceeds the limit of an entry.
 #[test]
-fn a_large_namespace_is_imported_in_several_entries() {
+fn large_namespace_is_imported_in_several_entries() {
     let mut audit = Audit::new(RuleSet::PulsarSystemTopic);
     let parts = 2_500_u32;
     for i in 0..parts {

@@ -43,7 +43,7 @@ fn judge(scenario: &Value) -> Summary {
 }
 
 #[test]
-fn recorded_decisions_are_ours_too() {
+fn reference_mode_matches_recorded_decisions() {
     let mut judged = 0;
     for folder in folders() {
         for file in vectors::known_files(&folder).unwrap() {
@@ -66,7 +66,7 @@ fn kind(scenario: &Value) -> String {
 }
 
 #[test]
-fn the_sample_holds_every_kind_of_scenario_and_every_flag() {
+fn sample_holds_every_kind_of_scenario_and_every_flag() {
     let flags = |of: &[Value]| -> BTreeSet<&str> {
         let carried = |flag: &&str| of.iter().any(|line| line.get(*flag).is_some());
         FLAGS.into_iter().filter(carried).collect()
@@ -166,7 +166,7 @@ const CHANGES: [Change; 15] = [
 ];
 
 #[test]
-fn a_recorded_fact_that_is_changed_is_found_wherever_it_can_be_compared() {
+fn comparison_detects_each_changed_value() {
     let mut found = BTreeSet::new();
     for file in FILES {
         for scenario in scenarios(&sample(), file) {
@@ -206,7 +206,7 @@ fn a_recorded_fact_that_is_changed_is_found_wherever_it_can_be_compared() {
 }
 
 #[test]
-fn the_order_of_a_list_counts_unless_it_is_said_to_be_open() {
+fn list_order_is_compared_unless_flagged() {
     let (mut counted, mut open) = (0, 0);
     for scenario in scenarios(&sample(), FILES[0]) {
         let before = judge(&scenario);
@@ -237,7 +237,7 @@ fn the_order_of_a_list_counts_unless_it_is_said_to_be_open() {
 }
 
 #[test]
-fn a_decision_that_is_no_alternative_passes_only_where_not_all_of_them_are_known() {
+fn unlisted_decision_passes_only_if_alternatives_are_incomplete() {
     let scenario = scenarios(&sample(), FILES[0]).into_iter().find(|line| {
         let listed = line.get("alternatives").and_then(Value::as_array);
         listed.is_some_and(|listed| listed.len() == 2)
@@ -270,7 +270,7 @@ fn asked_again(earlier: usize) -> Value {
 }
 
 #[test]
-fn a_choice_must_be_the_one_that_was_made_in_the_round_named() {
+fn sticky_placement_must_repeat_the_earlier_choice() {
     assert_eq!(judge(&asked_again(0)).exact, 3);
     let other = judge(&asked_again(1));
     assert_eq!(other.different, 1);
@@ -281,7 +281,7 @@ fn a_choice_must_be_the_one_that_was_made_in_the_round_named() {
 }
 
 #[test]
-fn a_round_shows_all_brokers_and_what_is_new_about_bundles() {
+fn round_replaces_brokers_and_patches_bundles() {
     let mut cluster = Cluster::default();
     let mut show = |round: Value| {
         cluster.show(Shown::deserialize(round).unwrap());
@@ -316,7 +316,7 @@ fn a_round_shows_all_brokers_and_what_is_new_about_bundles() {
 }
 
 #[test]
-fn where_the_order_is_open_a_list_still_falls() {
+fn flagged_list_must_still_be_descending() {
     let mut cluster = Cluster::default();
     let rates = [
         ("big", [2.0, 2.0, 1.0, 0.0]),
@@ -342,7 +342,7 @@ fn run(arguments: &[&Path]) -> (String, String, u8) {
 }
 
 #[test]
-fn the_command_ends_each_file_with_its_counts() {
+fn command_ends_each_file_with_its_counts() {
     let (out, errors, status) = run(&[]);
     assert_eq!((errors.as_str(), status), ("", 0));
     // The two files about ownership are covered by `super::rules`.
@@ -376,7 +376,7 @@ fn the_command_ends_each_file_with_its_counts() {
 /// The content of a file determines its kind, not the name. Each round is counted once, and each
 /// inexact round has a reason.
 #[test]
-fn files_are_known_by_what_stands_in_them_and_every_round_is_accounted_for() {
+fn files_are_recognised_by_content_and_every_round_is_counted() {
     let folder = tempfile::tempdir().unwrap();
     let unknown = folder.path().join("decisions");
     for known in folders() {
@@ -404,7 +404,7 @@ fn files_are_known_by_what_stands_in_them_and_every_round_is_accounted_for() {
 }
 
 #[test]
-fn what_cannot_be_judged_is_said_in_one_line() {
+fn invalid_file_is_an_error_of_one_line() {
     let folder = tempfile::tempdir().unwrap();
     let unknown = "no scenarios of a known form (avg_shedder, placement_avg_select, ";
     let cases = [

@@ -34,7 +34,7 @@ fn note_kinds(cluster: &ClusterReports) -> BTreeMap<&'static str, usize> {
 }
 
 #[test]
-fn the_sample_clusters_are_read_whole() {
+fn sample_clusters_are_read_whole() {
     // The directory, its brokers and bundles, and the expected notes.
     // hot-bundle: three containers without a NIC speed, so one note each for in and out.
     // simple-shape: on each of two brokers no list of names, no totals of bytes in and out, and a
@@ -68,7 +68,7 @@ fn the_sample_clusters_are_read_whole() {
 }
 
 #[test]
-fn percentages_are_those_that_the_reports_were_made_with() {
+fn percentages_match_the_reported_maximum() {
     // The files' own `maxResourceUsage`, times 100. Our code did not compute it.
     for (name, percents) in [
         ("scale-out", vec![90.0, 10.0]),

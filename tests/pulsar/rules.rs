@@ -20,7 +20,7 @@ fn read(folder: &Path, file: &str) -> String {
 }
 
 #[test]
-fn recorded_conflicts_and_tables_are_decided_alike() {
+fn rules_match_recorded_conflicts_and_tables() {
     for (file, least) in [
         (format!("{CONFLICTS}.jsonl"), 1_500),
         (format!("{STATES}.json"), 250),
@@ -36,7 +36,7 @@ fn recorded_conflicts_and_tables_are_decided_alike() {
 
 /// Tests the comparison itself: each inverted decision must be reported as different.
 #[test]
-fn a_recording_turned_around_differs() {
+fn inverted_recording_is_reported_as_different() {
     let text = read(&sample(), &format!("{CONFLICTS}.jsonl"));
     for line in text.lines() {
         let mut row: Vec<Value> = serde_json::from_str(line).unwrap();
@@ -49,7 +49,7 @@ fn a_recording_turned_around_differs() {
 }
 
 #[test]
-fn the_sample_is_part_of_the_full_set_and_lacks_no_kind() {
+fn sample_is_part_of_the_full_set_and_lacks_no_kind() {
     let Some(full) = full_set() else { return };
     let file = format!("{CONFLICTS}.jsonl");
     let (sample, full) = (read(&sample(), &file), read(&full, &file));
@@ -71,7 +71,7 @@ fn the_sample_is_part_of_the_full_set_and_lacks_no_kind() {
 
 /// An owned record needs a broker, and an empty name is not one.
 #[test]
-fn an_owned_record_names_a_broker() {
+fn owned_record_names_a_broker() {
     for name in [None, Some("")] {
         let name: Option<Box<str>> = name.map(Into::into);
         let nobody = PulsarRecord {
@@ -89,7 +89,7 @@ fn an_owned_record_names_a_broker() {
 
 /// The manual's transition tables match the code.
 #[test]
-fn the_page_on_importing_shows_the_tables() {
+fn documented_tables_match_the_code() {
     let page = read(Path::new(env!("CARGO_MANIFEST_DIR")), "docs/pulsar.md");
     for rules in [
         PULSAR_SYSTEM_TOPIC,

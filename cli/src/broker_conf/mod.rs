@@ -420,7 +420,7 @@ mod tests {
 
     /// Every key of every strategy changes its setting, and comes back from it.
     #[test]
-    fn each_key_is_one_setting() {
+    fn each_key_changes_its_setting() {
         for strategy in Strategy::ALL {
             let default = serde_json::to_value(strategy.settings(Mode::Safe)).unwrap();
             for key in of_strategy(strategy) {
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn old_names_and_values_without_limit_are_understood() {
+    fn deprecated_keys_and_unlimited_values_are_read() {
         let text = "loadBalancerBandwithInResourceWeight=0.5\nmaxUnloadBundleNumPerShedding=-1\n\
                     loadBalancerNamespaceBundleMaxSessions=-1\nmaxUnloadPercentage=\n\
                     loadBalancerMsgRateDifferenceShedderThreshold=-1\n";
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deprecated_weight_counts_unless_the_new_one_is_changed() {
+    fn deprecated_weight_counts_unless_the_new_one_is_changed() {
         for (new, old, expected) in [("1.0", "0", 0.0), ("0.5", "0", 0.5), ("0.5", "1.0", 0.5)] {
             let conf = conf(&format!(
                 "loadBalancerBandwidthOutResourceWeight={new}\n\
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn the_load_manager_decides_before_the_strategy() {
+    fn extensible_load_manager_overrides_the_shedder() {
         let class = "org.apache.pulsar.broker.loadbalance.impl";
         let shedding = format!("loadBalancerLoadSheddingStrategy={class}.UniformLoadShedder\n");
         assert_eq!(conf(&shedding).strategy().unwrap(), Strategy::Uniform);

@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_keys_in_every_form() {
+    fn keys_are_equal_in_every_format() {
         for text in [
             "# The cluster\nclusterName=eu\r\n\n  maxUnloadPercentage = 0.3 \n",
             "clusterName: eu\nmaxUnloadPercentage: \"0.3\" # less than half\n",
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backslash_at_the_end_of_a_value_keeps_the_next_key() {
+    fn backslash_at_the_end_of_a_value_keeps_the_next_key() {
         for text in ["dir    C:\\data\\\nb    1\n", "dir=C:\\\\data\\\\\nb=1\n"] {
             let keys = parse(text).unwrap().keys;
             assert!(keys["dir"].ends_with('\\'), "{text}");

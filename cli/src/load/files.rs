@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_tells_what_a_file_may_be() {
+    fn file_kind_follows_the_extension() {
         for (name, kind) in [
             ("broker-1.json", Kind::Report),
             ("BROKER-1.JSON", Kind::Report),

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_column_is_as_high_as_its_value() {
+    fn column_height_follows_its_value() {
         let mut plot = Plot::default();
         plot.add("load", [0.0, 40.0, 79.0, 80.0].map(Some).to_vec(), f64::max);
         plot.add("late", vec![None, None, Some(20.0)], f64::max);

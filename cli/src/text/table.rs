@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_terminal_each_row_is_one_line() {
+    fn piped_table_has_one_line_per_row() {
         let name = format!("{}/0x10000000_0x20000000", "a".repeat(200));
         let long = "reason ".repeat(40);
         let rows = [vec![
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_of_any_width_breaks_no_name() {
+    fn names_are_not_wrapped_at_any_width() {
         for width in 1..=200 {
             let text = arrange(&COLUMNS, &[row(NAME), row("a/b/0x0_0x1")], Some(width));
             assert!(text.contains(NAME), "{width}: {text}");
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_narrow_terminal_leaves_numbers_out_and_says_so() {
+    fn narrow_table_omits_numbers_with_a_note() {
         // The names take 33 and 13 columns, the reason at least 6, and each another 3.
         let narrow = arrange(&COLUMNS, &[row(NAME)], Some(33 + 13 + 6 + 3 * 3 + 1));
         assert!(
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_that_is_too_narrow_gets_paragraphs() {
+    fn very_narrow_table_becomes_paragraphs() {
         let text = arrange(&COLUMNS, &[row(NAME)], Some(40));
         let expected = "  acme/orders/0x10000000_0x20000000\n    \
                         to: broker-2:8080;\n    \

@@ -15,7 +15,7 @@ pub(crate) fn commands(folder: &str, flags: &[&str]) -> Vec<String> {
 
 /// Half of 9,000 messages should move: the bundle of 4,000 fits, the others do not fit as well.
 #[test]
-fn a_move_is_an_unload_to_its_destination() {
+fn move_is_an_unload_to_its_destination() {
     let cluster = cluster(&[(90.0, &[4000.0, 3000.0, 2000.0]), (10.0, &[])]);
     let found = commands(cluster.path().to_str().unwrap(), &[]);
     let expected = "pulsar-admin namespaces unload acme/b1 --bundle 0x00000000_0x00000001 \
@@ -24,7 +24,7 @@ fn a_move_is_an_unload_to_its_destination() {
 }
 
 #[test]
-fn a_bundle_without_a_destination_is_only_unloaded() {
+fn bundle_without_a_destination_is_only_unloaded() {
     let flags = ["--strategy", "threshold", "--mode", "reference"];
     let planned = plan(&sample("scale-out"), &flags);
     let unloads = planned["unloads"].as_array().unwrap().iter();
@@ -63,7 +63,7 @@ fn splits_name_their_keys_and_come_last() {
 
 #[cfg(unix)]
 #[test]
-fn a_shell_reads_each_name_as_it_is() {
+fn names_are_quoted_for_the_shell() {
     use std::fs;
     use std::process::Command;
 
@@ -81,7 +81,7 @@ fn a_shell_reads_each_name_as_it_is() {
 }
 
 #[test]
-fn without_moves_there_is_no_line() {
+fn empty_plan_prints_no_commands() {
     let cluster = cluster(&[(50.0, &[4000.0]), (50.0, &[4000.0])]);
     let folder = cluster.path().to_str().unwrap();
     let run = deedbook().args(["plan", folder, "--commands"]);
@@ -92,7 +92,7 @@ fn without_moves_there_is_no_line() {
 }
 
 #[test]
-fn the_json_has_the_same_commands() {
+fn json_has_the_same_commands() {
     let printed = plan(&sample("hot-bundle"), &["--commands"]);
     let mut found = BTreeSet::new();
     keys(&printed, "", &mut found);

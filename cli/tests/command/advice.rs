@@ -75,7 +75,7 @@ fn tuning_does_not_depend_on_when_a_run_would_end() {
 }
 
 #[test]
-fn a_tiny_gain_or_a_single_run_is_no_reason_for_a_change() {
+fn tune_advises_no_change_for_a_tiny_gain_or_a_single_run() {
     let hot = sample("hot-bundle");
     for (scenario, runs) in [(&*hot, "2"), ("scenarios/six-brokers.toml", "1")] {
         let (tuned, status) = tune(scenario, &["--held-back", runs]);
@@ -86,13 +86,13 @@ fn a_tiny_gain_or_a_single_run_is_no_reason_for_a_change() {
 }
 
 #[test]
-fn a_count_that_leads_to_no_move_does_not_keep_a_run_going() {
+fn hit_count_without_a_move_does_not_prolong_a_run() {
     let (simulated, ..) = run(&["simulate", &sample("hot-bundle")]);
     assert!(simulated["rounds"].as_array().unwrap().len() < 60);
 }
 
 #[test]
-fn a_drain_or_plan_says_how_many_bundles_it_leaves_out() {
+fn drain_or_plan_says_how_many_bundles_it_leaves_out() {
     let [mut brokers, mut bundles] = messages();
     brokers[0].1["bundleCount"] = json!(25);
     let published = bundles[0].1["topBundlesLoadData"].as_array_mut().unwrap();
@@ -134,7 +134,7 @@ fn events(events: &[(u32, &str, u32)]) -> Vec<u8> {
 }
 
 #[test]
-fn an_export_without_its_compacted_part_is_explained_and_writes_no_log() {
+fn export_without_its_compacted_part_is_explained_and_writes_no_log() {
     let compacted = [(1, "Owned", 8), (2, "Owned", 5), (3, "Releasing", 3)];
     let tail = [(3, "Assigning", 4), (3, "Owned", 5), (4, "Assigning", 1)];
     let (_folder, complete) = file_with(&events(&[&compacted[..], &tail].concat()));

@@ -17,7 +17,7 @@ fn conf(text: &str) -> (TempDir, String) {
 const SHEDDING: &str = "loadBalancerLoadSheddingStrategy=org.apache.pulsar.broker.loadbalance.impl";
 
 #[test]
-fn strategy_and_thresholds_are_those_of_the_file() {
+fn file_sets_strategy_and_thresholds() {
     // The hotter broker stands 20 points above the average.
     let cluster = cluster(&[(60.0, &[9e5, 9e5, 9e5]), (20.0, &[9e5])]);
     let folder = cluster.path().to_str().unwrap();
@@ -35,7 +35,7 @@ fn strategy_and_thresholds_are_those_of_the_file() {
 }
 
 #[test]
-fn a_flag_counts_more_than_the_file() {
+fn flag_overrides_the_file() {
     // The scores differ by 40 points: a low hit in each round.
     let cluster = cluster(&[(60.0, &[9e5, 9e5, 9e5]), (21.0, &[9e5])]);
     let folder = cluster.path().to_str().unwrap();
@@ -50,7 +50,7 @@ fn a_flag_counts_more_than_the_file() {
 }
 
 #[test]
-fn unknown_and_unused_keys_are_told() {
+fn unknown_and_unused_keys_are_warnings() {
     let text = format!(
         "clusterName=eu\n{SHEDDING}.OverloadShedder\nloadBalancerAvgShederLowThreshold=20\n\
          loadBalancerAvgShedderHighThreshold=50\nloadBalancerSheddingEnabled=false\n"
@@ -70,7 +70,7 @@ fn unknown_and_unused_keys_are_told() {
 }
 
 #[test]
-fn an_unusable_file_is_an_error_that_names_the_key() {
+fn unusable_file_is_an_error_that_names_the_key() {
     for (text, says) in [
         (
             "clusterName=eu\n",
@@ -135,7 +135,7 @@ fn simulations_follow_the_file_and_tuning_answers_in_its_keys() {
 }
 
 #[test]
-fn an_excluded_namespace_stays_in_every_form_of_the_settings() {
+fn excluded_namespace_stays_in_every_form_of_the_settings() {
     let key = "loadBalancerSheddingExcludedNamespaces";
     let reports = sample("scale-out");
     assert!(!moved(&plan(&reports, &[])).is_empty());
@@ -180,7 +180,7 @@ fn avg_shedder_for_only_one_of_shedding_and_placement_is_a_warning() {
 }
 
 #[test]
-fn a_shedder_that_the_file_leaves_to_the_release_is_a_warning() {
+fn missing_shedder_is_a_warning() {
     let weight = "loadBalancerCPUResourceWeight=1.0";
     let extensible = "loadManagerClassName=a.ExtensibleLoadManagerImpl";
     for (text, flags, warns) in [

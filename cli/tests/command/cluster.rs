@@ -165,7 +165,7 @@ fn text(dir: &str, args: &[&str], code: i32) -> String {
 }
 
 #[test]
-fn the_status_names_brokers_and_the_last_moves_with_their_reasons() {
+fn status_names_brokers_and_the_last_moves_with_their_reasons() {
     let (day, ..) = afternoon();
     let status = cluster(&day.dir(), &[], 0);
     assert_eq!(status["leader"], "a:1");
@@ -201,7 +201,7 @@ fn the_status_names_brokers_and_the_last_moves_with_their_reasons() {
 }
 
 #[test]
-fn a_dead_broker_is_the_first_thing_that_the_status_says() {
+fn status_starts_with_a_dead_broker() {
     let (mut day, a, b, epoch) = afternoon();
     let session = b.session;
     day.member(Member::Left { session });
@@ -235,7 +235,7 @@ fn a_dead_broker_is_the_first_thing_that_the_status_says() {
 }
 
 #[test]
-fn the_status_lists_what_is_wrong_the_worst_first() {
+fn status_lists_problems_by_severity() {
     let (mut day, a, b, _) = afternoon();
     let dir = day.dir();
     let rules = || {
@@ -255,7 +255,7 @@ fn the_status_lists_what_is_wrong_the_worst_first() {
 }
 
 #[test]
-fn the_status_is_not_well_if_every_broker_is_draining() {
+fn status_is_unhealthy_if_every_broker_is_draining() {
     let (day, a, b, _) = afternoon();
     day.member(Member::Draining { session: a.session });
     cluster(&day.dir(), &["status"], 0);
@@ -265,7 +265,7 @@ fn the_status_is_not_well_if_every_broker_is_draining() {
 }
 
 #[test]
-fn history_says_who_served_a_key_at_a_time() {
+fn who_finds_the_owner_at_a_past_time() {
     let (day, ..) = afternoon();
     let dir = day.dir();
     let served = |at: &str| {
@@ -304,7 +304,7 @@ fn history_says_who_served_a_key_at_a_time() {
 
 /// Wherever the names of time zones are installed.
 #[test]
-fn times_are_those_of_the_time_zone() {
+fn times_use_the_local_time_zone() {
     if !Path::new("/usr/share/zoneinfo/Europe/Berlin").exists() {
         return;
     }
@@ -334,7 +334,7 @@ fn all_keys_are_documented() {
 }
 
 #[test]
-fn names_that_do_not_exist_are_errors_that_list_others() {
+fn unknown_names_are_refused_with_alternatives() {
     let (day, ..) = afternoon();
     let dir = day.dir();
     let said = text(&dir, &["who", "t/m"], 2);
@@ -354,7 +354,7 @@ fn names_that_do_not_exist_are_errors_that_list_others() {
 /// Reads what was written before, and then what is written while it runs.
 #[cfg(unix)]
 #[test]
-fn a_watch_prints_changes_as_they_come() {
+fn watch_prints_changes_as_they_come() {
     use std::io::{BufRead, BufReader};
     use std::process::{Command, Stdio};
 
@@ -430,7 +430,7 @@ fn top_shows_a_death_while_it_runs() {
 }
 
 #[test]
-fn a_log_that_no_process_has_open_serves_nothing() {
+fn log_that_no_process_has_open_serves_nothing() {
     let mut day = Day::new();
     let broker = day.join("a:1");
     let create = Body::CreateNamespace {

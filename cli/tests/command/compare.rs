@@ -43,7 +43,7 @@ fn median(found: &Value, variant: &str, name: &str) -> f64 {
 }
 
 #[test]
-fn keys_are_those_of_the_document_and_the_command_repeats_it() {
+fn json_keys_match_the_manual_and_the_printed_command_reproduces_them() {
     let args = [
         "simulate",
         "scenarios/six-brokers.toml",
@@ -83,7 +83,7 @@ fn keys_are_those_of_the_document_and_the_command_repeats_it() {
 }
 
 #[test]
-fn a_name_with_a_space_can_be_pasted_into_a_shell() {
+fn name_with_a_space_can_be_pasted_into_a_shell() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a busy day.toml");
     fs::copy(root().join("scenarios/evidence/hot-brokers.toml"), &path).unwrap();
@@ -94,7 +94,7 @@ fn a_name_with_a_space_can_be_pasted_into_a_shell() {
 }
 
 #[test]
-fn an_impossible_comparison_is_an_error_of_one_line() {
+fn impossible_comparison_is_an_error_of_one_line() {
     for (flags, expected) in [
         (&["--strategy", "fastest"][..], "no such strategy"),
         (&["--strategy", "avg:quick"], "unknown mode quick"),
@@ -155,7 +155,7 @@ fn tuning_improves_a_slow_strategy_and_keys_are_documented() {
 }
 
 #[test]
-fn an_added_broker_is_filled_by_few_sheddings() {
+fn added_broker_is_filled_by_few_sheddings() {
     let found = experiment("added-broker");
     let [_, _, most] = measure(&found, "avg", "even_after_sheddings");
     assert!(most <= Some(5.0) && most.is_some(), "{most:?}");
@@ -204,7 +204,7 @@ fn leases_are_spread_in_one_round() {
 
 /// Days of 1440 minutes.
 #[test]
-fn brokers_stay_close_to_each_other_unless_few_bundles_bear_most() {
+fn spread_stays_low_unless_few_bundles_carry_most_load() {
     let even = experiment_with("fluctuations", "2");
     let [most, least, _] = measure(&even, "avg", "even");
     assert!(
@@ -226,14 +226,14 @@ fn short_spikes_move_nothing_unless_they_are_high() {
 }
 
 #[test]
-fn a_history_takes_more_than_there_is_to_take() {
+fn usage_history_causes_overshedding() {
     let found = experiment("history");
     let moved = |variant| median(&found, variant, "moved");
     assert!(moved("threshold (reference)") > 1.4 * moved("without history"));
 }
 
 #[test]
-fn a_pool_of_one_gets_everything() {
+fn sole_placement_candidate_gets_all_bundles() {
     let found = experiment("candidate-pool");
     let spread = |variant| median(&found, variant, "spread");
     assert!(spread("overload (reference)") > 2.0 * spread("least usage, safe"));
@@ -255,14 +255,14 @@ fn old_reports_mislead_a_strategy_that_acts_at_once() {
 }
 
 #[test]
-fn the_uniform_strategy_takes_a_round_for_each_hot_broker() {
+fn uniform_strategy_takes_a_round_for_each_hot_broker() {
     let found = experiment("hot-brokers");
     assert!(median(&found, "uniform (reference)", "sheddings") >= 4.0);
     assert!(median(&found, "avg", "sheddings") <= 2.0);
 }
 
 #[test]
-fn a_page_never_replaces_its_scenario() {
+fn page_never_replaces_its_scenario() {
     let folder = tempfile::tempdir().unwrap();
     let scenario = folder.path().join("scenario.toml");
     let text = std::fs::read(root().join("scenarios/broker-loss.toml")).unwrap();
@@ -280,7 +280,7 @@ fn a_page_never_replaces_its_scenario() {
 
 /// Load reports, notes and everything else that is no page stay as they are.
 #[test]
-fn a_page_replaces_only_a_page() {
+fn page_replaces_only_a_page() {
     let folder = tempfile::tempdir().unwrap();
     let (notes, page) = (
         folder.path().join("notes.txt"),
@@ -308,7 +308,7 @@ fn a_page_replaces_only_a_page() {
 /// A strategy that waits for a thousand hits never acts, and leaves the new broker idle. One that
 /// is there twice does not beat itself.
 #[test]
-fn the_best_strategy_is_named_unless_there_is_a_tie() {
+fn best_strategy_is_named_unless_there_is_a_tie() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("scenario.toml");
     let text = fs::read_to_string(root().join("scenarios/evidence/added-broker.toml")).unwrap();

@@ -25,7 +25,7 @@ fn assert_refused(folder: &Path, line: impl IntoData) {
 }
 
 #[test]
-fn help_and_version_are_data() {
+fn help_and_version_go_to_standard_output() {
     let version = concat!("deedbook ", env!("CARGO_PKG_VERSION"), "\n");
     deedbook()
         .arg("--version")
@@ -104,7 +104,7 @@ fn wrong_arguments_are_reported_on_standard_error() {
 }
 
 #[test]
-fn an_unusable_folder_is_an_error_of_one_line() {
+fn unusable_directory_is_an_error_of_one_line() {
     let empty = tempfile::tempdir().unwrap();
     assert_refused(
         empty.path(),
@@ -129,7 +129,7 @@ fn an_unusable_folder_is_an_error_of_one_line() {
 }
 
 #[test]
-fn a_file_that_is_too_large_is_an_error_of_one_line() {
+fn file_that_is_too_large_is_an_error_of_one_line() {
     let folder = folder_with("b.json", "");
     let file = OpenOptions::new()
         .write(true)
@@ -143,7 +143,7 @@ fn a_file_that_is_too_large_is_an_error_of_one_line() {
 }
 
 #[test]
-fn a_closed_standard_output_is_no_failure() {
+fn closed_standard_output_is_not_an_error() {
     let (reader, writer) = pipe().unwrap();
     drop(reader);
     let run = Command::new(env!("CARGO_BIN_EXE_deedbook"))
@@ -173,14 +173,14 @@ fn output_that_cannot_be_written_is_a_failure() {
 }
 
 #[test]
-fn a_byte_order_mark_is_no_part_of_a_report() {
+fn byte_order_mark_is_ignored() {
     let text = "\u{feff}{\"name\": \"b:1\", \"cpu\": null}\n";
     let reading = deedbook_cli::parse_report(text.as_bytes()).unwrap();
     assert_eq!(reading.report.broker.as_str(), "b:1");
 }
 
 #[test]
-fn a_mistaken_argument_is_refused_with_what_was_expected() {
+fn mistaken_argument_is_refused_with_what_was_expected() {
     const SCENARIO: &str = "scenarios/scale-out.toml";
     for (args, expected) in [
         (&["plan", SCENARIO][..], "use `deedbook simulate`"),
@@ -199,7 +199,7 @@ fn a_mistaken_argument_is_refused_with_what_was_expected() {
 }
 
 #[test]
-fn a_command_for_log_files_refuses_an_address_without_connecting() {
+fn command_for_log_files_refuses_an_address_without_connecting() {
     const ADDRESS: &str = "postgres://app@db.invalid/shop";
     for args in [
         &["log", "at", ADDRESS, "1"][..],
@@ -215,7 +215,7 @@ fn a_command_for_log_files_refuses_an_address_without_connecting() {
 }
 
 #[test]
-fn the_highest_seed_is_run() {
+fn highest_seed_is_run() {
     let highest = ["--json", "--seeds", "2", "--seed", &u64::MAX.to_string()];
     let seeds = |args: &[&str]| {
         let run = deedbook().args(args).args(highest).assert().code(0);

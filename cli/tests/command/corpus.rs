@@ -28,21 +28,21 @@ fn replay(target: &str, check: fn(&[u8])) {
 }
 
 #[test]
-fn broker_settings() {
+fn broker_settings_corpus_is_replayed() {
     replay("broker_conf", broker_conf::check);
 }
 
 #[test]
-fn files_of_events() {
+fn event_file_corpus_is_replayed() {
     replay("event_files", event_files::check);
 }
 
 #[test]
-fn files_of_load() {
+fn load_file_corpus_is_replayed() {
     replay("load_files", load_files::check);
 }
 
 #[test]
-fn scenario_files() {
+fn scenario_corpus_is_replayed() {
     replay("scenario", scenario::check);
 }

@@ -57,7 +57,7 @@ fn each_bundle_goes_where_the_score_stays_lowest() {
 
 /// Twice the processors are filled half as fast: 35, 45 and 50 points against 63, 53 and 43.
 #[test]
-fn a_larger_machine_takes_more() {
+fn larger_machine_takes_more() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0, 1000.0]), (20.0, &[]), (33.0, &[])]);
     let file = cluster.path().join("2.json");
     let mut report: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
@@ -79,7 +79,7 @@ fn idle_bundles_are_spread_by_their_number() {
 
 /// Half of the hot broker's 8,000 messages go to the idle one first: 45 points against 30.
 #[test]
-fn the_moves_of_the_plan_count() {
+fn drain_accounts_for_planned_moves() {
     let cluster = cluster(&[
         (10.0, &[1000.0]),
         (90.0, &[4000.0, 4000.0]),
@@ -111,7 +111,7 @@ fn constraints_hold_for_drained_bundles() {
 }
 
 #[test]
-fn without_another_broker_all_bundles_stay() {
+fn drain_of_the_only_broker_moves_nothing() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0])]);
     let found = plan(path(&cluster), &DRAIN);
     assert_eq!(found["drained"]["kept"].as_array().unwrap().len(), 2);
@@ -123,7 +123,7 @@ fn without_another_broker_all_bundles_stay() {
 }
 
 #[test]
-fn a_broker_without_its_port_is_refused_with_the_full_name() {
+fn broker_without_its_port_is_refused_with_the_full_name() {
     let run = deedbook().args(["plan", &sample("scale-out"), "--drain", "broker-1"]);
     run.assert().code(2).stdout_eq("").stderr_eq(
         "error: no report has broker-1; --drain takes the full name, such as broker-1:8080\n",
@@ -131,7 +131,7 @@ fn a_broker_without_its_port_is_refused_with_the_full_name() {
 }
 
 #[test]
-fn a_mistyped_broker_is_refused_with_the_nearest_name() {
+fn mistyped_broker_is_refused_with_the_nearest_name() {
     for typo in [
         "brocker-2:8080",
         "borker-2:8080",
@@ -147,7 +147,7 @@ fn a_mistyped_broker_is_refused_with_the_nearest_name() {
 
 /// A broker that has already stopped has no report, and a restart script may still name it.
 #[test]
-fn a_broker_that_may_be_down_causes_only_a_warning() {
+fn broker_that_may_be_down_causes_only_a_warning() {
     for name in ["broker-12:8080", "broker-c:8080", "standby-1:8080"] {
         let run = deedbook().args(["plan", &sample("scale-out"), "--drain", name]);
         let warning = format!("warning: no report has {name} (--drain)\n");
@@ -157,7 +157,7 @@ fn a_broker_that_may_be_down_causes_only_a_warning() {
 
 /// What a drained broker gives counts in comparisons and explanations as well.
 #[test]
-fn a_drained_broker_is_compared_and_explained() {
+fn drained_broker_is_compared_and_explained() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0, 1000.0]), (20.0, &[]), (33.0, &[])]);
     let compared = plan(path(&cluster), &[&DRAIN[..], &["--compare"]].concat());
     for of in compared["compared"].as_array().unwrap() {
@@ -187,7 +187,7 @@ fn a_drained_broker_is_compared_and_explained() {
 }
 
 #[test]
-fn a_pinned_bundle_stays_on_a_drained_broker() {
+fn pinned_bundle_stays_on_a_drained_broker() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0]), (20.0, &[])]);
     let pin = ["--pin", "acme/b1/0x00000000_0x00000001"];
     let drained = &plan(path(&cluster), &[DRAIN, pin].concat())["drained"];

@@ -31,7 +31,7 @@ fn number(value: &Value, key: &str) -> u64 {
 /// The writer's table, a reader of the whole log and a reader of the compacted log agree, and
 /// readers reject exactly the invalid changes.
 #[test]
-fn a_generated_log_reads_the_same_before_and_after_compaction() {
+fn generated_log_reads_the_same_before_and_after_compaction() {
     let folder = tempfile::tempdir().unwrap();
     let made = generate(folder.path(), "7");
     let whole = log("digest", folder.path(), &[]);
@@ -75,7 +75,7 @@ fn equal_seeds_make_equal_logs_and_others_do_not() {
 }
 
 #[test]
-fn a_folder_in_use_is_not_changed() {
+fn directory_in_use_is_not_changed() {
     let folder = tempfile::tempdir().unwrap();
     generate(folder.path(), "1");
     let again = deedbook().args(["log", "generate"]).arg(folder.path());

@@ -29,7 +29,7 @@ fn consumed(events: &[Value], begin: &str, end: &str) -> String {
 
 /// Some clients print the value as a text with JSON.
 #[test]
-fn a_value_may_be_a_text_that_holds_json() {
+fn value_may_be_a_json_string() {
     let quoted: String = today()
         .into_iter()
         .map(|mut event| {
@@ -93,7 +93,7 @@ fn events_are_read_in_the_forms_in_which_tools_write_them() {
 }
 
 #[test]
-fn a_file_without_events_is_an_error() {
+fn file_without_events_is_an_error() {
     for content in ["", "\n\n", "[]"] {
         let (_folder, path) = file_with(content.as_bytes());
         deedbook()
@@ -107,7 +107,7 @@ fn a_file_without_events_is_an_error() {
 
 /// The metadata store keeps only the last record of each bundle, whatever its version.
 #[test]
-fn the_entries_of_the_metadata_store_are_taken_as_they_are() {
+fn metadata_store_entries_are_accepted_unchecked() {
     let entry = |range: &str, broker: &str, version: i64| {
         let value = json!({"state": "Owned", "dstBroker": broker, "versionId": version});
         json!({"key": format!("acme/orders/{range}"), "value": value}).to_string()
@@ -124,7 +124,7 @@ fn the_entries_of_the_metadata_store_are_taken_as_they_are() {
 
 /// The topic as `pulsar-client consume` prints it, by release, with a part of its log.
 #[test]
-fn the_printout_of_every_release_is_read() {
+fn printout_of_every_release_is_read() {
     let events = today();
     let expected = owners(&import(&self::events("today"), &[], 0));
     let log = "2026-01-02T03:04:05,678+0000 [main] INFO  o.a.p.Client - {\"a\": 1}\n";
@@ -143,7 +143,7 @@ fn the_printout_of_every_release_is_read() {
 }
 
 #[test]
-fn a_dump_without_keys_is_no_event_and_says_which_command_prints_them() {
+fn dump_without_keys_is_refused_with_advice() {
     let content = "7b 22 73 74 61 74 65 22 3a 22 46 72 65 65 22 7d";
     let dump = format!("Message ID: 7:0\nPublish time: 17\n|00000000| {content} |...|\n");
     let (_folder, path) = file_with(dump.as_bytes());
@@ -159,7 +159,7 @@ fn a_dump_without_keys_is_no_event_and_says_which_command_prints_them() {
 
 /// The native rules know no split without its children.
 #[test]
-fn an_import_that_accepts_nothing_writes_no_log() {
+fn import_that_accepts_nothing_writes_no_log() {
     let value = json!({"state": "Splitting", "sourceBroker": "a:8080", "versionId": 1});
     let event = json!({"key": "acme/orders/0x00000000_0xffffffff", "value": value});
     let (_folder, path) = file_with(event.to_string().as_bytes());
@@ -182,7 +182,7 @@ fn an_import_that_accepts_nothing_writes_no_log() {
 
 /// The metadata store has a path for each bundle, with the newest record alone.
 #[test]
-fn the_path_of_an_entry_names_its_bundle() {
+fn path_of_an_entry_names_its_bundle() {
     let value = json!({"state": "Owned", "dstBroker": "a:8080", "versionId": 9});
     let key = "/service_unit_state/acme/orders/0x00000000_0xffffffff";
     let entry = json!({"key": key, "value": value}).to_string();

@@ -48,7 +48,7 @@ pub(crate) fn file_with(content: &[u8]) -> (TempDir, String) {
 
 /// The snapshots were checked by hand, line by line, against the events.
 #[test]
-fn the_text_shows_owners_dropped_events_and_other_rules() {
+fn text_shows_owners_dropped_events_and_other_rules() {
     deedbook()
         .args(["import", "pulsar", &events("today"), "--compare", "native"])
         .assert()
@@ -93,7 +93,7 @@ fn all_keys_are_documented() {
 
 /// Only its own rules understand the first form.
 #[test]
-fn the_first_form_under_its_own_rules() {
+fn pip_192_events_replay_under_their_own_rules() {
     let output = import(&events("first-form"), &["--rules", "pip-192"], 0);
     assert_eq!(output["dropped"]["first"], json!([]));
     let holders: Vec<_> = owners(&output)
@@ -115,7 +115,7 @@ fn the_first_form_under_its_own_rules() {
 
 /// An import, an export and a second import give the same owners.
 #[test]
-fn a_log_can_be_imported_and_exported_again() {
+fn log_can_be_imported_and_exported_again() {
     let (_folder, log) = folder();
     let output = import(&events("today"), &["--out", &log], 0);
     let digest = deedbook()
@@ -147,7 +147,7 @@ fn a_log_can_be_imported_and_exported_again() {
 
 /// The log of a simulated cluster, with losses, transfers and a compaction in it.
 #[test]
-fn the_log_of_a_cluster_can_be_exported_and_imported() {
+fn log_of_a_cluster_can_be_exported_and_imported() {
     let (_folder, log) = folder();
     deedbook()
         .args(["simulate", "scenarios/broker-loss.toml", "--log", &log])
@@ -170,7 +170,7 @@ fn the_log_of_a_cluster_can_be_exported_and_imported() {
 }
 
 #[test]
-fn with_two_owners_no_log_is_created() {
+fn import_with_two_owners_writes_no_log() {
     let (_folder, log) = folder();
     deedbook()
         .args(["import", "pulsar", &events("revived"), "--out", &log])
@@ -263,7 +263,7 @@ fn any_bytes_are_read_line_by_line() {
 }
 
 #[test]
-fn standard_input_is_a_file_too() {
+fn import_reads_standard_input() {
     let text = fs::read(root().join(events("today"))).unwrap();
     let run = deedbook()
         .args(["import", "pulsar", "-", "--json"])
@@ -275,7 +275,7 @@ fn standard_input_is_a_file_too() {
 }
 
 #[test]
-fn a_long_list_ends_with_the_number_of_rows_left() {
+fn long_list_ends_with_the_number_of_rows_left() {
     let run = deedbook()
         .args(["import", "pulsar", &events("today"), "--list", "2"])
         .assert()
@@ -287,7 +287,7 @@ fn a_long_list_ends_with_the_number_of_rows_left() {
 }
 
 #[test]
-fn the_limits_are_documented() {
+fn limits_are_documented() {
     let page = fs::read_to_string(root().join("docs/pulsar.md")).unwrap();
     let line = format!("more than {} MiB", deedbook_cli::LINE_BYTES_MAX >> 20);
     assert!(page.contains(&line), "{line}");

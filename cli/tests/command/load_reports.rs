@@ -63,7 +63,7 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
-fn a_file_counts_under_every_name_and_in_every_encoding() {
+fn report_is_read_under_any_file_name_and_encoding() {
     let [hot, idle] = reports();
     let expected = plan(&sample("scale-out"), &[]);
     let with_mark = format!("\u{feff}{hot}");
@@ -120,7 +120,7 @@ fn one_file_may_have_the_reports_of_all_brokers() {
 }
 
 #[test]
-fn several_files_and_folders_make_one_cluster() {
+fn several_files_and_directories_make_one_cluster() {
     let [hot, idle] = reports().map(String::into_bytes);
     let folder = folder(&[("eu/hot.json", hot), ("us/idle.json", idle)]);
     let expected = plan(&sample("scale-out"), &[]);
@@ -160,7 +160,7 @@ warning: ./eu was not read: it is a directory; pass it too to include it
 }
 
 #[test]
-fn a_simulation_names_first_what_it_did_not_read() {
+fn simulation_lists_skipped_files_first() {
     let [hot, idle] = reports();
     let mut files = Vec::new();
     for moment in [1, 2] {
@@ -205,7 +205,7 @@ fn two_brokers_with_one_address_are_reported() {
 }
 
 #[test]
-fn a_decimal_comma_is_reported_before_the_plan() {
+fn decimal_comma_is_reported_before_the_plan() {
     let [hot, idle] = reports();
     let mut report: Value = serde_json::from_str(&hot).unwrap();
     report["cpu"] = json!({"usage": "360,0", "limit": "400,0"});
@@ -220,7 +220,7 @@ fn a_decimal_comma_is_reported_before_the_plan() {
 
 /// Without its processors a hot broker looks cool.
 #[test]
-fn a_broker_whose_processors_are_unknown_is_named_before_the_plan() {
+fn unknown_cpu_usage_is_a_warning() {
     let [hot, idle] = reports();
     for limit in ["NaN", "null", "\"n/a\"", "0"] {
         let mut report: Value = serde_json::from_str(&hot).unwrap();
@@ -237,7 +237,7 @@ fn a_broker_whose_processors_are_unknown_is_named_before_the_plan() {
 }
 
 #[test]
-fn an_unusable_file_is_an_error_in_the_words_of_its_author() {
+fn unusable_file_is_explained_without_parser_terms() {
     let [hot, _] = reports();
     let half = hot.get(..hot.len() / 2).unwrap();
     let extensible = r#"{"cpu": {"usage": 1, "limit": 2}, "bundleCount": 4, "weightedMaxEMA": 1}"#;
@@ -285,7 +285,7 @@ fn an_unusable_file_is_an_error_in_the_words_of_its_author() {
 }
 
 #[test]
-fn a_folder_with_nothing_but_folders_names_one_of_them() {
+fn directory_with_only_subdirectories_suggests_one() {
     let [hot, _] = reports().map(String::into_bytes);
     let folder = folder(&[("eu/1.json", hot.clone()), ("us/1.json", hot)]);
     deedbook()

@@ -96,7 +96,7 @@ fn both_topics_give_the_plan_of_the_load_reports() {
 }
 
 #[test]
-fn a_cluster_is_simulated_and_tuned_from_its_topics() {
+fn cluster_is_simulated_and_tuned_from_its_topics() {
     let [brokers, bundles] = messages();
     let both = consumed(&brokers, "") + &consumed(&bundles, "");
     let folder = folder(&[("load.txt", both)]);
@@ -121,7 +121,7 @@ fn a_cluster_is_simulated_and_tuned_from_its_topics() {
 
 /// The transfer strategy decides by the load that brokers have smoothed themselves.
 #[test]
-fn the_published_load_decides_in_reference_mode() {
+fn published_load_decides_in_reference_mode() {
     let [mut brokers, bundles] = messages();
     brokers[1].1["weightedMaxEMA"] = json!(0.1);
     for (usage, moves) in [(0.2, false), (0.95, true)] {
@@ -135,7 +135,7 @@ fn the_published_load_decides_in_reference_mode() {
 }
 
 #[test]
-fn the_newest_message_counts_and_what_is_missing_is_told() {
+fn newest_message_counts_and_missing_load_is_reported() {
     let [mut brokers, bundles] = messages();
     let left = |key: &str| format!("key:[{key}], properties:[], content:\n");
     // The last message is right, the first one is half as hot.
@@ -202,7 +202,7 @@ fn one_topic_alone_is_an_error_that_names_the_other() {
 
 /// The shell of ZooKeeper prints its log above what it gets.
 #[test]
-fn a_report_below_the_log_of_a_tool_is_read() {
+fn report_below_the_log_of_a_tool_is_read() {
     let below_log = |report: String| {
         let report: Value = serde_json::from_str(&report).unwrap();
         let log = "Connecting to zookeeper:2181\n2026-01-02T03:04:05,6+0000 [main] INFO a - {b}\n";

@@ -8,7 +8,7 @@ fn explained(name: &str) -> serde_json::Value {
 }
 
 #[test]
-fn a_broker_may_be_named_by_its_url() {
+fn broker_may_be_named_by_its_url() {
     let expected = explained("broker-6:8080");
     assert_eq!(
         expected["explained"][0]["broker"]["verdict"]["broker"],
@@ -24,7 +24,7 @@ fn a_broker_may_be_named_by_its_url() {
 }
 
 #[test]
-fn a_url_that_fits_two_brokers_of_one_host_is_refused() {
+fn url_that_fits_two_brokers_of_one_host_is_refused() {
     let [hot, idle] = reports();
     let idle = idle.replace("broker-2:8080", "broker-1:8081");
     let folder = folder(&[("1.json", hot), ("2.json", idle)]);
@@ -36,7 +36,7 @@ fn a_url_that_fits_two_brokers_of_one_host_is_refused() {
 
 /// The keys are the CRC-32 of the whole names: 0x4dc840d0, 0x3802eb1a and 0x06e306b0.
 #[test]
-fn a_topic_stands_for_its_bundle() {
+fn topic_resolves_to_its_bundle() {
     for (topic, bundle) in [
         ("persistent://acme/metrics/cpu", "0x4aaaaaa6_0x4ffffffb"),
         (
@@ -52,7 +52,7 @@ fn a_topic_stands_for_its_bundle() {
 }
 
 #[test]
-fn unknown_names_are_refused_with_those_that_fit() {
+fn unknown_names_are_refused_with_suggestions() {
     for (name, expected) in [
         (
             "broker-6",

@@ -22,7 +22,7 @@ fn destinations(plan: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn a_policy_bars_the_brokers_that_its_patterns_leave_out() {
+fn isolation_policy_excludes_unmatched_brokers() {
     for primary in ["broker-[13].*", "broker-(1|3):8080", "broker-3*"] {
         let text = format!("[allowed.\"acme/.*\"]\nprimary = [\"{primary}\"]\n");
         let (cluster, _folder, file) = with_constraints(&text);
@@ -37,7 +37,7 @@ fn a_policy_bars_the_brokers_that_its_patterns_leave_out() {
 }
 
 #[test]
-fn a_flag_takes_patterns_too() {
+fn flag_takes_patterns_too() {
     let (cluster, ..) = with_constraints("");
     let folder = cluster.path().to_str().unwrap();
     let all = plan(folder, &["--drain", "broker-[23].*"]);
@@ -47,7 +47,7 @@ fn a_flag_takes_patterns_too() {
 }
 
 #[test]
-fn every_name_that_fits_nothing_is_told() {
+fn unmatched_names_are_reported() {
     let text = r#"
         drained = ["brocker-.*"]
         pinned = ["acme/b9/0x00000000_0xffffffff"]

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::fs;
 
 #[test]
-fn a_plan_speaks_of_metrics_places_and_room() {
+fn plan_reports_metrics_placement_rules_and_headroom() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("profiles.json");
     let broker = |zone, usage| {
@@ -43,7 +43,7 @@ fn a_plan_speaks_of_metrics_places_and_room() {
 /// The index has eight bundles in the zone that it may not use. They move at five minutes each, and
 /// no other of its bundles earns that.
 #[test]
-fn a_scenario_has_labels_and_prices() {
+fn scenario_sets_labels_and_move_costs() {
     let flags = ["--seeds", "1", "--measure", "unavailable", "--json"];
     let said = text(&[&["simulate", "scenarios/zones.toml"], &flags[..]].concat());
     let found: Value = serde_json::from_str(&said).unwrap();
@@ -52,7 +52,7 @@ fn a_scenario_has_labels_and_prices() {
 }
 
 #[test]
-fn labels_and_prices_of_strangers_are_refused() {
+fn labels_and_costs_for_unknown_names_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("zones.toml");
     let zones = fs::read_to_string(root().join("scenarios/zones.toml")).unwrap();
@@ -70,7 +70,7 @@ fn labels_and_prices_of_strangers_are_refused() {
 /// One of three brokers has all 90 points of sessions, the others 10 points of processors. Only
 /// `payback` sees that, and is even from the second round on.
 #[test]
-fn a_scenario_has_metrics() {
+fn scenario_has_metrics() {
     let flags =
         "simulate scenarios/sessions.toml --strategy payback,avg --seeds 1 --json --measure";
     let flags = Vec::from_iter(flags.split(' ').chain(["spread_max,moves,even_after"]));
@@ -109,7 +109,7 @@ fn strategies_are_compared_over_the_same_rounds() {
 
 /// Broker 6 alone has the zone `b`, and broker 5 alone has no backlog.
 #[test]
-fn a_drain_and_a_comparison_go_by_metrics_and_places() {
+fn drain_and_comparison_use_metrics_and_placement_rules() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("profiles.json");
     let profiles = (1..=6)
@@ -149,7 +149,7 @@ fn a_drain_and_a_comparison_go_by_metrics_and_places() {
 /// The 48 bundles end at 12 a broker. Until round 30 the sick one takes none, so the healthy one
 /// first gets 16, and the sick one then gets its 12 from all three.
 #[test]
-fn a_scenario_has_slow_and_failing_hooks() {
+fn scenario_has_slow_and_failing_hooks() {
     let flags = "simulate scenarios/sick-broker.toml --seeds 1 --json --measure moves";
     let found: Value = serde_json::from_str(&text(&Vec::from_iter(flags.split(' ')))).unwrap();
     let moves = number(&found["variants"][0]["measures"][0]["median"]);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 #[test]
-fn the_output_has_its_documented_form() {
+fn output_has_its_documented_form() {
     let printed = |args: &[&str]| deedbook().arg("plan").args(args).assert().code(0);
     let text = |name: &str| printed(&[&sample(name)]).stderr_eq("");
     text("scale-out").stdout_eq(file!["snapshots/scale-out.txt"]);
@@ -44,7 +44,7 @@ fn details_list_every_bundle_and_every_note() {
 }
 
 #[test]
-fn the_keys_of_the_json_are_those_of_the_document() {
+fn json_keys_match_the_manual() {
     let mut found = BTreeSet::new();
     let mut add = |name: &str, flags: &[&str]| {
         let plan = plan(&sample(name), flags);
@@ -67,7 +67,7 @@ fn the_keys_of_the_json_are_those_of_the_document() {
 }
 
 #[test]
-fn the_numbers_of_the_document_are_those_of_the_code() {
+fn documented_numbers_match_the_code() {
     let document = fs::read_to_string(root().join("docs/cli.md")).unwrap();
     let config = deedbook::planner::avg::Config::default();
     for expected in [

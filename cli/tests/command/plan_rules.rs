@@ -61,7 +61,7 @@ fn too_little_traffic_is_explained_with_both_minimums() {
 }
 
 #[test]
-fn a_rule_that_stopped_a_pair_is_not_hidden_by_the_next_wait() {
+fn rule_that_stopped_a_pair_is_not_hidden_by_the_next_wait() {
     // In the reference a pair that was stopped by a minimum starts waiting anew. The first pair is
     // due in rounds 3 and 6, the other one in round 5: the reason is not "too few hits".
     let busy: &[f64] = &[9000.0, 9000.0, 9000.0, 9000.0];
@@ -86,7 +86,7 @@ fn a_rule_that_stopped_a_pair_is_not_hidden_by_the_next_wait() {
 }
 
 #[test]
-fn a_difference_below_the_threshold_is_explained_with_both_numbers() {
+fn difference_below_the_threshold_is_explained_with_both_numbers() {
     let cluster = cluster(&[(50.0, &[5000.0, 5000.0]), (40.0, &[])]);
     let plan = plan_of(&cluster, &[]);
     let stopped = &of_broker(&plan, "broker-1:8080")["stopped"];
@@ -173,7 +173,7 @@ fn direct_memory_counts_only_with_a_weight() {
 }
 
 #[test]
-fn a_heartbeat_stays_and_the_missing_amount_is_shown() {
+fn heartbeat_stays_and_the_missing_amount_is_shown() {
     // Half of 10,000 messages should move. The heartbeat's 4,000 would fit, but stay with their
     // broker; of the rest 3,000 fit into 5,000, which leaves 2,000 that the others do not fit into.
     let cluster = cluster(&[(90.0, &[4000.0, 3000.0, 3000.0]), (10.0, &[])]);

@@ -111,7 +111,7 @@ fn six_brokers_move_from_both_hot_ones_in_round_eight() {
 }
 
 #[test]
-fn a_hot_bundle_stays_and_the_small_ones_go() {
+fn hot_bundle_stays_and_the_small_ones_go() {
     // 78 against 22 % (35 % in the middle). Half of 58,000 - 5,000 messages are 26,500: the bundle
     // of 55,000 does not fit, those of 1,000 do.
     let plan = plan(&sample("hot-bundle"), &[]);
@@ -132,7 +132,7 @@ fn a_hot_bundle_stays_and_the_small_ones_go() {
 }
 
 #[test]
-fn two_large_bundles_of_which_none_fits_stay() {
+fn bundles_larger_than_the_amount_stay() {
     // Each bundle of the hotter broker has 24,750 + 37,125 messages, each of the colder one 5,400 +
     // 8,100; half of 123,750 - 27,000 is 48,375.
     let plan = plan(&sample("simple-shape"), &[]);
@@ -178,7 +178,7 @@ fn odd_values_are_ignored_or_repaired_with_a_note() {
 }
 
 #[test]
-fn the_same_reports_under_other_names_give_the_same_plan() {
+fn same_reports_under_other_names_give_the_same_plan() {
     let folder = tempfile::tempdir().unwrap();
     for broker in 1..=6 {
         let from = root()

@@ -14,7 +14,7 @@ fn array<'a>(value: &'a Value, key: &str) -> &'a Vec<Value> {
 }
 
 #[test]
-fn a_strategy_is_chosen_by_its_name() {
+fn strategy_is_chosen_by_its_name() {
     for strategy in Strategy::all() {
         let found = plan(&sample("scale-out"), &["--strategy", strategy.name()]);
         assert_eq!(found["strategy"], strategy.name());
@@ -35,7 +35,7 @@ fn a_strategy_is_chosen_by_its_name() {
 }
 
 #[test]
-fn the_reference_leaves_destinations_open_where_apache_pulsar_does() {
+fn reference_mode_leaves_destinations_to_placement_like_pulsar() {
     for name in ["threshold", "overload", "uniform"] {
         let flags = ["--strategy", name, "--mode", "reference"];
         let found = plan(&sample("scale-out"), &flags);
@@ -168,7 +168,7 @@ fn every_bundle_of_the_samples_has_an_explanation_by_every_strategy() {
 }
 
 #[test]
-fn what_no_report_has_cannot_be_explained() {
+fn explain_refuses_unknown_names() {
     for (name, expected) in [
         (
             "broker-9:8080",

@@ -27,7 +27,7 @@ fn curve(variant: &Value, colour: &str) -> String {
 }
 
 #[test]
-fn the_plot_shows_the_spread_under_avg_and_threshold() {
+fn plot_shows_the_spread_under_avg_and_threshold() {
     let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
     assert!(readme.contains(COMMAND));
     let args: Vec<_> = COMMAND.split(' ').chain(["--json"]).collect();

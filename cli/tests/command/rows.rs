@@ -38,7 +38,7 @@ fn long_names() -> TempDir {
 }
 
 #[test]
-fn a_move_is_one_line_with_whole_names() {
+fn move_is_one_line_with_whole_names() {
     let folder = long_names();
     let folder = folder.path().to_str().unwrap();
     let found = text(&["plan", folder]);
@@ -65,7 +65,7 @@ fn a_move_is_one_line_with_whole_names() {
 }
 
 #[test]
-fn a_move_in_a_simulation_is_one_line_with_whole_names() {
+fn move_in_a_simulation_is_one_line_with_whole_names() {
     let folder = long_names();
     let found = text(&["simulate", folder.path().to_str().unwrap(), "--details"]);
     let is_move = |line: &&str| line.contains("0x10000000_0x20000000") && line.contains("done at");

@@ -131,7 +131,7 @@ restart = "late"
 /// The two warm brokers differ from the cool ones by more than the low threshold: that has to last
 /// for eight rounds, until an event lowers that to one.
 #[test]
-fn a_threshold_that_changes_on_the_way_counts_from_then_on() {
+fn threshold_change_applies_from_its_round() {
     let folder = tempfile::tempdir().unwrap();
     let reports = crate::root().join("scenarios/reports/six-brokers");
     let first = |events: &str| {
@@ -146,7 +146,7 @@ fn a_threshold_that_changes_on_the_way_counts_from_then_on() {
 }
 
 #[test]
-fn load_that_changes_is_played_to_the_last_round() {
+fn load_that_changes_is_simulated_to_the_last_round() {
     let folder = tempfile::tempdir().unwrap();
     let ramp =
         "load = { ramp = { from = \"1min\", to = \"11min\", factor = 3 } }\n\n[[namespaces]]";
@@ -165,7 +165,7 @@ fn load_that_changes_is_played_to_the_last_round() {
 
 /// Reports of three moments, two minutes from each other: each comes back as it was.
 #[test]
-fn a_recorded_history_is_played_as_recorded() {
+fn recorded_history_is_simulated_as_recorded() {
     let folder = tempfile::tempdir().unwrap();
     for (moment, usage) in [("8", 100.0), ("9", 200.0), ("10", 50.0)] {
         let folder = folder.path().join("history").join(moment);
@@ -195,7 +195,7 @@ fn a_recorded_history_is_played_as_recorded() {
 
 /// A few words could need all memory, or run for ever.
 #[test]
-fn a_scenario_that_is_too_large_is_refused_before_it_is_built() {
+fn scenario_that_is_too_large_is_refused_before_it_is_built() {
     let rounds = |interval: &str| format!("[rounds]\ninterval = \"{interval}\"\n{THREE_BROKERS}");
     let reports = format!("[reporting]\ninterval = \"1ms\"\n{THREE_BROKERS}");
     let cases = [

@@ -97,7 +97,7 @@ fn scrapes_give_the_plan_of_the_load_reports() {
 }
 
 #[test]
-fn an_unusable_scrape_names_its_cause() {
+fn unusable_scrape_names_its_cause() {
     let all = plain().concat();
     let lines = all.lines().filter(|line| !line.contains("pulsar_bundle_"));
     let without_bundles: String = lines.flat_map(|line| [line, "\n"]).collect();
@@ -141,7 +141,7 @@ fn commands_for_brokers_without_a_port_come_with_a_warning() {
 }
 
 #[test]
-fn an_infinite_sample_is_ignored_like_nan() {
+fn infinite_sample_is_ignored_like_nan() {
     let output = |value: &str| {
         let text = plain()
             .concat()

@@ -55,7 +55,7 @@ fn log() -> (TempDir, String) {
 }
 
 #[test]
-fn after_every_scenario_both_rebuilds_agree_and_every_bundle_has_an_owner() {
+fn every_scenario_ends_with_equal_rebuilds_and_all_bundles_owned() {
     for name in SCENARIOS {
         let found = simulate(name);
         assert_eq!(found["end"]["agree"], true, "{name}");
@@ -109,7 +109,7 @@ fn six_brokers_shed_after_eight_rounds_over_the_low_threshold() {
 
 /// A folder of load reports is a scenario with defaults.
 #[test]
-fn a_folder_of_load_reports_is_a_scenario() {
+fn directory_of_load_reports_is_a_scenario() {
     let found = json(&["simulate", "scenarios/reports/six-brokers"], 0);
     // As with the scenario of that name, until its first event.
     let told = simulate("six-brokers");
@@ -123,7 +123,7 @@ fn a_folder_of_load_reports_is_a_scenario() {
 }
 
 #[test]
-fn the_same_seed_prints_the_same_bytes() {
+fn same_seed_prints_the_same_bytes() {
     let run = || {
         let run = deedbook()
             .args(["simulate", &file("broker-loss")])
@@ -172,7 +172,7 @@ fn text_is_a_summary_unless_details_are_wanted() {
 
 /// 90 and 10 points at first.
 #[test]
-fn the_verdict_says_what_moved_and_how_even_the_cluster_became() {
+fn verdict_reports_moves_and_balance() {
     let found = simulate("scale-out");
     let (moves, rounds) = (&found["moves"], rounds(&found).len());
     let sheddings = sheddings(&found).len();
@@ -212,7 +212,7 @@ fn every_strategy_balances_a_cluster_and_stops() {
 }
 
 #[test]
-fn an_invalid_scenario_is_an_error_of_one_line() {
+fn invalid_scenario_is_an_error_of_one_line() {
     let folder = tempfile::tempdir().unwrap();
     let write = |text: &str| {
         let path = folder.path().join("x.toml");
@@ -276,7 +276,7 @@ fn an_invalid_scenario_is_an_error_of_one_line() {
 }
 
 #[test]
-fn a_log_is_dumped_digested_compacted_and_verified() {
+fn log_is_dumped_digested_compacted_and_verified() {
     let (_folder, log) = log();
     let before = json(&["log", "digest", &log], 0);
     let dumped = json(&["log", "dump", &log], 0);
@@ -340,7 +340,7 @@ fn damage_is_reported_with_its_place_and_other_commands_refuse_the_log() {
 }
 
 #[test]
-fn a_missing_log_is_reported_and_not_created() {
+fn missing_log_is_reported_and_not_created() {
     let folder = tempfile::tempdir().unwrap();
     let empty = folder.path().to_str().unwrap();
     let missing = folder.path().join("missing");
@@ -360,7 +360,7 @@ fn a_missing_log_is_reported_and_not_created() {
 }
 
 #[test]
-fn the_keys_of_simulate_are_those_of_the_document() {
+fn json_keys_match_the_manual() {
     let mut printed = BTreeSet::new();
     for name in SCENARIOS {
         keys(&simulate(name), "", &mut printed);

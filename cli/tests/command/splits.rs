@@ -11,7 +11,7 @@ fn splits(flags: &[&str]) -> Value {
 
 /// 55 000 messages a second are more than the 30 000 that a bundle may have. It has 40 topics.
 #[test]
-fn a_bundle_that_is_too_big_is_cut_in_the_middle() {
+fn bundle_that_is_too_big_is_cut_in_the_middle() {
     let found = splits(&[]);
     assert_eq!(found["rounds"], 4);
     assert_eq!(found["whole"], json!([]));
@@ -25,7 +25,7 @@ fn a_bundle_that_is_too_big_is_cut_in_the_middle() {
 
 /// A split is explained with its bundle and with the owner, and with no other broker.
 #[test]
-fn a_split_is_part_of_the_explanation() {
+fn split_is_part_of_the_explanation() {
     for (subject, planned) in [
         (HOT, 1),
         ("broker-1:8080", 1),
@@ -72,7 +72,7 @@ fn each_setting_of_splits_can_be_set() {
 }
 
 #[test]
-fn simulated_the_halves_find_room() {
+fn simulation_moves_the_halves_of_a_split() {
     let play = |scenario: &str| -> Value {
         let run = deedbook().args(["simulate", scenario, "--json"]);
         serde_json::from_slice(&run.assert().code(0).get_output().stdout).unwrap()

@@ -78,7 +78,7 @@ fn interrupted(args: &str, is_enough: impl Fn(&str) -> bool) -> (String, Value) 
 const ENDLESS: &str = "simulate scenarios/day.toml --rounds 100000000";
 
 #[test]
-fn a_comparison_that_is_interrupted_keeps_the_rounds_that_were_played() {
+fn interrupted_comparison_keeps_finished_rounds() {
     let (shown, found) = interrupted(&format!("{ENDLESS} --strategy avg,global"), |_| true);
     assert!(shown.contains("0 % "), "{shown}");
     assert!(shown.contains("interrupted after 0 of 10 runs"), "{shown}");
@@ -90,7 +90,7 @@ fn a_comparison_that_is_interrupted_keeps_the_rounds_that_were_played() {
 }
 
 #[test]
-fn a_cluster_that_is_interrupted_keeps_the_rounds_that_were_played() {
+fn interrupted_simulation_keeps_finished_rounds() {
     let (shown, found) = interrupted(ENDLESS, |_| true);
     assert!(shown.contains("of at most 100000000"), "{shown}");
     assert_eq!(found["interrupted"], true);
@@ -102,7 +102,7 @@ fn a_cluster_that_is_interrupted_keeps_the_rounds_that_were_played() {
 }
 
 #[test]
-fn a_search_that_is_interrupted_keeps_the_settings_that_were_tried() {
+fn interrupted_search_keeps_tried_settings() {
     // The bar rounds to 1 % after 40 settings, which is more than the first batch of 32.
     let args = "tune scenarios/six-brokers.toml --tries 8000 --seeds 1";
     let (_, found) = interrupted(args, is_under_way);

@@ -14,7 +14,7 @@ fn verdict(cluster: &TempDir, flags: &[&str]) -> String {
 
 /// The bundle of 4,000 of 9,000 messages takes 40 of 90 points along.
 #[test]
-fn a_pair_is_named_with_its_scores() {
+fn pair_is_named_with_its_scores() {
     let cluster = cluster(&[(90.0, BUSY), (10.0, &[])]);
     let expected = "broker-1:8080 is at 90 % (cpu), broker-2:8080 at 10 %: 1 bundle moves, then \
                     50 % and 50 %.";
@@ -29,7 +29,7 @@ fn a_pair_is_named_with_its_scores() {
 }
 
 #[test]
-fn of_many_brokers_the_hottest_is_named() {
+fn verdict_names_the_hottest_of_many_brokers() {
     let cluster = cluster(&[(80.0, BUSY), (90.0, BUSY), (10.0, &[]), (11.0, &[])]);
     let expected = "2 brokers are hot, the hottest is broker-2:8080 at 90 % (cpu): 2 bundles move \
                     to 2 brokers, then the highest score is 50 %.";
@@ -37,7 +37,7 @@ fn of_many_brokers_the_hottest_is_named() {
 }
 
 #[test]
-fn an_open_destination_has_no_score() {
+fn open_destination_has_no_score() {
     let flags = ["--strategy", "threshold", "--mode", "reference"];
     let found = plan(&sample("scale-out"), &flags);
     let bundles = found["unloads"].as_array().unwrap().len();
@@ -50,7 +50,7 @@ fn an_open_destination_has_no_score() {
 }
 
 #[test]
-fn if_nothing_moves_the_verdict_says_why() {
+fn verdict_explains_why_nothing_moves() {
     let even = cluster(&[(50.0, BUSY), (40.0, &[])]);
     let expected = "Nothing moves. The hottest broker, broker-1:8080 at 50 % (cpu), sheds \
         nothing: difference of 10.0 points is below the threshold of 15.";
@@ -64,7 +64,7 @@ fn if_nothing_moves_the_verdict_says_why() {
 }
 
 #[test]
-fn a_verdict_on_a_part_of_the_cluster_says_so() {
+fn verdict_mentions_incomplete_input() {
     let alone = cluster(&[(50.0, BUSY)]);
     let expected = "Nothing moves. The reports name only one broker, broker-1:8080 at 50 % (cpu).";
     assert_eq!(verdict(&alone, &[]), expected);

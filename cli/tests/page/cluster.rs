@@ -21,7 +21,7 @@ fn wait_for(browser: &mut Browser, what: &str) {
 
 #[test]
 #[ignore = "wants Chromium: scripts/verify page"]
-fn the_page_of_a_cluster_follows_it() {
+fn page_of_a_cluster_follows_it() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::file(folder.path().join("log")).unwrap();
     let broker = Channel::join(cluster, NAME.parse().unwrap());

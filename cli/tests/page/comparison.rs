@@ -7,7 +7,7 @@ use std::path::Path;
 
 #[test]
 #[ignore = "wants Chromium: scripts/verify page"]
-fn the_page_shows_what_moved_and_why() {
+fn page_shows_what_moved_and_why() {
     let folder = tempfile::tempdir().unwrap();
     let page = folder.path().join("report.html");
     Deedbook::new(env!("CARGO_BIN_EXE_deedbook"))

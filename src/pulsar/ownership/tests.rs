@@ -17,7 +17,7 @@ fn error_text(value: Value) -> String {
 }
 
 #[test]
-fn an_event_in_the_current_form() {
+fn event_in_the_current_format_is_read() {
     let (event, notes) = read_one(json!({
         "key": KEY,
         "value": {
@@ -40,7 +40,7 @@ fn an_event_in_the_current_form() {
 }
 
 #[test]
-fn a_removal_differs_from_a_missing_value() {
+fn removal_differs_from_a_missing_value() {
     let (event, notes) = read_one(json!({"key": KEY, "value": null})).unwrap();
     assert_eq!((event.observed, notes), (None, vec![]));
     let missing = error_text(json!({"key": KEY}));
@@ -71,7 +71,7 @@ fn old_spellings_are_read_and_noted() {
 }
 
 #[test]
-fn an_invalid_event_is_an_error_with_its_reason() {
+fn invalid_event_is_an_error_with_its_reason() {
     let owned = json!({"state": "Owned", "dstBroker": "a", "versionId": 1});
     for (value, reason) in [
         (
@@ -179,7 +179,7 @@ fn gaps_and_overlaps_are_found() {
 }
 
 #[test]
-fn during_a_split_parent_and_children_do_not_overlap() {
+fn splitting_parent_does_not_overlap_its_children() {
     let owned = || json!({"state": "Owned", "dstBroker": "a", "versionId": 1});
     let splitting = |children: Value| {
         json!({"state": "Splitting", "sourceBroker": "a", "versionId": 1,

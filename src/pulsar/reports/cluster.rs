@@ -118,7 +118,7 @@ mod tests {
 
     /// Two texts that differ can give equal reports. The notes must not depend on which came first.
     #[test]
-    fn the_order_of_equal_reports_with_other_notes_makes_no_difference() {
+    fn merge_of_equal_reports_is_order_independent() {
         let reading = |bundle: &str| {
             let text = format!("{{\"name\": \"b:1\", \"bundles\": [{bundle:?}]}}");
             read(&mut serde_json::Deserializer::from_str(&text)).unwrap()

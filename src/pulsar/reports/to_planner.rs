@@ -79,7 +79,7 @@ mod tests {
     use crate::pulsar::reports::{merge, read};
 
     #[test]
-    fn each_number_finds_its_place() {
+    fn each_field_is_converted() {
         let usage = |usage| format!("{{\"usage\": {usage}, \"limit\": 10}}");
         let bundle = "acme/orders/0x00000000_0xffffffff";
         let silent = "acme/other/0x00000000_0xffffffff";

@@ -25,7 +25,7 @@ fn record(state: State, destination: &str, source: &str, version: i64) -> Pulsar
 }
 
 #[test]
-fn a_transition_stands_in_a_table_once() {
+fn tables_have_no_duplicate_transitions() {
     for rules in ALL {
         for transition in rules.transitions {
             let same =
@@ -62,7 +62,7 @@ fn versions_come_before_force_and_force_before_the_table() {
 }
 
 #[test]
-fn a_removal_is_always_accepted() {
+fn removal_is_always_accepted() {
     let kept = record(State::Owned, "a", "", 5);
     for rules in ALL {
         assert_eq!(rules.judge(Some(&kept), None, BrokerTerms::Checked), Ok(()));
@@ -72,7 +72,7 @@ fn a_removal_is_always_accepted() {
 
 /// The first released rules compare only the brokers of both records there.
 #[test]
-fn the_first_form_lets_a_broker_take_back_what_it_releases() {
+fn pip_192_allows_releasing_to_owned() {
     for (destination, source) in [("a", ""), ("", "a")] {
         let kept = record(State::Releasing, destination, source, 0);
         let judge =

@@ -132,7 +132,7 @@ mod tests {
     use deedbook::ids::key_of;
 
     #[test]
-    fn a_subject_is_read_as_people_write_it() {
+    fn subject_is_parsed_in_common_formats() {
         let orders: Namespace = "acme/orders".parse().unwrap();
         let topic = "persistent://acme/orders/eu";
         let of_topic = Subject::Key(orders.clone(), key_of(topic), Some(topic.to_owned()));

@@ -166,7 +166,7 @@ mod tests {
     use super::positions;
 
     #[test]
-    fn a_range_never_runs_backwards() {
+    fn range_never_runs_backwards() {
         assert_eq!(positions(1, 1), "no records");
         assert_eq!(positions(1, 2), "positions 1 to 1");
         assert_eq!(positions(5, 9), "positions 5 to 8");

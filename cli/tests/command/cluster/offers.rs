@@ -40,7 +40,7 @@ fn assert_has(said: &str, part: &str) {
 }
 
 #[test]
-fn an_offer_is_shown_and_is_no_new_ownership() {
+fn offer_is_shown_without_changing_the_owner() {
     let (mut day, a, b) = raised();
     let dir = day.dir();
     let before = cluster(&dir, &[], 0);
@@ -83,7 +83,7 @@ fn an_offer_is_shown_and_is_no_new_ownership() {
 }
 
 #[test]
-fn a_prepared_move_has_the_reason_of_its_offer_but_not_its_time() {
+fn prepared_move_has_the_reason_of_its_offer_but_not_its_time() {
     let (mut day, a, b) = raised();
     let offered = offer(&mut day, &a, &b);
     let ready = Record::Releasing {
@@ -98,7 +98,7 @@ fn a_prepared_move_has_the_reason_of_its_offer_but_not_its_time() {
 }
 
 #[test]
-fn what_is_called_off_leaves_ownership_and_moves_as_they_were() {
+fn cancelled_change_leaves_ownership_and_moves_unchanged() {
     let (mut day, a, b) = raised();
     let dir = day.dir();
     let seen = || {
@@ -127,7 +127,7 @@ fn what_is_called_off_leaves_ownership_and_moves_as_they_were() {
 }
 
 #[test]
-fn a_merge_is_no_split() {
+fn merge_is_not_shown_as_a_split() {
     let (mut day, _, b) = raised();
     let dir = day.dir();
     let mut change_both = |[lower, upper]: [Position; 2], next: Record| {

@@ -26,7 +26,7 @@ fn payloads(dir: &str) -> Vec<(Position, deedbook::log::Payload)> {
 }
 
 #[test]
-fn a_copy_has_equal_ownership_and_continues_above_all_positions() {
+fn copy_has_equal_ownership_and_continues_above_all_positions() {
     let fixture = Fixture::trimmed();
     let (copy, above) = (fixture.place("copy"), fixture.place("above"));
     let copied = json(&["log", "copy", &fixture.dir(), &copy], 0);
@@ -49,7 +49,7 @@ fn a_copy_has_equal_ownership_and_continues_above_all_positions() {
 }
 
 #[test]
-fn a_backup_equals_the_log_and_a_restored_log_has_a_new_id() {
+fn backup_equals_the_log_and_a_restored_log_has_a_new_id() {
     let fixture = Fixture::trimmed();
     let (copy, restored) = (fixture.place("copy"), fixture.place("restored"));
     let copied = json(&["log", "backup", &fixture.dir(), &copy], 0);
@@ -94,7 +94,7 @@ fn a_backup_equals_the_log_and_a_restored_log_has_a_new_id() {
 /// The writer rotates segments and compacts while copies are taken. Each copy has every record that
 /// was acknowledged at its start, and no record that the log lacks.
 #[test]
-fn a_backup_during_writes_is_complete() {
+fn backup_during_writes_is_complete() {
     let mut fixture = Fixture::new();
     let version = fixture.change('b', LOWER, 5, fixture.assigning('a'));
     let mut version = fixture.change('a', LOWER, version, fixture.owned('a'));
@@ -140,7 +140,7 @@ fn a_backup_during_writes_is_complete() {
 }
 
 #[test]
-fn a_copy_never_replaces_files() {
+fn copy_never_replaces_files() {
     let fixture = Fixture::trimmed();
     fs::write(fixture.place("file"), "").unwrap();
     for target in [&fixture.dir(), &fixture.place("file")] {

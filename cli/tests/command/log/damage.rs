@@ -96,7 +96,7 @@ impl Closed {
 }
 
 #[test]
-fn damage_costs_the_records_after_it_and_is_repaired_only_with_apply() {
+fn repair_drops_records_after_damage_only_with_apply() {
     let log = Closed::new();
     let last = segments(&log.dir).pop().unwrap();
     // In the first frame of the last segment, before sound ones.
@@ -119,7 +119,7 @@ fn damage_costs_the_records_after_it_and_is_repaired_only_with_apply() {
 }
 
 #[test]
-fn damage_that_a_snapshot_covers_costs_only_history() {
+fn repair_before_a_snapshot_loses_only_history() {
     let log = Closed::new();
     flip(&segments(&log.dir)[0], 100);
     let saved = log.repair();
@@ -129,7 +129,7 @@ fn damage_that_a_snapshot_covers_costs_only_history() {
 }
 
 #[test]
-fn a_missing_segment_costs_the_records_after_it() {
+fn repair_drops_records_after_a_missing_segment() {
     let log = Closed::new();
     let segments = segments(&log.dir);
     let missing = &segments[segments.len() - 2];
@@ -147,7 +147,7 @@ fn a_missing_segment_costs_the_records_after_it() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_reported_and_can_be_skipped() {
+fn damaged_snapshot_is_reported_and_can_be_skipped() {
     let log = Closed::new();
     let digest = log.digests[&(log.end - 1)].as_str();
     let snapshots = with_extension(&log.dir, "snapshot");
@@ -188,7 +188,7 @@ fn a_damaged_snapshot_is_reported_and_can_be_skipped() {
 
 /// The snapshot lacks even its header.
 #[test]
-fn a_truncated_snapshot_can_be_skipped_as_well() {
+fn truncated_snapshot_can_be_skipped_as_well() {
     let log = Closed::new();
     let digest = log.digests[&(log.end - 1)].as_str();
     let newest = with_extension(&log.dir, "snapshot").pop().unwrap();
@@ -204,7 +204,7 @@ fn a_truncated_snapshot_can_be_skipped_as_well() {
 }
 
 #[test]
-fn a_damaged_newest_snapshot_is_repaired_without_loss() {
+fn damaged_newest_snapshot_is_repaired_without_loss() {
     let log = Closed::new();
     flip(with_extension(&log.dir, "snapshot").last().unwrap(), 100);
     let saved = log.repair();
@@ -214,7 +214,7 @@ fn a_damaged_newest_snapshot_is_repaired_without_loss() {
 
 #[cfg(unix)]
 #[test]
-fn a_folder_is_repaired_through_links_and_relative_paths() {
+fn directory_is_repaired_through_links_and_relative_paths() {
     for named in ["link", "."] {
         let log = Closed::new();
         flip(with_extension(&log.dir, "snapshot").last().unwrap(), 100);
@@ -240,7 +240,7 @@ fn a_folder_is_repaired_through_links_and_relative_paths() {
 }
 
 #[test]
-fn a_sound_log_is_not_repaired_and_losses_are_reported() {
+fn sound_log_is_not_repaired_and_losses_are_reported() {
     let log = Closed::new();
     let before = files(&log.dir);
     let found = json(&["log", "repair", log.dir(), "--apply"], 0);

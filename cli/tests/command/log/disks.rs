@@ -30,7 +30,7 @@ const LOG: &str = r#"
 "#;
 
 #[test]
-fn a_full_disk_is_reported_and_after_cleaning_up_everything_works() {
+fn full_disk_is_reported_and_commands_recover() {
     let script = format!(
         r#"cd "{}"{LOG}
         # Half a spare segment would be given up for the room that it takes.
@@ -56,7 +56,7 @@ fn a_full_disk_is_reported_and_after_cleaning_up_everything_works() {
 }
 
 #[test]
-fn a_read_only_disk_can_be_read_and_is_reported() {
+fn read_only_disk_can_be_read_and_is_reported() {
     let script = format!(
         r#"cd "{}"{LOG}
         mount -o remount,ro "$2" || exit 99
@@ -87,7 +87,7 @@ fn run(script: &str) -> std::process::Output {
 
 /// The system accepts a part of a write and refuses the rest.
 #[test]
-fn a_partial_write_is_reported_and_leaves_no_file() {
+fn partial_write_is_reported_and_leaves_no_file() {
     let script = format!(
         r#"cd "{}"
         "$1" log generate "$2/log" --bundles 100000 --changes 1 >/dev/null
@@ -111,7 +111,7 @@ fn a_partial_write_is_reported_and_leaves_no_file() {
 }
 
 #[test]
-fn a_log_of_another_user_can_be_read_but_not_written() {
+fn log_of_another_user_can_be_read_but_not_written() {
     let script = format!(
         r#"cd "{}"{LOG}
         chmod 755 "$2"; chmod 555 "$2/log"; chmod 444 "$2"/log/*

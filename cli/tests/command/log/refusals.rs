@@ -6,7 +6,7 @@ use std::fs;
 const READING: [&str; 4] = ["stat", "dump", "digest", "verify"];
 
 #[test]
-fn an_open_log_can_be_read_but_not_written() {
+fn open_log_can_be_read_but_not_written() {
     let mut fixture = Fixture::new();
     fixture.quarrel();
     for command in READING {
@@ -74,7 +74,7 @@ fn every_command_reports_a_missing_log() {
 }
 
 #[test]
-fn a_newer_format_is_no_damage_and_is_not_repaired() {
+fn newer_format_is_not_reported_as_damage_or_repaired() {
     let folder = Fixture::trimmed().close();
     let dir = folder.path().join("log");
     let segment = &super::damage::segments(&dir)[0];

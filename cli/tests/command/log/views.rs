@@ -135,7 +135,7 @@ fn at_shows_ownership_at_every_known_position() {
 }
 
 #[test]
-fn a_dump_begins_at_a_position_and_has_a_line_for_each_record() {
+fn dump_begins_at_a_position_and_has_a_line_for_each_record() {
     let mut fixture = Fixture::new();
     fixture.quarrel();
     let text = deedbook().args(["log", "dump", &fixture.dir(), "--from", "10"]);

@@ -15,7 +15,7 @@ fn reading(broker: &str, updated_ms: u64, bundles: &[&str]) -> Reading {
 }
 
 #[test]
-fn of_two_claims_the_newer_report_counts_whatever_the_order() {
+fn bundle_goes_to_the_newer_report_in_any_order() {
     let a = reading("a:1", 1_000, &[LOWER, UPPER]);
     let b = reading("b:1", 2_000, &[UPPER]);
     let merged = merge([a.clone(), b.clone()], None).unwrap();
@@ -44,7 +44,7 @@ fn of_two_claims_the_newer_report_counts_whatever_the_order() {
 }
 
 #[test]
-fn of_two_reports_of_a_broker_the_newer_counts_whatever_the_order() {
+fn newer_report_of_a_broker_wins_in_any_order() {
     let old = reading("a:1", 1_000, &[LOWER]);
     let new = reading("a:1", 3_500, &[UPPER]);
     let same_time = reading("a:1", 3_500, &[LOWER]);
@@ -72,7 +72,7 @@ fn stale_reports_are_ignored_only_on_demand() {
 }
 
 #[test]
-fn a_cluster_has_a_limit() {
+fn cluster_size_is_limited() {
     let one = reading("a:1", 1, &[]);
     let many = std::iter::repeat_n(one, BROKERS_MAX + 1);
     assert_eq!(

@@ -70,7 +70,7 @@ fn stats(reading: &Reading, name: &str) -> Option<BundleStats> {
 }
 
 #[test]
-fn a_good_report_is_read_without_notes() {
+fn good_report_is_read_without_notes() {
     let reading = read_json(&plain());
     assert_eq!(notes(&reading), [""; 0]);
     let report = &reading.report;
@@ -90,7 +90,7 @@ fn a_good_report_is_read_without_notes() {
 }
 
 #[test]
-fn the_older_form_gives_the_same_report() {
+fn older_form_gives_the_same_report() {
     let new = plain();
     let old = json!({
         "name": "broker-1:8080",
@@ -117,7 +117,7 @@ fn the_older_form_gives_the_same_report() {
 }
 
 #[test]
-fn if_a_field_has_both_names_the_newer_counts_in_any_order() {
+fn newer_field_name_wins_in_any_order() {
     let fields = [
         format!("\"lastStats\": {{{LOWER:?}: {}}}", stats_with_topics(1)),
         format!("\"bundleStats\": {{{LOWER:?}: {}}}", stats_with_topics(2)),
@@ -138,7 +138,7 @@ fn if_a_field_has_both_names_the_newer_counts_in_any_order() {
 }
 
 #[test]
-fn the_broker_is_host_and_port() {
+fn broker_is_host_and_port() {
     let name = |change: fn(&mut Value)| read_json(&with(change)).report.broker.to_string();
     assert_eq!(
         name(|r| r["webServiceUrl"] = json!("https://[::1]:8443/x")),
@@ -209,7 +209,7 @@ fn percent_comes_from_usage_and_limit_alone() {
 }
 
 #[test]
-fn a_rate_is_read_as_text_and_without_it_the_load_of_the_bundle_is_unknown() {
+fn rate_may_be_a_string_and_a_missing_rate_makes_load_unknown() {
     let rate = |value: Value| {
         let reading = read_json(&with(|r| r["lastStats"][LOWER]["msgRateIn"] = value));
         let rate = stats(&reading, LOWER).map(|stats| stats.traffic.message_rate_in);
@@ -244,7 +244,7 @@ fn a_rate_is_read_as_text_and_without_it_the_load_of_the_bundle_is_unknown() {
 }
 
 #[test]
-fn an_unknown_count_does_not_hide_the_load() {
+fn unknown_count_does_not_hide_the_load() {
     let reading = read_json(&with(|r| r["lastStats"][LOWER]["topics"] = json!("NaN")));
     let expected = format!("not_a_number: topics of {LOWER} is \"NaN\", not a number; ignored");
     assert_eq!(notes(&reading), [expected]);
@@ -270,7 +270,7 @@ fn missing_totals_are_summed_and_a_missing_time_is_the_oldest() {
 
 /// A `LoadReport` has its messages where its bytes belong.
 #[test]
-fn a_total_below_the_sum_over_the_bundles_does_not_count() {
+fn total_below_the_sum_over_the_bundles_does_not_count() {
     let reading = read_json(&with(|r| r["msgThroughputIn"] = json!(20.0)));
     assert_eq!(reading.report.traffic.throughput_in, 2000.0);
     let expected =
@@ -284,7 +284,7 @@ fn a_total_below_the_sum_over_the_bundles_does_not_count() {
 }
 
 #[test]
-fn the_health_check_of_a_broker_needs_no_note() {
+fn health_check_of_a_broker_needs_no_note() {
     let name = "pulsar/east/broker-1:8080/0x00000000_0xffffffff";
     let reading = read_json(&with(|r| {
         r["bundles"] = json!([LOWER, UPPER, name]);
@@ -356,7 +356,7 @@ fn other_spellings_are_normalised() {
 }
 
 #[test]
-fn of_two_spellings_of_a_bundle_the_canonical_one_counts() {
+fn canonical_spelling_of_a_bundle_wins() {
     // Objects keep the order of the text here: what counts must not depend on it.
     for order in [
         [LOWER, "acme/orders/0x0_0x80000000"],
@@ -395,7 +395,7 @@ fn unknown_fields_are_named_up_to_a_limit() {
 }
 
 #[test]
-fn a_text_that_is_no_report_is_an_error() {
+fn text_without_a_report_is_an_error() {
     for other in [
         json!({}),
         json!({"webServiceUrl": "http://b:1"}),
@@ -419,7 +419,7 @@ fn too_many_bundles_are_an_error_with_their_number() {
 }
 
 #[test]
-fn writing_and_reading_again_changes_nothing() {
+fn report_survives_a_round_trip() {
     let odd = with(|r| {
         r["cpu"] = json!(null);
         r["bandwidthIn"] = json!({"usage": 3, "limit": -1});

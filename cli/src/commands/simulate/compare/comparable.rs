@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variant_that_was_not_played_is_omitted_and_named() {
+    fn variant_that_was_not_played_is_omitted_and_named() {
         let runs = vec![played(7, 0, 9, End::Whole), played(7, 1, 3, End::Cut)];
         let kept = Comparable::new(&variants(), runs).unwrap();
         assert_eq!((kept.variants.len(), kept.seeds.len()), (1, 1));

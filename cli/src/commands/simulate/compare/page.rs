@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_best_value_is_marked_unless_another_looks_the_same() {
+    fn best_value_is_marked_unless_another_looks_the_same() {
         let least = |medians: &[f64]| {
             let medians: Vec<_> = medians.iter().copied().map(Some).collect();
             best(&medians, Better::Less)

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clear_winner_is_named_with_the_next_one() {
+    fn winner_is_named_with_the_runner_up() {
         let slow = variant("slow", &[9.0, 9.5], 50.0);
         let quick = variant("quick", &[4.0, 4.5], 120.0);
         let (verdict, best) = judge(&[slow, quick]);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn ties_are_no_winners() {
+    fn tie_has_no_winner() {
         // The first one is ahead by less than anyone would see, the second one only by chance.
         let a = variant("a", &[4.0, 4.0, 4.0], 0.0);
         let b = variant("b", &[4.1, 4.1, 4.1], 0.0);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_strategy_wins_nothing() {
+    fn single_strategy_is_not_called_a_winner() {
         let (verdict, best) = judge(&[variant("avg", &[3.0], 10.0)]);
         let expected = "With avg the brokers are 6 points apart on average, and 10 % of all \
                         traffic moves.";
