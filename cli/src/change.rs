@@ -11,8 +11,8 @@ use serde_json::Value;
 pub(crate) const NO_SUCH_SETTING: &str = "there is no such setting";
 
 /// The part of a value with this key, such as `weights.cpu`.
-pub(crate) fn part<T: Serialize>(of: &T, key: &str) -> Option<Value> {
-    let all = serde_json::to_value(of).ok()?;
+pub(crate) fn part<T: Serialize>(settings: &T, key: &str) -> Option<Value> {
+    let all = serde_json::to_value(settings).ok()?;
     let part = key.split('.').try_fold(&all, |value, name| value.get(name));
     part.cloned()
 }
@@ -33,11 +33,11 @@ pub(crate) fn set(settings: &Settings, key: &str, text: &str) -> Result<Settings
 
 /// The same value with one part changed, or the reason why it cannot be.
 pub(crate) fn change<T: Serialize + DeserializeOwned>(
-    of: &T,
+    settings: &T,
     key: &str,
     text: &str,
 ) -> Result<T, String> {
-    let mut all = serde_json::to_value(of).map_err(|error| error.to_string())?;
+    let mut all = serde_json::to_value(settings).map_err(|error| error.to_string())?;
     let part = key
         .split('.')
         .try_fold(&mut all, |value, part| value.get_mut(part));

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::load::read_text;
-use crate::written::{Mistake, parse};
+use crate::written::{SyntaxError, parse};
 use deedbook::ids::{BrokerId, BundleId, Namespace};
 use deedbook::planner::{Allowed, ClusterLoad, Constraints};
 use deedbook::sim::scenario::Scenario;
@@ -35,7 +35,7 @@ pub(crate) fn read_constraints(path: &Path) -> Result<Constraints, Error> {
     let constraints = if text.trim().is_empty() {
         Err("it is empty".to_owned())
     } else {
-        parse(&text).map_err(|Mistake { line, reason }| format!("{reason} (line {line})"))
+        parse(&text).map_err(|SyntaxError { line, reason }| format!("{reason} (line {line})"))
     };
     constraints.map_err(|reason| Error::NoConstraints {
         path: path.to_owned(),
@@ -51,7 +51,10 @@ pub(crate) fn host(broker: &BrokerId) -> &str {
 
 impl From<&ClusterLoad> for Names {
     fn from(load: &ClusterLoad) -> Self {
-        let bundles = load.brokers.values().flat_map(|of| of.bundles.keys());
+        let bundles = load
+            .brokers
+            .values()
+            .flat_map(|report| report.bundles.keys());
         Self::new(load.brokers.keys().cloned(), bundles)
     }
 }
@@ -75,7 +78,10 @@ impl Names {
         let bundles: BTreeSet<BundleId> = bundles.cloned().collect();
         Self {
             brokers: brokers.collect(),
-            namespaces: bundles.iter().map(|of| of.namespace().clone()).collect(),
+            namespaces: bundles
+                .iter()
+                .map(|bundle| bundle.namespace().clone())
+                .collect(),
             bundles,
         }
     }
@@ -105,13 +111,13 @@ impl Names {
             found.collect::<BTreeSet<_>>()
         };
         let mut allowed = BTreeMap::new();
-        for (namespace, of) in constraints.allowed {
+        for (namespace, policy) in constraints.allowed {
             let Allowed {
                 primary,
                 secondary,
                 primaries_min,
-            } = of;
-            let of = Allowed {
+            } = policy;
+            let expanded = Allowed {
                 primary: brokers(primary),
                 secondary: brokers(secondary),
                 primaries_min,
@@ -120,9 +126,9 @@ impl Names {
             for found in self.namespaces_like(&namespace) {
                 // Exact names override patterns.
                 if is_name {
-                    allowed.insert(found, of.clone());
+                    allowed.insert(found, expanded.clone());
                 } else {
-                    allowed.entry(found).or_insert_with(|| of.clone());
+                    allowed.entry(found).or_insert_with(|| expanded.clone());
                 }
             }
         }
@@ -136,7 +142,9 @@ impl Names {
             drained: brokers(constraints.drained),
             excluded_namespaces: namespaces(constraints.excluded_namespaces),
             allowed,
-            anti_affinity: groups.map(|(name, of)| (name, namespaces(of))).collect(),
+            anti_affinity: groups
+                .map(|(name, group)| (name, namespaces(group)))
+                .collect(),
             versions: versions.collect(),
             ..constraints
         }
@@ -169,7 +177,7 @@ impl Names {
             add(key, namespace.to_string());
         }
         let allowed = constraints.allowed.values();
-        let allowed = allowed.flat_map(|of| of.primary.iter().chain(&of.secondary));
+        let allowed = allowed.flat_map(|policy| policy.primary.iter().chain(&policy.secondary));
         let allowed = allowed.map(|name| ("allowed", name));
         let versions = constraints.versions.keys().map(|name| ("versions", name));
         for (key, broker) in allowed.chain(versions).filter(|(_, name)| !is_broker(name)) {
@@ -265,7 +273,7 @@ mod tests {
         let unknown = names().unknown(&constraints);
         let unknown: Vec<_> = unknown
             .iter()
-            .map(|of| (of.key, of.name.as_str()))
+            .map(|entry| (entry.key, entry.name.as_str()))
             .collect();
         let expected = [
             ("drained", "asia-*"),

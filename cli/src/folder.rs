@@ -44,7 +44,7 @@ impl NewFolder {
     }
 
     /// Renames the directory to its own name, durably. Its files must be synced.
-    pub(crate) fn give_name(mut self) -> Result<(), Error> {
+    pub(crate) fn commit(mut self) -> Result<(), Error> {
         rename(&self.part, &self.target)?;
         self.is_named = true;
         sync_parent(&self.target)

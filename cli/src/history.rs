@@ -41,7 +41,7 @@ pub struct Shape {
 #[derive(Debug)]
 pub struct History {
     shape: Shape,
-    dice: ChaCha8Rng,
+    rng: ChaCha8Rng,
     brokers: Vec<Holder>,
     /// How many entries each broker has written.
     counters: Vec<u64>,
@@ -80,7 +80,7 @@ impl History {
         assert!(brokers.len() >= 2, "a bundle needs somewhere to go");
         let names = brokers.iter().map(|holder| holder.broker.clone());
         Self {
-            dice: ChaCha8Rng::seed_from_u64(shape.seed),
+            rng: ChaCha8Rng::seed_from_u64(shape.seed),
             counters: vec![0; brokers.len()],
             numbers: names.zip(0..).collect(),
             brokers,
@@ -166,12 +166,12 @@ impl History {
 
     fn below(&mut self, bound: usize) -> usize {
         let bound = u64::try_from(bound).unwrap_or(u64::MAX);
-        let number = self.dice.next_u64().checked_rem(bound).unwrap_or(0);
+        let number = self.rng.next_u64().checked_rem(bound).unwrap_or(0);
         usize::try_from(number).unwrap_or(0)
     }
 
     fn one_in(&mut self, count: u64) -> bool {
-        self.dice.next_u64().is_multiple_of(count)
+        self.rng.next_u64().is_multiple_of(count)
     }
 
     fn entry(&mut self, author: usize, epoch: Option<Epoch>, body: Body) -> Option<Entry> {

@@ -34,11 +34,11 @@ pub(crate) struct Gain {
 
 impl Outcome {
     pub(crate) fn new(history: &History) -> Self {
-        let of = |name| Measure::named(name)?.of(history);
+        let value = |name| Measure::named(name)?.of(history);
         Self {
-            deviation: of("deviation").unwrap_or(0.0),
-            moved: of("moved").unwrap_or(0.0) / 100.0,
-            summary: SUMMARY.map(of),
+            deviation: value("deviation").unwrap_or(0.0),
+            moved: value("moved").unwrap_or(0.0) / 100.0,
+            summary: SUMMARY.map(value),
         }
     }
 

@@ -16,7 +16,7 @@ pub(crate) const OVERLOADED: &str =
     "More than 100 points: a broker is overloaded and would fall behind.";
 
 /// Whether a measure belongs to a summary.
-pub(crate) fn is_of_summary(name: &str) -> bool {
+pub(crate) fn is_in_summary(name: &str) -> bool {
     SUMMARY.contains(&name)
 }
 

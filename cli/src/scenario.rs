@@ -52,7 +52,7 @@ impl Loaded {
     }
 
     /// Takes the strategy, its settings and its schedule from the file of the brokers.
-    pub(crate) fn take_over(&mut self, conf: BrokerConf) -> Result<(), Error> {
+    pub(crate) fn apply_conf(&mut self, conf: BrokerConf) -> Result<(), Error> {
         let mode = self.shedder.mode();
         self.shedder = conf.settings(conf.strategy()?, mode)?;
         let placement = self.placement().or_else(|| conf.placement());
@@ -225,7 +225,7 @@ pub fn parse_scenario(toml: &str) -> Result<(Scenario, Settings), String> {
 }
 
 fn parse(toml: &str) -> Result<(File, Settings), String> {
-    let file: File = parse_toml(toml).map_err(|mistake| mistake.to_string())?;
+    let file: File = parse_toml(toml).map_err(|error| error.to_string())?;
     let shedder = settings(file.shedder.clone())?;
     if is_open(&shedder) && file.placement.is_none() {
         let strategy = shedder.strategy();
@@ -420,8 +420,8 @@ impl File {
                 &mut balance.moves_per_broker_hour_max,
             ),
         ];
-        for (said, limit) in limits {
-            *limit = said.unwrap_or(*limit);
+        for (given, limit) in limits {
+            *limit = given.unwrap_or(*limit);
         }
         balance.cool_down = form.cool_down.unwrap_or(balance.cool_down);
         scenario.check().map_err(|error| error.to_string())?;

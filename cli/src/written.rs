@@ -7,12 +7,12 @@ use toml::de::Error;
 
 /// What is wrong with a text.
 #[derive(Debug)]
-pub(crate) struct Mistake {
+pub(crate) struct SyntaxError {
     pub(crate) line: usize,
     pub(crate) reason: String,
 }
 
-impl fmt::Display for Mistake {
+impl fmt::Display for SyntaxError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}: {}", self.line, self.reason)
     }
@@ -25,17 +25,17 @@ const BYTES_MAX: usize = 4 << 20;
 const OPENINGS_MAX: usize = 300_000;
 
 /// Reads a value.
-pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
+pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, SyntaxError> {
     if text.len() > BYTES_MAX || text.matches(['.', '{', '[']).count() > OPENINGS_MAX {
         let mebibytes = BYTES_MAX >> 20;
         let reason = format!(
             "a TOML file may have at most {mebibytes} MiB, and {OPENINGS_MAX} dots and brackets"
         );
-        return Err(Mistake { line: 1, reason });
+        return Err(SyntaxError { line: 1, reason });
     }
     toml::from_str(text).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start));
-        Mistake {
+        SyntaxError {
             line: before.unwrap_or_default().matches('\n').count() + 1,
             reason: one_line(&error),
         }

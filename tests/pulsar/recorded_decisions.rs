@@ -67,8 +67,8 @@ fn kind(scenario: &Value) -> String {
 
 #[test]
 fn sample_holds_every_kind_of_scenario_and_every_flag() {
-    let flags = |of: &[Value]| -> BTreeSet<&str> {
-        let carried = |flag: &&str| of.iter().any(|line| line.get(*flag).is_some());
+    let flags = |lines: &[Value]| -> BTreeSet<&str> {
+        let carried = |flag: &&str| lines.iter().any(|line| line.get(*flag).is_some());
         FLAGS.into_iter().filter(carried).collect()
     };
     let shed = scenarios(&sample(), FILES[0]);
@@ -79,7 +79,7 @@ fn sample_holds_every_kind_of_scenario_and_every_flag() {
     for file in FILES {
         let (sample, full) = (scenarios(&sample(), file), scenarios(&full, file));
         assert!(sample.iter().all(|line| full.contains(line)), "{file}");
-        let kinds = |of: &[Value]| -> BTreeSet<_> { of.iter().map(kind).collect() };
+        let kinds = |lines: &[Value]| -> BTreeSet<_> { lines.iter().map(kind).collect() };
         assert_eq!(kinds(&sample), kinds(&full), "{file}");
         assert_eq!(flags(&sample), flags(&full), "{file}");
     }

@@ -236,7 +236,7 @@ const DEFAULTS_OF_4: [(&str, &str); 3] = [
 ];
 
 /// Keys about how brokers measure, publish and store their data. The input shows their effect.
-pub(super) const OF_REPORTING: [&str; 8] = [
+pub(super) const REPORTING_KEYS: [&str; 8] = [
     "loadBalancerHostUsageCheckIntervalMinutes",
     "loadBalancerMaxNumberOfBundlesInBundleLoadReport",
     "loadBalancerOverrideBrokerNicSpeedGbps",
@@ -248,7 +248,7 @@ pub(super) const OF_REPORTING: [&str; 8] = [
 ];
 
 /// Fields of a Kubernetes service that look like keys about load.
-const OF_KUBERNETES: [&str; 4] = [
+const KUBERNETES_FIELDS: [&str; 4] = [
     "loadBalancer",
     "loadBalancerClass",
     "loadBalancerIP",
@@ -270,7 +270,7 @@ const FAMILIES: [&str; 7] = [
 ];
 
 /// The keys of a strategy. The global strategy has those of `avg`.
-pub(super) const fn of_strategy(strategy: Strategy) -> &'static [Key] {
+pub(super) const fn strategy_keys(strategy: Strategy) -> &'static [Key] {
     match strategy {
         Strategy::Avg | Strategy::Global => AVG,
         Strategy::Threshold => THRESHOLD,
@@ -283,7 +283,7 @@ pub(super) const fn of_strategy(strategy: Strategy) -> &'static [Key] {
 
 /// Whether a key is about load.
 pub(super) fn is_about_load(name: &str) -> bool {
-    FAMILIES.iter().any(|family| name.starts_with(family)) && !OF_KUBERNETES.contains(&name)
+    FAMILIES.iter().any(|family| name.starts_with(family)) && !KUBERNETES_FIELDS.contains(&name)
 }
 
 /// Whether a variable sets a key about load, with or without the prefix.
@@ -298,7 +298,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static str> {
         .flatten()
         .flat_map(|key| [Some(key.name), key.old_name]);
     let others = OTHERS.iter().map(|(name, _)| *name);
-    names.flatten().chain(others).chain(OF_REPORTING)
+    names.flatten().chain(others).chain(REPORTING_KEYS)
 }
 
 /// Whether a value is the default of a key, in Pulsar 4 or 5.
@@ -306,15 +306,19 @@ pub(super) fn is_default(name: &str, value: &str) -> bool {
     let other = OTHERS.iter().find(|(other, _)| *other == name);
     let default = match other {
         Some((_, default)) => Some((*default).to_owned()),
-        None => of_splits(name).or_else(|| {
+        None => split_default(name).or_else(|| {
             let mut all = Strategy::ALL.iter();
             all.find_map(|strategy| {
-                default_in(name, of_strategy(*strategy), &strategy.settings(Mode::Safe))
+                default_in(
+                    name,
+                    strategy_keys(*strategy),
+                    &strategy.settings(Mode::Safe),
+                )
             })
         }),
     };
-    let of_4 = DEFAULTS_OF_4.iter().filter(|(other, _)| *other == name);
-    let mut defaults = of_4.map(|(_, default)| *default).chain(default.as_deref());
+    let older = DEFAULTS_OF_4.iter().filter(|(other, _)| *other == name);
+    let mut defaults = older.map(|(_, default)| *default).chain(default.as_deref());
     defaults.any(
         |default| match (default.parse::<f64>(), value.parse::<f64>()) {
             (Ok(default), Ok(value)) => default == value,
@@ -323,7 +327,7 @@ pub(super) fn is_default(name: &str, value: &str) -> bool {
     )
 }
 
-fn of_splits(name: &str) -> Option<String> {
+fn split_default(name: &str) -> Option<String> {
     default_in(name, SPLITS, &split::Config::default())
 }
 

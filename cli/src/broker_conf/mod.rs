@@ -15,7 +15,9 @@ use deedbook::ids::Namespace;
 use deedbook::planner::{
     Constraints, Mode, ModularLeader, PlacementKind, Settings, Strategy, split,
 };
-use keys::{Key, OF_REPORTING, SPLIT_HITS, SPLITS, all, is_about_load, is_default, of_strategy};
+use keys::{
+    Key, REPORTING_KEYS, SPLIT_HITS, SPLITS, all, is_about_load, is_default, strategy_keys,
+};
 use parse::{Parsed, parse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -26,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Key prefixes that identify a broker's settings even if no key is about load.
-const OF_BROKERS: [&str; 2] = ["PULSAR_MEM", "managedLedger"];
+const BROKER_KEY_PREFIXES: [&str; 2] = ["PULSAR_MEM", "managedLedger"];
 
 /// The most warnings about one file.
 const WARNINGS_MAX: usize = 100;
@@ -78,7 +80,10 @@ impl BrokerConf {
         };
         let Parsed { keys, unread } = parse(text).map_err(refuse)?;
         let is_known = |key: &String| {
-            is_about_load(key) || OF_BROKERS.iter().any(|start| key.starts_with(start))
+            is_about_load(key)
+                || BROKER_KEY_PREFIXES
+                    .iter()
+                    .any(|start| key.starts_with(start))
         };
         if unread.is_empty() && !keys.keys().any(is_known) {
             return Err(refuse(
@@ -144,7 +149,7 @@ impl BrokerConf {
             Strategy::Global => "avg.",
             _ => "",
         };
-        self.apply(strategy.settings(mode), prefix, of_strategy(strategy))
+        self.apply(strategy.settings(mode), prefix, strategy_keys(strategy))
     }
 
     /// The settings of splits.
@@ -328,7 +333,7 @@ impl BrokerConf {
         let about_load = self.keys.iter().filter(|(name, _)| is_about_load(name));
         for (name, value) in about_load {
             let name = name.as_str();
-            let is_covered = used.contains(name) || OF_REPORTING.contains(&name);
+            let is_covered = used.contains(name) || REPORTING_KEYS.contains(&name);
             if !all().any(|known| known == name) {
                 let close = closest(name)
                     .map_or_else(String::new, |close| format!("; did you mean {close}?"));
@@ -382,7 +387,7 @@ pub(crate) fn as_keys(
 ) -> Option<BTreeMap<&'static str, String>> {
     pulsar_class(strategy)?;
     let mut keys = BTreeMap::new();
-    for key in of_strategy(strategy) {
+    for key in strategy_keys(strategy) {
         let Some(value) = settings.get(key.setting).map(|value| key.to_conf(*value)) else {
             continue;
         };
@@ -423,7 +428,7 @@ mod tests {
     fn each_key_changes_its_setting() {
         for strategy in Strategy::ALL {
             let default = serde_json::to_value(strategy.settings(Mode::Safe)).unwrap();
-            for key in of_strategy(strategy) {
+            for key in strategy_keys(strategy) {
                 let value = match key.setting {
                     "transfer" => "false",
                     "lower_boundary" | "count_swaps" => "TRUE",

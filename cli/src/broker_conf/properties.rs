@@ -14,11 +14,11 @@ pub(super) fn properties(text: &str) -> Vec<Pair> {
             continue;
         }
         let mut whole = line.strip_prefix("export ").unwrap_or(line).to_owned();
-        let mut goes_on = is_continued(line) && !is_printed(line);
-        while goes_on && let Some(next) = lines.next() {
+        let mut continues = is_continued(line) && !is_printed(line);
+        while continues && let Some(next) = lines.next() {
             whole.pop();
             whole.push_str(next.trim_start());
-            goes_on = is_continued(next);
+            continues = is_continued(next);
         }
         let end = whole.find(|c: char| c == '=' || c == ':' || c.is_whitespace());
         let (key, rest) = whole.split_at(end.unwrap_or(whole.len()));

@@ -101,7 +101,7 @@ impl Step {
     }
 
     /// Whether it starts or ends a probe, which moves nothing.
-    pub(super) fn is_of_probe(&self) -> bool {
+    pub(super) fn is_probe_step(&self) -> bool {
         matches!(self, Self::Offered(offer) if is_probe(offer)) || *self == Self::ProbeEnded
     }
 

@@ -301,13 +301,15 @@ impl fmt::Display for Output {
                 &self.memory,
             ),
         ];
-        let known = |of: &Published| sizes(of.size, &of.partition_sizes);
+        let known = |published: &Published| sizes(published.size, &published.partition_sizes);
         for (heading, offered, runs) in groups {
             Grid::of(runs)
                 .number("partitions", |run| run.partitions)
                 .number(offered, Run::title)
                 .number("size", |run| sizes(run.own.size, &run.own.partition_sizes))
-                .extra("published", |of| or_dash(of.published.as_ref().map(known)))
+                .extra("published", |row| {
+                    or_dash(row.published.as_ref().map(known))
+                })
                 .number("consumed/s", |run| rate(run.own.taken_per_s))
                 .extra("of fixed", |run| format!("{:.3}", run.share()))
                 .number("peak MiB", |run| mib(run.own.bytes_max))

@@ -188,7 +188,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
         return Err("it is a zip archive; unpack it first".to_owned());
     }
     if !bytes.starts_with(b"\x1f\x8b") {
-        return Ok(without_code_fence(in_lines(checked_text(bytes)?)));
+        return Ok(without_code_fence(with_newlines(checked_text(bytes)?)));
     }
     let mut unpacked = Vec::new();
     let mut packed = MultiGzDecoder::new(bytes).take(REPORT_BYTES_MAX + 1);
@@ -198,7 +198,9 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     if unpacked.len() as u64 > REPORT_BYTES_MAX {
         return Err(format!("it is larger than {mebibytes} MiB when unpacked"));
     }
-    Ok(Cow::Owned(in_lines(checked_text(&unpacked)?).into_owned()))
+    Ok(Cow::Owned(
+        with_newlines(checked_text(&unpacked)?).into_owned(),
+    ))
 }
 
 /// The text of these bytes. Each invalid byte takes three when it is replaced.
@@ -214,7 +216,7 @@ fn checked_text(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
 }
 
 /// The text with line ends as usual. Some spreadsheets and old editors write `\r` alone.
-fn in_lines(text: Cow<'_, str>) -> Cow<'_, str> {
+fn with_newlines(text: Cow<'_, str>) -> Cow<'_, str> {
     if text.contains('\r') && !text.contains('\n') {
         return Cow::Owned(text.replace('\r', "\n"));
     }
@@ -287,8 +289,8 @@ fn without_log(text: &str) -> String {
 /// itself.
 fn by_broker(fields: Map<String, Value>) -> Vec<Value> {
     let is_message = |value: &Value| {
-        let of_topics = ["weightedMaxEMA", "topBundlesLoadData"];
-        of_topics.iter().any(|name| value.get(name).is_some())
+        let topic_fields = ["weightedMaxEMA", "topBundlesLoadData"];
+        topic_fields.iter().any(|name| value.get(name).is_some())
     };
     if !fields.is_empty() && fields.values().all(is_message) {
         let messages = fields.into_iter();

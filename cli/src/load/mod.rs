@@ -73,15 +73,15 @@ impl Reports {
             _ => None,
         });
         let weights = weights.filter(|weights| *weights != Weights::default());
-        for (broker, of) in &mut load.brokers {
+        for (broker, report) in &mut load.brokers {
             if let Some(smoothed) = self.smoothed.get(broker) {
-                of.smoothed = Some(smoothed.clone());
+                report.smoothed = Some(smoothed.clone());
             } else if let Some(weights) = weights {
                 let mut smoother = Smoother::new(SmootherConfig {
                     weights,
                     ..SmootherConfig::default()
                 })?;
-                of.smoothed = Some(smoother.smooth(of, &Constraints::default()));
+                report.smoothed = Some(smoother.smooth(report, &Constraints::default()));
             }
         }
         Ok((load, cluster.notes))
@@ -283,9 +283,9 @@ impl Collector {
 
     fn finish(mut self) -> Result<Reports, Error> {
         let smoothed = self.add_topics()?;
-        let of_scrapes = std::mem::take(&mut self.scrapes).finish();
+        let scrape_warnings = std::mem::take(&mut self.scrapes).finish();
         let refuse = |reason| Error::NoLoadInput(format!("cannot use the scrapes: {reason}"));
-        self.warnings.extend(of_scrapes.map_err(refuse)?);
+        self.warnings.extend(scrape_warnings.map_err(refuse)?);
         let repeated = self.files.iter().filter(|(_, files)| files.len() > 1);
         let repeated = repeated.map(|(broker, files)| {
             let mut names: Vec<&str> = files.iter().map(String::as_str).collect();

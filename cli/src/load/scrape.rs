@@ -29,7 +29,7 @@ const STATS: [(&str, &str); 7] = [
 ];
 
 /// Only the extensible load manager exports this metric.
-const OF_EXTENSIBLE: &str = "pulsar_lb_resource_usage";
+const EXTENSIBLE_METRIC: &str = "pulsar_lb_resource_usage";
 
 /// The longest sample that is parsed, in bytes.
 const SAMPLE_BYTES_MAX: usize = 16 << 10;
@@ -75,7 +75,7 @@ impl Scrapes {
         for (number, line) in (1..).zip(text.lines()) {
             let line = line.trim();
             let name = metric_name(line).unwrap_or_default();
-            self.is_extensible |= name == OF_EXTENSIBLE;
+            self.is_extensible |= name == EXTENSIBLE_METRIC;
             if RESOURCES
                 .iter()
                 .chain(&STATS)
@@ -94,8 +94,8 @@ impl Scrapes {
         }
         let brokers = brokers.into_iter();
         let mut size = Size::default();
-        let readings = brokers.map(|(name, of)| {
-            let reading = self.reading(&name, of)?;
+        let readings = brokers.map(|(name, scraped)| {
+            let reading = self.reading(&name, scraped)?;
             size.add(&reading).map(|()| reading)
         });
         readings.collect()
@@ -203,15 +203,15 @@ fn broker_name(sample: &Sample<'_>, file: &str) -> Result<String, String> {
     let host = sample
         .label("broker")
         .ok_or("the label `broker` is missing")?;
-    let of_instance = sample.label("instance");
-    let of_instance = of_instance.and_then(|address| Some(address.rsplit_once(':')?.1));
-    let of_file = || {
+    let instance_port = sample.label("instance");
+    let instance_port = instance_port.and_then(|address| Some(address.rsplit_once(':')?.1));
+    let file_port = || {
         file.strip_prefix(host)?
             .strip_prefix(':')?
             .split('.')
             .next()
     };
-    let port = of_instance.or_else(of_file);
+    let port = instance_port.or_else(file_port);
     Ok(match port.filter(|port| port.parse::<u16>().is_ok()) {
         Some(port) => format!("{host}:{port}"),
         None => host.to_owned(),

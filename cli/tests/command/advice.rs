@@ -44,7 +44,7 @@ fn keys_for_broker_conf_are_printed_only_if_they_help_pulsar() {
             fs::write(&path, conf).unwrap();
             let (tuned, ..) = run(&[&["tune", &scenario, "--tries", "2"][..], &with_conf].concat());
             let mut curve = tuned["curve"].as_array().unwrap().iter();
-            number(&curve.find(|of| of["is_now"] == true).unwrap()["cost"])
+            number(&curve.find(|point| point["is_now"] == true).unwrap()["cost"])
         };
         let before = cost_for_pulsar(conf);
         let (tuned, _) = tune(&scenario, flags);

@@ -172,7 +172,7 @@ fn status_names_brokers_and_the_last_moves_with_their_reasons() {
     assert_eq!(status["problems"], Value::Array(Vec::new()));
     let brokers = status["brokers"].as_array().unwrap().iter();
     let brokers: Vec<_> = brokers
-        .map(|of| [&of["broker"], &of["role"], &of["bundles"]])
+        .map(|row| [&row["broker"], &row["role"], &row["bundles"]])
         .collect();
     assert_eq!(
         brokers,
@@ -181,7 +181,7 @@ fn status_names_brokers_and_the_last_moves_with_their_reasons() {
             ["b:1".into(), "serves".into(), 2.into()]
         ]
         .each_ref()
-        .map(|of: &[Value; 3]| of.each_ref())
+        .map(|row: &[Value; 3]| row.each_ref())
     );
     let last = &status["moves"][0];
     assert_eq!(
@@ -241,7 +241,7 @@ fn status_lists_problems_by_severity() {
     let rules = || {
         let status = cluster(&dir, &[], 1);
         let problems = status["problems"].as_array().unwrap().iter();
-        let rules = problems.map(|of| of["rule"].as_str().unwrap().to_owned());
+        let rules = problems.map(|row| row["rule"].as_str().unwrap().to_owned());
         rules.collect::<Vec<_>>()
     };
     release(&mut day, &b);

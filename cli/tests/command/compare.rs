@@ -29,12 +29,12 @@ fn experiment_with(name: &str, seeds: &str) -> Value {
 
 /// A measure of one variant: its median, and the least and the greatest.
 fn measure(found: &Value, variant: &str, name: &str) -> [Option<f64>; 3] {
-    let of = |list: &Value, name: &str| {
+    let lookup = |list: &Value, name: &str| {
         let mut list = list.as_array().unwrap().iter();
         list.find(|one| one["name"] == name).unwrap().clone()
     };
-    let measures = &of(&found["variants"], variant)["measures"];
-    let figure = of(measures, name);
+    let measures = &lookup(&found["variants"], variant)["measures"];
+    let figure = lookup(measures, name);
     ["median", "least", "greatest"].map(|key| figure[key].as_f64())
 }
 
@@ -67,8 +67,8 @@ fn json_keys_match_the_manual_and_the_printed_command_reproduces_them() {
     assert_eq!(json(&command.collect::<Vec<_>>(), &[0]), found);
     // Over time: the mean of the rounds is the measure of all.
     let [spread, moves, even] = [0, 1, 2].map(|place| &found["variants"][0]["measures"][place]);
-    let rounds = |of: &Value| -> Vec<f64> {
-        let rounds = of["rounds"].as_array().unwrap().iter();
+    let rounds = |variant: &Value| -> Vec<f64> {
+        let rounds = variant["rounds"].as_array().unwrap().iter();
         rounds
             .map(|round| round["least"].as_f64().unwrap())
             .collect()
@@ -170,14 +170,14 @@ fn contest(name: &str, flags: &str) -> Value {
 #[test]
 fn payback_is_closest_to_the_ideal_of_the_day() {
     let found = contest("day", "--seeds 3 --strategy payback,avg,global,greedy");
-    let of = |row: usize, key: &str| found["ideal"][row][key]["median"].as_f64().unwrap();
+    let lookup = |row: usize, key: &str| found["ideal"][row][key]["median"].as_f64().unwrap();
     assert_eq!(found["ideal"][0]["name"], "ideal");
-    assert!(of(0, "spread") < of(1, "spread"));
-    assert!(of(1, "even_of_possible") >= 80.0);
+    assert!(lookup(0, "spread") < lookup(1, "spread"));
+    assert!(lookup(1, "even_of_possible") >= 80.0);
     for other in 2..5 {
-        assert!(of(1, "lost") < of(other, "lost"), "{other}");
+        assert!(lookup(1, "lost") < lookup(other, "lost"), "{other}");
         assert!(
-            of(1, "even_of_possible") > of(other, "even_of_possible"),
+            lookup(1, "even_of_possible") > lookup(other, "even_of_possible"),
             "{other}"
         );
     }

@@ -2,7 +2,7 @@
 
 use crate::admin_commands::commands;
 use crate::plan_rules::cluster;
-use crate::{deedbook, of_broker, plan, sample, text};
+use crate::{broker_row, deedbook, plan, sample, text};
 use serde_json::{Value, json};
 use std::fs;
 use tempfile::TempDir;
@@ -34,7 +34,7 @@ fn each_bundle_goes_where_the_score_stays_lowest() {
         ("broker-2:8080", 60.0),
         ("broker-3:8080", 53.0),
     ] {
-        let after = of_broker(&found, broker)["score_after"].as_f64().unwrap();
+        let after = broker_row(&found, broker)["score_after"].as_f64().unwrap();
         assert!((after - expected).abs() < 1e-9, "{broker}: {after}");
     }
     let verdict = "Draining broker-1:8080 moves 3 bundles to 2 brokers; the highest score is then \
@@ -160,10 +160,10 @@ fn broker_that_may_be_down_causes_only_a_warning() {
 fn drained_broker_is_compared_and_explained() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0, 1000.0]), (20.0, &[]), (33.0, &[])]);
     let compared = plan(path(&cluster), &[&DRAIN[..], &["--compare"]].concat());
-    for of in compared["compared"].as_array().unwrap() {
-        assert_eq!(of["moves"], 3, "{of}");
-        assert_eq!(of["messages_share"], 1.0, "{of}");
-        assert_eq!(of["stopped"], Value::Null, "{of}");
+    for row in compared["compared"].as_array().unwrap() {
+        assert_eq!(row["moves"], 3, "{row}");
+        assert_eq!(row["messages_share"], 1.0, "{row}");
+        assert_eq!(row["stopped"], Value::Null, "{row}");
     }
     let explained = |name: &str| {
         let flags = [&DRAIN[..], &["--explain", name]].concat();

@@ -91,7 +91,7 @@ pub(crate) fn moved(plan: &Value) -> Vec<String> {
 }
 
 /// The broker's part of the plan.
-pub(crate) fn of_broker<'a>(plan: &'a Value, broker: &str) -> &'a Value {
+pub(crate) fn broker_row<'a>(plan: &'a Value, broker: &str) -> &'a Value {
     let mut brokers = plan["brokers"].as_array().unwrap().iter();
     brokers.find(|found| found["broker"] == broker).unwrap()
 }

@@ -18,7 +18,7 @@ fn with_constraints(text: &str) -> (TempDir, TempDir, String) {
 
 fn destinations(plan: &Value) -> Vec<&str> {
     let moves = plan["moves"].as_array().unwrap().iter();
-    moves.map(|of| of["to"].as_str().unwrap()).collect()
+    moves.map(|row| row["to"].as_str().unwrap()).collect()
 }
 
 #[test]

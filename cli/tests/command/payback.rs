@@ -1,6 +1,6 @@
 //! `plan` and `simulate` with metrics, labels and prices.
 
-use crate::{deedbook, number, of_broker, plan, root, sample, text};
+use crate::{broker_row, deedbook, number, plan, root, sample, text};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -24,7 +24,7 @@ fn plan_reports_metrics_placement_rules_and_headroom() {
     ];
     let weighted = [&flags[..], &[r#"metric_weights={"backlog":2}"#]].concat();
     let found = plan(&reports, &weighted);
-    let hot = of_broker(&found, "broker-1:8080");
+    let hot = broker_row(&found, "broker-1:8080");
     assert_eq!(
         (&hot["resource"], number(&hot["score"])),
         (&json!("backlog"), 120.0)
@@ -76,8 +76,8 @@ fn scenario_has_metrics() {
     let flags = Vec::from_iter(flags.split(' ').chain(["spread_max,moves,even_after"]));
     let found: Value = serde_json::from_str(&text(&flags)).unwrap();
     let medians = |variant: usize| {
-        [0, 1, 2].map(|of| {
-            found["variants"][variant]["measures"][of]["median"]
+        [0, 1, 2].map(|index| {
+            found["variants"][variant]["measures"][index]["median"]
                 .as_f64()
                 .map(f64::round)
         })
@@ -103,7 +103,7 @@ fn scenario_has_metrics() {
 fn strategies_are_compared_over_the_same_rounds() {
     let flags = "simulate scenarios/reports/scale-out --strategy payback,avg --seeds 1 --json";
     let found: Value = serde_json::from_str(&text(&Vec::from_iter(flags.split(' ')))).unwrap();
-    let uneven = [1, 2].map(|of| 100.0 - number(&found["ideal"][of]["even"]["median"]));
+    let uneven = [1, 2].map(|index| 100.0 - number(&found["ideal"][index]["even"]["median"]));
     assert!((uneven[1] / uneven[0] - 2.0).abs() < 1e-3, "{uneven:?}");
 }
 
@@ -136,7 +136,7 @@ fn drain_and_comparison_use_metrics_and_placement_rules() {
         let found = run(&format!("{flags} {places}"));
         let moves = found["drained"]["moves"].as_array().unwrap();
         assert!(
-            !moves.is_empty() && moves.iter().all(|of| of["to"] == to),
+            !moves.is_empty() && moves.iter().all(|row| row["to"] == to),
             "{moves:?}"
         );
     }

@@ -31,10 +31,10 @@ fn details_list_every_bundle_and_every_note() {
         .code(0);
     let text = String::from_utf8(run.get_output().stdout.clone()).unwrap();
     let found = plan(MESSY, &[]);
-    let list = |of: &Value| of.as_array().unwrap().clone();
+    let list = |value: &Value| value.as_array().unwrap().clone();
     let kept = list(&found["brokers"])
         .into_iter()
-        .flat_map(|of| list(&of["kept"]));
+        .flat_map(|row| list(&row["kept"]));
     let notes = list(&found["notes"]);
     assert!(notes.len() > 10);
     for stated in kept.chain(notes) {

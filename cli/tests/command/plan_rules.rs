@@ -1,6 +1,6 @@
 //! `plan` on small clusters, each made for one rule or flag.
 
-use crate::{deedbook, moved, of_broker, plan, sample};
+use crate::{broker_row, deedbook, moved, plan, sample};
 use serde_json::{Value, json};
 use std::fs;
 use tempfile::TempDir;
@@ -38,7 +38,7 @@ fn plan_of(cluster: &TempDir, flags: &[&str]) -> Value {
 fn too_little_traffic_is_explained_with_both_minimums() {
     // Half of 600 - 0 messages a second are 300, of 60,000 bytes 30,000: below 1,000 and 1 MiB.
     let cluster = cluster(&[(90.0, &[300.0, 300.0]), (10.0, &[])]);
-    let stopped = &of_broker(&plan_of(&cluster, &[]), "broker-1:8080")["stopped"].clone();
+    let stopped = &broker_row(&plan_of(&cluster, &[]), "broker-1:8080")["stopped"].clone();
     assert_eq!(stopped["rule"], "below_minimum");
     let text = stopped["text"].as_str().unwrap();
     assert!(
@@ -75,21 +75,21 @@ fn rule_that_stopped_a_pair_is_not_hidden_by_the_next_wait() {
     let plan = plan_of(&cluster, &flags);
     assert_eq!(plan["rounds"], 5);
     assert_eq!(
-        of_broker(&plan, "broker-1:8080")["stopped"]["rule"],
+        broker_row(&plan, "broker-1:8080")["stopped"]["rule"],
         "below_minimum"
     );
     assert_eq!(
         plan["pairs"][0]["high_hits"],
         json!({"count": 3, "needed": 3})
     );
-    assert_eq!(of_broker(&plan, "broker-2:8080")["stopped"], Value::Null);
+    assert_eq!(broker_row(&plan, "broker-2:8080")["stopped"], Value::Null);
 }
 
 #[test]
 fn difference_below_the_threshold_is_explained_with_both_numbers() {
     let cluster = cluster(&[(50.0, &[5000.0, 5000.0]), (40.0, &[])]);
     let plan = plan_of(&cluster, &[]);
-    let stopped = &of_broker(&plan, "broker-1:8080")["stopped"];
+    let stopped = &broker_row(&plan, "broker-1:8080")["stopped"];
     assert_eq!(stopped["rule"], "below_threshold");
     let text = stopped["text"].as_str().unwrap();
     assert!(
@@ -114,7 +114,7 @@ fn constraints_and_weights_take_effect() {
     assert_eq!(moved(&plan_of(&cluster, &[]))[0], lead);
     let pinned = plan_of(&cluster, &["--pin", lead]);
     assert!(!moved(&pinned).contains(&lead.to_owned()));
-    let kept = of_broker(&pinned, "broker-1:8080")["kept"]
+    let kept = broker_row(&pinned, "broker-1:8080")["kept"]
         .as_array()
         .unwrap();
     assert!(
@@ -123,17 +123,17 @@ fn constraints_and_weights_take_effect() {
     );
     let excluded = plan_of(&cluster, &["--exclude-namespace", "acme/b1"]);
     assert_eq!(
-        of_broker(&excluded, "broker-1:8080")["kept"][0]["rule"],
+        broker_row(&excluded, "broker-1:8080")["kept"][0]["rule"],
         "excluded_namespace"
     );
     let drained = plan_of(&cluster, &["--drain", "broker-2:8080"]);
     assert_eq!(
-        of_broker(&drained, "broker-2:8080")["stopped"]["rule"],
+        broker_row(&drained, "broker-2:8080")["stopped"]["rule"],
         "drained"
     );
     assert_eq!(drained["moves"][0]["to"], "broker-3:8080");
     let half = plan_of(&cluster, &["--cpu-weight", "0.5"]);
-    assert_eq!(of_broker(&half, "broker-1:8080")["score"], 45.0);
+    assert_eq!(broker_row(&half, "broker-1:8080")["score"], 45.0);
     // A share of 0.1 of 9,000 messages: nothing of 900 and less is there.
     let little = ["--max-unload-ratio", "0.1", "--min-message-rate", "0"];
     assert_eq!(moved(&plan_of(&cluster, &little)), [""; 0]);
@@ -189,7 +189,7 @@ fn heartbeat_stays_and_the_missing_amount_is_shown() {
     assert_eq!(moved(&plan).len(), 1);
     let amount = json!({"measure": "messages", "wanted": 5000.0, "reached": 3000.0});
     assert_eq!(plan["pairs"][0]["amount"], amount);
-    let kept = of_broker(&plan, "broker-1:8080")["kept"]
+    let kept = broker_row(&plan, "broker-1:8080")["kept"]
         .as_array()
         .unwrap();
     assert!(

@@ -1,6 +1,6 @@
 //! `plan` on the sample clusters, compared with figures that the tests compute from the reports.
 
-use crate::{MESSY, moved, number, of_broker, plan, root, sample};
+use crate::{MESSY, broker_row, moved, number, plan, root, sample};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,8 +25,8 @@ fn busiest_first(report: &Value) -> Vec<(String, f64)> {
 }
 
 /// Messages in and out of a broker or a bundle.
-fn messages(of: &Value) -> f64 {
-    number(&of["msgRateIn"]) + number(&of["msgRateOut"])
+fn messages(row: &Value) -> f64 {
+    number(&row["msgRateIn"]) + number(&row["msgRateOut"])
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn scale_out_moves_half_the_difference_in_round_two() {
         json!(messages(&hot) * 0.5)
     );
     for (broker, score, after) in [("broker-1:8080", 90.0, from), ("broker-2:8080", 10.0, to)] {
-        let found = of_broker(&safe, broker);
+        let found = broker_row(&safe, broker);
         assert!((number(&found["score"]) - score).abs() < 1e-9, "{found}");
         assert!(
             (number(&found["score_after"]) - after).abs() < 1e-9,
@@ -122,11 +122,11 @@ fn hot_bundle_stays_and_the_small_ones_go() {
         .map(|(bundle, _)| bundle.clone())
         .collect();
     assert_eq!(moved(&plan).into_iter().collect::<BTreeSet<_>>(), small);
-    let kept = &of_broker(&plan, "broker-1:8080")["kept"];
+    let kept = &broker_row(&plan, "broker-1:8080")["kept"];
     assert_eq!(kept[0]["bundle"], json!(bundles[0].0));
     assert_eq!(kept[0]["rule"], "too_big");
     assert_eq!(
-        of_broker(&plan, "broker-3:8080")["stopped"]["rule"],
+        broker_row(&plan, "broker-3:8080")["stopped"]["rule"],
         "middle"
     );
 }
@@ -139,7 +139,7 @@ fn bundles_larger_than_the_amount_stay() {
     assert_eq!(moved(&plan), [""; 0]);
     assert_eq!(plan["pairs"][0]["amount"]["wanted"], 48_375.0);
     assert_eq!(
-        of_broker(&plan, "broker-1:8080")["stopped"]["rule"],
+        broker_row(&plan, "broker-1:8080")["stopped"]["rule"],
         "no_bundle_fits"
     );
 }
@@ -150,7 +150,7 @@ fn odd_values_are_ignored_or_repaired_with_a_note() {
     // broker-1's other bundles one has no load, one a rate that is none and one (23,000) does not
     // fit into half of 30,000 + (9,000 + 6,000 + 500) - 1,000 = 44,500.
     let plan = plan(MESSY, &[]);
-    assert_eq!(of_broker(&plan, "broker-2:8080")["score"], 10.0);
+    assert_eq!(broker_row(&plan, "broker-2:8080")["score"], 10.0);
     assert_eq!(plan["pairs"][0]["amount"]["wanted"], 22_250.0);
     assert_eq!(moved(&plan), ["acme/orders/0x80000000_0xc0000000"]);
     let notes = plan["notes"].as_array().unwrap().iter();

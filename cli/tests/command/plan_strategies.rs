@@ -2,7 +2,7 @@
 //! cluster.
 
 use crate::keys::{documented, keys};
-use crate::{deedbook, moved, number, of_broker, plan, sample};
+use crate::{broker_row, deedbook, moved, number, plan, sample};
 use deedbook::planner::Strategy;
 use serde_json::{Value, json};
 use snapbox::file;
@@ -26,7 +26,7 @@ fn strategy_is_chosen_by_its_name() {
     // 90 points reach the limit of 85: down by 10, which the biggest bundle of 20.8 points is. The
     // average of 50 allows for 40.
     let overload = plan(&sample("scale-out"), &["--strategy", "overload"]);
-    let hot = of_broker(&overload, "broker-1:8080");
+    let hot = broker_row(&overload, "broker-1:8080");
     assert_eq!(hot["triggered"]["rule"], "above_limit");
     assert_eq!(moved(&overload), ["acme/orders/0x00000000_0x10000000"]);
     let wanted = number(&hot["amount"]["wanted"]);
@@ -41,7 +41,7 @@ fn reference_mode_leaves_destinations_to_placement_like_pulsar() {
         let found = plan(&sample("scale-out"), &flags);
         assert_eq!(found["moves"], json!([]), "{name}");
         assert!(!array(&found, "unloads").is_empty(), "{name}");
-        let after = &of_broker(&found, "broker-1:8080")["score_after"];
+        let after = &broker_row(&found, "broker-1:8080")["score_after"];
         assert_eq!(*after, Value::Null, "{name}");
     }
 }
@@ -58,18 +58,18 @@ fn all_strategies_are_compared() {
         let all = array(&compared, "compared");
         let names: Vec<_> = all
             .iter()
-            .map(|of| of["strategy"].as_str().unwrap())
+            .map(|row| row["strategy"].as_str().unwrap())
             .collect();
         assert_eq!(names, Vec::from_iter(Strategy::all().map(Strategy::name)));
         // Each decides as it does alone.
-        for of in all {
+        for row in all {
             let alone = plan(
                 &sample(name),
-                &["--strategy", of["strategy"].as_str().unwrap()],
+                &["--strategy", row["strategy"].as_str().unwrap()],
             );
-            assert_eq!(of["moves"], array(&alone, "moves").len());
-            assert_eq!(of["rounds"], alone["rounds"]);
-            assert_eq!(of["stopped"].is_null(), of["moves"] != 0);
+            assert_eq!(row["moves"], array(&alone, "moves").len());
+            assert_eq!(row["rounds"], alone["rounds"]);
+            assert_eq!(row["stopped"].is_null(), row["moves"] != 0);
         }
     }
     assert_eq!(found, documented("plan --compare"));
@@ -83,7 +83,7 @@ fn some_strategies_are_compared_with_settings() {
         plan(&sample("scale-out"), &[&strategies[..], flags].concat())
     };
     let found = compare(&[]);
-    let names = array(&found, "compared").iter().map(|of| &of["strategy"]);
+    let names = array(&found, "compared").iter().map(|row| &row["strategy"]);
     assert_eq!(names.collect::<Vec<_>>(), ["threshold", "uniform"]);
     // Ninety points are not 45 above the average of 50.
     let changed = compare(&["--set", "threshold_points=45"]);
@@ -154,13 +154,13 @@ fn every_bundle_of_the_samples_has_an_explanation_by_every_strategy() {
             let avg = plan(&sample(name), &["--mode", mode]);
             let stays = array(&avg, "brokers")
                 .iter()
-                .flat_map(|of| array(of, "kept"));
+                .flat_map(|row| array(row, "kept"));
             let moves = array(&avg, "moves").iter().chain(stays);
             for bundle in moves.map(|one| one["bundle"].as_str().unwrap()) {
                 let flags = ["--mode", mode, "--compare", "--explain", bundle];
-                for of in array(&plan(&sample(name), &flags), "explained") {
-                    assert_ne!(of["bundle"]["rule"], "unknown", "{name} {bundle}");
-                    assert!(!of["bundle"]["text"].as_str().unwrap().is_empty());
+                for row in array(&plan(&sample(name), &flags), "explained") {
+                    assert_ne!(row["bundle"]["rule"], "unknown", "{name} {bundle}");
+                    assert!(!row["bundle"]["text"].as_str().unwrap().is_empty());
                 }
             }
         }
@@ -202,14 +202,14 @@ fn strategies_are_measured_on_a_generated_cluster() {
         (&json!(20), &json!(2000))
     );
     let again = measure(&["--seed", "7"]);
-    for (of, again) in array(&measured, "measured")
+    for (row, again) in array(&measured, "measured")
         .iter()
         .zip(array(&again, "measured"))
     {
-        assert_eq!(of["moves"], again["moves"]);
-        assert!(number(&of["plan_ms"]) > 0.0);
+        assert_eq!(row["moves"], again["moves"]);
+        assert!(number(&row["plan_ms"]) > 0.0);
         if cfg!(target_os = "linux") {
-            assert!(number(&of["peak_bytes"]) > 1e6);
+            assert!(number(&row["peak_bytes"]) > 1e6);
         }
     }
     let one = measure(&["--strategy", "uniform"]);
@@ -237,7 +237,7 @@ fn settings_and_constraints_are_read_and_checked() {
     for strategy in Strategy::ALL {
         let found = with(allowed, &["--strategy", strategy.name()]);
         assert!(moved(&found).is_empty(), "{strategy}");
-        let hot = of_broker(&found, "broker-1:8080");
+        let hot = broker_row(&found, "broker-1:8080");
         let kept = array(hot, "kept").iter().map(|kept| &kept["rule"]);
         let barred = kept.filter(|rule| **rule == "no_legal_destination").count();
         assert!(barred > 0, "{strategy}: {hot}");

@@ -2,7 +2,7 @@
 //! leader of Pulsar's modular load manager does.
 
 use crate::load_reports::{folder, plan_of};
-use crate::{deedbook, of_broker};
+use crate::{broker_row, deedbook};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -104,7 +104,7 @@ fn excluded_bundle_counts_towards_the_amount_and_stays() {
     let found = plan(&cluster, "--strategy threshold --set threshold_points=11");
     assert_eq!(departures(&found), []);
     assert_eq!(
-        of_broker(&found, "b1:80")["stopped"]["rule"],
+        broker_row(&found, "b1:80")["stopped"]["rule"],
         "no_bundle_may_move"
     );
 }

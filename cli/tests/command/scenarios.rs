@@ -187,9 +187,16 @@ fn recorded_history_is_simulated_as_recorded() {
     // The round in which a folder begins names it.
     let rounds = played["rounds"].as_array().unwrap().iter();
     let events: Vec<_> = rounds.map(|round| &round["events"]).collect();
-    let of = |name: &str| json!([format!("the load of {name}")]);
+    let load_of = |name: &str| json!([format!("the load of {name}")]);
     let none = json!([]);
-    let expected = [&of("8"), &none, &of("9"), &none, &of("10"), &none];
+    let expected = [
+        &load_of("8"),
+        &none,
+        &load_of("9"),
+        &none,
+        &load_of("10"),
+        &none,
+    ];
     assert_eq!(events, expected);
 }
 

@@ -73,7 +73,9 @@ fn the_strips_are_explained(browser: &mut Browser) {
     let drawn = "(() => { const texts = []; \
         CanvasRenderingContext2D.prototype.fillText = text => texts.push(text); \
         dispatchEvent(new Event('resize')); return texts.map(text => text.split(': ')[0]); })()";
-    let names: Vec<_> = (1..=6).map(|of| format!("broker-{of}:8080")).collect();
+    let names: Vec<_> = (1..=6)
+        .map(|number| format!("broker-{number}:8080"))
+        .collect();
     assert_eq!(browser.see(drawn), json!([&names[..]; 3].concat()));
     let scales = "document.querySelectorAll('.plot .strips .scale').length";
     assert_eq!(browser.see(scales), 3);

@@ -79,9 +79,9 @@ pub(super) struct RawPublished {
     /// Its smoothed bytes per second.
     pub(super) throughput: Number,
     /// Whether it is a message about a broker.
-    pub(super) is_of_broker: bool,
+    pub(super) has_broker_load: bool,
     /// Whether it is a message about bundles.
-    pub(super) is_of_bundles: bool,
+    pub(super) has_bundle_load: bool,
 }
 
 /// A bundle in a message about bundles.
@@ -185,7 +185,7 @@ impl<T> Default for Capped<T> {
 impl Capped<RawBundle> {
     fn into_stats(self) -> Capped<(String, RawStats)> {
         let bundles = self.kept.into_iter();
-        let stats = bundles.map(|of| (of.bundle_name, of.stats.unwrap_or_default()));
+        let stats = bundles.map(|bundle| (bundle.bundle_name, bundle.stats.unwrap_or_default()));
         Capped {
             kept: stats.collect(),
             count: self.count,
@@ -321,11 +321,11 @@ impl RawReport {
             "topBundlesLoadData" => {
                 let bundles: Option<Capped<RawBundle>> = map.next_value()?;
                 self.stats = bundles.map(Capped::into_stats);
-                self.published.is_of_bundles = true;
+                self.published.has_bundle_load = true;
             }
             "bundleCount" | "weightedMaxEMA" | "msgThroughputEMA" => {
                 let published = &mut self.published;
-                published.is_of_broker = true;
+                published.has_broker_load = true;
                 match key {
                     "bundleCount" => published.bundle_count = map.next_value()?,
                     "weightedMaxEMA" => published.usage = map.next_value()?,

@@ -72,7 +72,7 @@ pub(super) fn check(raw: RawReport) -> Result<Reading, Error> {
     if raw.load_fields == 0 {
         return Err(Error::NoReport);
     }
-    if raw.published.is_of_broker && raw.owned.is_none() && raw.stats.is_none() {
+    if raw.published.has_broker_load && raw.owned.is_none() && raw.stats.is_none() {
         return Err(Error::NoBundles);
     }
     let named = raw.owned.as_ref().map_or(0, |owned| owned.count);

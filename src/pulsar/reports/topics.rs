@@ -105,7 +105,7 @@ impl LoadTopics {
         content: D,
     ) -> Result<(), ReadError<D::Error>> {
         let raw = RawReport::deserialize(content).map_err(ReadError::Format)?;
-        if !raw.published.is_of_broker && !raw.published.is_of_bundles {
+        if !raw.published.has_broker_load && !raw.published.has_bundle_load {
             return Err(Error::NoReport.into());
         }
         let broker = Self::published(&mut self.brokers, key)?;
@@ -189,7 +189,7 @@ impl LoadTopics {
             match (load, bundles) {
                 (Some(load), bundles) => {
                     all.add(broker, load, bundles)?;
-                    notes += all.readings.last().map_or(0, |of| of.notes.len());
+                    notes += all.readings.last().map_or(0, |reading| reading.notes.len());
                     if notes > max {
                         return Err(Error::TooManyNotes { max });
                     }
@@ -204,18 +204,20 @@ impl LoadTopics {
 
 impl Published {
     fn bundle_count(&self) -> usize {
-        self.bundles.as_ref().map_or(0, |of| of.kept.len())
+        self.bundles
+            .as_ref()
+            .map_or(0, |bundles| bundles.kept.len())
     }
 
     fn add(&mut self, mut raw: RawReport) {
-        if raw.published.is_of_bundles {
+        if raw.published.has_bundle_load {
             self.bundles = raw.stats.take();
             self.last = Some(LoadTopic::Bundles);
             if self.load.is_none() {
                 self.message_rate = bundle_rate(self.bundles.as_ref());
             }
         }
-        if raw.published.is_of_broker {
+        if raw.published.has_broker_load {
             // Bundles come from the other topic.
             (raw.owned, raw.stats) = (None, None);
             self.message_rate = rate([&raw.rate_in, &raw.rate_out]);

@@ -225,11 +225,11 @@ impl Reported {
                 usage,
                 ..Smoothed::default()
             });
-            let of = BrokerLoad {
+            let report = BrokerLoad {
                 smoothed,
                 ..BrokerLoad::default()
             };
-            load.brokers.insert(BrokerId::new(broker)?, of);
+            load.brokers.insert(BrokerId::new(broker)?, report);
         }
         self.placement.observe(&load);
         Ok(self.placement.best(&brokers(candidates)?))

@@ -226,8 +226,16 @@ impl Compare for Decided {
     fn compare(&self, recorded: &Value) -> Result<Differences, Wrong> {
         let recorded = Recorded::deserialize(recorded)?;
         let statistics = [
-            ("avg", self.statistics.map(|of| of.average), recorded.avg),
-            ("std", self.statistics.map(|of| of.deviation), recorded.std),
+            (
+                "avg",
+                self.statistics.map(|found| found.average),
+                recorded.avg,
+            ),
+            (
+                "std",
+                self.statistics.map(|found| found.deviation),
+                recorded.std,
+            ),
         ];
         let figures = statistics.into_iter().find_map(|(what, ours, theirs)| {
             let (Some(ours), Some(theirs)) = (ours, theirs) else {

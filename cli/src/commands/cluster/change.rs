@@ -203,7 +203,7 @@ pub(super) fn unload(guest: &Guest, bundle: &BundleId, row: &Row, within: Durati
 impl Split {
     pub(super) fn run(&self, guest: &Guest, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let ask = |bundle: &BundleId, row: &Row, cuts: Cuts| {
-            let parts = joined(bundle.children(&cuts).map(|of| of.range()), ", ");
+            let parts = joined(bundle.children(&cuts).map(|child| child.range()), ", ");
             let command = guest.channel.on(bundle).expecting(row.version);
             let answer = command.within(self.bundles.within).split(cuts);
             let done = format!("it became {parts}");
@@ -315,7 +315,7 @@ impl Bundles {
 
 /// Adds what the brokers report about the hooks of commands that were given since `began`.
 pub(super) fn add_hooks(guest: &Guest, outcomes: &mut [Outcome], began: Tick) {
-    if outcomes.iter().any(|of| !of.done) {
+    if outcomes.iter().any(|outcome| !outcome.done) {
         pause(REPORT_DELAY);
     }
     let (hooks, waited) = (guest.hooks(), BootClock.now().since(began));

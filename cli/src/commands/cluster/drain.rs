@@ -133,7 +133,7 @@ impl Drain {
         let broker = &self.broker;
         let drained = guest.channel.on_broker(broker).within(self.within).drain();
         let continues = || Some(format!("{}. The drain continues.", self.still_has(guest)));
-        let mut said = self.held(guest).len();
+        let mut printed = self.held(guest).len();
         loop {
             let answer = drained.wait_for(PAUSE).transpose()?;
             let left = self.held(guest).len();
@@ -152,7 +152,7 @@ impl Drain {
             if let Some(refusal) = self.health(guest).and_then(|health| health.drain_refusal) {
                 return Ok(Some(self.stuck(guest, &refusal)));
             }
-            if std::mem::replace(&mut said, left) != left {
+            if std::mem::replace(&mut printed, left) != left {
                 // A closed standard error does not change the drain.
                 let _ = writeln!(err, "{} left at {broker}", count(left, "bundle"));
             }
@@ -193,7 +193,7 @@ impl Drain {
 fn takes_part(guest: &Guest, broker: &BrokerId) -> bool {
     let members = guest.channel.members();
     let mut sessions = members.sessions().values();
-    sessions.any(|of| of.broker == *broker && !of.draining)
+    sessions.any(|member| member.broker == *broker && !member.draining)
 }
 
 impl fmt::Display for Output {
@@ -208,7 +208,7 @@ impl Undrain {
         let broker = &self.broker;
         let (done, text) = if takes_part(guest, broker) {
             (true, format!("{broker} is not drained."))
-        } else if self.give_signal(guest)? {
+        } else if self.send_signal(guest)? {
             (true, format!("{broker} is eligible for bundles again."))
         } else {
             let text = format!(
@@ -222,7 +222,7 @@ impl Undrain {
     }
 
     /// Signals the broker that its drain is over, and waits until it takes part.
-    fn give_signal(&self, guest: &Guest) -> Result<bool, Error> {
+    fn send_signal(&self, guest: &Guest) -> Result<bool, Error> {
         let Some(signal) = signals::end_of_drain(&self.broker) else {
             return Ok(false);
         };

@@ -50,7 +50,7 @@ impl Event {
     }
 
     /// A changed row; none if the event of another row or of the namespace says it already.
-    pub(super) fn of_row(
+    pub(super) fn from_row(
         at: At,
         change: &RowChange,
         transition: Transition<'_>,
@@ -85,7 +85,9 @@ impl Event {
                 ("releasing", text)
             }
             Record::Splitting { source, cuts } => {
-                let by = source.as_ref().map(|of| format!(" by {}", of.broker));
+                let by = source
+                    .as_ref()
+                    .map(|holder| format!(" by {}", holder.broker));
                 let parts = cuts.as_slice().len() + 1;
                 let text = format!(
                     "is being split into {parts} parts{}",
@@ -100,7 +102,7 @@ impl Event {
     }
 
     /// A change that affects no row.
-    pub(super) fn of_fact(at: At, fact: &Fact, rows: usize) -> Option<Self> {
+    pub(super) fn from_fact(at: At, fact: &Fact, rows: usize) -> Option<Self> {
         let (kind, namespace, text) = match fact {
             Fact::NamespaceCreated(name) if name == balancing_off() => {
                 return Some(Self::new(at, "balancing_off", "balancing", "is off"));
@@ -131,7 +133,7 @@ impl Event {
     }
 
     /// A membership record; `broker` is the broker that it is about. None for guests.
-    pub(super) fn of_member(at: At, member: &Member, broker: Option<BrokerId>) -> Option<Self> {
+    pub(super) fn from_member(at: At, member: &Member, broker: Option<BrokerId>) -> Option<Self> {
         let (kind, text) = match member {
             Member::Opened => {
                 let text = "was opened: a process has started";

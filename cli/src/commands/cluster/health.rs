@@ -109,21 +109,21 @@ impl Hooks {
                 }));
         }
         hooks.unserved = bundles.into_values().collect();
-        hooks.unserved.sort_by_key(|of| Reverse(of.seconds));
+        hooks.unserved.sort_by_key(|entry| Reverse(entry.seconds));
         hooks
     }
 
     /// An unserved bundle that has keys of this one.
     pub(super) fn overlapping(&self, bundle: &BundleId) -> Option<&Unserved> {
-        self.unserved.iter().find(|of| {
-            of.bundle.namespace() == bundle.namespace()
-                && of.bundle.range().overlaps(bundle.range())
+        self.unserved.iter().find(|entry| {
+            entry.bundle.namespace() == bundle.namespace()
+                && entry.bundle.range().overlaps(bundle.range())
         })
     }
 
     /// How many of a broker's bundles are not served.
     pub(super) fn unserved_on(&self, broker: &BrokerId) -> usize {
-        let listed = self.unserved.iter().filter(|of| of.broker == *broker);
+        let listed = self.unserved.iter().filter(|entry| entry.broker == *broker);
         listed.count() + self.unlisted.get(broker).unwrap_or(&0)
     }
 }

@@ -14,7 +14,7 @@ const GUEST: &str = "operator:";
 /// The fold of the membership records that were read, and the authors of entries.
 #[derive(Debug, Default)]
 pub(super) struct LogMembers {
-    told: Members,
+    logged: Members,
     /// Sessions that are over, and where that was written.
     over: BTreeMap<SessionToken, Position>,
     /// Sessions that began to drain. `told` ignores that if their beginning was compacted.
@@ -30,7 +30,7 @@ impl LogMembers {
         match member {
             Member::Opened => self.over_below = SessionToken::at(position),
             Member::Joined { broker } => {
-                let earlier = self.told.session_of(broker);
+                let earlier = self.logged.session_of(broker);
                 self.over.extend(earlier.map(|earlier| (earlier, position)));
             }
             Member::Draining { session } => _ = self.leaving.insert(*session),
@@ -40,8 +40,8 @@ impl LogMembers {
             }
             _ => {}
         }
-        self.told.apply(position, member);
-        if let Some(leader) = self.told.leader_holder() {
+        self.logged.apply(position, member);
+        if let Some(leader) = self.logged.leader_holder() {
             self.leader = Some(leader);
         }
     }
@@ -72,7 +72,7 @@ impl LogMembers {
         let alone = Members::new(
             BTreeMap::from([(holder.session, info)]),
             None,
-            self.told.newest(),
+            self.logged.newest(),
         );
         let alone = apply_undrains(alone, table);
         alone.sessions().values().any(|info| info.draining)
@@ -97,7 +97,7 @@ impl LogMembers {
             | Member::Left { session }
             | Member::Elected { session } => session,
         };
-        if let Some(info) = self.told.sessions().get(session) {
+        if let Some(info) = self.logged.sessions().get(session) {
             return Some(info.broker.clone());
         }
         let mut authors = table.facts().sessions.iter();
@@ -111,7 +111,7 @@ impl LogMembers {
         let holders = table.holders().cloned();
         let authors = table.facts().sessions.iter();
         let authors = authors.map(|(broker, session)| Holder::new(broker.clone(), *session));
-        let mut sessions: BTreeMap<_, _> = self.told.sessions().clone();
+        let mut sessions: BTreeMap<_, _> = self.logged.sessions().clone();
         for Holder { broker, session } in holders.chain(authors) {
             if session >= self.over_below && !self.over.contains_key(&session) {
                 let draining = self.leaving.contains(&session);
@@ -123,7 +123,7 @@ impl LogMembers {
             epoch: *epoch,
             session: holder.session,
         });
-        apply_undrains(Members::new(sessions, leader, self.told.newest()), table)
+        apply_undrains(Members::new(sessions, leader, self.logged.newest()), table)
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Move {
 
 /// A change of a bundle that has begun.
 #[derive(Clone, Debug)]
-pub(super) struct Begun {
+pub(super) struct StartedMove {
     pub(super) from: Option<BrokerId>,
     pub(super) at: Position,
     pub(super) why: Option<Why>,
@@ -41,7 +41,7 @@ pub(super) struct Begun {
 /// The changes in flight, and the last ones that have ended.
 #[derive(Debug, Default)]
 pub(super) struct Moves {
-    under_way: HashMap<BundleId, Begun>,
+    in_flight: HashMap<BundleId, StartedMove>,
     ended: VecDeque<Move>,
 }
 
@@ -52,8 +52,8 @@ impl Moves {
     }
 
     /// How the change of a bundle began, if that was read.
-    pub(super) fn begun(&self, bundle: &BundleId) -> Option<&Begun> {
-        self.under_way.get(bundle)
+    pub(super) fn begun(&self, bundle: &BundleId) -> Option<&StartedMove> {
+        self.in_flight.get(bundle)
     }
 
     /// The changes that have ended, the newest first.
@@ -72,8 +72,8 @@ impl Moves {
         let Some(before) = change.before.as_ref().map(|row| &row.record) else {
             return;
         };
-        let begun = self.under_way.remove(&change.bundle);
-        let mut begun = begun.unwrap_or_else(|| Begun {
+        let begun = self.in_flight.remove(&change.bundle);
+        let mut begun = begun.unwrap_or_else(|| StartedMove {
             from: before.holder().map(|holder| holder.broker.clone()),
             at: position,
             why: None,
@@ -106,7 +106,7 @@ impl Moves {
             | Transition::Removed
             | Transition::Skipped => return,
             _ => {
-                self.under_way.insert(change.bundle.clone(), begun);
+                self.in_flight.insert(change.bundle.clone(), begun);
                 return;
             }
         };

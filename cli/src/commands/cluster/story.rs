@@ -121,7 +121,7 @@ impl Story {
                 }
                 let broker = self.members.concerned(&member, self.reader.table());
                 self.members.read_member(position, &member);
-                let event = Event::of_member(self.when(position), &member, broker);
+                let event = Event::from_member(self.when(position), &member, broker);
                 event.into_iter().collect()
             }
             ReaderEvent::Jumped { changes, .. } => {
@@ -146,7 +146,7 @@ impl Story {
         let at = self.when(applied.position);
         let fact = applied.fact.as_ref();
         let mut events: Vec<Event> = fact
-            .and_then(|fact| Event::of_fact(at, fact, changes.len()))
+            .and_then(|fact| Event::from_fact(at, fact, changes.len()))
             .into_iter()
             .collect();
         let now = tick(at.1.unwrap_or_else(UnixTime::now));
@@ -159,11 +159,11 @@ impl Story {
             let step = Step::of(transition, &change.bundle, table);
             self.owned_since.read(change);
             let why = Why::of(entry, change, transition, &self.members, table);
-            if !step.as_ref().is_some_and(Step::is_of_probe) {
+            if !step.as_ref().is_some_and(Step::is_probe_step) {
                 self.moves
                     .read(applied.position, change, transition, why.clone());
             }
-            events.extend(Event::of_row(at, change, transition, step.as_ref(), why));
+            events.extend(Event::from_row(at, change, transition, step.as_ref(), why));
         }
         events
     }

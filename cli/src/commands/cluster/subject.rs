@@ -24,7 +24,7 @@ impl Subject {
         let (namespace, found): (_, Vec<_>) = match self {
             Self::Bundle(bundle) => {
                 let all = table.rows_of(bundle.namespace());
-                let found = all.filter(|(of, _)| of.overlaps(bundle));
+                let found = all.filter(|(other, _)| other.overlaps(bundle));
                 (bundle.namespace(), found.collect())
             }
             Self::Key(namespace, key, _) => (
@@ -56,7 +56,7 @@ impl Subject {
                 bundles: many
                     .iter()
                     .take(KNOWN_SHOWN)
-                    .map(|(of, _)| (*of).clone())
+                    .map(|(other, _)| (*other).clone())
                     .collect(),
             }),
         }

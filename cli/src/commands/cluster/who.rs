@@ -115,7 +115,7 @@ impl Who {
     ) -> Result<Answer, Error> {
         let dead = |session: u64| {
             let mut brokers = now.iter().flat_map(|now| &now.brokers);
-            brokers.any(|of| of.role == Role::Dead && of.session == session)
+            brokers.any(|row| row.role == Role::Dead && row.session == session)
         };
         let describe = |(bundle, row): (&BundleId, &Row)| {
             let holder = row.record.holder();
@@ -260,23 +260,23 @@ impl fmt::Display for Answer {
             let since = format!("since {}", only.since(self.history_from));
             return writeln!(f, "{}", only.sentence(verb, &since));
         }
-        let record = |of: &Ownership| {
-            let condition = match &of.unserved {
-                _ if of.dead => " (dead)".to_owned(),
+        let record = |row: &Ownership| {
+            let condition = match &row.unserved {
+                _ if row.dead => " (dead)".to_owned(),
                 Some(unserved) => format!(" ({unserved})"),
                 None => String::new(),
             };
             format!(
                 "{}{condition}{}",
-                record_in_words(&of.record),
-                of.offer_suffix()
+                record_in_words(&row.record),
+                row.offer_suffix()
             )
         };
         let table = Grid::of(&self.bundles)
-            .name("bundle", |of| &of.bundle)
+            .name("bundle", |row| &row.bundle)
             .text("record", record)
-            .text("since", |of| of.since(self.history_from))
-            .number("fence", |of| or_dash(of.fence));
+            .text("since", |row| row.since(self.history_from))
+            .number("fence", |row| or_dash(row.fence));
         write!(f, "{}\n{table}", self.asked)
     }
 }

@@ -116,9 +116,14 @@ impl<'a> Output<'a> {
         let audit = &replay.audit;
         let counted = |name, &count| Counted { name, count };
         let reasons = replay.reasons.iter().map(|(name, n)| counted(*name, n));
-        let notes = replay.notes.iter().map(|(of, n)| counted(of.name(), n));
-        let namespaces = audit.namespaces().map(|of| NamespaceOutput::new(audit, of));
-        let compared = replay.comparisons.iter().map(|of| Compared::new(audit, of));
+        let notes = replay.notes.iter().map(|(note, n)| counted(note.name(), n));
+        let namespaces = audit
+            .namespaces()
+            .map(|namespace| NamespaceOutput::new(audit, namespace));
+        let compared = replay
+            .comparisons
+            .iter()
+            .map(|other| Compared::new(audit, other));
         Self {
             file,
             rules: audit.rules().to_string(),

@@ -67,7 +67,7 @@ pub(super) struct Replay {
     record_bytes: usize,
     pub(super) comparisons: Vec<Comparison>,
     /// The replay under the brokers' rules, to check a replay under the native ones.
-    of_brokers: Option<Audit>,
+    pulsar_audit: Option<Audit>,
     pub(super) lines: u64,
     pub(super) events: u64,
     pub(super) removals: u64,
@@ -118,7 +118,7 @@ impl Replay {
             namespaces: HashSet::new(),
             record_bytes: 0,
             comparisons: comparisons.collect(),
-            of_brokers: (rules == RuleSet::Native).then(|| audit(RuleSet::PulsarSystemTopic)),
+            pulsar_audit: (rules == RuleSet::Native).then(|| audit(RuleSet::PulsarSystemTopic)),
             lines: 0,
             events: 0,
             removals: 0,
@@ -155,7 +155,7 @@ impl Replay {
 
     /// Says how many bundles end with another owner than under the brokers' rules, if any do.
     pub(super) fn wrong_owners(&self) -> Option<String> {
-        let differences = self.audit.differences(self.of_brokers.as_ref()?);
+        let differences = self.audit.differences(self.pulsar_audit.as_ref()?);
         let wrong = differences.filter(|(_, here, there)| {
             let [here, there] = [here, there].map(|row| (*row)?.observed.record.holder());
             here.is_some() && there.is_some() && here != there
@@ -170,8 +170,8 @@ impl Replay {
 
     /// Whether the bundles take more than [`KEPT_BYTES_MAX`].
     pub(super) fn is_full(&self) -> bool {
-        let of_namespaces = self.namespaces.len() * 2048 * (1 + self.comparisons.len());
-        self.record_bytes + of_namespaces + self.history.count() * 32 > KEPT_BYTES_MAX
+        let namespace_bytes = self.namespaces.len() * 2048 * (1 + self.comparisons.len());
+        self.record_bytes + namespace_bytes + self.history.count() * 32 > KEPT_BYTES_MAX
     }
 
     /// Whether the whole file had neither events nor anything else.
@@ -205,14 +205,18 @@ impl Replay {
             self.namespaces.insert(event.bundle.namespace().clone());
         }
         let mut apply = |audit: &mut Audit| {
-            let kept = |audit: &Audit| audit.get(&event.bundle).map_or(0, |of| bytes(&of.observed));
+            let kept = |audit: &Audit| {
+                audit
+                    .get(&event.bundle)
+                    .map_or(0, |row| bytes(&row.observed))
+            };
             self.record_bytes -= kept(audit);
             let dropped = audit.apply(line, event).err();
             self.record_bytes += kept(audit);
             dropped
         };
         let here = apply(&mut self.audit);
-        self.of_brokers.as_mut().map(&mut apply);
+        self.pulsar_audit.as_mut().map(&mut apply);
         for other in &mut self.comparisons {
             let there = apply(&mut other.audit);
             other.dropped += u64::from(there.is_some());

@@ -114,11 +114,11 @@ impl Source<'_> {
     fn read_values(&mut self, text: impl BufRead) -> io::Result<()> {
         let bytes = Cell::new(0);
         for event in serde_json::Deserializer::from_reader(metered(text, &bytes)).into_iter() {
-            let goes_on = match event {
+            let continues = match event {
                 Ok(Bounded(event)) => self.take_value(event, &bytes),
                 Err(error) => return self.end_with(error),
             };
-            if !goes_on {
+            if !continues {
                 break;
             }
         }

@@ -36,9 +36,9 @@ impl fmt::Display for Output<'_> {
 impl Output<'_> {
     fn write_owners(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.section(f, "Brokers", &self.brokers, 0, |rows| {
-            rows.name("broker", |of| of.broker)
-                .number("holds", |of| of.holds)
-                .number("incoming", |of| of.to_come)
+            rows.name("broker", |row| row.broker)
+                .number("holds", |row| row.holds)
+                .number("incoming", |row| row.to_come)
         })?;
         self.section(f, "Bundles", self.bundles.0.rows(), 0, |rows| {
             rows.name("bundle", |(bundle, _)| bundle)
@@ -48,22 +48,22 @@ impl Output<'_> {
         })?;
         let seconds = |ms: i64| format!("{} s", ms / 1000);
         self.section(f, "In flight", &self.in_flight, 0, |rows| {
-            rows.name("bundle", |of| &of.bundle)
-                .text("record", |of| &of.in_words)
-                .number("for", |of| or_dash(of.for_ms.map(seconds)))
-                .number("line", |of| of.line)
+            rows.name("bundle", |row| &row.bundle)
+                .text("record", |row| &row.in_words)
+                .number("for", |row| or_dash(row.for_ms.map(seconds)))
+                .number("line", |row| row.line)
         })
     }
 
     fn write_namespaces(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let namespaces = || self.namespaces.iter();
-        let overlaps = namespaces().flat_map(|of| repeat(&of.namespace).zip(&of.overlaps));
+        let overlaps = namespaces().flat_map(|row| repeat(&row.namespace).zip(&row.overlaps));
         self.section(f, "Keys with two owners", overlaps, 0, |rows| {
             rows.text("namespace", |(name, _)| name)
                 .text("first", |(_, [first, _])| first)
                 .text("second", |(_, [_, second])| second)
         })?;
-        let gaps = namespaces().flat_map(|of| repeat(&of.namespace).zip(&of.gaps));
+        let gaps = namespaces().flat_map(|row| repeat(&row.namespace).zip(&row.gaps));
         self.section(f, "Keys that no bundle holds", gaps, 0, |rows| {
             rows.text("namespace", |(name, _)| name)
                 .text("keys", |(_, gap)| gap)
@@ -73,14 +73,14 @@ impl Output<'_> {
     fn write_events(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Listed { first, left } = self.dropped;
         self.section(f, "Dropped events", first, *left, |rows| {
-            rows.number("line", |of| of.line)
-                .name("bundle", |of| &of.bundle)
-                .text("reason", |of| &of.text)
+            rows.number("line", |row| row.line)
+                .name("bundle", |row| &row.bundle)
+                .text("reason", |row| &row.text)
         })?;
         let Listed { first, left } = self.unreadable;
         self.section(f, "Unreadable lines", first, *left, |rows| {
-            rows.number("line", |of| of.line)
-                .text("reason", |of| &of.text)
+            rows.number("line", |row| row.line)
+                .text("reason", |row| &row.text)
         })?;
         if self.notes.is_empty() {
             return Ok(());
@@ -102,16 +102,16 @@ impl Output<'_> {
             return writeln!(f, "\n{heading}");
         }
         self.section(f, &heading, &decisions.first, decisions.left, |rows| {
-            rows.number("line", |of| of.line)
-                .name("bundle", |of| &of.bundle)
-                .text("here", |of| of.here.as_deref().unwrap_or("accepted"))
-                .text("there", |of| of.there.as_deref().unwrap_or("accepted"))
+            rows.number("line", |row| row.line)
+                .name("bundle", |row| &row.bundle)
+                .text("here", |row| row.here.as_deref().unwrap_or("accepted"))
+                .text("there", |row| row.there.as_deref().unwrap_or("accepted"))
         })?;
         let heading = format!("Different in the end with the rules {rules}");
         self.section(f, &heading, bundles, 0, |rows| {
-            rows.name("bundle", |of| &of.bundle)
-                .text("here", |of| of.here.as_deref().unwrap_or("none"))
-                .text("there", |of| of.there.as_deref().unwrap_or("none"))
+            rows.name("bundle", |row| &row.bundle)
+                .text("here", |row| row.here.as_deref().unwrap_or("none"))
+                .text("there", |row| row.there.as_deref().unwrap_or("none"))
         })
     }
 

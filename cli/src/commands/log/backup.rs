@@ -72,7 +72,7 @@ fn copy(
         }
     };
     drop(copying);
-    new.give_name()?;
+    new.commit()?;
     printer.print(&Output::new(target, &copied))?;
     Ok(Status::Good)
 }

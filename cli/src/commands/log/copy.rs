@@ -99,7 +99,7 @@ fn create_files(destination: &Path, next: Position, table: &Table) -> Result<(),
     let log = LogId::random();
     let sink = repair::create_log(new.storage()?, log, next, table.facts().epoch)?;
     table.save(sink, next)?;
-    new.give_name()
+    new.commit()
 }
 
 /// Creates a log on a server. The command is its leader until the first snapshot is published.

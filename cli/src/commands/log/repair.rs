@@ -106,7 +106,7 @@ impl Repair {
         let sink =
             repair::create_log(repaired.storage()?, log, next, salvaged.table.facts().epoch)?;
         salvaged.table.save(sink, next)?;
-        repaired.give_name()?;
+        repaired.commit()?;
         let mut originals = (1..).map(|number: u32| beside(dir, &format!("damaged-{number}")));
         let is_free = |path: &PathBuf| !path.exists();
         let original = originals.find(is_free).unwrap_or_else(|| dir.to_owned());
@@ -119,8 +119,8 @@ impl Repair {
 
 /// All damage, one line each.
 fn flaws(report: &inspect::Report) -> Vec<String> {
-    let segments = report.segments.iter().flat_map(|of| &of.flaw);
-    let snapshots = report.snapshots.iter().flat_map(|of| &of.flaw);
+    let segments = report.segments.iter().flat_map(|file| &file.flaw);
+    let snapshots = report.snapshots.iter().flat_map(|file| &file.flaw);
     let mut flaws = Vec::from_iter(segments.map(ToString::to_string));
     flaws.extend(snapshots.map(ToString::to_string));
     flaws.extend(report.flaw.iter().map(ToString::to_string));

@@ -79,7 +79,7 @@ struct InFlight {
 impl Stat {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         if let Some(log) = self.source.folder.open_shared()? {
-            printer.print(&Output::of_shared(log)?)?;
+            printer.print(&Output::from_server(log)?)?;
             return Ok(Status::Good);
         }
         let stat = self.source.folder.stat()?;
@@ -118,7 +118,7 @@ impl Output {
     }
 
     /// For a log on etcd, which has no files here.
-    fn of_shared(log: Arc<dyn EventLog>) -> Result<Self, Error> {
+    fn from_server(log: Arc<dyn EventLog>) -> Result<Self, Error> {
         let horizon = log.snapshot()?.map(|snapshot| snapshot.horizon());
         let id = log.id();
         let first = match log.tail(Position::ZERO) {
@@ -182,9 +182,9 @@ impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(files) = &self.files {
             let table = Grid::of(files.segments.iter().chain(&files.snapshots))
-                .text("file", |of| &of.file)
-                .number("position", |of| of.position)
-                .number("size", |of| text::bytes(of.bytes));
+                .text("file", |row| &row.file)
+                .number("position", |row| row.position)
+                .number("size", |row| text::bytes(row.bytes));
             writeln!(f, "{table}")?;
         }
         write!(f, "log {}: {}", self.log, positions(self.first, self.end))?;
@@ -218,7 +218,10 @@ impl fmt::Display for Output {
             self.rules,
             count(self.offers, "change")
         )?;
-        let torn = self.files.as_ref().and_then(|of| of.torn_end.as_ref());
+        let torn = self
+            .files
+            .as_ref()
+            .and_then(|files| files.torn_end.as_ref());
         if let Some(torn) = torn {
             writeln!(f, "{TORN_END}: {torn}")?;
         }

@@ -178,18 +178,18 @@ impl fmt::Display for Output {
             return self.write_verdict(f, "the log on the server");
         }
         let segments = Grid::of(&self.segments)
-            .text("segment", |of| &of.file)
-            .number("first", |of| of.first)
-            .number("end", |of| of.end)
-            .number("bytes", |of| of.used_bytes)
-            .text("", |of| fine(&of.flaw));
+            .text("segment", |row| &row.file)
+            .number("first", |row| row.first)
+            .number("end", |row| row.end)
+            .number("bytes", |row| row.used_bytes)
+            .text("", |row| fine(&row.flaw));
         writeln!(f, "{segments}")?;
         if !self.snapshots.is_empty() {
             let snapshots = Grid::of(&self.snapshots)
-                .number("snapshot", |of| of.horizon)
-                .number("epoch", |of| or_dash(of.epoch))
-                .number("blocks", |of| of.blocks)
-                .text("", |of| fine(&of.flaw));
+                .number("snapshot", |row| row.horizon)
+                .number("epoch", |row| or_dash(row.epoch))
+                .number("blocks", |row| row.blocks)
+                .text("", |row| fine(&row.flaw));
             writeln!(f, "{snapshots}")?;
         }
         let files = count(self.segments.len() + self.snapshots.len(), "file");

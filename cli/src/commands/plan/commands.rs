@@ -24,7 +24,9 @@ impl Tool<'_> {
     pub(super) fn commands(self, plan: &Plan, splits: &Splits) -> Vec<AdminCommand> {
         let moves = plan.moves.iter().map(|one| (&one.bundle, Some(&one.to)));
         let unloads = plan.unloads.iter().map(|one| (&one.bundle, None));
-        let moves = moves.chain(unloads).map(|(of, to)| self.unload(of, to));
+        let moves = moves
+            .chain(unloads)
+            .map(|(bundle, to)| self.unload(bundle, to));
         let splits = splits.planned.iter().map(|split| self.split(split));
         moves.chain(splits).collect()
     }
@@ -53,9 +55,16 @@ impl Tool<'_> {
 
     fn command(self, name: &str, bundle: &BundleId, options: &[&str]) -> AdminCommand {
         let (whole, range) = (bundle.to_string(), bundle.range().to_string());
-        let of = bundle.namespace().as_str();
+        let namespace = bundle.namespace().as_str();
         let words: &[&str] = match self {
-            Self::PulsarAdmin => &["pulsar-admin", "namespaces", name, of, "--bundle", &range],
+            Self::PulsarAdmin => &[
+                "pulsar-admin",
+                "namespaces",
+                name,
+                namespace,
+                "--bundle",
+                &range,
+            ],
             Self::Deedbook(address) => &["deedbook", "cluster", address, name, &whole],
         };
         // Only a zero byte cannot be quoted, and no name has one.

@@ -41,14 +41,18 @@ impl Needs {
             let all = part(&broker.traffic);
             match bundle {
                 None => average,
-                Some(of) if all > 0.0 => part(&of.short_term) / all,
+                Some(stats) if all > 0.0 => part(&stats.short_term) / all,
                 Some(_) => 0.0,
             }
         };
         let both = share(Traffic::messages).max(share(Traffic::bytes));
-        let (bytes_in, bytes_out) = (share(|of| of.throughput_in), share(|of| of.throughput_out));
+        let (bytes_in, bytes_out) = (
+            share(|traffic| traffic.throughput_in),
+            share(|traffic| traffic.throughput_out),
+        );
         let shares = [both, both, bytes_in, bytes_out];
-        let used = resources(broker).map(|resource| resource.map_or(0.0, |of| of.usage));
+        let used =
+            resources(broker).map(|resource| resource.map_or(0.0, |resource| resource.usage));
         Self(combine(used, shares, |used, share| used * share))
     }
 }
@@ -59,9 +63,9 @@ impl ExpectedLoad {
         let (cpu, memory) = (weights.cpu, weights.direct_memory);
         let weights = [cpu, memory, weights.bandwidth_in, weights.bandwidth_out];
         let known = resources(broker);
-        let points = known.map(|resource| resource.map_or(0.0, |of| 100.0 / of.limit));
+        let points = known.map(|resource| resource.map_or(0.0, |resource| 100.0 / resource.limit));
         Self {
-            used: known.map(|resource| resource.map_or(0.0, |of| of.usage)),
+            used: known.map(|resource| resource.map_or(0.0, |resource| resource.usage)),
             points_per_unit: combine(points, weights, |points, weight| points * weight),
             bundles: broker.bundles.len(),
         }

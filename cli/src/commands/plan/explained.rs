@@ -71,8 +71,8 @@ impl Explained {
         let concerned = |bundle: &BundleId| match subject {
             Subject::Bundle(asked) => asked == bundle,
             Subject::Broker(broker) => {
-                let of = load.brokers.get(broker);
-                of.is_some_and(|of| of.bundles.contains_key(bundle))
+                let report = load.brokers.get(broker);
+                report.is_some_and(|report| report.bundles.contains_key(bundle))
             }
         };
         Self {
@@ -86,7 +86,7 @@ impl BundleExplanation {
     fn new(bundle: &BundleId, result: &DryRunResult, load: &ClusterLoad) -> Self {
         let outcome = result.plan.outcome(bundle, load);
         let brokers = load.brokers.values();
-        let mut owned = brokers.filter_map(|of| of.bundles.get(bundle));
+        let mut owned = brokers.filter_map(|report| report.bundles.get(bundle));
         let known = owned.next().and_then(Option::as_ref);
         let because = match outcome {
             BundleOutcome::Moves { planned, .. } => {
@@ -148,20 +148,24 @@ impl Display for Explanation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (strategy, mode, rounds) = (self.strategy, self.mode, self.rounds);
         writeln!(f, "strategy {strategy}, mode {mode}, round {rounds}\n")?;
-        if let Some(of) = &self.bundle {
+        if let Some(explained) = &self.bundle {
             let mut line = |label, text: &str| details::statement(f, label, text);
-            line("bundle", &of.bundle.to_string())?;
-            match (of.message_rate, of.throughput, of.topics) {
+            line("bundle", &explained.bundle.to_string())?;
+            match (
+                explained.message_rate,
+                explained.throughput,
+                explained.topics,
+            ) {
                 (Some(messages), Some(bytes), Some(topics)) => {
                     let (rates, topics) = (details::rates(messages, bytes), count(topics, "topic"));
                     line("load", &format!("{rates}, {topics}"))?;
                 }
                 _ => line("load", "unknown")?,
             }
-            line("result", &of.text)?;
+            line("result", &explained.text)?;
         }
-        if let Some(of) = &self.broker {
-            of.fmt(f)?;
+        if let Some(explained) = &self.broker {
+            explained.fmt(f)?;
         }
         Ok(())
     }

@@ -111,10 +111,10 @@ impl Measurement {
         let mut dry_run = DryRun::new(settings)?;
         memory::reset_peak();
         let mut times = Vec::new();
-        let mut goes_on = true;
-        while goes_on {
+        let mut continues = true;
+        while continues {
             let start = clock.now();
-            goes_on = dry_run.round(load, constraints);
+            continues = dry_run.round(load, constraints);
             times.push(clock.now().since(start).as_secs_f64() * 1000.0);
         }
         let peak_bytes = memory::peak_bytes();
@@ -139,15 +139,15 @@ impl Display for Measured {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let whole = |number: f64| rate(number).replace(".0", "");
         let table = Grid::of(&self.measured)
-            .text("strategy", |of| of.strategy)
-            .number("rounds", |of| of.rounds)
-            .number("moves", |of| whole((of.moves + of.unloads) as f64))
-            .number("moved", |of| percent(of.messages_share))
-            .number("highest after", |of| points(of.hottest_after))
-            .number("plan ms", |of| format!("{:.1}", of.plan_ms))
-            .number("first ms", |of| format!("{:.1}", of.first_ms))
-            .number("peak memory", |of| or_dash(of.peak_bytes.map(bytes)));
-        let hottest = self.measured.first().map(|of| of.hottest_before);
+            .text("strategy", |row| row.strategy)
+            .number("rounds", |row| row.rounds)
+            .number("moves", |row| whole((row.moves + row.unloads) as f64))
+            .number("moved", |row| percent(row.messages_share))
+            .number("highest after", |row| points(row.hottest_after))
+            .number("plan ms", |row| format!("{:.1}", row.plan_ms))
+            .number("first ms", |row| format!("{:.1}", row.first_ms))
+            .number("peak memory", |row| or_dash(row.peak_bytes.map(bytes)));
+        let hottest = self.measured.first().map(|row| row.hottest_before);
         writeln!(
             f,
             "{} brokers, {} bundles, generated from seed {}; the highest score is {} points\n",

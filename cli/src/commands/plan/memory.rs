@@ -9,15 +9,15 @@ pub(super) fn reset_peak() {
 
 /// The peak since the last reset, in bytes.
 pub(super) fn peak_bytes() -> Option<u64> {
-    of_status("VmHWM:")
+    status_field("VmHWM:")
 }
 
 /// The current memory, in bytes.
 pub(super) fn current_bytes() -> Option<u64> {
-    of_status("VmRSS:")
+    status_field("VmRSS:")
 }
 
-fn of_status(name: &str) -> Option<u64> {
+fn status_field(name: &str) -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     let kibibytes: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;

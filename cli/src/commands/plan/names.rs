@@ -68,14 +68,16 @@ impl SubjectName {
         let found = match &self.names {
             Named::Subject(subject) => {
                 let is_known = match subject {
-                    Subject::Bundle(bundle) => brokers.any(|of| of.bundles.contains_key(bundle)),
+                    Subject::Bundle(bundle) => {
+                        brokers.any(|report| report.bundles.contains_key(bundle))
+                    }
                     Subject::Broker(broker) => load.brokers.contains_key(broker),
                 };
                 is_known.then(|| subject.clone())
             }
             Named::Url(address) => broker_at(address, load).cloned().map(Subject::Broker),
             Named::Topic(topic) => {
-                let mut bundles = brokers.flat_map(|of| of.bundles.keys());
+                let mut bundles = brokers.flat_map(|report| report.bundles.keys());
                 let bundle = bundles.find(|bundle| {
                     bundle.namespace() == topic.namespace() && bundle.range().contains(topic.key())
                 });
@@ -98,7 +100,10 @@ fn broker_at<'a>(address: &'a BrokerId, load: &'a ClusterLoad) -> Option<&'a Bro
     if load.brokers.contains_key(address) {
         return Some(address);
     }
-    let mut on_host = load.brokers.keys().filter(|of| host(of) == host(address));
+    let mut on_host = load
+        .brokers
+        .keys()
+        .filter(|broker| host(broker) == host(address));
     on_host.next().filter(|_| on_host.next().is_none())
 }
 

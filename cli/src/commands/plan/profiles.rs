@@ -82,18 +82,21 @@ pub(super) fn measure(
     results: Vec<DryRunResult>,
 ) -> Vec<(DryRunResult, Vec<Namespace>)> {
     let (load, profiles) = (input.load, &input.context.profiles);
-    let config = results.iter().find_map(|of| match &of.settings {
+    let config = results.iter().find_map(|result| match &result.settings {
         Settings::Payback(config) => Some(config.clone()),
         _ => None,
     });
     let config = config.unwrap_or_default();
-    let has_metrics = profiles.values().any(|of| !of.metrics.is_empty());
+    let has_metrics = profiles.values().any(|profile| !profile.metrics.is_empty());
     let mut staying: Vec<_> = load.brokers.keys().cloned().collect();
-    staying.retain(|of| !input.constraints.drained.contains(of));
+    staying.retain(|broker| !input.constraints.drained.contains(broker));
     let figures = |forecast: &Forecast| {
-        let scores = load.brokers.keys().filter_map(|of| forecast.score(of));
-        scores.fold((0.0, 0.0), |(most, squares), of| {
-            (of.max(most), squares + of * of)
+        let scores = load
+            .brokers
+            .keys()
+            .filter_map(|broker| forecast.score(broker));
+        scores.fold((0.0, 0.0), |(most, squares), score| {
+            (score.max(most), squares + score * score)
         })
     };
     let measured = results.into_iter().map(|mut result| {

@@ -51,8 +51,8 @@ pub(super) fn reasons<'a, R: Display>(
     staying: &'a [Staying<R>],
 ) -> Grid<'a, &'a Staying<R>> {
     Grid::of(staying)
-        .name("bundle", |of| &of.bundle)
-        .text(heading, |of| &of.reason)
+        .name("bundle", |row| &row.bundle)
+        .text(heading, |row| &row.reason)
 }
 
 impl Splits {

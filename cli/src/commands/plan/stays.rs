@@ -42,7 +42,7 @@ pub(super) fn stays(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::Re
             group.texts.push(text);
         }
     };
-    for broker in hottest.into_iter().filter(|of| of.bundles > 0) {
+    for broker in hottest.into_iter().filter(|row| row.bundles > 0) {
         for Staying { reason, .. } in &broker.kept {
             add((false, reason.rule()), broker, 1, reason.to_string());
         }

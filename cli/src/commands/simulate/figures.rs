@@ -41,7 +41,9 @@ pub(super) fn over_time(history: &History, measures: &[Measure]) -> Vec<Option<V
     let mut values: Vec<_> = measures.iter().map(begin).collect();
     for round in history.rounds() {
         for (measure, values) in measures.iter().zip(&mut values) {
-            values.iter_mut().for_each(|of| of.push(measure.of(&round)));
+            values
+                .iter_mut()
+                .for_each(|series| series.push(measure.of(&round)));
         }
     }
     values

@@ -101,7 +101,7 @@ impl Simulate {
         };
         let mut loaded = scenario::read(path, self.broker_conf.path())?;
         if let Some(conf) = self.broker_conf.read()? {
-            loaded.take_over(conf)?;
+            loaded.apply_conf(conf)?;
         }
         let scenario = &mut loaded.scenario;
         scenario.seed = self.seed.unwrap_or(scenario.seed);

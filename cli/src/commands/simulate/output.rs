@@ -143,7 +143,8 @@ pub(super) fn spread(brokers: &[BrokerOutput]) -> Option<f64> {
 impl RoundOutput {
     pub(super) fn new(round: &Round) -> Self {
         let brokers = brokers(&round.plan);
-        let planned = |bundle: &BundleId| round.plan.moves.iter().find(|of| of.bundle == *bundle);
+        let planned =
+            |bundle: &BundleId| round.plan.moves.iter().find(|step| step.bundle == *bundle);
         let moves = round.moves.iter().map(|made| {
             let load = planned(&made.transfer.bundle)
                 .map(|planned| planned.load)

@@ -2,7 +2,7 @@
 
 use super::figures::{Figure, headline, write_plot};
 use super::output::{BrokerOutput, EndOutput, Output, RoundOutput, TEMPORARY, extremes};
-use crate::measures::{MOVED_OFTEN, is_of_summary, moved_often};
+use crate::measures::{MOVED_OFTEN, is_in_summary, moved_often};
 use crate::measures::{label, shown};
 use crate::text::{Grid, Notes, Plot, count, one_line, or_dash, paragraph, points, rate, time};
 use std::collections::BTreeMap;
@@ -69,12 +69,12 @@ impl Output {
     }
 
     fn show_measures(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_shown = |of: &&Figure| self.details.wanted || is_of_summary(of.name);
+        let is_shown = |figure: &&Figure| self.details.wanted || is_in_summary(figure.name);
         Grid::of(self.measures.iter().filter(is_shown))
-            .text("measure", |of| label(&of.measure))
-            .number("of all rounds", |of| shown(of.value))
+            .text("measure", |row| label(&row.measure))
+            .number("of all rounds", |row| shown(row.value))
             .section(f, "Measures")?;
-        let is_often = |of: &Figure| moved_often(of.name, of.value);
+        let is_often = |figure: &Figure| moved_often(figure.name, figure.value);
         if self.measures.iter().any(is_often) {
             writeln!(f)?;
             paragraph(f, "", MOVED_OFTEN)?;
@@ -85,19 +85,19 @@ impl Output {
     fn show_rounds(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let moves = |round: &RoundOutput| round.moves.iter().filter(|made| made.done).count();
         Grid::of(&self.rounds)
-            .number("round", |of| of.round)
-            .number("time", |of| time(of.at_s))
-            .number("hottest", |of| points(extremes(&of.brokers).unzip().0))
-            .number("coldest", |of| points(extremes(&of.brokers).unzip().1))
-            .number("spread", |of| points(of.spread))
-            .number("moves", |of| or_dash(NonZero::new(moves(of))))
+            .number("round", |row| row.round)
+            .number("time", |row| time(row.at_s))
+            .number("hottest", |row| points(extremes(&row.brokers).unzip().0))
+            .number("coldest", |row| points(extremes(&row.brokers).unzip().1))
+            .number("spread", |row| points(row.spread))
+            .number("moves", |row| or_dash(NonZero::new(moves(row))))
             .text("what happened", RoundOutput::happened)
             .section(f, "Rounds")
     }
 
     fn show_moves(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rounds = self.rounds.iter();
-        let moves = Vec::from_iter(rounds.flat_map(|of| repeat(of.round).zip(&of.moves)));
+        let moves = Vec::from_iter(rounds.flat_map(|round| repeat(round.round).zip(&round.moves)));
         if moves.is_empty() {
             return writeln!(f, "\nNothing moved.");
         }
@@ -128,7 +128,7 @@ impl Output {
 
     fn show_splits(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rounds = self.rounds.iter();
-        Grid::of(rounds.flat_map(|of| repeat(of.round).zip(&of.splits)))
+        Grid::of(rounds.flat_map(|round| repeat(round.round).zip(&round.splits)))
             .number("round", |(round, _)| round)
             .name("bundle", |(_, made)| &made.bundle)
             .name("owner", |(_, made)| &made.broker)
@@ -140,14 +140,16 @@ impl Output {
 
     fn show_end(&self, f: &mut fmt::Formatter<'_>, end: &EndOutput) -> fmt::Result {
         let start: &[BrokerOutput] = self.rounds.first().map_or(&[], |round| &round.brokers);
-        let first = |last: &BrokerOutput| start.iter().find(|of| of.broker == last.broker);
-        let bundles_at_first = |last| or_dash(first(last).map(|of| of.bundles));
+        let first = |last: &BrokerOutput| start.iter().find(|row| row.broker == last.broker);
+        let bundles_at_first = |last| or_dash(first(last).map(|row| row.bundles));
         Grid::of(&end.brokers)
-            .name("broker", |of| &of.broker)
-            .number("at first", |of| points(first(of).and_then(|of| of.score)))
-            .number("at the end", |of| points(of.score))
+            .name("broker", |row| &row.broker)
+            .number("at first", |row| {
+                points(first(row).and_then(|first| first.score))
+            })
+            .number("at the end", |row| points(row.score))
             .number("bundles at first", bundles_at_first)
-            .number("bundles at the end", |of| of.bundles)
+            .number("bundles at the end", |row| row.bundles)
             .section(f, "Brokers")?;
         let rejected: u64 = end.rejected.iter().map(|rejected| rejected.count).sum();
         let spread = points(end.spread);
@@ -163,7 +165,11 @@ impl Output {
         )?;
         let records = count(end.records, "record");
         writeln!(f, "log: {} ({records}, {rejected} rejected)", end.log)?;
-        if let Some(compacted) = self.rounds.iter().find_map(|of| of.compacted.as_ref()) {
+        if let Some(compacted) = self
+            .rounds
+            .iter()
+            .find_map(|round| round.compacted.as_ref())
+        {
             writeln!(f, "compaction: {compacted}")?;
         }
         if end.agree {

@@ -38,7 +38,11 @@ impl Output {
             Some(end) => end.spread?,
             None => self.rounds.last()?.spread?,
         };
-        let even = self.measures.iter().find(|of| of.name == "even")?.value?;
+        let even = self
+            .measures
+            .iter()
+            .find(|figure| figure.name == "even")?
+            .value?;
         Some(format!(
             "The hottest and the coldest broker are {first:.0} points apart at first, {last:.0} at \
              the end, and at most {EVEN_POINTS} in {even:.0} % of the rounds."

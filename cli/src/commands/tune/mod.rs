@@ -65,7 +65,7 @@ impl Tune {
         let mut loaded: Vec<Loaded> = loaded.collect::<Result<_, _>>()?;
         if let Some(conf) = self.broker_conf.read()? {
             for one in &mut loaded {
-                one.take_over(conf.clone())?;
+                one.apply_conf(conf.clone())?;
             }
         }
         Ok(loaded)
@@ -93,9 +93,9 @@ impl Tune {
             _ => own.clone(),
         };
         self.warn(&loaded, printer.err);
-        let is_of_pulsar = pulsar_class(base.strategy()).is_some();
+        let is_pulsar_strategy = pulsar_class(base.strategy()).is_some();
         let mut search = Search::new(&loaded, base, self.move_price);
-        if is_of_pulsar && first.conf().is_some() {
+        if is_pulsar_strategy && first.conf().is_some() {
             search = search.as_pulsar()?;
         }
         search.show_progress(self.tries, self.seeds, self.held_back);
@@ -121,7 +121,7 @@ impl Tune {
             &checked,
             self.details,
         );
-        if is_of_pulsar && output.holds() {
+        if is_pulsar_strategy && output.holds() {
             let as_pulsar = match search.base.mode() {
                 Mode::Reference => checked,
                 _ => search.as_pulsar()?.check(&best.choice, &others)?,

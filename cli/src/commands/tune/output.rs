@@ -89,7 +89,9 @@ impl HeldBack {
         let gain = Gain::new(&costs(now), &costs(best));
         let measures = SUMMARY.iter().enumerate().filter_map(|(place, name)| {
             let median = |outcomes: &[Outcome]| {
-                let values = outcomes.iter().map(|of| of.summary.get(place).copied()?);
+                let values = outcomes
+                    .iter()
+                    .map(|outcome| outcome.summary.get(place).copied()?);
                 Range::new(values).median
             };
             let measure = Measure::named(name)?;
@@ -238,8 +240,8 @@ impl Output {
             let point = self.curve.iter().find(|point| is_wanted(point));
             point.map_or((0.0, 0.0), |point| (point.deviation, point.moved))
         };
-        let (now, moved_now) = figures(|of| of.is_now);
-        let (best, moved) = figures(|of| of.is_best);
+        let (now, moved_now) = figures(|point| point.is_now);
+        let (best, moved) = figures(|point| point.is_best);
         format!(
             "Set {settings}: the standard deviation of the scores is then {best:.1} points instead \
              of {now:.1}, and {moved:.0} % of the traffic moves instead of {moved_now:.0} %. \

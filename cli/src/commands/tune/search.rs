@@ -73,7 +73,9 @@ impl<'a> Search<'a> {
     /// `held_back` others.
     pub(super) fn show_progress(&mut self, tries: u32, seeds: u32, held_back: u32) {
         let rounds = self.loaded.iter();
-        let rounds: u64 = rounds.map(|of| u64::from(of.scenario.rounds.max)).sum();
+        let rounds: u64 = rounds
+            .map(|loaded| u64::from(loaded.scenario.rounds.max))
+            .sum();
         // The best settings are simplified parameter by parameter, and compared with the current
         // ones.
         let tries = u64::from(tries) + self.parameters.len() as u64;
@@ -83,7 +85,7 @@ impl<'a> Search<'a> {
     /// Tries settings on these seeds. Returns them with the best first, and whether Ctrl-C stopped
     /// the search.
     pub(super) fn run(&self, tries: u32, seeds: &[u64]) -> Result<(Vec<Candidate>, bool), Error> {
-        let mut dice = ChaCha8Rng::seed_from_u64(seeds.first().copied().unwrap_or_default());
+        let mut rng = ChaCha8Rng::seed_from_u64(seeds.first().copied().unwrap_or_default());
         let mut seen: BTreeSet<Choice> = BTreeSet::new();
         let mut candidates: Vec<Candidate> = Vec::new();
         let tries = tries as usize;
@@ -107,8 +109,8 @@ impl<'a> Search<'a> {
                     break;
                 }
                 let choice = match best.get(attempt % BEST_COUNT) {
-                    Some(choice) => near(choice, self.parameters, &mut dice),
-                    None => any(self.parameters, &mut dice),
+                    Some(choice) => near(choice, self.parameters, &mut rng),
+                    None => any(self.parameters, &mut rng),
                 };
                 if seen.insert(choice.clone()) {
                     batch.push(choice);
@@ -118,7 +120,7 @@ impl<'a> Search<'a> {
                 break;
             }
             let count = batch.len();
-            let tried = self.try_out(batch, seeds)?;
+            let tried = self.evaluate(batch, seeds)?;
             let interrupted = tried.len() < count;
             candidates.extend(tried);
             candidates.sort_by(|one, other| one.cost.total_cmp(&other.cost));
@@ -155,7 +157,7 @@ impl<'a> Search<'a> {
             let mut choice = best.choice.clone();
             let changed = choice.get_mut(place).and_then(Option::take);
             if changed.is_some()
-                && let Some(simpler) = self.try_out(vec![choice], seeds)?.pop()
+                && let Some(simpler) = self.evaluate(vec![choice], seeds)?.pop()
                 && simpler.cost <= best.cost
             {
                 best = simpler;
@@ -166,10 +168,10 @@ impl<'a> Search<'a> {
 
     /// Plays every choice on all scenarios with all seeds. Returns those that were played to the
     /// end.
-    fn try_out(&self, choices: Vec<Choice>, seeds: &[u64]) -> Result<Vec<Candidate>, Error> {
+    fn evaluate(&self, choices: Vec<Choice>, seeds: &[u64]) -> Result<Vec<Candidate>, Error> {
         let mut candidates = Vec::new();
         for some in choices.chunks(BATCH_MAX) {
-            let tried = self.try_some(some, seeds)?;
+            let tried = self.evaluate_batch(some, seeds)?;
             let is_cut = tried.len() < some.len();
             candidates.extend(tried);
             if is_cut {
@@ -179,15 +181,16 @@ impl<'a> Search<'a> {
         Ok(candidates)
     }
 
-    fn try_some(&self, choices: &[Choice], seeds: &[u64]) -> Result<Vec<Candidate>, Error> {
+    fn evaluate_batch(&self, choices: &[Choice], seeds: &[u64]) -> Result<Vec<Candidate>, Error> {
         let outcomes = self.play(choices, seeds)?;
         let runs = self.loaded.len() * seeds.len();
         let candidates = choices.iter().cloned().zip(outcomes);
         let candidates = candidates.filter(|(_, outcomes)| outcomes.len() == runs);
         Ok(candidates
             .map(|(choice, outcomes)| {
-                let mean =
-                    |of: fn(&Outcome) -> f64| outcomes.iter().map(of).sum::<f64>() / runs as f64;
+                let mean = |figure: fn(&Outcome) -> f64| {
+                    outcomes.iter().map(figure).sum::<f64>() / runs as f64
+                };
                 let deviation = mean(|outcome| outcome.deviation);
                 let moved = mean(|outcome| outcome.moved);
                 Candidate {
@@ -215,7 +218,7 @@ impl<'a> Search<'a> {
             let placement = loaded.placement().or(of_pulsar);
             let variants = settings
                 .iter()
-                .map(|of| Variant::new(of.clone(), placement));
+                .map(|tried| Variant::new(tried.clone(), placement));
             // Averages compare only over equal lengths, so no run ends early.
             let mut scenario = loaded.scenario.clone();
             scenario.rounds.quiet = scenario.rounds.max;

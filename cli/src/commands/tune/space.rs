@@ -99,32 +99,32 @@ pub(super) const fn parameters(strategy: Strategy) -> &'static [Parameter] {
 pub(super) type Choice = Vec<Option<usize>>;
 
 /// A random choice.
-pub(super) fn any(parameters: &[Parameter], dice: &mut ChaCha8Rng) -> Choice {
+pub(super) fn any(parameters: &[Parameter], rng: &mut ChaCha8Rng) -> Choice {
     parameters
         .iter()
-        .map(|parameter| Some(below(dice, parameter.values.len())))
+        .map(|parameter| Some(below(rng, parameter.values.len())))
         .collect()
 }
 
 /// The same choice with one or two values one step away.
-pub(super) fn near(choice: &Choice, parameters: &[Parameter], dice: &mut ChaCha8Rng) -> Choice {
+pub(super) fn near(choice: &Choice, parameters: &[Parameter], rng: &mut ChaCha8Rng) -> Choice {
     let mut near = choice.clone();
-    for _ in 0..=below(dice, 2) {
-        let place = below(dice, parameters.len());
+    for _ in 0..=below(rng, 2) {
+        let place = below(rng, parameters.len());
         let (Some(value), Some(parameter)) = (near.get_mut(place), parameters.get(place)) else {
             continue;
         };
         let last = parameter.values.len() - 1;
         *value = Some(match *value {
-            None => below(dice, parameter.values.len()),
-            Some(index) if below(dice, 2) == 0 => index.saturating_sub(1),
+            None => below(rng, parameter.values.len()),
+            Some(index) if below(rng, 2) == 0 => index.saturating_sub(1),
             Some(index) => (index + 1).min(last),
         });
     }
     near
 }
 
-fn below(dice: &mut ChaCha8Rng, bound: usize) -> usize {
-    let drawn = dice.next_u64().checked_rem(bound as u64).unwrap_or(0);
+fn below(rng: &mut ChaCha8Rng, bound: usize) -> usize {
+    let drawn = rng.next_u64().checked_rem(bound as u64).unwrap_or(0);
     usize::try_from(drawn).unwrap_or(0)
 }

@@ -61,17 +61,25 @@ impl Output {
             return writeln!(f, "\nStopped before the validation on held-back seeds.");
         }
         let measures = &self.held_back.measures;
-        let headings = Vec::from_iter(measures.iter().map(|of| label(&of.measure)));
+        let headings = Vec::from_iter(measures.iter().map(|checked| label(&checked.measure)));
         let rows = if self.best.is_empty() { 1 } else { 2 };
         let rows = Grid::of(["current", "best"].into_iter().take(rows));
         let mut table = rows.name("settings", |name| name);
-        for (heading, of) in headings.iter().zip(measures) {
-            let value = |name| if name == "best" { of.best } else { of.now };
+        for (heading, checked) in headings.iter().zip(measures) {
+            let value = |name| {
+                if name == "best" {
+                    checked.best
+                } else {
+                    checked.now
+                }
+            };
             table = table.number(heading, |name| shown(value(name)));
         }
         table.section(f, "On held-back seeds")?;
-        let mut values = measures.iter().flat_map(|of| [(of, of.now), (of, of.best)]);
-        if values.any(|(of, value)| moved_often(of.measure.name, value)) {
+        let mut values = measures
+            .iter()
+            .flat_map(|checked| [(checked, checked.now), (checked, checked.best)]);
+        if values.any(|(checked, value)| moved_often(checked.measure.name, value)) {
             writeln!(f)?;
             paragraph(f, "", MOVED_OFTEN)?;
         }

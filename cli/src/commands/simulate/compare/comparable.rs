@@ -75,7 +75,10 @@ impl Comparable {
     /// Makes all runs as long as the longest. A run ends when its cluster is at rest, so a quick
     /// strategy would otherwise have fewer good rounds in its averages than a slow one.
     pub(super) fn aligned(mut self, interval: Duration) -> Self {
-        let lengths = self.histories.iter().map(|(_, of)| of.moments.len());
+        let lengths = self
+            .histories
+            .iter()
+            .map(|(_, history)| history.moments.len());
         let rounds = lengths.max().unwrap_or(0);
         for (_, history) in &mut self.histories {
             history.extend_to(rounds, interval);

@@ -83,17 +83,18 @@ impl<'a> Plot<'a> {
         let standing =
             |moment: &Moment, place: usize| moment.standings.get(place).copied().flatten();
         let points = |place: usize| {
-            let of = |moment: &&Moment| standing(moment, place).map(|of| tenths(of.points.into()));
-            moments.iter().map(of).collect()
+            let value =
+                |moment: &&Moment| standing(moment, place).map(|score| tenths(score.points.into()));
+            moments.iter().map(value).collect()
         };
         let bundles = |place: usize| {
-            let of = |moment: &&Moment| standing(moment, place).map(|of| of.bundles);
-            moments.iter().map(of).collect()
+            let value = |moment: &&Moment| standing(moment, place).map(|score| score.bundles);
+            moments.iter().map(value).collect()
         };
         let sums: Vec<Option<[f64; 3]>> = moments.iter().map(|moment| extremes(moment)).collect();
         let sum = |index: usize| {
             sums.iter()
-                .map(|of| of.map(|of| of.into_iter().nth(index).unwrap_or(0.0)))
+                .map(|sums| sums.map(|sums| sums.into_iter().nth(index).unwrap_or(0.0)))
                 .collect()
         };
         Self {
@@ -133,7 +134,7 @@ fn marks(history: &History) -> Vec<Mark<'_>> {
                 round,
                 from: from.as_str(),
                 to: to.as_str(),
-                points: standing.map(|of| tenths(of.points.into())),
+                points: standing.map(|score| tenths(score.points.into())),
                 bundles: moves.len(),
                 share: (share * 1e4).round() / 100.0,
                 wrong: moves.iter().filter(|moved| moved.is_wrong).count(),
@@ -153,7 +154,7 @@ fn extremes(moment: &Moment) -> Option<[f64; 3]> {
             .standings
             .iter()
             .flatten()
-            .map(|of| f64::from(of.points))
+            .map(|score| f64::from(score.points))
     };
     let (low, high) = (points().reduce(f64::min)?, points().reduce(f64::max)?);
     let mean = points().sum::<f64>() / points().count() as f64;

@@ -23,12 +23,12 @@ pub(super) struct IdealRow {
 impl IdealRow {
     /// The row of the ideal of these runs.
     pub(super) fn ideal(runs: &[(&History, &Ideal)]) -> Self {
-        let of = |name| range(runs, |_, ideal| ideal.of(&Measure::named(name)?));
+        let range_of = |name| range(runs, |_, ideal| ideal.of(&Measure::named(name)?));
         Self {
             name: "ideal".to_owned(),
-            spread: of("spread"),
+            spread: range_of("spread"),
             lost: range(runs, |_, _| Some(0.0)),
-            even: of("even"),
+            even: range_of("even"),
             even_of_possible: range(runs, |run, ideal| {
                 ideal.even_of_possible(run).and(Some(100.0))
             }),
@@ -37,12 +37,12 @@ impl IdealRow {
 
     /// The row of a strategy.
     pub(super) fn new(name: &str, runs: &[(&History, &Ideal)]) -> Self {
-        let of = |name| range(runs, |run, _| Measure::named(name)?.of(run));
+        let range_of = |name| range(runs, |run, _| Measure::named(name)?.of(run));
         Self {
             name: name.to_owned(),
-            spread: of("spread"),
+            spread: range_of("spread"),
             lost: range(runs, |run, ideal| ideal.lost(run)),
-            even: of("even"),
+            even: range_of("even"),
             even_of_possible: range(runs, |run, ideal| ideal.even_of_possible(run)),
         }
     }
@@ -50,17 +50,19 @@ impl IdealRow {
 
 /// The medians of each row.
 pub(super) fn table(rows: &[IdealRow]) -> Grid<'_, &IdealRow> {
-    let median = |of: &Range| shown(of.median);
+    let median = |range: &Range| shown(range.median);
     Grid::of(rows)
-        .name("", |of| &of.name)
-        .number("spread (points)", |of| median(&of.spread))
-        .number("lost (points)", |of| median(&of.lost))
-        .number("even (%)", |of| median(&of.even))
-        .number("even where possible (%)", |of| median(&of.even_of_possible))
+        .name("", |row| &row.name)
+        .number("spread (points)", |row| median(&row.spread))
+        .number("lost (points)", |row| median(&row.lost))
+        .number("even (%)", |row| median(&row.even))
+        .number("even where possible (%)", |row| {
+            median(&row.even_of_possible)
+        })
 }
 
 /// Leaves out runs with nothing to measure: one that can never be even says nothing of a strategy.
-fn range(runs: &[(&History, &Ideal)], of: impl Fn(&History, &Ideal) -> Option<f64>) -> Range {
-    let values = runs.iter().map(|(run, ideal)| of(run, ideal));
+fn range(runs: &[(&History, &Ideal)], figure: impl Fn(&History, &Ideal) -> Option<f64>) -> Range {
+    let values = runs.iter().map(|(run, ideal)| figure(run, ideal));
     Range::new(values.filter(Option::is_some))
 }

@@ -19,7 +19,7 @@ pub(super) struct Merits {
 
 impl Merits {
     pub(super) fn new(histories: &[&History]) -> Self {
-        let of = |name| {
+        let value = |name| {
             let measure = Measure::named(name)?;
             Range::new(histories.iter().map(|history| measure.of(history))).median
         };
@@ -32,8 +32,8 @@ impl Merits {
         };
         Self {
             costs: outcomes.map(|outcome| outcome.cost(MOVE_PRICE)).collect(),
-            spread: of("spread"),
-            moved: of("moved"),
+            spread: value("spread"),
+            moved: value("moved"),
             spreads: (0..rounds).map(spread).collect(),
         }
     }

@@ -96,7 +96,7 @@ impl Compare {
         )?;
         let played = played
             .into_iter()
-            .map(|(run, (ideal, of))| ((run, ideal), (run, of)));
+            .map(|(run, (ideal, history))| ((run, ideal), (run, history)));
         let (ideals, played): (BTreeMap<_, _>, Vec<_>) = played.unzip();
         bar.finish_and_clear();
         let ended = played.iter().filter(|(_, (_, end))| *end == End::Whole);
@@ -212,18 +212,21 @@ impl Compare {
             shlex::try_quote(&path).unwrap_or_default().into_owned()
         };
         let flags = [
-            ("broker-conf", joined(conf.map(|of| quoted(of.path())), "")),
+            (
+                "broker-conf",
+                joined(conf.map(|file| quoted(file.path())), ""),
+            ),
             ("seed", seed.to_string()),
             ("seeds", asked.seeds.to_string()),
             ("rounds", joined(asked.rounds, "")),
             (
                 "strategy",
-                joined(self.strategy.iter().map(|of| &of.text), ","),
+                joined(self.strategy.iter().map(|arg| &arg.text), ","),
             ),
             ("placement", joined(&self.placement, ",")),
             (
                 "measure",
-                joined(self.measure.iter().map(|of| of.name), ","),
+                joined(self.measure.iter().map(|measure| measure.name), ","),
             ),
             ("report", joined(self.report.as_deref().map(quoted), "")),
         ];
@@ -257,10 +260,11 @@ fn beside_ideal(
             .collect()
     };
     let indexes = || comparable.variants.iter().copied();
-    let rows = indexes().filter_map(|of| Some(IdealRow::new(&variants.get(of)?.name, &runs(of))));
+    let rows =
+        indexes().filter_map(|index| Some(IdealRow::new(&variants.get(index)?.name, &runs(index))));
     indexes()
         .take(1)
-        .map(|of| IdealRow::ideal(&runs(of)))
+        .map(|index| IdealRow::ideal(&runs(index)))
         .chain(rows)
         .collect()
 }

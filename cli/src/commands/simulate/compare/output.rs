@@ -3,7 +3,7 @@
 use super::ideal::{self, IdealRow};
 use super::merits::Merits;
 use crate::commands::simulate::figures::{headline, over_time, write_plot};
-use crate::measures::{MOVED_OFTEN, Range, is_of_summary, label, moved_often, shown};
+use crate::measures::{MOVED_OFTEN, Range, is_in_summary, label, moved_often, shown};
 use crate::text::{Details, Grid, Notes, Plot, one_line, paragraph, time};
 use crate::trials::Variant;
 use deedbook::sim::measures::{History, MEASURES, Measure};
@@ -77,7 +77,7 @@ impl VariantOutput {
         let rounds = histories.iter().map(|history| over_time(history, measures));
         let rounds: Vec<_> = rounds.collect();
         let figure = |(index, measure): (usize, &Measure)| {
-            let rounds = rounds.iter().filter_map(|of| of.get(index)?.as_deref());
+            let rounds = rounds.iter().filter_map(|run| run.get(index)?.as_deref());
             Figure::new(measure, histories, &rounds.collect::<Vec<_>>())
         };
         Self {
@@ -95,10 +95,10 @@ impl VariantOutput {
 impl Figure {
     /// `rounds` holds the value of each round of each history.
     fn new(measure: &Measure, histories: &[&History], rounds: &[&[Option<f64>]]) -> Self {
-        let longest = rounds.iter().map(|of| of.len()).max().unwrap_or(0);
+        let longest = rounds.iter().map(|run| run.len()).max().unwrap_or(0);
         // A cluster that settled early has fewer rounds.
         let round =
-            |index: usize| Range::new(rounds.iter().filter_map(|of| of.get(index).copied()));
+            |index: usize| Range::new(rounds.iter().filter_map(|run| run.get(index).copied()));
         Self {
             name: measure.name,
             unit: measure.unit,
@@ -129,7 +129,7 @@ impl EventOutput {
 impl Compared {
     /// Whether a measure is in the summary: those that the user chose, or else the default five.
     pub(super) fn is_shown(&self, measure: &Measure) -> bool {
-        self.measures.len() < MEASURES.len() || is_of_summary(measure.name)
+        self.measures.len() < MEASURES.len() || is_in_summary(measure.name)
     }
 
     /// Whether more traffic moved than there is, with some strategy.
@@ -137,7 +137,7 @@ impl Compared {
         let figures = self.variants.iter().flat_map(|variant| &variant.measures);
         figures
             .into_iter()
-            .any(|of| moved_often(of.name, of.all.greatest))
+            .any(|figure| moved_often(figure.name, figure.all.greatest))
     }
 
     fn show_plot(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -159,11 +159,11 @@ impl Compared {
     /// A row for each strategy.
     fn show_summary(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let headings = Vec::from_iter(self.measures.iter().map(label));
-        let mut table = Grid::of(&self.variants).name("strategy", |of| &of.name);
+        let mut table = Grid::of(&self.variants).name("strategy", |row| &row.name);
         for (index, (measure, heading)) in self.measures.iter().zip(&headings).enumerate() {
             if self.is_shown(measure) {
-                let median = |of: &VariantOutput| of.measures.get(index)?.all.median;
-                table = table.number(heading, |of| shown(median(of)));
+                let median = |row: &VariantOutput| row.measures.get(index)?.all.median;
+                table = table.number(heading, |row| shown(median(row)));
             }
         }
         write!(f, "{table}")
@@ -171,10 +171,11 @@ impl Compared {
 
     /// A row for each measure.
     fn show_all(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut table = Grid::of(self.measures.iter().enumerate()).name("", |(_, of)| label(of));
+        let mut table =
+            Grid::of(self.measures.iter().enumerate()).name("", |(_, measure)| label(measure));
         for variant in &self.variants {
             table = table.number(&variant.name, |(index, _)| {
-                match variant.measures.get(index).map(|of| of.all.cell()) {
+                match variant.measures.get(index).map(|figure| figure.all.cell()) {
                     Some((median, Some(range))) => format!("{median} {range}"),
                     cell => cell.unwrap_or_default().0,
                 }

@@ -143,8 +143,8 @@ fn rows(output: &Compared, measures: &[(usize, &Measure)]) -> Markup {
                 }
                 tbody {
                     @for (index, measure) in measures {
-                        @let figures = variants.iter().map(|of| of.measures.get(*index));
-                        @let medians: Vec<_> = figures.map(|of| of?.all.median).collect();
+                        @let figures = variants.iter().map(|variant| variant.measures.get(*index));
+                        @let medians: Vec<_> = figures.map(|figure| figure?.all.median).collect();
                         @let best = best(&medians, measure.better);
                         tr {
                             th scope="row" {
@@ -152,7 +152,7 @@ fn rows(output: &Compared, measures: &[(usize, &Measure)]) -> Markup {
                                 @if !measure.unit.is_empty() { " " small { (measure.unit) } }
                             }
                             @for (place, variant) in variants.iter().enumerate() {
-                                @let cell = variant.measures.get(*index).map(|of| of.all.cell());
+                                @let cell = variant.measures.get(*index).map(|figure| figure.all.cell());
                                 @let (median, range) = cell.unwrap_or_default();
                                 td.best[best == Some(place)].winner[is_winner(variant)] {
                                     (median)

@@ -12,7 +12,7 @@ pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
     let Some((first, leader)) = order.first().copied() else {
         return (String::new(), None);
     };
-    let order = order.into_iter().map(|(_, of)| of);
+    let order = order.into_iter().map(|(_, merits)| merits);
     let (beaten, level): (Vec<_>, Vec<_>) = order
         .partition(|other| Gain::new(&other.standing.costs, &leader.standing.costs).is_clear());
     let [spread, moved] = figures(&level);
@@ -32,7 +32,7 @@ pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
             moves(&moved)
         )
     });
-    let names: Vec<&str> = level.iter().map(|of| of.name.as_str()).collect();
+    let names: Vec<&str> = level.iter().map(|merits| merits.name.as_str()).collect();
     match names.as_slice() {
         [only] if beaten.is_empty() => (format!("With {only} {result}."), None),
         [best] => (format!("{best} does best: {result}.{next}"), Some(first)),
@@ -47,9 +47,13 @@ pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
 
 /// How far apart the brokers are with these strategies, and how much traffic moves.
 fn figures(variants: &[&VariantOutput]) -> [String; 2] {
-    let of: [fn(&Merits) -> Option<f64>; 2] = [|of| of.spread, |of| of.moved];
-    of.map(|of| {
-        let values = || variants.iter().filter_map(|variant| of(&variant.standing));
+    let getters: [fn(&Merits) -> Option<f64>; 2] = [|merits| merits.spread, |merits| merits.moved];
+    getters.map(|getter| {
+        let values = || {
+            variants
+                .iter()
+                .filter_map(|variant| getter(&variant.standing))
+        };
         let least = shown(values().reduce(f64::min));
         let greatest = shown(values().reduce(f64::max));
         if least == greatest {
