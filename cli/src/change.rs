@@ -2,13 +2,11 @@
 
 use crate::Error;
 use crate::json::reason;
-use deedbook::planner::{Mode, Settings, Strategy, split};
+pub(crate) use crate::setting_keys::NO_SUCH_SETTING;
+use deedbook::planner::Settings;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-
-/// The reason for an unknown key.
-pub(crate) const NO_SUCH_SETTING: &str = "there is no such setting";
 
 /// The part of a value with this key, such as `weights.cpu`.
 pub(crate) fn part<T: Serialize>(settings: &T, key: &str) -> Option<Value> {
@@ -48,32 +46,4 @@ pub(crate) fn change<T: Serialize + DeserializeOwned>(
     };
     *part = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text));
     serde_json::from_value(all).map_err(|error| reason(&error, text))
-}
-
-/// The keys of a strategy as the end of an error message, if the reason is an unknown key.
-pub(crate) fn strategy_keys(reason: &str, strategy: Strategy) -> String {
-    key_list(reason, &strategy.settings(Mode::Safe))
-}
-
-/// The same for splits.
-pub(crate) fn split_keys(reason: &str) -> String {
-    key_list(reason, &split::Config::default())
-}
-
-fn key_list<T: Serialize>(reason: &str, settings: &T) -> String {
-    if reason != NO_SUCH_SETTING {
-        return String::new();
-    }
-    let mut keys = keys(&serde_json::to_value(settings).unwrap_or_default());
-    keys.retain(|key| key != "strategy");
-    format!("; the keys are {}", keys.join(", "))
-}
-
-fn keys(settings: &Value) -> Vec<String> {
-    let fields = settings.as_object().into_iter().flatten();
-    let paths = fields.flat_map(|(name, value)| match keys(value).as_slice() {
-        [] => vec![name.clone()],
-        nested => nested.iter().map(|key| format!("{name}.{key}")).collect(),
-    });
-    paths.collect()
 }

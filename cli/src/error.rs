@@ -2,7 +2,7 @@
 
 mod path;
 
-use crate::change::{split_keys, strategy_keys};
+use crate::setting_keys::{split_keys, strategy_keys};
 use crate::text::list;
 use deedbook::channel::{CommandError, StartError};
 use deedbook::ids::{BrokerId, BundleId, Namespace, Position};

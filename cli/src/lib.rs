@@ -24,6 +24,7 @@ mod printer;
 pub mod readers;
 mod reference;
 mod scenario;
+mod setting_keys;
 mod text;
 mod trials;
 mod watch;
