@@ -255,7 +255,7 @@ fn unlisted_decision_passes_only_if_alternatives_are_incomplete() {
     assert_eq!(unknown.not_comparable, different.not_comparable + 1);
 }
 
-/// Three placement requests. The last repeats the first bundle, and expects round `earlier`'s answer.
+/// Three placement requests. The last repeats the first bundle and expects the choice of `earlier`.
 fn asked_again(earlier: usize) -> Value {
     json!({
         "name": "asked again",

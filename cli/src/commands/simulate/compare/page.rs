@@ -152,7 +152,7 @@ fn rows(output: &Compared, measures: &[(usize, &Measure)]) -> Markup {
                                 @if !measure.unit.is_empty() { " " small { (measure.unit) } }
                             }
                             @for (place, variant) in variants.iter().enumerate() {
-                                @let cell = variant.measures.get(*index).map(|figure| figure.all.cell());
+                                @let cell = variant.measures.get(*index).map(|row| row.all.cell());
                                 @let (median, range) = cell.unwrap_or_default();
                                 td.best[best == Some(place)].winner[is_winner(variant)] {
                                     (median)
