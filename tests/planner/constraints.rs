@@ -45,7 +45,7 @@ fn cluster_of_three() -> ClusterLoad {
 /// Returns the plan of each strategy in each of its modes, after enough rounds of the same load.
 fn plans(load: &ClusterLoad, constraints: &Constraints) -> Vec<(Settings, Plan)> {
     let mut plans = Vec::new();
-    for strategy in Strategy::all().chain([Strategy::Count]) {
+    for strategy in crate::every_strategy() {
         for mode in [Mode::Safe, Mode::Reference] {
             let settings = strategy.settings(mode);
             let mut shedder = settings.clone().build().unwrap();

@@ -3,9 +3,15 @@
 //!
 //! `DEEDBOOK_SEEDS=100..200 cargo test --test planner explanations` runs other seeds.
 
+use crate::every_strategy;
 use crate::support::load::{carry_out, potential, settle};
 use crate::support::made_up_load::{cluster, constraints, eager, follows, for_each_seed};
 use deedbook::planner::{BundleOutcome, Constraints, Measure, Mode, Settings, Strategy, compare};
+
+/// The others explain only brokers.
+fn explains_bundles(strategy: Strategy) -> bool {
+    !matches!(strategy, Strategy::Greedy | Strategy::Count)
+}
 
 /// Each broker gives a bundle or has a reason, and each bundle of a giving broker moves or has the
 /// rule that keeps it.
@@ -14,15 +20,14 @@ fn every_broker_and_every_bundle_is_explained() {
     for_each_seed("every_broker_and_every_bundle_is_explained", |dice| {
         let mut load = cluster(dice, 2..21);
         settle(&mut load, Measure::Messages);
-        // `greedy` and `count` explain only brokers.
-        for strategy in Strategy::all().filter(|strategy| *strategy != Strategy::Greedy) {
+        for strategy in every_strategy() {
             let constraints = constraints(dice, &load);
             let mut shedder = eager(strategy, dice).build().unwrap();
             let plan = shedder.plan(&load, &constraints);
             for (name, of) in &load.brokers {
                 let gives = plan.brokers[name].stopped.is_none();
                 assert_eq!(plan.cause(name).is_some(), gives, "{strategy}: {name}");
-                for bundle in of.bundles.keys() {
+                for bundle in of.bundles.keys().filter(|_| explains_bundles(strategy)) {
                     let said = plan.outcome(bundle, &load);
                     let known = match said {
                         BundleOutcome::Moves { because, .. } => gives && because.is_some(),
@@ -53,7 +58,7 @@ fn explaining_bundles_changes_no_decision() {
     for_each_seed("explaining_bundles_changes_no_decision", |dice| {
         let mut load = cluster(dice, 2..21);
         settle(&mut load, Measure::Messages);
-        for strategy in Strategy::ALL {
+        for strategy in every_strategy().filter(|strategy| explains_bundles(*strategy)) {
             let constraints = constraints(dice, &load);
             for settings in [eager(strategy, dice), strategy.settings(Mode::Reference)] {
                 let mut brief = briefly(&settings).build().unwrap();
@@ -77,7 +82,7 @@ fn no_plan_promises_too_much() {
         let follows = follows(dice);
         let mut load = cluster(dice, 2..21);
         settle(&mut load, follows);
-        let all = Strategy::ALL.map(|strategy| eager(strategy, dice));
+        let all = Vec::from_iter(every_strategy().map(|strategy| eager(strategy, dice)));
         for found in compare(&load, &Constraints::default(), all).unwrap() {
             let strategy = found.settings.strategy();
             let before = potential(&load);
@@ -91,7 +96,10 @@ fn no_plan_promises_too_much() {
                 after <= promised * (1.0 + 1e-6),
                 "{strategy}: {after} {promised}"
             );
-            assert!(promised <= before * (1.0 + 1e-6), "{strategy}");
+            // The others lower a measure of their own.
+            if Strategy::ALL.contains(&strategy) {
+                assert!(promised <= before * (1.0 + 1e-6), "{strategy}");
+            }
         }
     });
 }

@@ -15,10 +15,15 @@ mod placement_constraints;
 mod placement_properties;
 mod placements;
 mod placing;
-mod plans_converge;
 mod safe_modes;
 mod safe_shedders;
 mod smoothed_loads;
 mod splits;
 #[path = "../support/mod.rs"]
 mod support;
+
+use deedbook::planner::Strategy;
+
+fn every_strategy() -> impl Iterator<Item = Strategy> {
+    Strategy::all().chain([Strategy::Count])
+}

@@ -1,10 +1,11 @@
-//! Goal: every strategy in its safe mode, and the global planner, keep their promises on any
+//! Goal: every strategy in its safe mode keeps its guarantees on any
 //! cluster: allowed moves, each an improvement, no more than wanted, and none in the end (I12);
 //! names, units and the order of the input do not matter. Method: clusters made up from seeds,
 //! whose load follows the moves; a second, simple rule judges constraints.
 //!
 //! `DEEDBOOK_SEEDS=100..200 cargo test --test planner safe_modes` runs other seeds.
 
+use crate::every_strategy;
 use crate::support::load;
 use crate::support::load::{carry_out, potential, settle};
 use crate::support::made_up_load::{below, cluster, constraints, eager, follows, for_each_seed};
@@ -40,6 +41,17 @@ fn assert_measured(plan: &Plan, case: &str) {
     }
 }
 
+/// What each move of a strategy lowers. `payback` and `greedy` estimate what a bundle costs, and
+/// correct their errors in later rounds.
+fn imbalance(strategy: Strategy, load: &ClusterLoad) -> Option<f64> {
+    let counts = load.brokers.values().map(|report| report.bundles.len());
+    match strategy {
+        Strategy::Payback | Strategy::Greedy => None,
+        Strategy::Count => Some(counts.map(|count| (count * count) as f64).sum()),
+        _ => Some(potential(load)),
+    }
+}
+
 /// I12: under constant load each move lowers the imbalance, and after finitely many moves there are
 /// no more; half of the clusters have constraints.
 #[test]
@@ -53,8 +65,7 @@ fn plans_converge() {
             0 => Constraints::default(),
             _ => constraints(dice, &start),
         };
-        // The others lower another measure, and have tests of their own.
-        for strategy in Strategy::ALL {
+        for strategy in every_strategy() {
             let mut load = start.clone();
             let mut shedder = eager(strategy, dice).build().unwrap();
             let (mut quiet, mut rounds) = (0, 0);
@@ -68,15 +79,18 @@ fn plans_converge() {
                 let mut moved = BTreeSet::new();
                 for one in &plan.moves {
                     assert!(moved.insert(&one.bundle), "{strategy}: {one} again");
-                    let before = potential(&load);
+                    let before = imbalance(strategy, &load);
                     let moves = vec![one.clone()];
                     let single = Plan {
                         moves,
                         ..Plan::default()
                     };
                     carry_out(&mut load, &single, follows);
-                    let after = potential(&load);
-                    assert!(after < before, "{strategy}: {one}: {before} -> {after}");
+                    let after = imbalance(strategy, &load);
+                    assert!(
+                        after.is_none() || after < before,
+                        "{strategy}: {one}: {before:?} -> {after:?}"
+                    );
                 }
             }
         }
@@ -92,7 +106,7 @@ fn every_plan_keeps_to_the_constraints() {
     for_each_seed("every_plan_keeps_to_the_constraints", |dice| {
         let mut load = cluster(dice, 2..21);
         settle(&mut load, Measure::Messages);
-        for strategy in Strategy::all() {
+        for strategy in every_strategy() {
             let settings = eager(strategy, dice);
             let constraints = constraints(dice, &load);
             let mut load = load.clone();
@@ -261,8 +275,7 @@ fn order_and_names_do_not_matter() {
     for_each_seed("order_and_names_do_not_matter", |dice| {
         let mut load = cluster(dice, 2..21);
         settle(&mut load, Measure::Messages);
-        // To `count`, all bundles are equal.
-        for strategy in Strategy::all() {
+        for strategy in every_strategy() {
             let settings = eager(strategy, dice);
             let none = Constraints::default();
             let first = plan(&settings, &load, &none);
@@ -280,6 +293,11 @@ fn order_and_names_do_not_matter() {
             };
             let other = renamed(&load, rename);
             let second = plan(&settings, &other, &none);
+            // To `count`, all bundles are equal.
+            if strategy == Strategy::Count {
+                assert_eq!(first.moves.len(), second.moves.len());
+                continue;
+            }
             assert_eq!(
                 moves(&first, rename),
                 moves(&second, str::to_owned),
@@ -322,7 +340,7 @@ fn units_do_not_matter() {
                 bigger.bundles.insert(bundle.clone(), Some(*load));
             }
         }
-        for strategy in Strategy::all().chain([Strategy::Count]) {
+        for strategy in every_strategy() {
             let settings = eager(strategy, dice);
             let none = Constraints::default();
             let plans = [&load, &scaled, &bigger].map(|load| plan(&settings, load, &none));
@@ -417,13 +435,14 @@ fn unusable_numbers_decide_nothing() {
                 _ => {}
             }
         }
-        for strategy in Strategy::all() {
+        for strategy in every_strategy() {
             let plan = plan(&eager(strategy, dice), &load, &Constraints::default());
             assert_eq!(plan.brokers.len(), load.brokers.len(), "{strategy}");
             for one in &plan.moves {
                 let (from, to) = (&load.brokers[&one.from], &load.brokers[&one.to]);
-                assert!(one.load.is_sound(), "{strategy}: {one}");
-                // `payback` and `greedy` read only the traffic of bundles.
+                // `count` reads no traffic, and `payback` and `greedy` only that of bundles.
+                let is_counted = strategy == Strategy::Count;
+                assert!(one.load.is_sound() || is_counted, "{strategy}: {one}");
                 assert!(
                     from.traffic.is_sound() && to.traffic.is_sound()
                         || !Strategy::ALL.contains(&strategy),
@@ -445,7 +464,7 @@ fn no_broker_and_a_single_one_move_nothing() {
         for brokers in [0..1, 1..2] {
             let mut load = cluster(dice, brokers);
             settle(&mut load, Measure::Messages);
-            for strategy in Strategy::all().chain([Strategy::Count]) {
+            for strategy in every_strategy() {
                 let plan = plan(&eager(strategy, dice), &load, &Constraints::default());
                 assert!(plan.moves.is_empty(), "{strategy}");
                 let silent = |stopped: &Option<StopReason>| stopped.is_none();
@@ -459,8 +478,7 @@ fn no_broker_and_a_single_one_move_nothing() {
 /// A broker that leaves and comes back starts without history.
 #[test]
 fn a_broker_that_left_is_forgotten() {
-    // `payback` and `greedy` remember bundles instead, and these return with their broker.
-    for strategy in Strategy::ALL.into_iter().chain([Strategy::Count]) {
+    for strategy in every_strategy() {
         let mut shedder = strategy.settings(Mode::Safe).build().unwrap();
         let mut fresh = strategy.settings(Mode::Safe).build().unwrap();
         let hot = load::cluster_with_bundles(&[("a", 90.0), ("b", 10.0), ("c", 10.0)]);
@@ -473,6 +491,11 @@ fn a_broker_that_left_is_forgotten() {
             fresh.plan(&without, &none);
         }
         let [one, other] = [&mut shedder, &mut fresh].map(|shedder| shedder.plan(&back, &none));
-        assert_eq!(one, other, "{strategy}");
+        // These remember bundles instead, which return with their broker.
+        if matches!(strategy, Strategy::Payback | Strategy::Greedy) {
+            assert_eq!(one.moves, other.moves, "{strategy}");
+        } else {
+            assert_eq!(one, other, "{strategy}");
+        }
     }
 }
