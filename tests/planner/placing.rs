@@ -3,7 +3,7 @@
 //! of placement, one constraint at a time; and a closed loop that sheds by bytes and places by
 //! messages.
 
-use crate::support::load::broker;
+use crate::support::load::{broker, cluster_with_bundles};
 use deedbook::ids::{BundleId, LogId};
 use deedbook::log::MemoryLog;
 use deedbook::planner::{
@@ -264,5 +264,34 @@ fn only_the_safe_mode_stops_if_bundles_are_shed_by_bytes_and_placed_by_messages(
         assert!(even || helpless, "{ratio}");
         assert!(ratio < 2.0, "{ratio}");
         assert!(last_move(&rounds) < 40, "it is quiet at the end");
+    }
+}
+
+/// In a deploy, several brokers leave between two reports. `a` has given its bundles to `new-a`
+/// when `b` leaves, and the reports still show both new brokers empty.
+#[test]
+fn payback_places_by_the_table_when_reports_are_older() {
+    let mut load = cluster_with_bundles(&[("a", 60.0), ("b", 60.0)]);
+    let mut empty = load.brokers[&broker("a")].clone();
+    (empty.traffic, empty.bundles) = Default::default();
+    empty.cpu.as_mut().unwrap().usage = 0.0;
+    let new = [broker("new-a"), broker("new-b")];
+    load.brokers
+        .extend(new.clone().map(|name| (name, empty.clone())));
+    let bundles = |name| load.brokers[&broker(name)].bundles.keys();
+    for reports_again in [false, true] {
+        let shedder = Strategy::Payback.settings(Mode::Safe);
+        let mut placement = shedder.build().unwrap().placement(None).unwrap();
+        for name in ["a", "b"] {
+            bundles(name).for_each(|bundle| placement.follow(bundle, Some(&broker(name))));
+        }
+        placement.observe(&load);
+        bundles("a").for_each(|bundle| placement.follow(bundle, Some(&new[0])));
+        if reports_again {
+            placement.observe(&load);
+        }
+        for bundle in bundles("b") {
+            assert_eq!(placement.place(bundle, &new).as_ref(), new.last());
+        }
     }
 }

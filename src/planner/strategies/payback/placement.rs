@@ -23,6 +23,8 @@ pub(super) struct ByPlaces {
     bundles: IdMap<BundleId, Known>,
     /// The amounts of the average bundle.
     average: Vec<f64>,
+    /// The broker of each bundle, if it follows the table, which is more current than any report.
+    locations: Option<BTreeMap<BundleId, BrokerId>>,
 }
 
 /// A broker, with the bundles placed on it since its report.
@@ -51,6 +53,7 @@ impl ByPlaces {
             brokers: BTreeMap::new(),
             bundles: IdMap::default(),
             average: Vec::new(),
+            locations: None,
         }
     }
 
@@ -210,6 +213,48 @@ impl ByPlaces {
             .map(|(_, broker)| (*broker).clone())
     }
 
+    /// Counts a bundle for another broker, or for none.
+    fn shift(&mut self, bundle: &BundleId, from: Option<&BrokerId>, to: Option<&BrokerId>) {
+        if let Some(from) = from {
+            let amounts = self.reported(bundle).to_vec();
+            self.book(bundle, from, &amounts, -1);
+        }
+        if let Some(to) = to {
+            let amounts = self.expected(bundle).to_vec();
+            self.book(bundle, to, &amounts, 1);
+        }
+    }
+
+    fn locate(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
+        let before = self.locations.as_mut().and_then(|locations| match broker {
+            Some(broker) => locations.insert(bundle.clone(), broker.clone()),
+            None => locations.remove(bundle),
+        });
+        if before.as_ref() != broker {
+            self.shift(bundle, before.as_ref(), broker);
+        }
+    }
+
+    /// Counts the bundles that have moved since these reports where the table has them.
+    fn correct(&mut self, load: &ClusterLoad) {
+        let Some(locations) = self.locations.take() else {
+            return;
+        };
+        for (broker, report) in &load.brokers {
+            let listed = report.bundles.keys();
+            for bundle in listed.filter(|bundle| locations.get(*bundle) != Some(broker)) {
+                self.shift(bundle, Some(broker), None);
+            }
+        }
+        for (bundle, broker) in &locations {
+            let report = load.brokers.get(broker);
+            if report.is_none_or(|report| !report.bundles.contains_key(bundle)) {
+                self.shift(bundle, None, Some(broker));
+            }
+        }
+        self.locations = Some(locations);
+    }
+
     /// Records the report of one broker.
     fn note(&mut self, report: &Report<'_>, dimensions: &[Dimension]) {
         let broker = self.brokers.entry(report.id.clone()).or_default();
@@ -241,9 +286,16 @@ impl Broker {
 impl Placement for ByPlaces {
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         let chosen = self.choose(bundle, candidates)?;
-        let amounts = self.expected(bundle).to_vec();
-        self.book(bundle, &chosen, &amounts, 1);
+        self.locate(bundle, Some(&chosen));
         Some(chosen)
+    }
+
+    fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
+        self.locations.get_or_insert_default();
+        self.locate(bundle, broker);
+        if let Some(inner) = &mut self.inner {
+            inner.follow(bundle, broker);
+        }
     }
 
     fn observe_profiles(&mut self, profiles: &Profiles) {
@@ -274,6 +326,7 @@ impl Placement for ByPlaces {
             .iter()
             .map(|of| usage(of) / bundles.max(1) as f64)
             .collect();
+        self.correct(load);
         if let Some(inner) = &mut self.inner {
             inner.observe(load);
         }
