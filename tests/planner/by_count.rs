@@ -5,6 +5,7 @@ use crate::support::{broker, bundle_of, namespace};
 use deedbook::planner::{
     BundleLoad, ClusterLoad, Constrained, Constraints, Mode, Placement, Plan, Shedder, Strategy,
 };
+use std::collections::BTreeSet;
 
 fn shedder() -> Box<dyn Shedder> {
     Strategy::Count.settings(Mode::Safe).build().unwrap()
@@ -75,6 +76,17 @@ fn a_new_broker_gets_its_share_of_each_namespace() {
             .count()
     };
     assert_eq!(["t/0", "t/1", "t/2"].map(moved), [6, 6, 12]);
+}
+
+/// Each broker sheds one bundle, and looks only at some of its namespaces for it.
+#[test]
+fn a_new_broker_gets_its_share_of_each_of_many_namespaces() {
+    let mut counts = vec![vec![1; 61]; 60];
+    counts.push(Vec::new());
+    let plan = shedder().plan(&cluster(&counts), &Constraints::default());
+    let namespaces = plan.moves.iter().map(|planned| planned.bundle.namespace());
+    assert_eq!(plan.moves.len(), 60);
+    assert_eq!(namespaces.collect::<BTreeSet<_>>().len(), 60);
 }
 
 #[test]

@@ -113,6 +113,11 @@ impl<'a> Legality<'a> {
         None
     }
 
+    /// Whether the namespace of a bundle may use a broker, whatever else that one has.
+    pub(crate) fn is_allowed(&self, bundle: &BundleId, broker: &BrokerId) -> bool {
+        self.rules.is_allowed(bundle.namespace(), broker)
+    }
+
     /// Returns the name of the constraint by which a broker may not keep a bundle that it has.
     pub(crate) fn misplaced(
         &mut self,
@@ -120,7 +125,7 @@ impl<'a> Legality<'a> {
         topics: u64,
         broker: &'a BrokerId,
     ) -> Option<&'static str> {
-        if !self.rules.is_allowed(bundle.namespace(), broker) {
+        if !self.is_allowed(bundle, broker) {
             return Some("allowed");
         }
         let max = self.constraints.topics_max.filter(|_| topics > 0)?;

@@ -1,6 +1,6 @@
 //! Balancing by the number of bundles: the planner behind [`ByCount`](crate::balance::ByCount).
 
-use crate::ids::{BrokerId, BundleId, Namespace};
+use crate::ids::{BrokerId, BundleId, IdMap, Namespace};
 use crate::planner::engine::draft::Draft;
 use crate::planner::engine::legality::{Legality, ProposedMove};
 use crate::planner::placement::Emptiest;
@@ -11,7 +11,11 @@ use crate::planner::{
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::time::Duration;
+
+/// How many more of the source's namespaces each move examines.
+const NAMESPACES_PER_MOVE: usize = 8;
 
 /// Balancing by count has no settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,13 +37,45 @@ struct Tally<'a> {
     legality: Legality<'a>,
     /// The brokers that take part, by their number of bundles.
     order: BTreeSet<(usize, &'a BrokerId)>,
-    counts: BTreeMap<(&'a BrokerId, &'a Namespace), usize>,
-    movable: BTreeMap<&'a BrokerId, BTreeMap<&'a Namespace, Vec<&'a BundleId>>>,
-    /// For each source and destination, the namespaces by how far the source is ahead in them.
+    counts: IdMap<(&'a BrokerId, &'a Namespace), usize>,
+    movable: BTreeMap<&'a BrokerId, Movable<'a>>,
+    /// The namespace of the last move.
+    last_moved: Option<&'a Namespace>,
+    /// For each source and destination.
     leads: BTreeMap<(&'a BrokerId, &'a BrokerId), Leads<'a>>,
 }
 
-type Leads<'a> = BinaryHeap<(i64, Reverse<&'a Namespace>)>;
+/// The bundles of a broker that may still move. No list is empty.
+type Movable<'a> = BTreeMap<&'a Namespace, Vec<&'a BundleId>>;
+
+/// The namespaces that were examined for one source and destination: in a circle, from `first` to
+/// `last`. Each pair starts where the last move was, so that all namespaces get their turn.
+struct Leads<'a> {
+    first: &'a Namespace,
+    last: Option<&'a Namespace>,
+    /// By how far the source is ahead in them.
+    heap: BinaryHeap<(i64, Reverse<&'a Namespace>)>,
+}
+
+impl<'a> Leads<'a> {
+    fn examine_more(&mut self, movable: &Movable<'a>, lead: impl Fn(&'a Namespace) -> i64) {
+        let start = self.last.map_or(Included(self.first), Excluded);
+        let has_wrapped = self.last.is_some_and(|last| last < self.first);
+        let end = if has_wrapped {
+            Excluded(self.first)
+        } else {
+            Unbounded
+        };
+        let wrapped = (!has_wrapped).then(|| movable.range::<&Namespace, _>(..self.first));
+        let rest = movable
+            .range::<&Namespace, _>((start, end))
+            .chain(wrapped.into_iter().flatten());
+        for (&namespace, _) in rest.take(NAMESPACES_PER_MOVE) {
+            self.heap.push((lead(namespace), Reverse(namespace)));
+            self.last = Some(namespace);
+        }
+    }
+}
 
 impl Shedder for CountShedder {
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
@@ -93,8 +129,9 @@ impl<'a> Tally<'a> {
             load,
             legality: Legality::new(constraints, load),
             order: BTreeSet::new(),
-            counts: BTreeMap::new(),
+            counts: IdMap::default(),
             movable: BTreeMap::new(),
+            last_moved: None,
             leads: BTreeMap::new(),
         };
         for (broker, of) in &load.brokers {
@@ -138,25 +175,29 @@ impl<'a> Tally<'a> {
         let count = |broker, namespace| self.counts.get(&(broker, namespace)).map_or(0, |n| *n);
         let lead = |namespace| count(from, namespace) as i64 - count(to, namespace) as i64;
         let movable = self.movable.get(from)?;
-        let leads = self.leads.entry((from, to)).or_insert_with(|| {
-            let namespaces = movable.keys().copied();
-            namespaces
-                .map(|namespace| (lead(namespace), Reverse(namespace)))
-                .collect()
+        let first = self.last_moved.or(movable.keys().next().copied())?;
+        let leads = self.leads.entry((from, to)).or_insert(Leads {
+            first,
+            last: None,
+            heap: BinaryHeap::new(),
         });
+        leads.examine_more(movable, lead);
         loop {
-            let (recorded, Reverse(namespace)) = leads.pop()?;
+            if leads.heap.is_empty() {
+                leads.examine_more(movable, lead);
+            }
+            let (recorded, Reverse(namespace)) = leads.heap.pop()?;
             let Some(&bundle) = movable.get(namespace).and_then(|bundles| bundles.last()) else {
                 continue;
             };
             if lead(namespace) < recorded {
-                leads.push((lead(namespace), Reverse(namespace)));
+                leads.heap.push((lead(namespace), Reverse(namespace)));
                 continue;
             }
             let topics = reported(self.load, from, bundle).topics;
             let proposed = ProposedMove::new(bundle, topics, from, to);
             if self.legality.bar(proposed).is_none() {
-                leads.push((recorded, Reverse(namespace)));
+                leads.heap.push((recorded, Reverse(namespace)));
                 return Some(proposed);
             }
         }
@@ -166,8 +207,13 @@ impl<'a> Tally<'a> {
         let ProposedMove { from, to, .. } = proposed;
         let namespace = proposed.bundle.namespace();
         self.legality.note(proposed);
-        if let Some(bundles) = self.movable.entry(from).or_default().get_mut(namespace) {
+        self.last_moved = Some(namespace);
+        let movable = self.movable.entry(from).or_default();
+        if let Some(bundles) = movable.get_mut(namespace) {
             bundles.pop();
+            if bundles.is_empty() {
+                movable.remove(namespace);
+            }
         }
         *self.counts.entry((from, namespace)).or_default() -= 1;
         *self.counts.entry((to, namespace)).or_default() += 1;

@@ -1,14 +1,17 @@
 //! The greedy balancer of Uber's shard manager, written from its public description.
 
 use super::seconds;
-use crate::planner::engine::model::{Model, Observer, Smoothing, Step};
+use crate::planner::engine::model::{Item, Model, Observer, Smoothing, Step};
 use crate::planner::engine::two_modes::{check_numbers, with_settings};
 use crate::planner::{ClusterLoad, Constraints, Context, Plan, Shedder, StopReason, Weights};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
+
+/// How many bundles are compared on each side of the best size.
+const CANDIDATES_PER_SIDE: usize = 32;
 
 /// The settings of the greedy strategy. The defaults are those of the original.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -86,7 +89,8 @@ impl Shedder for GreedyShedder {
         let moves = (bundles as f64 * config.moves_ratio_max).ceil() as usize;
         model.moves_max = model.moves_max.min(moves);
         let level = model.level();
-        while let Some(step) = next(&mut model, config, level) {
+        let mut stuck = BTreeSet::new();
+        while let Some(step) = next(&mut model, config, level, &mut stuck) {
             let trigger = model.hotter(step.from, level);
             model.verdict(step.from).triggered.get_or_insert(trigger);
             model.make(step);
@@ -114,29 +118,59 @@ impl Shedder for GreedyShedder {
     }
 }
 
-/// Returns the best move of the hottest broker that has one.
-fn next<'a>(model: &mut Model<'a>, config: &Config, mean: f64) -> Option<Step<'a>> {
+/// Returns the best move of the hottest broker that has one. `stuck` has the sources and
+/// destinations without a move; later moves only make those destinations hotter.
+fn next<'a>(
+    model: &mut Model<'a>,
+    config: &Config,
+    mean: f64,
+    stuck: &mut BTreeSet<(usize, usize)>,
+) -> Option<Step<'a>> {
     let score = |index| model.node(index).score();
     let to = model.coldest_first().next()?;
     let cold = score(to);
-    let is_severe = score(model.coldest_first().next_back()?) >= mean * config.severe_ratio;
+    let mut from = model.coldest_first().next_back()?;
+    let is_severe = score(from) >= mean * config.severe_ratio;
     if model.is_full() || cold >= mean * config.lower_band && !is_severe {
         return None;
     }
-    let hottest_first = model.coldest_first().rev();
-    let sources = hottest_first.take_while(|of| score(*of) > mean * config.upper_band);
-    sources.collect::<Vec<_>>().into_iter().find_map(|from| {
-        let before = model.node(from).score().hypot(cold);
-        // Rounding alone is no gain.
-        let (mut least, mut best) = ((before * (1.0 - 1e-6)).powi(2), None);
-        for item in model.node(from).items().collect::<Vec<_>>() {
-            let step = Step { item, from, to };
-            let (source, destination) = model.after(&step);
-            let squares = source.powi(2) + destination.powi(2);
-            if squares < least && model.permit(&step).is_ok() {
-                (least, best) = (squares, Some(step));
+    while model.node(from).score() > mean * config.upper_band {
+        if !stuck.contains(&(from, to)) {
+            if let Some(step) = best_move(model, from, to) {
+                return Some(step);
             }
+            stuck.insert((from, to));
         }
-        best
-    })
+        from = model.next_colder(from)?;
+    }
+    None
+}
+
+/// Returns the move that lowers the squares of two scores most. They fall with the size of the
+/// bundle and then rise, so only the bundles around that turning point are compared.
+fn best_move<'a>(model: &mut Model<'a>, from: usize, to: usize) -> Option<Step<'a>> {
+    let (hot, cold) = (model.node(from).score(), model.node(to).score());
+    let items = model.movable(from);
+    let (lighter, heavier) = items.split_at(items.partition_point(|&item| {
+        let (source, destination) = model.after(&Step { item, from, to });
+        destination * (destination - cold) <= source * (hot - source)
+    }));
+    let mut candidates = Vec::new();
+    let sides: [&mut dyn Iterator<Item = &Item<'a>>; 2] =
+        [&mut lighter.iter().rev(), &mut heavier.iter()];
+    for side in sides {
+        let steps = side.map(|&item| Step { item, from, to });
+        let permitted = steps.filter(|step| model.permit(step).is_ok());
+        candidates.extend(permitted.take(CANDIDATES_PER_SIDE));
+    }
+    let rated = candidates.into_iter().map(|step| {
+        let (source, destination) = model.after(&step);
+        (source.powi(2) + destination.powi(2), step)
+    });
+    let (squares, best) = rated.min_by(|a, b| {
+        a.0.total_cmp(&b.0)
+            .then(a.1.item.bundle.cmp(b.1.item.bundle))
+    })?;
+    // Rounding alone is no gain.
+    (squares < (hot.hypot(cold) * (1.0 - 1e-6)).powi(2)).then_some(best)
 }

@@ -9,6 +9,7 @@ use crate::planner::{
     Trigger,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 /// The cluster after the moves so far.
 #[derive(Debug)]
@@ -23,6 +24,8 @@ pub(in crate::planner) struct Model<'a> {
     pub(in crate::planner) steps: Vec<Step<'a>>,
     /// Their bundles. Used for lookups only.
     moving: IdMap<&'a BundleId, ()>,
+    /// The [movable](Self::movable) bundles of the nodes that were asked for them.
+    movable: BTreeMap<usize, Rc<Vec<Item<'a>>>>,
     pub(in crate::planner) moves_max: usize,
     pub(in crate::planner) plan: Plan,
 }
@@ -49,6 +52,7 @@ impl<'a> Model<'a> {
             legality: Legality::new(constraints, load),
             steps: Vec::new(),
             moving: IdMap::default(),
+            movable: BTreeMap::new(),
             moves_max: budget.moves,
             plan: Plan::default(),
         };
@@ -111,6 +115,43 @@ impl<'a> Model<'a> {
     /// Returns the nodes that may shed and receive, coldest first; ties are broken by name.
     pub(in crate::planner) fn coldest_first(&self) -> impl DoubleEndedIterator<Item = usize> {
         self.order.iter().map(|(_, index)| *index)
+    }
+
+    /// Returns the node before this one in [`coldest_first`](Self::coldest_first).
+    pub(in crate::planner) fn next_colder(&self, index: usize) -> Option<usize> {
+        let mut colder = self
+            .order
+            .range(..(self.node(index).score().to_bits(), index));
+        colder.next_back().map(|(_, index)| *index)
+    }
+
+    /// Returns the bundles of a node that have load and may still move, lightest first; ties are
+    /// broken by name.
+    pub(in crate::planner) fn movable(&mut self, index: usize) -> Rc<Vec<Item<'a>>> {
+        if let Some(items) = self.movable.get(&index) {
+            return Rc::clone(items);
+        }
+        let mut items: Vec<_> = self.node(index).items().collect();
+        items
+            .retain(|item| item.points > 0.0 && self.keep(item).is_none() && !self.is_moving(item));
+        items.sort_by_cached_key(|item| item.points.to_bits());
+        Rc::clone(self.movable.entry(index).or_insert(Rc::new(items)))
+    }
+
+    /// Takes the bundle of a move off the movable ones of its source, or puts it back.
+    fn update_movable(&mut self, step: &Step<'a>) {
+        let is_moving = self.is_moving(&step.item);
+        let Some(items) = self.movable.get_mut(&step.from) else {
+            return;
+        };
+        let key = |item: &Item<'a>| (item.points.to_bits(), item.bundle);
+        match items.binary_search_by_key(&key(&step.item), key) {
+            Ok(at) if is_moving => _ = Rc::make_mut(items).remove(at),
+            Err(at) if !is_moving && step.item.points > 0.0 => {
+                Rc::make_mut(items).insert(at, step.item);
+            }
+            _ => {}
+        }
     }
 
     /// Returns the name of a dimension.
@@ -245,6 +286,7 @@ impl<'a> Model<'a> {
         self.legality
             .note(self.proposed(&step.item, step.from, step.to));
         self.moving.insert(step.item.bundle, ());
+        self.update_movable(&step);
         self.shift(&step, 1);
         self.steps.push(step);
         let (from, to) = (self.node(step.from), self.node(step.to));
@@ -265,6 +307,7 @@ impl<'a> Model<'a> {
         self.legality
             .note(self.proposed(&step.item, step.to, step.from));
         self.moving.remove(step.item.bundle);
+        self.update_movable(&step);
         self.shift(&step, -1);
         Some(step)
     }

@@ -1,5 +1,6 @@
 //! Searches for the moves that even out a cluster.
 
+use super::source::Item;
 use super::state::{Outcome, SearchMove, SearchState};
 use crate::ids::BundleId;
 use crate::planner::Move;
@@ -215,10 +216,12 @@ impl<'a> SearchState<'a> {
         let Some(source) = self.sources.get(&candidate.from) else {
             return alternatives;
         };
-        let weight = source
-            .items
-            .get(candidate.item)
-            .map_or(0.0, |item| item.weight);
+        let Some(&Item {
+            weight, movable, ..
+        }) = source.items.get(candidate.item)
+        else {
+            return alternatives;
+        };
         let lighter = source.items.iter().enumerate().skip(candidate.item + 1);
         let lighter = lighter.filter(|(_, item)| item.weight < weight && !item.gone);
         alternatives.extend(
@@ -226,10 +229,12 @@ impl<'a> SearchState<'a> {
                 .take(ITEMS_TRIED)
                 .map(|(item, _)| Some(SearchMove { item, ..candidate })),
         );
-        let others = self
-            .destinations(candidate.from)
-            .into_iter()
-            .filter(|to| *to != candidate.to);
+        let is_allowed = |to: &usize| {
+            let broker = self.brokers.get(*to);
+            broker.is_some_and(|to| self.guard.legality.is_allowed(movable.bundle, to.state.id))
+        };
+        let others = self.destinations(candidate.from).into_iter();
+        let others = others.filter(|to| *to != candidate.to).filter(is_allowed);
         alternatives.extend(others.map(|to| Some(SearchMove { to, ..candidate })));
         alternatives
     }
@@ -259,7 +264,9 @@ impl<'a> SearchState<'a> {
         });
         let kept = sound && better(&self.outcome);
         if !kept {
-            self.undo(index);
+            // Restoring the moves that were not evaluated takes as long as evaluating them.
+            let restored = old.len().saturating_sub(self.undo(index).len());
+            self.steps_left = self.steps_left.saturating_sub(restored as u64);
             for candidate in old {
                 self.make(candidate);
             }

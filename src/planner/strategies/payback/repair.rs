@@ -125,7 +125,7 @@ impl<'a> Round<'a> {
 
     /// Lets a node give to others until it is below a ceiling, the lightest bundles first.
     fn lower(&mut self, from: usize, ceiling: f64, others: &mut [usize]) {
-        for &item in self.items(from).iter() {
+        for &item in self.model.movable(from).iter() {
             if self.score(from) <= ceiling || self.is_over() {
                 return;
             }

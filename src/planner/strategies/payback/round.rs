@@ -7,10 +7,9 @@ use super::layout::Layout;
 use super::price::Prices;
 use super::surge::{Peaks, Surge};
 use crate::ids::Namespace;
-use crate::planner::engine::model::{Item, Model, Step};
+use crate::planner::engine::model::{Model, Step};
 use crate::planner::{Context, DenyReason, KeepReason, Trigger};
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 /// The maximum number of moves that each part of a round looks at.
 pub(super) const CHECKS_MAX: u64 = 500_000;
@@ -31,8 +30,6 @@ pub(super) struct Round<'a> {
     pub(super) permits_asked: u64,
     /// Why each move so far is made.
     pub(super) triggers: Vec<Trigger>,
-    /// The bundles with load of the nodes that were asked to give, lightest first.
-    pub(super) opened: BTreeMap<usize, Rc<Vec<Item<'a>>>>,
     /// The reported number of bundles of each namespace, for the nodes that were asked about.
     namespaces: BTreeMap<usize, BTreeMap<&'a Namespace, isize>>,
     /// What the moves so far add to those numbers.
@@ -59,7 +56,6 @@ impl<'a> Round<'a> {
             checks_left: CHECKS_MAX,
             permits_asked: 0,
             triggers: Vec::new(),
-            opened: BTreeMap::new(),
             namespaces: BTreeMap::new(),
             moved: BTreeMap::new(),
             yielded: BTreeSet::new(),
@@ -74,18 +70,6 @@ impl<'a> Round<'a> {
     /// Whether the plan is full, or the search has used its steps.
     pub(super) const fn is_over(&self) -> bool {
         self.model.is_full() || self.checks_left == 0
-    }
-
-    /// Returns the movable bundles of a node that have load, lightest first; ties are broken by
-    /// name.
-    pub(super) fn items(&mut self, node: usize) -> Rc<Vec<Item<'a>>> {
-        let items = self.opened.entry(node).or_insert_with(|| {
-            let mut items: Vec<_> = self.model.node(node).items().collect();
-            items.retain(|item| item.points > 0.0 && self.model.keep(item).is_none());
-            items.sort_by_cached_key(|item| item.points.to_bits());
-            Rc::new(items)
-        });
-        Rc::clone(items)
     }
 
     /// Returns for how many seconds a move disturbs its bundle.

@@ -26,6 +26,9 @@ const CHEAPER_TRIED: usize = 16;
 /// Bundles whose points differ by no more than this share are equal choices.
 const EQUAL_RATIO: f64 = 1e-4;
 
+/// How many equal bundles are examined for one of a better namespace.
+const EQUAL_TRIED: usize = 64;
+
 impl<'a> Round<'a> {
     /// Lets the hottest broker that can give do so, until none can.
     pub(super) fn even_out(&mut self) {
@@ -82,7 +85,7 @@ impl<'a> Round<'a> {
     /// close that costs less than half.
     fn fit(&mut self, from: usize, to: usize) -> Option<Step<'a>> {
         let wanted = self.wanted(from, to);
-        let items = self.items(from);
+        let items = self.model.movable(from);
         let (lighter, heavier) = items.split_at(items.partition_point(|of| of.points < wanted));
         let (mut lighter, mut heavier) =
             (lighter.iter().rev().peekable(), heavier.iter().peekable());
@@ -115,16 +118,18 @@ impl<'a> Round<'a> {
     }
 
     /// Among the bundles that are as heavy as the chosen one, prefers the namespace in which the
-    /// source is furthest ahead of the destination.
+    /// source is furthest ahead of the destination. Of many, it examines an even sample, which is
+    /// another one for each move.
     fn spreading(&mut self, chosen: Step<'a>, items: &[Item<'a>]) -> Step<'a> {
         let points = chosen.item.points;
         let first = items.partition_point(|of| of.points < points * (1.0 - EQUAL_RATIO));
-        let equal = items.iter().skip(first);
-        let equal = equal.take_while(|of| of.points <= points * (1.0 + EQUAL_RATIO));
+        let end = items.partition_point(|item| item.points <= points * (1.0 + EQUAL_RATIO));
+        let equal = items.get(first..end).unwrap_or_default();
+        let stride = equal.len().div_ceil(EQUAL_TRIED).max(1);
+        let sample = equal.iter().skip(self.model.steps.len() % stride);
         let mut best = chosen;
-        for step in equal.map(|&item| Step { item, ..chosen }) {
+        for step in sample.step_by(stride).map(|&item| Step { item, ..chosen }) {
             if step.item.bundle.namespace() != best.item.bundle.namespace()
-                && !self.model.is_moving(&step.item)
                 && self.lead(&step) > self.lead(&best)
                 && self.price(&step) <= self.price(&chosen)
                 && self.bonus(&step) >= self.bonus(&chosen)
@@ -170,11 +175,8 @@ impl<'a> Round<'a> {
         if hot <= self.aim.level + margin {
             return false;
         }
-        let items = self.items(from);
-        let mut big = items
-            .iter()
-            .filter(|of| of.points > margin && !self.model.is_moving(of));
-        let Some(&item) = big.next() else {
+        let items = self.model.movable(from);
+        let Some(&item) = items.iter().find(|item| item.points > margin) else {
             return false;
         };
         let (before, owner) = (self.model.steps.len(), self.model.node(from).report.id);

@@ -46,7 +46,7 @@ impl<'a> Round<'a> {
                 .take(ENDS_TRIED)
                 .filter(|of| hot - of.0 > apart)
             {
-                let items = self.items(from);
+                let items = self.model.movable(from);
                 let mut steps = items.iter().rev().map(|&item| Step { item, from, to });
                 if let Some(step) = steps.find(|step| self.shares(step, hot - cold)) {
                     return Some((step, hot));
