@@ -1,6 +1,7 @@
 //! Carries out plans, a few moves at a time, and tracks how the moves ended.
 
 mod planning;
+mod roll_out;
 mod slots;
 
 pub(super) use planning::Planner;
@@ -52,7 +53,13 @@ pub struct Balancer {
     assigning: BTreeMap<BundleId, u32>,
     failed_moves: FailedMoves,
     pub(crate) members: MemberHistory,
-    /// The brokers that get no bundles in this round, because they keep crashing.
+    /// As in [`Schedule`](super::Schedule).
+    pub(crate) roll_out_pause: Duration,
+    /// Since when it pauses because brokers leave.
+    pub(super) paused_since: Option<Tick>,
+    /// When the first limit of this round on a new broker ends.
+    pub(super) surge_ends: Option<Tick>,
+    /// The brokers that get no bundles in this round, because they are new or keep crashing.
     on_hold: BTreeSet<BrokerId>,
     projection: Projection,
     /// As reported; the context has them projected.
@@ -92,6 +99,9 @@ impl Balancer {
             assigning: BTreeMap::new(),
             failed_moves: FailedMoves::default(),
             members: MemberHistory::default(),
+            roll_out_pause: Duration::ZERO,
+            paused_since: None,
+            surge_ends: None,
             on_hold: BTreeSet::new(),
             projection: Projection::default(),
             profiles: Profiles::new(),
@@ -261,7 +271,7 @@ impl Balancer {
             load.recently_moved
                 .extend(self.failed_moves.resting().cloned());
             self.context.barred = self.failed_moves.barred();
-            self.limit_unstable_brokers(now, &load);
+            self.limit_destinations(now, &load);
         }
         load
     }
@@ -359,7 +369,7 @@ impl Balancer {
     }
 
     /// Drops the planned moves. Moves in flight continue.
-    pub(super) fn drop_planned(&mut self) {
+    pub(crate) fn drop_planned(&mut self) {
         self.queue.clear();
     }
 

@@ -10,9 +10,9 @@ use crate::planner::count::CountShedder;
 /// reports, and ignores them. Use it if bundles are about equally busy, or are not measured.
 ///
 /// It evens the counts out with the fewest possible moves, and spreads each namespace among equal
-/// choices. A round begins two seconds after a broker has joined or left, except during a
-/// [rolling restart](Schedule::roll_out_pause). Unless you give the broker a placement, bundles
-/// without a destination go to the emptiest broker.
+/// choices. A round begins two seconds after a broker has joined or left, but holds back for a
+/// [deploy or a rolling restart](Schedule::roll_out_pause). Unless you give the broker a placement,
+/// bundles without a destination go to the emptiest broker.
 ///
 /// # Examples
 ///

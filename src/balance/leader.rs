@@ -3,7 +3,8 @@
 mod stages;
 mod view;
 
-pub(crate) use stages::{PlannedRound, PreparedRound};
+#[cfg(feature = "sim")]
+pub(crate) use stages::PlannedRound;
 
 use super::balancer::Balancer;
 use super::command::BalanceCommand;
@@ -27,9 +28,6 @@ use crate::table::Table;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use view::destinations;
-
-/// For how many pauses in a row brokers that leave may stop balancing.
-const PAUSES_MAX: u32 = 30;
 
 /// How long balancing by count waits after a change of members, so that brokers that start together
 /// are filled by one plan.
@@ -86,8 +84,6 @@ pub struct LeaderBalancer {
     balancer: Balancer,
     splitter: Option<Splitter>,
     merger: Option<Merger>,
-    /// Since when it pauses because brokers leave.
-    paused_since: Option<Tick>,
     schedule: Schedule,
     /// The brokers that could take bundles when it last looked, and when that was.
     tracked: Option<(Vec<BrokerId>, Tick)>,
@@ -119,12 +115,12 @@ impl From<Strategy> for LeaderBalancer {
 impl LeaderBalancer {
     /// Creates the loop, switched on.
     #[must_use]
-    pub fn new(balancer: Balancer, schedule: Schedule) -> Self {
+    pub fn new(mut balancer: Balancer, schedule: Schedule) -> Self {
+        balancer.roll_out_pause = schedule.roll_out_pause;
         Self {
             balancer,
             splitter: None,
             merger: None,
-            paused_since: None,
             schedule,
             tracked: None,
             changed_at: Tick::ZERO,
@@ -211,41 +207,10 @@ impl LeaderBalancer {
         self.balancer.members.unstable()
     }
 
-    /// Returns until when no round begins, because brokers leave. Balancing by count takes the
-    /// whole pause only in a rolling restart or a deploy; otherwise it waits until the departure is
-    /// over. The departures of a broker in a crash loop do not count.
-    fn pause(&mut self, now: Tick, protocol: &Protocol) -> Option<Tick> {
-        let pause = self.schedule.roll_out_pause;
-        let history = &self.balancer.members;
-        let (departure, is_rolling) = if history.has_crash_loop() && !self.shedder().is_reference()
-        {
-            (history.last_departure(), false)
-        } else {
-            (
-                protocol.last_departure(),
-                protocol.is_rolling_restart(pause),
-            )
-        };
-        let mut until = departure.map(|at| at.after(pause));
-        if self.shedder().ignores_load() && !is_rolling && !history.is_deploy(pause) {
-            let is_over = !protocol.has_leaving_holder();
-            let since = if is_over { self.changed_at } else { now };
-            until = until.min(Some(since.after(SETTLE_TIME)));
-        }
-        let until = until.filter(|until| now < *until);
-        self.paused_since = until.and(self.paused_since.or(Some(now)));
-        let paused_for = now.since(self.paused_since?);
-        until.filter(|_| paused_for < pause.saturating_mul(PAUSES_MAX))
-    }
-
     /// Plans like the next round, without changing anything.
     #[must_use]
     pub fn dry_run(&mut self, now: Tick, input: &impl RoundInput) -> Plan {
-        let reports = input.reports();
-        input.note_moved(self);
-        let (view, constraints) =
-            input.read(|protocol| self.view(now, protocol, reports, input.profiles()));
-        self.rehearse(&view, &constraints)
+        self.prepare_dry_run(now, input)()
     }
 
     /// Returns the strategy.
@@ -271,7 +236,7 @@ impl LeaderBalancer {
             if let Some(merger) = &mut self.merger {
                 merger.reset();
             }
-            self.paused_since = None;
+            self.balancer.paused_since = None;
             self.tracked = None;
             self.epoch = epoch;
             self.next = now;
@@ -342,11 +307,11 @@ impl LeaderBalancer {
         self.balancer.plan(&view.load, constraints)
     }
 
-    /// Plans like the next round, without changing anything.
+    /// Plans like the next round, without changing anything. Leaves open destinations open.
     #[doc(hidden)]
     #[must_use]
     pub fn rehearse(&self, view: &LoadView, constraints: &Constraints) -> Plan {
-        self.balancer.dry_run(&view.load, constraints)
+        self.balancer.planner().plan(&view.load, constraints).0
     }
 
     /// The last step: queues the plan of a round that began at `now`.
@@ -359,6 +324,12 @@ impl LeaderBalancer {
         self.balancer.begin(table, &plan);
         self.balancer.drop_moves_of(&splits);
         self.next = now.after(self.schedule.interval);
+        // Other strategies count rounds, so theirs keep the interval.
+        if let Some(end) = self.balancer.surge_ends
+            && self.shedder().ignores_load()
+        {
+            self.next = self.next.min(end);
+        }
         self.last = Some(Round {
             began: now,
             epoch,

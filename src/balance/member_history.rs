@@ -48,6 +48,8 @@ pub(crate) struct MemberHistory {
 #[derive(Debug, Default)]
 struct Sessions {
     is_present: bool,
+    /// Whether it joined a cluster with bundles under a new name, and has not left since.
+    is_new: bool,
     /// When it last joined or left.
     since: Tick,
     failures: u32,
@@ -61,6 +63,8 @@ struct Departure {
     at: Tick,
     /// The time since another broker had joined, if it left in order.
     after_arrival: Option<Duration>,
+    /// The time since the departure before it, if a broker joined between the two.
+    after_restart: Option<Duration>,
 }
 
 impl Sessions {
@@ -106,14 +110,34 @@ impl MemberHistory {
         self.last_departure.as_ref().map(|departure| departure.at)
     }
 
-    /// Whether that departure looks like a step of a deploy: another broker had joined less than
+    /// Whether that departure looks like a step of a deploy: another broker had joined at most
     /// `gap` before it, and its own name has not returned.
     pub(super) fn is_deploy(&self, gap: Duration) -> bool {
         self.last_departure.as_ref().is_some_and(|departure| {
             let sessions = self.brokers.get(&departure.broker);
-            departure.after_arrival.is_some_and(|time| time < gap)
+            departure.after_arrival.is_some_and(|time| time <= gap)
                 && sessions.is_none_or(|sessions| !sessions.is_present)
         })
+    }
+
+    /// Whether it looks like a step of a rolling restart: at most `gap` before it another broker
+    /// left, and one has joined between the two.
+    pub(super) fn is_rolling_restart(&self, gap: Duration) -> bool {
+        let departure = self.last_departure.as_ref();
+        let time = departure.and_then(|departure| departure.after_restart);
+        time.is_some_and(|time| time <= gap)
+    }
+
+    /// Whether it is recent enough to explain the arrival of a broker.
+    pub(super) fn has_recent_departure(&self, now: Tick) -> bool {
+        self.last_departure()
+            .is_some_and(|at| now.since(at) < STABLE_AFTER)
+    }
+
+    /// When a broker joined, if it did so under a new name.
+    pub(super) fn new_since(&self, broker: &BrokerId) -> Option<Tick> {
+        let sessions = self.brokers.get(broker)?;
+        sessions.is_new.then_some(sessions.since)
     }
 
     /// Compares the members with those of the last call.
@@ -134,6 +158,9 @@ impl MemberHistory {
         for (session, member) in &before {
             let holder = Holder::new(member.broker.clone(), *session);
             match sessions.get(session) {
+                Some(_) if member.draining && table.held_by(&holder).next().is_some() => {
+                    self.extend_departure(now, &member.broker);
+                }
                 _ if member.draining => {}
                 Some(present) if present.draining => self.leave(now, &member.broker, Exit::Orderly),
                 Some(_) => {}
@@ -152,18 +179,40 @@ impl MemberHistory {
             if before.get(session).is_some_and(|known| !known.draining) {
                 continue;
             }
-            self.join(now, &member.broker);
             // At the first look, it has just joined only if it has no bundles yet.
-            let is_new = !before.is_empty()
+            let has_just_joined = !before.is_empty()
                 || *session == own.session && table.held_by(&own).next().is_none();
-            if is_new && table.holders().next().is_some() && self.trust(now, &member.broker) > 0.0 {
-                self.last_arrival = Some((member.broker.clone(), now));
+            if has_just_joined && table.holders().next().is_some() {
+                self.arrive(now, &member.broker);
+            } else {
+                self.join(now, &member.broker);
             }
         }
         self.seen = Some((own.session, sessions.clone()));
         self.update(now);
     }
 
+    /// A broker that is leaving has not handed over all its bundles yet.
+    fn extend_departure(&mut self, now: Tick, broker: &BrokerId) {
+        let departure = self.last_departure.as_mut();
+        if let Some(departure) = departure.filter(|departure| departure.broker == *broker) {
+            departure.at = now;
+        }
+    }
+
+    /// A broker joins a cluster that has bundles.
+    pub(crate) fn arrive(&mut self, now: Tick, broker: &BrokerId) {
+        let is_new = !self.brokers.contains_key(broker);
+        let sessions = self.brokers.entry(broker.clone()).or_default();
+        if !sessions.is_present {
+            (sessions.is_present, sessions.is_new, sessions.since) = (true, is_new, now);
+            if !sessions.is_in_loop() {
+                self.last_arrival = Some((broker.clone(), now));
+            }
+        }
+    }
+
+    /// A broker is a member, and nothing is known about how it came.
     pub(crate) fn join(&mut self, now: Tick, broker: &BrokerId) {
         let sessions = self.brokers.entry(broker.clone()).or_default();
         if !sessions.is_present {
@@ -189,14 +238,16 @@ impl MemberHistory {
         if exit == Exit::Crash || is_repeated && uptime < STABLE_AFTER {
             sessions.failures = sessions.failures.saturating_add(1);
         }
-        (sessions.is_present, sessions.since) = (false, now);
+        (sessions.is_present, sessions.is_new, sessions.since) = (false, false, now);
         if !sessions.is_in_loop() {
-            let arrival = self.last_arrival.as_ref();
+            let (arrival, previous) = (self.last_arrival.as_ref(), self.last_departure());
+            let restart = previous.filter(|left| arrival.is_some_and(|(_, at)| at >= left));
             let arrival = arrival.filter(|(other, _)| other != broker && exit == Exit::Orderly);
             self.last_departure = Some(Departure {
                 broker: broker.clone(),
                 at: now,
                 after_arrival: arrival.map(|(_, at)| now.since(*at)),
+                after_restart: restart.map(|left| now.since(left)),
             });
         }
         self.update(now);

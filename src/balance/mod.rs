@@ -44,8 +44,9 @@ pub use balancer::Balancer;
 pub use by_count::ByCount;
 pub use command::BalanceCommand;
 pub use config::Config;
+#[cfg(feature = "sim")]
+pub(crate) use leader::PlannedRound;
 pub use leader::{LeaderBalancer, RoundInput};
-pub(crate) use leader::{PlannedRound, PreparedRound};
 pub use load_store::{LoadStore, MemoryLoadStore, Reported};
 #[cfg(feature = "sim")]
 pub(crate) use member_history::{Exit, MemberHistory};

@@ -17,7 +17,8 @@ pub struct Schedule {
     /// How long no round begins after a broker has given its bundles away or is gone, as during a
     /// rolling restart, for 30 such pauses in a row at most. A broker in a crash loop causes none.
     /// [`ByCount`](super::ByCount) takes the whole pause only in a deploy with surge, or from the
-    /// second restart on.
+    /// second restart on. For the same time, new brokers that may be the surge of a deploy get only
+    /// a tenth of all bundles.
     /// Default: none; 60 s if a strategy is given without a schedule.
     pub roll_out_pause: Duration,
 }
@@ -35,7 +36,7 @@ impl Default for Schedule {
 
 impl Schedule {
     /// The default, with a pause for rolling restarts.
-    pub(super) fn with_pause() -> Self {
+    pub(crate) fn with_pause() -> Self {
         Self {
             roll_out_pause: Duration::from_secs(60),
             ..Self::default()

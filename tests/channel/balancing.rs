@@ -158,6 +158,51 @@ fn a_strategy_that_hangs_costs_one_round() {
     barrier.wait();
 }
 
+/// With a round every hour, the strategy has an hour for its plan.
+#[test]
+fn a_strategy_that_hangs_does_not_hold_up_the_end_of_the_broker() {
+    let barrier = Arc::new(Barrier::new(2));
+    let script = first_waits_at(&barrier);
+    let shedder = Scripted(Arc::new(move |_| script()));
+    let mut schedule = Schedule::default();
+    schedule.interval = Duration::from_secs(3600);
+    let balancer = Balancer::new(Box::new(shedder), balance::Config::default());
+    let builder = Channel::builder(broker("a:1")).cluster(cluster());
+    let a = builder.balance(LeaderBalancer::new(balancer, schedule));
+    let a = a.start().unwrap();
+    barrier.wait();
+    drop(a);
+    barrier.wait();
+}
+
+#[test]
+fn a_dry_run_that_hangs_does_not_stop_balancing() {
+    let barrier = Arc::new(Barrier::new(2));
+    let (script, is_armed) = (first_waits_at(&barrier), Arc::new(AtomicBool::new(false)));
+    let armed = Arc::clone(&is_armed);
+    let script = move |_: &ClusterLoad| armed.load(Ordering::SeqCst).then(&script).unwrap_or(());
+    let cluster = cluster();
+    let _leader = start("a:1", &cluster, Scripted(Arc::new(|_| ())), Ignore);
+    let b = start("b:1", &cluster, Scripted(Arc::new(script)), Ignore);
+    b.switch_balancing(Switch::Off);
+    is_armed.store(true, Ordering::SeqCst);
+    thread::scope(|scope| {
+        scope.spawn(|| b.dry_run_balancing());
+        barrier.wait();
+        b.switch_balancing(Switch::On);
+        b.plan_balancing().wait().unwrap();
+        barrier.wait();
+    });
+}
+
+#[test]
+fn a_failure_is_no_longer_reported_when_the_broker_stops_balancing() {
+    let [a, _b] = uneven_pair(&cluster(), || panic!("always"));
+    until(&a, |balancing| balancing.failed);
+    a.switch_balancing(Switch::Off);
+    until(&a, |balancing| !balancing.failed);
+}
+
 #[test]
 fn a_plan_is_dropped_if_balancing_is_switched_off_or_leadership_ends_meanwhile() {
     for resigns in [false, true] {

@@ -143,6 +143,58 @@ fn a_deploy_with_surge_pauses_balancing_from_its_first_departure_on() {
     assert_eq!(counts, [5; 4]);
 }
 
+/// Whatever a new broker gets before an old one leaves may have to move again. Each pod takes two
+/// minutes to start, which is longer than the pause.
+#[test]
+fn a_slow_deploy_spends_a_tenth_of_the_bundles_on_its_first_new_broker_and_none_on_the_next() {
+    let owners = ["a", "b", "c"].repeat(40);
+    let mut scene = Scene::new(&["b", "c"], &owners, ByCount::default());
+    let moves = ["b", "c"].map(|old| {
+        scene.cluster.add_broker(&broker(&format!("new-{old}")));
+        let while_starting = scene.run(15).len();
+        scene.cluster.close(&broker(old), seconds(30));
+        scene.run(120);
+        while_starting
+    });
+    assert_eq!(moves, [12, 0]);
+    let counts = ["a", "new-b", "new-c"].map(|name| scene.count(name));
+    assert_eq!(counts, [40; 3]);
+}
+
+/// One more broker may be the surge of a deploy. Two more, to three, are too many for that.
+#[test]
+fn a_scale_out_is_complete_after_one_pause_or_at_once_if_it_is_large() {
+    for (added, expected) in [(&["d"][..], [12, 30]), (&["d", "e"], [24, 24])] {
+        let owners = ["a", "b", "c"].repeat(40);
+        let mut scene = Scene::new(&["b", "c"], &owners, by_count_every(3600));
+        for name in added {
+            scene.cluster.add_broker(&broker(name));
+        }
+        let counts = [15, 55].map(|time| {
+            scene.run(time);
+            scene.count("d")
+        });
+        assert_eq!(counts, expected);
+    }
+}
+
+#[test]
+fn a_rolling_restart_pauses_balancing_beside_a_crash_loop() {
+    let owners = ["a", "b", "c"].repeat(4);
+    let mut scene = Scene::new(&["b", "c"], &owners, ByCount::default());
+    for _ in 0..2 {
+        scene.crash_after("flaky", 10);
+        scene.run(90);
+    }
+    let moves = ["b", "c"].map(|name| {
+        scene.cluster.close(&broker(name), seconds(30));
+        scene.run(5);
+        scene.cluster.add_broker(&broker(name));
+        scene.run(20).len()
+    });
+    assert_eq!(moves, [4, 0]);
+}
+
 #[test]
 fn a_crash_loop_does_not_keep_a_new_broker_empty() {
     let mut scene = Scene::new(&["b"], &["a", "b"].repeat(6), ByCount::default());
@@ -168,7 +220,10 @@ fn a_broker_that_kept_crashing_earns_its_share_gradually() {
     });
     assert_eq!(lost, [8, 8, 0, 0]);
     scene.cluster.add_broker(&broker("flaky"));
-    let counts = [50, 70, 90].map(|time| {
+    scene.run(15);
+    let verdict = &scene.balancer.last().unwrap().plan.brokers[&broker("flaky")];
+    assert_eq!(verdict.stopped.as_ref().unwrap().rule(), "on_hold");
+    let counts = [35, 70, 90].map(|time| {
         scene.run(time);
         scene.count("flaky")
     });

@@ -1,10 +1,9 @@
 //! The second step of a round: the plan. It needs no table.
 
 use super::Balancer;
-use crate::clock::Tick;
 use crate::ids::BrokerId;
 use crate::planner::{
-    ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder, plan_round,
+    ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder, StopReason, plan_round,
 };
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -24,8 +23,8 @@ impl Planner {
         corrected: &ClusterLoad,
         constraints: &Constraints,
     ) -> (Plan, Option<Findings>) {
-        let constraints = excluding(constraints, &self.on_hold);
-        plan_round(&mut *self.shedder, corrected, &constraints, &self.context)
+        let input = (corrected, constraints, &self.context);
+        plan_without(&self.on_hold, &mut *self.shedder, input)
     }
 }
 
@@ -38,23 +37,14 @@ impl Balancer {
         }
     }
 
-    /// Plans like the next round, without changing anything. Leaves open destinations open.
-    pub(in crate::balance) fn dry_run(
-        &self,
-        corrected: &ClusterLoad,
-        constraints: &Constraints,
-    ) -> Plan {
-        self.planner().plan(corrected, constraints).0
-    }
-
     /// Plans on this thread.
     pub(in crate::balance) fn plan(
         &mut self,
         corrected: &ClusterLoad,
         constraints: &Constraints,
     ) -> Plan {
-        let excluded = excluding(constraints, &self.on_hold);
-        let planned = plan_round(&mut *self.shedder, corrected, &excluded, &self.context);
+        let input = (corrected, constraints, &self.context);
+        let planned = plan_without(&self.on_hold, &mut *self.shedder, input);
         self.complete(planned, corrected, constraints)
     }
 
@@ -100,34 +90,21 @@ impl Balancer {
         }
         plan
     }
+}
 
-    /// Limits the moves to each broker in a crash loop to the part of its share that it has earned.
-    /// One that has that part is left out of the round, unless it has a whole share to shed from.
-    pub(super) fn limit_unstable_brokers(&mut self, now: Tick, load: &ClusterLoad) {
-        self.members.update(now);
-        self.on_hold.clear();
-        let total: usize = load
-            .brokers
-            .values()
-            .map(|report| report.bundles.len())
-            .sum();
-        let share = total as f64 / load.brokers.len() as f64;
-        for (broker, report) in &load.brokers {
-            let (trust, held) = (self.members.trust(now, broker), report.bundles.len());
-            if trust >= 1.0 || held as f64 >= share {
-                continue;
-            }
-            let budget = &mut self.context.budget;
-            match ((share * trust) as usize).saturating_sub(held) {
-                0 => _ = self.on_hold.insert(broker.clone()),
-                room => {
-                    _ = budget
-                        .brokers
-                        .insert(broker.clone(), room.min(budget.of(broker)))
-                }
-            }
+/// Plans a round without the brokers that are on hold.
+fn plan_without(
+    on_hold: &BTreeSet<BrokerId>,
+    shedder: &mut dyn Shedder,
+    (load, constraints, context): (&ClusterLoad, &Constraints, &Context),
+) -> (Plan, Option<Findings>) {
+    let (mut plan, findings) = plan_round(shedder, load, &excluding(constraints, on_hold), context);
+    for broker in on_hold.difference(&constraints.drained) {
+        if let Some(verdict) = plan.brokers.get_mut(broker) {
+            verdict.stopped = Some(StopReason::OnHold);
         }
     }
+    (plan, findings)
 }
 
 /// The constraints under which these brokers neither shed nor receive.

@@ -1,7 +1,7 @@
 //! The stages of a round. Planning takes time, in which the cluster changes and other threads may
 //! use the balancer, so it stands apart, and its result is checked before any move starts.
 
-use super::{LeaderBalancer, RoundInput};
+use super::{LeaderBalancer, RoundInput, SETTLE_TIME};
 use crate::balance::balancer::Planner;
 use crate::balance::merger::Reports;
 use crate::balance::{LoadView, Reported, Round, Switch};
@@ -66,6 +66,20 @@ impl LeaderBalancer {
         })
     }
 
+    /// Returns a function that plans like the next round, and needs nothing of the balancer.
+    pub(crate) fn prepare_dry_run(
+        &mut self,
+        now: Tick,
+        input: &impl RoundInput,
+    ) -> Box<dyn FnOnce() -> Plan + Send> {
+        let reports = input.reports();
+        input.note_moved(self);
+        let (view, constraints) =
+            input.read(|protocol| self.view(now, protocol, reports, input.profiles()));
+        let mut planner = self.balancer.planner();
+        Box::new(move || planner.plan(&view.load, &constraints).0)
+    }
+
     /// Queues the moves of a plan, unless this broker has stopped leading or balancing since the
     /// round began, or the round would not begin now.
     pub(crate) fn finish(
@@ -102,7 +116,10 @@ impl LeaderBalancer {
     fn postpone(&mut self, now: Tick, protocol: &Protocol) -> bool {
         let is_off = is_balancing_off(protocol.table());
         let until = is_off.then(|| now.after(self.schedule.interval));
-        let Some(until) = until.or_else(|| self.pause(now, protocol)) else {
+        let is_leaving = protocol.has_leaving_holder();
+        let settled = if is_leaving { now } else { self.changed_at }.after(SETTLE_TIME);
+        let paused_until = || self.balancer.paused_until(now, Some(protocol), settled);
+        let Some(until) = until.or_else(paused_until) else {
             return false;
         };
         self.drop_planned();

@@ -1,8 +1,8 @@
 //! The balancer's thread, which plans and starts moves while this broker leads.
 
 use crate::balance::{
-    BalanceCommand, LeaderBalancer, LoadStore, MergeStep, MoveReport, PlannedRound, PreparedRound,
-    RecentMoves, Reported, Round, RoundInput, SplitReport, Switch, Transfer,
+    BalanceCommand, LeaderBalancer, LoadStore, MergeStep, MoveReport, RecentMoves, Reported, Round,
+    RoundInput, SplitReport, Switch, Transfer,
 };
 use crate::channel::hooks::handler::panicked;
 use crate::channel::observe::health::Health;
@@ -16,7 +16,7 @@ use crate::pending::Completer;
 use crate::planner::{Findings, Plan, Profiles};
 use crate::protocol::{Answer, Ask, Protocol};
 use crate::state::Entry;
-use crate::sync::atomic::{AtomicU64, Ordering};
+use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use crate::sync::{self, Mutex};
 use std::cell::Cell;
@@ -25,11 +25,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the thread sleeps if no round is due.
-const IDLE_WAIT: Duration = Duration::from_secs(3600);
+/// How long the thread sleeps if no round is due. Placement learns no sooner that a crash loop is
+/// over.
+const IDLE_WAIT: Duration = Duration::from_secs(60);
 
 /// The least time that a strategy gets for a plan, however short the interval of rounds is.
 const PLAN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+
+/// How often the wait for a plan checks whether the broker has ended.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The state of a broker's balancer.
 #[derive(Clone, Debug)]
@@ -91,9 +95,8 @@ pub(crate) enum BalancerMessage {
 /// What the balancer's thread shares with the driver and the handles.
 #[derive(Debug)]
 pub(crate) struct BalancerHandle {
-    /// Guards the balancer. The thread holds it before and after the strategy plans, and a dry run
-    /// throughout; all other locks here and the protocol are locked inside. The driver never takes
-    /// it.
+    /// Guards the balancer. Held before and after the strategy plans, never meanwhile; all other
+    /// locks here and the protocol are locked inside. The driver never takes it.
     balancer: Mutex<LeaderBalancer>,
     /// Guards the recent moves. Held to note an entry or to copy them. The protocol may be locked
     /// outside it, never inside.
@@ -104,6 +107,8 @@ pub(crate) struct BalancerHandle {
     failure: Mutex<Option<String>>,
     /// The newest change of members that the thread was woken for.
     members_seen: AtomicU64,
+    /// Whether the broker has ended.
+    is_stopped: AtomicBool,
     /// Guards the state that [`state`](BalancerHandle::state) shows: during a round the one before
     /// it. Written while `balancer` is held, after each change, so that it never goes back. Held to
     /// copy a pointer.
@@ -124,6 +129,7 @@ impl BalancerHandle {
             messages,
             failure: Mutex::default(),
             members_seen: AtomicU64::new(0),
+            is_stopped: AtomicBool::new(false),
             shown: Mutex::new(Arc::new(shown)),
         }
     }
@@ -145,6 +151,7 @@ impl BalancerHandle {
 
     /// Ends the thread.
     pub(crate) fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
         self.send(BalancerMessage::Stop);
     }
 
@@ -176,9 +183,13 @@ impl BalancerHandle {
     /// Plans as the next round would, and changes nothing.
     pub(crate) fn dry_run(&self, core: &Core) -> Plan {
         core.protocol.check_may_read();
+        self.prepare_dry_run(core)()
+    }
+
+    fn prepare_dry_run(&self, core: &Core) -> Box<dyn FnOnce() -> Plan + Send> {
         let input = self.input(core);
         let mut balancer = self.balancer.lock();
-        balancer.dry_run(core.clock.now(), &input)
+        balancer.prepare_dry_run(core.clock.now(), &input)
     }
 
     /// The state of balancing; during a round the one before it. Never waits for a plan.
@@ -208,14 +219,18 @@ impl BalancerHandle {
         let prepared = input.and_then(|input| balancer.prepare(now, &input));
         let mut planned = None;
         if let Some(prepared) = prepared {
-            let interval = balancer.schedule().interval;
             drop(balancer);
-            let round = plan_in_time(prepared, interval, timeouts)?;
+            let Some(round) = self.plan_in_time(move || prepared.plan(), timeouts)? else {
+                return Ok(Vec::new());
+            };
             balancer = self.balancer.lock();
             self.set_failure(core, None);
             let protocol = core.protocol.read_unqueued();
             let round = balancer.finish(core.clock.now(), &protocol, round);
             planned = round.map(|Round { epoch, plan, .. }| (*epoch, plan.departures().count()));
+        } else if balancer.next_wake().is_none() {
+            // No round will replace the failure.
+            self.set_failure(core, None);
         }
         let due = balancer.due();
         let merges = balancer.due_merges();
@@ -288,31 +303,38 @@ impl BalancerHandle {
         let wake = self.balancer.lock().next_wake();
         wake.map_or(IDLE_WAIT, |wake| wake.since(core.clock.now()))
     }
-}
 
-/// Plans on a thread of its own, which is abandoned if the strategy takes longer than the interval
-/// of rounds. Each timeout doubles that limit, so a slow strategy gets its time, and one that
-/// always hangs costs few threads.
-fn plan_in_time(
-    round: PreparedRound,
-    interval: Duration,
-    timeouts: &mut u32,
-) -> Result<PlannedRound, String> {
-    let (sender, result) = mpsc::channel();
-    let plan = move || _ = sender.send(catch_unwind(AssertUnwindSafe(|| round.plan())));
-    let thread = sync::thread::Builder::new().name("deedbook-plan".to_owned());
-    thread
-        .spawn(plan)
-        .map_err(|error| format!("no thread could be started: {error}"))?;
-    let timeout = interval
-        .max(PLAN_TIMEOUT_MIN)
-        .saturating_mul(2_u32.saturating_pow(*timeouts));
-    match sync::receive_within(&result, timeout) {
-        Ok(planned) => planned.map_err(|panic| panicked(&*panic)),
-        Err(_) => {
-            *timeouts += 1;
-            Err(format!("it returned no plan within {timeout:?}"))
+    /// Plans on a thread of its own, which is abandoned if the broker ends (`None`) or the strategy
+    /// takes longer than the interval of rounds. Each timeout doubles that limit until a plan is
+    /// quick again, so a slow strategy gets its time, and one that always hangs costs few threads.
+    fn plan_in_time<T: Send + 'static>(
+        &self,
+        plan: impl FnOnce() -> T + Send + 'static,
+        timeouts: &mut u32,
+    ) -> Result<Option<T>, String> {
+        let (sender, result) = mpsc::channel();
+        let thread = sync::thread::Builder::new().name("deedbook-plan".to_owned());
+        thread
+            .spawn(move || _ = sender.send(catch_unwind(AssertUnwindSafe(plan))))
+            .map_err(|error| format!("no thread could be started: {error}"))?;
+        let interval = self.balancer.lock().schedule().interval;
+        let usual = interval.max(PLAN_TIMEOUT_MIN);
+        let timeout = usual.saturating_mul(2_u32.saturating_pow(*timeouts));
+        let mut waited = Duration::ZERO;
+        while waited < timeout {
+            if let Ok(planned) = sync::receive_within(&result, STOP_CHECK_INTERVAL) {
+                if waited < usual {
+                    *timeouts = 0;
+                }
+                return planned.map(Some).map_err(|panic| panicked(&*panic));
+            }
+            if self.is_stopped.load(Ordering::Relaxed) {
+                return Ok(None);
+            }
+            waited += STOP_CHECK_INTERVAL;
         }
+        *timeouts += 1;
+        Err(format!("it returned no plan within {timeout:?}"))
     }
 }
 
@@ -353,9 +375,11 @@ pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<Ba
                 balancer.note_end(core, &bundle, answer);
             }
             Ok(BalancerMessage::Show(completer)) => {
-                // A strategy that panics here does so in a copy, and returns no plan.
-                let plan = catch_unwind(AssertUnwindSafe(|| balancer.dry_run(core)));
-                let _ = plan.map(|plan| completer.complete(plan));
+                // A strategy that panics or hangs here does so in a copy, and returns no plan.
+                let plan = || balancer.plan_in_time(balancer.prepare_dry_run(core), &mut timeouts);
+                if let Ok(Ok(Some(plan))) = catch_unwind(AssertUnwindSafe(plan)) {
+                    completer.complete(plan);
+                }
             }
             Ok(BalancerMessage::Stop) | Err(RecvTimeoutError::Disconnected) => {
                 // Moves that this thread asked for too late are answered behind the stop.

@@ -252,6 +252,9 @@ pub enum StopReason {
     /// Brokers restart in turn, which moves their bundles anyway.
     #[error("waits for the end of a rolling restart")]
     RollingRestart,
+    /// It is in a crash loop, or may be the surge of a deploy, and has what it may have for now.
+    #[error("is new or keeps crashing, and gets no more bundles for now")]
+    OnHold,
     /// The leader is too new to know whether a difference lasts.
     #[error("the leader is new, and waits to see if a difference of {difference:.1} points lasts")]
     NoHistory {
@@ -319,6 +322,7 @@ impl StopReason {
             Self::NotLasting { .. } => "not_lasting",
             Self::Restarted => "restarted",
             Self::RollingRestart => "rolling_restart",
+            Self::OnHold => "on_hold",
             Self::NoHistory { .. } => "no_history",
             Self::BrokerBudgetSpent => "broker_budget_spent",
             Self::Avoided { .. } => "avoided",

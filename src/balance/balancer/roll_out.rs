@@ -1,0 +1,97 @@
+//! Holds balancing back while brokers are replaced, and for brokers that keep crashing.
+
+use super::Balancer;
+use crate::clock::Tick;
+use crate::ids::BrokerId;
+use crate::planner::ClusterLoad;
+use crate::protocol::Protocol;
+
+/// For how many pauses in a row brokers that leave may stop balancing.
+const PAUSES_MAX: u32 = 30;
+
+/// The surge of a deploy gets at most one in this many bundles before an old broker leaves. These
+/// moves are extra, unless they happen to come from that broker.
+const SURGE_FILL_DIVISOR: usize = 10;
+
+/// This many bundles are too few to keep a new broker waiting for them.
+const SURGE_FILL_MIN: usize = 10;
+
+impl Balancer {
+    /// Returns until when no round begins, because brokers leave. Balancing by count takes the
+    /// whole pause only in a rolling restart or a deploy; otherwise it waits until `settled`.
+    ///
+    /// A `protocol` sees every departure, but does not know whose it is. So the history decides
+    /// while a broker is in a crash loop, whose departures do not count.
+    pub(crate) fn paused_until(
+        &mut self,
+        now: Tick,
+        protocol: Option<&Protocol>,
+        settled: Tick,
+    ) -> Option<Tick> {
+        let (pause, history) = (self.roll_out_pause, &self.members);
+        let protocol =
+            protocol.filter(|_| !history.has_crash_loop() || self.shedder.is_reference());
+        let (departure, is_rolling) = match protocol {
+            Some(protocol) => (
+                protocol.last_departure(),
+                protocol.is_rolling_restart(pause),
+            ),
+            None => (history.last_departure(), history.is_rolling_restart(pause)),
+        };
+        let mut until = departure.map(|at| at.after(pause));
+        if self.shedder.ignores_load() && !is_rolling && !history.is_deploy(pause) {
+            until = until.min(Some(settled));
+        }
+        let until = until.filter(|until| now < *until);
+        self.paused_since = until.and(self.paused_since.or(Some(now)));
+        let paused_for = now.since(self.paused_since?);
+        until.filter(|_| paused_for < pause.saturating_mul(PAUSES_MAX))
+    }
+
+    /// Limits the moves to brokers that may be the surge of a deploy, and to those in a crash loop.
+    /// One that has what it may have is left out of the round, unless that is a whole share.
+    pub(super) fn limit_destinations(&mut self, now: Tick, load: &ClusterLoad) {
+        self.members.update(now);
+        self.on_hold.clear();
+        let counts = load.brokers.values().map(|report| report.bundles.len());
+        let total: usize = counts.sum();
+        let share = total as f64 / load.brokers.len() as f64;
+        let brokers = load.brokers.keys();
+        let waits = Vec::from_iter(brokers.filter_map(|broker| self.surge_ends(now, broker)));
+        let surge_fill = self.surge_fill(now, total, waits.len(), load.brokers.len());
+        self.surge_ends = surge_fill.and(waits.into_iter().min());
+        for (broker, report) in &load.brokers {
+            let (trust, held) = (self.members.trust(now, broker), report.bundles.len());
+            let earned = (trust < 1.0).then_some((share * trust) as usize);
+            let limit = earned.or(self.surge_ends(now, broker).and(surge_fill));
+            let Some(limit) = limit.filter(|_| (held as f64) < share) else {
+                continue;
+            };
+            if limit > held {
+                let budget = &mut self.context.budget;
+                let moves = budget.of(broker).min(limit - held);
+                budget.brokers.insert(broker.clone(), moves);
+            } else {
+                self.on_hold.insert(broker.clone());
+            }
+        }
+    }
+
+    /// Until when an old broker may leave for this one, if it is new.
+    fn surge_ends(&self, now: Tick, broker: &BrokerId) -> Option<Tick> {
+        let end = self.members.new_since(broker)?.after(self.roll_out_pause);
+        (now < end).then_some(end)
+    }
+
+    /// How many bundles each of the `new` brokers may have for now. `None` if they are no surge:
+    /// they replace a broker that has left, or add more than half to the cluster.
+    fn surge_fill(&self, now: Tick, bundles: usize, new: usize, all: usize) -> Option<usize> {
+        if new == 0 || new * 2 > all - new {
+            None
+        } else if self.members.has_recent_departure(now) {
+            self.members.is_deploy(self.roll_out_pause).then_some(0)
+        } else {
+            Some((bundles / SURGE_FILL_DIVISOR).max(SURGE_FILL_MIN) / new)
+        }
+    }
+}
