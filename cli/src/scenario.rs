@@ -203,6 +203,8 @@ struct BalanceForm {
     moves_per_broker_hour_max: Option<usize>,
     #[serde(with = "humantime_serde")]
     cool_down: Option<Duration>,
+    #[serde(with = "humantime_serde")]
+    roll_out_pause: Option<Duration>,
 }
 
 const fn one() -> u64 {
@@ -424,6 +426,9 @@ impl File {
             *limit = given.unwrap_or(*limit);
         }
         balance.cool_down = form.cool_down.unwrap_or(balance.cool_down);
+        if let Some(pause) = form.roll_out_pause {
+            scenario.set_roll_out_pause(pause);
+        }
         scenario.check().map_err(|error| error.to_string())?;
         Ok(scenario)
     }

@@ -2,22 +2,25 @@
 //!
 //! `cargo test --test sim deploys -- --nocapture` prints the figures of docs/planner.md.
 
-use deedbook::planner::{Mode, PlacementKind, Strategy};
+use deedbook::ids::BrokerId;
+use deedbook::planner::{BrokerLoad, ClusterLoad, Mode, PlacementKind, Resource, Strategy};
 use deedbook::sim::FastRun;
 use deedbook::sim::load::{Shape, SyntheticBroker, SyntheticCluster, SyntheticNamespace};
 use deedbook::sim::measures::History;
 use deedbook::sim::scenario::{Error, Scenario};
-use serde_json::{from_value, json};
+use serde_json::{Value, from_value, json};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-const BUNDLES: u32 = 320;
-const SHARE: u32 = BUNDLES / 8;
+const BUNDLES: u32 = 240;
 
-/// Eight brokers at about 60 %, with equally busy bundles.
-fn scenario(rounds: u32) -> Scenario {
+/// Brokers at about 60 %, with equally busy bundles unless there is a `tail`. They report once a
+/// minute.
+fn scenario(brokers: u32, tail: Option<f64>, rounds: u32) -> Scenario {
     let described = SyntheticCluster {
         brokers: vec![SyntheticBroker {
             name: "app-{n}".to_owned(),
-            count: 8,
+            count: brokers,
             cores: 8,
             network_gigabits: None,
             foreign: None,
@@ -28,10 +31,10 @@ fn scenario(rounds: u32) -> Scenario {
             count: 1,
             bundles: BUNDLES,
             topics: 0,
-            messages_per_second: 400_000.0,
+            messages_per_second: 50_000.0 * f64::from(brokers),
             bytes_per_message: 1024.0,
             messages_per_core: 10_000.0,
-            tail: None,
+            tail,
             load: Shape::default(),
             on: [].into(),
             absent: false,
@@ -39,6 +42,7 @@ fn scenario(rounds: u32) -> Scenario {
     };
     let mut scenario = Scenario::synthetic(&described).unwrap();
     (scenario.rounds.max, scenario.rounds.quiet) = (rounds, rounds);
+    scenario.reporting.interval = Duration::from_secs(60);
     scenario
 }
 
@@ -56,42 +60,109 @@ fn counts(history: &History) -> Vec<Vec<Option<u32>>> {
         .collect()
 }
 
-#[test]
-fn a_deploy_moves_each_bundle_about_once_and_overloads_no_broker() {
-    for strategy in Strategy::all().chain([Strategy::Count]) {
-        for surge in [1, 2] {
-            let mut scenario = scenario(14);
-            let deploy = from_value(json!({ "round": 2, "surge": surge })).unwrap();
-            scenario.add_deploy(&deploy).unwrap();
-            let history = run(&scenario, strategy);
-            let counts = counts(&history);
-            // A broker hands over what it had in the round before it left.
-            let steps = counts
-                .windows(2)
-                .flat_map(|pair| pair[0].iter().zip(&pair[1]));
-            let handed_over: u32 = steps
-                .filter_map(|(had, has)| had.filter(|_| has.is_none()))
-                .sum();
-            let moves = f64::from(handed_over + history.moves.len() as u32) / f64::from(BUNDLES);
-            let peak = counts.iter().flatten().flatten().max().unwrap();
-            let peak = f64::from(*peak) / f64::from(SHARE);
-            let end: Vec<u32> = counts.last().unwrap().iter().flatten().copied().collect();
-            let figures =
-                format!("{strategy}, surge {surge}: {moves:.2} moves, {peak:.2}, {end:?}");
-            println!("{figures}");
-            assert!((1.0..=1.1).contains(&moves) && peak <= 1.3, "{figures}");
-            assert!(
-                end.iter().all(|count| count.abs_diff(SHARE) <= 2),
-                "{figures}"
-            );
+/// Replaces all brokers. Returns the moves, the most bundles on one broker, and the last counts.
+fn deploy(mut scenario: Scenario, strategy: Strategy, steps: &Value) -> (u32, u32, Vec<u32>) {
+    scenario
+        .add_deploy(&from_value(steps.clone()).unwrap())
+        .unwrap();
+    let history = run(&scenario, strategy);
+    let counts = counts(&history);
+    // Counts are taken before the moves of a round. A broker hands over what these leave it.
+    let mut moves = history.moves.len() as u32;
+    for (round, pair) in (1..).zip(counts.windows(2)) {
+        for (index, had) in pair[0].iter().enumerate() {
+            let Some(had) = had.filter(|_| pair[1][index].is_none()) else {
+                continue;
+            };
+            let broker = &history.brokers[index];
+            let last = || history.moves.iter().filter(|moved| moved.round == round);
+            moves += had + last().filter(|moved| moved.to == *broker).count() as u32;
+            moves -= last().filter(|moved| moved.from == *broker).count() as u32;
         }
     }
+    let peak = *counts.iter().flatten().flatten().max().unwrap();
+    let end = counts.last().unwrap().iter().flatten().copied().collect();
+    (moves, peak, end)
+}
+
+/// In the quick deploy, reports are several steps old. In the others, rounds see the new brokers
+/// empty, and in the slow ones the pause ends between the steps.
+#[test]
+fn a_deploy_moves_each_bundle_about_once_and_overloads_no_broker() {
+    // Brokers, seconds between rounds, and the steps.
+    let deploys = [
+        (8, 10, json!({ "round": 8 })),
+        (
+            8,
+            60,
+            json!({ "round": 6, "surge": 2, "overlap": 1, "every": 3 }),
+        ),
+        (3, 60, json!({ "round": 6, "overlap": 1, "every": 3 })),
+    ];
+    for strategy in Strategy::all().chain([Strategy::Count]) {
+        print!("| `{strategy}` |");
+        for (brokers, interval, steps) in &deploys {
+            let mut scenario = scenario(*brokers, None, 24);
+            scenario.rounds.interval = Duration::from_secs(*interval);
+            let (moves, peak, end) = deploy(scenario, strategy, steps);
+            let share = BUNDLES / brokers;
+            let [moved, held] = [(moves, BUNDLES), (peak, share)]
+                .map(|(count, whole)| f64::from(count) / f64::from(whole));
+            print!(" {moved:.2}, {held:.2} |");
+            let case = format!("{strategy}, {steps}: {moves} moves, up to {peak}, {end:?}");
+            assert!((BUNDLES..=BUNDLES * 11 / 10).contains(&moves), "{case}");
+            assert!(peak * 10 <= share * 13, "{case}");
+            assert!(end.iter().all(|count| count.abs_diff(share) <= 2), "{case}");
+        }
+        println!();
+    }
+}
+
+/// `app-1` restarts before round 2, which overloads the others.
+#[test]
+fn no_round_plans_during_the_pause_after_a_departure() {
+    let first_move = |pause: Option<u64>| {
+        let mut scenario = scenario(3, None, 8);
+        scenario.reporting.interval = Duration::ZERO;
+        let events = json!([{ "round": 2, "restart": "app-1" }]);
+        scenario.events = from_value(events).unwrap();
+        if let Some(seconds) = pause {
+            scenario.set_roll_out_pause(Duration::from_secs(seconds));
+        }
+        run(&scenario, Strategy::Uniform).moves[0].round
+    };
+    assert_eq!(
+        [Some(0), Some(30), None, Some(180)].map(first_move),
+        [2, 2, 3, 5]
+    );
+}
+
+/// The recording has `c` from the second minute on, without bundles.
+#[test]
+fn a_broker_that_joins_in_a_recording_is_new_to_the_balancer() {
+    let described = scenario(2, None, 1);
+    let report = |(broker, bundles): (&BrokerId, &BTreeSet<_>)| {
+        let report = described
+            .load
+            .report(broker, bundles.iter(), Duration::ZERO);
+        (broker.clone(), report.unwrap())
+    };
+    let before: ClusterLoad = described.owners.iter().map(report).collect();
+    let mut after = before.clone();
+    let idle = BrokerLoad {
+        cpu: Some(Resource::new(0.0, 800.0)),
+        ..BrokerLoad::default()
+    };
+    after.brokers.insert("c".parse().unwrap(), idle);
+    let history = [(Duration::ZERO, &before), (Duration::from_secs(60), &after)];
+    let counts = counts(&run(&Scenario::recorded(history), Strategy::Count));
+    assert_eq!([counts[2][2], counts[3][2]], [Some(24), Some(80)]);
 }
 
 #[test]
 fn a_broker_in_a_crash_loop_gets_no_bundles_after_its_second_crash() {
     for strategy in Strategy::all().chain([Strategy::Count]) {
-        let mut scenario = scenario(22);
+        let mut scenario = scenario(8, None, 22);
         scenario.placement = Some((PlacementKind::LeastResourceUsage, Mode::Safe));
         let broker = scenario.owners.keys().next().unwrap().clone();
         let crashes = json!({ "broker": broker, "round": 2, "crashes": 5, "up": 4 });
@@ -104,7 +175,10 @@ fn a_broker_in_a_crash_loop_gets_no_bundles_after_its_second_crash() {
 
 #[test]
 fn a_second_deploy_is_refused_because_its_names_are_taken() {
-    let (mut scenario, deploy) = (scenario(1), from_value(json!({ "round": 1 })).unwrap());
+    let (mut scenario, deploy) = (
+        scenario(8, None, 1),
+        from_value(json!({ "round": 1 })).unwrap(),
+    );
     scenario.add_deploy(&deploy).unwrap();
     assert!(matches!(
         scenario.add_deploy(&deploy),

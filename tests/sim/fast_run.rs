@@ -109,7 +109,8 @@ fn measured(name: &str, history: &History) -> f64 {
 fn a_fast_run_decides_like_the_whole_cluster_and_is_measured_like_it() {
     let scenario = scenario(60_000.0);
     let transfer = Strategy::Transfer.settings(Mode::Reference);
-    for settings in Strategy::ALL.map(safe).into_iter().chain([transfer]) {
+    let strategies = Strategy::all().chain([Strategy::Count]);
+    for settings in strategies.map(safe).chain([transfer]) {
         let strategy = format!("{}, {}", settings.strategy(), settings.mode());
         let fast = fast_run(&scenario, settings.clone());
         let whole = cluster_run(&scenario, settings);

@@ -16,9 +16,11 @@ mod ideal;
 mod machine;
 mod metric;
 mod model;
+mod moment;
 mod random;
 mod shape;
 mod synthetic;
+mod usage;
 
 pub(super) use chance::Chance;
 pub(super) use demand::symmetric;

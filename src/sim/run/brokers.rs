@@ -1,12 +1,12 @@
 //! What a scenario needs of the brokers that it runs on, and the load that they report.
 
 use super::loads::Loads;
-use crate::balance::{SplitOrder, Transfer};
+use crate::balance::{SplitOrder, Transfer, UnstableBrokers};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
-use crate::planner::{self, Avoided, BrokerLoad, ClusterLoad};
+use crate::planner::{self, Avoided, BrokerLoad, ClusterLoad, Placement, Shedder};
 use crate::protocol::Answer;
 use crate::sim::load::LoadModel;
-use crate::sim::scenario;
+use crate::sim::scenario::{self, Scenario};
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,6 +38,11 @@ pub(super) trait Brokers {
     /// The brokers that the leader avoids.
     fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
         BTreeMap::new()
+    }
+
+    /// The bundles that fail at one broker after the other.
+    fn retried(&self) -> BTreeSet<BundleId> {
+        BTreeSet::new()
     }
 
     /// Called before the events of each round.
@@ -91,6 +96,17 @@ pub(super) trait Brokers {
 
     /// Splits bundles, and says how each split ended.
     fn split(&mut self, due: Vec<SplitOrder>) -> Result<Vec<(BundleId, Answer)>, Self::Error>;
+}
+
+/// The placement of a channel with this strategy and the scenario's placement; `None` for chance.
+pub(super) fn placement(
+    scenario: &Scenario,
+    shedder: &dyn Shedder,
+    unstable: UnstableBrokers,
+) -> Result<Option<Box<dyn Placement>>, planner::Error> {
+    let given = scenario.placement;
+    let given = given.map(|(kind, mode)| kind.build(mode, scenario.seed));
+    Ok(unstable.placement(shedder, given.transpose()?))
 }
 
 impl Loads {

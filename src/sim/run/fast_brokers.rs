@@ -1,6 +1,6 @@
 //! Brokers without protocol, network or log: they write their table themselves.
 
-use super::brokers::Brokers;
+use super::brokers::{Brokers, placement};
 use super::fast_table::FastTable;
 use super::loads::Loads;
 use crate::balance::{SplitOrder, Transfer, UnstableBrokers};
@@ -19,10 +19,6 @@ pub(super) struct FastBrokers {
     table: FastTable,
     /// Chooses a broker for bundles without a destination.
     placement: Constrained,
-    /// Whether the strategy brought the placement, which then remembers the load of bundles.
-    remembers: bool,
-    /// Whether the placement sees the table, as it does in a channel.
-    follows_table: bool,
     dice: Dice,
     now: Duration,
     /// About how long a handover takes.
@@ -43,14 +39,7 @@ impl FastBrokers {
         unstable: UnstableBrokers,
     ) -> Result<Self, planner::Error> {
         let seed = scenario.seed;
-        let given = scenario
-            .placement
-            .map(|(kind, mode)| kind.build(mode, seed));
-        let placement = if scenario.load.places_like_channel {
-            unstable.placement(shedder, given.transpose()?)
-        } else {
-            shedder.placement(given.transpose()?)
-        };
+        let placement = placement(scenario, shedder, unstable)?;
         let placement = placement.unwrap_or_else(|| Box::new(AtRandom::new(seed)));
         let mut table = FastTable::default();
         for broker in scenario.owners.keys() {
@@ -59,8 +48,6 @@ impl FastBrokers {
         Ok(Self {
             table,
             placement: Constrained::new(placement, scenario.constraints.clone()),
-            remembers: scenario.placement.is_none() && shedder.placement(None).is_some(),
-            follows_table: scenario.load.places_like_channel,
             dice: Dice::new(seed),
             now: Duration::ZERO,
             hand_over: scenario.hand_over,
@@ -79,9 +66,9 @@ impl FastBrokers {
         })
     }
 
-    /// Shows placement the reports that have arrived.
+    /// Shows placement the table, and the reports that have arrived.
     fn observe(&mut self, loads: &mut Loads) {
-        for (bundle, row) in self.table.table().rows().filter(|_| self.follows_table) {
+        for (bundle, row) in self.table.table().rows() {
             let holder = row.record.holder().map(|holder| &holder.broker);
             self.placement.follow(bundle, holder);
         }
@@ -192,9 +179,7 @@ impl Brokers for FastBrokers {
     }
 
     fn before_events(&mut self, loads: &mut Loads) {
-        if self.remembers || self.follows_table {
-            self.observe(loads);
-        }
+        self.observe(loads);
     }
 
     fn start(&mut self, broker: &BrokerId) -> bool {

@@ -1,6 +1,6 @@
 //! The brokers of the simulated cluster, and the log that they share.
 
-use super::brokers::Brokers;
+use super::brokers::{Brokers, placement};
 use super::loads::Loads;
 use super::outage::Outage;
 use super::results::{Compacted, Ending};
@@ -67,7 +67,7 @@ pub(super) struct RealBrokers {
     reconnect: Duration,
     outage: Outage,
     hooks: ScriptedHooks,
-    /// The placement of all brokers, if the strategy brings one.
+    /// The placement of all brokers, unless they place at random.
     placement: Option<Shared>,
     /// The moves that were asked for and have not ended.
     moving: BTreeMap<Ticket, BundleId>,
@@ -99,7 +99,9 @@ impl RealBrokers {
         for broker in scenario.owners.keys() {
             builder = builder.broker(broker.clone());
         }
+        let constrained = |inner| Box::new(Constrained::new(inner, scenario.constraints.clone()));
         let placement = placement(scenario, shedder, unstable)?;
+        let placement = placement.map(|inner| Shared::new(constrained(inner)));
         builder = builder.placement(placement.clone());
         let hooks = ScriptedHooks::new(scenario.load.hooks.clone());
         for broker in scenario.load.brokers().filter(|_| !hooks.is_empty()) {
@@ -314,6 +316,12 @@ impl Brokers for RealBrokers {
         avoided.unwrap_or_default()
     }
 
+    fn retried(&self) -> BTreeSet<BundleId> {
+        let leader = self.operator();
+        let protocol = leader.and_then(|leader| self.cluster.protocol(&leader));
+        protocol.map(Protocol::retried).unwrap_or_default()
+    }
+
     fn begin_round(&mut self, round: u32) {
         self.hooks.round = round;
     }
@@ -439,26 +447,6 @@ impl Brokers for RealBrokers {
         });
         Ok(ended.collect())
     }
-}
-
-/// The placement that the strategy brings, if any. Without one, brokers place at random.
-fn placement(
-    scenario: &Scenario,
-    shedder: &dyn Shedder,
-    unstable: UnstableBrokers,
-) -> Result<Option<Shared>, Error> {
-    let given = scenario
-        .placement
-        .map(|(kind, mode)| kind.build(mode, scenario.seed));
-    let own = if scenario.load.places_like_channel {
-        unstable.placement(shedder, given.transpose()?)
-    } else {
-        shedder
-            .placement(None)
-            .and(shedder.placement(given.transpose()?))
-    };
-    let constrained = own.map(|own| Constrained::new(own, scenario.constraints.clone()));
-    Ok(constrained.map(|of| Shared::new(Box::new(of))))
 }
 
 /// The answer to a request. One whose broker died may have been carried out.

@@ -8,11 +8,11 @@ use super::recorder::{ClusterScores, Recorder};
 use super::recording;
 use super::results::Round;
 use super::slow_moves::SlowMoves;
-use crate::balance::{Balancer, Exit, MemberHistory, MoveReport, SplitReport, Splitter};
+use crate::balance::{Balancer, Exit, MemberHistory, MoveReport, Schedule, SplitReport, Splitter};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Namespace};
 use crate::planner::split::{SplitPlan, Topics};
-use crate::planner::{Shedder, Traffic};
+use crate::planner::{BrokerVerdict, ClusterLoad, Plan, Shedder, StopReason, Traffic};
 use crate::sim::scenario::{EventKind, Scenario};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -30,6 +30,8 @@ pub(super) struct RoundLoop<B> {
     slow_moves: SlowMoves,
     splitter: Option<Splitter>,
     round: u32,
+    /// When this round began, which is the time of its events.
+    round_began: Tick,
     /// Up to when a recorded history has been followed.
     followed: Duration,
     /// How many rounds in a row nothing has happened.
@@ -44,7 +46,16 @@ impl<B: Brokers> RoundLoop<B> {
         shedder: Box<dyn Shedder>,
         (brokers, members): (B, MemberHistory),
     ) -> Result<Self, B::Error> {
+        let schedule = if shedder.is_reference() {
+            Schedule::default()
+        } else {
+            Schedule::with_pause()
+        };
         let mut balancer = Balancer::new(shedder, scenario.balance.clone());
+        balancer.roll_out_pause = scenario
+            .load
+            .roll_out_pause
+            .unwrap_or(schedule.roll_out_pause);
         balancer.members = members;
         for broker in scenario.owners.keys() {
             balancer.members.join(Tick::ZERO, broker);
@@ -63,6 +74,7 @@ impl<B: Brokers> RoundLoop<B> {
             slow_moves: SlowMoves::default(),
             splitter,
             round: 0,
+            round_began: Tick::ZERO,
             followed: Duration::ZERO,
             quiet: 0,
             counting: Counting::default(),
@@ -98,20 +110,21 @@ impl<B: Brokers> RoundLoop<B> {
         }
         self.round += 1;
         let at = self.brokers.now();
+        self.round_began = self.tick();
         self.recorder.begin_round(at);
         let events = self.apply_events()?;
         self.recorder.scores_before(self.scores());
         self.record_ideal();
+        // A round that takes longer than the interval delays the next one.
+        let next = at + self.scenario.rounds.interval;
+        let is_paused = self.wait_for_pause(next)?;
         let load = self.loads.known(&self.brokers);
-        self.balancer
-            .observe_profiles(self.loads.model.profiles(&load));
-        let (now, table) = (self.tick(), self.brokers.table());
-        let constraints = &self.scenario.constraints;
-        self.balancer
-            .track(table, self.brokers.avoided(), Default::default());
-        let plan = self.balancer.round(now, table, &load, constraints);
-        self.recorder.record_plan(&plan);
-        let moves = self.make_moves(at + self.scenario.rounds.interval)?;
+        let plan = if is_paused {
+            paused_plan(&load)
+        } else {
+            self.plan(&load)
+        };
+        let moves = self.make_moves(next)?;
         let is_moving = self.slow_moves.is_busy() || !self.balancer.is_idle();
         if !moves.is_empty() {
             let costs = moves
@@ -123,15 +136,17 @@ impl<B: Brokers> RoundLoop<B> {
             self.recorder
                 .record_moves(now, &after, &moves, table, model);
         }
-        let (split_plan, splits) = self.make_splits()?;
-        if !is_moving && moves.is_empty() && splits.is_empty() && events.is_empty() {
+        let (split_plan, splits) = if is_paused {
+            Default::default()
+        } else {
+            self.make_splits()?
+        };
+        if !is_paused && !is_moving && moves.is_empty() && splits.is_empty() && events.is_empty() {
             self.quiet += 1;
             self.counting.observe(&plan, &split_plan);
         } else {
             (self.quiet, self.counting) = (0, Counting::default());
         }
-        // A round that took longer than the interval delays the next one.
-        let next = at + self.scenario.rounds.interval;
         self.loads.pass(&mut self.brokers, next)?;
         self.recorder
             .record_unavailable(self.brokers.take_unavailable());
@@ -148,6 +163,31 @@ impl<B: Brokers> RoundLoop<B> {
             splits,
             compacted: None,
         }))
+    }
+
+    /// Lets the pause after a departure pass, if it ends before the next round. Returns whether it
+    /// lasts longer, so that this round plans nothing.
+    fn wait_for_pause(&mut self, next_round: Duration) -> Result<bool, B::Error> {
+        // The events have settled already.
+        let now = self.round_began;
+        let Some(until) = self.balancer.paused_until(now, None, now) else {
+            return Ok(false);
+        };
+        self.balancer.drop_planned();
+        let until = until.since(Tick::ZERO);
+        if until < next_round {
+            self.loads.pass(&mut self.brokers, until)?;
+        }
+        Ok(until >= next_round)
+    }
+
+    fn plan(&mut self, load: &ClusterLoad) -> Plan {
+        let (now, brokers, balancer) = (self.tick(), &self.brokers, &mut self.balancer);
+        balancer.observe_profiles(self.loads.model.profiles(load));
+        balancer.track(brokers.table(), brokers.avoided(), brokers.retried());
+        let plan = balancer.round(now, brokers.table(), load, &self.scenario.constraints);
+        self.recorder.record_plan(&plan);
+        plan
     }
 
     /// Whether the last round is over: there are no more, or nothing can change.
@@ -220,9 +260,8 @@ impl<B: Brokers> RoundLoop<B> {
         match event {
             EventKind::Lose(broker) => {
                 self.loads.reporter.leave(broker);
-                self.balancer
-                    .members
-                    .leave(self.tick(), broker, Exit::Crash);
+                let members = &mut self.balancer.members;
+                members.leave(self.round_began, broker, Exit::Crash);
                 self.brokers.crash(broker, &mut self.loads)?;
             }
             EventKind::Return(broker) => self.start_broker(broker),
@@ -259,21 +298,19 @@ impl<B: Brokers> RoundLoop<B> {
     }
 
     fn start_broker(&mut self, broker: &BrokerId) {
+        // One that comes in a recorded history runs already.
+        self.balancer.members.arrive(self.round_began, broker);
         if self.brokers.start(broker) {
-            self.balancer.members.join(self.tick(), broker);
             self.loads.reporter.join(self.brokers.now(), broker);
         }
     }
 
     fn close_broker(&mut self, broker: &BrokerId) -> Result<(), B::Error> {
         self.loads.reporter.leave(broker);
-        self.balancer
-            .members
-            .leave(self.tick(), broker, Exit::Orderly);
-        if self.scenario.load.places_like_channel {
-            // A deploy waits until the new brokers are ready.
-            self.brokers.settle()?;
-        }
+        let members = &mut self.balancer.members;
+        members.leave(self.round_began, broker, Exit::Orderly);
+        // A deploy waits until the new brokers are ready.
+        self.brokers.settle()?;
         self.brokers.close(broker, &mut self.loads)
     }
 
@@ -319,4 +356,18 @@ impl<B: Brokers> RoundLoop<B> {
         let reports = ended.filter_map(|(bundle, answer)| splitter.on_answer(&bundle, answer));
         Ok((plan, reports.collect()))
     }
+}
+
+/// The plan of a round that falls into the pause after a departure.
+fn paused_plan(load: &ClusterLoad) -> Plan {
+    let mut plan = Plan::default();
+    for (broker, report) in &load.brokers {
+        let verdict = BrokerVerdict {
+            bundles: report.bundles.len(),
+            stopped: Some(StopReason::RollingRestart),
+            ..BrokerVerdict::default()
+        };
+        plan.brokers.insert(broker.clone(), verdict);
+    }
+    plan
 }

@@ -7,7 +7,6 @@ use crate::clock::Tick;
 use crate::protocol::Answer;
 use crate::state::{Offer, Record};
 use crate::table::Table;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How often the leader looks at its moves.
@@ -35,7 +34,7 @@ impl SlowMoves {
     ) -> Result<Vec<MoveReport>, B::Error> {
         let mut reports = Vec::new();
         while brokers.now() < until && (self.is_busy() || !balancer.is_idle()) {
-            balancer.track(brokers.table(), brokers.avoided(), BTreeSet::new());
+            balancer.track(brokers.table(), brokers.avoided(), brokers.retried());
             for (bundle, answer) in brokers.transfer(balancer.due(), loads)? {
                 let now = Tick::ZERO.after(brokers.now());
                 match balancer.on_answer(now, &bundle, answer) {

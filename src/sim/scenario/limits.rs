@@ -54,6 +54,10 @@ impl Scenario {
             ("the report delay", reporting.delay),
             ("the cost of a move", self.load.longest_move_cost()),
             ("the cool-down", self.balance.cool_down),
+            (
+                "the roll-out pause",
+                self.load.roll_out_pause.unwrap_or_default(),
+            ),
         ];
         if let Some((what, _)) = times.into_iter().find(|(_, time)| *time > TIME_MAX) {
             return Err(Error::TooLong {

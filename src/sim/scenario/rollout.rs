@@ -4,6 +4,7 @@ use super::{Error, Event, EventKind, Scenario};
 use crate::ids::BrokerId;
 use serde::Deserialize;
 use std::num::{NonZeroU8, NonZeroU32, NonZeroUsize};
+use std::time::Duration;
 
 /// A rolling update that replaces each broker by one with a new name, as a Kubernetes Deployment
 /// does. In each step, new brokers start before as many old ones hand over and leave.
@@ -19,6 +20,9 @@ pub struct Deploy {
     /// The number of rounds from one step to the next. Default: 1.
     #[serde(default = "one_round")]
     pub every: NonZeroU32,
+    /// For how many rounds a new broker runs before its predecessor leaves. Default: 0.
+    #[serde(default)]
+    pub overlap: u32,
 }
 
 /// A broker that crashes and restarts several times.
@@ -70,6 +74,7 @@ impl Scenario {
                 self.add_event(round, EventKind::Return(successor));
             }
             for broker in step {
+                let round = round.saturating_add(deploy.overlap);
                 self.add_event(round, EventKind::Drain(broker.clone()));
             }
             round = round.saturating_add(deploy.every.get());
@@ -88,8 +93,13 @@ impl Scenario {
         }
     }
 
+    /// Sets the [`roll_out_pause`](crate::balance::Schedule::roll_out_pause). Default: 60 s, and
+    /// none in reference mode. Call it after replacing the [`load`](Self::load).
+    pub const fn set_roll_out_pause(&mut self, pause: Duration) {
+        self.load.roll_out_pause = Some(pause);
+    }
+
     fn add_event(&mut self, round: u32, what: EventKind) {
-        self.load.places_like_channel = true;
         self.events.push(Event { round, what });
     }
 }
