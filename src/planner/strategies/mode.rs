@@ -11,7 +11,11 @@ pub enum Mode {
     /// strategy documents its rules.
     #[default]
     Safe,
-    /// Decides exactly like Apache Pulsar, single-precision percentages included.
+    /// Decides exactly like Apache Pulsar's strategy, single-precision percentages included.
+    ///
+    /// Constraints apply first: the strategy passes over a bundle that must stay, and chooses
+    /// another. Pulsar's modular load manager drops such a bundle after its strategy has chosen.
+    /// For that order, build the shedder with [`ModularLeader`](crate::planner::ModularLeader).
     Reference,
 }
 
