@@ -164,7 +164,7 @@ impl Balancer {
                     .to
                     .as_ref()
                     .and_then(|to| avoided.get_key_value(to));
-                found.is_none_or(|(to, of)| of.is_probe_due() && probed.insert(to))
+                found.is_none_or(|(to, avoided)| avoided.is_probe_due() && probed.insert(to))
             });
         }
         self.context.avoided = avoided;
@@ -186,7 +186,11 @@ impl Balancer {
         let each = self.config.moves_per_broker_hour_max;
         let hourly = Budget {
             moves: self.config.moves_per_hour_max,
-            brokers: load.brokers.keys().map(|of| (of.clone(), each)).collect(),
+            brokers: load
+                .brokers
+                .keys()
+                .map(|broker| (broker.clone(), each))
+                .collect(),
         };
         let context = &mut self.context;
         context.profiles.clone_from(&self.profiles);
@@ -278,15 +282,18 @@ impl Balancer {
 
     /// Lists each bundle with the broker that will have it. Those that are changing must stay.
     fn project(&mut self, now: Tick, table: &Table, load: &mut ClusterLoad) {
-        self.keeps_queue = self.in_table.values().any(|of| of.is_expected)
+        self.keeps_queue = self.in_table.values().any(|moving| moving.is_expected)
             && !self.shedder.ignores_load()
             && self.usable(load).eq(&self.destinations);
         let queued = self.queue.iter().filter(|_| self.keeps_queue);
         let asked = queued.chain(self.under_way.values());
         let asked = asked.filter(|transfer| transfer.is_current(table));
         let asked = asked.filter_map(|transfer| Some((&transfer.bundle, transfer.to.as_ref()?)));
-        let in_table = self.in_table.iter().filter(|(_, of)| of.is_expected);
-        let in_table = in_table.map(|(bundle, of)| (bundle, &of.to));
+        let in_table = self
+            .in_table
+            .iter()
+            .filter(|(_, moving)| moving.is_expected);
+        let in_table = in_table.map(|(bundle, moving)| (bundle, &moving.to));
         let moving: BTreeMap<_, _> = asked.chain(in_table).collect();
         if self.first_round.is_none() {
             self.projection.adopt(table, load);
@@ -335,7 +342,7 @@ impl Balancer {
         let mut is_trial = self.failed_moves.one_trial_each();
         let all = all.filter(move |transfer| is_trial(transfer));
         let mut budget = self.context.budget.clone();
-        let paid = all.filter(|of| budget.spend(&of.from, of.to.as_ref()));
+        let paid = all.filter(|transfer| budget.spend(&transfer.from, transfer.to.as_ref()));
         // Each destination gets its first move early, so one that hangs cannot take all slots.
         let mut started = BTreeSet::new();
         let (mut first, mut rest): (VecDeque<_>, _) = paid

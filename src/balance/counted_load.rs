@@ -18,12 +18,14 @@ pub(super) fn count(now: Tick, table: &Table, brokers: &[BrokerId]) -> Vec<Repor
         ..BundleLoad::default()
     };
     let mut reports = list(now, table, brokers);
-    let all: usize = reports.iter().map(|of| of.load.bundles.len()).sum();
+    let all: usize = reports.iter().map(|report| report.load.bundles.len()).sum();
     for Reported { load, .. } in &mut reports {
         let count = load.bundles.len() as f64;
         load.cpu = Some(Resource::new(count, all.max(1) as f64));
         load.traffic = busy(count);
-        load.bundles.values_mut().for_each(|of| *of = Some(each));
+        load.bundles
+            .values_mut()
+            .for_each(|bundle| *bundle = Some(each));
     }
     reports
 }
@@ -32,7 +34,9 @@ pub(super) fn count(now: Tick, table: &Table, brokers: &[BrokerId]) -> Vec<Repor
 pub(super) fn list(now: Tick, table: &Table, brokers: &[BrokerId]) -> Vec<Reported> {
     let mut loads: BTreeMap<&BrokerId, BrokerLoad> = BTreeMap::new();
     for holder in table.holders() {
-        let held = table.held_by(holder).map(|(of, _)| (of.clone(), None));
+        let held = table
+            .held_by(holder)
+            .map(|(bundle, _)| (bundle.clone(), None));
         let load = loads.entry(&holder.broker).or_default();
         load.bundles.extend(held);
     }
@@ -49,11 +53,12 @@ pub(super) fn has_numbers<'a>(
     mut loads: impl Iterator<Item = &'a BrokerLoad>,
     profiles: &Profiles,
 ) -> bool {
-    let resource = |of: &BrokerLoad| {
-        of.cpu
-            .or(of.direct_memory)
-            .or(of.bandwidth_in)
-            .or(of.bandwidth_out)
+    let resource = |load: &BrokerLoad| {
+        load.cpu
+            .or(load.direct_memory)
+            .or(load.bandwidth_in)
+            .or(load.bandwidth_out)
     };
-    loads.any(|of| resource(of).is_some()) || profiles.values().any(|of| !of.metrics.is_empty())
+    loads.any(|load| resource(load).is_some())
+        || profiles.values().any(|profile| !profile.metrics.is_empty())
 }

@@ -35,7 +35,10 @@ pub(super) fn in_table(
         .filter_map(|bundle| Some((bundle, table.destination(bundle)?.broker()?)))
         .map(|(bundle, to)| {
             let avoided = avoided.get(to);
-            let stall = table.offer(bundle).and(avoided).and_then(|of| of.stall);
+            let stall = table
+                .offer(bundle)
+                .and(avoided)
+                .and_then(|avoided| avoided.stall);
             let in_flight = InFlight {
                 from: holder(table, bundle).cloned(),
                 to: to.clone(),

@@ -179,7 +179,10 @@ impl LeaderBalancer {
         let mut usable = destinations(protocol);
         let is_stable = |broker: &BrokerId| self.balancer.members.trust(now, broker) >= 1.0;
         usable.retain(|broker| !avoided.contains_key(broker) && is_stable(broker));
-        let has_changed = self.tracked.as_ref().is_some_and(|of| of.0 != usable);
+        let has_changed = self
+            .tracked
+            .as_ref()
+            .is_some_and(|tracked| tracked.0 != usable);
         let is_outdated = has_changed && self.shedder().ignores_load();
         if is_outdated {
             self.balancer.drop_planned();

@@ -104,7 +104,7 @@ impl LoadStore for MemoryLoadStore {
         let reports = self.reports.lock();
         reports
             .iter()
-            .map(|(broker, (_, of))| (broker.clone(), Arc::clone(of)))
+            .map(|(broker, (_, profile))| (broker.clone(), Arc::clone(profile)))
             .collect()
     }
 
@@ -112,7 +112,7 @@ impl LoadStore for MemoryLoadStore {
         self.reports
             .lock()
             .values()
-            .map(|(of, _)| of.clone())
+            .map(|(reported, _)| reported.clone())
             .collect()
     }
 

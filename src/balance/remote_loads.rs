@@ -105,12 +105,12 @@ impl<T: Transport> LoadStore for RemoteLoads<T> {
     }
 
     fn profiles(&self) -> Profiles {
-        let profile = |of: &Known| (of.reported.broker.clone(), Arc::clone(&of.profile));
+        let profile = |known: &Known| (known.reported.broker.clone(), Arc::clone(&known.profile));
         self.known.lock().values().map(profile).collect()
     }
 
     fn collect(&self) -> Vec<Reported> {
-        let stamp = |of: &Known| (of.reported.broker.clone(), of.stamp);
+        let stamp = |known: &Known| (known.reported.broker.clone(), known.stamp);
         let stamps = self.known.lock().values().map(stamp).collect();
         let fetched = self.sender.transport.fetch(&stamps);
         let mut known = self.known.lock();
@@ -125,7 +125,7 @@ impl<T: Transport> LoadStore for RemoteLoads<T> {
                 known.extend(new.or(old).map(|newest| (broker, newest)));
             }
         }
-        known.values().map(|of| of.reported.clone()).collect()
+        known.values().map(|entry| entry.reported.clone()).collect()
     }
 }
 

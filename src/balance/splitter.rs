@@ -170,7 +170,10 @@ impl Splitter {
 
 /// Counts the bundles of the reported namespaces.
 fn counts(load: &ClusterLoad, table: &Table) -> BTreeMap<Namespace, usize> {
-    let bundles = load.brokers.values().flat_map(|of| of.bundles.keys());
+    let bundles = load
+        .brokers
+        .values()
+        .flat_map(|report| report.bundles.keys());
     let namespaces: BTreeSet<_> = bundles.map(BundleId::namespace).collect();
     let counted = namespaces.into_iter();
     counted

@@ -140,11 +140,11 @@ fn cold_avoided<'a>(
         context
             .avoided
             .get(*broker)
-            .is_some_and(|of| !of.is_awaited())
+            .is_some_and(|avoided| !avoided.is_awaited())
     });
     let scores = healthy.iter().filter_map(|broker| forecast.score(broker));
     let average = super::input::score::average(scores);
-    avoided.retain(|broker| forecast.score(broker).is_none_or(|of| of <= average));
+    avoided.retain(|broker| forecast.score(broker).is_none_or(|score| score <= average));
     avoided
 }
 
@@ -153,7 +153,8 @@ fn drop_moves_to_avoided(plan: &mut Plan, context: &Context) {
     let (mut probed, mut stopped) = (BTreeSet::new(), BTreeSet::new());
     plan.moves.retain(|planned| {
         let avoided = context.avoided.get(&planned.to);
-        let stays = avoided.is_none_or(|of| of.is_probe_due() && probed.insert(planned.to.clone()));
+        let stays = avoided
+            .is_none_or(|avoided| avoided.is_probe_due() && probed.insert(planned.to.clone()));
         if !stays {
             stopped.insert(planned.from.clone());
         }
@@ -185,8 +186,8 @@ fn add_probe(
     let turn = context.avoided.get(to)?.failures as usize;
     let (from, bundle, of) = sources.into_iter().find_map(|(from, reported)| {
         let mut movable: Vec<_> = reported.bundles.iter().collect();
-        movable.retain(|&(bundle, of)| {
-            let topics = of.map_or(0, |of| of.topics);
+        movable.retain(|&(bundle, stats)| {
+            let topics = stats.map_or(0, |load| load.topics);
             let proposed = ProposedMove::new(bundle, topics, from, to);
             let denied = placement.as_ref().and_then(|own| own.deny(bundle, to));
             !moving.contains(bundle)
@@ -202,7 +203,7 @@ fn add_probe(
         bundle: bundle.clone(),
         from: from.clone(),
         to: to.clone(),
-        load: of.map(|of| of.short_term).unwrap_or_default(),
+        load: of.map(|load| load.short_term).unwrap_or_default(),
         from_score_after: forecast.score(from).unwrap_or(0.0),
         to_score_after: forecast.score(to).unwrap_or(0.0),
     };

@@ -259,7 +259,9 @@ fn within(spreads: impl Iterator<Item = f64>, points: f64) -> Option<f64> {
 }
 
 fn mean(numbers: impl Iterator<Item = f64>) -> Option<f64> {
-    let (sum, count) = numbers.fold((0.0, 0.0), |(sum, count), of| (sum + of, count + 1.0));
+    let (sum, count) = numbers.fold((0.0, 0.0), |(sum, count), number| {
+        (sum + number, count + 1.0)
+    });
     (count > 0.0).then(|| sum / count)
 }
 

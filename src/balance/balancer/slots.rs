@@ -97,7 +97,9 @@ impl Balancer {
     /// is wrong. So only one move runs until some prepare has succeeded.
     fn limit_to_trial(&mut self) {
         let mut avoided = self.context.avoided.values();
-        if avoided.any(|of| of.stall == Some(Stall::Unmeasured)) && !self.shedder.is_reference() {
+        if avoided.any(|broker| broker.stall == Some(Stall::Unmeasured))
+            && !self.shedder.is_reference()
+        {
             self.queue.truncate(usize::from(self.is_blocked()));
         }
     }
@@ -105,7 +107,9 @@ impl Balancer {
     /// Whether every move in flight is a stalled offer.
     fn is_blocked(&self) -> bool {
         let mut asked = self.under_way.keys();
-        self.in_table.values().all(|of| of.stalled.is_some())
+        self.in_table
+            .values()
+            .all(|moving| moving.stalled.is_some())
             && asked.all(|bundle| self.in_table.contains_key(bundle))
     }
 
@@ -135,16 +139,22 @@ impl Balancer {
     fn withdrawals(&self, slots: &Slots) -> Vec<Transfer> {
         let stalled = self.in_table.iter();
         let stalled = stalled.filter(|(bundle, _)| !self.under_way.contains_key(*bundle));
-        let stalled = stalled
-            .filter_map(|(bundle, of)| Some((of.stalled?, bundle, of.from.as_ref()?, &of.to)));
+        let stalled = stalled.filter_map(|(bundle, moving)| {
+            Some((moving.stalled?, bundle, moving.from.as_ref()?, &moving.to))
+        });
         let mut stalled: Vec<_> = stalled.collect();
         stalled.sort_unstable();
         let mut seen = BTreeSet::new();
-        let (oldest, spare): (Vec<_>, _) = stalled.into_iter().partition(|of| seen.insert(of.3));
-        let (limits, working) = (&self.config, self.taken_slots(|of| of.stalled.is_none()));
+        let (oldest, spare): (Vec<_>, _) =
+            stalled.into_iter().partition(|offer| seen.insert(offer.3));
+        let (limits, working) = (
+            &self.config,
+            self.taken_slots(|moving| moving.stalled.is_none()),
+        );
         let is_avoided = |to: &BrokerId| self.context.avoided.contains_key(to);
-        let could_start =
-            |of: &&Transfer| !of.to.iter().any(is_avoided) && working.is_free(of, limits);
+        let could_start = |transfer: &&Transfer| {
+            !transfer.to.iter().any(is_avoided) && working.is_free(transfer, limits)
+        };
         let choose = |mut offers: Vec<(_, &BundleId, &BrokerId, &BrokerId)>, most| {
             let chosen = self.queue.iter().filter(could_start).filter_map(|waiting| {
                 let busy = slots.busy_end(waiting, limits);

@@ -37,11 +37,13 @@ impl LeaderBalancer {
         (mut reports, mut profiles): (Vec<Reported>, Profiles),
     ) -> LoadView {
         let members: BTreeSet<_> = brokers.iter().collect();
-        let of_members = reports.iter().filter(|of| members.contains(&of.broker));
+        let of_members = reports
+            .iter()
+            .filter(|report| members.contains(&report.broker));
         if self.shedder().ignores_load() {
             (reports, profiles) = (count(now, table, brokers), Profiles::new());
         } else if self.shedder().counts_bundles()
-            && !has_numbers(of_members.map(|of| &of.load), &profiles)
+            && !has_numbers(of_members.map(|report| &report.load), &profiles)
         {
             reports = list(now, table, brokers);
         }

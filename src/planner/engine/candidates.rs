@@ -44,7 +44,7 @@ impl<'a> Candidates<'a> {
             }
         }
         Self {
-            sorted: biggest_first(&known, |of| of.traffic).into_iter(),
+            sorted: biggest_first(&known, |candidate| candidate.traffic).into_iter(),
             all: kept_bundles.is_explained(),
         }
     }
@@ -62,7 +62,7 @@ pub(crate) fn biggest_first<T: Copy>(all: &[T], size: impl Fn(&T) -> f64) -> Vec
     let index_bits = (all.len() as u64).next_power_of_two() - 1;
     let keys = (0..)
         .zip(all)
-        .map(|(index, of)| !size(of).to_bits() & !index_bits | index);
+        .map(|(index, item)| !size(item).to_bits() & !index_bits | index);
     let mut keys: Vec<u64> = keys.collect();
     keys.sort_unstable();
     let mut sorted = Vec::with_capacity(all.len());

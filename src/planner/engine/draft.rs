@@ -37,11 +37,11 @@ impl<'a> Draft<'a> {
         constraints: &'a Constraints,
         score: impl Fn(&BrokerLoad) -> Option<Score>,
     ) -> Self {
-        let verdict = |(broker, of): (&BrokerId, &BrokerLoad)| {
+        let verdict = |(broker, report): (&BrokerId, &BrokerLoad)| {
             let drained = constraints.drained.contains(broker);
             let verdict = BrokerVerdict {
-                score: score(of),
-                bundles: of.bundles.len(),
+                score: score(report),
+                bundles: report.bundles.len(),
                 stopped: drained.then_some(StopReason::Drained),
                 ..BrokerVerdict::default()
             };

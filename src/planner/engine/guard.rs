@@ -189,7 +189,11 @@ impl<'a> Guard<'a> {
         }
         if self.moving.is_empty() {
             // With many moves, growing step by step would take longer than everything else.
-            let bundles = self.load.brokers.values().map(|of| of.bundles.len());
+            let bundles = self
+                .load
+                .brokers
+                .values()
+                .map(|report| report.bundles.len());
             self.moving.reserve(bundles.sum::<usize>() / MOVING_ONE_OF);
         }
         self.moving.insert(bundle, ());

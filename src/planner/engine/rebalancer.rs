@@ -77,8 +77,8 @@ impl<'a> Rebalancer<'a> {
         weights: Weights,
         unsettled: &BTreeSet<BrokerId>,
     ) -> Self {
-        let mut draft = Draft::new(load, constraints, |of| {
-            score::score(of, weights, Mode::Safe)
+        let mut draft = Draft::new(load, constraints, |report| {
+            score::score(report, weights, Mode::Safe)
         });
         let mut brokers = Vec::with_capacity(load.brokers.len());
         for (broker, of, _) in draft.scored_brokers(unsettled) {

@@ -127,7 +127,7 @@ impl<'a> Rules<'a> {
         let mut counts = BrokerCounts::default();
         let bundles = load.into_iter().flat_map(|load| &load.bundles);
         for (bundle, of) in bundles.filter(|(bundle, _)| self.is_counted(bundle.namespace())) {
-            let topics = of.as_ref().map_or(0, |of| of.topics);
+            let topics = of.as_ref().map_or(0, |load| load.topics);
             self.add(&mut counts, bundle.namespace(), topics);
         }
         counts

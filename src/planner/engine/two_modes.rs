@@ -79,8 +79,9 @@ macro_rules! two_modes {
                         plan
                     }
                     Mode::Reference => {
-                        let mut draft =
-                            Draft::new(load, constraints, |of| score(of, weights, Mode::Reference));
+                        let mut draft = Draft::new(load, constraints, |report| {
+                            score(report, weights, Mode::Reference)
+                        });
                         draft.explained = self.config.explain_bundles;
                         self.decide_like_reference(&mut draft);
                         draft.finish()

@@ -36,8 +36,9 @@ impl UnreportedMoves {
             let destination = load.brokers.get(&awaited.to);
             let (mut any_there, mut any_missing) = (false, false);
             awaited.bundles.retain(|bundle| {
-                let is_there = source.is_some_and(|of| of.bundles.contains_key(bundle));
-                let is_missing = destination.is_some_and(|of| !of.bundles.contains_key(bundle));
+                let is_there = source.is_some_and(|report| report.bundles.contains_key(bundle));
+                let is_missing =
+                    destination.is_some_and(|report| !report.bundles.contains_key(bundle));
                 any_there |= is_there;
                 any_missing |= is_missing;
                 is_there || is_missing

@@ -32,12 +32,12 @@ impl Plan {
     /// or with invalid traffic numbers.
     #[must_use]
     pub fn effect(&self, load: &ClusterLoad) -> Effect {
-        let known = load.brokers.iter().filter(|(_, of)| {
-            let score = score::score(of, Weights::default(), crate::planner::Mode::Safe);
-            score.is_some() && of.traffic.is_sound()
+        let known = load.brokers.iter().filter(|(_, report)| {
+            let score = score::score(report, Weights::default(), crate::planner::Mode::Safe);
+            score.is_some() && report.traffic.is_sound()
         });
         let reported: BTreeMap<_, _> = known
-            .map(|(broker, of)| (broker, Projection::new(of, Weights::default())))
+            .map(|(broker, report)| (broker, Projection::new(report, Weights::default())))
             .collect();
         let mut projections = reported.clone();
         for planned in &self.moves {
@@ -58,7 +58,7 @@ impl Plan {
             let all = reported
                 .keys()
                 .filter_map(|broker| load.brokers.get(*broker));
-            let all: f64 = all.map(|of| measure.of(&of.traffic)).sum();
+            let all: f64 = all.map(|report| measure.of(&report.traffic)).sum();
             let moved = moved.clone().fold(0.0, |sum, load| sum + measure.of(&load));
             if all > 0.0 { moved / all } else { 0.0 }
         };

@@ -72,7 +72,8 @@ impl Plan {
             return BundleOutcome::Leaves { planned, because };
         }
         let mut owners = load.brokers.iter();
-        let Some((owner, _)) = owners.find(|(_, of)| of.bundles.contains_key(bundle)) else {
+        let Some((owner, _)) = owners.find(|(_, report)| report.bundles.contains_key(bundle))
+        else {
             return BundleOutcome::Unknown;
         };
         let Some(verdict) = self.brokers.get(owner) else {

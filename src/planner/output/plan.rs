@@ -158,8 +158,12 @@ impl Plan {
         let moves = self
             .moves
             .iter()
-            .map(|of| (&of.bundle, &of.from, Some(&of.to)));
-        moves.chain(self.unloads.iter().map(|of| (&of.bundle, &of.from, None)))
+            .map(|planned| (&planned.bundle, &planned.from, Some(&planned.to)));
+        moves.chain(
+            self.unloads
+                .iter()
+                .map(|unload| (&unload.bundle, &unload.from, None)),
+        )
     }
 }
 

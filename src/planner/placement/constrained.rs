@@ -132,7 +132,7 @@ impl Constrained {
         prefer(&newer, DenyReason::OlderVersion);
         let relatives = |broker: &BrokerId| {
             let counts = self.counted.get(broker);
-            counts.map_or(0, |of| rules.relatives(bundle.namespace(), of))
+            counts.map_or(0, |counts| rules.relatives(bundle.namespace(), counts))
         };
         prefer(&relatives, DenyReason::AntiAffinity);
         barred

@@ -77,11 +77,15 @@ impl LeastLongTermMessageRate {
 
 /// Returns the messages per second in the long term, including those of bundles not reported yet.
 pub(super) fn long_term_messages(load: &BrokerLoad) -> f64 {
-    let preallocated: f64 = load.preallocated.values().map(|of| of.messages()).sum();
+    let preallocated: f64 = load
+        .preallocated
+        .values()
+        .map(|traffic| traffic.messages())
+        .sum();
     let reported = load.long_term.unwrap_or_else(|| {
         let bundles = load.bundles.values().flatten();
         bundles
-            .map(|of| of.long_term.unwrap_or(of.short_term))
+            .map(|bundle| bundle.long_term.unwrap_or(bundle.short_term))
             .sum()
     });
     preallocated + reported.messages()
@@ -101,18 +105,19 @@ impl Placement for LeastLongTermMessageRate {
     fn observe(&mut self, load: &ClusterLoad) {
         let brokers = load.brokers.iter();
         self.rates = brokers
-            .map(|(id, of)| (id.clone(), self.rate(of)))
+            .map(|(id, report)| (id.clone(), self.rate(report)))
             .collect();
-        let knows = |of: &BrokerLoad, bundle: &BundleId| {
-            of.bundles.contains_key(bundle) || of.preallocated.contains_key(bundle)
+        let knows = |report: &BrokerLoad, bundle: &BundleId| {
+            report.bundles.contains_key(bundle) || report.preallocated.contains_key(bundle)
         };
         self.placed.retain(|bundle, (broker, _)| {
-            load.brokers.contains_key(broker) && !load.brokers.values().any(|of| knows(of, bundle))
+            load.brokers.contains_key(broker)
+                && !load.brokers.values().any(|report| knows(report, bundle))
         });
-        let bundles = load.brokers.values().flat_map(|of| &of.bundles);
-        let messages = bundles.filter_map(|(bundle, of)| {
-            let of = of.as_ref()?;
-            let messages = of.long_term.unwrap_or(of.short_term).messages();
+        let bundles = load.brokers.values().flat_map(|report| &report.bundles);
+        let messages = bundles.filter_map(|(bundle, load)| {
+            let load = load.as_ref()?;
+            let messages = load.long_term.unwrap_or(load.short_term).messages();
             Some((bundle.clone(), messages))
         });
         // A bundle without an owner keeps its last load for a while.

@@ -110,13 +110,17 @@ impl Placement for LeastResourceUsage {
 
     fn observe(&mut self, load: &ClusterLoad) {
         let weights = self.config.weights;
-        let reported = |of: &BrokerLoad| Reported {
-            usage: score::score(of, weights, Mode::Reference).map_or(0.0, |score| score.ratio()),
-            is_new: of.bundles.is_empty()
-                || (of.traffic.message_rate_in == 0.0 && of.traffic.message_rate_out == 0.0),
+        let reported = |report: &BrokerLoad| Reported {
+            usage: score::score(report, weights, Mode::Reference)
+                .map_or(0.0, |score| score.ratio()),
+            is_new: report.bundles.is_empty()
+                || (report.traffic.message_rate_in == 0.0
+                    && report.traffic.message_rate_out == 0.0),
         };
         let brokers = load.brokers.iter();
-        self.reported = brokers.map(|(id, of)| (id.clone(), reported(of))).collect();
+        self.reported = brokers
+            .map(|(id, report)| (id.clone(), reported(report)))
+            .collect();
         self.usage
             .retain(|broker, _| load.brokers.contains_key(broker));
     }
@@ -162,8 +166,8 @@ impl Placement for LeastReportedUsage {
     }
 
     fn observe(&mut self, load: &ClusterLoad) {
-        let reported = load.brokers.iter().filter_map(|(broker, of)| {
-            let smoothed = of.smoothed.as_ref()?;
+        let reported = load.brokers.iter().filter_map(|(broker, report)| {
+            let smoothed = report.smoothed.as_ref()?;
             Some((broker.clone(), smoothed.usage))
         });
         self.usage = reported.collect();

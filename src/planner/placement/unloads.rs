@@ -17,7 +17,12 @@ impl Plan {
         let mut projections: BTreeMap<&BrokerId, Projection> = load
             .brokers
             .iter()
-            .map(|(id, of)| (id, BrokerState::new(id, of, Weights::default()).projection))
+            .map(|(id, report)| {
+                (
+                    id,
+                    BrokerState::new(id, report, Weights::default()).projection,
+                )
+            })
             .collect();
         for unload in std::mem::take(&mut self.unloads) {
             let others = load.brokers.keys().filter(|id| **id != unload.from);

@@ -164,14 +164,14 @@ impl SplitStrategy {
             for (bundle, reported) in &of.bundles {
                 let excess = reported.and_then(|reported| self.excess(&reported));
                 let Some(reason) = excess.or_else(|| metric_excess(profile?, bundle)) else {
-                    if reported.is_some_and(|of| !of.short_term.is_sound()) {
+                    if reported.is_some_and(|load| !load.short_term.is_sound()) {
                         whole.insert(bundle.clone(), NoSplitReason::UnsoundTraffic);
                     }
                     continue;
                 };
                 if context.splitting.iter().any(|other| other.overlaps(bundle)) {
                     whole.insert(bundle.clone(), NoSplitReason::Splitting);
-                } else if reported.is_some_and(|of| of.topics < 2)
+                } else if reported.is_some_and(|load| load.topics < 2)
                     || have_one_key(context.topics.get(bundle))
                 {
                     whole.insert(bundle.clone(), NoSplitReason::OneTopic);
@@ -275,7 +275,10 @@ fn have_one_key(topics: Option<&Vec<TopicLoad>>) -> bool {
 /// Counts the reported bundles of each namespace.
 fn count_by_namespace(load: &ClusterLoad) -> BTreeMap<&Namespace, usize> {
     let mut counts = BTreeMap::new();
-    let bundles = load.brokers.values().flat_map(|of| of.bundles.keys());
+    let bundles = load
+        .brokers
+        .values()
+        .flat_map(|report| report.bundles.keys());
     for bundle in bundles.collect::<BTreeSet<_>>() {
         *counts.entry(bundle.namespace()).or_insert(0) += 1;
     }

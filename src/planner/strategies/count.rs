@@ -79,14 +79,18 @@ impl<'a> Leads<'a> {
 
 impl Shedder for CountShedder {
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
-        let total: usize = load.brokers.values().map(|of| of.bundles.len()).sum();
+        let total: usize = load
+            .brokers
+            .values()
+            .map(|report| report.bundles.len())
+            .sum();
         let points = |bundles: usize| 100.0 * bundles as f64 / total.max(1) as f64;
-        let score = |of: &BrokerLoad| Score::of(points(of.bundles.len()));
-        let mut plan = Draft::new(load, constraints, |of| Some(score(of))).plan;
+        let score = |report: &BrokerLoad| Score::of(points(report.bundles.len()));
+        let mut plan = Draft::new(load, constraints, |report| Some(score(report))).plan;
         let mut tally = Tally::new(load, constraints, self.rounds);
         self.rounds = self.rounds.wrapping_add(1);
         let mut stuck = BTreeSet::new();
-        while let Some(&(most, from)) = tally.order.iter().rfind(|of| !stuck.contains(of.1)) {
+        while let Some(&(most, from)) = tally.order.iter().rfind(|entry| !stuck.contains(entry.1)) {
             let Some((fewest, proposed)) = tally.shed(most, from) else {
                 stuck.insert(from);
                 continue;

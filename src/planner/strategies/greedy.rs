@@ -85,7 +85,11 @@ impl Shedder for GreedyShedder {
         let mut model = self
             .observer
             .model((load, constraints, context), weights, smoothing);
-        let bundles: usize = load.brokers.values().map(|of| of.bundles.len()).sum();
+        let bundles: usize = load
+            .brokers
+            .values()
+            .map(|report| report.bundles.len())
+            .sum();
         let moves = (bundles as f64 * config.moves_ratio_max).ceil() as usize;
         model.moves_max = model.moves_max.min(moves);
         let level = model.level();

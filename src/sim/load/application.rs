@@ -20,7 +20,7 @@ impl LoadModel {
         at: Duration,
     ) -> f64 {
         let points = self.metrics.values().map(|metric| {
-            let amounts = served().map(|of| metric.amount(of, &self.bundle(of, at)));
+            let amounts = served().map(|bundle| metric.amount(bundle, &self.bundle(bundle, at)));
             amounts.sum::<f64>() * metric.slope()
         });
         points.fold(0.0, f64::max)
@@ -50,17 +50,17 @@ impl LoadModel {
 
     /// The metrics, labels and move costs that go with these reports.
     pub(in crate::sim) fn profiles(&self, load: &ClusterLoad) -> Profiles {
-        let cost = |of: &BundleId| {
-            self.move_cost(of)
-                .map(|cost| (of.clone(), cost.as_secs_f64()))
+        let cost = |bundle: &BundleId| {
+            self.move_cost(bundle)
+                .map(|cost| (bundle.clone(), cost.as_secs_f64()))
         };
-        let profiles = load.brokers.iter().map(|(broker, of)| {
+        let profiles = load.brokers.iter().map(|(broker, report)| {
             let metrics = self.metrics.iter();
             let profile = Profile {
                 labels: self.labels.get(broker).cloned().unwrap_or_default(),
-                move_seconds: of.bundles.keys().filter_map(cost).collect(),
+                move_seconds: report.bundles.keys().filter_map(cost).collect(),
                 metrics: metrics
-                    .map(|(name, it)| (name.clone(), it.reported(of)))
+                    .map(|(name, it)| (name.clone(), it.reported(report)))
                     .collect(),
             };
             (broker.clone(), Arc::new(profile))

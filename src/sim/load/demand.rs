@@ -130,7 +130,7 @@ impl Demands {
 impl ServedLoad {
     /// A share of the load, as one part of a split bundle has it.
     pub(super) fn part(&self, share: f64) -> Self {
-        let count = |of: u64| (of as f64 * share).round() as u64;
+        let count = |whole: u64| (whole as f64 * share).round() as u64;
         Self {
             load: BundleLoad {
                 short_term: self.load.short_term * share,

@@ -35,12 +35,18 @@ impl LoadModel {
                 load.short_term.throughput_in,
                 load.short_term.throughput_out,
             ];
-            let metrics = self.metrics.values().map(|of| of.amount(bundle, &load));
+            let metrics = self
+                .metrics
+                .values()
+                .map(|metric| metric.amount(bundle, &load));
             resources.into_iter().chain(metrics).collect()
         };
         let (mut brokers, mut machines, mut movable) = (Vec::new(), Vec::new(), Vec::new());
         for (broker, bundles) in served {
-            let Some(machine) = self.moment(at).and_then(|of| of.machines.get(*broker)) else {
+            let Some(machine) = self
+                .moment(at)
+                .and_then(|moment| moment.machines.get(*broker))
+            else {
                 continue;
             };
             let mut machine = machine.capacity(at, self.chance);
@@ -101,7 +107,9 @@ impl Pools {
                 let mut barred = rules.barred(bundle, brokers);
                 barred
                     .retain(|_, rule| matches!(rule, DenyReason::NotAllowed | DenyReason::Drained));
-                let hosts = (0..).zip(brokers).filter(|of| !barred.contains_key(of.1));
+                let hosts = (0..)
+                    .zip(brokers)
+                    .filter(|host| !barred.contains_key(host.1));
                 (hosts.map(|(index, _)| index).collect(), Vec::new())
             });
             hosts.insert(*owner);
@@ -127,7 +135,7 @@ impl Pools {
 fn least_spread_within(brokers: &[Capacity], bundles: &[PerResource], pools: &Pools) -> f64 {
     let outside = |hosts: &BTreeSet<_>| {
         (0..brokers.len())
-            .filter(|of| !hosts.contains(of))
+            .filter(|index| !hosts.contains(index))
             .collect()
     };
     let groups = pools
@@ -160,11 +168,11 @@ fn pick(amounts: &PerResource, resource: usize) -> f64 {
 /// Returns a score that some broker reaches in every assignment.
 fn hottest(brokers: &[Capacity], bundles: &[PerResource]) -> f64 {
     let mut hottest: f64 = 0.0;
-    for resource in 0..brokers.first().map_or(0, |of| of.slope.len()) {
-        let lines: Vec<_> = brokers.iter().map(|of| of.line(resource)).collect();
-        hottest = lines.iter().map(|of| of.idle).fold(hottest, f64::max);
-        if lines.iter().all(|of| of.slope > 0.0) {
-            let sizes = bundles.iter().map(|of| pick(of, resource));
+    for resource in 0..brokers.first().map_or(0, |broker| broker.slope.len()) {
+        let lines: Vec<_> = brokers.iter().map(|broker| broker.line(resource)).collect();
+        hottest = lines.iter().map(|line| line.idle).fold(hottest, f64::max);
+        if lines.iter().all(|line| line.slope > 0.0) {
+            let sizes = bundles.iter().map(|bundle| pick(bundle, resource));
             hottest = hottest.max(least_hottest(&lines, sizes.collect()));
         }
     }
@@ -180,9 +188,9 @@ fn coldest(brokers: &[Capacity], bundles: &[PerResource], above: f64) -> f64 {
     };
     let mut hulls = vec![hull; brokers.len()];
     let mut masses = vec![0.0_f64; bundles.len()];
-    for resource in 0..brokers.first().map_or(0, |of| of.slope.len()) {
-        let lines: Vec<_> = brokers.iter().map(|of| of.line(resource)).collect();
-        let unit = lines.iter().map(|of| of.slope).fold(0.0, f64::max);
+    for resource in 0..brokers.first().map_or(0, |broker| broker.slope.len()) {
+        let lines: Vec<_> = brokers.iter().map(|broker| broker.line(resource)).collect();
+        let unit = lines.iter().map(|line| line.slope).fold(0.0, f64::max);
         for (hull, line) in hulls.iter_mut().zip(&lines) {
             hull.idle = hull.idle.max(line.idle);
             hull.slope = hull.slope.max(line.slope / unit);
@@ -198,14 +206,14 @@ fn coldest(brokers: &[Capacity], bundles: &[PerResource], above: f64) -> f64 {
 /// has `k + 1`.
 fn least_hottest(lines: &[Line], mut sizes: Vec<f64>) -> f64 {
     sizes.sort_by(|a, b| b.total_cmp(a));
-    let idle: f64 = lines.iter().map(|of| of.idle / of.slope).sum();
-    let capacity: f64 = lines.iter().map(|of| 1.0 / of.slope).sum();
+    let idle: f64 = lines.iter().map(|line| line.idle / line.slope).sum();
+    let capacity: f64 = lines.iter().map(|line| 1.0 / line.slope).sum();
     let level = (sizes.iter().sum::<f64>() + idle) / capacity;
     let shared = (1..).zip(sizes.iter().step_by(lines.len().max(1)));
     let heaviest = shared
         .map(|(count, size)| f64::from(count) * size)
         .fold(0.0, f64::max);
-    let hosts = lines.iter().map(|of| of.idle + of.slope * heaviest);
+    let hosts = lines.iter().map(|line| line.idle + line.slope * heaviest);
     hosts.reduce(f64::min).map_or(0.0, |host| host.max(level))
 }
 
@@ -218,7 +226,7 @@ fn most_coldest(lines: &[Line], mut sizes: Vec<f64>, above: f64) -> f64 {
     let can_reach = |points: f64| {
         let needs = lines
             .iter()
-            .map(|of| ((points - of.idle) / of.slope).max(0.0));
+            .map(|line| ((points - line.idle) / line.slope).max(0.0));
         let mut needs: Vec<_> = needs.collect();
         needs.sort_by(|a, b| b.total_cmp(a));
         let mut spare = all - needs.iter().sum::<f64>();
@@ -273,8 +281,8 @@ mod tests {
     #[test]
     fn no_assignment_beats_it() {
         for seed in 0..60 {
-            let draw = |what, of, shape: fn(f64) -> f64| {
-                let one = |resource| shape(Chance::new(seed).unit(what, of, resource));
+            let draw = |what, stream, shape: fn(f64) -> f64| {
+                let one = |resource| shape(Chance::new(seed).unit(what, stream, resource));
                 [0, 1, 2]
                     .map(|resource| {
                         if resource <= seed % 3 {
@@ -285,16 +293,18 @@ mod tests {
                     })
                     .to_vec()
             };
-            let brokers = [0, 1, 2].map(|of| Capacity {
-                idle: draw("idle", of, |unit| unit * 5.0),
-                slope: draw("slope", of, |unit| 1.0 + unit),
+            let brokers = [0, 1, 2].map(|broker| Capacity {
+                idle: draw("idle", broker, |unit| unit * 5.0),
+                slope: draw("slope", broker, |unit| 1.0 + unit),
             });
             let bundles: Vec<_> = (0..7)
-                .map(|of| draw("size", of, |u| 1.0 / (1.0 - u)))
+                .map(|bundle| draw("size", bundle, |u| 1.0 / (1.0 - u)))
                 .collect();
             let bound = least_spread(&brokers, &bundles);
             for code in 0..3_usize.pow(7) {
-                let mut points = brokers.each_ref().map(|of| [0, 1, 2].map(|r| of.idle[r]));
+                let mut points = brokers
+                    .each_ref()
+                    .map(|broker| [0, 1, 2].map(|r| broker.idle[r]));
                 for (digit, bundle) in (0..).zip(&bundles) {
                     let at = code / 3_usize.pow(digit) % 3;
                     points[at] =

@@ -102,13 +102,13 @@ impl Machine {
         Capacity {
             idle: lines
                 .map(|(line, own, foreign)| {
-                    line.map_or(0.0, |of| {
-                        (of.idle + of.cost * own + foreign) * 100.0 / of.limit
+                    line.map_or(0.0, |line| {
+                        (line.idle + line.cost * own + foreign) * 100.0 / line.limit
                     })
                 })
                 .into(),
             slope: lines
-                .map(|(line, ..)| line.map_or(0.0, |of| of.cost * 100.0 / of.limit))
+                .map(|(line, ..)| line.map_or(0.0, |line| line.cost * 100.0 / line.limit))
                 .into(),
         }
     }

@@ -21,7 +21,9 @@ pub struct SyntheticMetric {
 impl SyntheticMetric {
     pub(in crate::sim) fn is_sound(&self) -> bool {
         let mut amounts = self.fixed.values().chain(self.per_message.values());
-        self.limit.is_normal() && self.limit > 0.0 && amounts.all(|of| of.is_finite() && *of >= 0.0)
+        self.limit.is_normal()
+            && self.limit > 0.0
+            && amounts.all(|amount| amount.is_finite() && *amount >= 0.0)
     }
 
     /// The points that one unit makes.

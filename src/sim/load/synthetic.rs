@@ -329,11 +329,11 @@ mod tests {
             };
             described.model().unwrap_err().to_string()
         };
-        let stranger = refused(|of| _ = of.on.insert("b".parse().unwrap()));
+        let stranger = refused(|namespace| _ = namespace.on.insert("b".parse().unwrap()));
         assert!(stranger.contains("on b"), "{stranger}");
-        let idle = refused(|of| of.messages_per_core = 0.0);
+        let idle = refused(|namespace| namespace.messages_per_core = 0.0);
         assert!(idle.contains("messages_per_core"), "{idle}");
-        let flat = refused(|of| of.tail = Some(-1.0));
+        let flat = refused(|namespace| namespace.tail = Some(-1.0));
         assert!(flat.contains("tail"), "{flat}");
     }
 }

@@ -145,7 +145,8 @@ impl Consumer {
     /// Takes the permits that the queues have granted, by partition.
     pub(super) fn take_grants(&self) -> Vec<(usize, usize)> {
         let partitions = self.partitions.iter().enumerate();
-        let granted = partitions.map(|(at, of)| (at, of.granted.swap(0, Ordering::Relaxed)));
+        let granted =
+            partitions.map(|(at, partition)| (at, partition.granted.swap(0, Ordering::Relaxed)));
         granted.filter(|(_, permits)| *permits > 0).collect()
     }
 

@@ -137,7 +137,7 @@ impl Recorder {
                 continue;
             };
             let load = model.bundle(bundle, now).short_term;
-            let share = |of: f64, all: f64| if all > 0.0 { of / all } else { 0.0 };
+            let share = |part: f64, all: f64| if all > 0.0 { part / all } else { 0.0 };
             let messages = share(load.messages(), after.traffic.messages());
             let bytes = share(load.bytes(), after.traffic.bytes());
             let cause = self.causes.remove(bundle);

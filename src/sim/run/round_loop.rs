@@ -129,7 +129,7 @@ impl<B: Brokers> RoundLoop<B> {
         if !moves.is_empty() {
             let costs = moves
                 .iter()
-                .filter_map(|of| self.loads.model.move_cost(&of.transfer.bundle));
+                .filter_map(|report| self.loads.model.move_cost(&report.transfer.bundle));
             self.recorder.record_unavailable(costs.sum());
             let (now, after) = (self.brokers.now(), self.scores());
             let (table, model) = (self.brokers.table(), &self.loads.model);
@@ -211,9 +211,9 @@ impl<B: Brokers> RoundLoop<B> {
     fn record_ideal(&mut self) {
         let Some(ideal) = &mut self.ideal else { return };
         let (brokers, model) = (&self.brokers, &self.loads.model);
-        let alive = model.brokers().filter(|of| brokers.is_alive(of));
+        let alive = model.brokers().filter(|broker| brokers.is_alive(broker));
         let served: Vec<_> = alive
-            .map(|of| (of, brokers.served_by(of).collect()))
+            .map(|broker| (broker, brokers.served_by(broker).collect()))
             .collect();
         ideal.push(model.least_spread(&served, &self.scenario.constraints, brokers.now()));
     }

@@ -98,8 +98,8 @@ impl Scenario {
         let history = history.into_iter();
         let first = history.clone().min_by_key(|(from, _)| *from);
         let owners = first.into_iter().flat_map(|(_, load)| &load.brokers);
-        let owners =
-            owners.map(|(broker, of)| (broker.clone(), of.bundles.keys().cloned().collect()));
+        let owners = owners
+            .map(|(broker, report)| (broker.clone(), report.bundles.keys().cloned().collect()));
         Self::with(LoadModel::recorded(history), owners.collect())
     }
 
@@ -164,7 +164,12 @@ impl Scenario {
             return Err(Error::NoBrokers);
         }
         self.check_times()?;
-        if let Some((name, _)) = self.load.metrics.iter().find(|(_, of)| !of.is_sound()) {
+        if let Some((name, _)) = self
+            .load
+            .metrics
+            .iter()
+            .find(|(_, metric)| !metric.is_sound())
+        {
             return Err(Error::UnsoundMetric { name: name.clone() });
         }
         for hooks in &self.load.hooks {

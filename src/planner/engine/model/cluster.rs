@@ -85,7 +85,9 @@ impl<'a> Model<'a> {
 
     /// Lets a broker neither give nor get.
     pub(in crate::planner) fn hold(&mut self, broker: &BrokerId, reason: StopReason) {
-        if let Ok(index) = self.nodes.binary_search_by_key(&broker, |of| of.report.id)
+        if let Ok(index) = self
+            .nodes
+            .binary_search_by_key(&broker, |node| node.report.id)
             && let Some(node) = self.nodes.get_mut(index)
         {
             node.moves_left = 0;
@@ -96,7 +98,7 @@ impl<'a> Model<'a> {
 
     /// Counts room as used. `room` turns the points of a background's bursts into those to keep.
     pub(in crate::planner) fn reserve(&mut self, room: impl Fn(f64) -> f64) {
-        for gauge in self.nodes.iter_mut().flat_map(|of| &mut of.gauges) {
+        for gauge in self.nodes.iter_mut().flat_map(|node| &mut node.gauges) {
             gauge.reserve = room(gauge.swell * gauge.slope) / gauge.slope;
             gauge.usage += gauge.reserve;
             gauge.fixed += gauge.reserve;
@@ -104,7 +106,7 @@ impl<'a> Model<'a> {
         }
         let order = self
             .coldest_first()
-            .map(|of| (self.node(of).score().to_bits(), of));
+            .map(|index| (self.node(index).score().to_bits(), index));
         self.order = order.collect();
     }
 
@@ -158,12 +160,14 @@ impl<'a> Model<'a> {
     pub(in crate::planner) fn name(&self, dimension: usize) -> String {
         self.dimensions
             .get(dimension)
-            .map_or_else(String::new, |of| of.name.clone())
+            .map_or_else(String::new, |dimension| dimension.name.clone())
     }
 
     /// Returns the index of a dimension.
     pub(in crate::planner) fn dimension(&self, name: &str) -> Option<usize> {
-        self.dimensions.iter().position(|of| of.name == name)
+        self.dimensions
+            .iter()
+            .position(|dimension| dimension.name == name)
     }
 
     /// Returns the bundles that are in a burst, each with its rise in one dimension.
@@ -171,16 +175,20 @@ impl<'a> Model<'a> {
         &self,
         index: usize,
     ) -> impl Iterator<Item = (&'a BundleId, f64)> {
-        let bursts = move |of: &&Node<'a>| of.gauges.get(index).is_some_and(|of| of.burst > 0.0);
+        let bursts = move |node: &&Node<'a>| {
+            node.gauges
+                .get(index)
+                .is_some_and(|gauge| gauge.burst > 0.0)
+        };
         self.nodes.iter().filter(bursts).flat_map(move |node| {
             node.items().filter_map(move |item| {
-                let level = item.levels.get(index).filter(|of| of.is_held())?;
+                let level = item.levels.get(index).filter(|level| level.is_held())?;
                 let sample = self.dimensions.get(index)?.amount(
                     &node.report,
                     item.bundle,
-                    item.load.map(|of| &of.short_term),
+                    item.load.map(|load| &load.short_term),
                 )?;
-                Some((item.bundle, sample - level.value())).filter(|of| of.1 > 0.0)
+                Some((item.bundle, sample - level.value())).filter(|rise| rise.1 > 0.0)
             })
         })
     }
@@ -195,12 +203,14 @@ impl<'a> Model<'a> {
         let of = |dimension: usize| {
             let gauges = || {
                 self.coldest_first()
-                    .filter_map(|of| self.node(of).gauges.get(dimension))
+                    .filter_map(|index| self.node(index).gauges.get(dimension))
             };
-            let usage: f64 = gauges().map(|of| of.usage - keeps(of).unwrap_or(0.0)).sum();
+            let usage: f64 = gauges()
+                .map(|gauge| gauge.usage - keeps(gauge).unwrap_or(0.0))
+                .sum();
             let capacity: f64 = gauges()
-                .filter(|of| keeps(of).is_none())
-                .map(|of| 1.0 / of.slope)
+                .filter(|gauge| keeps(gauge).is_none())
+                .map(|gauge| 1.0 / gauge.slope)
                 .sum();
             if capacity > 0.0 {
                 usage / capacity
@@ -215,8 +225,8 @@ impl<'a> Model<'a> {
     pub(in crate::planner) fn scores(&self) -> BTreeMap<BrokerId, BTreeMap<String, f64>> {
         let of = |node: &Node<'_>| {
             let gauges = self.dimensions.iter().zip(&node.gauges);
-            let points =
-                gauges.map(|(it, of)| (it.name.clone(), (of.usage + of.surplus) * of.slope));
+            let points = gauges
+                .map(|(it, gauge)| (it.name.clone(), (gauge.usage + gauge.surplus) * gauge.slope));
             (node.report.id.clone(), points.collect())
         };
         self.nodes.iter().map(of).collect()
@@ -244,7 +254,7 @@ impl<'a> Model<'a> {
 
     /// Returns the rule that keeps a bundle on its broker, whatever the destination.
     pub(in crate::planner) fn keep(&self, item: &Item<'a>) -> Option<KeepReason> {
-        let is_unsound = item.load.is_some_and(|of| !of.short_term.is_sound());
+        let is_unsound = item.load.is_some_and(|load| !load.short_term.is_sound());
         self.legality
             .keep(item.bundle)
             .or(is_unsound.then_some(KeepReason::UnsoundTraffic))
@@ -294,7 +304,11 @@ impl<'a> Model<'a> {
             bundle: step.item.bundle.clone(),
             from: from.report.id.clone(),
             to: to.report.id.clone(),
-            load: step.item.load.map(|of| of.short_term).unwrap_or_default(),
+            load: step
+                .item
+                .load
+                .map(|load| load.short_term)
+                .unwrap_or_default(),
             from_score_after: from.score(),
             to_score_after: to.score(),
         });
@@ -337,7 +351,7 @@ impl<'a> Model<'a> {
     fn proposed(&self, item: &Item<'a>, from: usize, to: usize) -> ProposedMove<'a> {
         ProposedMove::new(
             item.bundle,
-            item.load.map_or(0, |of| of.topics),
+            item.load.map_or(0, |load| load.topics),
             self.node(from).report.id,
             self.node(to).report.id,
         )

@@ -66,7 +66,11 @@ impl<'a> Report<'a> {
     /// metrics of the others would seem empty.
     pub(in crate::planner) fn is_usable(&self, dimensions: &[Dimension]) -> bool {
         let is_known = |dimension: &Dimension| dimension.usage(self).is_some();
-        let metrics = || dimensions.iter().filter(|of| of.source == Source::Metric);
+        let metrics = || {
+            dimensions
+                .iter()
+                .filter(|dimension| dimension.source == Source::Metric)
+        };
         if metrics().next().is_some() {
             self.load.bundles.is_empty() || metrics().any(is_known)
         } else {
@@ -82,7 +86,7 @@ impl<'a> Report<'a> {
         }
         let bundles = self.load.bundles.values().flatten();
         bundles
-            .map(|of| of.short_term)
+            .map(|load| load.short_term)
             .filter(Traffic::is_sound)
             .sum()
     }
@@ -97,14 +101,18 @@ impl Dimension {
     ) -> Vec<Self> {
         let resources = weights.counted();
         let resources =
-            resources.map(|(of, weight)| (of.to_string(), Source::Resource(of), weight));
+            resources.map(|(kind, weight)| (kind.to_string(), Source::Resource(kind), weight));
         let profiles = reports.iter().filter_map(|report| report.profile);
-        let names: BTreeSet<_> = profiles.flat_map(|of| of.metrics.keys()).collect();
+        let names: BTreeSet<_> = profiles
+            .flat_map(|profile| profile.metrics.keys())
+            .collect();
         let weight = |name| metric_weights.get(name).copied().unwrap_or(1.0);
         let metrics = names.into_iter().filter(|name| weight(*name) > 0.0);
         let metrics = metrics.map(|name| (name.clone(), Source::Metric, weight(name)));
         let wanted = resources.chain(metrics.take(METRICS_MAX));
-        let mut all: Vec<_> = wanted.filter_map(|of| Self::new(of, reports)).collect();
+        let mut all: Vec<_> = wanted
+            .filter_map(|dimension| Self::new(dimension, reports))
+            .collect();
         if all.is_empty() {
             all.extend(Self::new(("bundles".into(), Source::Count, 1.0), reports));
         }
@@ -120,15 +128,20 @@ impl Dimension {
             limit: 0.0,
             rates: None,
         };
-        let known = reports.iter().filter_map(|of| Some((of, new.usage(of)?)));
+        let known = reports
+            .iter()
+            .filter_map(|report| Some((report, new.usage(report)?)));
         let known: Vec<_> = known.collect();
         known.first()?;
-        new.limit = score::average(reports.iter().filter_map(|of| new.limit_of(of)));
+        new.limit = score::average(reports.iter().filter_map(|report| new.limit_of(report)));
         if new.limit == 0.0 {
-            let average = known.iter().map(|of| of.1).sum::<f64>() / reports.len() as f64;
+            let average = known.iter().map(|usage| usage.1).sum::<f64>() / reports.len() as f64;
             new.limit = (average * 100.0 / AVERAGE_POINTS).max(1.0 / AMOUNT_MAX);
         }
-        let lists = |report| new.metric(report).is_some_and(|of| !of.bundles.is_empty());
+        let lists = |report| {
+            new.metric(report)
+                .is_some_and(|metric| !metric.bundles.is_empty())
+        };
         new.rates = (!reports.iter().any(lists)).then(|| Rates::fit(source, &known));
         Some(new)
     }
@@ -160,7 +173,13 @@ impl Dimension {
             }
             Source::Metric => {
                 let metric = self.metric(report)?;
-                let sum = || metric.bundles.values().filter_map(|of| sound(*of)).sum();
+                let sum = || {
+                    metric
+                        .bundles
+                        .values()
+                        .filter_map(|amount| sound(*amount))
+                        .sum()
+                };
                 sound(metric.usage.unwrap_or_else(sum))
             }
             Source::Count => Some(report.load.bundles.len() as f64),
@@ -205,7 +224,7 @@ impl Rates {
     /// Finds the rates of the median broker, so that other programs on a few machines do not count.
     /// Bandwidth follows its bytes, everything else messages and bytes in equal parts.
     fn fit(source: Source, usages: &[(&Report<'_>, f64)]) -> Self {
-        let traffics: Vec<_> = usages.iter().map(|(of, _)| of.traffic()).collect();
+        let traffics: Vec<_> = usages.iter().map(|(report, _)| report.traffic()).collect();
         let all: Traffic = traffics.iter().copied().sum();
         let per = |all: f64| if all > 0.0 { 1.0 / all } else { 0.0 };
         let shape = Self(match source {
@@ -217,19 +236,19 @@ impl Rates {
         let costs = usages
             .iter()
             .zip(&traffics)
-            .filter_map(|((of, usage), traffic)| {
-                let work = shape.of(traffic, of.load.bundles.len());
+            .filter_map(|((report, usage), traffic)| {
+                let work = shape.of(traffic, report.load.bundles.len());
                 (work > 0.0).then(|| (usage / work, work))
             });
         let mut costs: Vec<_> = costs.collect();
         costs.sort_by(|a, b| a.0.total_cmp(&b.0));
         // Weighted by work: a nearly idle broker tells little about the cost of a message.
-        let mut half = costs.iter().map(|of| of.1).sum::<f64>() / 2.0;
+        let mut half = costs.iter().map(|cost| cost.1).sum::<f64>() / 2.0;
         let median = costs.iter().find(|(_, work)| {
             half -= work;
             half <= 0.0
         });
-        Self(shape.0.map(|rate| rate * median.map_or(0.0, |of| of.0)))
+        Self(shape.0.map(|rate| rate * median.map_or(0.0, |cost| cost.0)))
     }
 
     fn of(self, traffic: &Traffic, bundles: usize) -> f64 {

@@ -53,7 +53,7 @@ impl Estimator {
         dimensions: &[Dimension],
         smoothing: Smoothing,
     ) -> Vec<Node<'a>> {
-        let names = || dimensions.iter().map(|of| &of.name);
+        let names = || dimensions.iter().map(|dimension| &dimension.name);
         if !names().eq(&self.dimensions) {
             self.dimensions = names().cloned().collect();
             self.tracks.clear();
@@ -61,7 +61,7 @@ impl Estimator {
         }
         let reports: Vec<_> = reports
             .iter()
-            .filter(|of| of.is_usable(dimensions))
+            .filter(|report| report.is_usable(dimensions))
             .collect();
         let mut before = std::mem::take(&mut self.tracks);
         let (mut departed, mut arrived) = (Departed::default(), Vec::new());
@@ -99,9 +99,13 @@ impl Estimator {
 
     /// Returns the factor by which all levels lag behind a cluster that rises or falls as one.
     fn tide(&self, dimension: usize) -> f64 {
-        let sums = || self.tracks.values().filter_map(|of| of.sums.get(dimension));
-        let samples: f64 = sums().map(|of| of.calm_samples).sum();
-        let levels: f64 = sums().map(|of| of.calm_levels).sum();
+        let sums = || {
+            self.tracks
+                .values()
+                .filter_map(|track| track.sums.get(dimension))
+        };
+        let samples: f64 = sums().map(|sum| sum.calm_samples).sum();
+        let levels: f64 = sums().map(|sum| sum.calm_levels).sum();
         if levels > 0.0 { samples / levels } else { 1.0 }
     }
 }
@@ -147,7 +151,10 @@ impl Track {
     /// Gives new bundles the history that they had on other brokers.
     fn adopt(&mut self, rows: &[usize], departed: &Departed) {
         for &row in rows {
-            if let Some(known) = self.bundles.get(row).and_then(|of| departed.get(of))
+            if let Some(known) = self
+                .bundles
+                .get(row)
+                .and_then(|bundle| departed.get(bundle))
                 && let Some(levels) = self.levels.chunks_exact_mut(known.len()).nth(row)
             {
                 levels.copy_from_slice(known);
@@ -159,7 +166,7 @@ impl Track {
         // One tight loop fetches the report from memory; those over the dimensions then compute.
         let bundles = report.load.bundles.iter();
         let bundles: Vec<_> = bundles
-            .map(|(id, load)| (id, load.map(|of| of.short_term)))
+            .map(|(id, load)| (id, load.map(|load| load.short_term)))
             .collect();
         self.sums.clear();
         for (index, dimension) in dimensions.iter().enumerate() {

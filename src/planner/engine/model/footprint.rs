@@ -50,7 +50,7 @@ impl Footprint {
                     load,
                     ..Self::default()
                 };
-                let traffic = load.map(|of| of.short_term);
+                let traffic = load.map(|load| load.short_term);
                 for (dimension, factor) in dimensions.iter().zip(factors) {
                     if let Some(amount) = dimension.amount(report, bundle, traffic.as_ref()) {
                         footprint.note(dimension, amount * *factor);
@@ -138,7 +138,7 @@ impl Footprint {
 /// does: what exceeds that is taken for the load of other programs.
 fn factor(dimension: &Dimension, report: &Report<'_>) -> f64 {
     let amount = |(bundle, load): (_, &Option<BundleLoad>)| {
-        dimension.amount(report, bundle, load.as_ref().map(|of| &of.short_term))
+        dimension.amount(report, bundle, load.as_ref().map(|load| &load.short_term))
     };
     let bundles: f64 = report.load.bundles.iter().filter_map(amount).sum();
     let usage = dimension.usage(report);

@@ -59,7 +59,7 @@ impl<'a> Node<'a> {
     /// Returns the score with these amounts more.
     pub(in crate::planner) fn score_with(&self, more: impl Iterator<Item = f64>) -> f64 {
         let gauges = self.gauges.iter().zip(more);
-        highest(gauges.map(|(of, more)| (of.usage + more) * of.slope))
+        highest(gauges.map(|(gauge, more)| (gauge.usage + more) * gauge.slope))
     }
 
     /// Returns the score by the last report alone, with these amounts more.
@@ -68,7 +68,7 @@ impl<'a> Node<'a> {
             self.gauges
                 .iter()
                 .zip(more)
-                .map(|(of, more)| of.surplus + more),
+                .map(|(gauge, more)| gauge.surplus + more),
         )
     }
 
@@ -79,12 +79,12 @@ impl<'a> Node<'a> {
 
     /// Returns the score by the last report, without the bursts of its bundles.
     pub(in crate::planner) fn steady(&self) -> f64 {
-        self.present_with(self.gauges.iter().map(|of| -of.burst))
+        self.present_with(self.gauges.iter().map(|gauge| -gauge.burst))
     }
 
     /// Whether it keeps headroom for the bursts of other programs.
     pub(in crate::planner) fn keeps_room(&self) -> bool {
-        self.gauges.iter().any(|of| of.reserve > 0.0)
+        self.gauges.iter().any(|gauge| gauge.reserve > 0.0)
     }
 
     /// Returns the index of its fullest dimension.
@@ -92,7 +92,7 @@ impl<'a> Node<'a> {
         let score = self.score();
         self.gauges
             .iter()
-            .position(|of| of.usage * of.slope >= score)
+            .position(|gauge| gauge.usage * gauge.slope >= score)
             .unwrap_or(0)
     }
 
@@ -106,8 +106,9 @@ impl<'a> Node<'a> {
             .zip(rows)
             .map(|((bundle, load), levels)| {
                 let gauges = self.gauges.iter().zip(levels);
-                let points =
-                    highest(gauges.map(|(of, level)| level.value() * of.factor * of.slope));
+                let points = highest(
+                    gauges.map(|(gauge, level)| level.value() * gauge.factor * gauge.slope),
+                );
                 Item {
                     bundle,
                     load: load.as_ref(),
@@ -120,7 +121,7 @@ impl<'a> Node<'a> {
     /// Returns what one of its bundles takes along, in each dimension.
     pub(in crate::planner) fn amounts(&self, item: &Item<'a>) -> impl Iterator<Item = f64> {
         let gauges = self.gauges.iter().zip(item.levels);
-        gauges.map(|(of, level)| level.value() * of.factor)
+        gauges.map(|(gauge, level)| level.value() * gauge.factor)
     }
 }
 

@@ -59,7 +59,7 @@ impl<'a> SourceBundles<'a> {
             }
         }
         // The sort is stable, and the bundles come by name.
-        let items = biggest_first(&items, |of| of.size);
+        let items = biggest_first(&items, |item| item.size);
         Self { items, kept }
     }
 }

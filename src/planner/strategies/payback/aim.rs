@@ -38,10 +38,10 @@ pub(super) struct Aim {
 impl Aim {
     /// Keeps room on the brokers where other programs burst, and returns the aim with that room.
     pub(super) fn take(model: &mut Model<'_>, config: &Config) -> Self {
-        let nodes = model.coldest_first().map(|of| model.node(of));
+        let nodes = model.coldest_first().map(|index| model.node(index));
         let biggest = nodes
-            .flat_map(|of| &of.gauges)
-            .map(|of| of.biggest * of.slope);
+            .flat_map(|node| &node.gauges)
+            .map(|gauge| gauge.biggest * gauge.slope);
         let excess = (biggest.fold(0.0, f64::max) * SWING - level(model)).max(0.0);
         // Room below the level and a bundle above it add up to the spread of calm rounds.
         let room = (config.trigger_points - excess).max(0.0);
@@ -78,5 +78,7 @@ impl Aim {
 /// Returns the level without the brokers that one bundle alone lifts above it.
 fn level(model: &Model<'_>) -> f64 {
     let all = model.level();
-    model.level_of(|of| (of.biggest * of.slope > all).then_some(of.biggest + of.fixed))
+    model.level_of(|gauge| {
+        (gauge.biggest * gauge.slope > all).then_some(gauge.biggest + gauge.fixed)
+    })
 }

@@ -17,7 +17,7 @@ impl<'a> Round<'a> {
         let threshold = self.aim.trigger;
         let is_new = context
             .observed
-            .is_some_and(|of| of < self.config.burst_time);
+            .is_some_and(|observed| observed < self.config.burst_time);
         // The reports would show a lack of room only in the next burst.
         let lacks_room = self.model.nodes.iter().any(Node::keeps_room)
             && self.spread(Node::score) > self.config.tolerance_points;
@@ -39,7 +39,7 @@ impl<'a> Round<'a> {
     /// Whether all brokers can carry their load until a rolling restart is over.
     pub(super) fn can_wait(&self) -> bool {
         let limit = self.config.limit_points * RESTART_LIMIT_RATIO;
-        self.givers().all(|of| of.score() <= limit)
+        self.givers().all(|node| node.score() <= limit)
     }
 
     /// Returns the hottest score of the brokers that can give, minus the coldest of all.
@@ -51,7 +51,8 @@ impl<'a> Round<'a> {
     /// Returns the nodes except those with a single bundle that would be as hot anywhere else.
     fn givers(&self) -> impl Iterator<Item = &Node<'a>> {
         self.active().filter(|node| {
-            let slope = |other: &Node<'a>| other.gauges.get(node.fullest()).map(|of| of.slope);
+            let slope =
+                |other: &Node<'a>| other.gauges.get(node.fullest()).map(|gauge| gauge.slope);
             node.report.load.bundles.len() != 1
                 || self.active().any(|other| slope(other) < slope(node))
         })

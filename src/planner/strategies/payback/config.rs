@@ -81,7 +81,8 @@ impl Default for Config {
 impl Config {
     /// Returns how to smooth a round that comes so long after the one before.
     pub(super) fn smoothing(&self, elapsed: Option<Duration>) -> Smoothing {
-        let rounds = elapsed.map(|of| self.burst_time.div_duration_f64(of).ceil() as u16);
+        let rounds =
+            elapsed.map(|interval| self.burst_time.div_duration_f64(interval).ceil() as u16);
         Smoothing {
             history_ratio: self.history_ratio,
             burst_rounds: self.burst_rounds.min(rounds.unwrap_or(u16::MAX)),
@@ -108,11 +109,11 @@ impl Config {
         Error::unless_usable(
             self.metric_weights
                 .values()
-                .map(|of| ("metric_weights", *of)),
+                .map(|weight| ("metric_weights", *weight)),
         )?;
         let (what, value, expected) = if self.history_ratio >= 1.0 {
             ("history_ratio", self.history_ratio, "less than 1")
-        } else if self.places.values().any(|of| of.skew_max == 0) {
+        } else if self.places.values().any(|places| places.skew_max == 0) {
             ("skew_max", 0.0, "at least 1")
         } else {
             return Ok(());

@@ -12,11 +12,11 @@ impl Round<'_> {
     pub(super) fn headroom(&self) -> Vec<Headroom> {
         let mut pools = Pool::required(&self.model, &self.layouts);
         pools.push(Pool::whole(&self.model));
-        let badness = |of: &Headroom| of.points.unwrap_or(f64::INFINITY);
+        let badness = |headroom: &Headroom| headroom.points.unwrap_or(f64::INFINITY);
         let worst = self.config.survive.iter().filter_map(|domain| {
             let losses = pools
                 .iter()
-                .filter_map(|of| of.worst(&self.model, self.config, domain));
+                .filter_map(|pool| pool.worst(&self.model, self.config, domain));
             losses.max_by(|a, b| badness(a).total_cmp(&badness(b)))
         });
         worst.collect()
@@ -30,7 +30,8 @@ impl Round<'_> {
 
     /// Returns the namespaces that stay spread unevenly because a broker would be overloaded.
     pub(super) fn yielded(&self) -> Vec<Namespace> {
-        let is_skewed = |of: &&Namespace| self.layouts.get(*of).is_some_and(Layout::is_skewed);
+        let is_skewed =
+            |namespace: &&Namespace| self.layouts.get(*namespace).is_some_and(Layout::is_skewed);
         self.yielded.iter().filter(is_skewed).cloned().collect()
     }
 

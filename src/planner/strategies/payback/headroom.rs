@@ -29,7 +29,12 @@ impl<'a> Pool {
     /// Returns the pool of all brokers, after the moves so far.
     pub(super) fn whole(model: &Model<'a>) -> Self {
         let nodes = model.nodes.iter();
-        let bound = nodes.map(|node| node.gauges.iter().map(|of| of.usage - of.fixed).collect());
+        let bound = nodes.map(|node| {
+            node.gauges
+                .iter()
+                .map(|gauge| gauge.usage - gauge.fixed)
+                .collect()
+        });
         Self {
             bound: bound.enumerate().collect(),
         }
@@ -43,15 +48,18 @@ impl<'a> Pool {
         let moved: BTreeMap<_, _> = model
             .steps
             .iter()
-            .map(|of| (of.item.bundle, of.to))
+            .map(|step| (step.item.bundle, step.to))
             .collect();
         let mut pools = BTreeMap::new();
-        for layout in layouts.values().filter(|of| !of.places.require.is_empty()) {
+        for layout in layouts
+            .values()
+            .filter(|layout| !layout.places.require.is_empty())
+        {
             let selector = &layout.places.require;
             let pool = pools.entry(selector).or_insert_with(|| {
                 let nodes = model.nodes.iter().enumerate();
-                let nodes = nodes.filter(|(_, of)| selects(selector, of.report.profile));
-                let bound = nodes.map(|(index, of)| (index, vec![0.0; of.gauges.len()]));
+                let nodes = nodes.filter(|(_, node)| selects(selector, node.report.profile));
+                let bound = nodes.map(|(index, node)| (index, vec![0.0; node.gauges.len()]));
                 Self {
                     bound: bound.collect(),
                 }
@@ -83,8 +91,8 @@ impl<'a> Pool {
         let mut worst = config
             .survive
             .iter()
-            .filter_map(|of| self.worst(model, config, of));
-        worst.all(|of| of.has_room())
+            .filter_map(|domain| self.worst(model, config, domain));
+        worst.all(|headroom| headroom.has_room())
     }
 
     /// Returns the worst loss of one broker, or of all with one value of a label.
@@ -114,7 +122,10 @@ impl<'a> Pool {
     /// Returns the points up to which its brokers may hold load that could lie elsewhere; `None` if
     /// it would not survive even without such load.
     pub(super) fn ceiling(&self, model: &Model<'a>, config: &Config) -> Option<f64> {
-        let mut losses = config.survive.iter().flat_map(|of| self.losses(model, of));
+        let mut losses = config
+            .survive
+            .iter()
+            .flat_map(|domain| self.losses(model, domain));
         let limit = config.limit_points;
         losses.try_fold(f64::INFINITY, |ceiling, (_, _, lost, left)| {
             let can = left.brokers > 0 && (left.bound + lost.bound) / left.capacity <= limit;

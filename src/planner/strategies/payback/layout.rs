@@ -28,7 +28,7 @@ impl<'a> Layout<'a> {
             let domains = model
                 .nodes
                 .iter()
-                .filter_map(|of| places.domain(of.report.profile));
+                .filter_map(|node| places.domain(node.report.profile));
             let counts = domains.map(|domain| (domain, 0)).collect();
             (
                 namespace,
@@ -95,7 +95,7 @@ impl<'a> Layout<'a> {
             return Some(DenyReason::LacksLabel);
         };
         let here = self.count(from)?;
-        let domain = |of: &Node<'a>| self.places.domain(of.report.profile);
+        let domain = |node: &Node<'a>| self.places.domain(node.report.profile);
         if here > there || domain(from) == domain(to) {
             return None;
         }

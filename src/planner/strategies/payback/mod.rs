@@ -76,7 +76,10 @@ impl Shedder for PaybackPlanner {
             *rounds = rounds.saturating_add(1);
             *rounds <= config.restart_rounds
         });
-        let owners = load.brokers.iter().filter(|(_, of)| !of.bundles.is_empty());
+        let owners = load
+            .brokers
+            .iter()
+            .filter(|(_, report)| !report.bundles.is_empty());
         self.emptied.extend(owners.map(|(id, _)| (id.clone(), 0)));
         let mut restarts = false;
         for (broker, _) in self.emptied.iter().filter(|(_, rounds)| **rounds > 0) {
@@ -89,7 +92,7 @@ impl Shedder for PaybackPlanner {
         round.repair();
         // Older reports do not show yet where the bundles of a broker that has just left went.
         let is_blind = self.emptied.values().any(|rounds| *rounds == 1)
-            && load.brokers.values().any(|of| !of.age.is_zero());
+            && load.brokers.values().any(|report| !report.age.is_zero());
         let pause = (restarts && round.can_wait()).then_some(StopReason::RollingRestart);
         let pause = pause.or(is_blind.then_some(StopReason::Unsettled));
         let calm = round.calm(context).or(pause.clone());

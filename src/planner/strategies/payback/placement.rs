@@ -65,13 +65,13 @@ impl ByPlaces {
     pub(super) fn reported(&self, bundle: &BundleId) -> &[f64] {
         self.bundles
             .get(bundle)
-            .map_or(&self.average, |of| &of.amounts)
+            .map_or(&self.average, |known| &known.amounts)
     }
 
     /// Idle bundles count as average ones, so that they do not all go to one broker.
     fn expected(&self, bundle: &BundleId) -> &[f64] {
         let amounts = self.reported(bundle);
-        if amounts.iter().any(|of| *of > 0.0) {
+        if amounts.iter().any(|amount| *amount > 0.0) {
             amounts
         } else {
             &self.average
@@ -85,7 +85,7 @@ impl ByPlaces {
         bundle: Option<&BundleId>,
         pick: fn(f64, f64) -> f64,
     ) -> Option<f64> {
-        let amounts = bundle.map_or(&*self.average, |of| self.reported(of));
+        let amounts = bundle.map_or(&*self.average, |bundle| self.reported(bundle));
         let gauges = self.brokers.get(broker)?.gauges.iter().zip(amounts);
         gauges
             .map(|((usage, slope), amount)| pick(*usage, *amount).max(0.0) * slope)
@@ -115,7 +115,7 @@ impl ByPlaces {
             let count = self
                 .brokers
                 .get(broker)
-                .and_then(|of| of.counts.get(namespace));
+                .and_then(|known| known.counts.get(namespace));
             *counts
                 .entry(places.domain(self.profile(broker)))
                 .or_default() += count.unwrap_or(&0);
@@ -144,7 +144,8 @@ impl ByPlaces {
             .saturating_add(places.skew_max.saturating_sub(1))
             .max(least_with_room.unwrap_or(0));
         let needs_room = least_with_room.is_some() && places.spread.is_some();
-        let open = admitted.filter(|(of, count)| *count <= most && (!needs_room || has_room(of)));
+        let open =
+            admitted.filter(|(broker, count)| *count <= most && (!needs_room || has_room(broker)));
         open.map(|(broker, _)| broker.clone()).collect()
     }
 
@@ -178,11 +179,15 @@ impl ByPlaces {
     /// Returns the points of a broker with a bundle, and the number of its bundles.
     fn rank(&self, broker: &BrokerId, amounts: &[f64], places: Option<&Places>) -> (f64, usize) {
         let mut points = self.points_with(broker, amounts).unwrap_or(f64::INFINITY);
-        let is_preferred = places.is_some_and(|of| selects(&of.prefer, self.profile(broker)));
+        let is_preferred =
+            places.is_some_and(|places| selects(&places.prefer, self.profile(broker)));
         if is_preferred && points <= self.config.limit_points {
             points -= self.config.preference_points;
         }
-        (points, self.brokers.get(broker).map_or(0, |of| of.bundles))
+        (
+            points,
+            self.brokers.get(broker).map_or(0, |known| known.bundles),
+        )
     }
 
     /// Returns the coldest candidate; among equals, the one with the fewest bundles of the
@@ -197,7 +202,7 @@ impl ByPlaces {
         let amounts = self.expected(bundle);
         let ranked: Vec<_> = all
             .iter()
-            .map(|of| (self.rank(of, amounts, places), of))
+            .map(|broker| (self.rank(broker, amounts, places), broker))
             .collect();
         let of_namespace = |broker| self.brokers.get(broker)?.counts.get(bundle.namespace());
         let emptiest = ranked.iter().min_by_key(|((_, bundles), _)| *bundles);
@@ -259,15 +264,20 @@ impl ByPlaces {
     fn note(&mut self, report: &Report<'_>, dimensions: &[Dimension]) {
         let broker = self.brokers.entry(report.id.clone()).or_default();
         if report.is_usable(dimensions) {
-            let gauge = |of: &Dimension| (of.usage(report).unwrap_or(0.0), of.slope(report));
+            let gauge = |dimension: &Dimension| {
+                (
+                    dimension.usage(report).unwrap_or(0.0),
+                    dimension.slope(report),
+                )
+            };
             broker.gauges = dimensions.iter().map(gauge).collect();
         }
         for (bundle, load) in &report.load.bundles {
             broker.count(bundle.namespace(), 1);
             let known = self.bundles.entry(bundle.clone()).or_default();
-            let amounts = dimensions
-                .iter()
-                .map(|of| of.amount(report, bundle, load.as_ref().map(|of| &of.short_term)));
+            let amounts = dimensions.iter().map(|dimension| {
+                dimension.amount(report, bundle, load.as_ref().map(|load| &load.short_term))
+            });
             known.amounts.clear();
             known.amounts.extend(amounts.map(Option::unwrap_or_default));
             known.reports_left = REPORTS_KEPT;
@@ -309,7 +319,10 @@ impl Placement for ByPlaces {
         let profiles = self.profiles.clone();
         let reports = Report::all(load, &profiles);
         let dimensions = Dimension::all(&reports, self.config.weights, &self.config.metric_weights);
-        let names: Vec<_> = dimensions.iter().map(|of| of.name.clone()).collect();
+        let names: Vec<_> = dimensions
+            .iter()
+            .map(|dimension| dimension.name.clone())
+            .collect();
         let is_same = names == self.dimensions;
         self.dimensions = names;
         self.bundles.retain(|_, known| {
@@ -320,11 +333,16 @@ impl Placement for ByPlaces {
         for report in &reports {
             self.note(report, &dimensions);
         }
-        let bundles: usize = reports.iter().map(|of| of.load.bundles.len()).sum();
-        let usage = |of: &Dimension| reports.iter().filter_map(|it| of.usage(it)).sum::<f64>();
+        let bundles: usize = reports.iter().map(|report| report.load.bundles.len()).sum();
+        let usage = |dimension: &Dimension| {
+            reports
+                .iter()
+                .filter_map(|it| dimension.usage(it))
+                .sum::<f64>()
+        };
         self.average = dimensions
             .iter()
-            .map(|of| usage(of) / bundles.max(1) as f64)
+            .map(|dimension| usage(dimension) / bundles.max(1) as f64)
             .collect();
         self.correct(load);
         if let Some(inner) = &mut self.inner {

@@ -82,7 +82,7 @@ impl Places {
 /// Whether a selector selects a broker.
 pub(super) fn selects(selector: &Selector, broker: Option<&Profile>) -> bool {
     selector.iter().all(|(label, values)| {
-        let value = broker.and_then(|of| of.labels.get(label));
+        let value = broker.and_then(|profile| profile.labels.get(label));
         value.is_some_and(|value| values.contains(value))
     })
 }

@@ -38,7 +38,7 @@ impl<'a> Prices<'a> {
     pub(super) fn seconds(&self, owner: &Report<'_>, bundle: &BundleId) -> f64 {
         let reported = owner
             .profile
-            .and_then(|of| of.move_seconds.get(bundle).copied());
+            .and_then(|profile| profile.move_seconds.get(bundle).copied());
         let seconds = reported
             .filter(|seconds| *seconds >= 0.0)
             .or_else(|| Some(self.context.hand_overs.get(bundle)?.as_secs_f64()))

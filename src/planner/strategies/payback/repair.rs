@@ -105,15 +105,17 @@ impl<'a> Round<'a> {
             return;
         }
         let pools = pools.into_iter();
-        let ceilings = pools.filter_map(|pool| pool.ceiling(model, config).map(|of| (pool, of)));
+        let ceilings =
+            pools.filter_map(|pool| pool.ceiling(model, config).map(|ceiling| (pool, ceiling)));
         self.ceilings = ceilings.collect();
         let mut tight = Vec::new();
         for (pool, ceiling) in self
             .ceilings
             .iter()
-            .filter(|of| !of.0.has_room(model, config))
+            .filter(|limited| !limited.0.has_room(model, config))
         {
-            let sides: (Vec<_>, Vec<_>) = model.coldest_first().partition(|of| pool.contains(*of));
+            let sides: (Vec<_>, Vec<_>) =
+                model.coldest_first().partition(|node| pool.contains(*node));
             tight.push((sides, *ceiling));
         }
         for ((inside, mut outside), ceiling) in tight {
@@ -132,7 +134,8 @@ impl<'a> Round<'a> {
             others.sort_by(|a, b| self.score(*a).total_cmp(&self.score(*b)));
             let mut steps = others.iter().map(|&to| Step { item, from, to });
             let limit = self.config.limit_points;
-            let found = steps.find(|of| self.permit(of).is_ok() && self.model.after(of).1 <= limit);
+            let found =
+                steps.find(|step| self.permit(step).is_ok() && self.model.after(step).1 <= limit);
             if let Some(step) = found {
                 self.make(step, Trigger::KeepsRoom { ceiling });
             }
@@ -160,17 +163,21 @@ impl<'a> Round<'a> {
     /// Returns the movable bundles of a namespace on the nodes that pass a filter. The nodes take
     /// turns, so that none is emptied.
     fn items_on(&self, namespace: &Namespace, filter: Filter<'a>) -> Vec<(usize, Item<'a>)> {
-        let items = self.layouts.get(namespace).map_or(&[][..], |of| &of.items);
+        let items = self
+            .layouts
+            .get(namespace)
+            .map_or(&[][..], |layout| &layout.items);
         let nodes = items.chunk_by(|a, b| a.0 == b.0);
-        let nodes = nodes.filter(|of| {
-            of.first()
-                .is_some_and(|of| self.is(namespace, filter, of.0))
+        let nodes = nodes.filter(|items| {
+            items
+                .first()
+                .is_some_and(|first| self.is(namespace, filter, first.0))
         });
-        let mut turns: Vec<_> = nodes.flat_map(|of| of.iter().enumerate()).collect();
+        let mut turns: Vec<_> = nodes.flat_map(|items| items.iter().enumerate()).collect();
         turns.retain(|(_, (_, item))| {
             self.model.keep(item).is_none() && !self.model.is_moving(item)
         });
         turns.sort_by_key(|(turn, _)| *turn);
-        turns.into_iter().map(|(_, of)| *of).collect()
+        turns.into_iter().map(|(_, entry)| *entry).collect()
     }
 }

@@ -35,7 +35,10 @@ impl<'a> Round<'a> {
         self.checks_left = CHECKS_MAX;
         let mut stuck = BTreeSet::new();
         while !self.is_over() {
-            let hottest = self.model.coldest_first().rfind(|of| !stuck.contains(of));
+            let hottest = self
+                .model
+                .coldest_first()
+                .rfind(|node| !stuck.contains(node));
             let Some(from) = hottest else { return };
             let trigger = self.model.hotter(from, self.aim.level);
             if let Some(step) = self.find(from) {
@@ -86,15 +89,15 @@ impl<'a> Round<'a> {
     fn fit(&mut self, from: usize, to: usize) -> Option<Step<'a>> {
         let wanted = self.wanted(from, to);
         let items = self.model.movable(from);
-        let (lighter, heavier) = items.split_at(items.partition_point(|of| of.points < wanted));
+        let (lighter, heavier) = items.split_at(items.partition_point(|item| item.points < wanted));
         let (mut lighter, mut heavier) =
             (lighter.iter().rev().peekable(), heavier.iter().peekable());
         let mut closest = std::iter::from_fn(|| {
             let short = lighter
                 .peek()
-                .map_or(f64::INFINITY, |of| wanted - of.points);
+                .map_or(f64::INFINITY, |item| wanted - item.points);
             let item = *heavier
-                .next_if(|of| of.points - wanted < short)
+                .next_if(|item| item.points - wanted < short)
                 .or_else(|| lighter.next())?;
             Some(Step { item, from, to })
         });
@@ -122,7 +125,7 @@ impl<'a> Round<'a> {
     /// another one for each move.
     fn spreading(&mut self, chosen: Step<'a>, items: &[Item<'a>]) -> Step<'a> {
         let points = chosen.item.points;
-        let first = items.partition_point(|of| of.points < points * (1.0 - EQUAL_RATIO));
+        let first = items.partition_point(|item| item.points < points * (1.0 - EQUAL_RATIO));
         let end = items.partition_point(|item| item.points <= points * (1.0 + EQUAL_RATIO));
         let equal = items.get(first..end).unwrap_or_default();
         let stride = equal.len().div_ceil(EQUAL_TRIED).max(1);
@@ -151,7 +154,7 @@ impl<'a> Round<'a> {
                 .node(node)
                 .gauges
                 .get(dimension)
-                .map_or(1.0, |of| of.slope)
+                .map_or(1.0, |gauge| gauge.slope)
         };
         let ratio = slope(to) / slope(from);
         let (hot, cold) = (self.score(from), self.score(to));
@@ -187,7 +190,7 @@ impl<'a> Round<'a> {
                 .node(to)
                 .gauges
                 .iter()
-                .map(|of| of.fixed - of.usage);
+                .map(|gauge| gauge.fixed - gauge.usage);
             let alone = self
                 .model
                 .node(from)
@@ -207,9 +210,9 @@ impl<'a> Round<'a> {
             }
             let made = || self.model.steps.iter().skip(before);
             let hottest = made()
-                .map(|of| self.score(of.to))
+                .map(|step| self.score(step.to))
                 .fold(self.score(from), f64::max);
-            let price = made().map(|of| self.price(of)).fold(0.0, f64::max);
+            let price = made().map(|step| self.price(step)).fold(0.0, f64::max);
             let gain = hot - hottest + bonus;
             if gain > margin && self.prices.check(price, gain).is_ok() {
                 return true;

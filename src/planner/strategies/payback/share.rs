@@ -26,7 +26,10 @@ impl<'a> Round<'a> {
 
     /// Returns `None` for a bundle that has no part in a surge.
     fn surge_gain(&self, step: &Step<'a>) -> Option<f64> {
-        let peaks = self.peaks.as_ref().filter(|of| of.rise(&step.item) > 0.0)?;
+        let peaks = self
+            .peaks
+            .as_ref()
+            .filter(|peaks| peaks.rise(&step.item) > 0.0)?;
         Some(peaks.gain(&self.model, step))
     }
 
@@ -36,7 +39,7 @@ impl<'a> Round<'a> {
         let peaks = self.peaks.as_ref().filter(|_| !self.is_over())?;
         let nodes = self.model.coldest_first();
         let mut nodes: Vec<_> = nodes
-            .map(|of| (peaks.points(&self.model, of, 0.0), of))
+            .map(|node| (peaks.points(&self.model, node, 0.0), node))
             .collect();
         self.checks_left = self.checks_left.saturating_sub(nodes.len() as u64);
         nodes.sort_by(|a, b| a.0.total_cmp(&b.0));
@@ -44,7 +47,7 @@ impl<'a> Round<'a> {
             for &(cold, to) in nodes
                 .iter()
                 .take(ENDS_TRIED)
-                .filter(|of| hot - of.0 > apart)
+                .filter(|node| hot - node.0 > apart)
             {
                 let items = self.model.movable(from);
                 let mut steps = items.iter().rev().map(|&item| Step { item, from, to });

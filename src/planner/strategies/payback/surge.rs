@@ -39,7 +39,7 @@ impl Surge {
         let bundles: usize = model
             .nodes
             .iter()
-            .map(|of| of.report.load.bundles.len())
+            .map(|node| node.report.load.bundles.len())
             .sum();
         // Bundles that were split or deleted would pile up.
         if self.rounds_ago > ROUNDS_KEPT || self.rises.len() > bundles * 2 {
@@ -48,16 +48,19 @@ impl Surge {
         let gauges = model
             .nodes
             .iter()
-            .flat_map(|of| of.gauges.iter().enumerate());
-        let bursts = gauges.map(|(index, of)| (index, of.burst * of.slope));
+            .flat_map(|node| node.gauges.iter().enumerate());
+        let bursts = gauges.map(|(index, gauge)| (index, gauge.burst * gauge.slope));
         let highest = bursts.max_by(|a, b| a.1.total_cmp(&b.1));
-        let Some((index, _)) = highest.filter(|of| of.1 >= POINTS_MIN) else {
+        let Some((index, _)) = highest.filter(|burst| burst.1 >= POINTS_MIN) else {
             return;
         };
         let rises: Vec<_> = model.rises(index).collect();
-        let (metric, total) = (model.name(index), rises.iter().map(|of| of.1).sum::<f64>());
-        let known = rises.iter().filter(|of| self.rises.contains_key(of.0));
-        let is_same = known.map(|of| of.1).sum::<f64>() > total / 2.0;
+        let (metric, total) = (
+            model.name(index),
+            rises.iter().map(|rise| rise.1).sum::<f64>(),
+        );
+        let known = rises.iter().filter(|rise| self.rises.contains_key(rise.0));
+        let is_same = known.map(|rise| rise.1).sum::<f64>() > total / 2.0;
         if !is_same {
             if metric == self.metric && total < self.total / 2.0 {
                 return;
@@ -86,7 +89,7 @@ impl Surge {
             .filter(|_| self.has_returned)?;
         let rise = |node: &Node<'_>| {
             let bundles = node.report.load.bundles.keys();
-            bundles.filter_map(|of| self.rises.get(of)).sum()
+            bundles.filter_map(|bundle| self.rises.get(bundle)).sum()
         };
         Some(Peaks {
             surge: self,
@@ -106,8 +109,8 @@ impl Peaks<'_> {
     pub(super) fn points(&self, model: &Model<'_>, node: usize, more: f64) -> f64 {
         let gauge = model.node(node).gauges.get(self.dimension);
         let both = gauge.zip(self.rises.get(node));
-        both.map_or(0.0, |(of, rise)| {
-            (of.usage - of.reserve + rise + more) * of.slope
+        both.map_or(0.0, |(gauge, rise)| {
+            (gauge.usage - gauge.reserve + rise + more) * gauge.slope
         })
     }
 
