@@ -93,6 +93,7 @@ fn cluster((brokers, bundles, namespaces): Size, kind: Kind) -> Result<(ClusterL
 }
 
 /// The CPU time of this thread. The kernel updates it when the thread sleeps.
+#[expect(clippy::disallowed_methods, reason = "it waits for the kernel")]
 fn cpu_time() -> Result<Duration> {
     std::thread::sleep(Duration::from_micros(100));
     let text = std::fs::read_to_string("/proc/thread-self/schedstat")?;
