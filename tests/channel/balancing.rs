@@ -1,5 +1,4 @@
-//! The balancer's thread: a strategy that panics, a slow one, moves of an earlier leader, and the
-//! end of the channel.
+//! The balancer's thread: strategies that panic or hang, earlier leaders, and shutdown.
 
 use deedbook::balance::{self, Balancer, LeaderBalancer, LoadStore, Reported, Schedule, Switch};
 use deedbook::channel::{Balancing, Channel, Cluster, Completion, Ignore, OwnershipHandler};
@@ -460,8 +459,7 @@ fn a_slow_load_store_does_not_hold_up_the_switch() {
     store.enough.store(true, Ordering::SeqCst);
 }
 
-/// As a rolling restart leaves them: the last broker to come back has nothing. No broker reports
-/// load.
+/// After a rolling restart, the last broker to come back has nothing. No broker reports load.
 #[test]
 fn brokers_get_equally_many_bundles_without_any_report() {
     let cluster = Cluster::memory();

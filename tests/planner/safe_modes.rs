@@ -1,7 +1,6 @@
-//! Goal: every strategy in its safe mode keeps its guarantees on any
-//! cluster: allowed moves, each an improvement, no more than wanted, and none in the end (I12);
-//! names, units and the order of the input do not matter. Method: clusters made up from seeds,
-//! whose load follows the moves; a second, simple rule judges constraints.
+//! Every safe strategy makes only allowed moves, each an improvement, and none in the end (I12).
+//! Names, units and the order of the input do not matter. Clusters are drawn from seeds, their load
+//! follows the moves, and a second implementation checks the constraints.
 //!
 //! `DEEDBOOK_SEEDS=100..200 cargo test --test planner safe_modes` runs other seeds.
 
@@ -457,7 +456,6 @@ fn unusable_numbers_decide_nothing() {
     });
 }
 
-/// A cluster without brokers, and one with a single broker.
 #[test]
 fn no_broker_and_a_single_one_move_nothing() {
     for_each_seed("no_broker_and_a_single_one_move_nothing", |dice| {

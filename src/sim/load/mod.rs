@@ -16,10 +16,10 @@ mod ideal;
 mod machine;
 mod metric;
 mod model;
-mod moment;
 mod random;
 mod shape;
 mod synthetic;
+mod timeline;
 mod usage;
 
 pub(super) use chance::Chance;

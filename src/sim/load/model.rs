@@ -1,11 +1,12 @@
 //! The load model: what it consists of, and how events change it.
 
 use super::chance::Chance;
+use super::demand::Demands;
 use super::hooks::SyntheticHooks;
+use super::machine::Machine;
 use super::metric::SyntheticMetric;
-use super::moment::Moment;
 use super::shape::Shape;
-use crate::ids::{BrokerId, Namespace, key_of};
+use crate::ids::{BrokerId, BundleId, Namespace, key_of};
 use crate::planner::{Labels, Traffic};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,6 +36,16 @@ pub struct LoadModel {
     pub(in crate::sim) roll_out_pause: Option<Duration>,
     /// The rounds before which another leader takes over.
     pub(in crate::sim) leader_changes: BTreeSet<u32>,
+}
+
+/// Machines and bundles from one moment on.
+#[derive(Clone, Debug)]
+pub(super) struct Moment {
+    pub(super) from: Duration,
+    pub(super) machines: BTreeMap<BrokerId, Machine>,
+    pub(super) demands: Demands,
+    /// The bundles of each broker in the reports; empty for a described cluster.
+    pub(super) owners: BTreeMap<BrokerId, BTreeSet<BundleId>>,
 }
 
 /// What the bundles of one namespace have in common.

@@ -2,8 +2,7 @@
 
 use super::demand::{Demand, Demands};
 use super::machine::{Line, Machine};
-use super::model::{Group, LoadModel};
-use super::moment::Moment;
+use super::model::{Group, LoadModel, Moment};
 use super::shape::Shape;
 use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace};
 use crate::planner::{BundleLoad, Resource, Traffic};

@@ -1,8 +1,7 @@
 //! What bundles and brokers use at a given time, under any ownership.
 
 use super::demand::{Demand, ServedLoad};
-use super::model::LoadModel;
-use super::moment::Moment;
+use super::model::{LoadModel, Moment};
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad};
 use crate::state::{Record, Row};

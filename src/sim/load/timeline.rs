@@ -2,21 +2,11 @@
 
 use super::demand::Demands;
 use super::machine::Machine;
-use super::model::LoadModel;
+use super::model::{LoadModel, Moment};
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::ClusterLoad;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// Machines and bundles from one moment on.
-#[derive(Clone, Debug)]
-pub(super) struct Moment {
-    pub(super) from: Duration,
-    pub(super) machines: BTreeMap<BrokerId, Machine>,
-    pub(super) demands: Demands,
-    /// The bundles of each broker in the reports; empty for a described cluster.
-    pub(super) owners: BTreeMap<BrokerId, BTreeSet<BundleId>>,
-}
 
 impl LoadModel {
     /// A model that always returns `reports` for the ownership in them.
