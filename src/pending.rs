@@ -4,20 +4,25 @@
 //! dropped without a result, the waiting side gets [`Abandoned`], which means that the outcome is
 //! unknown.
 
+mod callbacks;
 mod on_drop;
 mod polling;
+mod shared;
 mod wait_list;
 
+pub(crate) use callbacks::join;
 pub(crate) use on_drop::OnDrop;
 pub(crate) use polling::{poll_before, poll_while};
+pub(crate) use shared::SharedWork;
 pub(crate) use wait_list::WaitList;
 
 use crate::sync::{Condvar, LockId, Mutex};
+use shared::{Shared, State, Waiting};
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// The completer was dropped without a result. The operation may or may not have taken effect.
@@ -48,59 +53,6 @@ pub struct Pending<T>(Arc<Shared<T>>, Option<Arc<OnDrop>>);
 
 /// The side that provides the result, once.
 pub struct Completer<T>(Option<Arc<Shared<T>>>);
-
-struct Shared<T> {
-    /// Guards the result and the list of waiters. No other lock is taken and no waker runs while it
-    /// is held.
-    state: Mutex<State<T>>,
-    /// Signals that the result is there, or that a waiter was chosen to drive.
-    changed: Condvar,
-    /// The lock that must be free for the result to come.
-    needs: Option<LockId>,
-}
-
-enum State<T> {
-    Waiting(Waiting),
-    Answered(Result<T, Abandoned>),
-}
-
-#[derive(Default)]
-struct Waiting {
-    wakers: Vec<Waker>,
-    work: Option<Arc<dyn SharedWork>>,
-    /// Whether a thread waits that can drive the work.
-    has_candidate: bool,
-    /// Whether one such thread was chosen to drive.
-    is_chosen: bool,
-}
-
-impl<T> State<T> {
-    const fn answer(&self) -> Option<&Result<T, Abandoned>> {
-        match self {
-            Self::Waiting(_) => None,
-            Self::Answered(answer) => Some(answer),
-        }
-    }
-}
-
-/// Work that produces results and that one thread at a time drives. A thread that waits for a
-/// result can be the driver itself. That saves waking another thread.
-pub(crate) trait SharedWork: Send + Sync {
-    /// Makes the caller the driver; false if there is one already.
-    fn try_drive(&self) -> bool;
-
-    /// Does a part of the work and hands the role of the driver on: to a waiting thread by
-    /// [`Completer::choose_driver`], to a thread of its own, or to none if nothing is left. Only
-    /// the driver may call this.
-    fn drive(&self);
-
-    /// Tells the work's own thread that a result is wanted by something that cannot drive: a task,
-    /// or a thread that waits with a limit.
-    fn wake_worker(&self);
-
-    /// Whether the work has a thread of its own.
-    fn has_worker(&self) -> bool;
-}
 
 /// Creates a completer and its pending result.
 pub fn channel<T>() -> (Completer<T>, Pending<T>) {
@@ -174,78 +126,6 @@ impl<T> Drop for Completer<T> {
     }
 }
 
-impl<T> Shared<T> {
-    fn answer(&self, answer: Result<T, Abandoned>) {
-        let before = std::mem::replace(&mut *self.state.lock(), State::Answered(answer));
-        self.changed.notify_all();
-        if let State::Waiting(waiting) = before {
-            waiting.wakers.into_iter().for_each(Waker::wake);
-        }
-    }
-
-    /// The work that produces the result, until that is there.
-    fn work(&self) -> Option<Arc<dyn SharedWork>> {
-        match &*self.state.lock() {
-            State::Waiting(waiting) => waiting.work.clone(),
-            State::Answered(_) => None,
-        }
-    }
-
-    fn wake_worker(&self) {
-        if let Some(work) = self.work() {
-            work.wake_worker();
-        }
-    }
-}
-
-impl<T: Clone> Shared<T> {
-    fn poll(&self, waker: &Waker) -> Poll<Result<T, Abandoned>> {
-        let mut state = self.state.lock();
-        let wakers = match &mut *state {
-            State::Waiting(waiting) => &mut waiting.wakers,
-            State::Answered(answer) => return Poll::Ready(answer.clone()),
-        };
-        if !wakers.iter().any(|other| other.will_wake(waker)) {
-            wakers.push(waker.clone());
-            drop(state);
-            self.wake_worker();
-        }
-        Poll::Pending
-    }
-
-    /// Sleeps until there is a result.
-    fn sleep(&self) -> Result<T, Abandoned> {
-        self.needs.inspect(|lock| lock.check_may_wait());
-        let mut state = self.state.lock();
-        loop {
-            if let Some(answer) = state.answer() {
-                return answer.clone();
-            }
-            poll_while(&self.changed, &mut state, |state| state.answer().is_none());
-        }
-    }
-
-    /// Waits for the result. Drives the work if there is no driver, or if this thread is chosen.
-    fn wait_or_drive(&self, work: &dyn SharedWork) -> Result<T, Abandoned> {
-        if work.try_drive() {
-            work.drive();
-        }
-        let mut state = self.state.lock();
-        loop {
-            match &mut *state {
-                State::Answered(answer) => return answer.clone(),
-                State::Waiting(waiting) if waiting.is_chosen => {
-                    waiting.is_chosen = false;
-                    drop(state);
-                    work.drive();
-                    state = self.state.lock();
-                }
-                State::Waiting(_) => self.changed.wait(&mut state),
-            }
-        }
-    }
-}
-
 impl<T> Pending<T> {
     /// Keeps `guard` until the last clone is dropped.
     pub(crate) fn guarded(self, guard: OnDrop) -> Self {
@@ -294,63 +174,6 @@ impl<T: Clone> Pending<T> {
         self.0.changed.wait_while_for(&mut state, waits, limit);
         state.answer().cloned()
     }
-}
-
-impl<T: Clone + Send + 'static> Pending<T> {
-    /// Calls `then` once with the result: here if it is there, else on the thread that provides
-    /// it. Work without a thread of its own is done here.
-    pub(crate) fn on_answer(self, then: impl Fn(Result<T, Abandoned>) + Send + Sync + 'static) {
-        if self.0.work().is_some_and(|work| !work.has_worker()) {
-            return then(self.wait());
-        }
-        if let Some(answer) = self.get() {
-            return then(answer);
-        }
-        let waker = Waker::from(Arc::new(Callback(self.clone(), then)));
-        if self.0.poll(&waker).is_ready() {
-            waker.wake();
-        }
-    }
-}
-
-/// Passes a result to a function when it is woken.
-struct Callback<T, F>(Pending<T>, F);
-
-impl<T: Clone, F: Fn(Result<T, Abandoned>)> Wake for Callback<T, F> {
-    fn wake(self: Arc<Self>) {
-        if let Some(answer) = self.0.get() {
-            (self.1)(answer);
-        }
-    }
-}
-
-/// One result for many, in their order. `abandoned` stands for each one that is abandoned.
-pub(crate) fn join<T: Clone + Send + 'static, All: FromIterator<T> + Send + 'static>(
-    parts: Vec<Pending<T>>,
-    abandoned: T,
-) -> Pending<All> {
-    if parts.is_empty() {
-        return ready(All::from_iter([]));
-    }
-    let (completer, all) = channel();
-    let open = Some((vec![abandoned; parts.len()], parts.len(), completer));
-    let open = Arc::new(Mutex::new(open));
-    for (index, part) in parts.into_iter().enumerate() {
-        let open = Arc::clone(&open);
-        part.on_answer(move |answer| {
-            let complete = open.lock().take_if(|(answers, missing, _)| {
-                if let (Some(place), Ok(answer)) = (answers.get_mut(index), answer) {
-                    *place = answer;
-                }
-                *missing -= 1;
-                *missing == 0
-            });
-            if let Some((answers, _, completer)) = complete {
-                completer.complete(All::from_iter(answers));
-            }
-        });
-    }
-    all
 }
 
 impl<T: Clone, E: Clone + From<Abandoned>> Pending<Result<T, E>> {
@@ -429,6 +252,7 @@ impl<T> fmt::Debug for Completer<T> {
 mod tests {
     use super::*;
     use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::{Wake, Waker};
     use std::thread;
 
     struct Count(AtomicUsize);

@@ -1,0 +1,63 @@
+//! Callbacks on a result, and results that are made of others.
+
+use super::{Abandoned, Pending, channel, ready};
+use crate::sync::Mutex;
+use std::sync::Arc;
+use std::task::{Wake, Waker};
+
+impl<T: Clone + Send + 'static> Pending<T> {
+    /// Calls `then` once with the result: here if it is there, else on the thread that provides
+    /// it. Work without a thread of its own is done here.
+    pub(crate) fn on_answer(self, then: impl Fn(Result<T, Abandoned>) + Send + Sync + 'static) {
+        if self.0.work().is_some_and(|work| !work.has_worker()) {
+            return then(self.wait());
+        }
+        if let Some(answer) = self.get() {
+            return then(answer);
+        }
+        let waker = Waker::from(Arc::new(Callback(self.clone(), then)));
+        if self.0.poll(&waker).is_ready() {
+            waker.wake();
+        }
+    }
+}
+
+/// Passes a result to a function when it is woken.
+struct Callback<T, F>(Pending<T>, F);
+
+impl<T: Clone, F: Fn(Result<T, Abandoned>)> Wake for Callback<T, F> {
+    fn wake(self: Arc<Self>) {
+        if let Some(answer) = self.0.get() {
+            (self.1)(answer);
+        }
+    }
+}
+
+/// One result for many, in their order. `abandoned` stands for each one that is abandoned.
+pub(crate) fn join<T: Clone + Send + 'static, All: FromIterator<T> + Send + 'static>(
+    parts: Vec<Pending<T>>,
+    abandoned: T,
+) -> Pending<All> {
+    if parts.is_empty() {
+        return ready(All::from_iter([]));
+    }
+    let (completer, all) = channel();
+    let open = Some((vec![abandoned; parts.len()], parts.len(), completer));
+    let open = Arc::new(Mutex::new(open));
+    for (index, part) in parts.into_iter().enumerate() {
+        let open = Arc::clone(&open);
+        part.on_answer(move |answer| {
+            let complete = open.lock().take_if(|(answers, missing, _)| {
+                if let (Some(place), Ok(answer)) = (answers.get_mut(index), answer) {
+                    *place = answer;
+                }
+                *missing -= 1;
+                *missing == 0
+            });
+            if let Some((answers, _, completer)) = complete {
+                completer.complete(All::from_iter(answers));
+            }
+        });
+    }
+    all
+}
