@@ -3,6 +3,7 @@
 //! the feature `test-util`.
 
 use deedbook::protocol::{Config, Request};
+use deedbook::state::RULES_VERSION;
 use deedbook::testing::SimulatedCluster;
 use deedbook::{BrokerId, BundleId, Completion, Fence, OwnershipHandler};
 use std::time::Duration;
@@ -25,12 +26,18 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let names: [BrokerId; 2] = ["a:8080".parse()?, "b:8080".parse()?];
     let mut config = Config::default();
     config.bundles_on_demand = Some(1);
-    let mut builder = SimulatedCluster::builder(1).config(config);
+    // The version that `Channel::join` runs. The default is 1, which has no prepared handovers.
+    let mut builder = SimulatedCluster::builder(1)
+        .rules(RULES_VERSION)
+        .config(config);
     for name in names.clone() {
         builder = builder.handled_by(name.clone(), move || Topics(name.clone()));
     }
     let mut cluster = builder.build()?;
     assert!(cluster.advance_until_ready(Duration::from_secs(10))?);
+    let is_current =
+        |cluster: &SimulatedCluster| cluster.table().facts().rules_version == RULES_VERSION;
+    assert!(cluster.advance_until(Duration::from_secs(120), is_current)?);
 
     let (namespace, key) = ("acme/orders".parse()?, 0);
     let owner = cluster.look_up(&names[0], Request::Locate { namespace, key })??;
