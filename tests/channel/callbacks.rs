@@ -12,7 +12,8 @@ use std::time::Duration;
 
 #[test]
 fn read_may_call_the_channel_while_a_step_waits_for_the_table() {
-    let cluster = Cluster::memory();
+    // On a busy machine, the read would outlast a lease in real time.
+    let (cluster, _clock) = manual_cluster();
     let a = start(Channel::join(cluster.clone(), name("a")));
     a.place(&whole()).wait_result().unwrap();
     let _b = start(Channel::join(cluster, name("b")));
