@@ -1,31 +1,61 @@
-//! The whole job in one process: assign, balance, transfer, split, compact, rebuild and compare.
+//! The whole job in one process: assign, balance uneven load with `AvgShedder`, transfer, split,
+//! compact, rebuild and compare.
 
-use deedbook::balance::{ByCount, Switch};
+use deedbook::balance::{Balancer, LeaderBalancer, Schedule, Switch};
 use deedbook::compactor::{Attempt, Config, End};
+use deedbook::planner::avg::AvgShedder;
 use deedbook::table::Reader;
-use deedbook::{BrokerId, Channel, Cluster, Cuts, KeyRange};
+use deedbook::{BrokerId, BundleId, Channel, Cluster, Cuts, KeyRange};
 use std::error::Error;
 use std::io::{self, Write};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How many of 40 connections belong to a bundle. The low keys are the most popular.
+fn connections(bundle: &BundleId) -> f64 {
+    let keys = (0..40).map(|client| client * client * (u32::MAX / 1600));
+    keys.filter(|key| bundle.range().contains(*key)).count() as f64
+}
+
+/// Starts a broker that balances by connections, in rounds of 200 ms instead of a minute.
 fn start(cluster: &Cluster, name: &str) -> Result<Channel, Box<dyn Error>> {
-    let builder = Channel::join(cluster.clone(), name.parse()?);
-    let broker = builder.balance(ByCount::default()).start()?;
+    let mut schedule = Schedule::default();
+    schedule.interval = Duration::from_millis(200);
+    let balancer = Balancer::new(Box::<AvgShedder>::default(), Default::default());
+    let broker = Channel::join(cluster.clone(), name.parse()?)
+        .balance(LeaderBalancer::new(balancer, schedule))
+        .balance_by(|served| connections(served.bundle()))
+        .start()?;
+    broker.switch_balancing(Switch::Off);
     broker.ready().wait()?;
     Ok(broker)
 }
 
-/// How many bundles each owner has, according to one broker's table.
-fn counts(broker: &Channel) -> String {
+/// The connections of each broker, according to one broker's table.
+fn loads(broker: &Channel) -> [f64; 3] {
     broker.read(|table| {
-        let count = |holder| table.held_by(holder).count();
-        let owners = table
-            .holders()
-            .map(|holder| format!("{} owns {}", holder.broker, count(holder)));
-        owners.collect::<Vec<_>>().join(", ")
+        ["a", "b", "c"].map(|name| {
+            let holders = table
+                .holders()
+                .filter(|holder| holder.broker.as_str() == name);
+            let bundles = holders.flat_map(|holder| table.held_by(holder));
+            bundles.fold(0.0, |sum, (bundle, _)| sum + connections(bundle))
+        })
     })
+}
+
+fn describe(broker: &Channel) -> String {
+    let ([a, b, c], bundles) = (
+        loads(broker),
+        broker.read(|table| {
+            table
+                .rows()
+                .filter(|(_, row)| row.record.holder().is_some())
+                .count()
+        }),
+    );
+    format!("a has {a} connections, b {b}, c {c}; {bundles} bundles")
 }
 
 pub(crate) fn run(out: &mut impl Write) -> Result<(), Box<dyn Error>> {
@@ -35,18 +65,30 @@ pub(crate) fn run(out: &mut impl Write) -> Result<(), Box<dyn Error>> {
     a.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 12))
         .wait_result()?;
     a.place_namespace(&namespace).wait()?;
-    writeln!(out, "assign    {}", counts(&a))?;
+    writeln!(out, "assign    {}", describe(&a))?;
 
     let changes = a.subscribe();
     let _others = [start(&cluster, "b")?, start(&cluster, "c")?];
+    // Balancing begins when the reports of all three brokers are in.
+    while a
+        .plan_balancing()
+        .wait()?
+        .brokers
+        .values()
+        .map(|broker| broker.bundles)
+        .ne([12, 0, 0])
+    {
+        changes.next_for(Duration::from_millis(10))?;
+    }
+    a.switch_balancing(Switch::On);
     let is_idle = || a.read(|table| table.in_flight().count() + table.offers().count() == 0);
-    while counts(&a).matches("owns 4").count() < 3 || !is_idle() {
+    while loads(&a).iter().any(|load| *load < 12.0) || !is_idle() {
         changes
             .next_for(TIMEOUT)?
             .ok_or("the balancer did nothing")?;
     }
     a.switch_balancing(Switch::Off);
-    writeln!(out, "balance   {}", counts(&a))?;
+    writeln!(out, "balance   {}", describe(&a))?;
 
     let bundle = a
         .served()
@@ -55,11 +97,11 @@ pub(crate) fn run(out: &mut impl Write) -> Result<(), Box<dyn Error>> {
         .bundle()
         .clone();
     a.transfer(&bundle, &BrokerId::new("b")?).wait_result()?;
-    writeln!(out, "transfer  {}", counts(&a))?;
+    writeln!(out, "transfer  {}", describe(&a))?;
 
     let halves = Cuts::even(bundle.range(), 2).ok_or("the bundle is too small")?;
     a.split(&bundle, halves).wait_result()?;
-    writeln!(out, "split     {}", counts(&a))?;
+    writeln!(out, "split     {}", describe(&a))?;
 
     // The leader also does this by itself, once the log has grown.
     let epoch = a.status().epoch.ok_or("a does not lead")?;

@@ -2,8 +2,8 @@
 //!
 //! deedbook itself is tested with this cluster, which runs the production protocol, registry, log
 //! and table. Time passes only when the test advances it, and all randomness comes from one seed.
-//! A test adds brokers with its own [`OwnershipHandler`](crate::channel::OwnershipHandler), sends
-//! commands, and injects faults:
+//! A test adds brokers with its own [`OwnershipHandler`](crate::channel::OwnershipHandler) or
+//! [jobs](Builder::configured_by), sends commands, and injects faults:
 //!
 //! | fault | method |
 //! | --- | --- |

@@ -123,8 +123,20 @@ fn start(name: &str, cluster: &Cluster) -> Channel {
     channel
 }
 
+/// A recorder keeps the last value of a gauge, so the end of a session must reset its age.
+fn check_session_age(mut status: Status) {
+    let numbers = Numbers::default();
+    for (age, expected) in [(Some(Duration::from_secs(7)), 7.0), (None, 0.0)] {
+        status.session_age = age;
+        metrics::with_local_recorder(&numbers, || status.record());
+        let numbers = numbers.0.lock().unwrap();
+        assert_eq!(numbers["deedbook_session_age_seconds broker=b:1"], expected);
+    }
+}
+
 /// What a recorder gets of the status of `b:1`, which holds two bundles and has read one rejection.
 fn compare_with_metrics(status: &Status) {
+    check_session_age(status.clone());
     let numbers = Numbers::default();
     metrics::with_local_recorder(&numbers, || status.record());
     let numbers = numbers.0.lock().unwrap().clone();

@@ -5,8 +5,10 @@ use super::handle::Channel;
 use super::hooks::async_handler::{AsyncHandler, HookError, Spawn};
 use super::hooks::handler::{Ignore, OwnershipHandler};
 use super::hooks::tasks::Tasks;
+use super::load::meter::measure_each;
 use super::routing::open_bundles::{Noting, OpenBundles, Ownerships};
 use super::routing::router::Router;
+use super::routing::served::Served;
 use super::settings::{Settings, StartError};
 use crate::balance::{LeaderBalancer, Splitter};
 use crate::compactor::Policy;
@@ -158,6 +160,7 @@ impl<T> Builder<T> {
         open: Arc<OpenBundles<U>>,
     ) -> Builder<U> {
         self.settings.has_handler = true;
+        self.settings.measures_old_handler |= self.settings.measure.is_some();
         Builder {
             handler,
             ownerships: Arc::clone(&open) as _,
@@ -168,7 +171,8 @@ impl<T> Builder<T> {
 
     /// Names the namespaces that this broker's handler serves. It gets no bundles of others, so
     /// different services can share a cluster. Calls add up. Default: all namespaces, or none if
-    /// the broker has [jobs](Self::run) and no handler.
+    /// the broker has [jobs](Self::run) and no handler. For [`Partitions`](crate::Partitions), give
+    /// their [`namespace`](crate::Partitions::namespace).
     ///
     /// Members learn this when the broker joins. A leader of an earlier release does not, and may
     /// assign it another bundle; the broker passes that on without calling the handler.
@@ -229,6 +233,43 @@ impl<T> Builder<T> {
     /// ```
     pub fn balance(mut self, balancer: impl Into<LeaderBalancer>) -> Self {
         self.settings.balancer = Some(balancer.into());
+        self
+    }
+
+    /// Balances the cluster by a number of the application, such as the connections of a bundle.
+    /// The broker calls `load` for each of its bundles twice in each round (every 30 s), and
+    /// reports the results as the [metric](crate::planner::Metric) `load`. Call this on every
+    /// broker, after setting the handler.
+    ///
+    /// The strategy is [`Payback`](crate::Strategy::Payback), unless [`balance`](Self::balance)
+    /// names another. [`Avg`](crate::Strategy::Avg) works too. Whatever you
+    /// [report](Channel::report) yourself, such as labels or a limit, is added to each measurement.
+    ///
+    /// `load` runs on a thread of its own, outside any runtime. If it panics, hangs, or returns a
+    /// negative or non-finite number, that is a [problem](crate::Status::problems). So is a
+    /// leader that does not balance by load. Services that share a cluster must use one scale. The
+    /// partitions of [jobs](Self::run) are not measured, and move only when their broker leaves.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::channel::Builder;
+    /// use std::sync::atomic::{AtomicU32, Ordering};
+    ///
+    /// struct Rooms {
+    ///     connections: AtomicU32,
+    /// }
+    ///
+    /// fn balanced(builder: Builder<Rooms>) -> Builder<Rooms> {
+    ///     builder.balance_by(|rooms| rooms.connections.load(Ordering::Relaxed).into())
+    /// }
+    /// ```
+    pub fn balance_by(mut self, load: impl Fn(&Served<T>) -> f64 + Send + 'static) -> Self
+    where
+        T: Send + Sync + 'static,
+    {
+        self.settings.measure = Some(measure_each(Arc::clone(&self.open), load));
+        self.settings.measures_old_handler = false;
         self
     }
 
@@ -302,6 +343,14 @@ impl<T> Builder<T> {
     ) -> Self {
         self.settings.health_check = Some(Arc::new(check));
         self
+    }
+
+    /// Returns the hooks and the jobs of a simulated process.
+    #[cfg(feature = "sim")]
+    pub(crate) fn into_hooks(self, config: &Config) -> Result<super::Dispatch, StartError> {
+        let mut builder = self.config(config.clone());
+        builder.settings.check_arguments()?;
+        Ok(builder.settings.hooks(builder.handler, builder.ownerships))
     }
 
     /// Starts the broker, which registers and reads the log in the background.

@@ -2,8 +2,7 @@
 
 use super::cluster::LogUse;
 use super::load::balancing::BalancerHandle;
-use super::load::load_reports::LoadReports;
-use super::load::splitting::OwnSplits;
+use super::load::reporter::Reporter;
 use super::routing::router::Router;
 use super::runtime::core::Core;
 use super::runtime::queue::Message;
@@ -68,11 +67,9 @@ impl<T> fmt::Debug for Channel<T> {
 #[derive(Debug)]
 pub(super) struct Parts {
     pub(super) core: Arc<Core>,
-    pub(super) load_reports: LoadReports,
+    pub(super) reporter: Arc<Reporter>,
     /// The balancer, if this broker has one.
     pub(super) balancer: Option<Arc<BalancerHandle>>,
-    /// The splitter of this broker's own bundles, if it has one.
-    pub(super) own_splits: Option<OwnSplits>,
     pub(super) log_use: LogUse,
 }
 

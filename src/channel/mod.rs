@@ -37,11 +37,14 @@
 // | `Replies::waiting` | callers that wait | to add or take one | |
 // | `Shutdown::state` | callers of `close`, and its report | to add or take them | `Shutdown::watchers` |
 // | `Listeners::list` | the listeners | to add one, or to take all out before they are called | |
+// | `OwnerWaits::state` | the waits of proxies | to add or take some | |
 // | `Progress::error` | why the log can't be read | to copy it | |
 // | `Outages::dead` | since when owners are dead | to read or replace it | |
 // | `FailedHooks::last` | the hooks that failed last | to add or copy some | |
 // | `Cancellations::running` | the async hooks that run | to add or take one | |
 // | `Problems::unhealthy` | the error of the health check | to replace or copy it | |
+// | `Problems::noted` | the problems of balancing and measuring | to replace or copy them | |
+// | `Reporter::latest` | the last report and measurement | to combine them | |
 // | `Lease::state` | the deadline of the lease | to read or set it | |
 // | `Runner::owned` | the partitions of jobs that this broker owns | to start tasks, or note the end of one | `Opened::waiters` |
 // | `OpenBundle::kept` | what keeps a value of the embedder alive | to take it out | |
@@ -82,12 +85,16 @@ pub use commands::results::{
 pub(crate) use commands::results::{command_result, look_up_result};
 pub use handle::Channel;
 pub use hooks::async_handler::{AsyncHandler, HookError, HookTask, Spawn};
+#[cfg(feature = "sim")]
+pub(crate) use hooks::dispatch::Dispatch;
 pub use hooks::failed_hooks::FailedHook;
 pub use hooks::handler::{Completion, Ignore, OwnershipHandler};
 #[cfg(feature = "sim")]
 pub(crate) use hooks::handler::{HookCall, HookReport};
 #[cfg(feature = "sim")]
 pub(crate) use hooks::tasks::polled_once;
+#[cfg(feature = "sim")]
+pub(crate) use jobs::{keeper::Keeper, task::Host};
 pub use load::balancing::Balancing;
 pub use load::splitting::Splitting;
 pub use observe::follower::Follower;
@@ -96,6 +103,8 @@ pub use observe::metrics::{METRICS, Metric, MetricKind, Sample};
 pub use observe::status::Status;
 pub use observe::subscription::{NextUpdate, Subscription, SubscriptionConfig, Update};
 pub use routing::location::Location;
+#[cfg(feature = "sim")]
+pub(crate) use routing::open_bundles::Ownerships;
 pub use routing::outages::NotServed;
 pub use routing::route::Routing;
 pub use routing::router::Route;

@@ -8,9 +8,11 @@ use super::hooks::releases::Releases;
 use super::jobs::job::{Claim, Job};
 use super::jobs::runner::Runner;
 use super::load::balancing::{self, BalancerHandle};
-use super::load::load_reports::{self, LoadReports};
+use super::load::load_reports::{self, LoadReports, PlacementKind};
+use super::load::meter::{Measure, Meter};
+use super::load::reporter::Reporter;
 use super::load::splitting::OwnSplits;
-use super::observe::health::HealthReporter;
+use super::observe::health_reporter::HealthReporter;
 use super::observe::problems::Problems;
 use super::observe::trace;
 use super::routing::open_bundles::Ownerships;
@@ -21,12 +23,14 @@ use super::runtime::deferred::Deferred;
 use super::runtime::driver::Driver;
 use super::runtime::effects::Effects;
 use super::runtime::health_check::{Check, HealthCheck};
-use super::runtime::threads::{self, Threads};
-use crate::balance::{LeaderBalancer, Schedule, Splitter};
+use super::runtime::spawn::spawn;
+use super::runtime::threads::Threads;
+use crate::balance::{LeaderBalancer, LoadStore, Schedule, Splitter};
 use crate::clock::Clock;
 use crate::compactor::Policy;
 use crate::ids::BrokerId;
 use crate::log::Metadata;
+use crate::planner::Strategy;
 use crate::protocol::{Config, Placement, Protocol, Startup};
 use crate::registry::GuestRegistry;
 use crate::state::RULES_VERSION;
@@ -65,13 +69,16 @@ pub(super) struct Settings {
     pub(super) config: Config,
     pub(super) policy: Policy,
     pub(super) balancer: Option<LeaderBalancer>,
+    pub(super) measure: Option<Measure>,
+    /// Whether the handler was replaced after `balance_by`, which would then measure nothing.
+    pub(super) measures_old_handler: bool,
     pub(super) splitter: Option<Splitter>,
     pub(super) startup: Startup,
     pub(super) health_check: Option<Check>,
     pub(super) metadata: Metadata,
     pub(super) has_handler: bool,
     pub(super) jobs: Vec<Job>,
-    pub(super) claim: Option<Claim>,
+    pub(super) claims: Vec<Claim>,
 }
 
 impl Settings {
@@ -83,13 +90,15 @@ impl Settings {
             config: Config::default(),
             policy: Policy::default(),
             balancer: None,
+            measure: None,
+            measures_old_handler: false,
             splitter: None,
             startup: Startup::default(),
             health_check: None,
             metadata: Metadata::default(),
             has_handler: false,
             jobs: Vec::new(),
-            claim: None,
+            claims: Vec::new(),
         }
     }
 
@@ -102,16 +111,12 @@ impl Settings {
         let cluster = self.check()?;
         let (placement, kind) =
             load_reports::placement(self.placement.take(), self.balancer.as_ref());
-        let core = Arc::new(self.core(placement, cluster.clock));
-        let hooks = Arc::new(Dispatch {
-            handler,
-            open,
-            jobs: Arc::clone(&core.jobs),
-            metadata: self.metadata,
-        });
-        let (log, loads, config) = (cluster.log, cluster.loads, &self.config);
-        let schedule = self.balancer.as_ref().map(LeaderBalancer::schedule);
-        let report_ttl = schedule.unwrap_or(&Schedule::default()).report_ttl;
+        let hooks = Arc::new(self.hooks(handler, open));
+        let core = Arc::new(self.core(placement, Arc::clone(&hooks.jobs), cluster.clock));
+        let (log, loads) = (cluster.log, cluster.loads);
+        let (reporter, meter) = self.start_reporting(&core, Arc::clone(&loads), kind)?;
+        let config = &self.config;
+        let health = HealthReporter::new(Arc::clone(&loads), &core.broker, self.balancer.as_ref());
         let (sender, messages) = mpsc::channel();
         let handle = |balancer| Arc::new(BalancerHandle::new(balancer, Arc::clone(&loads), sender));
         let balancer = self.balancer.map(handle);
@@ -121,7 +126,7 @@ impl Settings {
             effects,
             Compaction::new(Arc::clone(&log), self.policy),
             Releases::new(&core, config, Arc::clone(&hooks) as _),
-            HealthReporter::new(Arc::clone(&loads), &core.broker),
+            (health, meter),
             balancer.clone(),
             Deferred::new(config.waiting_max),
         ));
@@ -129,7 +134,7 @@ impl Settings {
         let start_threads = || {
             let balancing = balancer.clone().map(|balancer| {
                 let core = Arc::clone(&core);
-                threads::spawn("deedbook-balance", move || {
+                spawn("deedbook-balance", move || {
                     balancing::run(&core, &balancer, &messages)
                 })
             });
@@ -150,12 +155,32 @@ impl Settings {
         })?;
         let parts = Parts {
             core,
-            load_reports: LoadReports::new(loads, kind, report_ttl),
+            reporter,
             balancer,
-            own_splits: self.splitter.map(OwnSplits::new),
             log_use: cluster.log_use,
         };
         Ok((parts, thread))
+    }
+
+    /// Returns the way of load reports, and starts the thread that measures for `balance_by`.
+    fn start_reporting(
+        &mut self,
+        core: &Arc<Core>,
+        loads: Arc<dyn LoadStore>,
+        placement: PlacementKind,
+    ) -> Result<(Arc<Reporter>, Option<Meter>), StartError> {
+        let schedule = self.balancer.as_ref().map(LeaderBalancer::schedule);
+        let schedule = schedule.map_or_else(Schedule::default, Schedule::clone);
+        let reports = LoadReports::new(loads, placement, schedule.report_ttl);
+        let mut reporter = Reporter::new(reports, self.splitter.take().map(OwnSplits::new));
+        let Some(measure) = self.measure.take() else {
+            return Ok((Arc::new(reporter), None));
+        };
+        reporter.expect_measurements();
+        let (reporter, broker) = (Arc::new(reporter), self.broker.clone());
+        let meter = Meter::start(Arc::clone(core), Arc::clone(&reporter), measure, &schedule);
+        let meter = meter.map_err(|source| StartError::Thread { broker, source })?;
+        Ok((reporter, Some(meter)))
     }
 
     /// Completes and checks the settings. Returns the cluster to join.
@@ -163,20 +188,27 @@ impl Settings {
         let mut cluster = self.cluster.take().unwrap_or_else(|| alone(&self.broker));
         if self.metadata.is_guest {
             cluster.registry = Arc::new(GuestRegistry::new(cluster.registry));
+            self.measure = None;
         }
+        if self.measure.is_some() {
+            self.balancer
+                .get_or_insert_with(|| Strategy::Payback.into());
+        }
+        self.config.session_ttl = cluster.registry.ttl();
+        self.check_arguments().map(|()| cluster)
+    }
+
+    /// Completes the metadata, and checks all that does not depend on the cluster.
+    pub(super) fn check_arguments(&mut self) -> Result<(), StartError> {
         let jobs = self.jobs.iter().map(|job| (job.name.clone(), job.count));
         self.metadata.jobs = jobs.collect();
         if !self.jobs.is_empty() && !self.has_handler {
             self.metadata.namespaces.get_or_insert_default();
         }
-        self.config.session_ttl = cluster.registry.ttl();
-        match self
-            .config
-            .invalid_field()
-            .or_else(|| self.invalid_argument())
-        {
+        let invalid = self.config.invalid_field();
+        match invalid.or_else(|| self.invalid_argument()) {
             Some((field, expected)) => Err(StartError::Config { field, expected }),
-            None => Ok(cluster),
+            None => Ok(()),
         }
     }
 
@@ -200,6 +232,8 @@ impl Settings {
                 "serves",
                 "called on a broker with jobs and a handler; `serves([])` runs only the jobs",
             ))
+        } else if self.measures_old_handler {
+            Some(("balance_by", "called after the handler is set"))
         } else if metadata.to_string().len() > Metadata::BYTES_MAX {
             Some(("serves", "given at most 64 KiB of names"))
         } else {
@@ -207,12 +241,30 @@ impl Settings {
         }
     }
 
-    fn core(&mut self, placement: Box<dyn Placement>, clock: Arc<dyn Clock>) -> Core {
+    /// Joins the hooks of the handler and of the jobs.
+    pub(super) fn hooks(
+        &mut self,
+        handler: Arc<dyn OwnershipHandler>,
+        open: Arc<dyn Ownerships>,
+    ) -> Dispatch {
+        let (jobs, claims) = (mem::take(&mut self.jobs), mem::take(&mut self.claims));
+        Dispatch {
+            handler,
+            open,
+            jobs: Arc::new(Runner::new(jobs, claims, self.config.retry_interval)),
+            metadata: self.metadata.clone(),
+        }
+    }
+
+    fn core(
+        &self,
+        placement: Box<dyn Placement>,
+        jobs: Arc<Runner>,
+        clock: Arc<dyn Clock>,
+    ) -> Core {
         let (broker, config) = (self.broker.clone(), self.config.clone());
         let protocol = Protocol::new(broker, config, self.startup, placement, clock.now());
         let problems = Problems::new(self.startup.rules.min(RULES_VERSION), self.metadata.clone());
-        let (jobs, claim) = (mem::take(&mut self.jobs), self.claim.take());
-        let jobs = Runner::new(jobs, claim, self.config.retry_interval);
         Core::new(protocol, Outages::new(&self.config), problems, jobs, clock)
     }
 }

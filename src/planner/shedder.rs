@@ -1,6 +1,6 @@
 //! The interface of every strategy.
 
-use super::{ClusterLoad, Constraints, Context, Findings, Placement, Plan};
+use super::{ClusterLoad, Constraints, Context, Findings, Placement, Plan, Strategy};
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -40,6 +40,13 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
         false
     }
 
+    /// Returns the [settings](super::Settings) that build this strategy as JSON, if it is one of
+    /// the library's.
+    #[doc(hidden)]
+    fn settings_json(&self) -> Option<String> {
+        None
+    }
+
     /// Whether it balances by count whatever the brokers report.
     #[doc(hidden)]
     fn ignores_load(&self) -> bool {
@@ -63,6 +70,14 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
     fn placement(&self, given: Option<Box<dyn Placement>>) -> Option<Box<dyn Placement>> {
         given
     }
+}
+
+/// Serializes the configuration of a strategy as its [settings](super::Settings) do.
+pub(super) fn to_json(strategy: Strategy, config: &impl serde::Serialize) -> Option<String> {
+    let mut settings = serde_json::to_value(config).ok()?;
+    let keys = settings.as_object_mut()?;
+    keys.insert("strategy".to_owned(), strategy.name().into());
+    Some(settings.to_string())
 }
 
 /// Copies a strategy with everything that it remembers, for dry runs. Implemented for every

@@ -2,14 +2,14 @@
 
 use crate::setup::*;
 use deedbook::balance::ByCount;
-use deedbook::channel::{Builder, Ignore, StartError};
+use deedbook::channel::{Builder, Ignore, NotServed, StartError};
 use deedbook::clock::{Clock, ManualClock};
 use deedbook::protocol::Config;
 use deedbook::{BundleId, Channel, Cluster, Cuts, Fence, HookError, KeyRange, Namespace, Served};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, ready};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -218,7 +218,8 @@ fn a_task_that_ends_is_a_problem_and_is_restarted_with_a_doubling_backoff() {
     let a = start(builder.run("shop/janitor", 1, runtime.handle().clone(), task));
     let reasons = ["no such table", "it panicked: bad row", "it returned"];
     for (seconds, reason) in [1, 2, 4].into_iter().zip(reasons) {
-        let text = format!("partition 0 of job shop/janitor is waiting to be restarted: {reason}");
+        let text =
+            format!("partition 0 of job shop/janitor has failed and is being restarted: {reason}");
         until(|| a.status().problems == [text.as_str()]);
         assert_eq!(a.status().idle_partitions.len(), 1);
         let count = starts.lock().len();
@@ -230,6 +231,68 @@ fn a_task_that_ends_is_a_problem_and_is_restarted_with_a_doubling_backoff() {
         until(|| starts.lock().len() == count + 1);
     }
     assert_eq!(a.status().idle_partitions, []);
+    // The attempt may still be waiting for its connection.
+    assert_eq!(a.status().problems.len(), 1);
+    clock.advance(Duration::from_secs(32));
+    assert_eq!(a.status().problems, [""; 0]);
+}
+
+#[test]
+fn a_partition_whose_task_keeps_failing_moves_to_another_worker() {
+    let shop = Shop::new(YEAR);
+    let fail = |_, _| ready(Err("wrong password".into()));
+    let broken = start(shop.join("broken").run("shop/outbox", 1, run_now, fail));
+    until(|| !broken.status().problems.is_empty());
+    let healthy = start(shop.worker("healthy", 1));
+    shop.settle(&[&broken, &healthy], &[("healthy", 1)]);
+    assert_eq!(broken.status().problems, [""; 0]);
+}
+
+#[test]
+fn a_panic_of_the_runtime_is_a_failure_of_the_task() {
+    let (shop, calls) = (Shop::new(YEAR), AtomicUsize::new(0));
+    // The first call runs the claim, the second one the task.
+    let spawn = move |task| match calls.fetch_add(1, Ordering::SeqCst) {
+        1 => panic!("no thread"),
+        _ => run_now(task),
+    };
+    let a = start(
+        shop.join("a")
+            .run("shop/outbox", 1, spawn, |_, _| pending()),
+    );
+    until(|| {
+        a.status()
+            .problems
+            .concat()
+            .contains("its runtime dropped it")
+    });
+    assert!(!a.status().poisoned);
+}
+
+#[test]
+fn a_second_claim_runs_after_the_first() {
+    let (shop, (seen, claimed)) = (Shop::new(YEAR), mpsc::channel());
+    let ledger = Arc::clone(&shop.ledger);
+    let second = move |bundle, _| {
+        let _ = seen.send(ledger.lock().claimed.contains_key(&bundle));
+        ready(Ok(()))
+    };
+    let _a = start(shop.worker("a", 1).claim_with(second));
+    assert_eq!(claimed.recv_timeout(LIMIT), Ok(true));
+}
+
+#[test]
+fn a_wanted_bundle_that_no_live_broker_serves_is_reported() {
+    let shop = Shop::new(YEAR);
+    let (worker, a) = (start(shop.worker("worker", 1)), start(shop.join("a")));
+    a.place(&whole()).wait_result().unwrap();
+    a.close(LIMIT).wait().unwrap();
+    let problem = format!("no live broker serves the namespace of {}", whole());
+    advance_until(&shop.clock, &[&worker], || {
+        worker.status().problems == [problem.as_str()]
+    });
+    let found = worker.find_owner(whole().namespace(), 7, Duration::ZERO);
+    assert_eq!(found.wait_result().unwrap_err(), NotServed::NoBroker);
 }
 
 #[test]

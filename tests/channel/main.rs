@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod async_handler;
+mod balance_by;
 mod balancing;
 mod broker_example;
 mod by_count;
@@ -25,6 +26,7 @@ mod refresh;
 mod runtimes;
 mod serving;
 mod setup;
+mod skipped_entries;
 mod stress;
 mod subscriptions;
 mod write_back;

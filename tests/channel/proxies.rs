@@ -28,7 +28,7 @@ fn a_guest_that_has_just_started_has_a_bundle_assigned_and_follows_its_moves() {
             .unwrap()
     };
     let first = find();
-    assert_eq!((first.broker(), first.address()), (&name("a"), "a.svc:80"));
+    assert_eq!(first.address(), "a.svc:80");
     assert!(gateway.members().is_guest(&name("gateway")) && !a.members().is_guest(&name("a")));
 
     let (moved, _b) = (first.moved(), broker(&cluster, "b"));
@@ -62,6 +62,48 @@ fn moved_completes_when_a_silent_owner_is_replaced() {
     advance_until(&clock, &[&b, &gateway], || moved.get() == Some(Ok(())));
     advance_until(&clock, &[&b, &gateway], || b.served().len() == 1);
     assert_eq!(find().address(), "b.svc:80");
+}
+
+#[test]
+fn moved_completes_when_the_owner_dies_and_no_leader_is_left() {
+    let (cluster, clock) = manual_cluster();
+    let (a, gateway) = (broker(&cluster, "a"), gateway(&cluster));
+    let owner = gateway.find_owner(whole().namespace(), 7, LIMIT);
+    let owner = owner.wait_result().unwrap();
+    let (moved, session) = (owner.moved(), a.status().session.unwrap());
+    drop(a);
+    cluster.registry().close_session(session).unwrap();
+    advance_until(&clock, &[&gateway], || moved.get() == Some(Ok(())));
+    assert_eq!(owner.moved().get(), Some(Ok(())));
+}
+
+#[test]
+fn find_owner_waits_for_the_replacement_of_the_only_broker() {
+    let (cluster, clock) = manual_cluster();
+    let (old, gateway) = (broker(&cluster, "old"), gateway(&cluster));
+    let find = |timeout| gateway.find_owner(whole().namespace(), 7, timeout);
+    find(LIMIT).wait_result().unwrap();
+    old.close(LIMIT).wait().unwrap();
+    until(|| gateway.members().session_of(&name("old")).is_none());
+    let (impatient, patient) = (find(Duration::from_secs(1)), find(Duration::MAX));
+    catch_up(&gateway);
+    assert!(impatient.get().is_none());
+    advance_until(&clock, &[&gateway], || impatient.get().is_some());
+    assert_eq!(impatient.wait_result().unwrap_err(), NotServed::NoBroker);
+    let new = broker(&cluster, "new");
+    advance_until(&clock, &[&gateway, &new], || patient.get().is_some());
+    assert_eq!(patient.wait_result().unwrap().address(), "new.svc:80");
+}
+
+#[test]
+fn end_drain_leaves_a_guest_a_guest() {
+    let cluster = Cluster::memory();
+    let gateway = gateway(&cluster);
+    assert!(gateway.wait_ready(LIMIT));
+    assert_eq!(gateway.end_drain().get(), Some(Ok(())));
+    catch_up(&gateway);
+    let members = cluster.registry().members().unwrap();
+    assert!(members.sessions().values().all(|member| member.draining));
 }
 
 #[test]

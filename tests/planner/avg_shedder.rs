@@ -1,6 +1,8 @@
 //! Goal: the avg strategy sheds when it should, and gives a reason when it does not. Method: small
 //! clusters with decisions worked out by hand.
 
+mod metric;
+
 use crate::support::load::*;
 use deedbook::ids::{BundleId, Namespace};
 use deedbook::planner::avg::{AvgShedder, Config, Mode};

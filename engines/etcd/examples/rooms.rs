@@ -1,24 +1,54 @@
-//! A service with long-lived connections, and its gateway. Any process takes any client, and
-//! forwards it to the owner of its room.
+//! A service with long-lived connections. Any process takes any client, and forwards it to the
+//! owner of its room. The processes balance their connections.
 //!
-//! Start servers with `ETCD=http://127.0.0.1:2379 NAME=pod-1 LISTEN=127.0.0.1:8081 rooms`, and a
-//! gateway with `GATEWAY=1` as well. A client sends the name of a room, and then lines, which the
-//! room numbers. Its connection is closed when the room moves, and it connects again.
+//! Start any number: `ETCD=http://127.0.0.1:2379 NAME=pod-1 LISTEN=127.0.0.1:8081 rooms`. A client
+//! sends the name of a room, and then lines, which the room numbers. Its connection is closed when
+//! the room moves, and it connects again.
 
 use deedbook::{AsyncHandler, BundleId, Channel, Cuts, Fence, HookError, KeyRange};
-use deedbook::{Namespace, Route, balance::ByCount, ids::key_of};
+use deedbook::{Namespace, Route, ids::key_of};
 use deedbook_etcd::{EtcdCluster, Options};
-use std::{collections::HashMap, env, error::Error, time::Duration};
+use parking_lot::Mutex;
+use std::{collections::HashMap, env, error::Error, sync::Arc, time::Duration};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::{runtime::Handle, select, signal::unix, sync::Mutex};
+use tokio::{runtime::Handle, select, signal::unix, time::sleep};
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 const LINE_BYTES_MAX: u64 = 4096;
 
-/// The rooms of one bundle, with the number of lines that each has seen.
-type Rooms = Mutex<HashMap<String, u64>>;
 type Client = BufReader<TcpStream>;
+
+/// The rooms of one bundle.
+#[derive(Default)]
+struct Rooms {
+    /// How many lines each room has seen.
+    lines: Mutex<HashMap<String, u64>>,
+    /// Each connection holds a clone.
+    connections: Arc<()>,
+}
+
+impl Rooms {
+    fn connections(&self) -> f64 {
+        (Arc::strong_count(&self.connections) - 1) as f64
+    }
+
+    async fn chat(&self, room: &str, mut client: Client) -> Result<(), HookError> {
+        let _connection = Arc::clone(&self.connections);
+        loop {
+            let line = read_line(&mut client).await?;
+            let answer = format!("{} {line}\n", self.count_line(room));
+            client.write_all(answer.as_bytes()).await?;
+        }
+    }
+
+    fn count_line(&self, room: &str) -> u64 {
+        let mut lines = self.lines.lock();
+        let count = lines.entry(room.to_owned()).or_default();
+        *count += 1;
+        *count
+    }
+}
 
 struct Open;
 
@@ -36,18 +66,6 @@ async fn read_line(client: &mut Client) -> Result<String, HookError> {
     Ok(line.strip_suffix('\n').ok_or("no line")?.trim().to_owned())
 }
 
-async fn chat(rooms: &Rooms, room: &str, mut client: Client) -> Result<(), HookError> {
-    loop {
-        let line = read_line(&mut client).await?;
-        let mut rooms = rooms.lock().await;
-        let count = rooms.entry(room.to_owned()).or_default();
-        *count += 1;
-        let answer = format!("{count} {line}\n");
-        drop(rooms);
-        client.write_all(answer.as_bytes()).await?;
-    }
-}
-
 async fn forward(address: &str, room: &str, mut client: Client) -> Result<(), HookError> {
     let mut owner = TcpStream::connect(address).await?;
     owner.write_all(format!("{room}\n").as_bytes()).await?;
@@ -55,23 +73,20 @@ async fn forward(address: &str, room: &str, mut client: Client) -> Result<(), Ho
     Ok(())
 }
 
-async fn accept(
-    node: Channel<Rooms>,
-    names: Namespace,
-    mut client: Client,
-) -> Result<(), HookError> {
+async fn serve(node: Channel<Rooms>, names: Namespace, socket: TcpStream) -> Result<(), HookError> {
+    let mut client = BufReader::new(socket);
     let room = read_line(&mut client).await?;
     let key = key_of(&room);
-    if let Route::Here(rooms) = node.route_key_within(&names, key, TIMEOUT).await {
-        return select! {
-            end = chat(&rooms, &room, client) => end,
-            _ = rooms.lost() => Ok(()),
-        };
-    }
     let owner = node.find_owner(&names, key, TIMEOUT).result().await?;
-    select! {
-        end = forward(owner.address(), &room, client) => end,
-        _ = owner.moved() => Ok(()), // also if the owner hangs
+    match node.route_key(&names, key) {
+        Route::Here(rooms) => select! {
+            end = rooms.chat(&room, client) => end,
+            _ = rooms.lost() => Ok(()),
+        },
+        _ => select! {
+            end = forward(owner.address(), &room, client) => end,
+            _ = owner.moved() => Ok(()), // also if the owner hangs
+        },
     }
 }
 
@@ -79,38 +94,29 @@ async fn accept(
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let (name, etcd) = (env::var("NAME")?.parse()?, env::var("ETCD")?);
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
+    let options = Options::default().session_ttl(Duration::from_secs(ttl));
+    let (names, cuts) = ("game/rooms".parse()?, Cuts::even(KeyRange::FULL, 16));
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
     // Before it joins, so that a second copy fails without taking the name of the first.
     let listener = TcpListener::bind(env::var("LISTEN")?).await?;
-    let options = Options::default().session_ttl(Duration::from_secs(ttl));
-    let cluster = EtcdCluster::connect_on(Handle::current(), [etcd], options);
-    let (cluster, names) = (cluster.result().await?, Namespace::new("game/rooms")?);
+    let address = listener.local_addr()?;
 
-    let builder = match env::var_os("GATEWAY") {
-        Some(_) => Channel::guest(cluster, name),
-        None => Channel::join(cluster, name).balance(ByCount::default()),
-    };
-    let builder = builder
-        .address(listener.local_addr()?)
-        .serves([names.clone()]);
-    let node = builder.async_handler(Open, Handle::current()).start()?;
+    let builder = Channel::join(EtcdCluster::connect([etcd], options)?, name).address(address);
+    let builder = builder.async_handler(Open, Handle::current());
+    let node = builder.balance_by(|rooms| rooms.connections()).start()?;
     node.ready().await?;
-    let cuts = Cuts::even(KeyRange::FULL, 16);
     node.ensure_namespace(&names, cuts).result().await?;
 
     let serving = node.clone();
     tokio::spawn(async move {
         loop {
             match listener.accept().await {
-                Ok((client, _)) => {
-                    let client = BufReader::new(client);
-                    tokio::spawn(accept(serving.clone(), names.clone(), client));
-                }
-                Err(_) => tokio::time::sleep(Duration::from_millis(100)).await, // too many files
+                Ok((client, _)) => _ = tokio::spawn(serve(serving.clone(), names.clone(), client)),
+                Err(_) => sleep(Duration::from_millis(100)).await, // too many open files
             }
         }
     });
     terminated.recv().await;
-    node.close(Duration::from_secs(10)).await?;
+    node.close(Duration::from_secs(10)).await?; // hands its bundles over first
     Ok(())
 }

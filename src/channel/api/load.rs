@@ -11,7 +11,8 @@ use crate::protocol::Event;
 /// # Load and balancing
 impl<T> Channel<T> {
     /// Publishes this broker's load in place of its last report. Call it about once a minute; it
-    /// never waits for the network.
+    /// never waits for the network. To balance by one number,
+    /// [`balance_by`](crate::channel::Builder::balance_by) is enough.
     ///
     /// The leader balances by these reports, placement chooses by them, and this broker
     /// [splits](crate::channel::Builder::split) oversized bundles. A

@@ -123,11 +123,8 @@ impl<T> Channel<T> {
     /// Like [`report`](Self::report), with the load of individual topics, so that a split can cut
     /// between them. Only this broker uses the topics.
     pub fn report_by_topic(&self, report: LoadReport, topics: Topics) {
-        if let Some(splits) = self.parts().own_splits.as_ref() {
-            splits.run_round(self.core(), report.clone(), topics);
-        }
         let parts = self.parts();
-        parts.load_reports.publish(&parts.core, report);
+        parts.reporter.report(&parts.core, report, topics);
     }
 
     /// Like [`plan_balancing`](Self::plan_balancing), but blocks the calling thread. Returns `None`
@@ -163,14 +160,18 @@ impl<T> Channel<T> {
     /// Returns `false` if it has none.
     pub fn switch_splitting(&self, switch: Switch) -> bool {
         self.core().protocol.check_may_read();
-        let splits = self.parts().own_splits.as_ref();
+        let splits = self.parts().reporter.own_splits.as_ref();
         splits.inspect(|splits| splits.switch(switch)).is_some()
     }
 
     /// Returns the state of this broker's splitter, if it has one.
     #[must_use]
     pub fn splitting(&self) -> Option<Splitting> {
-        self.parts().own_splits.as_ref().map(OwnSplits::state)
+        self.parts()
+            .reporter
+            .own_splits
+            .as_ref()
+            .map(OwnSplits::state)
     }
 
     /// Returns the row of a bundle in this broker's table, or `None` if there is no such bundle.

@@ -156,6 +156,10 @@ impl<T> Channel<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn end_drain(&self) -> Pending<()> {
+        // A guest is draining for good.
+        if self.core().problems.metadata.is_guest {
+            return pending::ready(());
+        }
         let (completer, pending) = self.core().pending();
         self.core().queue.push(Message::EndDrain(completer));
         pending

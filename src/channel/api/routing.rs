@@ -11,7 +11,6 @@ use crate::channel::runtime::replies::ReplyTo;
 use crate::ids::{BundleId, Namespace, Topic};
 use crate::pending::{self, Pending};
 use crate::protocol::{Mine, Request};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// # Routing
@@ -62,7 +61,8 @@ impl<T: Send + Sync + 'static> Channel<T> {
 
     /// Finds the broker that serves a key, for forwarding a request or a connection to it. Like
     /// [`route_key_within`](Self::route_key_within), it has the bundle assigned and waits if
-    /// necessary. After the channel has ended, it fails with [`NotServed::Closed`].
+    /// necessary, also while no broker is there. It fails before the timeout only if the namespace
+    /// does not exist, the bundle is suspended, or the channel has ended.
     ///
     /// # Examples
     ///
@@ -85,17 +85,7 @@ impl<T: Send + Sync + 'static> Channel<T> {
         key: u32,
         timeout: Duration,
     ) -> Pending<Result<Location, NotServed>> {
-        let core = &self.parts().core;
-        match Location::find(core, namespace, key) {
-            Err((why, retry_after)) if why.is_worth_a_wait(retry_after, timeout) => {}
-            known => return pending::ready(known.map_err(|(why, _)| why)),
-        }
-        let (completer, pending) = core.pending();
-        let (asked, wanted) = (Arc::clone(core), namespace.clone());
-        core.locate(namespace.clone(), key, timeout, move || {
-            completer.complete(Location::find(&asked, &wanted, key).map_err(|(why, _)| why));
-        });
-        pending
+        Location::find(&self.parts().core, namespace, key, timeout)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The methods of the builder that define jobs.
 
-use super::job::Job;
+use super::job::{Claim, Job};
 use crate::channel::builder::Builder;
 use crate::channel::hooks::async_handler::{HookError, Spawn};
 use crate::channel::routing::served::Served;
@@ -18,15 +18,16 @@ impl<T> Builder<T> {
     ///   fence. Send [`Served::fence`] to storage with every write.
     /// - It is dropped at its next `.await` when the ownership is in doubt or ends. Its successor
     ///   starts after that, unless this process hangs beyond its lease or the hook timeout.
-    /// - A task that returns, fails or panics is restarted with an exponential backoff, and is a
-    ///   [problem](crate::Status::problems) meanwhile.
+    /// - A task that returns, fails or panics is restarted with an exponential backoff. It is a
+    ///   [problem](crate::Status::problems) until it has run for 32 s. After five failures in a
+    ///   row, the partition moves to another broker, if one runs the job.
     /// - `partitions` may grow in a rolling deploy. Each partition keeps its fences, and runs only
     ///   on brokers whose count includes it. So store the partition with each work item: brokers
     ///   with different counts disagree on `key % partitions`.
     ///
     /// A broker with jobs and no handler serves nothing else. One with a handler must say what it
     /// [serves](Self::serves). The handler is not called for the partitions of jobs. Partitions move
-    /// to a new broker only if the leader [balances](Self::balance).
+    /// to a new broker only if the leader [balances](Self::balance) by count.
     ///
     /// # Examples
     ///
@@ -68,7 +69,7 @@ impl<T> Builder<T> {
 
     /// Sets how the fence of a [job's](Self::run) partition is claimed in storage, once for each
     /// ownership and before its task starts. It is the partition's `acquire` hook: if it fails, the
-    /// next broker tries. Default: nothing is claimed.
+    /// next broker tries. Calls add up, and run in order. Default: nothing is claimed.
     pub fn claim_with<F>(
         mut self,
         claim: impl Fn(BundleId, Fence) -> F + Send + Sync + 'static,
@@ -76,9 +77,8 @@ impl<T> Builder<T> {
     where
         F: Future<Output = Result<(), HookError>> + Send + 'static,
     {
-        self.settings.claim = Some(Arc::new(move |bundle, fence| {
-            Box::pin(claim(bundle, fence))
-        }));
+        let claim: Claim = Arc::new(move |bundle, fence| Box::pin(claim(bundle, fence)));
+        self.settings.claims.push(claim);
         self
     }
 }

@@ -1,15 +1,17 @@
 //! Keeps the partitions of jobs assigned, and finds those that do not run.
 
-use super::runner::Runner;
-use crate::channel::commands::command::BundleCommand;
+use super::runner::{Failing, Runner};
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::replies::ReplyTo;
 use crate::clock::Tick;
 use crate::ids::BundleId;
-use crate::protocol::{Protocol, Request};
+use crate::protocol::{Ask, Protocol, Request};
 use crate::state::Record;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// After this many failures in a row, a partition is given to another broker that runs its job.
+const FAILURES_MAX: u32 = 5;
 
 /// Checks all partitions once in each retry interval. Every broker that runs a job does this, so it
 /// does not depend on the leader; of conflicting requests the first one wins.
@@ -18,71 +20,95 @@ pub(crate) struct Keeper {
     due: Tick,
 }
 
-/// What a partition needs.
-enum Repair {
-    Create,
-    Assign,
-    /// A leader of an earlier release has given it to a broker that does not run it.
-    Move,
-}
-
 impl Keeper {
-    /// Checks the partitions if that is due, and returns when it is due next. Call it only while
-    /// the broker is ready.
-    pub(crate) fn run(&mut self, core: &Arc<Core>, now: Tick) -> Option<Tick> {
-        let jobs = &core.jobs;
-        if self.due <= now && !jobs.partitions.is_empty() {
-            self.due = now.after(jobs.retry_interval);
-            let protocol = core.protocol.read();
-            let needed = |bundle| Some((bundle, Repair::of(&protocol, bundle)?));
-            let repairs: Vec<_> = jobs.partitions.keys().filter_map(needed).collect();
-            drop(protocol);
-            for (bundle, repair) in repairs {
-                repair.submit(core, bundle);
-            }
-        }
+    /// When the next check is due, if there are jobs.
+    pub(crate) fn next_check(&self, jobs: &Runner) -> Option<Tick> {
         (!jobs.partitions.is_empty()).then_some(self.due)
     }
-}
 
-impl Repair {
-    fn of(protocol: &Protocol, bundle: &BundleId) -> Option<Self> {
-        let Some(row) = protocol.table().get(bundle) else {
-            return Some(Self::Create);
-        };
-        match &row.record {
-            Record::Free => Some(Self::Assign),
-            Record::Owned { owner } => {
-                let members = protocol.members()?;
-                let runs = members.serves(&owner.broker, bundle.namespace());
-                (members.is_alive(owner.session) && !runs).then_some(Self::Move)
-            }
-            _ => None,
+    /// Checks the partitions if that is due, and returns the requests that they need. The next
+    /// check sees their outcome. Call it only while the broker is ready.
+    pub(crate) fn check(&mut self, jobs: &Runner, protocol: &Protocol, now: Tick) -> Vec<Ask> {
+        if now < self.due {
+            return Vec::new();
         }
+        self.due = now.after(jobs.retry_interval);
+        let partitions = jobs.partitions.keys();
+        let repairs = partitions.filter_map(|bundle| repair(protocol, bundle));
+        let hopeless = jobs.failing(now).into_iter().filter(|failing| {
+            failing.is_in_backoff
+                && failing.failures >= FAILURES_MAX
+                && has_other_broker(protocol, &failing.bundle)
+        });
+        let moves = hopeless.map(|failing| move_away(failing.bundle));
+        repairs.chain(moves).collect()
     }
 
-    /// The next check sees what became of it.
-    fn submit(self, core: &Arc<Core>, bundle: &BundleId) {
-        let (namespace, timeout) = (bundle.namespace().clone(), core.jobs.retry_interval);
-        match self {
-            Self::Create => {
-                let request = Request::CreateNamespace {
-                    namespace: namespace.clone(),
-                    cuts: None,
-                    expected: None,
+    /// Checks the partitions of a channel, and submits the requests. Returns the next check.
+    pub(crate) fn run(&mut self, core: &Arc<Core>, now: Tick) -> Option<Tick> {
+        let timeout = core.jobs.retry_interval;
+        if self.next_check(&core.jobs)? <= now {
+            let requests = self.check(&core.jobs, &core.protocol.read(), now);
+            for request in requests {
+                let created = match &request {
+                    Ask::Request(Request::CreateNamespace { namespace, .. }) => {
+                        Some((Arc::clone(core), namespace.clone()))
+                    }
+                    _ => None,
                 };
-                let asked = Arc::clone(core);
-                let assign = move |_| asked.locate(namespace, 0, timeout, || {});
+                // A new partition need not wait for the next check.
+                let assign = move |_| {
+                    if let Some((core, namespace)) = created {
+                        core.locate(namespace, 0, timeout, || {});
+                    }
+                };
                 core.submit(request, Some(timeout), ReplyTo::Internal(Box::new(assign)));
             }
-            Self::Assign => core.locate(namespace, 0, timeout, || {}),
-            Self::Move => {
-                _ = BundleCommand::new(core, bundle.clone())
-                    .within(timeout)
-                    .move_away()
-            }
         }
+        self.next_check(&core.jobs)
     }
+}
+
+/// The request that a partition needs in order to run, if any.
+fn repair(protocol: &Protocol, bundle: &BundleId) -> Option<Ask> {
+    let namespace = || bundle.namespace().clone();
+    let Some(row) = protocol.table().get(bundle) else {
+        let create = Request::CreateNamespace {
+            namespace: namespace(),
+            cuts: None,
+            expected: None,
+        };
+        return Some(create.into());
+    };
+    match &row.record {
+        Record::Free => {
+            let namespace = namespace();
+            Some(Request::Locate { namespace, key: 0 }.into())
+        }
+        // A leader of an earlier release may have given it to a broker that does not run it.
+        Record::Owned { owner } => {
+            let members = protocol.members()?;
+            let runs = members.serves(&owner.broker, bundle.namespace());
+            (members.is_alive(owner.session) && !runs).then(|| move_away(bundle.clone()))
+        }
+        _ => None,
+    }
+}
+
+fn move_away(bundle: BundleId) -> Ask {
+    let expected = None;
+    Ask::MoveAway { bundle, expected }
+}
+
+fn has_other_broker(protocol: &Protocol, bundle: &BundleId) -> bool {
+    protocol.members().is_some_and(|members| {
+        let mut brokers = members.sessions().values().map(|member| &member.broker);
+        brokers.any(|broker| {
+            broker != protocol.broker()
+                && protocol.is_destination(broker)
+                && members.serves(broker, bundle.namespace())
+        })
+    })
 }
 
 impl Runner {
@@ -90,7 +116,8 @@ impl Runner {
     pub(crate) fn idle(&self, core: &Core, protocol: &Protocol) -> Vec<BundleId> {
         let is_unserved = |bundle: &&BundleId| core.served_at(protocol, bundle).is_none();
         let unserved = self.partitions.keys().filter(is_unserved).cloned();
-        let failing = self.failing().into_iter().map(|(bundle, _)| bundle);
+        let failing = self.failing(core.clock.now()).into_iter();
+        let failing = failing.filter_map(|failing| failing.is_in_backoff.then_some(failing.bundle));
         let mut idle: Vec<_> = unserved.chain(failing).collect();
         idle.sort_unstable();
         idle.dedup();
@@ -98,18 +125,20 @@ impl Runner {
     }
 
     /// One sentence for each job whose tasks fail on this broker.
-    pub(crate) fn problems(&self) -> Vec<String> {
+    pub(crate) fn problems(&self, now: Tick) -> Vec<String> {
         let mut by_job = BTreeMap::new();
-        for (bundle, error) in self.failing() {
+        for Failing { bundle, error, .. } in self.failing(now) {
             if let Some((job, index)) = self.partitions.get(&bundle) {
                 by_job.entry(&job.name).or_insert((0, index, error)).0 += 1;
             }
         }
         let describe = |(job, (count, index, error))| match count {
-            1 => format!("partition {index} of job {job} is waiting to be restarted: {error}"),
+            1 => {
+                format!("partition {index} of job {job} has failed and is being restarted: {error}")
+            }
             _ => format!(
-                "{count} partitions of job {job} are waiting to be restarted; partition {index}: \
-                 {error}"
+                "{count} partitions of job {job} have failed and are being restarted; \
+                 partition {index}: {error}"
             ),
         };
         by_job.into_iter().map(describe).collect()

@@ -11,6 +11,7 @@ use crate::ids::{BrokerId, BundleId, Fence};
 use crate::sync::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ pub(crate) struct Runner {
     pub(super) partitions: BTreeMap<BundleId, (Arc<Job>, u32)>,
     pub(super) retry_interval: Duration,
     pub(crate) open: Arc<OpenBundles<()>>,
-    claim: Option<Claim>,
+    claims: Vec<Claim>,
     /// Guards the partitions between `acquire` and `release`. No task is called while it is held.
     owned: Arc<Mutex<BTreeMap<BundleId, Owned>>>,
 }
@@ -35,14 +36,25 @@ struct Owned {
     running_since: Option<Tick>,
     /// How many tasks have failed in a row.
     failures: u32,
-    /// The error of the last task, and when the next one starts.
-    backoff: Option<(String, Tick)>,
+    /// The error of the last task that failed.
+    error: Option<String>,
+    /// When the next task starts.
+    backoff: Option<Tick>,
     /// The `release` hook, while it waits for the task to be dropped.
     release: Option<Completion>,
 }
 
+/// A partition whose task keeps ending on this broker.
+pub(super) struct Failing {
+    pub(super) bundle: BundleId,
+    pub(super) error: String,
+    /// How many tasks have failed in a row.
+    pub(super) failures: u32,
+    pub(super) is_in_backoff: bool,
+}
+
 impl Runner {
-    pub(crate) fn new(jobs: Vec<Job>, claim: Option<Claim>, retry_interval: Duration) -> Self {
+    pub(crate) fn new(jobs: Vec<Job>, claims: Vec<Claim>, retry_interval: Duration) -> Self {
         let mut partitions = BTreeMap::new();
         for job in jobs.into_iter().map(Arc::new) {
             for (index, bundle) in (0..).zip(job.bundles().unwrap_or_default()) {
@@ -53,19 +65,31 @@ impl Runner {
             partitions,
             retry_interval,
             open: Arc::default(),
-            claim,
+            claims,
             owned: Arc::default(),
         }
     }
 
-    /// The partitions whose task is in its backoff, with the error.
-    pub(super) fn failing(&self) -> Vec<(BundleId, String)> {
+    /// The partitions whose task has failed, and has not run for long since.
+    pub(super) fn failing(&self, now: Tick) -> Vec<Failing> {
         let owned = self.owned.lock();
         let failing = owned.iter().filter_map(|(bundle, owned)| {
-            let (error, _) = owned.backoff.as_ref()?;
-            Some((bundle.clone(), error.clone()))
+            let error = owned.error.as_ref();
+            Some(Failing {
+                error: error.filter(|_| !self.has_recovered(owned, now))?.clone(),
+                bundle: bundle.clone(),
+                failures: owned.failures,
+                is_in_backoff: owned.backoff.is_some(),
+            })
         });
         failing.collect()
+    }
+
+    fn has_recovered(&self, owned: &Owned, now: Tick) -> bool {
+        let enough = self.retry_interval.saturating_mul(BACKOFF_MAX);
+        owned
+            .running_since
+            .is_some_and(|since| now.since(since) >= enough)
     }
 
     /// Starts the tasks that should run and do not. Returns when the next backoff ends.
@@ -76,8 +100,8 @@ impl Runner {
     ) -> Option<Tick> {
         let (mut tasks, mut backoffs) = (Vec::new(), Vec::new());
         for (bundle, owned) in self.owned.lock().iter_mut() {
-            if let Some((_, until)) = owned.backoff.as_ref().filter(|(_, until)| now < *until) {
-                backoffs.push(*until);
+            if let Some(until) = owned.backoff.filter(|until| now < *until) {
+                backoffs.push(until);
             } else if owned.running_since.is_none()
                 && let Some((job, index)) = self.partitions.get(bundle)
                 && let Some(served) = self.open.find(bundle)
@@ -88,7 +112,8 @@ impl Runner {
             }
         }
         for (job, task) in tasks {
-            job.runtime.spawn(task);
+            // A task that a panic drops reports its end.
+            let _ = catch_unwind(AssertUnwindSafe(|| job.runtime.spawn(task)));
         }
         backoffs.into_iter().min()
     }
@@ -104,17 +129,15 @@ impl Runner {
             drop(all);
             return release.done();
         }
-        let since = owned.running_since.take().unwrap_or(now);
-        if now.since(since) >= self.retry_interval.saturating_mul(BACKOFF_MAX) {
-            owned.failures = 0;
+        if self.has_recovered(owned, now) {
+            (owned.failures, owned.error) = (0, None);
         }
-        if let Some(error) = error {
+        owned.running_since = None;
+        if error.is_some() {
             let intervals = 2_u32.saturating_pow(owned.failures).min(BACKOFF_MAX);
             owned.failures = owned.failures.saturating_add(1);
-            owned.backoff = Some((
-                error,
-                now.after(self.retry_interval.saturating_mul(intervals)),
-            ));
+            owned.backoff = Some(now.after(self.retry_interval.saturating_mul(intervals)));
+            owned.error = error;
         }
     }
 }
@@ -125,9 +148,9 @@ impl OwnershipHandler for Runner {
             return done.fail("this broker does not run the partition");
         };
         let (open, owned) = (Arc::clone(&self.open), Arc::clone(&self.owned));
-        let (claim, bundle) = (self.claim.clone(), bundle.clone());
+        let (claims, bundle) = (self.claims.clone(), bundle.clone());
         let hook = async move {
-            if let Some(claim) = claim {
+            for claim in claims {
                 claim(bundle.clone(), fence).await?;
             }
             open.open(bundle.clone(), fence, ());

@@ -1,8 +1,9 @@
 //! One run of a partition's task.
 
 use super::job::{Job, Work};
+use super::runner::Runner;
 use crate::channel::hooks::tasks::poll_caught;
-use crate::channel::routing::served::{Loss, Served};
+use crate::channel::routing::served::Loss;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
 use crate::clock::Tick;
@@ -15,9 +16,34 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+/// The broker on which tasks run: a channel, or a simulated process.
+pub(crate) trait Host: Send + Sync + 'static {
+    fn is_mine(&self, bundle: &BundleId) -> Mine;
+
+    fn now(&self) -> Tick;
+
+    /// Has the broker call [`Runner::start_tasks`] soon.
+    fn wake(&self);
+}
+
+impl Host for Core {
+    fn is_mine(&self, bundle: &BundleId) -> Mine {
+        Self::is_mine(self, bundle)
+    }
+
+    fn now(&self) -> Tick {
+        self.clock.now()
+    }
+
+    fn wake(&self) {
+        self.queue.push(Message::Step(Event::Wake));
+    }
+}
+
 /// Polls the application's future for as long as the broker serves the partition.
 struct Task {
-    core: Arc<Core>,
+    host: Arc<dyn Host>,
+    runner: Arc<Runner>,
     bundle: BundleId,
     fence: Fence,
     lost: Pending<Loss>,
@@ -25,37 +51,36 @@ struct Task {
     work: Option<Work>,
 }
 
-/// Starts the tasks that should run and do not. Returns when the next backoff ends.
-///
-/// Only the driving thread calls this, so no ownership ends between the check and the start.
-pub(crate) fn start_tasks(core: &Arc<Core>, now: Tick) -> Option<Tick> {
-    core.jobs.start_due(now, |job, index, served| {
-        Some(Box::pin(Task::new(core, job, index, served)?))
-    })
+impl Runner {
+    /// Starts the tasks that should run and do not. Returns when the next backoff ends.
+    ///
+    /// Only the driving thread calls this, so no ownership ends between the check and the start.
+    pub(crate) fn start_tasks(self: &Arc<Self>, host: &Arc<impl Host>, now: Tick) -> Option<Tick> {
+        self.start_due(now, |job, index, served| {
+            let mut task = Task {
+                host: Arc::clone(host) as _,
+                runner: Arc::clone(self),
+                bundle: served.bundle().clone(),
+                fence: served.fence(),
+                lost: served.lost(),
+                work: None,
+            };
+            if !task.may_run() {
+                return None;
+            }
+            // The application's code is first called when the task is polled.
+            let job = Arc::<Job>::clone(job);
+            task.work = Some(Box::pin(async move { (job.task)(index, served).await }));
+            Some(Box::pin(task))
+        })
+    }
 }
 
 impl Task {
-    /// `None` unless the broker serves the partition now. Calls no code of the application.
-    fn new(core: &Arc<Core>, job: &Arc<Job>, index: u32, served: Served) -> Option<Self> {
-        let mut task = Self {
-            core: Arc::clone(core),
-            bundle: served.bundle().clone(),
-            fence: served.fence(),
-            lost: served.lost(),
-            work: None,
-        };
-        if !task.may_run() {
-            return None;
-        }
-        let job = Arc::clone(job);
-        task.work = Some(Box::pin(async move { (job.task)(index, served).await }));
-        Some(task)
-    }
-
     /// A process that resumes after a pause may poll the task before `lost` has completed.
     fn may_run(&self) -> bool {
         let fence = self.fence;
-        self.lost.get().is_none() && self.core.is_mine(&self.bundle) == Mine::Yes { fence }
+        self.lost.get().is_none() && self.host.is_mine(&self.bundle) == Mine::Yes { fence }
     }
 
     /// Drops the future, and only then reports the end.
@@ -64,9 +89,10 @@ impl Task {
             return;
         };
         let _ = catch_unwind(AssertUnwindSafe(|| drop(work)));
-        let (core, error) = (&self.core, self.may_run().then(|| error.to_owned()));
-        core.jobs.on_task_end(&self.bundle, error, core.clock.now());
-        core.queue.push(Message::Step(Event::Wake));
+        let error = self.may_run().then(|| error.to_owned());
+        self.runner
+            .on_task_end(&self.bundle, error, self.host.now());
+        self.host.wake();
     }
 }
 

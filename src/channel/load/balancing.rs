@@ -1,11 +1,13 @@
 //! The balancer's thread, which plans and starts moves while this broker leads.
 
+use super::report_check::ReportCheck;
 use crate::balance::{
     BalanceCommand, LeaderBalancer, LoadStore, MergeStep, MoveReport, RecentMoves, Reported, Round,
     RoundInput, SplitReport, Switch, Transfer,
 };
 use crate::channel::hooks::handler::panicked;
 use crate::channel::observe::health::Health;
+use crate::channel::observe::problems::Source;
 use crate::channel::observe::trace;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::replies::ReplyTo;
@@ -105,6 +107,8 @@ pub(crate) struct BalancerHandle {
     messages: Sender<BalancerMessage>,
     /// Guards why the last round failed. Held to copy or replace it.
     failure: Mutex<Option<String>>,
+    /// Guards the check of each round's reports. Only the thread takes it.
+    report_check: Mutex<ReportCheck>,
     /// The newest change of members that the thread was woken for.
     members_seen: AtomicU64,
     /// Whether the broker has ended.
@@ -128,6 +132,7 @@ impl BalancerHandle {
             loads,
             messages,
             failure: Mutex::default(),
+            report_check: Mutex::default(),
             members_seen: AtomicU64::new(0),
             is_stopped: AtomicBool::new(false),
             shown: Mutex::new(Arc::new(shown)),
@@ -214,7 +219,10 @@ impl BalancerHandle {
     /// strategy failed. `timeouts` counts the plans that were given up.
     fn run_round(&self, core: &Core, timeouts: &mut u32) -> Result<Vec<BalanceCommand>, String> {
         let now = core.clock.now();
-        let input = self.is_due(core, now).then(|| self.input(core));
+        let mut input = self.is_due(core, now).then(|| self.input(core));
+        if let Some(input) = &mut input {
+            self.report_check.lock().observe(input.reports.get_mut());
+        }
         let mut balancer = self.balancer.lock();
         let prepared = input.and_then(|input| balancer.prepare(now, &input));
         let mut planned = None;
@@ -231,6 +239,12 @@ impl BalancerHandle {
         } else if balancer.next_wake().is_none() {
             // No round will replace the failure.
             self.set_failure(core, None);
+        }
+        if planned.is_some() {
+            let problem = self.report_check.lock().problem(&balancer);
+            core.problems.set(Source::Reports, problem);
+        } else if balancer.next_wake().is_none() {
+            core.problems.set(Source::Reports, None);
         }
         let due = balancer.due();
         let merges = balancer.due_merges();
@@ -294,7 +308,10 @@ impl BalancerHandle {
     }
 
     fn set_failure(&self, core: &Core, reason: Option<String>) {
-        core.problems.set_strategy_failure(reason.clone());
+        let describe =
+            |reason| format!("the balancing strategy failed in the last round: {reason}");
+        core.problems
+            .set(Source::Strategy, reason.as_ref().map(describe));
         *self.failure.lock() = reason;
     }
 

@@ -5,7 +5,7 @@ use crate::balance::{LeaderBalancer, LoadStore, Reported};
 use crate::channel::observe::health::Health;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
-use crate::channel::runtime::threads::spawn;
+use crate::channel::runtime::spawn::spawn;
 use crate::planner::{AtRandom, ClusterLoad, LoadReport, Placement, Shared};
 use crate::protocol::Event;
 use crate::sync::Mutex;
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Publishes the load reports of a broker, and shows placement those of all brokers.
 #[derive(Debug)]
 pub(crate) struct LoadReports {
-    store: Arc<dyn LoadStore>,
+    pub(super) store: Arc<dyn LoadStore>,
     placement: PlacementKind,
     /// How long a report counts: for placement as long as for the balancer.
     report_ttl: Duration,

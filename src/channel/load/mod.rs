@@ -3,4 +3,7 @@
 pub(super) mod balancing;
 pub(super) mod guarded_placement;
 pub(super) mod load_reports;
+pub(super) mod meter;
+mod report_check;
+pub(super) mod reporter;
 pub(super) mod splitting;

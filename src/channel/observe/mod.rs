@@ -2,6 +2,7 @@
 
 pub(super) mod follower;
 pub(super) mod health;
+pub(super) mod health_reporter;
 pub(super) mod metrics;
 pub(super) mod problems;
 pub(super) mod status;

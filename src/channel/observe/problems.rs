@@ -2,8 +2,23 @@
 
 use crate::log::Metadata;
 use crate::protocol::Protocol;
+use crate::protocol::signals::is_balancing_off;
 use crate::registry::Error;
 use crate::sync::Mutex;
+use std::collections::BTreeMap;
+
+/// A part of the broker that notes a problem, and withdraws it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Source {
+    /// The strategy failed in the last round.
+    Strategy,
+    /// It could not use the load reports.
+    Reports,
+    /// The function of `balance_by` failed.
+    Meter,
+    /// The leader does not use what it measures.
+    Leader,
+}
 
 /// Finds what is wrong with this broker's setup or its application.
 #[derive(Debug)]
@@ -14,8 +29,8 @@ pub(crate) struct Problems {
     pub(crate) metadata: Metadata,
     /// Guards the error of the last health check. Held to replace or copy it.
     unhealthy: Mutex<Option<Error>>,
-    /// Guards why the last round of balancing failed. Held to replace or copy it.
-    strategy_failure: Mutex<Option<String>>,
+    /// Guards the problems that other threads have noted. Held to replace or copy them.
+    noted: Mutex<BTreeMap<Source, String>>,
 }
 
 impl Problems {
@@ -24,7 +39,7 @@ impl Problems {
             rules,
             metadata,
             unhealthy: Mutex::default(),
-            strategy_failure: Mutex::default(),
+            noted: Mutex::default(),
         }
     }
 
@@ -36,11 +51,11 @@ impl Problems {
     /// One sentence for each problem.
     pub(crate) fn list(&self, protocol: &Protocol) -> Vec<String> {
         let mut problems = Vec::from_iter(self.health().err().map(|error| error.to_string()));
-        let failure = self.strategy_failure.lock().clone();
-        if let Some(reason) = failure.filter(|_| protocol.epoch().is_some()) {
-            problems.push(format!(
-                "the balancing strategy failed in the last round: {reason}"
-            ));
+        let balances = protocol.epoch().is_some() && !is_balancing_off(protocol.table());
+        for (source, problem) in &*self.noted.lock() {
+            if balances || matches!(source, Source::Meter | Source::Leader) {
+                problems.push(problem.clone());
+            }
         }
         let own = protocol.members().zip(protocol.session());
         let Some((members, own)) = own.filter(|(members, own)| members.is_alive(own.session))
@@ -68,8 +83,12 @@ impl Problems {
         problems
     }
 
-    pub(crate) fn set_strategy_failure(&self, reason: Option<String>) {
-        *self.strategy_failure.lock() = reason;
+    pub(crate) fn set(&self, source: Source, problem: Option<String>) {
+        let mut noted = self.noted.lock();
+        match problem {
+            Some(problem) => noted.insert(source, problem),
+            None => noted.remove(&source),
+        };
     }
 
     pub(crate) fn set_unhealthy(&self, error: Option<Error>) {

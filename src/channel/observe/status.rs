@@ -4,10 +4,11 @@ use crate::channel::handle::Channel;
 use crate::channel::hooks::failed_hooks::FailedHook;
 use crate::channel::load::balancing::Balancing;
 use crate::channel::load::splitting::Splitting;
+use crate::channel::routing::outages::lacks_broker;
 use crate::ids::{BrokerId, BundleId, Epoch, Position, SessionToken};
 use crate::log::Members;
 use crate::planner::Avoided;
-use crate::protocol::{Counters, OverdueHook, UnservedBundle, Wait};
+use crate::protocol::{Counters, OverdueHook, Protocol, UnservedBundle, Wait};
 use crate::state::State;
 use crate::table;
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub struct Status {
     /// its [health check](crate::channel::Builder::health_check).
     pub ready: bool,
     /// What is wrong with its setup or its application, one sentence each: a failed health check,
-    /// or a job whose tasks fail.
+    /// a job whose tasks fail or, on the leader, load reports that the strategy cannot use.
     pub problems: Vec<String>,
     /// The partitions of its [jobs](crate::channel::Builder::run) that do not run: no broker serves
     /// them, or their task is waiting here to be restarted.
@@ -86,11 +87,13 @@ impl Status {
         let protocol = core.protocol.read();
         let next = protocol.table().next();
         let leader = protocol.members().and_then(Members::leader_holder);
+        let mut problems = core.list_problems(&protocol);
+        problems.extend(without_broker(&protocol));
         Self {
             broker: protocol.broker().clone(),
             session: protocol.session().map(|holder| holder.session),
             ready,
-            problems: core.list_problems(&protocol),
+            problems,
             idle_partitions: core.jobs.idle(core, &protocol),
             epoch: protocol.epoch(),
             next,
@@ -115,4 +118,17 @@ impl Status {
             poisoned: core.is_poisoned(),
         }
     }
+}
+
+/// Describes the wanted bundles that no live broker serves. Only the leader does, so that each is
+/// reported once.
+fn without_broker(protocol: &Protocol) -> Option<String> {
+    protocol.epoch()?;
+    let wanted = protocol.table().in_flight();
+    let mut waiting = wanted.filter(|wanted| lacks_broker(protocol, *wanted));
+    let (first, _) = waiting.next()?;
+    Some(match waiting.count() {
+        0 => format!("no live broker serves the namespace of {first}"),
+        others => format!("no live broker serves the namespaces of {first} and {others} more"),
+    })
 }

@@ -48,9 +48,17 @@ pub enum NotServed {
     /// The queried broker has closed, and knew of no other broker that serves the topic.
     #[error("this broker has closed")]
     Closed,
+    /// No live broker [serves](crate::channel::Builder::serves) its namespace.
+    #[error("no live broker serves its namespace")]
+    NoBroker,
 }
 
 impl NotServed {
+    /// Whether the reason may pass without an operator.
+    pub(crate) const fn may_pass(&self) -> bool {
+        !matches!(self, Self::NoNamespace | Self::Suspended | Self::Closed)
+    }
+
     /// Whether the reason may pass within the timeout.
     pub(crate) fn is_worth_a_wait(&self, retry_after: Duration, timeout: Duration) -> bool {
         match self {
@@ -108,6 +116,9 @@ impl Outages {
         let why = match found.map(|(_, row)| &row.record) {
             _ if !protocol.is_ready(now) => NotServed::InDoubt,
             None => NotServed::NoNamespace,
+            Some(_) if found.is_some_and(|found| lacks_broker(protocol, found)) => {
+                NotServed::NoBroker
+            }
             Some(Record::Free) => NotServed::Free,
             Some(record)
                 if record.destination().map(Destination::of) == Some(Destination::Suspended) =>
@@ -147,6 +158,17 @@ impl Outages {
             since.unwrap_or(now).after(protocol.takeover_wait(holder)),
         ))
     }
+}
+
+/// Whether a bundle waits for an owner, and no member serves its namespace.
+pub(crate) fn lacks_broker(protocol: &Protocol, (bundle, row): (&BundleId, &Row)) -> bool {
+    let is_served = |members: &Members| {
+        let mut sessions = members.sessions().values();
+        sessions.any(|member| members.serves(&member.broker, bundle.namespace()))
+    };
+    row.record.holder().is_none()
+        && row.record.destination().map(Destination::of) != Some(Destination::Suspended)
+        && !protocol.members().is_none_or(is_served)
 }
 
 fn failing(unserved: UnservedBundle) -> Option<NotServed> {

@@ -12,6 +12,7 @@ use crate::channel::hooks::failed_hooks::FailedHooks;
 use crate::channel::jobs::runner::Runner;
 use crate::channel::observe::problems::Problems;
 use crate::channel::routing::outages::Outages;
+use crate::channel::routing::owner_waits::OwnerWaits;
 use crate::clock::Clock;
 use crate::ids::{BrokerId, BundleId, Namespace, Position};
 use crate::pending::{self, Completer, Pending};
@@ -39,6 +40,7 @@ pub(crate) struct Core {
     /// The ways out.
     pub(crate) replies: Replies,
     pub(crate) listeners: Listeners,
+    pub(crate) owner_waits: Arc<OwnerWaits>,
     pub(crate) shutdown: Shutdown,
     pub(crate) progress: Progress,
     pub(crate) outages: Outages,
@@ -56,7 +58,7 @@ impl Core {
         protocol: Protocol,
         outages: Outages,
         problems: Problems,
-        jobs: Runner,
+        jobs: Arc<Runner>,
         clock: Arc<dyn Clock>,
     ) -> Self {
         Self {
@@ -67,13 +69,14 @@ impl Core {
             queue: Queue::default(),
             replies: Replies::default(),
             listeners: Listeners::default(),
+            owner_waits: Arc::default(),
             shutdown: Shutdown::default(),
             progress: Progress::default(),
             outages,
             failed_hooks: FailedHooks::default(),
             cancellations: Cancellations::default(),
             problems,
-            jobs: Arc::new(jobs),
+            jobs,
             is_poisoned: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
         }
@@ -120,11 +123,15 @@ impl Core {
                 return then();
             }
             let later = Arc::clone(&core);
-            let submit = Box::new(move || {
+            let submit = Box::new(move |_| {
                 let left = deadline.since(later.clock.now());
                 later.submit(again, Some(left), ReplyTo::Internal(Box::new(|_| then())));
             });
-            core.queue.push(Message::Defer(Retry { deadline, submit }));
+            core.queue.push(Message::Defer(Retry {
+                deadline,
+                waits_for_readiness: true,
+                submit,
+            }));
         };
         self.submit(request, Some(timeout), ReplyTo::Internal(Box::new(reply)));
     }
@@ -207,9 +214,21 @@ impl Core {
         }))
     }
 
+    /// Ends the waits for owners that the member list no longer has.
+    pub(crate) fn wake_waits_for_dead_owners(&self) {
+        let protocol = self.protocol.read();
+        let members = protocol.members();
+        let orphaned = members.map(|members| self.owner_waits.take_orphaned(members));
+        drop(protocol);
+        for completer in orphaned.into_iter().flatten() {
+            completer.complete(());
+        }
+    }
+
     /// What is wrong with this broker's setup or its application, one sentence each.
     pub(crate) fn list_problems(&self, protocol: &Protocol) -> Vec<String> {
-        [self.problems.list(protocol), self.jobs.problems()].concat()
+        let jobs = self.jobs.problems(self.clock.now());
+        [self.problems.list(protocol), jobs].concat()
     }
 
     /// Whether commands are taken.

@@ -1,21 +1,32 @@
-//! Requests that wait until the broker is ready.
+//! Requests that are repeated later.
 
 use crate::clock::Tick;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::mem;
 
-/// A request that was refused because the broker is not ready.
+/// A request that has failed.
 pub(crate) struct Retry {
+    /// When it is submitted again at the latest.
     pub(crate) deadline: Tick,
-    /// Submits the request again.
-    pub(crate) submit: Box<dyn FnOnce() + Send>,
+    /// Whether it is submitted as soon as the broker is ready.
+    pub(crate) waits_for_readiness: bool,
+    pub(crate) submit: Box<dyn FnOnce(Turn) + Send>,
+}
+
+/// Why a retry is called.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Turn {
+    Due,
+    /// Too many wait already.
+    Overflow,
 }
 
 /// The retries that wait, by deadline.
 #[derive(Debug)]
 pub(crate) struct Deferred {
     waiting: BTreeMap<(Tick, u64), Retry>,
+    /// The keys of those that wait for readiness.
+    unready: BTreeSet<(Tick, u64)>,
     added: u64,
     capacity: usize,
 }
@@ -24,6 +35,7 @@ impl Deferred {
     pub(crate) const fn new(capacity: usize) -> Self {
         Self {
             waiting: BTreeMap::new(),
+            unready: BTreeSet::new(),
             added: 0,
             capacity,
         }
@@ -32,15 +44,22 @@ impl Deferred {
     /// Keeps a retry, or submits it at once if too many wait.
     pub(crate) fn add(&mut self, retry: Retry) {
         if self.waiting.len() >= self.capacity {
-            return (retry.submit)();
+            return (retry.submit)(Turn::Overflow);
         }
         self.added += 1;
-        self.waiting.insert((retry.deadline, self.added), retry);
+        let key = (retry.deadline, self.added);
+        if retry.waits_for_readiness {
+            self.unready.insert(key);
+        }
+        self.waiting.insert(key, retry);
     }
 
-    pub(crate) fn submit_all(&mut self) {
-        for retry in mem::take(&mut self.waiting).into_values() {
-            (retry.submit)();
+    /// Submits the retries that wait until the broker is ready.
+    pub(crate) fn submit_ready(&mut self) {
+        while let Some(key) = self.unready.pop_first() {
+            if let Some(retry) = self.waiting.remove(&key) {
+                (retry.submit)(Turn::Due);
+            }
         }
     }
 
@@ -51,7 +70,8 @@ impl Deferred {
             if now < first.get().deadline {
                 return Some(first.get().deadline);
             }
-            (first.remove().submit)();
+            self.unready.remove(first.key());
+            (first.remove().submit)(Turn::Due);
         }
     }
 }

@@ -9,9 +9,9 @@ use super::queue::Message;
 use crate::channel::hooks::handler::HookCall;
 use crate::channel::hooks::releases::Releases;
 use crate::channel::jobs::keeper::Keeper;
-use crate::channel::jobs::task::start_tasks;
 use crate::channel::load::balancing::BalancerHandle;
-use crate::channel::observe::health::HealthReporter;
+use crate::channel::load::meter::Meter;
+use crate::channel::observe::health_reporter::HealthReporter;
 use crate::channel::observe::trace::{self, StateTrace};
 use crate::clock::{Tick, UnixTime};
 use crate::ids::{Epoch, Position};
@@ -43,6 +43,7 @@ struct Stepper {
     compaction: Compaction,
     releases: Releases,
     health: HealthReporter,
+    meter: Option<Meter>,
     /// The balancer, if this broker has one.
     balancer: Option<Arc<BalancerHandle>>,
     trace: StateTrace,
@@ -70,7 +71,7 @@ impl Driver {
         effects: Effects,
         compaction: Compaction,
         releases: Releases,
-        health: HealthReporter,
+        (health, meter): (HealthReporter, Option<Meter>),
         balancer: Option<Arc<BalancerHandle>>,
         deferred: Deferred,
     ) -> Self {
@@ -80,6 +81,7 @@ impl Driver {
             compaction,
             releases,
             health,
+            meter,
             balancer,
             trace: StateTrace::new(core.broker.clone()),
             lease: Arc::clone(&lease),
@@ -206,6 +208,7 @@ impl Stepper {
         let entry = entry.filter(|_| self.balancer.is_some());
         let entry = entry.map(|(position, entry)| (position, Arc::clone(entry)));
         let is_from_registry = matches!(event, Event::Registry(_));
+        let is_constrain = matches!(event, Event::Constrain(_));
         let now = core.clock.now();
         match event {
             Event::Close { deadline } => self.releases.on_close(deadline.since(now)),
@@ -242,8 +245,9 @@ impl Stepper {
         if lease_until != mem::replace(&mut self.lease_until, lease_until) {
             self.lease.set(lease_until);
         }
-        if is_from_registry {
-            self.health.update_problems(core, now);
+        if is_from_registry || is_constrain {
+            self.health.update(core, now);
+            core.wake_waits_for_dead_owners();
         }
         if trace::EMITS {
             self.trace.update(&core.protocol.read(), is_ready);
@@ -324,16 +328,21 @@ impl Stepper {
         for hook in overdue.into_iter().flatten() {
             core.cancellations.remove(&hook.bundle);
         }
-        let mut jobs = [None; 2];
+        let mut while_ready = [None; 2];
         if self.was_ready {
-            self.deferred.submit_all();
-            jobs = [start_tasks(core, now), self.keeper.run(core, now)];
+            self.deferred.submit_ready();
+            while_ready = [
+                self.keeper.run(core, now),
+                self.meter.as_mut().map(|meter| meter.run(core, now)),
+            ];
         }
+        // A task needs only the lease, and restarts while the log is unreachable.
+        let backoff = core.jobs.start_tasks(core, now);
         self.compaction.check(now, state);
         let (retry, report) = (self.deferred.submit_due(now), self.health.run(core, now));
-        [wake, self.lease_until, retry, report]
+        [wake, self.lease_until, retry, report, backoff]
             .into_iter()
-            .chain(jobs)
+            .chain(while_ready)
             .flatten()
             .min()
     }

@@ -13,5 +13,6 @@ pub(super) mod queue;
 pub(super) mod registry_calls;
 pub(super) mod replies;
 pub(super) mod shutdown;
+pub(super) mod spawn;
 pub(super) mod tail;
 pub(super) mod threads;

@@ -4,6 +4,7 @@ use super::driver::Driver;
 use super::health_check::HealthCheck;
 use super::queue::Job;
 use super::registry_calls::{self, Lanes};
+use super::spawn::spawn;
 use super::tail;
 use crate::channel::hooks::handler::OwnershipHandler;
 use crate::channel::hooks::hook_run;
@@ -12,7 +13,7 @@ use crate::protocol::RegistryCall;
 use crate::registry::Registry;
 use crate::sync::Mutex;
 use crate::sync::mpsc::{self, Receiver};
-use crate::sync::thread::{self, JoinHandle};
+use crate::sync::thread::JoinHandle;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,11 +80,6 @@ impl Threads {
             driver.core.shutdown.finish(report.as_ref());
         })
     }
-}
-
-/// Starts a thread with a name.
-pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
-    thread::Builder::new().name(name.to_owned()).spawn(run)
 }
 
 /// The driver thread: steps the protocol, and calls the hooks in the protocol's order.

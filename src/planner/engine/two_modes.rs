@@ -54,7 +54,7 @@ macro_rules! with_settings {
 ///
 /// [`Shedder`]: crate::planner::Shedder
 macro_rules! two_modes {
-    ($shedder:ident, $config:pat => $weights:expr) => {
+    ($shedder:ident as $variant:ident, $config:pat => $weights:expr) => {
         $crate::planner::engine::two_modes::with_settings!($shedder);
 
         impl $crate::planner::Shedder for $shedder {
@@ -87,6 +87,11 @@ macro_rules! two_modes {
                         draft.finish()
                     }
                 }
+            }
+
+            fn settings_json(&self) -> Option<String> {
+                let strategy = $crate::planner::Strategy::$variant;
+                $crate::planner::shedder::to_json(strategy, &self.config)
             }
 
             fn is_reference(&self) -> bool {

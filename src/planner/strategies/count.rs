@@ -109,6 +109,11 @@ impl Shedder for CountShedder {
         plan
     }
 
+    fn settings_json(&self) -> Option<String> {
+        let strategy = crate::planner::Strategy::Count;
+        crate::planner::shedder::to_json(strategy, &Config::default())
+    }
+
     fn counts_bundles(&self) -> bool {
         true
     }

@@ -65,6 +65,11 @@ impl Shedder for GreedyShedder {
         self.plan_with(load, constraints, &Context::default())
     }
 
+    fn settings_json(&self) -> Option<String> {
+        let strategy = crate::planner::Strategy::Greedy;
+        crate::planner::shedder::to_json(strategy, &self.config)
+    }
+
     fn plan_with(
         &mut self,
         load: &ClusterLoad,

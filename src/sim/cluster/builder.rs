@@ -1,5 +1,6 @@
 //! Builds a simulated cluster.
 
+use super::application;
 use super::broken_hooks::BrokenHooks;
 use super::checkers::{
     Answers, Availability, Handovers, Hooks, Horizon, Increments, Orphans, Outcomes, Overload,
@@ -11,7 +12,7 @@ use super::disk::FaultyDisk;
 use super::event::{Event, SWEEP_INTERVAL};
 use super::failure::Failure;
 use super::faults::Faults;
-use super::handlers::{Handlers, MakeHandler};
+use super::handlers::{Configure, Handlers, MakeHandler};
 use super::history::History;
 use super::network::{Delays, Engine, Guards};
 use super::permanent_state::PermanentFaults;
@@ -19,7 +20,7 @@ use super::state::{Balancing, LoadReports, SimulatedCluster, Upgrade};
 use super::store::Store;
 use super::trace::Trace;
 use super::workload::Workload;
-use crate::channel::{AsyncHandler, OwnershipHandler, polled_once};
+use crate::channel::{self, AsyncHandler, HookTask, OwnershipHandler, polled_once};
 use crate::clock::{Clock, ManualClock, Tick};
 use crate::ids::{BrokerId, LogId};
 use crate::log::{MemberLog, MemoryLog};
@@ -51,6 +52,7 @@ pub struct Builder {
     upgrade: Option<Span>,
     repeat: Option<String>,
     handlers: BTreeMap<BrokerId, MakeHandler>,
+    configurations: BTreeMap<BrokerId, Configure>,
     async_brokers: BTreeSet<BrokerId>,
     log: Option<MakeLog>,
     on_disk: bool,
@@ -75,6 +77,7 @@ impl SimulatedCluster {
             upgrade: None,
             repeat: None,
             handlers: BTreeMap::new(),
+            configurations: BTreeMap::new(),
             async_brokers: BTreeSet::new(),
             log: None,
             on_disk: false,
@@ -138,6 +141,52 @@ impl Builder {
     ) -> Self {
         self.with_async_hooks(broker.clone())
             .handled_by(broker, move || polled_once(make()))
+    }
+
+    /// Adds a broker with [jobs](channel::Builder::run). For each of its processes, `configure`
+    /// receives a channel's builder and a runtime, and sets the jobs, their claim, a handler and
+    /// the namespaces that it serves. Other settings of that builder have no effect.
+    ///
+    /// The runtime polls a task within 10 ms of virtual time after it is woken. So tasks and hooks
+    /// may yield, or await channels and locks, but no timers or I/O of another runtime.
+    ///
+    /// # Panics
+    ///
+    /// When the process starts, if [`start`](channel::Builder::start) would refuse the builder.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::testing::SimulatedCluster;
+    /// use std::time::Duration;
+    ///
+    /// let builder = SimulatedCluster::builder(1).rules(2);
+    /// let builder = builder.configured_by("worker".parse()?, |builder, runtime| {
+    ///     builder.run("shop/outbox", 4, runtime, |index, served| async move {
+    ///         println!("sending partition {index} with fence {}", served.fence());
+    ///         std::future::pending().await
+    ///     })
+    /// });
+    /// let mut cluster = builder.build()?;
+    /// cluster.advance(Duration::from_secs(10))?;
+    /// assert_eq!(cluster.table().holders().count(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn configured_by<T>(
+        mut self,
+        broker: BrokerId,
+        mut configure: impl FnMut(channel::Builder, fn(HookTask)) -> channel::Builder<T>
+        + Send
+        + 'static,
+    ) -> Self {
+        let name = broker.clone();
+        let make = move |config: &Config| {
+            let builder = configure(channel::Builder::new(name.clone()), application::spawn);
+            let hooks = builder.into_hooks(config);
+            hooks.expect("the settings of a simulated broker are valid")
+        };
+        self.configurations.insert(broker.clone(), Box::new(make));
+        self.with_async_hooks(broker.clone()).broker(broker)
     }
 
     /// Makes a broker drop its overdue hooks.
@@ -317,7 +366,7 @@ impl Builder {
             is_supervised: self.is_supervised,
             requests: BTreeMap::new(),
             ticket_count: 0,
-            handlers: Handlers::new(self.handlers),
+            handlers: Handlers::new(self.handlers, self.configurations),
             clocks_off: Tick::ZERO,
             fault_counts: BTreeMap::new(),
             hook_plans: BTreeMap::new(),

@@ -13,6 +13,7 @@ impl SimulatedCluster {
         match event {
             Event::Read(id) => self.read(id),
             Event::Wake(id, at) => self.wake(id, at),
+            Event::RunApplication(id, at) => self.run_application(id, at),
             Event::Deliver(id, input) => self.deliver(id, input),
             Event::Append(id, append, fate) => self.append_arrives(id, append, fate),
             Event::Registry(id, request, sent_at, fate) => {
@@ -91,7 +92,10 @@ impl SimulatedCluster {
         if self.workload.is_some() {
             self.work_in_background();
         }
-        if !self.broken_hooks.is_empty() || !self.permanent.healthy.is_empty() {
+        let mut namespaces = self.table().facts().namespaces.keys();
+        let lacks_server = !self.handlers.configurations.is_empty()
+            && namespaces.any(|namespace| self.servers_of(namespace).next().is_none());
+        if lacks_server || !self.broken_hooks.is_empty() || !self.permanent.healthy.is_empty() {
             self.orphans.suspend(now);
         }
         if self.nodes.iter().any(|node| node.life == Life::Running) {

@@ -22,6 +22,8 @@ pub(super) enum Event {
     Read(NodeId),
     /// A process is woken, at the true time that it asked for.
     Wake(NodeId, Tick),
+    /// The tasks of a process are polled, at the true time that was set for it.
+    RunApplication(NodeId, Tick),
     /// A process gets an input.
     Deliver(NodeId, protocol::Event),
     /// An append arrives at the log.

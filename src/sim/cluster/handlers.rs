@@ -1,11 +1,13 @@
 //! Hooks of embedders, and how simulated hooks behave.
 
+use super::application::Application;
 use super::node_id::NodeId;
-use crate::channel::{Completion, HookCall, HookReport, OwnershipHandler};
+use crate::channel::{Completion, Dispatch, HookCall, HookReport, OwnershipHandler};
 use crate::ids::BrokerId;
-use crate::protocol::{HookEnd, HookId};
+use crate::pending::{self, Completer, Pending};
+use crate::protocol::{Config, HookEnd, HookId, Protocol};
 use crate::sim::dice::Span;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -30,6 +32,9 @@ impl HookPlan {
 /// Makes the hooks of one process.
 pub(super) type MakeHandler = Box<dyn FnMut() -> Arc<dyn OwnershipHandler> + Send>;
 
+/// Makes the hooks and the jobs of one process.
+pub(super) type Configure = Box<dyn FnMut(&Config) -> Dispatch + Send>;
+
 /// A hook of a process.
 type Run = (NodeId, HookId);
 
@@ -39,8 +44,11 @@ type Ended = (NodeId, HookId, HookEnd);
 /// The embedder's hooks of each running process, and the calls that have not completed.
 pub(super) struct Handlers {
     makers: BTreeMap<BrokerId, MakeHandler>,
+    pub(super) configurations: BTreeMap<BrokerId, Configure>,
     running: BTreeMap<NodeId, Arc<dyn OwnershipHandler>>,
-    open: BTreeSet<(NodeId, HookId)>,
+    pub(super) applications: BTreeMap<NodeId, Application>,
+    /// The future of an async hook is dropped when its entry is removed.
+    open: BTreeMap<Run, Completer<()>>,
     sender: Sender<Ended>,
     results: Receiver<Ended>,
     /// The heartbeats of hooks.
@@ -48,12 +56,17 @@ pub(super) struct Handlers {
 }
 
 impl Handlers {
-    pub(super) fn new(makers: BTreeMap<BrokerId, MakeHandler>) -> Self {
+    pub(super) fn new(
+        makers: BTreeMap<BrokerId, MakeHandler>,
+        configurations: BTreeMap<BrokerId, Configure>,
+    ) -> Self {
         let (sender, results) = mpsc::channel();
         Self {
             makers,
             running: BTreeMap::new(),
-            open: BTreeSet::new(),
+            configurations,
+            applications: BTreeMap::new(),
+            open: BTreeMap::new(),
             sender,
             results,
             signs: mpsc::channel(),
@@ -61,16 +74,34 @@ impl Handlers {
     }
 
     /// Makes new hooks for a process that starts.
-    pub(super) fn start(&mut self, id: NodeId, broker: &BrokerId) {
-        if let Some(make) = self.makers.get_mut(broker) {
+    pub(super) fn start(&mut self, id: NodeId, protocol: &Protocol, config: &Config) {
+        if let Some(configure) = self.configurations.get_mut(protocol.broker()) {
+            let application = Application::new(configure(config), protocol);
+            self.running.insert(id, Arc::clone(&application.hooks) as _);
+            self.applications.insert(id, application);
+        } else if let Some(make) = self.makers.get_mut(protocol.broker()) {
             self.running.insert(id, make());
         }
     }
 
-    /// Drops the hooks of a process that has ended.
+    /// What a process announces when it registers.
+    pub(super) fn metadata(&self, id: NodeId) -> String {
+        let application = self.applications.get(&id);
+        application.map_or_else(String::new, |application| {
+            application.hooks.metadata.to_string()
+        })
+    }
+
+    /// Drops the hooks and the tasks of a process that has ended.
     pub(super) fn gone(&mut self, id: NodeId) {
         self.running.remove(&id);
-        self.open.retain(|(node, _)| *node != id);
+        self.applications.remove(&id);
+        self.open.retain(|(node, _), _| *node != id);
+    }
+
+    /// Drops the future of an overdue hook, and ignores its result.
+    pub(super) fn cancel(&mut self, id: NodeId, hook: HookId) {
+        self.open.remove(&(id, hook));
     }
 
     /// Calls a hook, if this process has hooks of an embedder; says whether it has.
@@ -79,14 +110,19 @@ impl Handlers {
             return false;
         };
         call.make(&**handler, |run, _, _| {
-            self.open.insert((id, run));
+            let (completer, cancelled) = pending::channel();
+            self.open.insert((id, run), completer);
             let (sender, signs) = (self.sender.clone(), self.signs.0.clone());
             Completion::new(Report {
                 run: (id, run),
                 sender,
                 signs,
+                cancelled,
             })
         });
+        if let Some(application) = self.applications.get_mut(&id) {
+            application.adopt_spawned();
+        }
         true
     }
 
@@ -105,7 +141,7 @@ impl Handlers {
     /// The next result of a process that still runs.
     pub(super) fn next_result(&mut self) -> Option<Ended> {
         while let Ok((id, run, result)) = self.results.try_recv() {
-            if self.open.remove(&(id, run)) {
+            if self.open.remove(&(id, run)).is_some() {
                 return Some((id, run, result));
             }
         }
@@ -121,7 +157,8 @@ impl Handlers {
 impl fmt::Debug for Handlers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = f.debug_struct("Handlers");
-        text.field("open", &self.open).finish_non_exhaustive()
+        text.field("open", &self.open.keys())
+            .finish_non_exhaustive()
     }
 }
 
@@ -130,11 +167,16 @@ struct Report {
     run: Run,
     sender: Sender<Ended>,
     signs: Sender<Run>,
+    cancelled: Pending<()>,
 }
 
 impl HookReport for Report {
     fn progress(&self) {
         let _ = self.signs.send(self.run);
+    }
+
+    fn overdue(&self) -> Option<Pending<()>> {
+        Some(self.cancelled.clone())
     }
 
     fn end(&self, end: HookEnd) {

@@ -133,6 +133,7 @@ impl SimulatedCluster {
             if running.held.take().is_some() {
                 self.skip_hook(id, hook);
             }
+            self.handlers.cancel(id, hook);
             self.trace_node(id, format_args!("drops overdue hook {}", hook.0));
             self.end_hook_after(id, hook, Err("it was overdue".to_owned()), Duration::ZERO);
         }

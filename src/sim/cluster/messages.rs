@@ -176,10 +176,11 @@ impl SimulatedCluster {
         // The broker wants no answer to these.
         let unanswered = |_: Result<(), registry::Error>| None;
         match request {
-            RegistryCall::Register(registration) => Some(RegistryAnswer::Registered {
-                sent_at,
-                result: registry.register_with(&self.node(id).broker, registration),
-            }),
+            RegistryCall::Register(registration) => {
+                let (broker, metadata) = (&self.node(id).broker, self.handlers.metadata(id));
+                let result = registry.register_with_metadata(broker, registration, &metadata);
+                Some(RegistryAnswer::Registered { sent_at, result })
+            }
             RegistryCall::Renew(session) => Some(RegistryAnswer::Renewed {
                 sent_at,
                 session,

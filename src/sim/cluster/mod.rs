@@ -8,7 +8,7 @@
 //! | files | what they hold |
 //! | --- | --- |
 //! | `state`, `node`, `event` | the data: the cluster, its processes, what happens next |
-//! | `processes`, `steps`, `tails`, `hooks`, `messages` | brokers at work |
+//! | `processes`, `steps`, `tails`, `hooks`, `application`, `messages` | brokers at work |
 //! | `operator`, `clients`, `balancing`, `compaction`, `upgrade` | what keeps them busy |
 //! | `counters`, `counter_cache`, `counter_storage` | their application |
 //! | `faults`, `fault_injection`, `hook_fault`, `broken_hooks`, `hook_injection`, `disk`, `disk_faults` | what goes wrong |
@@ -16,6 +16,8 @@
 //! | `liveness`, `permanent_faults`, `maintenance` | the phase of a chaos run in which faults never end |
 //! | `checkers`, `service` | what must hold |
 
+mod application;
+mod application_runs;
 mod balancing;
 mod broken_hooks;
 mod builder;

@@ -71,6 +71,7 @@ impl SimulatedCluster {
             self.is_supervised && earlier.all(|node| node.life == Life::Ended);
         let mut protocol = Protocol::new(broker.clone(), config, startup, placement, now);
         let effects = protocol.machine.step(now, protocol::Event::Flush).collect();
+        self.handlers.start(id, &protocol, &self.config);
         let log = self.log.clone();
         // A channel gathers the existing log into one table; other drivers read entry by entry.
         let feed = match id.0 % 2 {
@@ -101,7 +102,6 @@ impl SimulatedCluster {
             serves: BTreeMap::new(),
         });
         self.brokers.insert(broker.clone(), id);
-        self.handlers.start(id, broker);
         self.note_process_change();
         self.trace_node(id, format_args!("starts"));
         self.run_effects(id, effects);

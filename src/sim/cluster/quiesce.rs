@@ -105,13 +105,13 @@ impl SimulatedCluster {
 
     fn check_quiet(&self) -> Result<(), Violation> {
         let table = self.table();
-        let none_runs = self.running_brokers().next().is_none();
         for (bundle, row) in table.rows() {
+            let has_server = || self.servers_of(bundle.namespace()).next().is_some();
             let is_alive = |holder: &Holder| {
                 self.members().is_alive(holder.session) && self.running(&holder.broker).is_some()
             };
             let is_quiet = match row.record.state() {
-                _ if none_runs => true,
+                _ if !has_server() => true,
                 State::Owned => {
                     row.record.holder().is_some_and(is_alive) && table.offer(bundle).is_none()
                 }

@@ -106,7 +106,7 @@ impl SimulatedCluster {
         };
         self.table().namespace(bundle.namespace()) == Some(Phase::Live)
             && !self.is_tied_by_split(bundle)
-            && (running.iter())
+            && (self.servers_of(bundle.namespace()).map(|id| self.node(id)))
                 .any(|node| self.is_healthy(node, bundle) && is_allowed(&node.broker))
     }
 

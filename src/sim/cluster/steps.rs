@@ -157,6 +157,7 @@ impl SimulatedCluster {
         self.update_served(id, &before, jumped, touched);
         self.drop_overdue_hooks(id);
         self.wake_when_due(id);
+        self.schedule_application(id, truth);
     }
 
     /// Updates the bundles that the process serves, and checks those that the step added.
@@ -251,6 +252,9 @@ impl SimulatedCluster {
         for effect in effects {
             if !matches!(effect, protocol::Command::Applied(_)) {
                 self.trace_node(id, format_args!("{}", CommandText(&effect)));
+            }
+            if let Some(application) = self.handlers.applications.get(&id) {
+                application.observe(&effect);
             }
             match effect {
                 protocol::Command::Append { entry, guard } => {

@@ -49,6 +49,7 @@ impl SimulatedCluster {
         let (mut moment, mut at_once) = (self.now(), 0);
         loop {
             self.take_hook_results();
+            self.schedule_woken_applications();
             self.outcome_of_run()?;
             if done(self) {
                 return Ok(true);

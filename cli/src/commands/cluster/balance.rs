@@ -2,7 +2,7 @@
 
 use super::change::{Given, Outcome, Wanted, add_hooks, transfer, unload};
 use super::guest::Guest;
-use super::load::read;
+use super::load::LiveCluster;
 use super::story::Story;
 use super::top::pause;
 use crate::commands::plan::live::Deciding;
@@ -71,17 +71,16 @@ impl Balance {
         // A dry run only reads. Joining first keeps the plan fresh.
         let now = now.map(|now| Guest::join(address).map(|guest| (now, guest)));
         let now = now.transpose()?;
-        let (strategies, choice) = deciding.strategies(printer.err)?;
-        let (seen, story) = read(address, strategies, choice)?;
+        let cluster = LiveCluster::read(address, printer.err)?;
         let (mut moves, mut changes) = (Vec::new(), Vec::new());
-        if let Some(found) = deciding.plan(seen, printer.err)? {
+        if let Some(found) = deciding.plan(&cluster, printer.err)? {
             moves = wanted(&found.plan);
             if let Some((now, guest)) = now {
                 let mut limits = Config::default();
                 limits.moves_at_once_max = now.moves_at_once.get();
                 let mut balancer = Balancer::new(found.settings.build()?, limits);
-                balancer.begin(story.table(), &found.plan);
-                changes = now.carry_out(&guest, story, balancer, &moves)?;
+                balancer.begin(cluster.story.table(), &found.plan);
+                changes = now.carry_out(&guest, cluster.story, balancer, &moves)?;
             }
         }
         let all = changes.iter().all(|one| one.done);

@@ -5,10 +5,18 @@ use super::members::guest;
 use super::story::Story;
 use crate::Error;
 use crate::engine::is_address;
-use deedbook::balance::{Balancer, Config, LeaderBalancer, Schedule};
+use crate::text::warn;
+use deedbook::balance::{Balancer, Config, LeaderBalancer, Reported, Schedule};
+use deedbook::channel::Health;
 use deedbook::clock::{BootClock, Clock};
-use deedbook::planner::{ClusterLoad, Context, Mode, Settings, Strategy};
+use deedbook::ids::{BrokerId, Namespace};
+use deedbook::log::Members;
+use deedbook::planner::{
+    BrokerLoad, ClusterLoad, Constraints, Context, Mode, Profiles, Settings, Strategy,
+};
 use deedbook::protocol::signals::apply_undrains;
+use std::collections::BTreeSet;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -20,69 +28,165 @@ pub(crate) struct Seen {
     pub(crate) strategies: Vec<Settings>,
 }
 
-/// Whether the user has named the strategies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Choice {
-    Named,
-    /// A cluster whose brokers report no load is balanced by count instead.
-    Default,
+/// What a running cluster has published.
+pub(crate) struct LiveCluster {
+    address: PathBuf,
+    pub(super) story: Story,
+    members: Members,
+    /// The live brokers that may get bundles.
+    brokers: Vec<BrokerId>,
+    reports: Vec<Reported>,
+    profiles: Profiles,
+    /// The strategy of the leader, if it has published one that this release knows.
+    pub(crate) settings: Option<Settings>,
+    /// The constraints of the leader.
+    constraints: Constraints,
 }
 
-/// Reads the cluster, if the only path is the address of one.
-pub(crate) fn reported_load(
-    paths: &[PathBuf],
-    strategies: &[Settings],
-    choice: Choice,
-) -> Result<Option<Seen>, Error> {
-    match paths {
-        [address] if is_address(address) => Ok(Some(read(address, strategies.to_vec(), choice)?.0)),
-        _ => Ok(None),
+impl LiveCluster {
+    /// Reads the cluster, if the only path is the address of one.
+    pub(crate) fn at(paths: &[PathBuf], err: &mut dyn Write) -> Result<Option<Self>, Error> {
+        match paths {
+            [address] if is_address(address) => Self::read(address, err).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    pub(super) fn read(address: &Path, err: &mut dyn Write) -> Result<Self, Error> {
+        let connection = Connection::open(address)?;
+        let members = connection.members()?.unwrap_or_default();
+        let mut story = Story::new(Arc::clone(&connection.history));
+        story.know_members(&members);
+        story.catch_up()?;
+        let members = apply_undrains(members, story.table());
+        let (reports, profiles) = (connection.loads(), connection.profiles());
+        let leader = members.leader_holder().map(|(_, leader)| leader.broker);
+        let health =
+            leader.and_then(|leader| Health::of_members(&profiles, &members).remove(&leader));
+        let health = health.unwrap_or_default();
+        let settings = published(health.strategy.as_deref(), "strategy", err);
+        let constraints = published(health.constraints.as_deref(), "constraints", err);
+        let constraints: Constraints = constraints.unwrap_or_default();
+        let staying = members.sessions().values().filter(|member| {
+            let broker = &member.broker;
+            !member.draining && guest(broker).is_none() && !constraints.drained.contains(broker)
+        });
+        Ok(Self {
+            address: address.to_owned(),
+            brokers: staying.map(|member| member.broker.clone()).collect(),
+            story,
+            members,
+            reports,
+            profiles,
+            settings,
+            constraints,
+        })
+    }
+
+    /// The leader's strategy. Without one it is `avg`, or `count` if no broker reports its load.
+    pub(crate) fn strategy(&self) -> Strategy {
+        let is_reported = |report: &Reported| self.brokers.contains(&report.broker);
+        match &self.settings {
+            Some(settings) => settings.strategy(),
+            None if self.reports.iter().any(is_reported) => Strategy::default(),
+            None => Strategy::Count,
+        }
+    }
+
+    /// The reports of the brokers that may get bundles, with each bundle in flight at its
+    /// destination.
+    pub(crate) fn view(&self, strategies: Vec<Settings>) -> Result<Seen, Error> {
+        // Strategies that are compared share one view, which must have the reports if one needs
+        // them.
+        let by_load = strategies
+            .iter()
+            .find(|settings| settings.strategy() != Strategy::Count);
+        let viewer = by_load.cloned();
+        let viewer = viewer.unwrap_or(Strategy::Count.settings(Mode::Safe));
+        let mut balancer = Balancer::new(viewer.build()?, Config::default());
+        self.story.show_to(&mut balancer);
+        let mut leader = LeaderBalancer::new(balancer, Schedule::default());
+        let reports = (self.reports.clone(), self.profiles.clone());
+        let view = leader.view_of(BootClock.now(), self.story.table(), &self.brokers, reports);
+        let mut load = view.load;
+        if load.brokers.is_empty() {
+            let address = self.address.clone();
+            return Err(Error::NoLoad { address });
+        }
+        if by_load.is_none() {
+            // The leader expresses counts as usage and traffic, which no broker has reported.
+            for counted in load.brokers.values_mut() {
+                let bundles = counted.bundles.keys().map(|bundle| (bundle.clone(), None));
+                *counted = BrokerLoad {
+                    bundles: bundles.collect(),
+                    ..BrokerLoad::default()
+                };
+            }
+        }
+        let mut context = Context::default();
+        context.profiles.clone_from(&leader.context().profiles);
+        context.avoided.clone_from(&leader.context().avoided);
+        Ok(Seen {
+            load,
+            context,
+            strategies,
+        })
+    }
+
+    /// Adds the leader's constraints to the user's, which win where both have an entry. A namespace
+    /// without an entry is kept to the brokers that serve it.
+    pub(crate) fn constrain(&self, given: &mut Constraints) {
+        let leader = self.constraints.clone();
+        given.pinned.extend(leader.pinned);
+        given.excluded_namespaces.extend(leader.excluded_namespaces);
+        given.topics_max = given.topics_max.or(leader.topics_max);
+        given.allowed = leader
+            .allowed
+            .into_iter()
+            .chain(given.allowed.clone())
+            .collect();
+        given.versions = leader
+            .versions
+            .into_iter()
+            .chain(given.versions.clone())
+            .collect();
+        let groups = leader.anti_affinity.into_iter();
+        given.anti_affinity = groups.chain(given.anti_affinity.clone()).collect();
+
+        let primaries = given.allowed.values().flat_map(|allowed| &allowed.primary);
+        let reserved: BTreeSet<String> = primaries.map(ToString::to_string).collect();
+        let is_reserved = |broker: &BrokerId| {
+            let host = broker.as_str().rsplit_once(':').map(|(host, _)| host);
+            reserved.contains(broker.as_str()) || host.is_some_and(|host| reserved.contains(host))
+        };
+        for namespace in self.story.table().facts().namespaces.keys() {
+            let mut serving = self.serving(namespace);
+            if serving.len() < self.brokers.len() && !given.allowed.contains_key(namespace) {
+                serving.retain(|broker| !is_reserved(broker));
+                let allowed = given.allowed.entry(namespace.clone()).or_default();
+                (allowed.secondary, allowed.primaries_min) = (serving, usize::MAX);
+            }
+        }
+    }
+
+    fn serving(&self, namespace: &Namespace) -> BTreeSet<BrokerId> {
+        let serves = |broker: &&BrokerId| self.members.serves(broker, namespace);
+        self.brokers.iter().filter(serves).cloned().collect()
     }
 }
 
-/// Reads the reports of the live brokers that may get bundles, with each bundle in flight at its
-/// destination. Also returns the reader of the log.
-pub(super) fn read(
-    address: &Path,
-    mut strategies: Vec<Settings>,
-    choice: Choice,
-) -> Result<(Seen, Story), Error> {
-    let connection = Connection::open(address)?;
-    let members = connection.members()?.unwrap_or_default();
-    let mut story = Story::new(Arc::clone(&connection.history));
-    story.know_members(&members);
-    story.catch_up()?;
-    let members = apply_undrains(members, story.table());
-    let sessions = members.sessions().values();
-    let staying = sessions.filter(|of| !of.draining && guest(&of.broker).is_none());
-    let brokers: Vec<_> = staying.map(|of| of.broker.clone()).collect();
-    let reports = connection.loads();
-    if choice == Choice::Default && !reports.iter().any(|of| brokers.contains(&of.broker)) {
-        strategies = vec![Strategy::Count.settings(Mode::Safe)];
+/// Reads what the leader has published, and warns if that is the application's own or too new.
+fn published<T: serde::de::DeserializeOwned>(
+    json: Option<&str>,
+    what: &str,
+    err: &mut dyn Write,
+) -> Option<T> {
+    let parsed = serde_json::from_str(json?).ok();
+    if parsed.is_none() {
+        let warning = format!(
+            "this command does not know the leader's {what}, so the leader may decide differently"
+        );
+        warn(err, &warning);
     }
-    // Strategies that are compared share one view, which must have the reports if one needs them.
-    let by_load = strategies
-        .iter()
-        .find(|of| of.strategy() != Strategy::Count);
-    let viewer = by_load
-        .cloned()
-        .unwrap_or(Strategy::Count.settings(Mode::Safe));
-    let mut balancer = Balancer::new(viewer.build()?, Config::default());
-    story.show_to(&mut balancer);
-    let mut leader = LeaderBalancer::new(balancer, Schedule::default());
-    let reports = (reports, connection.profiles());
-    let view = leader.view_of(BootClock.now(), story.table(), &brokers, reports);
-    if view.load.brokers.is_empty() {
-        let address = address.to_owned();
-        return Err(Error::NoLoad { address });
-    }
-    let mut context = Context::default();
-    context.profiles.clone_from(&leader.context().profiles);
-    context.avoided.clone_from(&leader.context().avoided);
-    let seen = Seen {
-        load: view.load,
-        context,
-        strategies,
-    };
-    Ok((seen, story))
+    parsed
 }

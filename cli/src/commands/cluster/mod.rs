@@ -27,7 +27,7 @@ mod why;
 use crate::printer::Printer;
 use crate::{Error, Status, interrupt};
 use clap::{Args, Subcommand};
-pub(crate) use load::{Choice, Seen, reported_load};
+pub(crate) use load::{LiveCluster, Seen};
 
 use connection::Connection;
 use guest::Guest;

@@ -14,7 +14,7 @@ use deedbook::clock::UnixTime;
 use deedbook::ids::{BrokerId, BundleId, Holder, Namespace, Position, SessionToken};
 use deedbook::log::Members;
 use deedbook::planner::Avoided;
-use deedbook::planner::{BrokerLoad, ResourceKind};
+use deedbook::planner::{BrokerLoad, Metric, Profile, Profiles, ResourceKind};
 use deedbook::protocol::signals::{is_balancing_off, is_signal};
 use deedbook::state::{Offer, Record, Row, State};
 use deedbook::table::Destination;
@@ -131,6 +131,8 @@ pub(super) struct Load {
     pub(super) message_rate: f64,
     /// Bytes per second, likewise.
     pub(super) throughput: f64,
+    /// The metrics of the application, by name.
+    pub(super) metrics: BTreeMap<String, f64>,
 }
 
 /// A transfer or a merge that is being prepared while the owner serves.
@@ -229,7 +231,13 @@ impl Overview {
             problems: Vec::new(),
             address: connection.address.display().to_string(),
             time: Some(now),
-            brokers: brokers(story, &members, listed.as_ref(), loads, &hooks),
+            brokers: brokers(
+                story,
+                &members,
+                listed.as_ref(),
+                (loads, &connection.profiles()),
+                &hooks,
+            ),
             operators: operators.into_iter().map(str::to_owned).collect(),
             leader,
             namespaces: namespaces.filter(|name| !is_signal(name)).count(),
@@ -285,7 +293,7 @@ fn brokers(
     story: &Story,
     members: &Members,
     listed: Option<&Members>,
-    loads: &[Reported],
+    (loads, profiles): (&[Reported], &Profiles),
     hooks: &Hooks,
 ) -> Vec<Broker> {
     let table = story.table();
@@ -308,7 +316,9 @@ fn brokers(
             bundles: table.held_by(&holder).count(),
             unserved: hooks.unserved_on(&info.broker),
             rules: listed.map(|listed| listed.rules_of(session)),
-            load: loads.get(&info.broker).map(|load| Load::of(load)),
+            load: loads
+                .get(&info.broker)
+                .map(|load| Load::new(load, profiles.get(&info.broker).map(|profile| &**profile))),
             broker: info.broker.clone(),
         }
     });
@@ -331,7 +341,7 @@ fn brokers(
 }
 
 impl Load {
-    fn of(load: &BrokerLoad) -> Self {
+    fn new(load: &BrokerLoad, profile: Option<&Profile>) -> Self {
         let resources = [
             ResourceKind::Cpu,
             ResourceKind::BandwidthIn,
@@ -340,7 +350,16 @@ impl Load {
         let percent = |kind| Some((load.resource(kind)?.percent()?, kind));
         let known = resources.into_iter().filter_map(percent);
         let fullest = known.max_by(|(a, _), (b, _)| a.total_cmp(b));
+        let usage = |(name, metric): (&String, &Metric)| {
+            let sum = metric
+                .bundles
+                .values()
+                .fold(0.0, |sum, amount| sum + amount);
+            Some((name.clone(), metric.usage.unwrap_or(sum))).filter(|(_, usage)| usage.is_finite())
+        };
+        let metrics = profile.into_iter().flat_map(|profile| &profile.metrics);
         Self {
+            metrics: metrics.filter_map(usage).collect(),
             percent: fullest.map(|(percent, _)| percent),
             resource: fullest.map(|(_, kind)| kind.to_string()),
             message_rate: load.traffic.messages(),
@@ -450,6 +469,6 @@ mod tests {
             direct_memory: Some(Resource::new(95.0, 100.0)),
             ..BrokerLoad::default()
         };
-        assert_eq!(Load::of(&load).percent, Some(25.0));
+        assert_eq!(Load::new(&load, None).percent, Some(25.0));
     }
 }

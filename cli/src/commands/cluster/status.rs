@@ -218,18 +218,38 @@ impl Moved {
 }
 
 pub(super) fn brokers(brokers: &[Broker]) -> Grid<'_, &Broker> {
-    let load = |shown: fn(&Load) -> String| move |of: &Broker| or_dash(of.load.as_ref().map(shown));
-    let usage = |load: &Load| match (load.percent, &load.resource) {
-        (Some(percent), Some(resource)) => format!("{percent:.0} % {resource}"),
-        _ => "-".to_owned(),
-    };
-    Grid::of(brokers)
-        .name("broker", |of| &of.broker)
+    let load =
+        |shown: fn(&Load) -> String| move |row: &Broker| or_dash(row.load.as_ref().map(shown));
+    let table = Grid::of(brokers)
+        .name("broker", |row| &row.broker)
         .text("state", role)
-        .number("bundles", |of| of.bundles)
-        .text("load", load(usage))
-        .number("messages/s", load(|of| rate(of.message_rate)))
-        .number("traffic", load(|of| bytes_per_second(of.throughput)))
+        .number("bundles", |row| row.bundles)
+        .text("load", load(usage));
+    let mut loads = brokers.iter().filter_map(|row| row.load.as_ref());
+    if loads.all(|load| (load.message_rate, load.throughput) == (0.0, 0.0)) {
+        return table;
+    }
+    table
+        .number("messages/s", load(|load| rate(load.message_rate)))
+        .number("traffic", load(|load| bytes_per_second(load.throughput)))
+}
+
+/// The fullest resource and the metrics. The one of `balance_by` has the name of the column.
+fn usage(load: &Load) -> String {
+    let resource = load.percent.zip(load.resource.as_ref());
+    let resource = resource.map(|(percent, resource)| format!("{percent:.0} % {resource}"));
+    let metrics = load.metrics.iter().map(|(name, amount)| {
+        let amount = match amount.abs() {
+            ..100.0 => ((amount * 1000.0).round() / 1000.0).to_string(),
+            _ => rate(*amount),
+        };
+        match name.as_str() {
+            "load" => amount,
+            name => format!("{amount} {name}"),
+        }
+    });
+    let parts = Vec::from_iter(resource.into_iter().chain(metrics));
+    or_dash((!parts.is_empty()).then(|| parts.join(", ")))
 }
 
 /// What a broker does, and since when.

@@ -3,7 +3,7 @@
 use super::verdict::unit;
 use crate::text::{Details, Grid, count, joined, or_dash, paragraph, percent, points};
 use deedbook::ids::Namespace;
-use deedbook::planner::{ClusterLoad, DryRunResult, Mode, Strategy};
+use deedbook::planner::{ClusterLoad, DryRunResult, Mode, Strategy, Traffic};
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
 
@@ -19,6 +19,8 @@ pub(super) struct Compared {
     hottest_before: f64,
     imbalance_before: f64,
     compared: Vec<Comparison>,
+    #[serde(skip)]
+    has_traffic: bool,
     #[serde(skip)]
     details: Details,
 }
@@ -53,7 +55,9 @@ impl Compared {
         results: Vec<(DryRunResult, Vec<Namespace>)>,
         details: Details,
     ) -> Self {
-        let units = results.iter().map(|(result, _)| unit(&result.settings));
+        let units = results
+            .iter()
+            .map(|(result, _)| unit(&result.settings, load));
         let unit = units.reduce(|one, other| if one == other { one } else { "points" });
         let effect = results.first().map(|(first, _)| first.effect);
         let effect = effect.unwrap_or_default();
@@ -66,6 +70,7 @@ impl Compared {
             hottest_before: effect.hottest_before,
             imbalance_before: effect.imbalance_before,
             compared: results.into_iter().map(Comparison::from).collect(),
+            has_traffic: (load.brokers.values()).any(|broker| broker.traffic != Traffic::default()),
             details,
         };
         compared.judge(unit.unwrap_or("%"));
@@ -166,16 +171,17 @@ impl Display for Compared {
             let after = of.imbalance_after.filter(|_| self.imbalance_before > 0.0);
             or_dash(after.map(|after| percent(after / self.imbalance_before)))
         };
+        let share = |share| or_dash(self.has_traffic.then(|| percent(share)));
         let mut table = Grid::of(&self.compared)
             .text("strategy", |of| of.strategy)
             .number("highest after", |of| points(of.hottest_after))
             .number("moves", |of| of.moves + of.unloads)
-            .number("messages moved", |of| percent(of.messages_share))
+            .number("messages moved", |row| share(row.messages_share))
             .number("imbalance left", left)
             .number("rounds", |of| of.rounds);
         if self.details.wanted {
             table = table
-                .number("bytes moved", |of| percent(of.bytes_share))
+                .number("bytes moved", |row| share(row.bytes_share))
                 .text("mode", |of| of.mode);
         }
         table.fmt(f)?;

@@ -4,7 +4,9 @@ use super::drained::Drained;
 use crate::load::UnlistedTraffic;
 use crate::text::count;
 use deedbook::ids::BrokerId;
-use deedbook::planner::{BrokerLoad, ClusterLoad, Constraints, DryRunResult, Mode, ModularLeader};
+use deedbook::planner::{
+    BrokerLoad, ClusterLoad, Constraints, DryRunResult, Mode, ModularLeader, Traffic,
+};
 use deedbook::pulsar::reports::{Issue, Note};
 use std::collections::BTreeMap;
 
@@ -122,6 +124,13 @@ impl<'a> Coverage<'a> {
     }
 
     fn of_plan(&self) -> Option<String> {
+        // A cluster without traffic is balanced by a metric or by count.
+        let mut brokers = self.load.brokers.values();
+        if self.source == Source::Cluster
+            && brokers.all(|broker| broker.traffic == Traffic::default())
+        {
+            return None;
+        }
         let named = || {
             self.load
                 .brokers

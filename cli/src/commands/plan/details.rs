@@ -132,6 +132,9 @@ pub(super) fn statement(f: &mut Formatter<'_>, label: &str, text: &str) -> fmt::
 
 /// Messages and bytes per second.
 pub(super) fn rates(messages: f64, bytes: f64) -> String {
+    if (messages, bytes) == (0.0, 0.0) {
+        return "no reported traffic".to_owned();
+    }
     format!("{} messages/s, {}", rate(messages), bytes_per_second(bytes))
 }
 

@@ -1,11 +1,11 @@
 //! Moves from drained brokers.
 
-use super::expected::{ExpectedLoad, Needs, weights};
+use super::expected::{ExpectedLoad, Needs, has_resources, weights};
 
 use super::profiles::Input;
 use super::splits::Staying;
 use deedbook::ids::{BrokerId, BundleId};
-use deedbook::planner::payback::Forecast;
+use deedbook::planner::payback::{Config, Forecast};
 use deedbook::planner::{
     ClusterLoad, Constrained, Constraints, DenyReason, DryRunResult, InTurn, KeepReason, Move,
     Placement, Profiles, Settings, StopReason, Traffic,
@@ -131,6 +131,9 @@ impl<'a> Expected<'a> {
         let mut expected = match &result.settings {
             Settings::Payback(config) => {
                 Self::ByProfiles(Box::new(Forecast::new(config.clone(), load, profiles)))
+            }
+            _ if !has_resources(load) => {
+                Self::ByProfiles(Box::new(Forecast::new(Config::default(), load, profiles)))
             }
             _ => Self::ByResources(brokers.collect()),
         };

@@ -1,6 +1,8 @@
 //! The expected load of brokers while bundles move, by the resources that make a score.
 
-use deedbook::planner::{BrokerLoad, BundleLoad, Resource, Settings, Traffic, Weights};
+use deedbook::planner::{
+    BrokerLoad, BundleLoad, ClusterLoad, Resource, Settings, Traffic, Weights,
+};
 use std::cmp::Ordering;
 
 /// Numbers for cpu, direct memory, bandwidth in and bandwidth out.
@@ -124,4 +126,12 @@ fn resources(broker: &BrokerLoad) -> [Option<Resource>; 4] {
 fn combine(a: ByResource, b: ByResource, with: impl Fn(f64, f64) -> f64) -> ByResource {
     let ([a0, a1, a2, a3], [b0, b1, b2, b3]) = (a, b);
     [with(a0, b0), with(a1, b1), with(a2, b2), with(a3, b3)]
+}
+
+/// Whether any broker reports the usage of a resource.
+pub(super) fn has_resources(load: &ClusterLoad) -> bool {
+    load.brokers.values().any(|broker| {
+        let bandwidth = broker.bandwidth_in.or(broker.bandwidth_out);
+        broker.cpu.or(broker.direct_memory).or(bandwidth).is_some()
+    })
 }

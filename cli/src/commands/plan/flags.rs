@@ -23,8 +23,9 @@ const HITS_MAX: i64 = 1_000;
 pub(super) struct StrategyFlags {
     /// Make only moves that reduce the imbalance (safe), or decide by Apache Pulsar's rules
     /// (reference)
-    #[arg(long, value_enum, default_value_t = ModeName::Safe)]
-    mode: ModeName,
+    /// [default: safe]
+    #[arg(long, value_enum)]
+    mode: Option<ModeName>,
 
     /// Difference between the scores of a pair that counts as a low hit [default: 15]
     #[arg(long, value_name = "POINTS", value_parser = number)]
@@ -133,8 +134,8 @@ fn assignment(text: &str) -> Result<(String, String), &'static str> {
 impl StrategyFlags {
     pub(super) const fn mode(&self) -> Mode {
         match self.mode {
-            ModeName::Safe => Mode::Safe,
-            ModeName::Reference => Mode::Reference,
+            None | Some(ModeName::Safe) => Mode::Safe,
+            Some(ModeName::Reference) => Mode::Reference,
         }
     }
 
@@ -145,8 +146,37 @@ impl StrategyFlags {
         strategies: &[Strategy],
         conf: Option<&BrokerConf>,
     ) -> Result<Vec<Settings>, Error> {
-        let settings = strategies.iter();
-        let settings = settings.map(|strategy| self.without_set(*strategy, conf));
+        let base = |strategy: &Strategy| match conf {
+            Some(conf) => conf.settings(*strategy, self.mode()),
+            None => Ok(strategy.settings(self.mode())),
+        };
+        self.apply(strategies.iter().map(base))
+    }
+
+    /// The same for a running cluster, whose leader has the settings of one strategy.
+    pub(super) fn over(
+        &self,
+        strategies: &[Strategy],
+        leader: Option<&Settings>,
+    ) -> Result<Vec<Settings>, Error> {
+        let base = |strategy: &Strategy| {
+            let default = strategy.settings(self.mode());
+            match leader.filter(|leader| leader.strategy() == *strategy) {
+                Some(leader) if self.mode.is_some() && leader.mode() != default.mode() => {
+                    set(leader, "mode", &default.mode().to_string())
+                }
+                Some(leader) => Ok(leader.clone()),
+                None => Ok(default),
+            }
+        };
+        self.apply(strategies.iter().map(base))
+    }
+
+    fn apply(
+        &self,
+        bases: impl Iterator<Item = Result<Settings, Error>>,
+    ) -> Result<Vec<Settings>, Error> {
+        let settings = bases.map(|base| base.map(|base| self.without_set(base)));
         let mut settings: Vec<Settings> = settings.collect::<Result<_, _>>()?;
         for (key, value) in &self.set {
             let (mut unknown, mut is_used) = (None, false);
@@ -164,23 +194,15 @@ impl StrategyFlags {
         Ok(settings)
     }
 
-    fn without_set(
-        &self,
-        strategy: Strategy,
-        conf: Option<&BrokerConf>,
-    ) -> Result<Settings, Error> {
-        let settings = match conf {
-            Some(conf) => conf.settings(strategy, self.mode())?,
-            None => strategy.settings(self.mode()),
-        };
-        Ok(match settings {
+    fn without_set(&self, settings: Settings) -> Settings {
+        match settings {
             Settings::Avg(config) => Settings::Avg(self.change(config)),
             Settings::Global(mut config) => {
                 config.avg = self.change(config.avg);
                 Settings::Global(config)
             }
             other => other,
-        })
+        }
     }
 
     /// The settings of the avg strategy with these flags. They also decide when the global planner
@@ -228,7 +250,9 @@ impl StrategyFlags {
                  weights; change other strategies with --set",
             );
         }
-        for other in settings.iter().filter(|of| of.mode() != self.mode()) {
+        let lacks_mode =
+            |settings: &&Settings| self.mode.is_some() && settings.mode() != self.mode();
+        for other in settings.iter().filter(lacks_mode) {
             let (strategy, mode) = (other.strategy(), other.mode());
             let warning = format!("the {strategy} strategy supports only mode {mode}");
             warn(err, &warning);

@@ -3,9 +3,9 @@
 use super::flags::{ConstraintFlags, StrategyFlags};
 use super::profiles::Input;
 use crate::Error;
-use crate::commands::cluster::{Choice, Seen};
+use crate::commands::cluster::LiveCluster;
 use clap::Args;
-use deedbook::planner::{DryRunResult, Settings, Strategy};
+use deedbook::planner::{DryRunResult, Strategy};
 use std::io::Write;
 
 /// Which strategy decides, and by which rules.
@@ -13,7 +13,7 @@ use std::io::Write;
 #[command(allow_negative_numbers = true)]
 pub(crate) struct Deciding {
     /// Strategy: avg, threshold, overload, uniform, transfer, global, payback, greedy or count
-    /// [default: avg, or count if no broker reports its load]
+    /// [default: the leader's; without one avg, or count if no broker reports its load]
     #[arg(long, value_name = "NAME")]
     strategy: Option<Strategy>,
 
@@ -25,25 +25,23 @@ pub(crate) struct Deciding {
 }
 
 impl Deciding {
-    /// The strategy with its settings, and whether the user has named it.
-    pub(crate) fn strategies(&self, err: &mut dyn Write) -> Result<(Vec<Settings>, Choice), Error> {
-        let strategy = self.strategy.unwrap_or_default();
-        let settings = self.strategy_flags.settings(&[strategy], None)?;
-        self.strategy_flags.warn(&settings, err);
-        let choice = self.strategy.map_or(Choice::Default, |_| Choice::Named);
-        Ok((settings, choice))
-    }
-
     /// What the strategy would do if the load stayed as it is, and where the bundles of drained
     /// brokers would go.
     pub(crate) fn plan(
         &self,
-        seen: Seen,
+        cluster: &LiveCluster,
         err: &mut dyn Write,
     ) -> Result<Option<DryRunResult>, Error> {
+        let strategy = self.strategy.unwrap_or_else(|| cluster.strategy());
+        let strategies = self
+            .strategy_flags
+            .over(&[strategy], cluster.settings.as_ref())?;
+        self.strategy_flags.warn(&strategies, err);
+        let seen = cluster.view(strategies)?;
         let (load, context) = (&seen.load, &seen.context);
         let constraints = self.constraint_flags.constraints()?;
-        let constraints = self.constraint_flags.resolve(constraints, load, err)?;
+        let mut constraints = self.constraint_flags.resolve(constraints, load, err)?;
+        cluster.constrain(&mut constraints);
         let input = Input::new(load, context, &constraints);
         let result = input.dry_runs(seen.strategies, None)?.0.pop();
         Ok(result.map(|result| super::drained::Drained::added_to(input, result)))

@@ -23,7 +23,7 @@ mod verdict;
 
 pub(super) use flags::number;
 
-use super::cluster::{Choice, Seen, reported_load};
+use super::cluster::{LiveCluster, Seen};
 use crate::broker_conf::{BrokerConf, BrokerConfFlag};
 use crate::engine::is_address;
 use crate::load::read_reports;
@@ -134,7 +134,11 @@ impl Plan {
         self.check()?;
         let mut constraints = self.constraint_flags.constraints()?;
         let conf = self.broker_conf.read()?;
-        let strategies = self.strategies(conf.as_ref())?;
+        let live = LiveCluster::at(&self.paths, printer.err)?;
+        let strategies = match live.as_ref().filter(|_| conf.is_none()) {
+            Some(live) => self.live_strategies(live)?,
+            None => self.strategies(conf.as_ref())?,
+        };
         let splits = self.split_flags.config(conf.as_ref(), &strategies)?;
         self.strategy_flags.warn(&strategies, printer.err);
         let mut reference = self.constraint_flags.reference()?;
@@ -148,14 +152,20 @@ impl Plan {
             printer.print(&measured)?;
             return Ok(Status::Good);
         }
-        let (seen, notes, source) = self.load(strategies, printer.err)?;
+        let (seen, notes, source) = match &live {
+            Some(live) => (live.view(strategies)?, Vec::new(), Source::Cluster),
+            None => self.load(strategies, printer.err)?,
+        };
         let (load, mut context, strategies) = (seen.load, seen.context, seen.strategies);
         if let Some(path) = &self.profiles {
             context.profiles.extend(profiles::read(path, &load)?);
         }
-        let constraints = self
+        let mut constraints = self
             .constraint_flags
             .resolve(constraints, &load, printer.err)?;
+        if let Some(live) = &live {
+            live.constrain(&mut constraints);
+        }
         let reference = (source != Source::Cluster).then_some(reference);
         let input = Input::new(&load, &context, &constraints);
         let (results, findings) = input.dry_runs(strategies, reference)?;
@@ -173,7 +183,10 @@ impl Plan {
                 let _ = writeln!(printer.err, "{accuracy}");
             }
         } else {
-            let (splits, unit) = (Splits::new(&load, splits)?, verdict::unit(&first.settings));
+            let (splits, unit) = (
+                Splits::new(&load, splits)?,
+                verdict::unit(&first.settings, &load),
+            );
             let mut output =
                 Output::new(&load, first.clone(), drained, splits, notes, self.details);
             output.accuracy = accuracy;
@@ -182,21 +195,12 @@ impl Plan {
         Ok(Status::Good)
     }
 
-    /// The load of a running cluster, or of reports.
+    /// The load of reports.
     fn load(
         &self,
         strategies: Vec<Settings>,
         err: &mut dyn Write,
     ) -> Result<(Seen, Vec<Note>, Source), Error> {
-        let is_named = !self.strategy.is_empty() || self.broker_conf.path().is_some();
-        let choice = if is_named {
-            Choice::Named
-        } else {
-            Choice::Default
-        };
-        if let Some(seen) = reported_load(&self.paths, &strategies, choice)? {
-            return Ok((seen, Vec::new(), Source::Cluster));
-        }
         let others = [
             self.broker_conf.path(),
             self.constraint_flags.path(),
@@ -292,6 +296,16 @@ impl Plan {
             warn(printer.err, &warning);
         }
         printer.print_list("commands", commands.into_iter().map(Ok))
+    }
+
+    /// The strategies for a running cluster: by default its leader's, and with its settings.
+    fn live_strategies(&self, live: &LiveCluster) -> Result<Vec<Settings>, Error> {
+        let asked = match self.strategy.as_slice() {
+            [] if self.compare => Strategy::all().collect(),
+            [] => vec![live.strategy()],
+            chosen => chosen.to_vec(),
+        };
+        self.strategy_flags.over(&asked, live.settings.as_ref())
     }
 
     /// The strategies to use, with their settings.

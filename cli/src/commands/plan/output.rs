@@ -32,6 +32,9 @@ pub(super) struct Output {
     /// How far the plan is what Pulsar would do.
     #[serde(skip)]
     pub(super) accuracy: Option<&'static str>,
+    /// Whether scores are percentages of resources.
+    #[serde(skip)]
+    pub(super) has_resources: bool,
     #[serde(skip)]
     pub(super) details: Details,
 }
@@ -88,6 +91,7 @@ impl Output {
             splits,
             notes,
             accuracy: None,
+            has_resources: super::expected::has_resources(load),
             details,
         }
     }

@@ -6,7 +6,7 @@ use super::output::{BrokerOutput, Output};
 use super::splits::reasons;
 use super::stays::stays;
 use crate::text::{Grid, bytes_per_second, count, or_dash, paragraph, points, rate};
-use deedbook::planner::{Move, StopReason, Unload};
+use deedbook::planner::{Move, StopReason, Strategy, Unload};
 use std::fmt::{self, Display, Formatter};
 
 impl Display for Output {
@@ -18,7 +18,12 @@ impl Display for Output {
         }
         f.write_str("\n")?;
         self.headline(f)?;
-        scores(&self.brokers).section(f, "Scores, in points (100: a resource is fully used)")?;
+        let title = match self.strategy {
+            Strategy::Count => "Scores, in points (100: all bundles)",
+            _ if self.has_resources => "Scores, in points (100: a resource is fully used)",
+            _ => "Scores, in points (100: a broker's limit, or else twice the average)",
+        };
+        scores(&self.brokers).section(f, title)?;
         if is_full {
             details::pairs(f, &self.pairs)?;
         }
@@ -98,29 +103,44 @@ impl Output {
 }
 
 pub(super) fn moves(moves: &[Move]) -> Grid<'_, &Move> {
-    Grid::of(moves)
-        .name("bundle", |of| &of.bundle)
-        .name("from", |of| &of.from)
-        .name("to", |of| &of.to)
-        .extra("messages/s", |of| rate(of.load.messages()))
-        .extra("throughput", |of| bytes_per_second(of.load.bytes()))
+    let table = Grid::of(moves)
+        .name("bundle", |planned| &planned.bundle)
+        .name("from", |planned| &planned.from)
+        .name("to", |planned| &planned.to);
+    with_traffic(table, moves, |planned| {
+        (planned.load.messages(), planned.load.bytes())
+    })
 }
 
 pub(super) fn unloads(unloads: &[Unload]) -> Grid<'_, &Unload> {
-    Grid::of(unloads)
-        .name("bundle", |of| &of.bundle)
-        .name("from", |of| &of.from)
-        .extra("messages/s", |of| rate(of.load.messages()))
-        .extra("throughput", |of| bytes_per_second(of.load.bytes()))
+    let table = Grid::of(unloads)
+        .name("bundle", |planned| &planned.bundle)
+        .name("from", |planned| &planned.from);
+    with_traffic(table, unloads, |planned| {
+        (planned.load.messages(), planned.load.bytes())
+    })
 }
 
 fn scores(brokers: &[BrokerOutput]) -> Grid<'_, &BrokerOutput> {
-    Grid::of(brokers)
-        .name("broker", |of| &of.broker)
-        .number("score", |of| points(of.score))
-        .text("resource", |of| or_dash(of.resource.as_ref()))
-        .number("after", |of| points(of.score_after))
-        .extra("bundles", |of| of.bundles)
-        .extra("messages/s", |of| rate(of.message_rate))
-        .extra("throughput", |of| bytes_per_second(of.throughput))
+    let table = Grid::of(brokers)
+        .name("broker", |row| &row.broker)
+        .number("score", |row| points(row.score))
+        .text("resource", |row| or_dash(row.resource.as_ref()))
+        .number("after", |row| points(row.score_after))
+        .extra("bundles", |row| row.bundles);
+    with_traffic(table, brokers, |row| (row.message_rate, row.throughput))
+}
+
+/// Adds the messages and bytes per second of the rows, if any row has some.
+fn with_traffic<'a, T>(
+    table: Grid<'a, &'a T>,
+    rows: &[T],
+    traffic: fn(&T) -> (f64, f64),
+) -> Grid<'a, &'a T> {
+    if rows.iter().all(|row| traffic(row) == (0.0, 0.0)) {
+        return table;
+    }
+    table
+        .extra("messages/s", |row| rate(traffic(row).0))
+        .extra("throughput", |row| bytes_per_second(traffic(row).1))
 }

@@ -1,17 +1,17 @@
 //! The verdict of a plan, in one or two sentences: who is hot, what moves, and the scores after it.
 
-use super::expected::weights;
+use super::expected::{has_resources, weights};
 use super::output::{BrokerOutput, Output};
 use crate::text::count;
 use deedbook::ids::BrokerId;
-use deedbook::planner::{Settings, StopReason, Weights};
+use deedbook::planner::{ClusterLoad, Settings, StopReason, Weights};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 /// The unit of a strategy's scores. A score is the percentage of the fullest resource, unless its
-/// resources are weighted.
-pub(super) fn unit(settings: &Settings) -> &'static str {
-    if weights(settings) == Weights::default() {
+/// resources are weighted, or the brokers report none.
+pub(super) fn unit(settings: &Settings, load: &ClusterLoad) -> &'static str {
+    if weights(settings) == Weights::default() && has_resources(load) {
         "%"
     } else {
         "points"

@@ -18,3 +18,4 @@ mod rooms_example;
 mod runtimes;
 #[path = "../servers/mod.rs"]
 mod servers;
+mod services;

@@ -1,5 +1,7 @@
-//! Two servers and a gateway of `examples/rooms.rs`, as processes.
+//! Two servers of `examples/rooms.rs` and a gateway, as processes.
 
+#[path = "../../examples/gateway.rs"]
+mod gateway;
 #[path = "../../examples/rooms.rs"]
 mod service;
 
@@ -17,8 +19,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[test]
 #[ignore = "started by the other test"]
 fn be_the_service() {
-    if std::env::var_os("LISTEN").is_some() {
-        service::main().unwrap();
+    match std::env::var("NAME").as_deref() {
+        _ if std::env::var_os("LISTEN").is_none() => {}
+        Ok("gateway") => gateway::main().unwrap(),
+        _ => service::main().unwrap(),
     }
 }
 
@@ -35,7 +39,6 @@ impl Pod {
             .env("ETCD", &etcd.endpoints()[0])
             .env("SESSION_SECONDS", "3");
         command.env("NAME", name).env("LISTEN", &address);
-        command.envs((name == "gateway").then_some(("GATEWAY", "1")));
         let process = command.stdout(Stdio::null()).spawn().unwrap();
         Self { process, address }
     }
@@ -79,7 +82,6 @@ fn forwarded_clients_are_served_again_after_the_owner_hangs() {
         operator.start().unwrap(),
         Namespace::new("game/rooms").unwrap(),
     );
-    let mut client = pods[2].enter("lobby");
     let owner = operator
         .find_owner(&rooms, key_of("lobby"), PATIENCE)
         .wait_result()
@@ -88,12 +90,17 @@ fn forwarded_clients_are_served_again_after_the_owner_hangs() {
         .iter()
         .find(|pod| pod.address == owner.address())
         .unwrap();
+    // One client comes through the gateway, and one through the other server.
+    let entries = Vec::from_iter(pods.iter().filter(|pod| pod.address != owner.address));
+    let mut clients = Vec::from_iter(entries.iter().map(|pod| pod.enter("lobby")));
     signal(owner.process.id(), "STOP");
-    let outage = until("the client is served again", PATIENCE, || {
-        let closed = client.read_line(&mut String::new());
-        assert_eq!(closed.unwrap(), 0, "the gateway closes the connection");
-        pods[2].enter("lobby");
+    let outage = until("the clients are served again", PATIENCE, || {
+        for (client, entry) in clients.iter_mut().zip(&entries) {
+            let closed = client.read_line(&mut String::new());
+            assert_eq!(closed.unwrap(), 0, "the forwarder closes the connection");
+            entry.enter("lobby");
+        }
         true
     });
-    println!("served again after {outage:.1?}");
+    println!("served again after {outage:.1?}, with sessions of 3 s");
 }

@@ -3,11 +3,13 @@
 
 mod config;
 mod hits;
+mod metric;
 mod select;
 
 pub use crate::planner::{Mode, Weights};
 pub use config::Config;
 pub use hits::HitCounts;
+pub(crate) use metric::PREFERRED as MEASURED_METRIC;
 
 use crate::ids::BrokerId;
 use crate::planner::engine::draft::Draft;
@@ -17,9 +19,11 @@ use crate::planner::engine::two_modes::with_settings;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::input::score;
 use crate::planner::{
-    BrokerLoad, ClusterLoad, Constraints, PairVerdict, Plan, Score, Shedder, StopReason,
+    BrokerLoad, ClusterLoad, Constraints, Context, Findings, PairVerdict, Plan, Score, Shedder,
+    StopReason,
 };
 use hits::{HitCounter, Pair};
+use metric::MetricLoad;
 use select::{Chosen, Selection};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +45,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - A bundle that the colder broker may not have goes to the least loaded broker that may, after
 ///   every pair has had its turn.
 /// - A broker whose report does not show a move yet is excluded, for at most three rounds.
+/// - If the reports lack resource usage or traffic, it balances the
+///   [metric](crate::planner::Metric) `load`, or else the first by name, which then scores the
+///   brokers and sizes the bundles. A broker receives at most its share of the load in one round.
 ///
 /// # Examples
 ///
@@ -68,6 +75,10 @@ pub struct AvgShedder {
     config: Config,
     hits: HitCounter,
     unreported: UnreportedMoves,
+    /// Set during a round by a metric: the score of every broker in an even cluster.
+    level: Option<f64>,
+    /// Those of the last round, if it was by a metric.
+    findings: Option<Findings>,
 }
 
 with_settings!(AvgShedder);
@@ -90,10 +101,18 @@ impl AvgShedder {
         self.hits.counts()
     }
 
+    /// A metric stands in for CPU usage, and counts in full.
+    fn weights(&self) -> Weights {
+        match self.level {
+            Some(_) => Weights::default(),
+            None => self.config.weights,
+        }
+    }
+
     /// Returns the score of a broker. The reference converts it into a ratio and back, which rounds
     /// twice.
     fn score(&self, load: &BrokerLoad) -> Option<Score> {
-        let mut score = score::score(load, self.config.weights, self.config.mode)?;
+        let mut score = score::score(load, self.weights(), self.config.mode)?;
         if self.config.mode == Mode::Reference {
             score.points = score.points / 100.0 * 100.0;
         }
@@ -141,7 +160,9 @@ impl AvgShedder {
             }
         }
         let (messages, bytes) = select::wanted(hot, cold, &self.config);
-        let wanted = if messages.is_enough() {
+        let wanted = if let Some(level) = self.level {
+            metric::wanted(hot, cold, level, &self.config)
+        } else if messages.is_enough() {
             messages
         } else if bytes.is_enough() {
             bytes
@@ -151,8 +172,8 @@ impl AvgShedder {
         let selection = Selection {
             mode: self.config.mode,
             draft,
-            hot: BrokerState::new(pair.hot, hot, self.config.weights),
-            cold: BrokerState::new(pair.cold, cold, self.config.weights),
+            hot: BrokerState::new(pair.hot, hot, self.weights()),
+            cold: BrokerState::new(pair.cold, cold, self.weights()),
             wanted,
         };
         Ok(selection.choose())
@@ -171,7 +192,7 @@ impl AvgShedder {
             return draft;
         }
         let sound = ranking.iter().filter(|one| one.load.traffic.is_sound());
-        let weights = self.config.weights;
+        let weights = self.weights();
         let mut states: BTreeMap<_, _> = sound
             .map(|one| (one.broker, BrokerState::new(one.broker, one.load, weights)))
             .collect();
@@ -237,6 +258,36 @@ impl Shedder for AvgShedder {
         let plan = self.decide(load, constraints);
         self.await_reports(&plan);
         plan
+    }
+
+    fn plan_with(
+        &mut self,
+        load: &ClusterLoad,
+        constraints: &Constraints,
+        context: &Context,
+    ) -> Plan {
+        self.findings = None;
+        let by_metric = match self.config.mode {
+            Mode::Safe => MetricLoad::new(load, &context.profiles, self.config.weights),
+            Mode::Reference => None,
+        };
+        let Some(by_metric) = by_metric else {
+            return self.plan(load, constraints);
+        };
+        self.level = Some(by_metric.level);
+        let mut plan = self.plan(&by_metric.load, constraints);
+        self.level = None;
+        self.findings = Some(by_metric.restore(&mut plan, load));
+        plan
+    }
+
+    fn findings(&self) -> Option<&Findings> {
+        self.findings.as_ref()
+    }
+
+    fn settings_json(&self) -> Option<String> {
+        let strategy = crate::planner::Strategy::Avg;
+        crate::planner::shedder::to_json(strategy, &self.config)
     }
 
     fn is_reference(&self) -> bool {

@@ -90,6 +90,11 @@ impl GlobalPlanner {
 }
 
 impl Shedder for GlobalPlanner {
+    fn settings_json(&self) -> Option<String> {
+        let strategy = crate::planner::Strategy::Global;
+        crate::planner::shedder::to_json(strategy, &self.config)
+    }
+
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
         let mut plan = self.avg.decide(load, constraints);
         if plan.pairs.iter().any(PairVerdict::is_due) {

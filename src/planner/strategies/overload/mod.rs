@@ -47,7 +47,7 @@ pub struct OverloadShedder {
     unreported: UnreportedMoves,
 }
 
-two_modes!(OverloadShedder, config => config.weights);
+two_modes!(OverloadShedder as Overload, config => config.weights);
 
 impl OverloadShedder {
     fn decide_safely(&self, rebalancer: &mut Rebalancer<'_>) {

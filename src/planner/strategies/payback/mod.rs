@@ -116,6 +116,11 @@ impl Shedder for PaybackPlanner {
         Some(&self.findings)
     }
 
+    fn settings_json(&self) -> Option<String> {
+        let strategy = crate::planner::Strategy::Payback;
+        crate::planner::shedder::to_json(strategy, &self.config)
+    }
+
     fn counts_bundles(&self) -> bool {
         true
     }

@@ -73,7 +73,7 @@ pub struct ThresholdShedder {
     unreported: UnreportedMoves,
 }
 
-two_modes!(ThresholdShedder, config => config.weights);
+two_modes!(ThresholdShedder as Threshold, config => config.weights);
 
 /// What all brokers are compared with, as ratios.
 #[derive(Clone, Copy, Debug)]

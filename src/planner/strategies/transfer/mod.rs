@@ -52,7 +52,7 @@ pub struct TransferShedder {
     unreported: UnreportedMoves,
 }
 
-two_modes!(TransferShedder, config => config.weights);
+two_modes!(TransferShedder as Transfer, config => config.weights);
 
 impl TransferShedder {
     /// Returns for how many rounds in a row the cluster was uneven, as far as they count for the

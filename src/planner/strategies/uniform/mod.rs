@@ -35,7 +35,7 @@ pub struct UniformShedder {
     unreported: UnreportedMoves,
 }
 
-two_modes!(UniformShedder, _ => Weights::default());
+two_modes!(UniformShedder as Uniform, _ => Weights::default());
 
 impl UniformShedder {
     fn decide_like_reference(&self, draft: &mut Draft<'_>) {

@@ -1,0 +1,153 @@
+//! Decides when a broker publishes its [`Health`].
+
+use super::health::{Health, LISTED_MAX, name_of};
+use super::trace;
+use crate::balance::{LeaderBalancer, LoadStore};
+use crate::channel::runtime::core::Core;
+use crate::clock::Tick;
+use crate::ids::{BrokerId, Namespace, Position};
+use crate::planner::{Constraints, LoadReport};
+use crate::protocol::Protocol;
+use crate::protocol::signals::drain_check;
+use crate::state::{Phase, View};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a broker checks its health while hooks run. Shorter delays are not reported.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How often it repeats a report that has nothing but a failed hook, and for how long.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+const FAILURE_KEPT: Duration = Duration::from_secs(600);
+/// How often a healthy leader repeats how it balances. Stores drop reports after a few minutes.
+const STRATEGY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Publishes the health of this broker while there is something to report.
+#[derive(Debug)]
+pub(crate) struct HealthReporter {
+    store: Arc<dyn LoadStore>,
+    due: Option<Tick>,
+    /// Whether the last report had something in it.
+    has_reported: bool,
+    drain_signal: Option<Namespace>,
+    /// The version of that signal, while it exists.
+    drain_asked: Option<Position>,
+    /// Whether the broker was not a destination when it last looked.
+    is_leaving: bool,
+    problems: Vec<String>,
+    /// The settings of its strategy as JSON, if it has a balancer.
+    strategy: Option<String>,
+    /// The constraints under which it balances, while it leads.
+    constraints: Option<Constraints>,
+}
+
+impl HealthReporter {
+    pub(crate) fn new(
+        store: Arc<dyn LoadStore>,
+        broker: &BrokerId,
+        balancer: Option<&LeaderBalancer>,
+    ) -> Self {
+        let settings = balancer.map(|balancer| balancer.shedder().settings_json());
+        Self {
+            strategy: settings.map(|json| json.unwrap_or_else(|| "null".to_owned())),
+            constraints: None,
+            store,
+            due: None,
+            has_reported: false,
+            drain_signal: drain_check(broker),
+            drain_asked: None,
+            is_leaving: false,
+            problems: Vec::new(),
+        }
+    }
+
+    /// Plans a check if keys may be unserved, a drain begins, or an operator asks about one.
+    pub(crate) fn watch(&mut self, now: Tick, protocol: &Protocol) {
+        // An outdated member list may lack the broker that has just joined to take the bundles.
+        let can_tell = protocol.is_ready(now) && protocol.knows_members();
+        let signal = self.drain_signal.as_ref().filter(|_| can_tell);
+        let asked = signal.filter(|of| protocol.table().namespace(of) == Some(Phase::Live));
+        let asked = asked.map(|signal| protocol.version_of(signal));
+        if std::mem::replace(&mut self.drain_asked, asked) != asked {
+            self.due = Some(now);
+        }
+        let is_leaving = can_tell && !protocol.is_destination(protocol.broker());
+        let has_changed = std::mem::replace(&mut self.is_leaving, is_leaving) != is_leaving;
+        if has_changed || protocol.may_have_unserved() {
+            self.check_soon(now);
+        }
+    }
+
+    /// Emits an event for each new problem. Plans a report if any has come or gone, or if this
+    /// broker begins or ceases to balance.
+    pub(crate) fn update(&mut self, core: &Core, now: Tick) {
+        let protocol = core.protocol.read();
+        let balances = self.strategy.is_some() && protocol.epoch().is_some();
+        let constraints = balances.then(|| protocol.constraints());
+        if constraints != self.constraints.as_ref() {
+            (self.constraints, self.due) = (constraints.cloned(), Some(now));
+        }
+        let problems = core.list_problems(&protocol);
+        drop(protocol);
+        for problem in problems.iter().filter(|new| !self.problems.contains(new)) {
+            trace::problem(&core.broker, problem);
+        }
+        if problems != self.problems {
+            (self.problems, self.due) = (problems, Some(now));
+        }
+    }
+
+    /// A hook has failed, or keys may be unserved: plans a check.
+    pub(crate) fn check_soon(&mut self, now: Tick) {
+        let at = now.after(CHECK_INTERVAL);
+        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+    }
+
+    /// Publishes a report if one is due. Returns when the next one is.
+    pub(crate) fn run(&mut self, core: &Core, now: Tick) -> Option<Tick> {
+        if self.due.take_if(|due| *due <= now).is_none() {
+            return self.due;
+        }
+        let protocol = core.protocol.read();
+        let (mut unserved, session) = (protocol.unserved(now), protocol.session());
+        if protocol.may_have_unserved() {
+            self.check_soon(now);
+        }
+        let checks_drain = self.is_leaving || self.drain_asked.is_some();
+        let refused = checks_drain.then(|| protocol.check_own_drain().err());
+        drop(protocol);
+        unserved.retain(|one| one.error.is_some() || one.unserved_for >= CHECK_INTERVAL);
+        let unserved_count = unserved.len();
+        unserved.truncate(LISTED_MAX);
+        let last_failure = core
+            .failed_hooks
+            .last(now)
+            .filter(|failure| failure.ago < FAILURE_KEPT);
+        let mut health = Health {
+            unserved_count,
+            unserved,
+            last_failure,
+            problems: self.problems.clone(),
+            drain_checked: self.drain_asked,
+            drain_refusal: refused.flatten().map(|refused| refused.to_string()),
+            ..Health::default()
+        };
+        if health != Health::default() || checks_drain {
+            self.due.get_or_insert(now.after(REPEAT_INTERVAL));
+        }
+        if let Some(constraints) = &self.constraints {
+            let own = Some(constraints).filter(|own| **own != Constraints::default());
+            health.constraints = own.and_then(|own| serde_json::to_string(own).ok());
+            health.strategy.clone_from(&self.strategy);
+            self.due.get_or_insert(now.after(STRATEGY_INTERVAL));
+        }
+        let has_content = health != Health::default();
+        if (std::mem::replace(&mut self.has_reported, has_content) || has_content)
+            && let Some((name, session)) = name_of(&core.broker).zip(session)
+        {
+            let mut report = LoadReport::new();
+            report.profile.labels = health.to_labels(session.session);
+            self.store.publish_report(&name, report);
+        }
+        self.due
+    }
+}

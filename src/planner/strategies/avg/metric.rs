@@ -1,0 +1,144 @@
+//! Balancing by a metric of the application, where the reports lack resource usage or traffic.
+//!
+//! The metric stands in for both: it scores the brokers, and it sizes the bundles.
+
+use super::config::Config;
+use crate::planner::engine::model::{Dimension, Report};
+use crate::planner::input::score::score;
+use crate::planner::{
+    BrokerLoad, BundleLoad, ClusterLoad, Findings, KeepReason, Measure, Mode, Plan, Profiles,
+    Resource, Score, StopReason, Traffic, Wanted, Weights,
+};
+use std::collections::BTreeMap;
+
+const NO_RESOURCES: Weights = Weights {
+    cpu: 0.0,
+    direct_memory: 0.0,
+    bandwidth_in: 0.0,
+    bandwidth_out: 0.0,
+};
+
+/// The metric of [`balance_by`](crate::channel::Builder::balance_by).
+pub(crate) const PREFERRED: &str = "load";
+
+/// Keeps rounding errors from excluding a bundle that fits exactly.
+const ROUNDING_SLACK: f64 = 1.0 + 1e-9;
+
+/// A cluster with one metric in place of CPU usage and message rates.
+pub(super) struct MetricLoad {
+    pub(super) load: ClusterLoad,
+    /// The score of every broker if all were equally loaded, in points.
+    pub(super) level: f64,
+    name: String,
+}
+
+impl MetricLoad {
+    /// Uses the metric `load`, or else the first by name. `None` if there is none, or if the
+    /// reports have both resource usage and traffic.
+    pub(super) fn new(load: &ClusterLoad, profiles: &Profiles, weights: Weights) -> Option<Self> {
+        let any = |test: &dyn Fn(&BrokerLoad) -> bool| load.brokers.values().any(test);
+        if any(&|broker| score(broker, weights, Mode::Safe).is_some())
+            && any(&|broker| broker.traffic != Traffic::default())
+        {
+            return None;
+        }
+        let reports = Report::all(load, profiles);
+        let dimensions = Dimension::all(&reports, NO_RESOURCES, &BTreeMap::new());
+        let metric = dimensions
+            .into_iter()
+            .min_by_key(|metric| metric.name != PREFERRED)?;
+        let mut reported = reports.iter().filter_map(|report| report.profile);
+        reported.find(|profile| profile.metrics.contains_key(&metric.name))?;
+
+        let convert = |report: &Report<'_>| (report.id.clone(), convert(report, &metric));
+        let mut converted: ClusterLoad = reports.iter().map(convert).collect();
+        converted.recently_moved.clone_from(&load.recently_moved);
+        let gauges = || converted.brokers.values().filter_map(|broker| broker.cpu);
+        let usage: f64 = gauges().map(|gauge| gauge.usage).sum();
+        let limit: f64 = gauges().map(|gauge| gauge.limit).sum();
+        Some(Self {
+            level: 100.0 * usage / limit,
+            load: converted,
+            name: metric.name,
+        })
+    }
+
+    /// Removes the stand-ins from a plan, so that it shows no rates that nobody has reported.
+    pub(super) fn restore(&self, plan: &mut Plan, reported: &ClusterLoad) -> Findings {
+        for planned in &mut plan.moves {
+            let owner = reported.brokers.get(&planned.from);
+            let bundle = owner.and_then(|owner| *owner.bundles.get(&planned.bundle)?);
+            planned.load = bundle.unwrap_or_default().short_term;
+        }
+        plan.pairs.iter_mut().for_each(|pair| pair.amount = None);
+        let mut findings = Findings::default();
+        for (broker, verdict) in &mut plan.brokers {
+            let Some(points) = verdict.score.as_ref().map(|score| score.points) else {
+                continue;
+            };
+            verdict.score = Some(Score::of(points));
+            let scores = [(self.name.clone(), points)];
+            findings.scores.insert(broker.clone(), scores.into());
+            if let Some(
+                StopReason::BelowMinimum { .. }
+                | StopReason::NoBundleFits { .. }
+                | StopReason::WouldNotGain { .. },
+            ) = verdict.stopped
+            {
+                let level = self.level;
+                verdict.stopped = Some(StopReason::NothingHelps { points, level });
+            }
+            for (_, reason) in &mut verdict.kept {
+                match reason {
+                    KeepReason::TooBig { .. } => *reason = KeepReason::NoRoom,
+                    KeepReason::Idle => *reason = KeepReason::Weightless,
+                    _ => {}
+                }
+            }
+        }
+        findings
+    }
+}
+
+/// A broker that owns bundles and does not report the metric gets no score: it would seem empty.
+fn convert(report: &Report<'_>, metric: &Dimension) -> BrokerLoad {
+    let traffic = |amount| Traffic {
+        message_rate_in: amount,
+        ..Traffic::default()
+    };
+    let bundles = report.load.bundles.iter().map(|(bundle, load)| {
+        let amount = metric.amount(report, bundle, load.as_ref().map(|load| &load.short_term));
+        let converted = amount.map(|amount| BundleLoad {
+            short_term: traffic(amount),
+            ..load.unwrap_or_default()
+        });
+        (bundle.clone(), converted)
+    });
+    let usage = metric.usage(report);
+    let usage = usage.or(report.load.bundles.is_empty().then_some(0.0));
+    BrokerLoad {
+        cpu: usage.map(|usage| Resource::new(usage, 100.0 / metric.slope(report))),
+        traffic: traffic(usage.unwrap_or(0.0)),
+        bundles: bundles.collect(),
+        ..BrokerLoad::default()
+    }
+}
+
+/// Returns how much of the metric should move: what evens out the scores of the pair, but no more
+/// than the colder broker's share of the cluster, or else one bundle. It could not pass an excess
+/// on before the bundles have cooled down.
+pub(super) fn wanted(hot: &BrokerLoad, cold: &BrokerLoad, level: f64, config: &Config) -> Wanted {
+    let amount = hot.cpu.zip(cold.cpu).map_or(0.0, |(source, destination)| {
+        let difference = source.usage / source.limit - destination.usage / destination.limit;
+        let even = difference / (source.limit.recip() + destination.limit.recip());
+        let sizes = hot.bundles.values().flatten();
+        let sizes = sizes.map(|bundle| bundle.short_term.messages());
+        let share = sizes.fold(level / 100.0 * destination.limit, f64::max);
+        share.min(even * 2.0 * config.unload_ratio_max)
+    });
+    Wanted {
+        measure: Measure::Messages,
+        amount: amount * ROUNDING_SLACK,
+        minimum: 0.0,
+    }
+}
