@@ -180,6 +180,7 @@ impl Members {
 
     /// Whether a member takes bundles of a namespace. One that named no namespaces takes all,
     /// except the partitions of jobs that it does not run.
+    #[doc(hidden)]
     #[must_use]
     pub fn serves(&self, broker: &BrokerId, namespace: &Namespace) -> bool {
         self.metadata_of(broker).serves(namespace)
