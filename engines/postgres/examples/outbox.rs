@@ -1,36 +1,38 @@
-//! An outbox worker: each event of a table is delivered exactly once, by any number of processes.
+//! An outbox worker on sqlx: any number of processes deliver each event of a table exactly once,
+//! and those of a partition in order.
 //!
 //! Start any number: `DATABASE_URL=postgres://localhost/shop WORKER=worker-1 outbox`. Then
 //! `insert into outbox (part, body) values (7, 'hello')` appears in the table `delivered`. To add
 //! partitions, roll out a higher `PARTITIONS`, and let producers use them afterwards.
 
 use deedbook::{HookError, Served, balance::ByCount};
-use deedbook_postgres::{FencedStore, Options, tokio_postgres::types::Type};
+use deedbook_postgres::{FencedStore, Options};
+use sqlx::{PgPool, query, raw_sql};
 use std::{env, error::Error, time::Duration};
 use tokio::{runtime::Handle, signal::unix, time::sleep};
 
 const CREATE: &str = "select pg_advisory_xact_lock(1);
-    create table if not exists outbox (id bigserial primary key, part bigint not null, body text);
-    create table if not exists delivered (id bigint not null, body text)";
-const NEXT: &str = "select id, body from outbox where part = $1 order by id limit 100";
-const DELIVER: &str = "with sent as (delete from outbox where id = $1)
-    insert into delivered values ($1, $2)";
+    create table if not exists outbox (id bigserial primary key, part bigint not null, body text,
+        queued_at timestamptz default clock_timestamp());
+    create table if not exists delivered (like outbox, fence bigint,
+        delivered_at timestamptz default clock_timestamp())";
+/// A partition has the whole key range of its namespace.
+const GUARD: &str = "select deedbook.guard($1, 0, 4294967295, $2)";
+const DELIVER: &str = "with batch as (select id from outbox where part = $1 order by id limit 100),
+    sent as (delete from outbox where id in (table batch) returning *)
+    insert into delivered select *, $2 from sent order by id";
 
-/// Delivers the events of one partition in order. It is dropped when the partition moves away.
-async fn deliver(store: FencedStore, index: u32, served: Served) -> Result<(), HookError> {
-    let part = i64::from(index);
+/// Delivers the events of one partition. It is dropped when the partition moves away.
+async fn deliver(pool: PgPool, index: u32, served: Served) -> Result<(), HookError> {
+    let fence = i64::try_from(served.fence().get())?;
     loop {
-        let transaction = store.begin(&served).await?; // fails if this owner is stale
-        let events = transaction
-            .query_typed(NEXT, &[(&part, Type::INT8)])
-            .await?;
-        for event in &events {
-            let (id, body): (i64, Option<&str>) = (event.get(0), event.get(1));
-            let row = [(&id as _, Type::INT8), (&body as _, Type::TEXT)];
-            transaction.execute_typed(DELIVER, &row).await?;
-        }
+        let mut transaction = pool.begin().await?;
+        let guard = query(GUARD).bind(served.bundle().namespace().as_str());
+        guard.bind(fence).execute(&mut *transaction).await?; // fails if this owner is stale
+        let batch = query(DELIVER).bind(i64::from(index)).bind(fence);
+        let count = batch.execute(&mut *transaction).await?.rows_affected();
         transaction.commit().await?;
-        if events.is_empty() {
+        if count == 0 {
             sleep(Duration::from_millis(500)).await;
         }
     }
@@ -41,13 +43,14 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let (url, name) = (env::var("DATABASE_URL")?, env::var("WORKER")?);
     let partitions = env::var("PARTITIONS").map_or(Ok(32), |count| count.parse())?;
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
-    let mut terminated = unix::signal(unix::SignalKind::terminate())?;
     let options = Options::default().session_ttl(Duration::from_secs(ttl));
-    let store = FencedStore::connect(&url, options).await?;
-    store.connection().await?.batch_execute(CREATE).await?;
+    let mut terminated = unix::signal(unix::SignalKind::terminate())?;
+    let pool = PgPool::connect(&url).await?;
+    raw_sql(CREATE).execute(&pool).await?;
 
+    let store = FencedStore::connect(&url, options).await?; // claims each partition's fence
     let builder = store.join::<()>(name.parse()?).await?.serves([]);
-    let task = move |index, served| deliver(store.clone(), index, served);
+    let task = move |index, served| deliver(pool.clone(), index, served);
     let builder = builder.run("shop/outbox", partitions, Handle::current(), task);
     let worker = builder.balance(ByCount::default()).start()?;
     terminated.recv().await;

@@ -3,78 +3,122 @@
 #[path = "../../examples/outbox.rs"]
 mod worker;
 
+use crate::counter::World;
 use crate::server::{Postgres, Process, options, until};
-use deedbook::clock::{BootClock, Clock};
 use deedbook::{Channel, Cluster};
+use sqlx::{PgPool, query, query_scalar};
+use std::env;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
+use tokio::runtime::Runtime;
 
 const SESSION_SECONDS: u64 = 3;
-const EVENTS_PER_PARTITION: u32 = 5;
+const PRODUCE: &str = "insert into outbox (part) select generate_series(0, $1 - 1)";
+const LAST_ID: &str = "select last_value from outbox_id_seq";
 
 /// With `WORKER` set, this test program is the example.
 #[test]
-#[ignore = "started by the other test"]
+#[ignore = "started by the other tests"]
 fn be_the_worker() {
-    if std::env::var_os("WORKER").is_some() {
+    if env::var_os("WORKER").is_some() {
         worker::main().unwrap();
     }
 }
 
-struct Shop {
-    operator: Channel,
-    server: Postgres,
+fn start_worker(server: &Postgres, name: &str, partitions: u32) -> Process {
+    let mut command = Command::new(env::current_exe().unwrap());
+    command.args([
+        "--exact",
+        "outbox::be_the_worker",
+        "--ignored",
+        "--nocapture",
+    ]);
+    command
+        .env("DATABASE_URL", server.url())
+        .env("WORKER", name);
+    command.env("PARTITIONS", partitions.to_string());
+    command.env("SESSION_SECONDS", SESSION_SECONDS.to_string());
+    Process(command.stdout(Stdio::null()).spawn().unwrap())
 }
 
-impl Shop {
-    /// Starts a worker, and waits until it runs a partition.
-    fn start(&self, name: &str, partitions: u32) -> Process {
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args([
-            "--exact",
-            "outbox::be_the_worker",
-            "--ignored",
-            "--nocapture",
-        ]);
-        command
-            .env("DATABASE_URL", self.server.url())
-            .env("WORKER", name);
-        command.env("PARTITIONS", partitions.to_string());
-        command.env("SESSION_SECONDS", SESSION_SECONDS.to_string());
-        let process = Process(command.stdout(Stdio::null()).spawn().unwrap());
-        let name = name.parse().unwrap();
-        until("the worker joins", || {
-            self.operator.members().session_of(&name).is_some()
+/// Adds an event to each partition five times a second, and checks their delivery.
+struct Producer {
+    partitions: Arc<AtomicI64>,
+    pool: PgPool,
+    runtime: Runtime,
+}
+
+impl Producer {
+    /// A worker must have created the tables.
+    fn start(server: &Postgres) -> Self {
+        let runtime = Runtime::new().unwrap();
+        let pool = runtime.block_on(PgPool::connect(&server.url())).unwrap();
+        let partitions = Arc::new(AtomicI64::new(32));
+        let (own_pool, count) = (pool.clone(), Arc::clone(&partitions));
+        runtime.spawn(async move {
+            let mut ticks = tokio::time::interval(Duration::from_millis(200));
+            while let count @ 1.. = count.load(Ordering::SeqCst) {
+                query(PRODUCE).bind(count).execute(&own_pool).await.unwrap();
+                ticks.tick().await;
+            }
+            count.store(-1, Ordering::SeqCst);
         });
-        process
+        Self {
+            partitions,
+            pool,
+            runtime,
+        }
     }
 
-    fn wait_for_owner(&self, name: &str) {
-        until("the worker owns a partition", || {
-            self.operator
-                .read(|table| table.holders().any(|holder| holder.broker.as_str() == name))
-        });
+    fn number(&self, sql: &str) -> i64 {
+        let number = query_scalar(sql).fetch_one(&self.pool);
+        self.runtime.block_on(number).unwrap()
     }
 
-    fn produce(&self, partitions: u32) {
-        let events = partitions * EVENTS_PER_PARTITION;
-        self.server.admin(&format!(
-            "insert into outbox (part) select n % {partitions} from generate_series(1, {events}) n"
-        ));
-    }
-
-    /// Causes an event while workers are busy, and waits until every partition has run after it.
-    fn survive<T>(&self, what: &str, partitions: u32, event: impl FnOnce() -> T) -> T {
-        self.produce(partitions);
-        let began = BootClock.now();
+    /// Causes an event, and waits until every partition has run after it. Prints the longest time
+    /// for which an event waited, which bounds the time for which its partition was idle.
+    fn survive<T>(&self, what: &str, event: impl FnOnce() -> T) -> T {
+        let first = self.number(LAST_ID);
         let result = event();
-        self.produce(partitions);
-        until(what, || {
-            self.server.admin("select count(*) from outbox").trim() == "0"
-        });
-        println!("{what}: {:.1?}", BootClock.now().since(began));
+        let last = self.number(LAST_ID) + 2 * self.partitions.load(Ordering::SeqCst);
+        let delivered = format!("select count(*) from delivered where id <= {last}");
+        until(what, || self.number(&delivered) >= last);
+        let longest = self.number(&format!(
+            "select (1000 * extract(epoch from max(delivered_at - queued_at)))::bigint \
+             from delivered where id > {first}"
+        ));
+        println!("{what}: {longest} ms");
         result
     }
+
+    fn check_delivered_exactly_once(self) {
+        self.partitions.store(0, Ordering::SeqCst);
+        until("the producer stops", || {
+            self.partitions.load(Ordering::SeqCst) < 0
+        });
+        until("all is delivered", || {
+            self.number("select count(*) from outbox") == 0
+        });
+        let delivered = ["*", "distinct id"]
+            .map(|rows| self.number(&format!("select count({rows}) from delivered")));
+        assert_eq!(delivered, [self.number(LAST_ID); 2]);
+        let out_of_order = "select count(*) from (select id < lag(id) over earlier \
+            or fence < lag(fence) over earlier as is_late from delivered \
+            window earlier as (partition by part order by delivered_at, id)) events where is_late";
+        assert_eq!(self.number(out_of_order), 0);
+        println!("{} events", delivered[0]);
+    }
+}
+
+fn partitions_of(operator: &Channel, name: &str) -> usize {
+    operator.read(|table| {
+        let holders = table
+            .holders()
+            .filter(|holder| holder.broker.as_str() == name);
+        holders.map(|holder| table.held_by(holder).count()).sum()
+    })
 }
 
 #[test]
@@ -82,36 +126,76 @@ fn outbox_events_are_delivered_exactly_once_through_deploys_and_faults() {
     let server = Postgres::start();
     let cluster = server.connect(options().session_ttl(Duration::from_secs(SESSION_SECONDS)));
     let operator = Channel::guest(Cluster::from(cluster), "operator".parse().unwrap());
-    let shop = Shop {
-        operator: operator.start().unwrap(),
-        server,
+    let operator = operator.start().unwrap();
+    let start = |name: &str, partitions, share| {
+        let process = start_worker(&server, name, partitions);
+        until("the worker joins and gets its partitions", || {
+            operator
+                .members()
+                .session_of(&name.parse().unwrap())
+                .is_some()
+                && partitions_of(&operator, name) >= share
+        });
+        process
     };
 
-    let a = shop.start("a", 32);
-    shop.wait_for_owner("a");
-    let b = shop.survive("scale-out", 32, || shop.start("b", 32));
-    shop.wait_for_owner("b");
-    let c = shop.survive("first pod with 48", 32, || shop.start("c", 48));
-    shop.survive("first pod with 32 leaves", 48, || a.end("TERM"));
-    let d = shop.survive("second pod with 48", 48, || shop.start("d", 48));
-    shop.survive("second pod with 32 leaves", 48, || b.end("TERM"));
-    shop.wait_for_owner("d");
-    shop.survive("SIGSTOP", 48, || c.signal("STOP"));
-    shop.survive("SIGCONT", 48, || c.signal("CONT"));
-    shop.survive("kill -9", 48, || d.end("KILL"));
-    let e = shop.survive("replacement of the only pod", 48, || {
-        c.signal("TERM");
-        shop.start("e", 48)
+    let a = start("a", 32, 32);
+    let shop = Producer::start(&server);
+    let b = shop.survive("scale-out", || start("b", 32, 16));
+    let (c, d) = shop.survive("rolling deploy from 32 to 48", || {
+        let c = start("c", 48, 16);
+        shop.partitions.store(48, Ordering::SeqCst);
+        a.end("TERM");
+        let d = start("d", 48, 0);
+        b.end("TERM");
+        (c, d)
     });
-    let _f = shop.survive("full restart", 48, || {
+    assert!(partitions_of(&operator, "c") > 0 && partitions_of(&operator, "d") > 0);
+    shop.survive("SIGSTOP", || c.signal("STOP"));
+    shop.survive("SIGCONT", || {
+        c.signal("CONT");
+        until("it joins again", || {
+            operator
+                .members()
+                .session_of(&"c".parse().unwrap())
+                .is_some()
+        });
+    });
+    shop.survive("kill -9", || d.end("KILL"));
+    let e = shop.survive("replacement of the only pod", || {
+        let e = start("e", 48, 0);
         c.end("TERM");
-        e.end("TERM");
-        shop.start("f", 48)
+        e
     });
+    let _f = shop.survive("full restart", || {
+        e.end("TERM");
+        start("f", 48, 48)
+    });
+    shop.check_delivered_exactly_once();
+}
 
-    let produced = 2 * EVENTS_PER_PARTITION * (2 * 32 + 8 * 48);
-    let delivered = shop
-        .server
-        .admin("select count(*), count(distinct id) from delivered");
-    assert_eq!(delivered.trim(), format!("{produced}|{produced}"));
+/// `EARLIER_COUNTER` is a build of the example `counter`, as in `upgrade.rs`. Its leader knows
+/// nothing of jobs, and of the namespaces that a member serves.
+#[test]
+#[ignore = "needs a program of an earlier release"]
+fn a_worker_runs_beside_brokers_of_an_earlier_release() {
+    let Some(program) = env::var_os("EARLIER_COUNTER") else {
+        return;
+    };
+    let mut world = World::of_program(Postgres::start(), SESSION_SECONDS, Some(program.into()));
+    let _worker = start_worker(&world.server, "worker", 32);
+    until("the worker runs", || {
+        partitions_of(&world.operator, "worker") > 0
+    });
+    let shop = Producer::start(&world.server);
+    let rounds = Duration::from_secs(10);
+    shop.survive("under an earlier leader", || crate::server::pass(rounds));
+    world.progress();
+    let owner = world.owner();
+    shop.survive("kill -9 of an earlier broker", || {
+        world.end(owner, "KILL");
+        world.progress();
+        crate::server::pass(rounds);
+    });
+    shop.check_delivered_exactly_once();
 }
