@@ -4,10 +4,11 @@
 mod worker;
 
 use crate::counter::World;
-use crate::server::{Postgres, Process, options, until};
+use crate::server::{Postgres, Process, free_port, options, pass, until};
 use deedbook::{Channel, Cluster};
 use sqlx::{PgPool, query, query_scalar};
 use std::env;
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -182,20 +183,27 @@ fn a_worker_runs_beside_brokers_of_an_earlier_release() {
     let Some(program) = env::var_os("EARLIER_COUNTER") else {
         return;
     };
-    let mut world = World::of_program(Postgres::start(), SESSION_SECONDS, Some(program.into()));
+    let (server, address) = (Postgres::start(), format!("127.0.0.1:{}", free_port()));
+    // The earlier release creates its own schema.
+    let mut command = Command::new(&program);
+    command.env("DATABASE_URL", server.url());
+    let first = Process(command.env("BROKER", &address).spawn().unwrap());
+    until("it listens", || TcpStream::connect(&address).is_ok());
+    first.end("TERM");
+    let mut world = World::of_program(server, SESSION_SECONDS, Some(program.into()));
     let _worker = start_worker(&world.server, "worker", 32);
     until("the worker runs", || {
         partitions_of(&world.operator, "worker") > 0
     });
     let shop = Producer::start(&world.server);
     let rounds = Duration::from_secs(10);
-    shop.survive("under an earlier leader", || crate::server::pass(rounds));
+    shop.survive("under an earlier leader", || pass(rounds));
     world.progress();
     let owner = world.owner();
     shop.survive("kill -9 of an earlier broker", || {
         world.end(owner, "KILL");
         world.progress();
-        crate::server::pass(rounds);
+        pass(rounds);
     });
     shop.check_delivered_exactly_once();
 }
