@@ -96,22 +96,6 @@ impl KeyRange {
     }
 }
 
-/// Counts the items whose ranges start at or below a key. The items must be ordered by range. If
-/// the ranges have about the same width, interpolation avoids most of the binary search.
-#[inline]
-pub(crate) fn count_starting_by<T>(items: &[T], key: u32, range: impl Fn(&T) -> KeyRange) -> usize {
-    let is_below = |item: &T| range(item).lower <= key;
-    let hint = (u64::from(key) * items.len() as u64) >> u32::BITS;
-    let start = usize::try_from(hint).map_or(0, |hint| hint.saturating_sub(1));
-    let near = items.get(start..start + 4).unwrap_or_default();
-    match (near.first(), near.last()) {
-        (Some(first), Some(last)) if is_below(first) && !is_below(last) => {
-            start + near.partition_point(is_below)
-        }
-        _ => items.partition_point(is_below),
-    }
-}
-
 impl fmt::Display for KeyRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:#010x}_{:#010x}", self.lower, self.upper)

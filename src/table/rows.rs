@@ -1,7 +1,7 @@
 //! The rows of a table: numbered slots, found by bundle or by key.
 
 use super::slots::{SlotId, Slots};
-use crate::ids::{BundleId, IdMap, KeyRange, Namespace, count_starting_by, id_hash};
+use crate::ids::{BundleId, IdMap, KeyRange, Namespace, RangeList, id_hash};
 use crate::log::Entries;
 use crate::state::{Phase, Row, State};
 use hashbrown::HashTable;
@@ -26,7 +26,7 @@ pub(super) struct Rows {
 #[derive(Debug, Default)]
 pub(super) struct SlotHints(Vec<SlotId>);
 
-/// Stands for no slot.
+/// Marks an unknown slot.
 const NO_SLOT: SlotId = SlotId::MAX;
 
 impl SlotHints {
@@ -46,45 +46,8 @@ impl SlotHints {
 #[derive(Clone, Debug)]
 struct NamespaceRows {
     phase: Phase,
-    ranges: Ranges,
-}
-
-/// The ranges of a namespace, in order, with their slots. A deleted parent overlaps with its
-/// children; no other ranges overlap.
-///
-/// Every lookup of a topic searches it, and only splits change it. So it is a list, which is
-/// faster to search than a tree.
-#[derive(Clone, Debug, Default)]
-struct Ranges(Vec<(KeyRange, SlotId)>);
-
-impl Ranges {
-    /// The slots of the ranges that begin at or below a key, the last one first.
-    fn below(&self, key: u32) -> impl Iterator<Item = SlotId> {
-        let count = count_starting_by(&self.0, key, |(range, _)| *range);
-        let below = self.0.get(..count).unwrap_or_default();
-        below.iter().rev().map(|(_, slot)| *slot)
-    }
-
-    /// The slots of all ranges, or of those behind a range.
-    fn behind(&self, range: Option<KeyRange>) -> impl Iterator<Item = SlotId> {
-        let start = self.0.partition_point(|(other, _)| Some(*other) <= range);
-        let behind = self.0.get(start..).unwrap_or_default();
-        behind.iter().map(|(_, slot)| *slot)
-    }
-
-    fn insert(&mut self, range: KeyRange, slot: SlotId) {
-        let place = match self.0.last() {
-            Some((last, _)) if *last > range => self.0.partition_point(|(other, _)| *other < range),
-            _ => self.0.len(),
-        };
-        self.0.insert(place, (range, slot));
-    }
-
-    fn remove(&mut self, range: KeyRange) {
-        if let Ok(place) = self.0.binary_search_by_key(&range, |(other, _)| *other) {
-            self.0.remove(place);
-        }
-    }
+    /// A deleted parent overlaps with its children; no other ranges overlap.
+    ranges: RangeList<SlotId>,
 }
 
 impl Rows {
@@ -109,8 +72,8 @@ impl Rows {
 
     /// The slot of a bundle.
     pub(super) fn slot(&self, bundle: &BundleId) -> Option<SlotId> {
-        let is_it = |slot: &SlotId| self.row(*slot).is_some_and(|(found, _)| found == bundle);
-        self.by_bundle.find(id_hash(bundle), is_it).copied()
+        let matches = |slot: &SlotId| self.row(*slot).is_some_and(|(found, _)| found == bundle);
+        self.by_bundle.find(id_hash(bundle), matches).copied()
     }
 
     /// Nearly always the slot of the bundle. Making sure would mean waiting for its row.
@@ -176,12 +139,11 @@ impl Rows {
         let ranges = &self.namespaces.get(namespace)?.ranges;
         // Of several ranges with the same lower bound only the narrowest is not deleted, and it
         // comes first in order.
-        ranges
-            .below(key)
-            .filter_map(|slot| self.row(slot))
-            .find(|(bundle, row)| {
+        ranges.rfind_map(key, &|slot| {
+            self.row(*slot).filter(|(bundle, row)| {
                 row.record.state() != State::Deleted && bundle.range().contains(key)
             })
+        })
     }
 
     /// All rows, in no particular order.
@@ -194,16 +156,16 @@ impl Rows {
         self.slots.iter().map(|(slot, _, row)| (slot, row))
     }
 
-    /// The rows of a namespace in order, or those behind a range.
+    /// The rows of a namespace in order, or those after a range.
     pub(super) fn of<'a>(
         &'a self,
         namespace: &Namespace,
-        behind: Option<KeyRange>,
+        after: Option<KeyRange>,
     ) -> impl Iterator<Item = (&'a BundleId, &'a Row)> + use<'a> {
         let namespace_rows = self.namespaces.get(namespace).into_iter();
         namespace_rows
-            .flat_map(move |namespace_rows| namespace_rows.ranges.behind(behind))
-            .filter_map(|slot| self.row(slot))
+            .flat_map(move |namespace_rows| namespace_rows.ranges.values_after(after))
+            .filter_map(|slot| self.row(*slot))
     }
 
     /// Sets the phase of a namespace. None removes the namespace, whose rows must go too.
@@ -213,7 +175,7 @@ impl Rows {
         match (phase, self.namespaces.get_mut(namespace)) {
             (Some(phase), Some(namespace_rows)) => namespace_rows.phase = phase,
             (Some(phase), None) => {
-                let ranges = Ranges::default();
+                let ranges = RangeList::default();
                 self.namespaces
                     .insert(namespace.clone(), NamespaceRows { phase, ranges });
             }
@@ -253,7 +215,7 @@ impl Rows {
             }
             None => self.slots.push(bundle, row)?,
         };
-        namespace_rows.ranges.insert(range, slot);
+        namespace_rows.ranges.set(range, Some(slot));
         Some(slot)
     }
 
@@ -270,9 +232,9 @@ impl Rows {
         let slots = &self.slots;
         self.by_bundle = HashTable::with_capacity(room);
         for (slot, bundle, _) in slots.iter() {
-            let is_it = |other: &SlotId| bundle_in(slots, *other) == Some(bundle);
+            let matches = |other: &SlotId| bundle_in(slots, *other) == Some(bundle);
             let hasher = |other: &SlotId| hash_of(slots, *other);
-            match self.by_bundle.entry(id_hash(bundle), is_it, hasher) {
+            match self.by_bundle.entry(id_hash(bundle), matches, hasher) {
                 Entry::Vacant(entry) => _ = entry.insert(slot),
                 Entry::Occupied(_) => return Err(bundle.clone()),
             }
@@ -284,7 +246,7 @@ impl Rows {
     pub(super) fn remove(&mut self, slot: SlotId) -> Option<Row> {
         let (bundle, row) = self.slots.get_mut(slot)?.take()?;
         if let Some(namespace_rows) = self.namespaces.get_mut(bundle.namespace()) {
-            namespace_rows.ranges.remove(bundle.range());
+            namespace_rows.ranges.set(bundle.range(), None);
         }
         if let Ok(entry) = self
             .by_bundle

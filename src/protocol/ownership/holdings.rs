@@ -2,17 +2,19 @@
 //!
 //! Each step of the protocol publishes what has changed, and readers take no lock. A change of
 //! ownership is a store to an atomic in the bundle's [`Slot`]. A split, a merge or a deletion
-//! replaces the [`Layout`] of its namespace with a copy.
+//! replaces the [`RangeList`] of its namespace with a copy, which shares all unchanged nodes.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Fence, KeyRange, Namespace, SessionToken, SharedIdMap};
+use crate::ids::{
+    BrokerId, BundleId, Fence, KeyRange, Namespace, RangeList, SessionToken, SharedIdMap,
+};
 use crate::protocol::io::{Mine, NotMine};
 use crate::sync::atomic::{AtomicU64, Ordering};
-use layout::{Layout, Slot};
+use slot::Slot;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-mod layout;
+mod slot;
 
 /// The bundles that a broker's session holds. Any thread can query it without blocking, even during
 /// a protocol step.
@@ -39,7 +41,7 @@ pub struct Holdings {
     /// When the lease of that session ends, in nanoseconds of the broker's clock; 0 while the
     /// broker may not act.
     certain_until: AtomicU64,
-    layouts: SharedIdMap<Namespace, Layout>,
+    layouts: SharedIdMap<Namespace, RangeList<Slot>>,
     /// The live sessions of other brokers.
     peers: SharedIdMap<SessionToken, BrokerId>,
 }
@@ -88,14 +90,15 @@ impl Holdings {
         clock: impl FnOnce() -> Tick,
     ) -> Option<Server> {
         let layouts = self.layouts.pin();
-        let slot = layouts.get(namespace)?.at_key(key)?;
+        let found = layouts.get(namespace)?.last_starting_by(key);
+        let (range, slot) = found.filter(|(range, _)| range.contains(key))?;
         let holding = slot.load();
         if holding.hold.is_none() {
             let peers = self.peers.pin();
             return Some(Server::Peer(peers.get(&holding.session)?.thread_copy()));
         }
         match self.check_lease(holding, clock) {
-            Mine::Yes { fence } => Some(Server::Me(slot.range, fence)),
+            Mine::Yes { fence } => Some(Server::Me(*range, fence)),
             _ => None,
         }
     }
@@ -108,8 +111,7 @@ impl Holdings {
 
     fn get(&self, bundle: &BundleId) -> Holding {
         let layouts = self.layouts.pin();
-        let layout = layouts.get(bundle.namespace());
-        let slot = layout.and_then(|layout| layout.get(bundle.range()));
+        let slot = find_slot(layouts.get(bundle.namespace()), bundle.range());
         slot.map(Slot::load).unwrap_or_default()
     }
 
@@ -131,6 +133,11 @@ impl Holdings {
     }
 }
 
+fn find_slot(layout: Option<&RangeList<Slot>>, range: KeyRange) -> Option<&Slot> {
+    let (found, slot) = layout?.last_starting_by(range.lower())?;
+    (*found == range).then_some(slot)
+}
+
 /// The only writer of [`Holdings`].
 #[derive(Debug, Default)]
 pub(crate) struct Publisher {
@@ -144,8 +151,7 @@ impl Publisher {
     /// the [end of the step](Self::end_step).
     pub(crate) fn set(&mut self, bundle: &BundleId, holding: Option<Holding>) {
         let layouts = self.holdings.layouts.pin();
-        let layout = layouts.get(bundle.namespace());
-        let slot = layout.and_then(|layout| layout.get(bundle.range()));
+        let slot = find_slot(layouts.get(bundle.namespace()), bundle.range());
         if let Some(slot) = slot {
             slot.store(holding.unwrap_or_default());
         }
@@ -169,12 +175,14 @@ impl Publisher {
         let holdings = &*self.holdings;
         while let Some((namespace, changes)) = self.reshaped.pop_first() {
             let (layouts, guard) = (&holdings.layouts, holdings.layouts.guard());
-            match Layout::changed(layouts.get(&namespace, &guard), changes) {
-                Some(layout) => layouts.insert(namespace, layout, &guard),
-                None => layouts.remove(&namespace, &guard),
+            let mut layout = layouts.get(&namespace, &guard).cloned().unwrap_or_default();
+            for (range, holding) in changes {
+                layout.set(range, holding.map(Slot::new));
+            }
+            match layout.is_empty() {
+                true => layouts.remove(&namespace, &guard),
+                false => layouts.insert(namespace, layout, &guard),
             };
-            // The map would otherwise keep dozens of old layouts, which may have megabytes each.
-            papaya::Guard::flush(&guard);
         }
         if holdings.session.load(Ordering::Relaxed) != session.get() {
             holdings.certain_until.store(0, Ordering::Release);
