@@ -1,6 +1,7 @@
 //! Paths that run once for each entry, lookup or item. Each is prepared so that only the path
 //! itself runs between two lines: `scripts/instructions` counts its instructions.
 
+use crate::compare::brokers::{Brokers, Store, Workload};
 use crate::compare::corpus::{self, unguarded};
 use crate::compare::sections::route;
 use crate::compare::{Setting, Stopwatch};
@@ -12,7 +13,7 @@ use deedbook::log::{EventLog, Payload, TailItem};
 use deedbook::planner::{Constraints, Mode, Strategy};
 use deedbook::receive::Queue;
 use deedbook::sim::RandomLoad;
-use deedbook::state::Entry;
+use deedbook::state::{Entry, RULES_VERSION};
 use deedbook::storage::MemoryStorage;
 use deedbook::table::{Feed, Replay, Table};
 use deedbook_cli::history::{Shape, write_log};
@@ -34,7 +35,7 @@ pub struct HotPath {
 type Work = Box<dyn FnMut()>;
 
 /// All paths.
-pub const ALL: [HotPath; 13] = [
+pub const ALL: [HotPath; 16] = [
     path("here", "a name is routed to this broker", || route(1)),
     path("away", "a name is routed to another broker", || route(0)),
     path(
@@ -62,6 +63,13 @@ pub const ALL: [HotPath; 13] = [
     path("load", "a row of a snapshot gets into a table", load),
     path("owner", "a bundle's row is found", owner),
     path("key", "the row that holds a key is found", key),
+    path("transfer", "a bundle moves between two brokers", || {
+        brokers(Workload::Transfer)
+    }),
+    path("split", "a bundle is split", || brokers(Workload::Split)),
+    path("takeover", "a dead broker's bundle is taken over", || {
+        brokers(Workload::Takeover)
+    }),
     path("plan", "a bundle is weighed when most brokers shed", plan),
     path("queue", "an item goes through a receiver queue", queue),
 ];
@@ -115,6 +123,14 @@ fn route(asked: usize) -> (usize, Work) {
         }
     };
     (CHANGES, Box::new(work))
+}
+
+/// All commands are submitted at once, so that the batches hardly depend on scheduling.
+fn brokers(workload: Workload) -> (usize, Work) {
+    let brokers = Brokers::start(&Setting::quick(), Store::Memory, RULES_VERSION);
+    let brokers = brokers.with_bundles(BUNDLES, BUNDLES);
+    let mut work = brokers.prepare(workload, usize::MAX);
+    (BUNDLES, Box::new(move || _ = work()))
 }
 
 fn payloads() -> Vec<Payload> {

@@ -18,10 +18,10 @@ use tempfile::TempDir;
 /// Much longer than anything here takes.
 pub(crate) const LIMIT_OF_ALL: Duration = Duration::from_secs(300);
 
-/// The most bundles that one command can create a namespace with.
-const BUNDLES_A_NAMESPACE: usize = 10_000;
+/// Sessions never expire during a measurement, even under Valgrind.
+const SESSION_TTL: Duration = Duration::from_secs(3600);
 
-/// Where the log lies.
+/// Where the log is stored.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Store {
     Memory,
@@ -37,7 +37,19 @@ pub(crate) enum Operation {
     Split,
 }
 
-/// Gives commands, with a limit for those in flight; gives the rate and the latencies.
+/// Work on all bundles of the second broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Workload {
+    Transfer,
+    Split,
+    /// Pairs of neighbours are merged.
+    Merge,
+    /// The broker dies.
+    Takeover,
+    Drain,
+}
+
+/// Submits commands, with a limit for those in flight. Returns the rate and the latencies.
 pub(crate) fn run(
     mut commands: impl ExactSizeIterator<Item = Pending<CommandResult>>,
     in_flight: usize,
@@ -50,7 +62,7 @@ pub(crate) fn run(
         latencies.note(since.elapsed());
     };
     let watch = Stopwatch::start();
-    // The time of a command begins before it is given.
+    // The time of a command begins before it is submitted.
     while let (since, Some(command)) = (Stopwatch::start(), commands.next()) {
         waiting.push_back((since, command));
         if waiting.len() >= in_flight {
@@ -66,6 +78,7 @@ pub(crate) fn run(
 pub(crate) struct Brokers {
     pub(crate) channels: Vec<Channel>,
     pub(crate) bundles: Vec<BundleId>,
+    cluster: Cluster,
     /// Removed at the end.
     _dir: Option<TempDir>,
 }
@@ -76,23 +89,17 @@ fn name(index: usize) -> BrokerId {
 }
 
 impl Brokers {
-    pub(crate) fn start(
-        setting: &Setting,
-        store: Store,
-        ttl: Duration,
-        bundles: usize,
-        rules: u32,
-    ) -> Self {
+    pub(crate) fn start(setting: &Setting, store: Store, rules: u32) -> Self {
         let clock = Arc::new(BootClock);
         let (cluster, dir) = match store {
             Store::Memory => {
                 let log = MemoryLog::new(LogId::new(1), clock);
-                (cluster(log, ttl), None)
+                (cluster(log), None)
             }
             Store::Files(durability) => {
                 let dir = setting.scratch();
                 let log = open(dir.path(), setting, durability);
-                (cluster(log, ttl), Some(dir))
+                (cluster(log), Some(dir))
             }
         };
         let start = |index| {
@@ -101,16 +108,16 @@ impl Brokers {
             assert!(channel.wait_ready(LIMIT_OF_ALL));
             channel
         };
-        let mut brokers = Self {
+        let brokers = Self {
             channels: (0..2).map(start).collect(),
             bundles: Vec::new(),
+            cluster: cluster.clone(),
             _dir: dir,
         };
         while brokers.channels[0].status().rules_version < rules {
             std::thread::park_timeout(Duration::from_millis(1));
         }
         brokers.meet();
-        brokers.create(bundles);
         brokers
     }
 
@@ -133,19 +140,22 @@ impl Brokers {
         unloaded.wait().unwrap().unwrap();
     }
 
-    fn create(&mut self, count: usize) {
-        for first in (0..count).step_by(BUNDLES_A_NAMESPACE) {
-            let parts = (count - first).min(BUNDLES_A_NAMESPACE);
+    /// Creates free bundles, at most `per_namespace` in each namespace.
+    pub(crate) fn with_bundles(mut self, count: usize, per_namespace: usize) -> Self {
+        let mut creations = Vec::new();
+        for first in (0..count).step_by(per_namespace) {
+            let parts = (count - first).min(per_namespace);
             let namespace = Namespace::new(format!("tenant/from-{first}")).unwrap();
             let cuts = Cuts::even(KeyRange::FULL, u32::try_from(parts).unwrap());
-            let created = self.channels[0].create_namespace(&namespace, cuts.clone());
-            created.wait().unwrap().unwrap();
+            creations.push(self.channels[0].create_namespace(&namespace, cuts.clone()));
             let whole = BundleId::new(namespace, KeyRange::FULL);
             match &cuts {
                 Some(cuts) => self.bundles.extend(whole.children(cuts)),
                 None => self.bundles.push(whole),
             }
         }
+        let _ = run(creations.into_iter(), usize::MAX);
+        self
     }
 
     pub(crate) fn give_all_to(&self, index: usize) {
@@ -167,8 +177,49 @@ impl Brokers {
         }
     }
 
-    /// Starts a stopwatch at the first change of a row; gives it once each bundle has a new owner.
-    pub(crate) fn all_owned(&self) -> Pending<Stopwatch> {
+    /// Prepares a workload, and returns the part to measure. That returns a running stopwatch.
+    pub(crate) fn prepare(
+        mut self,
+        workload: Workload,
+        in_flight: usize,
+    ) -> impl FnMut() -> Stopwatch {
+        self.give_all_to(1);
+        let members = self.cluster.registry().members().unwrap();
+        let session = members.session_of(&name(1)).unwrap();
+        if workload == Workload::Takeover {
+            drop(self.channels.pop());
+        }
+        move || {
+            let (watch, broker) = (Stopwatch::start(), &self.channels[0]);
+            let on_each = |operation| {
+                let bundles = self.bundles.iter();
+                let commands = bundles.map(|bundle| self.command(operation, bundle));
+                run(commands, in_flight)
+            };
+            match workload {
+                Workload::Transfer => drop(on_each(Operation::Transfer)),
+                Workload::Split => drop(on_each(Operation::Split)),
+                Workload::Merge => {
+                    let pairs = self.bundles.chunks_exact(2);
+                    run(
+                        pairs.map(|pair| broker.merge(&pair[0], &pair[1])),
+                        in_flight,
+                    );
+                }
+                Workload::Drain => drop(broker.drain(&name(1)).wait_result().unwrap()),
+                Workload::Takeover => {
+                    let owned = self.all_owned();
+                    self.cluster.registry().close_session(session).unwrap();
+                    return owned.wait().unwrap();
+                }
+            }
+            watch
+        }
+    }
+
+    /// Starts a stopwatch at the first change of a row, and returns it once each bundle has a new
+    /// owner.
+    fn all_owned(&self) -> Pending<Stopwatch> {
         let (completer, pending) = pending::channel();
         let (mut completer, mut left, mut since) = (Some(completer), self.bundles.len(), None);
         self.channels[0].listen(move |_, row| {
@@ -184,6 +235,6 @@ impl Brokers {
     }
 }
 
-fn cluster(log: impl MemberLog + 'static, ttl: Duration) -> Cluster {
-    Cluster::embedded(Arc::new(log), Arc::new(BootClock), ttl)
+fn cluster(log: impl MemberLog + 'static) -> Cluster {
+    Cluster::embedded(Arc::new(log), Arc::new(BootClock), SESSION_TTL)
 }

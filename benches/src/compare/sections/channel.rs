@@ -2,7 +2,7 @@
 //! memory or in files.
 
 use super::log::{LIMIT, MANY, durable_groups};
-use crate::compare::brokers::{Brokers, LIMIT_OF_ALL, Operation, Store, run};
+use crate::compare::brokers::{Brokers, LIMIT_OF_ALL, Operation, Store, Workload, run};
 use crate::compare::{Bound, Case, Goal, Section, Setting, Stopwatch, Subject, corpus};
 use deedbook::log::file::Durability;
 use deedbook::state::RULES_VERSION;
@@ -14,8 +14,7 @@ pub(super) const SECTION: Section = Section {
     cases,
 };
 
-/// How long the session of a broker lives whose loss is measured.
-const SHORT: Duration = Duration::from_secs(2);
+const BUNDLES_PER_NAMESPACE: usize = 10_000;
 
 const TRANSFER: &str = "transfer";
 
@@ -35,7 +34,7 @@ fn cases(setting: &Setting) -> Vec<Case> {
         operations(setting, soon, MANY),
         operations(setting, Store::Memory, 1),
         failover(setting),
-        look_ups(setting),
+        lookups(setting),
     ]
 }
 
@@ -44,7 +43,8 @@ fn operations(setting: &Setting, store: Store, in_flight: usize) -> Case {
     let subject = |name, operation, rules| {
         let setting = setting.clone();
         Subject::new(name, move || {
-            let brokers = Brokers::start(&setting, store, Duration::from_secs(20), bundles, rules);
+            let brokers = Brokers::start(&setting, store, rules);
+            let brokers = brokers.with_bundles(bundles, BUNDLES_PER_NAMESPACE);
             if operation != Operation::Assign {
                 brokers.give_all_to(1);
             }
@@ -82,12 +82,10 @@ fn failover(setting: &Setting) -> Case {
     Case {
         name: format!("a broker with {bundles} bundles dies"),
         subjects: vec![Subject::new("until all are owned again", move || {
-            let mut brokers =
-                Brokers::start(&setting, Store::Memory, SHORT, bundles, RULES_VERSION);
-            brokers.give_all_to(1);
-            let owned = brokers.all_owned();
-            drop(brokers.channels.pop());
-            let watch: Stopwatch = owned.wait().unwrap();
+            let brokers = Brokers::start(&setting, Store::Memory, RULES_VERSION);
+            let brokers = brokers.with_bundles(bundles, BUNDLES_PER_NAMESPACE);
+            let mut takeover = brokers.prepare(Workload::Takeover, MANY);
+            let watch = takeover();
             vec![watch.time("time"), watch.rate("rate", bundles)]
         })],
         goals: Vec::new(),
@@ -95,20 +93,20 @@ fn failover(setting: &Setting) -> Case {
 }
 
 /// How long many lookups of one bundle without an owner take.
-fn look_ups(setting: &Setting) -> Case {
+fn lookups(setting: &Setting) -> Case {
     let count = setting.count(1000, 20);
     let setting = setting.clone();
     Case {
         name: format!("{count} lookups wait for one bundle"),
         subjects: vec![Subject::new("until all are answered", move || {
-            let brokers = Brokers::start(&setting, Store::Memory, Duration::from_secs(20), 1, 1);
+            let brokers = Brokers::start(&setting, Store::Memory, 1).with_bundles(1, 1);
             let bundle = &brokers.bundles[0];
             let watch = Stopwatch::start();
-            let look_up = |_| {
+            let lookup = |_| {
                 let channel = &brokers.channels[0];
                 channel.locate_key(bundle.namespace(), bundle.range().lower(), LIMIT_OF_ALL)
             };
-            let waiting: Vec<_> = (0..count).map(look_up).collect();
+            let waiting: Vec<_> = (0..count).map(lookup).collect();
             for answer in waiting {
                 assert!(answer.wait().unwrap().unwrap().broker.is_some());
             }

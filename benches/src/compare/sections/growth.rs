@@ -1,14 +1,17 @@
 //! The same work at 1, 10 and 100 times the size. If nothing grows faster than the work, the rate
 //! stays.
 
+use super::log::MANY;
+use crate::compare::brokers::{Brokers, Store, Workload};
 use crate::compare::{Bound, Case, Figure, Goal, Section, Setting, Stopwatch, Subject, corpus};
 use deedbook::protocol::Config;
+use deedbook::state::RULES_VERSION;
 use deedbook::{Channel, Cluster, Cuts, KeyRange, Namespace};
 use std::time::Duration;
 
 pub(super) const SECTION: Section = Section {
     name: "growth",
-    what: "one broker, the same work at 1, 10 and 100 times the size",
+    what: "the same work at 1, 10 and 100 times the size",
     cases,
 };
 
@@ -17,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 
 const SIZES: [(&str, usize); 3] = [("1 time", 1), ("10 times", 10), ("100 times", 100)];
 
-/// Sets the scene for a size, starts the watch, and does the work.
+/// Prepares one broker for a size, starts the stopwatch, and does the work.
 type Work = fn(&Channel, usize) -> Stopwatch;
 
 fn cases(setting: &Setting) -> Vec<Case> {
@@ -28,22 +31,51 @@ fn cases(setting: &Setting) -> Vec<Case> {
         ("bundles go with their namespace", 600, delete_large),
         ("subscribers fall behind 2000 bundles", 10, lag),
     ];
-    let case = |(name, size, work): (&str, usize, Work)| {
+    let single = all.map(|(name, size, work)| {
         let size = setting.count(size, 1);
-        let subject = |(name, times)| Subject::new(name, move || measure(size * times, work));
-        let goal = |of| Goal {
-            figure: "rate",
-            of,
-            to: "1 time",
-            bound: Bound::AtLeast(0.5),
-        };
-        Case {
-            name: format!("{size} {name}"),
-            subjects: SIZES.map(subject).into(),
-            goals: ["10 times", "100 times"].map(goal).into(),
-        }
+        case(format!("{size} {name}"), move |times| {
+            measure(size * times, work)
+        })
+    });
+    let workloads = [
+        ("are split", Workload::Split),
+        ("are merged", Workload::Merge),
+        ("are taken over", Workload::Takeover),
+        ("are drained", Workload::Drain),
+    ];
+    let shapes = [("one namespace", usize::MAX), ("namespaces of two", 2)];
+    let pairs = workloads.into_iter().flat_map(|(name, workload)| {
+        shapes.map(|(shape, per_namespace)| {
+            let (size, setting) = (setting.count(600, 2), setting.clone());
+            case(format!("{size} bundles of {shape} {name}"), move |times| {
+                let brokers = Brokers::start(&setting, Store::Memory, RULES_VERSION);
+                let brokers = brokers.with_bundles(size * times, per_namespace);
+                let mut work = brokers.prepare(workload, MANY);
+                let watch = work();
+                vec![watch.time("time"), watch.rate("rate", size * times)]
+            })
+        })
+    });
+    single.into_iter().chain(pairs).collect()
+}
+
+/// A case whose subjects are the sizes. `measure` gets the factor.
+fn case(name: String, measure: impl Fn(usize) -> Vec<Figure> + Clone + 'static) -> Case {
+    let subject = |(name, times)| {
+        let measure = measure.clone();
+        Subject::new(name, move || measure(times))
     };
-    all.map(case).into()
+    let goal = |subject| Goal {
+        figure: "rate",
+        of: subject,
+        to: "1 time",
+        bound: Bound::AtLeast(0.5),
+    };
+    Case {
+        name,
+        subjects: SIZES.map(subject).into(),
+        goals: ["10 times", "100 times"].map(goal).into(),
+    }
 }
 
 fn measure(size: usize, work: Work) -> Vec<Figure> {

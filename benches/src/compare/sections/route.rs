@@ -38,7 +38,8 @@ pub(crate) struct Request {
 
 /// Two brokers, of which the second serves all bundles, and one request for each bundle.
 pub(crate) fn cluster(setting: &Setting) -> (Brokers, Vec<Request>) {
-    let brokers = Brokers::start(setting, Store::Memory, LIMIT_OF_ALL, BUNDLES, RULES_VERSION);
+    let brokers =
+        Brokers::start(setting, Store::Memory, RULES_VERSION).with_bundles(BUNDLES, 10_000);
     brokers.give_all_to(1);
     let requests = brokers.bundles.iter().map(|bundle| {
         let mut names = (0..).map(|n| format!("persistent://{}/topic-{n}", bundle.namespace()));
@@ -181,7 +182,7 @@ fn during_transfers(setting: &Setting) -> Case {
 
 /// The latencies include two readings of the clock.
 fn latencies(setting: &Setting, count: usize, index: usize) -> Vec<Figure> {
-    let brokers = Brokers::start(setting, Store::Memory, LIMIT_OF_ALL, count, RULES_VERSION);
+    let brokers = Brokers::start(setting, Store::Memory, RULES_VERSION).with_bundles(count, 10_000);
     brokers.give_all_to(1);
     let transfer = |bundle| brokers.command(Operation::Transfer, bundle);
     let mut latencies = Latencies::default();
