@@ -81,7 +81,7 @@ fn quoted(cell: &str) -> Option<&str> {
 }
 
 #[test]
-fn numbers_in_tables_are_those_of_the_code() {
+fn documented_constants_match_the_code() {
     let is_upper = |c| matches!(c, 'A'..='Z' | '0'..='9' | '_');
     let is_constant = |name: &&str| name.len() > 1 && name.chars().all(is_upper);
     let mut seen = Vec::new();
@@ -124,8 +124,8 @@ fn settings(prefix: &str, value: &Value, found: &mut BTreeMap<String, Value>) {
 }
 
 #[test]
-fn settings_of_strategies_are_listed_with_their_defaults() {
-    let document = ["docs/planner.md", "docs/strategies.md"].map(|of| read(&root().join(of)));
+fn strategy_settings_are_listed_with_their_defaults() {
+    let document = ["docs/planner.md", "docs/strategies.md"].map(|page| read(&root().join(page)));
     let document = document.concat();
     let mut all: Vec<_> = Strategy::all()
         .map(|strategy| {
@@ -192,7 +192,7 @@ fn anchors(page: &str) -> Vec<String> {
 }
 
 #[test]
-fn links_lead_somewhere() {
+fn links_resolve() {
     let mut links = 0;
     for path in documents() {
         for (number, line) in (1..).zip(read(&path).lines()) {
@@ -232,7 +232,7 @@ const FOLDERS: [&str; 9] = [
 ];
 
 #[test]
-fn files_that_are_named_exist() {
+fn named_files_exist() {
     let mut named = 0;
     for path in documents() {
         for (number, line) in (1..).zip(read(&path).lines()) {
@@ -257,7 +257,7 @@ fn files_that_are_named_exist() {
 }
 
 #[test]
-fn every_module_has_a_layer_and_a_job() {
+fn every_module_has_a_layer_and_a_purpose() {
     let architecture = read(&root().join("ARCHITECTURE.md"));
     let rows: Vec<_> = architecture.lines().filter_map(cells).collect();
     let library = read(&root().join("src/lib.rs"));
@@ -316,7 +316,7 @@ fn sources(folder: &Path) -> String {
 
 /// The messages by which users find their fault; `...` stands for what differs.
 #[test]
-fn quoted_errors_are_those_of_the_code() {
+fn quoted_errors_match_the_code() {
     let sources = sources(&root().join("src"));
     let page = read(&root().join("docs/operations.md"));
     let mut quoted = 0;
@@ -423,7 +423,7 @@ fn every_event_has_its_row() {
 }
 
 #[test]
-fn the_state_diagram_has_the_transitions_of_the_rules() {
+fn state_diagram_matches_the_rules() {
     let arrow = |rule: &state::rules::Rule| format!("{} --> {}", rule.from, rule.to);
     let ordinary = state::rules::ORDINARY.iter().chain(state::rules::MERGES);
     let all = ordinary

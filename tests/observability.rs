@@ -167,7 +167,7 @@ fn compare_with_metrics(status: &Status) {
 
 /// One broker starts, owns a bundle, loses a conflict, and closes.
 #[test]
-fn what_happens_is_told_by_events_and_how_things_stand_by_metrics() {
+fn events_report_changes_and_metrics_report_state() {
     let collector = Collector::default();
     tracing::subscriber::set_global_default(collector.clone()).unwrap();
     let cluster = Cluster::memory();

@@ -8,7 +8,7 @@ use deedbook::protocol::{Action, Answer, Refused, Request};
 use deedbook::state::{Record, State};
 
 #[test]
-fn the_destination_owns_it_with_the_fence_of_the_choice() {
+fn assignment_uses_its_position_as_the_fence() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -30,7 +30,7 @@ fn the_destination_owns_it_with_the_fence_of_the_choice() {
 }
 
 #[test]
-fn it_is_owned_once_its_hook_has_ended() {
+fn bundle_is_owned_after_acquire_ends() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     slow_hooks(&mut cluster, "b", 10_000);
@@ -51,7 +51,7 @@ fn it_is_owned_once_its_hook_has_ended() {
 /// The leader gives a promise that is not kept to another broker. So a broker whose hook takes long
 /// owns the bundle before, and keeps it.
 #[test]
-fn a_hook_that_takes_long_does_not_cost_the_bundle() {
+fn slow_acquire_keeps_its_assignment() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     let limit = config().in_flight_limit;
@@ -67,7 +67,7 @@ fn a_hook_that_takes_long_does_not_cost_the_bundle() {
 }
 
 #[test]
-fn without_a_destination_placement_chooses() {
+fn assignment_without_a_destination_uses_placement() {
     let mut cluster = cluster(&["a", "b", "c"]);
     create(&mut cluster, 8);
     for index in 0..8 {
@@ -81,7 +81,7 @@ fn without_a_destination_placement_chooses() {
 }
 
 #[test]
-fn of_two_who_choose_at_once_the_first_wins_and_the_other_hears_so_at_once() {
+fn concurrent_assignments_have_one_winner_and_one_immediate_conflict() {
     let mut cluster = cluster(&["a", "b", "c"]);
     create(&mut cluster, 1);
     // The hook takes long, and the losers do not wait for it.
@@ -109,7 +109,7 @@ fn of_two_who_choose_at_once_the_first_wins_and_the_other_hears_so_at_once() {
 }
 
 #[test]
-fn nothing_is_written_for_what_cannot_be() {
+fn invalid_commands_append_nothing() {
     let mut cluster = owned_by(&["a", "b"], &["a", "b"]);
     let first = bundle(0, 2);
     let end = cluster.end();
@@ -152,7 +152,7 @@ fn nothing_is_written_for_what_cannot_be() {
 /// A promise was made before this session began. An earlier process of the same name may use its
 /// fence, so the broker passes it on, without waiting for the leader's round.
 #[test]
-fn a_promise_to_an_earlier_session_is_passed_on() {
+fn assignment_to_an_earlier_session_is_passed_on() {
     let mut cluster = cluster(&["a"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -171,7 +171,7 @@ fn a_promise_to_an_earlier_session_is_passed_on() {
 
 /// There is no other broker, so it promises the bundle to itself once more, with a new fence.
 #[test]
-fn a_promise_to_an_earlier_session_is_renewed_if_no_other_broker_lives() {
+fn assignment_to_an_earlier_session_is_renewed_without_other_brokers() {
     let mut cluster = cluster(&["a"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -189,7 +189,7 @@ fn a_promise_to_an_earlier_session_is_renewed_if_no_other_broker_lives() {
 /// All who let placement choose for one bundle get the broker that was chosen first, though the
 /// placement would choose another one each time.
 #[test]
-fn all_who_have_a_bundle_placed_share_one_assignment() {
+fn concurrent_placements_share_one_assignment() {
     let mut own = ByHand::new(Box::new(InTurn::new()), &["b", "c"]);
     let entries = own.ask(1, create_whole());
     own.read(entries);

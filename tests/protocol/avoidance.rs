@@ -15,7 +15,7 @@ fn verdict(cluster: &Cluster, observer: &str) -> Option<(AvoidReason, Option<u64
     let seconds = |wait: Duration| wait.as_secs_f64().ceil() as u64;
     avoided
         .get(&broker("c"))
-        .map(|of| (of.fault, of.probe_in.map(seconds)))
+        .map(|avoided| (avoided.fault, avoided.probe_in.map(seconds)))
 }
 
 /// Transfers some of `parts` bundles to `c`, whose held hook fails.
@@ -37,7 +37,7 @@ fn held(cluster: &Cluster) -> [usize; 3] {
     let held = |name| {
         cluster
             .protocol(&broker(name))
-            .map_or(0, |of| of.held().count())
+            .map_or(0, |protocol| protocol.held().count())
     };
     ["a", "b", "c"].map(held)
 }
@@ -48,7 +48,7 @@ pub(crate) fn drain_a(cluster: &mut Cluster) {
 }
 
 #[test]
-fn three_failures_in_a_row_make_all_avoid_a_broker_until_a_probe_succeeds() {
+fn broker_is_avoided_after_three_failures_until_a_probe_succeeds() {
     let kinds = [
         ("c prepare", AvoidReason::PrepareFails),
         ("c acquire", AvoidReason::AcquireFails),
@@ -72,7 +72,7 @@ fn three_failures_in_a_row_make_all_avoid_a_broker_until_a_probe_succeeds() {
 }
 
 #[test]
-fn a_restart_clears_the_record() {
+fn restart_resets_the_failure_count() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"; 3]);
     hooks.hold("c prepare");
     fail(&mut cluster, &hooks, 0..3, 3);
@@ -83,7 +83,7 @@ fn a_restart_clears_the_record() {
 }
 
 #[test]
-fn a_drain_passes_an_avoided_broker_by() {
+fn drain_skips_an_avoided_broker() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"; 20]);
     hooks.hold("c prepare");
     fail(&mut cluster, &hooks, 0..3, 20);
@@ -96,19 +96,23 @@ fn a_drain_passes_an_avoided_broker_by() {
 
 /// The takeover comes after the first wait of 10 s, so one of its bundles may be the probe.
 #[test]
-fn a_takeover_sends_at_most_a_probe_to_an_avoided_broker() {
+fn takeover_sends_at_most_a_probe_to_an_avoided_broker() {
     let (mut cluster, hooks) = Hooks::cluster(&["b"; 20]);
     hooks.hold("c acquire");
     fail(&mut cluster, &hooks, 0..3, 20);
     hooks.calls();
     cluster.crash(&broker("b"));
     cluster.advance(seconds(14)).unwrap();
-    let tries = hooks.calls().iter().filter(|of| *of == "c acquire").count();
+    let tries = hooks
+        .calls()
+        .iter()
+        .filter(|call| *call == "c acquire")
+        .count();
     assert!(tries <= 1 && held(&cluster)[0] >= 16, "{tries}");
 }
 
 #[test]
-fn an_avoided_broker_is_better_than_none() {
+fn avoided_broker_is_used_if_there_is_no_other() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"; 4]);
     cluster.close(&broker("b"), seconds(10));
     hooks.hold("c prepare");
@@ -122,7 +126,7 @@ fn an_avoided_broker_is_better_than_none() {
 
 /// With one bundle, no other offer shows how long a prepare should take.
 #[test]
-fn a_drain_redirects_offers_that_make_no_progress() {
+fn drain_redirects_stalled_offers() {
     for parts in [1, 20] {
         let (mut cluster, hooks) = Hooks::cluster(&vec!["a"; parts]);
         hooks.hold("c prepare");
@@ -139,7 +143,7 @@ fn a_drain_redirects_offers_that_make_no_progress() {
 /// Where all prepares take five minutes, the drain restarts one of them, after one and three
 /// minutes, to find that out.
 #[test]
-fn a_drain_leaves_slow_prepares_alone() {
+fn drain_does_not_redirect_slow_prepares() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"; 6]);
     hooks.hold("prepare");
     drain_a(&mut cluster);
@@ -152,7 +156,7 @@ fn a_drain_leaves_slow_prepares_alone() {
 }
 
 #[test]
-fn a_broker_whose_acquire_hangs_is_avoided_before_its_hooks_time_out() {
+fn broker_with_hung_acquires_is_avoided_before_they_time_out() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"; 3]);
     hooks.hold("c acquire");
     for index in 0..3 {
@@ -171,7 +175,7 @@ fn a_broker_whose_acquire_hangs_is_avoided_before_its_hooks_time_out() {
 }
 
 #[test]
-fn drains_and_transfers_share_the_limit_of_the_cluster() {
+fn drains_and_transfers_share_the_cluster_limit() {
     let mut config = config();
     config.cluster_prepares_max = 3;
     let builder = Cluster::builder(1).rules(2).config(config);
@@ -194,7 +198,7 @@ fn drains_and_transfers_share_the_limit_of_the_cluster() {
 }
 
 #[test]
-fn stalled_offers_count_for_the_limit_of_the_cluster_until_they_give_way() {
+fn stalled_offers_count_towards_the_cluster_limit_until_withdrawn() {
     let mut config = config();
     config.cluster_prepares_max = 3;
     let builder = Cluster::builder(1).rules(2).config(config);
@@ -214,7 +218,7 @@ fn stalled_offers_count_for_the_limit_of_the_cluster_until_they_give_way() {
 
 /// `d` sees only the last second of a prepare of five minutes.
 #[test]
-fn a_new_broker_does_not_take_the_end_of_a_prepare_for_its_duration() {
+fn new_broker_does_not_time_a_prepare_that_began_before_it() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"; 2]);
     hooks.hold("prepare");
     ask(&mut cluster, "a", &bundle(0, 2), transfer("b"));

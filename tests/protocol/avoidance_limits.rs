@@ -86,7 +86,8 @@ fn reference_mode_sends_no_probe() {
         let report = |name| {
             let held = cluster.protocol(&broker(name)).unwrap().held();
             let mut load = BrokerLoad::default();
-            load.bundles.extend(held.map(|(of, _)| (of.clone(), None)));
+            load.bundles
+                .extend(held.map(|(bundle, _)| (bundle.clone(), None)));
             load.cpu = Some(Resource::new(load.bundles.len() as f64, 10.0));
             let (broker, at) = (broker(name), cluster.now());
             Reported { broker, load, at }

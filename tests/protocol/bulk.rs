@@ -55,7 +55,7 @@ fn ask_all(
 }
 
 #[test]
-fn a_stale_change_sinks_no_other() {
+fn stale_change_does_not_fail_the_rest_of_its_batch() {
     let (mut own, all) = with_free(3000);
     let mut entries = ask_all(&mut own, 1, &all, |_| PLACE);
     assert!(entries.len() <= ENTRIES_UNDER_WAY_MAX);
@@ -99,7 +99,7 @@ fn a_stale_change_sinks_no_other() {
 
 /// Each split takes 300 kB, so four of them are more than an entry may have.
 #[test]
-fn large_changes_do_not_make_an_entry_too_large() {
+fn batches_stay_within_the_entry_size_limit() {
     let (mut own, all) = with_free(12);
     let entries = ask_all(&mut own, 1, &all, |_| PLACE);
     own.read(entries);
@@ -116,7 +116,7 @@ fn large_changes_do_not_make_an_entry_too_large() {
 
 /// At 20 ms an entry, one for each step would keep renewals waiting for 40 s.
 #[test]
-fn a_slow_engine_costs_no_session() {
+fn slow_engine_causes_no_session_loss() {
     let builder = Cluster::builder(1)
         .rules(2)
         .time_per_entry(Duration::from_millis(20));
@@ -139,7 +139,7 @@ fn a_slow_engine_costs_no_session() {
 }
 
 #[test]
-fn what_a_lost_session_left_free_is_assigned_by_the_next_one() {
+fn assignments_of_a_lost_session_are_retried_by_the_next() {
     let (mut own, all) = with_free(100);
     drop(ask_all(&mut own, 1, &all[..90], |_| PLACE));
     let again = own.lose_session();
@@ -153,7 +153,7 @@ fn what_a_lost_session_left_free_is_assigned_by_the_next_one() {
 }
 
 #[test]
-fn a_key_that_is_located_at_a_broker_in_doubt_gets_an_owner_later() {
+fn lookup_without_a_valid_lease_is_assigned_later() {
     let mut config = config();
     config.bundles_on_demand = Some(4);
     let mut cluster = cluster_with(seeded(1).config(config), &["a"]);
@@ -167,7 +167,7 @@ fn a_key_that_is_located_at_a_broker_in_doubt_gets_an_owner_later() {
 
 /// Each end of a namespace outdates the creations and deletions that are under way.
 #[test]
-fn many_namespaces_come_and_go_at_once() {
+fn many_namespaces_can_be_created_and_deleted_concurrently() {
     let mut cluster = cluster(&["a", "b"]);
     let name = |number| Namespace::new(format!("t/n{number}")).unwrap();
     let create = |number| Request::CreateNamespace {

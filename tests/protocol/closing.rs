@@ -11,7 +11,7 @@ fn has_closed(name: &str) -> impl Fn(&Cluster) -> bool {
 }
 
 #[test]
-fn everything_is_handed_over_before_it_ends() {
+fn close_hands_over_all_bundles() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "a", "b"]);
     let first = leader(&cluster).unwrap();
     let bundles: Vec<_> = (0..3).map(|index| bundle(index, 3)).collect();
@@ -85,7 +85,7 @@ fn last_broker_leaves_its_bundles_wanted() {
 }
 
 #[test]
-fn the_deadline_is_kept_whatever_is_left() {
+fn close_keeps_its_deadline_with_bundles_left() {
     let mut cluster = owned_by(&["a", "b"], &["b", "b"]);
     slow_hooks(&mut cluster, "b", 50_000);
     let closing = cluster.now();
@@ -104,7 +104,7 @@ fn the_deadline_is_kept_whatever_is_left() {
 }
 
 #[test]
-fn a_broker_that_leaves_sends_new_clients_away_and_answers_waiting_ones() {
+fn closing_broker_refuses_new_requests_and_answers_waiting_ones() {
     let mut cluster = owned_by(&["a", "b", "c"], &["b"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "b", 3_000);
@@ -125,7 +125,7 @@ fn a_broker_that_leaves_sends_new_clients_away_and_answers_waiting_ones() {
 
 /// A broker that leaves gets no bundle, neither from placement nor by name.
 #[test]
-fn no_client_is_sent_to_a_broker_that_leaves() {
+fn lookups_never_name_a_closing_broker() {
     let mut cluster = owned_by(&["a", "b"], &["b", "a"]);
     slow_hooks(&mut cluster, "b", 20_000);
     cluster.close(&broker("b"), seconds(60));
@@ -136,7 +136,7 @@ fn no_client_is_sent_to_a_broker_that_leaves() {
 
 /// Most of its appends get lost. It tries again for as long as it has time.
 #[test]
-fn what_could_not_be_written_is_written_again() {
+fn close_retries_failed_appends() {
     let mut cluster = owned_by(&["a", "b"], &["b", "b", "b"]);
     cluster.lose_appends(&broker("b"), seconds(20));
     cluster.close(&broker("b"), seconds(120));
@@ -154,7 +154,7 @@ fn what_could_not_be_written_is_written_again() {
 
 /// What the lost session was releasing is the leader's business.
 #[test]
-fn a_closing_broker_does_not_wait_for_what_a_lost_session_held() {
+fn close_does_not_wait_for_bundles_of_a_lost_session() {
     let mut cluster = owned_by(&["a"], &["a"]);
     slow_hooks(&mut cluster, "a", 5_000);
     cluster.close(&broker("a"), seconds(600));

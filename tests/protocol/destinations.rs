@@ -33,7 +33,7 @@ fn locate_in(cluster: &mut Cluster, name: &str, namespace: &Namespace) -> Answer
 }
 
 #[test]
-fn a_destination_that_is_not_allowed_is_refused_before_anything_is_written() {
+fn forbidden_destination_is_refused_without_an_append() {
     let mut cluster = only_b();
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -61,7 +61,7 @@ fn a_destination_that_is_not_allowed_is_refused_before_anything_is_written() {
 
 /// New constraints apply at once to placement and to commands.
 #[test]
-fn constraints_may_change_while_a_broker_runs() {
+fn constraints_can_change_at_runtime() {
     let mut cluster = only_b();
     create(&mut cluster, 2);
     let [first, second] = [0, 1].map(|index| bundle(index, 2));
@@ -78,7 +78,7 @@ fn constraints_may_change_while_a_broker_runs() {
 }
 
 #[test]
-fn a_destination_that_is_dead_or_leaves_is_refused_before_anything_is_written() {
+fn dead_or_leaving_destination_is_refused_without_an_append() {
     let mut cluster = owned_by(&["a", "b", "c", "d"], &["a", "a"]);
     let [owned, free] = [0, 1].map(|index| bundle(index, 2));
     change(&mut cluster, "a", &free, deedbook::protocol::Action::Unload);
@@ -103,7 +103,7 @@ fn a_destination_that_is_dead_or_leaves_is_refused_before_anything_is_written() 
 /// A filter removes one broker, so the other one gets all bundles, also after it has died and come
 /// back. Until then no broker may have them.
 #[test]
-fn a_broker_that_constraints_exclude_is_not_chosen() {
+fn placement_obeys_constraints() {
     let mut cluster = only_b();
     create(&mut cluster, 4);
     let all = [0, 1, 2, 3].map(|index| bundle(index, 4));
@@ -133,7 +133,7 @@ fn a_broker_that_constraints_exclude_is_not_chosen() {
 /// The namespace in which a broker checks its own health belongs to that broker only. While it is
 /// down, its bundle has no owner, and no request makes another broker append anything about it.
 #[test]
-fn a_heartbeat_belongs_to_its_broker_alone() {
+fn heartbeat_bundle_goes_only_to_its_broker() {
     let mut cluster = cluster(&["a:1", "b:1"]);
     let heartbeat = Namespace::new("pulsar/b:1").unwrap();
     let create = Request::CreateNamespace {
@@ -163,7 +163,7 @@ fn a_heartbeat_belongs_to_its_broker_alone() {
 /// A client that has just started a broker may name it to any other broker at once: that one asks
 /// the registry before it refuses.
 #[test]
-fn a_destination_that_joined_a_moment_ago_is_taken() {
+fn newly_joined_destination_is_accepted() {
     let mut own = ByHand::new(Box::new(AtRandom::default()), &[]);
     let created = own.ask(1, create_whole());
     own.read(created);
@@ -178,7 +178,7 @@ fn a_destination_that_joined_a_moment_ago_is_taken() {
 /// While the registry is out of reach, no broker can know whether there is such a broker. The
 /// client gets what is known when its time is over.
 #[test]
-fn a_destination_that_cannot_be_looked_for_is_waited_for_within_the_limit() {
+fn command_for_an_unknown_destination_times_out_without_the_registry() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
     let bundle = bundle(0, 1);
     let last_seen = Some(row(&cluster, &bundle));
@@ -189,7 +189,7 @@ fn a_destination_that_cannot_be_looked_for_is_waited_for_within_the_limit() {
 
 /// The command does not outlast the broker that was asked either.
 #[test]
-fn who_waits_for_an_unknown_destination_hears_when_the_broker_closes() {
+fn command_for_an_unknown_destination_ends_on_close() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
     cluster.cut_registry(&broker("a"), seconds(600));
     let ticket = ask(&mut cluster, "a", &bundle(0, 1), transfer("nobody"));

@@ -16,7 +16,7 @@ fn drain(name: &str) -> Request {
 
 /// Who restarts one broker after the other relies on that.
 #[test]
-fn a_drain_and_a_closing_end_once_others_serve() {
+fn drain_and_close_end_when_other_brokers_serve() {
     for closes in [false, true] {
         let mut cluster = owned_by(&["a", "b", "c"], &["a"; 4]);
         for name in ["b", "c"] {
@@ -57,7 +57,7 @@ fn session(cluster: &Cluster, name: &str) -> SessionToken {
 }
 
 #[test]
-fn a_broker_gives_everything_away_and_the_caller_hears_when_it_is_empty() {
+fn drain_completes_when_the_broker_is_empty() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "a", "a", "b"]);
     slow_hooks(&mut cluster, "a", 2_000);
     // Two clients ask, and share one operation.
@@ -86,7 +86,7 @@ fn a_broker_gives_everything_away_and_the_caller_hears_when_it_is_empty() {
 
 /// The member list marks the broker before the log has shown what it got.
 #[test]
-fn a_late_reader_calls_no_broker_empty() {
+fn lagging_reader_does_not_complete_a_drain() {
     let mut cluster = owned_by(&["a", "b", "c"], &["c"]);
     let moved = bundle(0, 1);
     cluster.slow_tail(&broker("b"), seconds(5));
@@ -129,7 +129,7 @@ fn drained_broker_may_lead_and_is_only_the_last_resort() {
 }
 
 #[test]
-fn what_is_promised_to_it_goes_on_to_others() {
+fn drained_broker_passes_assignments_on() {
     let mut cluster = owned_by(&["a", "b", "c"], &["b"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "b", 3_000);
@@ -146,7 +146,7 @@ fn what_is_promised_to_it_goes_on_to_others() {
 }
 
 #[test]
-fn what_is_left_when_the_time_is_over_is_listed_and_goes_later() {
+fn drain_timeout_lists_the_remaining_bundles_and_the_drain_continues() {
     let mut cluster = owned_by(&["a", "b"], &["a", "b", "a"]);
     slow_hooks(&mut cluster, "a", 20_000);
     let ticket = cluster.ask_within(&broker("b"), drain("a"), Some(seconds(5)));
@@ -161,7 +161,7 @@ fn what_is_left_when_the_time_is_over_is_listed_and_goes_later() {
 }
 
 #[test]
-fn a_broker_that_is_no_member_or_has_another_session_is_not_emptied() {
+fn drain_of_a_non_member_or_another_session_is_refused() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let refused = answer(&mut cluster, "b", drain("nobody"));
     let expected = Answer::Refused(Refused::NotAMember {
@@ -189,7 +189,7 @@ fn a_broker_that_is_no_member_or_has_another_session_is_not_emptied() {
 
 /// The process stays drained, whatever happens to its session.
 #[test]
-fn a_broker_stays_empty_in_its_next_session_until_its_process_ends() {
+fn drain_outlasts_sessions_until_the_process_exits() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let bundle = bundle(0, 1);
     answer(&mut cluster, "b", drain("a"));
@@ -207,7 +207,7 @@ fn a_broker_stays_empty_in_its_next_session_until_its_process_ends() {
 }
 
 #[test]
-fn another_process_of_the_name_ends_the_wait() {
+fn drain_ends_when_another_process_takes_the_name() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     slow_hooks(&mut cluster, "a", 30_000);
     let ticket = cluster.ask(&broker("b"), drain("a"));
@@ -218,7 +218,7 @@ fn another_process_of_the_name_ends_the_wait() {
 }
 
 #[test]
-fn the_only_broker_cannot_be_drained_but_closes() {
+fn only_broker_refuses_a_drain_but_can_close() {
     let mut cluster = owned_by(&["a"], &["a", "a"]);
     let (bundle, rule) = (bundle(0, 2), None);
     let refused = Refused::NowhereToGo {
@@ -237,7 +237,7 @@ fn the_only_broker_cannot_be_drained_but_closes() {
 }
 
 #[test]
-fn a_drain_with_nowhere_to_go_names_the_constraint() {
+fn drain_without_a_destination_names_the_constraint() {
     let mut config = config();
     let only_a = config.constraints.allowed.entry(namespace()).or_default();
     only_a.primary.insert(broker("a"));
@@ -252,7 +252,7 @@ fn a_drain_with_nowhere_to_go_names_the_constraint() {
 }
 
 #[test]
-fn a_drained_broker_keeps_serving_while_its_only_destination_is_gone() {
+fn drained_broker_keeps_serving_while_its_only_destination_is_gone() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     let (a, bundle) = (broker("a"), bundle(0, 1));
     hooks.hold("prepare");
@@ -261,7 +261,7 @@ fn a_drained_broker_keeps_serving_while_its_only_destination_is_gone() {
     ["b", "c"]
         .map(broker)
         .iter()
-        .for_each(|of| cluster.crash(of));
+        .for_each(|broker| cluster.crash(broker));
     cluster.advance(seconds(100)).unwrap();
     assert!(cluster.is_mine(&a, &bundle).is_some());
     cluster.add_broker(&broker("d"));
@@ -270,7 +270,7 @@ fn a_drained_broker_keeps_serving_while_its_only_destination_is_gone() {
 }
 
 #[test]
-fn a_drained_broker_without_a_destination_serves_again_in_its_next_session() {
+fn drained_broker_without_a_destination_serves_in_its_next_session() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     let (a, bundle) = (broker("a"), bundle(0, 1));
     hooks.hold("prepare");
@@ -287,7 +287,7 @@ fn a_drained_broker_without_a_destination_serves_again_in_its_next_session() {
 
 /// Only the member list says which broker is drained: an answer of the registry may get lost.
 #[test]
-fn a_request_that_the_registry_did_not_get_is_made_again() {
+fn drain_repeats_a_lost_registry_call() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     cluster.cut_registry(&broker("b"), seconds(4));
     let ticket = cluster.ask(&broker("b"), drain("a"));

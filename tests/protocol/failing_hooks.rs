@@ -28,7 +28,7 @@ fn with_broken(brokers: &[&str], broken: &[&str], parts: u32) -> Cluster {
 }
 
 #[test]
-fn the_only_healthy_broker_gets_every_bundle_without_being_asked() {
+fn only_healthy_broker_gets_every_bundle_without_requests() {
     let mut cluster = with_broken(&["a", "b", "c", "d"], &["a", "b", "c"], 8);
     for index in 0..8 {
         let bundle = bundle(index, 8);
@@ -49,7 +49,7 @@ fn hook_count(cluster: &Cluster) -> u64 {
 }
 
 #[test]
-fn a_bundle_that_nobody_can_open_is_tried_a_few_times_a_minute_until_it_works() {
+fn bundle_that_fails_everywhere_is_retried_a_few_times_a_minute() {
     for brokers in [&["a"][..], &["a", "b", "c"]] {
         let (mut cluster, bundle) = (with_broken(brokers, brokers, 1), bundle(0, 1));
         locate(&mut cluster, "a", &bundle);
@@ -79,7 +79,7 @@ fn retries_survive_a_crash_during_the_backoff() {
 }
 
 #[test]
-fn a_drain_ends_only_when_its_bundles_are_served() {
+fn drain_ends_only_when_its_bundles_are_served() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     set_failing(&mut cluster, "b", 1_000);
     let drain = Request::Drain {
@@ -100,7 +100,7 @@ fn split(cluster: &mut Cluster) -> deedbook::protocol::Ticket {
 }
 
 #[test]
-fn a_split_whose_hook_keeps_failing_is_cancelled_while_the_bundle_is_served() {
+fn split_with_a_failing_hook_is_cancelled_without_an_outage() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("split");
     let ticket = split(&mut cluster);
@@ -116,7 +116,7 @@ fn a_split_whose_hook_keeps_failing_is_cancelled_while_the_bundle_is_served() {
 }
 
 #[test]
-fn a_transfer_to_the_owner_cancels_a_split_from_any_broker() {
+fn transfer_to_the_owner_cancels_a_split_from_any_broker() {
     for asked in ["a", "b"] {
         let (mut cluster, hooks) = Hooks::cluster(&["a"]);
         hooks.hold("prepare");
@@ -135,7 +135,7 @@ fn a_transfer_to_the_owner_cancels_a_split_from_any_broker() {
 }
 
 #[test]
-fn a_broker_that_cannot_open_an_orphaned_split_passes_it_on() {
+fn orphaned_split_is_passed_on_if_acquire_fails() {
     let builder = Cluster::builder(1).rules(2);
     let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a"]);
     slow_hooks(&mut cluster, "a", 50_000);
@@ -150,7 +150,7 @@ fn a_broker_that_cannot_open_an_orphaned_split_passes_it_on() {
 }
 
 #[test]
-fn a_bundle_that_hangs_on_every_broker_is_passed_around_with_backoff() {
+fn bundle_that_hangs_everywhere_is_retried_with_backoff() {
     let (mut cluster, bundle) = (with_broken(&["a", "b"], &[], 1), bundle(0, 1));
     cluster.break_hooks(HookFault::hangs().lasting(seconds(900)));
     locate(&mut cluster, "a", &bundle);
@@ -165,7 +165,7 @@ fn a_bundle_that_hangs_on_every_broker_is_passed_around_with_backoff() {
 /// The only broker restarts during `acquire`, so the assignment needs a new fencing token. It
 /// crashes again at each step of getting one.
 #[test]
-fn a_bundle_that_needs_a_new_fence_survives_another_crash() {
+fn bundle_that_needs_a_new_fence_survives_another_crash() {
     for changes in 1..=2 {
         let (mut cluster, bundle) = (with_broken(&["a"], &[], 1), bundle(0, 1));
         slow_hooks(&mut cluster, "a", 500);
@@ -186,7 +186,7 @@ fn a_bundle_that_needs_a_new_fence_survives_another_crash() {
 /// The records of the brokers' sessions are compacted away before they read them, so they confirm
 /// each assignment before they call `acquire`.
 #[test]
-fn brokers_that_confirm_before_they_acquire_back_off_too() {
+fn backoff_applies_to_brokers_that_confirm_before_acquire() {
     let (mut cluster, bundle) = (with_broken(&["a"], &[], 1), bundle(0, 1));
     for name in ["b", "c"] {
         cluster.add_broker(&broker(name));

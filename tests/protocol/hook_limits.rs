@@ -23,7 +23,7 @@ fn rounds(cluster: &mut Cluster, hooks: &Hooks, round: Duration) -> Vec<usize> {
 }
 
 #[test]
-fn eight_bundles_are_prepared_at_a_time_by_default() {
+fn prepares_are_limited_to_eight_by_default() {
     let (mut cluster, hooks) = cluster_of(config(), &["a"; 20]);
     hooks.hold("prepare");
     let tickets: Vec<_> = (0..20)
@@ -38,7 +38,7 @@ fn eight_bundles_are_prepared_at_a_time_by_default() {
 }
 
 #[test]
-fn the_children_of_one_split_obey_the_limit_too() {
+fn split_children_obey_the_prepare_limit() {
     let (mut cluster, hooks) = cluster_of(config(), &["a"]);
     hooks.hold("prepare");
     let cuts = Cuts::even(KeyRange::FULL, 10).unwrap();
@@ -48,7 +48,7 @@ fn the_children_of_one_split_obey_the_limit_too() {
 }
 
 #[test]
-fn waiting_for_a_slot_costs_neither_the_timeout_nor_the_assignment() {
+fn waiting_for_a_slot_causes_no_timeout_or_reassignment() {
     let mut config = config();
     config.hooks_max = 2;
     let (mut cluster, hooks) = cluster_of(config, &["a"; 6]);
@@ -92,7 +92,7 @@ fn close_releases_everything_without_log_and_registry() {
 }
 
 #[test]
-fn close_calls_the_releases_that_still_wait_for_a_slot() {
+fn close_calls_releases_that_wait_for_a_slot() {
     let mut config = config();
     config.hooks_max = 1;
     let (mut cluster, hooks) = cluster_of(config, &["a"; 4]);

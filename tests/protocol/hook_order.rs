@@ -28,7 +28,7 @@ fn children_are_acquired_after_their_parent_is_released() {
 }
 
 #[test]
-fn a_child_moves_to_another_broker_after_its_parent_is_released() {
+fn child_moves_to_another_broker_after_its_parent_is_released() {
     let (mut cluster, hooks) = split_with_a_slow_release();
     let ticket = ask(&mut cluster, "b", &bundle(0, 2), transfer("b"));
     cluster.advance(seconds(5)).unwrap();
@@ -38,7 +38,7 @@ fn a_child_moves_to_another_broker_after_its_parent_is_released() {
 }
 
 #[test]
-fn a_namespace_is_deleted_after_a_split_parent_is_released() {
+fn namespace_is_deleted_after_a_split_parent_is_released() {
     let (mut cluster, hooks) = split_with_a_slow_release();
     let delete = Request::DeleteNamespace {
         namespace: namespace(),
@@ -59,7 +59,7 @@ fn children_do_not_wait_for_an_overdue_release() {
 }
 
 #[test]
-fn a_merged_bundle_is_acquired_after_both_parts_are_released() {
+fn merged_bundle_is_acquired_after_both_parts_are_released() {
     let (mut cluster, hooks) = Hooks::cluster(&["a", "a"]);
     hooks.hold("release");
     let merge = Merge {
@@ -95,7 +95,7 @@ fn ends_with_its_hooks(mut cluster: Cluster, hooks: &Hooks, ticket: Ticket) {
 }
 
 #[test]
-fn a_command_ends_after_its_hooks_whichever_broker_was_asked() {
+fn command_completes_after_its_hooks_on_every_broker() {
     let (left, right) = (bundle(0, 2), bundle(1, 2));
     let cuts = halves(&left);
     let requests = [
@@ -125,7 +125,7 @@ fn a_command_ends_after_its_hooks_whichever_broker_was_asked() {
 }
 
 #[test]
-fn a_draining_broker_releases_what_it_was_acquiring_before_another_one_acquires() {
+fn draining_broker_releases_a_half_acquired_bundle_before_it_moves() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("b acquire");
     ask(&mut cluster, "a", &bundle(0, 1), transfer("b"));
@@ -150,7 +150,7 @@ fn a_draining_broker_releases_what_it_was_acquiring_before_another_one_acquires(
 }
 
 #[test]
-fn a_lagging_successor_does_not_acquire_with_the_fence_of_its_predecessor() {
+fn lagging_successor_does_not_acquire_with_its_predecessors_fence() {
     for seed in 0..5 {
         let mut builder = Cluster::builder(seed).rules(2);
         let registry = Span::millis(200, 200);

@@ -34,7 +34,7 @@ fn is_served_by_a(cluster: &Cluster) -> bool {
 }
 
 #[test]
-fn a_drained_broker_acquires_what_was_assigned_to_it_before_the_drain() {
+fn drained_broker_acquires_assignments_from_before_the_drain() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     cluster.cut_log(&broker("a"), seconds(20));
@@ -47,7 +47,7 @@ fn a_drained_broker_acquires_what_was_assigned_to_it_before_the_drain() {
 }
 
 #[test]
-fn a_drained_broker_retries_a_failed_acquire() {
+fn drained_broker_retries_a_failed_acquire() {
     let (mut cluster, hooks) = drained_and_alone();
     hooks.hold("acquire");
     cluster.end_session(&broker("a"));
@@ -59,7 +59,7 @@ fn a_drained_broker_retries_a_failed_acquire() {
 }
 
 #[test]
-fn a_drained_broker_waits_for_an_overdue_acquire() {
+fn drained_broker_waits_for_an_overdue_acquire() {
     let (mut cluster, hooks) = drained_and_alone();
     hooks.hold("acquire");
     cluster.end_session(&broker("a"));
@@ -71,7 +71,7 @@ fn a_drained_broker_waits_for_an_overdue_acquire() {
 }
 
 #[test]
-fn an_orphan_is_served_when_its_only_allowed_broker_returns_and_an_unloaded_bundle_is_not() {
+fn orphan_is_served_when_its_broker_returns_but_an_unloaded_bundle_is_not() {
     let mut config = config();
     let only_a = config.constraints.allowed.entry(namespace()).or_default();
     only_a.primary.insert(broker("a"));
@@ -91,7 +91,7 @@ fn an_orphan_is_served_when_its_only_allowed_broker_returns_and_an_unloaded_bund
 }
 
 #[test]
-fn a_drained_broker_retries_an_assignment_for_longer_than_the_leader_waits() {
+fn drained_broker_retries_an_assignment_beyond_the_in_flight_limit() {
     let mut cluster = cluster_with(Cluster::builder(1).rules(2), &["a", "b"]);
     create(&mut cluster, 1);
     let outage = HookFault::fails().in_hook(HookKind::Acquire);
@@ -106,7 +106,7 @@ fn a_drained_broker_retries_an_assignment_for_longer_than_the_leader_waits() {
 }
 
 #[test]
-fn more_orphans_than_requests_may_wait_are_all_served() {
+fn orphans_beyond_the_request_limit_are_all_served() {
     let mut config = config();
     config.waiting_max = 2;
     let builder = Cluster::builder(1).rules(2).config(config);

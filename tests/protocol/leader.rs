@@ -12,7 +12,7 @@ fn healed() -> std::time::Duration {
 }
 
 #[test]
-fn what_a_dead_broker_owned_finds_an_owner() {
+fn bundles_of_a_dead_broker_are_taken_over() {
     let mut cluster = owned_by(&["a", "b", "c"], &["b", "b", "c"]);
     let untouched = row(&cluster, &bundle(2, 3));
     let fence = row(&cluster, &bundle(0, 3)).fence;
@@ -34,7 +34,7 @@ fn what_a_dead_broker_owned_finds_an_owner() {
 }
 
 #[test]
-fn what_a_dead_broker_was_letting_go_of_goes_where_it_was_to() {
+fn release_by_a_dead_broker_ends_at_its_destination() {
     let mut cluster = owned_by(&["a", "b", "c"], &["b", "b"]);
     let [moved, unloaded] = [0, 1].map(|index| bundle(index, 2));
     slow_hooks(&mut cluster, "b", 50_000);
@@ -47,7 +47,7 @@ fn what_a_dead_broker_was_letting_go_of_goes_where_it_was_to() {
 }
 
 #[test]
-fn a_living_broker_that_is_slow_is_left_alone() {
+fn slow_live_broker_keeps_its_bundles() {
     let mut cluster = owned_by(&["a", "b", "c"], &["b", "b"]);
     let [moved, divided] = [0, 1].map(|index| bundle(index, 2));
     slow_hooks(&mut cluster, "b", 55_000);
@@ -66,7 +66,7 @@ fn a_living_broker_that_is_slow_is_left_alone() {
 
 /// The destination lives, but does not take the bundle that it is promised.
 #[test]
-fn a_promise_that_is_not_kept_goes_to_another() {
+fn unconfirmed_assignment_is_reassigned() {
     let delays = Delays {
         tail: Span::millis(300, 400),
         ..Delays::default()
@@ -88,7 +88,7 @@ fn a_promise_that_is_not_kept_goes_to_another() {
 }
 
 #[test]
-fn a_promise_ages_although_another_of_its_entry_is_kept() {
+fn assignments_of_one_entry_time_out_separately() {
     let delays = Delays {
         tail: Span::millis(300, 400),
         ..Delays::default()
@@ -124,7 +124,7 @@ fn a_promise_ages_although_another_of_its_entry_is_kept() {
 }
 
 #[test]
-fn a_promise_to_a_dead_broker_goes_to_another_or_ends() {
+fn assignment_to_a_dead_broker_is_reassigned_or_freed() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -144,7 +144,7 @@ fn a_promise_to_a_dead_broker_goes_to_another_or_ends() {
 /// The destination takes the bundle and dies while the leader's change is on its way. That change
 /// does not count, and the next one does.
 #[test]
-fn an_override_that_loses_the_race_is_written_again() {
+fn override_is_repeated_after_a_conflict() {
     let delays = Delays {
         log: Span::millis(300, 400),
         ..Delays::default()
@@ -177,7 +177,7 @@ fn an_override_that_loses_the_race_is_written_again() {
 }
 
 #[test]
-fn the_next_leader_acts_and_the_former_one_is_not_heard() {
+fn former_leader_is_rejected_and_its_successor_acts() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "c"]);
     let first = leader(&cluster).unwrap();
     let (epoch, former) = cluster.members().leader_holder().unwrap();
@@ -212,7 +212,7 @@ fn the_next_leader_acts_and_the_former_one_is_not_heard() {
 /// All brokers but one are dead, and it takes everything. Then it dies too, and the next one takes
 /// over.
 #[test]
-fn the_last_one_standing_takes_everything() {
+fn last_live_broker_takes_over_everything() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "c", "b", "a"]);
     for name in ["a", "b"] {
         cluster.crash(&broker(name));
@@ -231,7 +231,7 @@ fn the_last_one_standing_takes_everything() {
 
 /// The answer to a campaign is lost: the registry knows a leader that does not know it.
 #[test]
-fn a_leader_that_was_not_told_finds_out() {
+fn leader_recovers_from_a_lost_election_result() {
     for seed in 0..20 {
         let mut builder = seeded(seed);
         for name in ["a", "b"] {
@@ -252,7 +252,7 @@ fn a_leader_that_was_not_told_finds_out() {
 /// A broker that does not know yet that another one has left may promise it a bundle. The bundle
 /// does not wait until the next round in turn.
 #[test]
-fn a_promise_to_one_that_has_left_does_not_wait_for_the_round() {
+fn assignment_to_a_departed_broker_is_reassigned_before_the_periodic_round() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b"]);
     let first = leader(&cluster).unwrap();
     let gone = ["a", "b", "c"].into_iter().find(|name| *name != first);
@@ -273,7 +273,7 @@ fn a_promise_to_one_that_has_left_does_not_wait_for_the_round() {
 /// A clean-up round appends nothing about living brokers, nor about bundles that are owned or were
 /// just divided.
 #[test]
-fn a_leaders_round_over_a_healthy_table_writes_nothing() {
+fn cleanup_of_a_healthy_table_appends_nothing() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let parent = bundle(0, 1);
     let cuts = halves(&parent);
@@ -293,7 +293,7 @@ fn leaders(cluster: &Cluster) -> Vec<String> {
 /// The leader changes often and quickly. In the end exactly one broker leads, in the highest epoch,
 /// and gives away what a dead broker left. No forced change of an older epoch counts.
 #[test]
-fn a_leadership_that_goes_to_and_fro_leaves_one_leader() {
+fn repeated_elections_leave_one_leader() {
     let mut cluster = owned_by(&["a", "b", "c"], &["c"]);
     let bundle = bundle(0, 1);
     let mut epochs: Vec<Epoch> = Vec::new();
@@ -321,7 +321,7 @@ fn a_leadership_that_goes_to_and_fro_leaves_one_leader() {
 
 /// A hundred orphans get an owner, though only a few changes may be under way at once.
 #[test]
-fn a_hundred_orphans_are_healed_a_few_at_once() {
+fn takeover_obeys_the_override_limit() {
     let owners: Vec<&str> = std::iter::repeat_n("c", 100).collect();
     let in_flight_max = 10;
     let mut config = config();

@@ -1,6 +1,6 @@
-//! What a broker does, scene by scene: small clusters in virtual time, driven by hand.
+//! What a broker does, scenario by scenario: small clusters in virtual time, driven by hand.
 //!
-//! The simulator checks the invariants after each event. The scenes show what must happen, and
+//! The simulator checks the invariants after each event. The scenarios show what must happen, and
 //! when.
 #![cfg(test)]
 #![allow(
@@ -26,14 +26,14 @@ mod version_1 {
     mod assign;
     mod balance;
     mod closing;
-    mod counting;
+    mod counters;
     mod destinations;
     mod drain;
+    mod expired_lease;
     mod interventions;
+    mod is_mine;
     mod leader;
-    mod look_ups;
-    mod mine;
-    mod move_away;
+    mod lookups;
     mod namespaces;
     mod recovery;
     mod replay;
@@ -45,7 +45,7 @@ mod version_1 {
     mod splitting;
     mod system;
     mod takeover;
-    mod uncertain;
+    mod transfer;
 }
 
 mod assign;
@@ -55,26 +55,25 @@ mod balance;
 mod balancing_faults;
 mod bulk;
 mod closing;
-mod counting;
+mod counters;
 mod destinations;
 mod drain;
+mod expired_lease;
 mod failing_hooks;
 mod held_hooks;
 mod hook_limits;
 mod hook_order;
 mod interventions;
+mod is_mine;
 mod last_resort;
 mod leader;
-mod look_ups;
+mod lookups;
 mod merge;
-mod mine;
-mod move_away;
 mod namespaces;
 mod prepared;
 mod recovery;
 mod replay;
 mod roll_out;
-mod rules;
 mod scene;
 mod sessions;
 mod signals;
@@ -86,4 +85,5 @@ mod stalled_offers;
 mod support;
 mod system;
 mod takeover;
-mod uncertain;
+mod transfer;
+mod versions;

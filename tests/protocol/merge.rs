@@ -32,7 +32,7 @@ fn merging() -> (Cluster, Hooks, Ticket) {
 }
 
 #[test]
-fn one_entry_replaces_both_by_a_prepared_bundle() {
+fn merge_replaces_both_parts_in_one_entry() {
     let (mut cluster, hooks, ticket) = merging();
     let (left, right, whole) = (bundle(0, 2), bundle(1, 2), bundle(0, 1));
     let fence = row(&cluster, &right).fence;
@@ -53,7 +53,7 @@ fn one_entry_replaces_both_by_a_prepared_bundle() {
 }
 
 #[test]
-fn the_owner_can_refuse_a_merge() {
+fn owner_can_refuse_a_merge() {
     let (mut cluster, hooks, ticket) = merging();
     drop(hooks.held());
     assert_eq!(outcome(&mut cluster, ticket), "superseded");
@@ -62,7 +62,7 @@ fn the_owner_can_refuse_a_merge() {
 }
 
 #[test]
-fn a_part_that_changes_ends_the_merge() {
+fn change_of_a_part_cancels_the_merge() {
     for part in [0, 1] {
         let (mut cluster, hooks, ticket) = merging();
         change(&mut cluster, "b", &bundle(part, 2), Action::Unload);
@@ -74,7 +74,7 @@ fn a_part_that_changes_ends_the_merge() {
 }
 
 #[test]
-fn a_split_can_be_undone_and_made_again() {
+fn split_can_be_merged_and_split_again() {
     let (mut cluster, _) = Hooks::cluster(&["a"]);
     let whole = bundle(0, 1);
     for _ in 0..3 {
@@ -98,7 +98,7 @@ fn a_split_can_be_undone_and_made_again() {
 }
 
 #[test]
-fn what_cannot_be_merged_is_refused_with_the_reason() {
+fn invalid_merge_is_refused_with_the_reason() {
     let reason = |rules, other| {
         let (mut cluster, _) =
             Hooks::cluster_with(Cluster::builder(1).rules(rules), &["a", "b", "a"]);
@@ -150,7 +150,7 @@ fn left_within(limits: Config, rate: impl Fn(usize) -> f64) -> Vec<usize> {
 }
 
 #[test]
-fn the_leader_merges_what_has_long_been_small() {
+fn leader_merges_bundles_that_stay_small() {
     let left = left_by_the_leader(|_| 1.0);
     assert_eq!(left[..5], [16; 5]);
     assert!(left[5] < 16, "{left:?}");
@@ -167,7 +167,7 @@ fn moves_for_merges_wait_for_a_slot() {
 
 /// Bundles are split above 30,000 messages a second, and are small up to 3,750.
 #[test]
-fn the_leader_stays_far_from_the_limit_for_splits() {
+fn leader_does_not_merge_close_to_the_split_threshold() {
     assert_eq!(left_by_the_leader(|_| 3_751.0)[39], 16);
     assert_eq!(left_by_the_leader(|_| 3_750.0)[39], 8);
     let tide = |round: usize| {
@@ -181,7 +181,7 @@ fn the_leader_stays_far_from_the_limit_for_splits() {
 }
 
 #[test]
-fn a_transfer_of_either_part_to_its_owner_cancels_the_merge() {
+fn transfer_of_either_part_to_its_owner_cancels_the_merge() {
     for part in [0, 1] {
         let (mut cluster, hooks, ticket) = merging();
         let cancel = ask(&mut cluster, "b", &bundle(part, 2), transfer("a"));

@@ -22,7 +22,7 @@ fn is_gone(cluster: &Cluster) -> bool {
 }
 
 #[test]
-fn of_two_who_create_it_one_does() {
+fn concurrent_creations_have_one_winner() {
     let mut cluster = cluster(&["a", "b"]);
     let tickets = ["a", "b"].map(|name| cluster.ask(&broker(name), create_whole()));
     let answers = tickets.map(|ticket| wait(&mut cluster, ticket));
@@ -39,7 +39,7 @@ fn of_two_who_create_it_one_does() {
 /// Bundles that are owned, free, promised, on their way or being divided: all of them end, and
 /// soon.
 #[test]
-fn deleting_ends_whatever_its_bundles_are_doing() {
+fn deletion_completes_in_every_bundle_state() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "b", "b", "c"]);
     let [_, unloaded, moved, divided, _] = [0, 1, 2, 3, 4].map(|index| bundle(index, 5));
     change(&mut cluster, "a", &unloaded, Action::Unload);
@@ -65,7 +65,7 @@ fn deleting_ends_whatever_its_bundles_are_doing() {
 }
 
 #[test]
-fn deleting_ends_although_the_leader_dies_in_the_middle() {
+fn deletion_survives_the_death_of_the_leader() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "c"]);
     for name in ["a", "b", "c"] {
         slow_hooks(&mut cluster, name, 5_000);
@@ -88,7 +88,7 @@ fn deleting_ends_although_the_leader_dies_in_the_middle() {
 }
 
 #[test]
-fn nothing_begins_in_a_namespace_that_is_being_deleted() {
+fn commands_are_refused_during_a_deletion() {
     let mut cluster = owned_by(&["a", "b"], &["a", "b"]);
     slow_hooks(&mut cluster, "a", 10_000);
     slow_hooks(&mut cluster, "b", 10_000);
@@ -119,7 +119,7 @@ fn nothing_begins_in_a_namespace_that_is_being_deleted() {
 /// A client that waits for the end of a namespace gets its answer also if the broker reads of it in
 /// a snapshot.
 #[test]
-fn a_deletion_that_was_jumped_over_is_answered() {
+fn deletion_below_a_snapshot_is_answered() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
     let first = leader(&cluster).unwrap();
     let lagging = ["a", "b", "c"]
@@ -148,7 +148,7 @@ fn a_deletion_that_was_jumped_over_is_answered() {
 
 /// The version of a namespace is that of its bundle that changed last.
 #[test]
-fn a_namespace_that_changed_since_it_was_seen_is_left_alone() {
+fn command_with_a_stale_namespace_version_is_refused() {
     let mut cluster = cluster(&["a", "b"]);
     let create = |expected| Request::CreateNamespace {
         namespace: namespace(),
@@ -193,7 +193,7 @@ fn a_namespace_that_changed_since_it_was_seen_is_left_alone() {
 /// The first attempt arrives and its answer is lost; the next one is refused. That says nothing
 /// about the first one, so the client must not hear that nothing was appended.
 #[test]
-fn who_is_refused_after_a_lost_answer_may_have_been_heard() {
+fn refusal_after_a_lost_response_is_not_final() {
     let mut own = ByHand::new(Box::new(InTurn::new()), &[]);
     let entries = own.ask(1, create_whole());
     own.appended(&entries[0], Err(AppendError::Unknown(Doubt::NoAnswer)));
@@ -207,7 +207,7 @@ fn who_is_refused_after_a_lost_answer_may_have_been_heard() {
 /// second one for a new entry, which is rejected. The client must not hear that another one was
 /// faster.
 #[test]
-fn what_is_rejected_when_repeated_may_have_counted_before() {
+fn rejected_retry_may_have_been_accepted_before() {
     let mut own = ByHand::new(Box::new(InTurn::new()), &[]);
     let entries = own.ask(1, create_whole());
     own.appended(&entries[0], Err(AppendError::Unknown(Doubt::NoAnswer)));
@@ -223,7 +223,7 @@ fn what_is_rejected_when_repeated_may_have_counted_before() {
 /// A namespace is deleted and created again. Its bundles can be split at once, though a parent from
 /// before still waited for its removal. A bundle that is only unloaded stays free.
 #[test]
-fn a_namespace_that_is_created_again_begins_anew() {
+fn recreated_namespace_starts_afresh() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let parent = bundle(0, 1);
     let cuts = halves(&parent);
@@ -257,7 +257,7 @@ fn a_namespace_that_is_created_again_begins_anew() {
 
 /// An append that is refused ends its command at once, with the reason.
 #[test]
-fn a_command_that_the_log_refuses_fails_at_once() {
+fn command_fails_immediately_if_the_log_refuses_it() {
     let mut own = ByHand::new(Box::new(InTurn::new()), &[]);
     let [entry] = &own.ask(7, create_whole())[..] else {
         panic!("one entry");

@@ -29,7 +29,7 @@ fn nothing_happens(cluster: &mut Cluster, ticket: Ticket, time: Duration) {
 }
 
 #[test]
-fn half_an_hour_of_preparing_is_no_pause() {
+fn long_prepare_does_not_interrupt_service() {
     let (mut cluster, hooks, ticket) = preparing();
     assert_eq!(unserved_during(&mut cluster, seconds(1800)), Duration::ZERO);
     let look_up = locate(&mut cluster, "b", &bundle(0, 1));
@@ -47,7 +47,7 @@ fn half_an_hour_of_preparing_is_no_pause() {
 }
 
 #[test]
-fn a_destination_that_fails_changes_nothing() {
+fn failed_prepare_changes_nothing() {
     let (mut cluster, hooks, ticket) = preparing();
     drop(hooks.held());
     nothing_happens(&mut cluster, ticket, seconds(2));
@@ -55,7 +55,7 @@ fn a_destination_that_fails_changes_nothing() {
 }
 
 #[test]
-fn a_destination_that_dies_changes_nothing() {
+fn destination_that_dies_in_prepare_changes_nothing() {
     let (mut cluster, hooks, ticket) = preparing();
     cluster.crash(&broker("b"));
     nothing_happens(&mut cluster, ticket, seconds(11));
@@ -63,14 +63,14 @@ fn a_destination_that_dies_changes_nothing() {
 }
 
 #[test]
-fn a_preparation_without_end_is_cancelled() {
+fn hung_prepare_is_cancelled() {
     let (mut cluster, hooks, ticket) = preparing();
     nothing_happens(&mut cluster, ticket, config().prepare_limit + seconds(60));
     assert_eq!(hooks.calls(), ["b cancel"]);
 }
 
 #[test]
-fn a_transfer_to_the_owner_cancels() {
+fn transfer_to_the_owner_cancels_an_offer() {
     let (mut cluster, hooks, ticket) = preparing();
     let cancel = ask(&mut cluster, "a", &bundle(0, 1), transfer("a"));
     assert_eq!(outcome(&mut cluster, cancel), "done");
@@ -80,7 +80,7 @@ fn a_transfer_to_the_owner_cancels() {
 }
 
 #[test]
-fn if_the_owner_dies_the_bundle_goes_where_it_was_offered() {
+fn takeover_follows_the_offer() {
     let (mut cluster, hooks, ticket) = preparing();
     cluster.crash(&broker("a"));
     assert_eq!(outcome(&mut cluster, ticket), "done");
@@ -88,7 +88,7 @@ fn if_the_owner_dies_the_bundle_goes_where_it_was_offered() {
 }
 
 #[test]
-fn an_offer_is_found_in_a_snapshot() {
+fn offer_survives_a_snapshot() {
     let builder = Cluster::builder(1)
         .rules(2)
         .compactions(Span::millis(100, 100));
@@ -108,7 +108,7 @@ fn an_offer_is_found_in_a_snapshot() {
 }
 
 #[test]
-fn a_drain_is_prepared_and_tries_another_broker_if_one_fails() {
+fn drain_tries_another_broker_if_prepare_fails() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("prepare");
     let ticket = cluster.ask(
@@ -131,7 +131,7 @@ fn a_drain_is_prepared_and_tries_another_broker_if_one_fails() {
 
 /// Of 42 s two are the reserve, and three quarters of the rest are 30.
 #[test]
-fn closing_waits_for_preparations_as_long_as_it_can() {
+fn close_waits_for_prepares_as_long_as_possible() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("prepare");
     cluster.close(&broker("a"), seconds(42));
@@ -162,7 +162,7 @@ fn splitting() -> (Cluster, Hooks, Ticket) {
 }
 
 #[test]
-fn children_are_opened_before_their_parent_stops() {
+fn children_are_prepared_while_the_parent_serves() {
     let (mut cluster, hooks, ticket) = splitting();
     hooks.finish();
     let release_and_acquire = Duration::from_millis(2);
@@ -175,7 +175,7 @@ fn children_are_opened_before_their_parent_stops() {
 }
 
 #[test]
-fn the_owner_can_refuse_a_split() {
+fn owner_can_refuse_a_split() {
     let (mut cluster, hooks, ticket) = splitting();
     let [one, other] = hooks.held().try_into().unwrap();
     one.done();

@@ -15,7 +15,7 @@ fn follower(cluster: &Cluster, names: &[&'static str]) -> &'static str {
 /// had several owners. Its own release hook runs once, the acquire hook of the last owner runs
 /// once, and no owner between keeps the bundle.
 #[test]
-fn after_a_jump_each_hook_runs_once() {
+fn hooks_run_once_after_a_jump_to_a_snapshot() {
     let names = ["a", "b", "c"];
     let mut cluster = owned_by(&names, &["a", "b", "c"]);
     let slow = follower(&cluster, &names);
@@ -60,7 +60,7 @@ fn after_a_jump_each_hook_runs_once() {
 /// A broker reads late that a bundle was promised, released or divided. It acts on that at once,
 /// without the leader's round, and each hook runs once.
 #[test]
-fn replay_takes_up_what_is_in_flight() {
+fn replay_resumes_changes_in_flight() {
     let mut cluster = owned_by(&["a", "b"], &["a", "a"]);
     let [released, divided] = [0, 1].map(|index| bundle(index, 2));
     cluster.cut_log(&broker("a"), seconds(20));

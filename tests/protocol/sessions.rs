@@ -17,7 +17,7 @@ use std::time::Duration;
 /// releases its bundles, begins a new session, and takes back those that still name it, with a new
 /// fence.
 #[test]
-fn a_lost_session_is_doubted_released_and_begun_anew() {
+fn lost_session_releases_its_bundles_and_registers_again() {
     let mut patient = config();
     patient.reclaim_grace = seconds(10);
     let mut cluster = own(cluster_with(seeded(1).config(patient), &["a", "b"]), &["b"]);
@@ -42,7 +42,7 @@ fn a_lost_session_is_doubted_released_and_begun_anew() {
 }
 
 #[test]
-fn a_client_of_a_broker_that_loses_its_session_hears_that_the_outcome_is_unknown() {
+fn requests_end_as_unknown_when_the_session_is_lost() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 50_000);
@@ -59,7 +59,7 @@ fn a_client_of_a_broker_that_loses_its_session_hears_that_the_outcome_is_unknown
 /// A process with the name of a dead one is not the same: it owns nothing by the old record, and
 /// waits until the other one certainly serves nothing.
 #[test]
-fn a_new_incarnation_takes_over_after_the_delay_with_a_new_fence() {
+fn restarted_broker_reclaims_after_the_delay_with_a_new_fence() {
     let mut cluster = owned_by(&["a"], &["a"]);
     let bundle = bundle(0, 1);
     let before = row(&cluster, &bundle);
@@ -91,7 +91,7 @@ fn a_new_incarnation_takes_over_after_the_delay_with_a_new_fence() {
 /// The earlier process was releasing the bundle. The new one finishes that without waiting for a
 /// round of the leader.
 #[test]
-fn a_new_incarnation_finishes_what_the_old_one_let_go_of() {
+fn restarted_broker_finishes_its_predecessors_release() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "b", 30_000);
@@ -111,7 +111,7 @@ fn a_new_incarnation_finishes_what_the_old_one_let_go_of() {
 /// A paused process wakes up beside its replacement. Storage and the checker of one owner do the
 /// rest.
 #[test]
-fn a_zombie_does_not_serve() {
+fn replaced_process_does_not_serve() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
     let bundle = bundle(0, 1);
     cluster.pause(&broker("b"), seconds(40));
@@ -128,7 +128,7 @@ fn a_zombie_does_not_serve() {
 /// Two processes of one name live. The newer one has the name; the other one waits, so that they do
 /// not end each other's sessions without end, and takes over when the newer one is gone.
 #[test]
-fn two_processes_of_one_name_do_not_fight() {
+fn two_processes_of_one_name_do_not_keep_replacing_each_other() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
     let bundle = bundle(0, 1);
     cluster.replace(&broker("b"), seconds(30));
@@ -192,7 +192,7 @@ fn requests_in_outage(minutes: u64) -> (usize, Tick) {
 }
 
 #[test]
-fn an_outage_of_the_registry_is_met_with_patience() {
+fn registry_calls_are_paced_during_an_outage() {
     let (asked, now) = requests_in_outage(10);
     let seconds = now.since(Tick::ZERO).as_secs();
     assert!(asked as u64 <= seconds, "{asked} requests in {seconds} s");
@@ -201,7 +201,7 @@ fn an_outage_of_the_registry_is_met_with_patience() {
 
 /// Each new session brings its own renewals, and those of earlier sessions end.
 #[test]
-fn sessions_that_come_and_go_leave_no_timers_behind() {
+fn ended_sessions_leave_no_timers() {
     let mut cluster = cluster(&["a", "b"]);
     for _ in 0..20 {
         cluster.cut_registry(&broker("b"), config().session_ttl + seconds(2));
@@ -226,7 +226,7 @@ fn sessions_that_come_and_go_leave_no_timers_behind() {
 /// A broker that reads of many members at once asks for the list once, and once more for those that
 /// it read of before the answer came.
 #[test]
-fn a_backlog_of_members_is_one_question() {
+fn backlog_of_membership_records_causes_one_request() {
     let placement = Box::new(AtRandom::default());
     let now = Tick::ZERO;
     let (mut protocol, _) = Protocol::start(broker("a"), config(), placement, now);
@@ -264,7 +264,7 @@ fn requests(effects: &[Effect]) -> Vec<u64> {
 /// What an earlier session of this very process held needs no delay: the next session has the
 /// bundle at once, with a fence of its own.
 #[test]
-fn a_process_takes_back_at_once_what_its_own_last_session_held() {
+fn process_reclaims_the_bundles_of_its_last_session_immediately() {
     let mut own = ByHand::new(Box::new(AtRandom::default()), &[]);
     let created = own.ask(1, create_whole());
     own.read(created);
@@ -296,7 +296,7 @@ fn assignment_to_itself(own: &mut ByHand) -> Payload {
 /// An assignment belongs to the last session of the broker before it, even if the tail delivers the
 /// record of an earlier session again. Otherwise two processes would use one fencing token.
 #[test]
-fn a_repeated_record_does_not_hide_a_later_process_of_the_name() {
+fn repeated_record_does_not_hide_a_later_process_of_the_name() {
     let acquires = |is_replaced| {
         let mut own = ByHand::new(Box::new(AtRandom::new(1)), &[]);
         let assignment = assignment_to_itself(&mut own);
@@ -322,7 +322,7 @@ fn a_repeated_record_does_not_hide_a_later_process_of_the_name() {
 
 /// `Owned` tells the whole cluster that a bundle is served, and completes the command.
 #[test]
-fn a_broker_that_registered_during_its_initial_replay_acquires_before_it_confirms() {
+fn broker_that_registered_during_replay_acquires_before_it_confirms() {
     let mut own = ByHand::after_replay(Box::new(AtRandom::new(1)));
     let assignment = TailItem::Payload {
         payload: assignment_to_itself(&mut own),
@@ -337,7 +337,7 @@ fn a_broker_that_registered_during_its_initial_replay_acquires_before_it_confirm
 /// Rules that this library does not know stop it for good: its table stays as it was before them,
 /// although members still come and go after them.
 #[test]
-fn who_meets_newer_rules_reads_nothing_more() {
+fn reader_stops_at_a_newer_protocol_version() {
     let mut own = ByHand::new(Box::new(AtRandom::new(1)), &[]);
     let raise = Entry {
         author: holder("b", 1),
@@ -363,7 +363,7 @@ fn who_meets_newer_rules_reads_nothing_more() {
 /// Before a broker has a session and has read the log, it refuses all commands and is certain of
 /// nothing.
 #[test]
-fn a_broker_refuses_everything_before_it_is_ready() {
+fn broker_refuses_requests_until_it_is_ready() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let bundle = bundle(0, 1);
     cluster.add_broker(&broker("c"));

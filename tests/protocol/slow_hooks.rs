@@ -18,7 +18,7 @@ fn overdue(cluster: &Cluster, name: &str) -> Vec<&'static str> {
 
 /// a keeps its session and serves its first bundle, while a hook of its second one hangs.
 #[test]
-fn a_hook_that_hangs_costs_its_bundle_alone() {
+fn hung_hook_affects_only_its_bundle() {
     let cases = [("a acquire", "b", "a"), ("a release", "a", "b")];
     for (rules, (call, from, to)) in [1, 2]
         .into_iter()
@@ -45,7 +45,7 @@ fn a_hook_that_hangs_costs_its_bundle_alone() {
 }
 
 #[test]
-fn a_hook_with_signs_of_life_is_waited_for() {
+fn hook_with_heartbeats_does_not_time_out() {
     let (mut cluster, hooks) = Hooks::cluster(&["b"]);
     hooks.hold("a acquire");
     ask(&mut cluster, "c", &bundle(0, 1), transfer("a"));
@@ -62,7 +62,7 @@ fn a_hook_with_signs_of_life_is_waited_for() {
 }
 
 #[test]
-fn a_split_whose_hook_hangs_is_called_off() {
+fn split_with_a_hung_hook_is_cancelled() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("split");
     let whole = bundle(0, 1);
@@ -81,7 +81,7 @@ fn a_split_whose_hook_hangs_is_called_off() {
 
 /// Under version 1 of the rules only the leader can take a splitting bundle, from a dead session.
 #[test]
-fn what_cannot_be_given_up_costs_one_session() {
+fn uncancellable_split_ends_one_session() {
     let (mut cluster, hooks) = Hooks::cluster_with(Cluster::builder(1), &["b"]);
     hooks.hold("a acquire");
     let whole = bundle(0, 1);
@@ -122,7 +122,7 @@ fn confirmed_early() -> (Cluster, Hooks, Ticket) {
 }
 
 #[test]
-fn a_second_transfer_does_not_complete_the_first_during_its_acquire() {
+fn second_transfer_does_not_complete_the_first_during_acquire() {
     let (mut cluster, _hooks, first) = confirmed_early();
     ask(&mut cluster, "b", &bundle(0, 1), transfer("b"));
     cluster.advance(seconds(1)).unwrap();
@@ -130,7 +130,7 @@ fn a_second_transfer_does_not_complete_the_first_during_its_acquire() {
 }
 
 #[test]
-fn a_split_does_not_complete_a_transfer_during_its_acquire() {
+fn split_does_not_complete_a_transfer_during_acquire() {
     let (mut cluster, _hooks, first) = confirmed_early();
     let cuts = halves(&bundle(0, 1));
     ask(&mut cluster, "b", &bundle(0, 1), Action::Split { cuts });
@@ -139,7 +139,7 @@ fn a_split_does_not_complete_a_transfer_during_its_acquire() {
 }
 
 #[test]
-fn a_merge_does_not_complete_a_transfer_of_its_right_part_during_the_acquire() {
+fn merge_does_not_complete_a_transfer_of_its_right_part_during_acquire() {
     let (mut cluster, hooks) = Hooks::cluster(&["a", "b"]);
     let [left, right] = [bundle(0, 2), bundle(1, 2)];
     hooks.hold("a acquire");
@@ -160,7 +160,7 @@ fn a_merge_does_not_complete_a_transfer_of_its_right_part_during_the_acquire() {
 
 /// An operator, or a client library, repeats a command that seems to be stuck.
 #[test]
-fn a_repeated_transfer_completes_neither_one_during_the_acquire() {
+fn repeated_transfer_does_not_complete_during_acquire() {
     let (mut cluster, _hooks, first) = confirmed_early();
     let second = ask(&mut cluster, "b", &bundle(0, 1), transfer("a"));
     cluster.advance(seconds(1)).unwrap();
@@ -168,7 +168,7 @@ fn a_repeated_transfer_completes_neither_one_during_the_acquire() {
 }
 
 #[test]
-fn a_transfer_that_a_lagging_broker_joins_does_not_complete_during_the_acquire() {
+fn transfer_joined_by_a_lagging_broker_does_not_complete_during_acquire() {
     let (mut cluster, hooks) = Hooks::cluster(&["b"]);
     hooks.hold("prepare");
     ask(&mut cluster, "b", &bundle(0, 1), transfer("a"));
@@ -184,7 +184,7 @@ fn a_transfer_that_a_lagging_broker_joins_does_not_complete_during_the_acquire()
 }
 
 #[test]
-fn transfers_of_the_children_do_not_complete_a_split_during_their_acquire() {
+fn transfers_of_children_do_not_complete_a_split_during_acquire() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("a acquire");
     let cuts = halves(&bundle(0, 1));
@@ -201,7 +201,7 @@ fn transfers_of_the_children_do_not_complete_a_split_during_their_acquire() {
 
 /// The probes that confirm a split change the versions of its children.
 #[test]
-fn a_broker_that_has_read_a_completed_split_may_transfer_a_child() {
+fn child_can_be_transferred_once_the_split_is_read() {
     let (mut cluster, _hooks) = Hooks::cluster(&["a"]);
     let (cuts, child) = (halves(&bundle(0, 1)), bundle(0, 2));
     let split = ask(&mut cluster, "c", &bundle(0, 1), Action::Split { cuts });

@@ -18,7 +18,7 @@ fn children(bundle: &BundleId) -> [BundleId; 2] {
 }
 
 #[test]
-fn the_source_owns_the_children_and_lets_go_of_the_parent_once() {
+fn split_gives_the_owner_the_children_and_releases_the_parent_once() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let parent = bundle(0, 1);
     let fence = row(&cluster, &parent).fence;
@@ -50,7 +50,7 @@ fn the_source_owns_the_children_and_lets_go_of_the_parent_once() {
 }
 
 #[test]
-fn the_parent_is_served_while_its_split_is_prepared() {
+fn parent_is_served_while_its_split_is_prepared() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let parent = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 5_000);
@@ -65,7 +65,7 @@ fn the_parent_is_served_while_its_split_is_prepared() {
 
 /// The cuts are in the log, so any broker that finishes the split makes the same children, once.
 #[test]
-fn a_split_is_finished_after_its_broker_came_back() {
+fn split_resumes_after_a_restart() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let parent = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 5_000);
@@ -90,7 +90,7 @@ fn a_split_is_finished_after_its_broker_came_back() {
 }
 
 #[test]
-fn a_split_of_a_dead_broker_is_finished_by_another() {
+fn split_of_a_dead_broker_is_finished_by_another() {
     let mut cluster = owned_by(&["a", "b", "c"], &["b"]);
     let parent = bundle(0, 1);
     let before = row(&cluster, &parent).fence;
@@ -111,7 +111,7 @@ fn a_split_of_a_dead_broker_is_finished_by_another() {
 }
 
 #[test]
-fn two_who_ask_for_the_same_split_share_it() {
+fn equal_splits_share_one_operation() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let parent = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 2_000);
@@ -148,7 +148,7 @@ fn only_old_tombstones_are_removed() {
 /// The owner cannot reach the log. The split stays under way, no other broker gets it while the
 /// owner lives, and the owner finishes it when it reaches the log again.
 #[test]
-fn a_split_that_cannot_be_written_is_finished_later() {
+fn split_is_retried_after_a_failed_append() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let parent = bundle(0, 1);
     let cuts = halves(&parent);
@@ -172,7 +172,7 @@ fn a_split_that_cannot_be_written_is_finished_later() {
 /// compacted again and again, and the leader is replaced once, which counts the delay from when it
 /// first saw the parent.
 #[test]
-fn a_tombstone_is_removed_although_nothing_is_written() {
+fn tombstone_is_removed_in_an_idle_log() {
     let names = ["a", "b", "c"];
     let mut cluster = owned_by(&names, &["a"]);
     let parent = bundle(0, 1);

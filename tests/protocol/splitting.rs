@@ -72,7 +72,7 @@ fn is_done(report: &SplitReport) -> bool {
 /// A namespace of two bundles. Both are too big for four rounds and are split, and so on until the
 /// bundles are small enough, or the namespace is full.
 #[test]
-fn a_bundle_that_stays_too_big_is_split_until_it_is_not() {
+fn oversized_bundle_is_split_until_it_fits() {
     let mut cluster = owned_by(&["a", "b"], &["a", "b"]);
     let mut splitter = splitter(3);
     for _ in 0..3 {
@@ -100,7 +100,7 @@ fn a_bundle_that_stays_too_big_is_split_until_it_is_not() {
 
 /// The reports are older than the table: the parent is in them, and is deleted.
 #[test]
-fn an_old_report_splits_nothing_twice() {
+fn stale_report_does_not_split_a_bundle_twice() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let mut splitter = splitter(0);
     let old = load(&cluster, 50_000.0);
@@ -113,7 +113,7 @@ fn an_old_report_splits_nothing_twice() {
 
 /// A planned split does not apply to a bundle that has changed since.
 #[test]
-fn what_changed_since_it_was_planned_is_left_alone() {
+fn planned_split_is_skipped_if_the_bundle_changed() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let mut splitter = splitter(0);
     round(&mut splitter, &cluster, 50_000.0);
@@ -145,12 +145,12 @@ fn ends(answer: Answer) {
 }
 
 #[test]
-fn a_split_that_could_not_be_written_has_failed() {
+fn split_fails_if_its_append_fails() {
     ends(Answer::Refused(Refused::NoDestination));
 }
 
 #[test]
-fn a_split_that_takes_too_long_has_timed_out() {
+fn slow_split_times_out() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     slow_hooks(&mut cluster, "a", 10_000);
     let mut splitter = splitter(0);
@@ -163,12 +163,12 @@ fn a_split_that_takes_too_long_has_timed_out() {
 }
 
 #[test]
-fn a_split_that_another_change_overtook_has_failed() {
+fn superseded_split_fails() {
     ends(Answer::Superseded { row: None });
 }
 
 #[test]
-fn a_closing_broker_ends_its_splits() {
+fn close_ends_running_splits() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     slow_hooks(&mut cluster, "a", 10_000);
     let mut splitter = splitter(0);
@@ -187,7 +187,7 @@ fn a_closing_broker_ends_its_splits() {
 }
 
 #[test]
-fn all_splits_are_tried_although_the_first_fails() {
+fn remaining_splits_are_tried_after_a_failure() {
     let cluster = owned_by(&["a", "b"], &["a", "a"]);
     let mut splitter = splitter(0);
     round(&mut splitter, &cluster, 50_000.0);
@@ -203,7 +203,7 @@ fn all_splits_are_tried_although_the_first_fails() {
 
 /// While splitting is off or paused, the strategy is not asked, and no round counts.
 #[test]
-fn a_strategy_that_is_switched_off_is_not_asked() {
+fn disabled_strategy_is_not_called() {
     let cluster = owned_by(&["a", "b"], &["a"]);
     let mut splitter = splitter(1);
     for switch in [Switch::Off, Switch::Paused] {
@@ -226,7 +226,7 @@ fn a_strategy_that_is_switched_off_is_not_asked() {
 
 /// Only the owner runs the hook, and what is left of a deleted namespace disturbs nothing.
 #[test]
-fn a_namespace_that_is_created_again_can_be_split_again() {
+fn recreated_namespace_can_be_split_again() {
     let mut cluster = cluster(&["a", "b"]);
     let parent = bundle(0, 1);
     let strategy = split::SplitStrategy::new(split::Config::default()).unwrap();
@@ -267,7 +267,7 @@ fn answer_of(cluster: &mut Cluster, request: Request) -> Answer {
 /// In the leader's rounds one bundle is split or moved, never both at once, and each ends in a
 /// report of its own.
 #[test]
-fn the_leader_splits_in_its_rounds() {
+fn leader_splits_in_its_rounds() {
     let mut cluster = owned_by(&["a", "b"], &["a", "a", "a"]);
     let shedder = Strategy::Overload.settings(Mode::Safe).build().unwrap();
     let balancer = Balancer::new(shedder, Config::default());

@@ -26,7 +26,10 @@ impl Scene {
 
     fn with_config(config: protocol::Config, counts: &[usize], limits: Config) -> Self {
         let names = &["a", "b", "c", "d", "e"][..counts.len()];
-        let owners = names.iter().zip(counts).flat_map(|(of, n)| vec![*of; *n]);
+        let owners = names
+            .iter()
+            .zip(counts)
+            .flat_map(|(name, n)| vec![*name; *n]);
         let cluster = cluster_with(Cluster::builder(1).rules(2).config(config), names);
         let shedder = Strategy::Count.settings(Mode::Safe).build().unwrap();
         Self {
@@ -82,15 +85,18 @@ impl Scene {
     fn avoided(&self) -> Vec<(BrokerId, AvoidReason)> {
         let now = self.cluster.clock_of(&broker("a")).unwrap();
         let avoided = self.cluster.protocol(&broker("a")).unwrap().avoided(now);
-        avoided.into_iter().map(|(a, of)| (a, of.fault)).collect()
+        avoided
+            .into_iter()
+            .map(|(a, avoided)| (a, avoided.fault))
+            .collect()
     }
 
     /// The number of completed moves.
     fn moves(&self) -> u64 {
         let protocol = |name| self.cluster.protocol(name).unwrap();
         let hooks = self.cluster.running_brokers().map(protocol);
-        let releases = hooks.filter_map(|of| of.counters().hooks.get("release"));
-        releases.map(|of| of.count).sum()
+        let releases = hooks.filter_map(|protocol| protocol.counters().hooks.get("release"));
+        releases.map(|times| times.count).sum()
     }
 }
 
@@ -107,7 +113,7 @@ fn slow(minutes: u64) -> HookFault {
 
 /// The only planned moves go to `c`, so no other prepare shows how long one should take.
 #[test]
-fn the_first_prepare_of_a_cluster_is_taken_for_hung_after_eight_minutes() {
+fn first_prepare_of_a_cluster_counts_as_hung_after_eight_minutes() {
     let mut scene = Scene::new(&[24, 12, 0], Config::default());
     hang(&mut scene.cluster, &["c"]);
     scene.balance_for(7);
@@ -119,7 +125,7 @@ fn the_first_prepare_of_a_cluster_is_taken_for_hung_after_eight_minutes() {
 
 /// Eight moves would do. One more tests whether `b` is quicker, and one more compensates for it.
 #[test]
-fn prepares_of_half_an_hour_complete_with_two_more_moves_at_most() {
+fn prepares_of_half_an_hour_cause_at_most_two_extra_moves() {
     let mut scene = Scene::new(&[16, 8, 0], Config::default());
     scene.cluster.break_hooks(slow(30));
     scene.balance_for(31);
@@ -138,7 +144,7 @@ fn one_slow_broker_causes_no_extra_moves() {
 }
 
 #[test]
-fn offers_to_a_hung_broker_stay_within_the_limits_and_give_way_to_other_moves() {
+fn offers_to_a_hung_broker_obey_the_limits_and_yield_to_other_moves() {
     for (total, each, offers_max) in [(1, 9, 1), (4, 9, 4), (9, 1, 2)] {
         let mut limits = Config::default();
         (limits.moves_at_once_max, limits.moves_per_broker_max) = (total, each);
@@ -153,7 +159,7 @@ fn offers_to_a_hung_broker_stay_within_the_limits_and_give_way_to_other_moves() 
 }
 
 #[test]
-fn an_offer_to_a_hung_broker_does_not_keep_it_from_shedding() {
+fn offer_to_a_hung_broker_does_not_keep_it_from_shedding() {
     let mut limits = Config::default();
     limits.moves_per_broker_max = 1;
     let mut scene = Scene::new(&[4, 0, 8], limits);
@@ -163,7 +169,7 @@ fn an_offer_to_a_hung_broker_does_not_keep_it_from_shedding() {
 }
 
 #[test]
-fn no_offer_is_withdrawn_for_a_move_that_could_not_start_anyway() {
+fn offer_is_not_withdrawn_for_a_move_that_cannot_start() {
     for (total, each) in [(0, 9), (9, 0)] {
         let mut limits = Config::default();
         (limits.moves_at_once_max, limits.moves_per_broker_max) = (total, each);
@@ -176,7 +182,7 @@ fn no_offer_is_withdrawn_for_a_move_that_could_not_start_anyway() {
 
 /// The two waiting transfers are all that the leader accepts.
 #[test]
-fn a_refused_withdrawal_is_repeated_only_in_the_next_round() {
+fn refused_withdrawal_is_repeated_only_in_the_next_round() {
     let (mut config, mut limits) = (config(), Config::default());
     (config.waiting_max, limits.moves_at_once_max) = (2, 2);
     let mut scene = Scene::with_config(config, &[8, 0, 0], limits);
@@ -188,7 +194,7 @@ fn a_refused_withdrawal_is_repeated_only_in_the_next_round() {
 }
 
 #[test]
-fn a_drain_finds_the_only_working_broker() {
+fn drain_finds_the_only_working_broker() {
     for working in ["b", "c", "d", "e"] {
         let mut scene = Scene::new(&[1, 0, 0, 0, 0], Config::default());
         let mut hung = vec!["b", "c", "d", "e"];
@@ -201,7 +207,7 @@ fn a_drain_finds_the_only_working_broker() {
 }
 
 #[test]
-fn a_drain_completes_where_every_prepare_takes_long() {
+fn drain_completes_if_every_prepare_is_slow() {
     for (bundles, minutes) in [(1, 30), (8, 25)] {
         let mut scene = Scene::new(&[bundles, 0, 0], Config::default());
         scene.cluster.break_hooks(slow(10));

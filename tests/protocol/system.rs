@@ -71,7 +71,7 @@ fn system_bundles_are_taken_over_last() {
 /// A broker takes the promised system bundle and dies, while the leader takes over its other ones.
 /// The leader's change follows on the row as it is. If no other broker lives, the bundle is free.
 #[test]
-fn a_system_bundle_is_judged_anew_when_its_turn_comes() {
+fn system_bundle_is_checked_again_before_its_takeover() {
     let mut cluster = cluster(&["a", "b"]);
     let leads = leader(&cluster).unwrap();
     let dies = if leads == "a" { "b" } else { "a" };

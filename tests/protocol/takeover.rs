@@ -16,7 +16,7 @@ fn followers(cluster: &Cluster) -> [&'static str; 2] {
 /// leader sees that the session has expired, says for which broker it waits how long, and then
 /// takes over.
 #[test]
-fn a_leader_in_doubt_cleans_up_nothing_and_the_next_one_does() {
+fn leader_without_a_valid_lease_leaves_cleanup_to_its_successor() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "c"]);
     let first = leader(&cluster).unwrap();
     let [dies, _] = followers(&cluster);
@@ -52,7 +52,7 @@ fn a_leader_in_doubt_cleans_up_nothing_and_the_next_one_does() {
 
 /// A broker that registers again in time keeps its bundles.
 #[test]
-fn a_broker_that_comes_back_in_time_keeps_its_bundles() {
+fn broker_that_returns_in_time_keeps_its_bundles() {
     let config = Config::default();
     let mut config = config;
     config.reclaim_grace = seconds(60);
@@ -76,7 +76,7 @@ fn a_broker_that_comes_back_in_time_keeps_its_bundles() {
 /// so has not yet waited for the session's end. Each seed has other clocks. The simulator checks
 /// after each event that no two processes serve.
 #[test]
-fn within_the_drift_bound_no_broker_serves_what_is_taken_over() {
+fn takeover_never_overlaps_the_former_owner_within_the_drift_bound() {
     for seed in 0..40 {
         let mut config = Config::default();
         config.drift = 0.2;
@@ -102,7 +102,7 @@ fn within_the_drift_bound_no_broker_serves_what_is_taken_over() {
 
 /// Whenever it dies between two renewals, and whether it leads or not.
 #[test]
-fn a_dead_broker_is_replaced_within_its_session_and_a_second() {
+fn takeover_completes_within_the_lease_and_a_second() {
     for seed in 0..30 {
         let mut cluster = own(cluster_with(seeded(seed), &["a", "b", "c"]), &["a"]);
         cluster.advance(Duration::from_millis(seed * 111)).unwrap();
@@ -115,7 +115,7 @@ fn a_dead_broker_is_replaced_within_its_session_and_a_second() {
 /// The owner hears nothing, and serves for as long as its clock allows. Half of all clocks are at
 /// the bound of the drift. The simulator checks after each event that no two processes serve.
 #[test]
-fn an_owner_that_is_cut_off_is_silent_in_time_however_its_session_ends() {
+fn partitioned_owner_stops_in_time_however_its_session_ends() {
     for seed in 0..40 {
         let mut config = Config::default();
         (config.drift, config.expiry_margin) = (0.2, Duration::ZERO);
@@ -138,7 +138,7 @@ fn an_owner_that_is_cut_off_is_silent_in_time_however_its_session_ends() {
 }
 
 #[test]
-fn with_the_word_of_a_supervisor_a_new_process_serves_at_once() {
+fn supervised_restart_serves_immediately() {
     let unserved = |builder| {
         let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a"]);
         cluster.restart(&broker("a"));
@@ -149,7 +149,7 @@ fn with_the_word_of_a_supervisor_a_new_process_serves_at_once() {
 }
 
 #[test]
-fn a_restart_does_not_lengthen_the_outage() {
+fn restart_does_not_lengthen_the_outage() {
     let outage = |restart_after: Option<u64>| {
         let mut cluster = own(cluster_with(seeded(1), &["a", "b"]), &["b"]);
         cluster.crash(&broker("b"));

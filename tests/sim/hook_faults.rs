@@ -108,7 +108,7 @@ impl Scene {
 
 /// By default a hook is overdue after a minute, and one that keeps waking up after an hour.
 #[test]
-fn the_bundle_of_a_broken_broker_goes_to_a_healthy_one_unasked() {
+fn bundle_of_a_broken_broker_moves_without_a_request() {
     let [bundle, _] = halves();
     for (fault, unserved_for, served_after) in [
         (HookFault::fails(), None, 0),
@@ -133,7 +133,7 @@ fn the_bundle_of_a_broken_broker_goes_to_a_healthy_one_unasked() {
 }
 
 #[test]
-fn a_slow_hook_and_one_that_hangs_for_a_while_are_called_late() {
+fn slow_and_temporarily_hung_hooks_are_called_late() {
     let [bundle, _] = halves();
     let hangs = HookFault::hangs().lasting(seconds(40));
     for (fault, time) in [(HookFault::takes(seconds(300)), 300), (hangs, 40)] {
@@ -149,7 +149,7 @@ fn a_slow_hook_and_one_that_hangs_for_a_while_are_called_late() {
 
 /// The cluster also checks that the hour costs only a few attempts a minute.
 #[test]
-fn keys_that_no_broker_can_open_are_retried_and_others_are_served() {
+fn unopenable_bundles_are_retried_while_others_are_served() {
     let ([broken, other], mut scene) = (halves(), Scene::new());
     let some_keys = "t/n/0x00000010_0x00000020".parse().unwrap();
     let fault = HookFault::fails().for_keys_of(some_keys);
@@ -162,7 +162,7 @@ fn keys_that_no_broker_can_open_are_retried_and_others_are_served() {
 }
 
 #[test]
-fn bundles_are_served_unasked_after_a_storage_outage() {
+fn bundles_are_served_without_requests_after_a_storage_outage() {
     let ([bundle, _], mut scene) = (halves(), Scene::new());
     scene.cluster.cut_storage(seconds(120));
     scene.assign_to_a(&bundle);
@@ -171,7 +171,7 @@ fn bundles_are_served_unasked_after_a_storage_outage() {
 }
 
 #[test]
-fn a_handler_can_drop_what_it_holds_whichever_hook_fails() {
+fn handler_can_drop_its_state_whichever_hook_fails() {
     let [bundle, _] = halves();
     for (kind, name, expected) in [
         (HookKind::Prepare, "b", &[][..]),

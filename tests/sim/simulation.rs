@@ -79,7 +79,7 @@ fn chosen() {
 }
 
 #[test]
-fn the_same_seed_prints_the_same_bytes() {
+fn equal_seeds_give_equal_traces() {
     let lines = |seed| {
         let mut lines = String::new();
         let report = Chaos::new(seed, STEPS).run(|line| {
@@ -96,7 +96,7 @@ fn the_same_seed_prints_the_same_bytes() {
 
 /// The log lies in files with small segments, so that many are begun and trimmed.
 #[test]
-fn a_cluster_on_files_holds_and_repeats_itself() {
+fn cluster_on_files_passes_and_is_deterministic() {
     let hashes = [3, 3].map(|seed| {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().to_owned();

@@ -33,7 +33,7 @@ fn run(seed: u64, hold: Duration) -> Result<(), Box<Failure>> {
 }
 
 #[test]
-fn a_hold_of_one_session_keeps_every_invariant() {
+fn hold_of_one_lease_keeps_every_invariant() {
     let config = Config::default();
     for seed in (0..8).chain([96]) {
         if let Err(failure) = run(seed, config.session_ttl.mul_f64(1.0 + config.drift)) {
@@ -44,7 +44,7 @@ fn a_hold_of_one_session_keeps_every_invariant() {
 
 /// `b` gets a bundle of `a` in the lost part, and does not learn of the loss.
 #[test]
-fn only_the_hold_keeps_a_former_owner_from_taking_its_bundle_back() {
+fn former_owner_reclaims_its_bundle_without_the_hold() {
     let run = |hold| {
         let [a, b] = ["a", "b"].map(|name| BrokerId::new(name).unwrap());
         let builder = SimulatedCluster::builder(1)

@@ -93,13 +93,15 @@ impl Handovers {
     #[must_use]
     pub fn avoided(&self, now: Tick) -> BTreeMap<BrokerId, Avoided> {
         let brokers = self.brokers.keys();
-        let avoided = brokers.filter_map(|of| Some((of, self.verdict(now, of)?)));
-        avoided.map(|(broker, of)| (broker.clone(), of)).collect()
+        let avoided = brokers.filter_map(|broker| Some((broker, self.verdict(now, broker)?)));
+        avoided
+            .map(|(broker, avoided)| (broker.clone(), avoided))
+            .collect()
     }
 
     /// Returns why a broker is avoided, if it is.
     pub(crate) fn verdict(&self, now: Tick, broker: &BrokerId) -> Option<Avoided> {
-        let others_are_quick = || self.brokers.values().any(|of| of.acquires_quickly);
+        let others_are_quick = || self.brokers.values().any(|health| health.acquires_quickly);
         let health = self.brokers.get(broker)?;
         let stall = health.stall(now, &self.config, self.slowest_prepare);
         let avoided = health.avoided(now, stall, others_are_quick);
@@ -142,19 +144,20 @@ impl Handovers {
     pub fn on_members(&mut self, now: Tick, members: &Members, table: &Table) {
         (self.failures).expire(now, |broker| members.session_of(broker).is_some());
         self.crashed.expire(now, &self.config);
-        let staying = members.sessions().iter().filter(|(_, of)| !of.draining);
+        let staying = members.sessions().iter().filter(|(_, info)| !info.draining);
         let staying: IdMap<_, _> = staying
-            .map(|(session, of)| (&of.broker, *session))
+            .map(|(session, info)| (&info.broker, *session))
             .collect();
         let before = self.brokers.len();
         self.brokers
-            .retain(|broker, of| staying.get(broker) == Some(&of.session));
+            .retain(|broker, health| staying.get(broker) == Some(&health.session));
         if self.brokers.len() == before && staying.len() == before {
             return;
         }
         self.watched
-            .retain(|_, of| self.brokers.contains_key(&of.to));
-        self.queue.retain(|(_, of)| self.watched.contains_key(of));
+            .retain(|_, watch| self.brokers.contains_key(&watch.to));
+        self.queue
+            .retain(|(_, bundle)| self.watched.contains_key(bundle));
         for (broker, session) in staying {
             let health = self.brokers.entry(broker.clone());
             health.or_insert_with(|| DestinationHealth::new(session));
@@ -222,7 +225,7 @@ impl Handovers {
         if self.queue.is_empty() {
             return;
         }
-        let mut running: usize = self.brokers.values().map(|of| of.offers).sum();
+        let mut running: usize = self.brokers.values().map(|health| health.offers).sum();
         while running < self.config.cluster_prepares_max.max(1)
             && let Some((_, bundle)) = self.queue.pop_first()
             && let Some(watch) = self.watched.get_mut(&bundle)
@@ -247,27 +250,27 @@ impl Handovers {
     ) -> Option<&mut Watch> {
         let next = heading(bundle, row, table).filter(|(to, _)| self.brokers.contains_key(*to));
         let Some((to, mut stage)) = next else {
-            let is_kept = |of: &Watch| match &row.record {
-                Record::Owned { owner } => owner.broker == of.to,
+            let is_kept = |last: &Watch| match &row.record {
+                Record::Owned { owner } => owner.broker == last.to,
                 _ => false,
             };
-            if let Some(last) = last.filter(|of| of.stage == Stage::Unproven && is_kept(of)) {
+            if let Some(last) = last.filter(|last| last.stage == Stage::Unproven && is_kept(last)) {
                 self.watched.insert(bundle.clone(), last);
             }
             return None;
         };
-        let redirected = last.as_ref().filter(|of| of.stage == Stage::Offered);
-        let order = redirected.map_or(row.version, |of| of.order);
+        let redirected = last.as_ref().filter(|last| last.stage == Stage::Offered);
+        let order = redirected.map_or(row.version, |last| last.order);
         let replaced = redirected.filter(|last| last.to != *to);
         let redirects = replaced.map_or(0, |last| last.redirects + 1);
         if let Some(last) = replaced {
             self.failures.on_offer_failed(bundle, &last.to);
         }
-        let same = last.filter(|of| of.to == *to);
+        let same = last.filter(|last| last.to == *to);
         let is_retry = stage != Stage::Offered
             && self.failures.is_broken(bundle)
-            && same.as_ref().is_none_or(|of| of.is_retry);
-        let is_probe = same.as_ref().map(|of| of.is_probe);
+            && same.as_ref().is_none_or(|last| last.is_retry);
+        let is_probe = same.as_ref().map(|last| last.is_probe);
         let is_probe = is_probe.unwrap_or_else(|| !is_retry && self.verdict(now, to).is_some());
         let health = self.brokers.get_mut(to)?;
         if stage != Stage::Offered {
@@ -290,7 +293,7 @@ impl Handovers {
             is_timed: false,
             order,
             redirects,
-            was_prepared: same.is_some_and(|of| of.was_prepared),
+            was_prepared: same.is_some_and(|last| last.was_prepared),
             is_probe,
             is_retry,
         };

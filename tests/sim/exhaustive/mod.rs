@@ -28,7 +28,7 @@ fn check(scopes: impl IntoIterator<Item = Scope>) {
 }
 
 #[test]
-fn a_transfer_survives_one_fault_or_a_cancellation() {
+fn transfer_survives_one_fault_or_a_cancellation() {
     let transfer = || Scope::of(2).asking(0, Transfer);
     check([
         transfer().failures(1),
@@ -39,7 +39,7 @@ fn a_transfer_survives_one_fault_or_a_cancellation() {
 }
 
 #[test]
-fn a_drain_survives_one_fault() {
+fn drain_survives_one_fault() {
     let drain = || Scope::of(2).asking(0, Drain);
     check([drain().failures(1), drain().hangs(1)]);
 }
@@ -59,7 +59,7 @@ fn splits_and_merges_survive_a_failed_hook() {
 
 #[test]
 #[ignore = "takes minutes; part of scripts/verify --full"]
-fn two_operations_in_any_order() {
+fn two_operations_succeed_in_any_order() {
     let pairs = [
         (Transfer, Split),
         (Transfer, Merge),
@@ -73,7 +73,7 @@ fn two_operations_in_any_order() {
 
 #[test]
 #[ignore = "takes minutes; part of scripts/verify --full"]
-fn one_operation_with_several_faults() {
+fn operation_survives_several_faults() {
     let two = |operation| Scope::of(2).asking(0, operation);
     check([
         two(Transfer).hangs(2),
@@ -87,7 +87,7 @@ fn one_operation_with_several_faults() {
 
 #[test]
 #[ignore = "takes minutes; part of scripts/verify --full"]
-fn restarts_in_any_order() {
+fn restarts_succeed_in_any_order() {
     check([
         Scope::of(1).crashes(2).supervised(),
         Scope::of(1).asking(0, Split).crashes(1).supervised(),
@@ -98,7 +98,7 @@ fn restarts_in_any_order() {
 
 #[test]
 #[ignore = "takes minutes; part of scripts/verify --full"]
-fn three_brokers() {
+fn three_brokers_survive_faults() {
     let three = |operation| Scope::of(3).asking(2, operation);
     check([
         three(Transfer).failures(2),

@@ -124,7 +124,9 @@ impl DestinationHealth {
 
     pub(super) fn on_offer(&mut self, now: Tick) {
         if self.offers == 0 {
-            self.is_on_probation = self.streak.is_some_and(|of| of.failures >= FAILURES_MAX);
+            self.is_on_probation = self
+                .streak
+                .is_some_and(|streak| streak.failures >= FAILURES_MAX);
             self.answered_at = now;
         }
         self.offers += 1;
@@ -174,12 +176,12 @@ impl DestinationHealth {
         }
         let (before, mut wait) = self
             .streak
-            .map_or((0, Duration::ZERO), |of| (of.failures, of.wait));
+            .map_or((0, Duration::ZERO), |streak| (streak.failures, streak.wait));
         let mut failures = before.saturating_add(1);
         let was_late = self
             .unproven
             .take()
-            .is_some_and(|of| of.0 >= FAILURES_MAX && now < of.1);
+            .is_some_and(|(count, until)| count >= FAILURES_MAX && now < until);
         if fault == AvoidReason::PrepareHangs || fault == AvoidReason::AcquireHangs && was_late {
             // It has been avoided while these handovers hung.
             failures = failures.max(FAILURES_MAX);

@@ -46,17 +46,17 @@ impl Handovers {
         let Some(watch) = self.watched.get(bundle).filter(|_| !self.queue.is_empty()) else {
             return false;
         };
-        let fault = |broker| self.verdict(now, broker).map(|of| of.fault);
+        let fault = |broker| self.verdict(now, broker).map(|avoided| avoided.fault);
         let hangs = |broker| fault(broker) == Some(AvoidReason::PrepareHangs);
-        let mut waiting = self.brokers.iter().filter(|(_, of)| of.queued > 0);
+        let mut waiting = self.brokers.iter().filter(|(_, health)| health.queued > 0);
         if !hangs(&watch.to) || !waiting.any(|(broker, _)| fault(broker).is_none()) {
             return false;
         }
-        let preparing = self.brokers.iter().filter(|(_, of)| of.offers > 0);
-        let is_older = |(other, of): (&BundleId, &Watch)| {
-            of.to == watch.to
-                && of.stage == Stage::Offered
-                && (of.order, other) < (watch.order, bundle)
+        let preparing = self.brokers.iter().filter(|(_, health)| health.offers > 0);
+        let is_older = |(other, earlier): (&BundleId, &Watch)| {
+            earlier.to == watch.to
+                && earlier.stage == Stage::Offered
+                && (earlier.order, other) < (watch.order, bundle)
         };
         watch.stage == Stage::Queued
             || preparing.filter(|(broker, _)| hangs(broker)).count()

@@ -7,7 +7,7 @@ use deedbook::state::State;
 
 /// In each state: a broker that divides a bundle still serves it, one that releases it does not.
 #[test]
-fn in_each_state_one_broker_at_most_says_mine() {
+fn is_mine_holds_on_at_most_one_broker_in_every_state() {
     let mut cluster = cluster(&["a", "b"]);
     let bundle = bundle(0, 1);
     let says = |cluster: &Cluster, name: &str| cluster.mine(&broker(name), &bundle).unwrap();
@@ -33,7 +33,7 @@ fn in_each_state_one_broker_at_most_says_mine() {
 }
 
 #[test]
-fn a_broker_that_releases_does_not_say_mine() {
+fn is_mine_is_false_during_release() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 5_000);

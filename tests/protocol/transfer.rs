@@ -5,7 +5,7 @@ use deedbook::protocol::{Action, Answer, Refused};
 use deedbook::state::{Record, State};
 
 #[test]
-fn the_source_lets_go_before_the_destination_begins() {
+fn source_releases_before_the_destination_acquires() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
     let bundle = bundle(0, 1);
     let first = row(&cluster, &bundle).fence;
@@ -38,7 +38,7 @@ fn the_source_lets_go_before_the_destination_begins() {
 }
 
 #[test]
-fn unloading_leaves_it_free() {
+fn unload_frees_the_bundle() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let bundle = bundle(0, 1);
     let answer = change(&mut cluster, "b", &bundle, Action::Unload);
@@ -50,7 +50,7 @@ fn unloading_leaves_it_free() {
 }
 
 #[test]
-fn a_client_that_asks_the_same_meanwhile_gets_the_same_answer() {
+fn duplicate_command_gets_the_same_answer() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 3_000);
@@ -75,7 +75,7 @@ fn a_client_that_asks_the_same_meanwhile_gets_the_same_answer() {
 }
 
 #[test]
-fn of_a_transfer_and_an_unload_at_once_one_conflicts() {
+fn concurrent_transfer_and_unload_conflict() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
     let bundle = bundle(0, 1);
     let tickets = [
@@ -90,7 +90,7 @@ fn of_a_transfer_and_an_unload_at_once_one_conflicts() {
 }
 
 #[test]
-fn a_destination_that_dies_is_replaced() {
+fn dead_destination_is_replaced() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 3_000);
@@ -109,7 +109,7 @@ fn a_destination_that_dies_is_replaced() {
 /// A command names a destination for a bundle whose owner answers late. The leader has overridden
 /// it meanwhile, so the late answer does not count.
 #[test]
-fn a_late_release_after_an_override_changes_nothing() {
+fn late_release_after_an_override_changes_nothing() {
     let mut cluster = owned_by(&["a", "b", "c"], &["b"]);
     let bundle = bundle(0, 1);
     let source = row(&cluster, &bundle).record.holder().unwrap().clone();
@@ -127,7 +127,7 @@ fn a_late_release_after_an_override_changes_nothing() {
 }
 
 #[test]
-fn a_free_bundle_cannot_be_unloaded() {
+fn free_bundle_cannot_be_unloaded() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -143,7 +143,7 @@ fn a_free_bundle_cannot_be_unloaded() {
 /// The release hook gets the next owner of a bundle that moves, so clients can go there without a
 /// lookup. Clients of an unloaded bundle have to look up.
 #[test]
-fn a_release_names_the_next_owner_for_the_clients() {
+fn release_names_the_next_owner() {
     let mut cluster = owned_by(&["a", "b"], &["a", "a"]);
     let [moved, unloaded] = [0, 1].map(|index| bundle(index, 2));
     change(&mut cluster, "b", &moved, transfer("b"));

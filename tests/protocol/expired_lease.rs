@@ -22,7 +22,7 @@ fn look_ups(bundle: &BundleId) -> [Request; 2] {
 /// A broker that reaches neither registry nor log cannot know that another one has taken over. Its
 /// lookups wait, and end in time with what it read last.
 #[test]
-fn a_broker_that_is_cut_off_does_not_send_clients_to_itself() {
+fn partitioned_broker_does_not_name_itself() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let bundle = bundle(0, 1);
     cluster.cut_registry(&broker("a"), seconds(300));
@@ -75,7 +75,7 @@ fn answers(effects: Vec<Effect>) -> Vec<(u64, Answer)> {
 
 /// The renewal came late, but the session lived on: all that waited are answered in that step.
 #[test]
-fn look_ups_go_on_as_soon_as_the_session_is_certain_again() {
+fn lookups_resume_when_the_lease_is_valid_again() {
     let (mut own, bundle, doubt) = owner_until_doubt();
     let served = Answer::Served {
         bundle: bundle.clone(),
@@ -103,7 +103,7 @@ fn look_ups_go_on_as_soon_as_the_session_is_certain_again() {
 /// A new session is certain of itself, not of what the one before it held: another broker may have
 /// taken that over, which the log says later.
 #[test]
-fn a_new_session_does_not_answer_for_the_one_before() {
+fn new_session_does_not_serve_the_bundles_of_the_previous_one() {
     let (mut own, bundle, _) = owner_until_doubt();
     let before = own.protocol.session().unwrap().session;
     // No member list comes, so the last one still has the session before.

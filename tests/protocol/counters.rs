@@ -11,7 +11,7 @@ fn look_ups(cluster: &Cluster, name: &str, outcome: &str) -> u64 {
 }
 
 #[test]
-fn look_ups_are_counted_by_outcome_and_those_that_had_to_wait_once() {
+fn lookups_are_counted_by_outcome_and_deferred_ones_once() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -46,7 +46,7 @@ fn look_ups_are_counted_by_outcome_and_those_that_had_to_wait_once() {
 }
 
 #[test]
-fn a_refused_look_up_counts_as_a_look_up() {
+fn refused_lookup_is_counted_as_a_lookup() {
     let mut config = config();
     config.waiting_max = 0;
     let mut cluster = cluster_with(seeded(1).config(config), &["a"]);
@@ -85,7 +85,7 @@ fn commands_conflicts_and_hooks_are_counted() {
 }
 
 #[test]
-fn the_leader_says_whom_it_waits_for_since_when_and_until_when() {
+fn status_lists_pending_takeovers() {
     let mut cluster = owned_by(&["a", "b"], &["a", "b"]);
     let leads = leader(&cluster).unwrap();
     let dies = if leads == "a" { "b" } else { "a" };
@@ -127,7 +127,7 @@ fn the_leader_says_whom_it_waits_for_since_when_and_until_when() {
 
 /// Six bundles stay in six states: the outcome of a lookup follows from the state alone.
 #[test]
-fn look_ups_in_each_state_are_counted() {
+fn lookups_are_counted_in_every_state() {
     let mut cluster = owned_by(&["a", "b"], &["b"; 6]);
     let [owned, releasing, splitting, free, deleted, assigning] =
         [0, 1, 2, 3, 4, 5].map(|index| bundle(index, 6));

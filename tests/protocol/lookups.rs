@@ -13,7 +13,7 @@ fn server(answer: &Answer) -> &str {
 }
 
 #[test]
-fn a_free_bundle_is_assigned_once_however_many_ask() {
+fn concurrent_lookups_assign_a_free_bundle_once() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -33,7 +33,7 @@ fn a_free_bundle_is_assigned_once_however_many_ask() {
 }
 
 #[test]
-fn look_ups_at_all_brokers_name_the_same_owner() {
+fn lookups_on_all_brokers_name_the_same_owner() {
     let mut cluster = cluster(&["a", "b", "c"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -45,7 +45,7 @@ fn look_ups_at_all_brokers_name_the_same_owner() {
 
 /// A lookup never names a dead broker: it waits until the leader has chosen another one.
 #[test]
-fn a_look_up_waits_while_the_owner_is_dead() {
+fn lookup_waits_while_the_owner_is_dead() {
     let mut cluster = owned_by(&["a", "b", "c"], &["b"]);
     let bundle = bundle(0, 1);
     cluster.crash(&broker("b"));
@@ -65,7 +65,7 @@ fn a_look_up_waits_while_the_owner_is_dead() {
 
 /// When its time is over, the client gets what is known.
 #[test]
-fn a_look_up_ends_although_no_broker_takes_over() {
+fn lookup_times_out_without_a_takeover() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
     let bundle = bundle(0, 1);
     cluster.crash(&broker("b"));
@@ -90,7 +90,7 @@ fn a_look_up_ends_although_no_broker_takes_over() {
 }
 
 #[test]
-fn a_look_up_waits_until_the_destination_serves() {
+fn lookup_waits_until_the_destination_serves() {
     let delays = Delays {
         log: Span::millis(500, 600),
         ..Delays::default()
@@ -115,7 +115,7 @@ fn a_look_up_waits_until_the_destination_serves() {
 }
 
 #[test]
-fn in_a_transfer_the_new_owner_is_named_once_it_serves() {
+fn lookup_during_a_transfer_names_the_new_owner_once_it_serves() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 5_000);
@@ -135,7 +135,7 @@ fn in_a_transfer_the_new_owner_is_named_once_it_serves() {
 }
 
 #[test]
-fn what_is_being_unloaded_is_assigned_once_it_is_free() {
+fn lookup_during_an_unload_assigns_the_bundle_afterwards() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 5_000);
@@ -155,7 +155,7 @@ fn what_is_being_unloaded_is_assigned_once_it_is_free() {
 }
 
 #[test]
-fn a_lookup_that_outlasts_the_lease_still_gets_its_bundle_assigned() {
+fn lookup_that_outlasts_the_lease_still_assigns_its_bundle() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 15_000);
@@ -171,7 +171,7 @@ fn a_lookup_that_outlasts_the_lease_still_gets_its_bundle_assigned() {
 }
 
 #[test]
-fn absent_bundles_and_namespaces_are_said_to_be_so() {
+fn lookup_reports_absent_bundles_and_namespaces() {
     let mut cluster = owned_by(&["a", "b"], &["a", "b"]);
     let whole = bundle(0, 1);
     let request = Request::Owner {
@@ -194,7 +194,7 @@ fn absent_bundles_and_namespaces_are_said_to_be_so() {
 
 /// No lookup depends on the end of another one: each begins what it needs itself.
 #[test]
-fn a_lost_race_to_assign_is_answered_by_its_winner() {
+fn lookup_that_loses_the_assignment_names_the_winner() {
     let mut cluster = cluster(&["a", "b", "c"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -209,7 +209,7 @@ fn a_lost_race_to_assign_is_answered_by_its_winner() {
 /// Clients locate keys in a namespace that does not exist. If the configuration says so, it is
 /// created, once for all clients at all brokers, and each key is served.
 #[test]
-fn a_namespace_is_created_on_demand() {
+fn lookup_creates_a_namespace_on_demand() {
     let mut config = config();
     config.bundles_on_demand = Some(4);
     let mut cluster = cluster_with(seeded(1).config(config), &["a", "b"]);
@@ -231,7 +231,7 @@ fn a_namespace_is_created_on_demand() {
 }
 
 #[test]
-fn without_demand_a_namespace_that_is_not_there_is_refused() {
+fn lookup_in_a_missing_namespace_is_refused_by_default() {
     let mut cluster = cluster(&["a"]);
     let end = cluster.end();
     let ticket = locate(&mut cluster, "a", &bundle(0, 1));
@@ -244,7 +244,7 @@ fn without_demand_a_namespace_that_is_not_there_is_refused() {
 /// The destination cannot reach the log. No broker names it before it serves, and all clients get
 /// an answer in time.
 #[test]
-fn a_destination_that_cannot_write_is_not_named() {
+fn lookup_does_not_name_a_destination_that_cannot_append() {
     // With offers, the owner keeps a bundle whose destination cannot write.
     for from_owner in [!PREPARES, false] {
         let mut cluster = cluster(&["a", "b"]);
@@ -282,7 +282,7 @@ fn a_destination_that_cannot_write_is_not_named() {
 
 /// A lookup that meets a promise which no broker keeps ends, at its limit at the latest.
 #[test]
-fn a_look_up_in_the_middle_of_an_assignment_ends() {
+fn lookup_during_an_assignment_completes() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -307,7 +307,7 @@ fn a_look_up_in_the_middle_of_an_assignment_ends() {
 
 /// All readers of a broker agree after each step of a busy history.
 #[test]
-fn all_questions_have_one_answer() {
+fn all_kinds_of_lookup_agree() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "c", "a"]);
     for step in 0..60_usize {
         let bundle = bundle(step % 4, 4);

@@ -10,7 +10,7 @@ fn rules(cluster: &Cluster) -> u32 {
 }
 
 #[test]
-fn the_rules_are_raised_once_no_older_broker_is_left() {
+fn version_is_raised_after_the_last_older_broker_leaves() {
     for seed in 0..5 {
         let workload = Workload {
             closing_per_mille: 0,
@@ -41,7 +41,7 @@ fn the_rules_are_raised_once_no_older_broker_is_left() {
 }
 
 #[test]
-fn an_older_broker_that_comes_after_the_raise_stops() {
+fn older_broker_stops_after_the_version_is_raised() {
     let builder = Cluster::builder(1).upgrade(Span::millis(1_000_000, 1_000_000));
     let mut cluster = cluster_with(builder, &["a", "b"]);
     let is_a = !lines(&cluster, &["upgrades a"]).is_empty();
@@ -68,7 +68,7 @@ fn an_older_broker_that_comes_after_the_raise_stops() {
 /// The entry that raises the rules does not arrive, and commands wait for it. The cluster fails if
 /// a broker floods the registry.
 #[test]
-fn commands_that_wait_for_the_raise_request_no_member_lists() {
+fn commands_that_wait_for_the_new_version_request_no_member_lists() {
     let a = broker("a");
     let mut cluster = Cluster::builder(1)
         .rules(2)
