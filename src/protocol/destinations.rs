@@ -3,7 +3,8 @@
 //!
 //! Brokers are ordered by [`Rank`]. Among equals, placement chooses under the constraints, and so
 //! takes a secondary only when too few primaries are left. A bundle that nobody serves goes to
-//! every broker once before it returns to the one at which it failed longest ago.
+//! every broker once before it returns to the one at which it failed longest ago. Brokers that have
+//! joined since its first failure come after the others: they may be replacements of broken ones.
 
 pub(super) mod failures;
 pub(super) mod handovers;
@@ -136,10 +137,14 @@ impl Destinations {
         worst: Rank,
     ) -> Option<BrokerId> {
         let failure = self.tracker.failures.get(bundle);
-        let is_unserved = failure.is_some_and(|failure| failure.is_unserved());
+        let unserved = failure.filter(|failure| failure.is_unserved());
         let order = |(rank, broker): (Rank, &BrokerId)| {
             let failed = failure.and_then(|it| it.brokers.iter().position(|at| at == broker));
-            let key = (failed.filter(|_| is_unserved), rank, failed);
+            let is_newcomer = unserved.is_some_and(|failure| {
+                let list = view.members.list();
+                list.and_then(|list| list.session_of(broker)) >= Some(failure.newcomers_from)
+            });
+            let key = (unserved.and(failed), is_newcomer, rank, failed);
             (key, broker.clone())
         };
         let mut ranked = Vec::from_iter(self.candidates(view, bundle, except, worst).map(order));

@@ -13,7 +13,7 @@ use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::ask::Ask;
 use crate::protocol::io::config::Config;
-use crate::protocol::io::event::{Command, Event, RegistryCall};
+use crate::protocol::io::event::{Command, Event};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::startup::Startup;
 use crate::protocol::io::timers::Timer;
@@ -34,6 +34,7 @@ use crate::protocol::requests::waiting_lookups::WaitingLookups;
 use crate::protocol::session::leaving::Phase;
 use crate::protocol::session::membership::Membership;
 use crate::protocol::session::view::BrokerView;
+use crate::state::Entry;
 use crate::table::RowChange;
 use std::time::Duration;
 use std::vec::Drain;
@@ -222,9 +223,14 @@ impl Machine {
     }
 
     /// Marks all that depends on a bundle's row: it is reconciled before the step ends.
-    fn on_change(&mut self, author: Option<&BrokerId>, change: &RowChange) {
-        self.destinations.on_change(&self.view, author, change);
-        self.bundles.on_change(&self.view, author, change);
+    fn on_change(&mut self, entry: Option<&Entry>, change: &RowChange) {
+        let view = &self.view;
+        let author = entry.map(|entry| &entry.author);
+        self.destinations
+            .on_change(view, author.map(|author| &author.broker), change);
+        let is_own_step =
+            entry.is_some_and(|entry| entry.epoch.is_none()) && author == view.holder();
+        self.bundles.on_change(view, is_own_step, change);
         if let Some(leadership) = &mut self.leadership {
             leadership.on_change(&self.view, &mut self.output, change);
         }
@@ -352,15 +358,7 @@ impl Machine {
                 appends: &mut self.appends,
                 output: &mut self.output,
             };
-            if cleanup.run() {
-                self.resign();
-            }
-        }
-    }
-
-    fn resign(&mut self) {
-        if let Some(leadership) = self.leadership.take() {
-            self.output.call(RegistryCall::Resign(leadership.epoch));
+            cleanup.run();
         }
     }
 

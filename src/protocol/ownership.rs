@@ -128,12 +128,16 @@ impl Ownership<'_> {
         match want {
             Want::Nothing => {}
             Want::Take => self.accept_assignment(bundle, row, since),
+            Want::Serve if self.view.table.is_ending(bundle.namespace()) => {
+                self.pass_on(bundle, row, None)
+            }
             Want::Serve if leaving.hands_over() => self.hand_over(bundle, row),
             // It is handed over in a moment, so the process does not begin to serve it.
             Want::Serve if leaving.is_closing() => {}
             // A split whose holders keep dying is cancelled, so that the bundle can back off.
             Want::Divide(_)
-                if self.view.has_offers() && (leaving.is_leaving() || self.has_failed(bundle)) =>
+                if self.view.has_offers()
+                    && (!self.may_take(bundle) || self.has_failed(bundle)) =>
             {
                 self.cancel_change(bundle, row)
             }
@@ -272,7 +276,8 @@ impl Ownership<'_> {
         let is_possible = row.record.state() == State::Owned
             && view.has_offers()
             && view.needs_owner(bundle)
-            && table.offer(bundle).is_none()
+            && (table.offer(bundle).is_none()
+                || table.destination(bundle) == Some(Destination::Probe))
             && table.merge_partner(bundle).is_none();
         if is_possible {
             self.append_step(bundle, row, assigning(Some(Destination::Opening.name())));
@@ -288,7 +293,8 @@ impl Ownership<'_> {
     /// Whether this broker may go on trying to serve a bundle that it has.
     fn may_keep(&self, bundle: &BundleId) -> bool {
         let view = self.view;
-        self.may_take(bundle) || view.leaving.is_standby() && view.needs_owner(bundle)
+        (self.may_take(bundle) || view.leaving.is_standby() && view.needs_owner(bundle))
+            && (view.members.list()).is_none_or(|list| list.serves(&view.me, bundle.namespace()))
     }
 
     /// Whether this broker takes an assignment although it is drained: the bundle has failed
@@ -347,6 +353,7 @@ impl Ownership<'_> {
             return;
         }
         let has_died = !view.session.was_mine(older.session) && view.needs_owner(bundle);
+        let is_probed = view.table.destination(bundle) == Some(Destination::Probe);
         let next = match &row.record {
             Record::Owned { .. } if has_died && view.is_opening(bundle) => {
                 releasing(row, view.after_crash(bundle))
@@ -355,7 +362,7 @@ impl Ownership<'_> {
             Record::Owned { .. } if has_died && row.is_unconfirmed() && !view.has_offers() => {
                 releasing(row, view.or_unassigned(bundle, None))
             }
-            Record::Owned { .. } if has_died && row.is_unconfirmed() => {
+            Record::Owned { .. } if has_died && (row.is_unconfirmed() || is_probed) => {
                 self.bundles.suspects.insert(bundle.clone(), ());
                 Record::Owned { owner: session }
             }
@@ -388,8 +395,12 @@ impl Ownership<'_> {
         self.bundles.run_hook(self.view, self.output, hook, stage);
     }
 
+    /// Reconciles the bundle at the next multiple of the retry interval, so that repeated calls
+    /// share one timer.
     fn reconcile_later(&mut self, bundle: &BundleId) {
-        let again = self.view.now.after(self.view.config.retry_interval);
+        let (now, interval) = (self.view.now, self.view.config.retry_interval);
+        let period = Tick::ZERO.after(interval).nanos().max(1);
+        let again = Tick::from_nanos(now.nanos() / period * period).after(interval);
         self.output.set(again, Timer::Reconcile(bundle.clone()));
     }
 

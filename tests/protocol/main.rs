@@ -70,6 +70,7 @@ mod leader;
 mod lookups;
 mod merge;
 mod namespaces;
+mod overlapping_faults;
 mod prepared;
 mod recovery;
 mod replay;

@@ -5,7 +5,7 @@
 //! broker leaves no trace in the log.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Fence, IdMap};
+use crate::ids::{BrokerId, BundleId, Fence, IdMap, SessionToken};
 use crate::protocol::io::config::Config;
 use crate::state::Row;
 use crate::table::{Destination, Transition};
@@ -28,6 +28,8 @@ pub(crate) struct Failure {
     pub(crate) brokers: Vec<BrokerId>,
     /// When its row last changed.
     changed_at: Tick,
+    /// Sessions from this one on began after the first failed attempt.
+    pub(crate) newcomers_from: SessionToken,
     /// The fencing token of the last counted attempt.
     counted: Fence,
     /// Set while it has an owner whose `acquire` may still fail.
@@ -88,6 +90,7 @@ impl Failure {
         let was_served = self.confirmation.take().is_some_and(|last| !last.is_late);
         if self.attempts == 0 || was_served {
             (self.since, self.error) = (since, None);
+            self.newcomers_from = SessionToken::new(fence.get());
         }
         (self.attempts, self.counted) = (self.attempts.saturating_add(1), fence);
         self.add_broker(broker);
@@ -223,16 +226,20 @@ impl Failures {
         }
     }
 
-    /// Forgets the bundles that have been owned for long enough, and the brokers that are gone.
-    pub(super) fn expire(&mut self, now: Tick, is_member: impl Fn(&BrokerId) -> bool) {
-        self.0.retain(|_, failure| {
+    /// Forgets the bundles that have been owned for long enough, unless the log shows that they are
+    /// still being opened, and the brokers that are gone.
+    pub(super) fn expire(
+        &mut self,
+        now: Tick,
+        is_member: impl Fn(&BrokerId) -> bool,
+        is_opening: impl Fn(&BundleId) -> bool,
+    ) {
+        self.0.retain(|bundle, failure| {
             // The latest one may be restarting.
             let latest = failure.brokers.pop();
             failure.brokers.retain(&is_member);
             failure.brokers.extend(latest);
-            failure
-                .confirmation
-                .is_none_or(|last| now < last.settles_at)
+            (failure.confirmation).is_none_or(|last| now < last.settles_at || is_opening(bundle))
         });
     }
 }

@@ -128,6 +128,13 @@ impl Handovers {
         }
     }
 
+    /// An operator has asked the destination to give a bundle up, which is not its fault.
+    pub(crate) fn excuse(&mut self, bundle: &BundleId) {
+        if let Some(watch) = self.watched.remove(bundle) {
+            self.end(bundle, &watch);
+        }
+    }
+
     /// Whether a handover is the probe of an avoided broker.
     pub(crate) fn is_probe(&self, bundle: &BundleId) -> bool {
         self.watched.get(bundle).is_some_and(|watch| watch.is_probe)
@@ -142,7 +149,11 @@ impl Handovers {
     /// Takes in the members. A broker starts each session with a clean record, except for its
     /// crashes.
     pub fn on_members(&mut self, now: Tick, members: &Members, table: &Table) {
-        (self.failures).expire(now, |broker| members.session_of(broker).is_some());
+        self.failures.expire(
+            now,
+            |broker| members.session_of(broker).is_some(),
+            |bundle| table.destination(bundle).is_some_and(Destination::is_probe),
+        );
         self.crashed.expire(now, &self.config);
         let staying = members.sessions().iter().filter(|(_, info)| !info.draining);
         let staying: IdMap<_, _> = staying

@@ -37,9 +37,8 @@ struct Override<'a> {
 }
 
 impl<'a> Cleanup<'a> {
-    /// Runs the round, and plans the next one if this was the periodic one. Returns whether the
-    /// leader should resign, to cause a membership record.
-    pub(crate) fn run(&mut self) -> bool {
+    /// Runs the round, and plans the next one if this was the periodic one.
+    pub(crate) fn run(&mut self) {
         let view = self.view;
         let is_periodic = self.leadership.next_round <= view.now;
         if is_periodic {
@@ -48,7 +47,7 @@ impl<'a> Cleanup<'a> {
             self.leadership.watch_all_namespaces(view);
         }
         if !self.leadership.acts || !view.is_ready() {
-            return false;
+            return;
         }
         // What finds no room is changed in the round that follows the end of one of these.
         let in_flight = self.appends.override_count();
@@ -73,7 +72,6 @@ impl<'a> Cleanup<'a> {
             let (body, epoch) = (Body::RaiseRules { version }, Some(self.leadership.epoch));
             self.appends.append(body, epoch, Purpose::Rules);
         }
-        is_periodic && self.has_silent_holder()
     }
 
     fn append(&mut self, change: Override<'_>) {
@@ -157,6 +155,10 @@ impl<'a> Cleanup<'a> {
     /// A live session to finish a split; if possible of another broker than the last one, whose
     /// hook may hang.
     fn new_source(&mut self, bundle: &BundleId, last: Option<&Holder>) -> Option<Holder> {
+        // Any holder can cancel the split, without opening the bundle.
+        if self.view.has_offers() && self.view.table.is_ending(bundle.namespace()) {
+            return self.view.holder().cloned();
+        }
         let mut place = |except| self.choose(bundle, except);
         let broker = place(last.map(|last| &last.broker)).or_else(|| place(None))?;
         let session = self.view.members.list()?.session_of(&broker)?;

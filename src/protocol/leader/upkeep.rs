@@ -2,7 +2,6 @@
 
 use super::cleanup::Cleanup;
 use crate::protocol::signals::SessionSignal;
-use crate::state::State;
 
 /// How many names of departed brokers the table may keep.
 const DEPARTED_MAX: usize = 32;
@@ -37,24 +36,5 @@ impl Cleanup<'_> {
                 *ended = departed.max().map(|newest| (newest, view.now));
             }
         }
-    }
-
-    /// Whether the holder of a release or of an inherited split may have stopped reading: it would
-    /// have ended that by now, unless its hook sends heartbeats. An idle broker notices its fault
-    /// only when the registry names a record that it has not read, and there is none.
-    pub(super) fn has_silent_holder(&self) -> bool {
-        let (view, config) = (self.view, &self.view.config);
-        let Some(list) = view.members.list() else {
-            return false;
-        };
-        let limit = config.hook_limit.saturating_add(config.in_flight_limit);
-        view.table.in_flight().any(|(_, row)| {
-            let seen = self.leadership.seen_since(row);
-            (row.record.state() == State::Releasing
-                || row.record.holder().is_some() && row.is_unconfirmed())
-                && (1..row.version.get()).contains(&list.newest().get())
-                && row.record.holder() != view.holder()
-                && seen.is_some_and(|since| view.now.since(since) >= limit)
-        })
     }
 }

@@ -85,7 +85,9 @@ impl Machine {
         self.appends.send(&self.view, &mut self.output);
         let held = self.view.held().into_iter();
         let left = held.map(|(bundle, _)| bundle.clone()).collect();
-        self.resign();
+        if let Some(leadership) = self.leadership.take() {
+            self.output.call(RegistryCall::Resign(leadership.epoch));
+        }
         // While releases still run, the lease is left to expire: until then nobody takes over.
         if let Some(session) = self
             .view

@@ -8,7 +8,7 @@ use crate::protocol::appends::lane::Purpose;
 use crate::protocol::io::event::Command;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::signals::{SessionSignal, end_of_drain};
-use crate::state::{Entry, Fact, Rejection};
+use crate::state::{Entry, Fact, Rejection, State};
 use crate::table::{Destination, Error, Table};
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Machine {
         let resolution = match &applied.outcome {
             Ok(changes) => {
                 for change in changes {
-                    self.on_change(Some(&entry.author.broker), change);
+                    self.on_change(Some(entry), change);
                 }
                 Resolution::Accepted { position }
             }
@@ -55,6 +55,10 @@ impl Machine {
             let Some(row) = row.filter(|row| row.version == change.expected).cloned() else {
                 continue;
             };
+            if row.record.state() == State::Assigning {
+                self.destinations.tracker.excuse(&change.bundle);
+                self.view.log.requested = row.version;
+            }
             let destination = row.record.destination().map(Destination::of);
             if row.record.holder().is_some() || destination.is_none_or(|to| to.broker().is_some()) {
                 self.ownership().repeat_request(change, &row);

@@ -85,6 +85,7 @@ impl Machine {
         self.membership().list_members_at_expiry();
         self.touch_offers();
         self.check_log();
+        self.check_peers();
         let view = &self.view;
         (self.preparations.arrivals.proven_to).retain(|source| view.is_standby(source));
         if news.has_arrival {

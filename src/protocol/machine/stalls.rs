@@ -1,10 +1,14 @@
 //! A broker that cannot use the log resigns, and gives its bundles up if other brokers can use it.
 
 use super::Machine;
+use crate::ids::BundleId;
 use crate::log::AppendRefused;
 use crate::protocol::appends::Resolution;
+use crate::protocol::destinations::Rank;
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::session::log_health::Sample;
+use crate::state::{Record, Row, State};
+use crate::table::Destination;
 
 impl Machine {
     /// Checks the log's health against a new member list.
@@ -44,6 +48,42 @@ impl Machine {
             self.touch_own();
         } else if was_stalled && !view.log.is_stalled() {
             self.touch_own();
+        }
+    }
+
+    /// Forces an election if a change has been waiting for another broker for too long. That broker
+    /// may be idle and unable to read, which it notices only when the registry names a membership
+    /// record that it has not read. An election writes one.
+    pub(super) fn check_peers(&mut self) {
+        let (view, config) = (&self.view, &self.view.config);
+        let Some(list) = view.members.list().filter(|_| view.leaving.is_broker) else {
+            return;
+        };
+        let (before, since) = view.log.checkpoint;
+        let is_awaited = |(bundle, row): &(&BundleId, &Row)| match &row.record {
+            _ if !(1..row.version.get()).contains(&list.newest().get()) => false,
+            Record::Assigning { destination } => {
+                let any = || (self.destinations).check_any(view, bundle, None, Rank::Standby);
+                row.version == view.log.requested
+                    || Destination::of(destination) != Destination::Suspended && any().is_ok()
+            }
+            record => {
+                record
+                    .holder()
+                    .is_some_and(|holder| holder.broker != view.me)
+                    && (record.state() == State::Releasing || row.is_unconfirmed())
+            }
+        };
+        let old = (view.table.in_flight()).filter(|(_, row)| row.version < before);
+        let crashes = old.filter(is_awaited).map(|(id, _)| view.table.crashes(id));
+        let Some(crashes) = crashes.min().filter(|_| view.is_ready()) else {
+            self.view.log.checkpoint = (view.table.next(), view.now);
+            return;
+        };
+        let backoff = config.crash_backoff(crashes).saturating_mul(2);
+        let due = (since.after(config.hook_limit)).after(config.in_flight_limit);
+        if let Some(leader) = list.leader().filter(|_| view.now >= due.after(backoff)) {
+            self.output.call(RegistryCall::Resign(leader.epoch));
         }
     }
 

@@ -5,9 +5,10 @@
 //! broker that cannot acquire interrupts one bundle, which then goes back.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, IdMap};
+use crate::ids::{BrokerId, BundleId, Holder, IdMap};
 use crate::protocol::ownership::bundles::Stage;
 use crate::protocol::session::view::BrokerView;
+use crate::protocol::signals::SessionSignal;
 use std::collections::VecDeque;
 
 /// The most prepared bundles on their way from one broker to this one.
@@ -58,11 +59,13 @@ impl Arrivals {
         &mut self,
         view: &BrokerView,
         bundle: &BundleId,
-        from: &BrokerId,
+        owner: &Holder,
     ) -> bool {
+        let from = &owner.broker;
         let (from, has_turn) = self.bundles.entry(bundle.clone()).or_insert_with(|| {
             let source = self.sources.entry(from.clone()).or_default();
-            source.is_trial = view.is_standby(from) && !self.proven_to.contains(from);
+            source.is_trial = !self.proven_to.contains(from)
+                && SessionSignal::Standby.is_set(&view.table, owner.session);
             source.waiting.push_back(bundle.clone());
             (from.clone(), false)
         });

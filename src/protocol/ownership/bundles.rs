@@ -1,7 +1,7 @@
 //! The bundles that this process has open, and the stage of their hooks.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Cuts, Fence, IdMap, KeyRange};
+use crate::ids::{BundleId, Cuts, Fence, IdMap, KeyRange};
 use crate::protocol::destinations::failures::Failures;
 use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::{Hook, HookEnd, HookId};
@@ -138,13 +138,8 @@ impl Bundles {
         self.touched.pop_first()
     }
 
-    /// The bundle's row has changed.
-    pub(crate) fn on_change(
-        &mut self,
-        view: &BrokerView,
-        by: Option<&BrokerId>,
-        change: &RowChange,
-    ) {
+    /// The bundle's row has changed. An own step is one of this session, and not as the leader.
+    pub(crate) fn on_change(&mut self, view: &BrokerView, is_own_step: bool, change: &RowChange) {
         let bundle = &change.bundle;
         self.touch(bundle);
         if !self.backoffs.is_empty()
@@ -157,13 +152,11 @@ impl Bundles {
         {
             self.suspects.remove(bundle);
         }
-        // A forced command has made this broker give the bundle up while its hook runs. What it
-        // takes from an earlier session of its own is not forced.
-        if by == Some(&view.me)
+        // A forced command has made this broker give the bundle up while its hook runs.
+        if is_own_step
             && self.stage(bundle).is_some_and(Stage::is_running)
-            && (change.before.as_ref()).is_some_and(|row| view.is_of_this_session(row))
             && let Transition::Released { .. } | Transition::PassedOn { .. } =
-                Transition::of(change, None, by, &view.table)
+                Transition::of(change, None, Some(&view.me), &view.table)
         {
             self.runs.expire(bundle);
             self.touch_with_waiting(bundle.clone());

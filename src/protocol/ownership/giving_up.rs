@@ -86,6 +86,8 @@ impl Ownership<'_> {
         let table = &self.view.table;
         for (bundle, _) in table.offers() {
             if let Some(row) = table.get(bundle)
+                && row.record.holder() == self.view.holder()
+                && table.destination(bundle).is_some_and(|to| !to.is_probe())
                 && self.bundles.tried.contains_key(bundle)
             {
                 self.cancel_change(bundle, row);
@@ -103,7 +105,12 @@ impl Ownership<'_> {
             (Record::Splitting { .. }, Some(Record::Owned { .. })) => {
                 is_holder && view.has_offers()
             }
-            (Record::Releasing { .. }, Some(Record::Assigning { .. } | Record::Free)) => is_holder,
+            // An owner that lags reads the request right after the row. Requests are repeated.
+            (Record::Releasing { .. }, Some(Record::Assigning { .. } | Record::Free)) => {
+                let run = self.bundles.runs.of_bundle(&change.bundle);
+                let reserve = view.config.close_reserve;
+                is_holder && run.is_none_or(|(_, run)| view.now.since(run.since) >= reserve)
+            }
             (
                 Record::Assigning { destination },
                 Some(next @ (Record::Assigning { .. } | Record::Free)),

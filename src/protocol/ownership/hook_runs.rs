@@ -83,10 +83,15 @@ impl HookRuns {
     /// Makes the running hook of a bundle overdue at once.
     pub(crate) fn expire(&mut self, bundle: &BundleId) {
         if !self.is_overdue(bundle)
-            && let Some((id, _)) = self.running.iter().find(|(_, run)| run.bundle == *bundle)
+            && let Some((id, _)) = self.of_bundle(bundle)
         {
             self.overdue.insert(bundle.clone(), *id);
         }
+    }
+
+    /// Searches for the running hook of a bundle.
+    pub(crate) fn of_bundle(&self, bundle: &BundleId) -> Option<(&HookId, &Run)> {
+        self.running.iter().find(|(_, run)| run.bundle == *bundle)
     }
 
     pub(crate) fn get(&self, id: HookId) -> Option<&Run> {

@@ -2,7 +2,7 @@
 //! the bundle stays as it was.
 
 use super::{Ownership, releasing};
-use crate::ids::{BrokerId, BundleId, SessionToken};
+use crate::ids::{BrokerId, BundleId, Holder, SessionToken};
 use crate::protocol::destinations::Rank;
 use crate::protocol::io::hook::Origin;
 use crate::protocol::ownership::preparations::Readiness;
@@ -37,7 +37,7 @@ impl Ownership<'_> {
         };
         match offer {
             Offer::Transfer { destination } if *destination == session.broker => {
-                self.take_offer(bundle, row, &owner.broker);
+                self.take_offer(bundle, row, owner);
             }
             _ if owner != session => {}
             Offer::Transfer { destination } if Destination::of(destination).is_probe() => {
@@ -51,14 +51,14 @@ impl Ownership<'_> {
     }
 
     /// The destination prepares, and then asks the owner to release the bundle.
-    fn take_offer(&mut self, bundle: &BundleId, row: &Row, from: &BrokerId) {
+    fn take_offer(&mut self, bundle: &BundleId, row: &Row, from: &Holder) {
         if !self.may_take(bundle) {
             return self.cancel_change(bundle, row);
         }
         if self.destinations.tracker.is_queued(bundle) {
             return;
         }
-        let source = from.clone();
+        let source = from.broker.clone();
         if self.prepare(bundle, row, [bundle.clone()], &Origin::Transfer { source })
             && self.preparations.arrivals.ask_turn(self.view, bundle, from)
         {

@@ -44,6 +44,18 @@ pub(crate) fn begin(
     let id = operations.add(subject, true);
     if let Some(drain) = operations.drain_mut(id) {
         drain.given_away.extend(left);
+        // The log does not say which broker a bundle in flight came from.
+        drain.is_repeated = is_marked(view, session);
+        let in_flight = view.table.in_flight().map(|(bundle, _)| bundle);
+        let offered = view.table.offers().map(|(bundle, _)| bundle);
+        let opening = offered.filter(|bundle| view.is_opening(bundle));
+        let unserved = in_flight.chain(opening).filter(|bundle| {
+            let destination = view.table.destination(bundle);
+            destination.is_some_and(|to| to.is_probe() || to.broker().is_some())
+        });
+        if drain.is_repeated {
+            drain.given_away.extend(unserved.cloned());
+        }
     }
     Ok(id)
 }
@@ -141,7 +153,7 @@ fn check(
     }
     if has_nothing(view, broker) && drain.given_away.has_arrived(view) {
         let mut moved = std::mem::take(&mut drain.given_away.arrived);
-        if !operations.is_slow(view, id) {
+        if !drain.is_repeated && !operations.is_slow(view, id) {
             moved.clear();
         }
         let (position, fence) = (view.table.next().previous(), None);

@@ -117,6 +117,11 @@ impl Goal {
                 Some(_) => Progress::OnTheWay,
             },
             (Self::Unloaded, Record::Free) => complete,
+            (Self::Unloaded, Record::Assigning { destination })
+                if Destination::of(destination) == Destination::Suspended =>
+            {
+                complete
+            }
             (
                 Self::Unloaded,
                 Record::Releasing {

@@ -38,6 +38,8 @@ pub(crate) struct Operations {
 pub(crate) struct Drain {
     /// Whether a member list has shown that the broker leaves. It gets no more bundles since.
     pub(crate) is_marked: bool,
+    /// Whether the broker was already drained, and so may have given bundles away long ago.
+    pub(crate) is_repeated: bool,
     pub(crate) given_away: GivenAway,
 }
 
@@ -239,14 +241,18 @@ impl Operations {
         self.drains.get_mut(&id)
     }
 
-    /// The brokers that are being drained.
+    /// The brokers that are being drained, unless the drain waits for bundles to be served.
     pub(crate) fn drains(
         &self,
     ) -> impl Iterator<Item = (OperationId, BrokerId, SessionToken)> + use<'_> {
         let drains = self.drains.keys();
-        drains.filter_map(|id| match &self.all.get(id)?.subject {
-            Subject::Drained(broker, session) => Some((*id, broker.clone(), *session)),
-            Subject::Bundle(..) | Subject::Created(_) | Subject::Deleted(_) => None,
+        drains.filter_map(|id| match self.all.get(id)? {
+            Operation {
+                subject: Subject::Drained(broker, session),
+                finishing: None,
+                ..
+            } => Some((*id, broker.clone(), *session)),
+            _ => None,
         })
     }
 

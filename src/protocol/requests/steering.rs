@@ -114,6 +114,12 @@ impl Requests<'_> {
         let arrival = assigning(target.clone());
         match &row.record {
             record if *record == arrival => Step::Follow,
+            // Only `resume` and a transfer end a suspension.
+            Record::Assigning { destination }
+                if target.is_none() && Destination::of(destination) == Destination::Suspended =>
+            {
+                Step::Follow
+            }
             Record::Owned { owner } if Some(&owner.broker) == target.as_ref() => {
                 let is_offered = view
                     .table

@@ -52,16 +52,11 @@ impl Leaving {
         });
     }
 
-    /// Begins to be drained; false if it is already, or closes.
-    pub(crate) fn begin_drain(&mut self) -> bool {
-        let begins = !self.is_leaving();
-        self.is_drained |= begins;
-        begins
-    }
-
     /// A member list shows the live session as leaving. True if the broker begins to be drained.
     pub(crate) fn on_mark(&mut self, session: SessionToken) -> bool {
-        self.undraining != Some(session) && self.begin_drain()
+        let begins = self.undraining != Some(session) && !self.is_leaving();
+        self.is_drained |= begins;
+        begins
     }
 
     /// Ends the drain; false if there is none.

@@ -16,6 +16,10 @@ pub(crate) struct LogHealth {
     stall: Option<Stall>,
     /// How far it had read when it ended its session for being isolated, until it reads more.
     pub(crate) left_at: Option<Position>,
+    /// The rows before this position have been waiting for other brokers since this time.
+    pub(crate) checkpoint: (Position, Tick),
+    /// The version of the last assignment that a command has asked another broker to change.
+    pub(crate) requested: Position,
 }
 
 /// None of this broker's entries has come back for [`in_flight_limit`](Config::in_flight_limit).

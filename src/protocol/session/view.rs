@@ -9,7 +9,7 @@ use crate::protocol::io::startup::Startup;
 use crate::protocol::session::leaving::Leaving;
 use crate::protocol::session::log_health::LogHealth;
 use crate::protocol::session::members::MemberList;
-use crate::protocol::session::{Addressee, Session};
+use crate::protocol::session::{Addressee, Alive, Session};
 use crate::protocol::signals::SessionSignal;
 use crate::state::{OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, View};
 use crate::table::{Destination, Error, Table};
@@ -98,7 +98,12 @@ impl BrokerView {
     }
 
     pub(crate) fn is_ready_at(&self, now: Tick) -> bool {
-        self.is_certain(now) && !self.log.is_stalled() && self.leaving.isolated_until.is_none()
+        // An older member list lacks this broker, so placement would not choose it.
+        let is_listed = |own: &Alive| own.listed_from <= self.members.answered();
+        self.is_certain(now)
+            && self.session.alive().is_some_and(is_listed)
+            && !self.log.is_stalled()
+            && self.leaving.isolated_until.is_none()
     }
 
     /// Whether this broker confirms assignments before it acquires, because it has not read the
@@ -153,14 +158,6 @@ impl BrokerView {
     pub(crate) fn has_ended(&self, session: SessionToken, seen: Position) -> bool {
         self.members.is_newer_than(seen)
             && (self.members.list()).is_some_and(|list| !list.is_alive(session))
-    }
-
-    /// Whether a row that names this broker does not name an earlier session of it.
-    pub(crate) fn is_of_this_session(&self, row: &Row) -> bool {
-        match row.record.holder() {
-            Some(holder) => Some(holder) == self.holder(),
-            None => self.session.addressee(row.version, self.gone_below) != Addressee::Earlier,
-        }
     }
 
     /// Whether the ownership with this fence is still the current one.

@@ -309,7 +309,8 @@ fn draw_config(dice: &mut Dice) -> Config {
         takeover_margin: ttl / 20,
         // No promise may rest on it.
         expiry_margin: Duration::ZERO,
-        prepare_limit: ttl * 9,
+        // A hook that retries may outlast several of its timeouts.
+        prepare_limit: ttl * if ttl.as_secs() == 1 { 20 } else { 9 },
         reclaim_grace: if dice.below(4) == 0 {
             ttl
         } else {

@@ -13,6 +13,7 @@ use crate::protocol::destinations::failures::Failures;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::output::Output;
 use crate::protocol::ownership::bundles::Bundles;
+use crate::protocol::requests::drain::left_at;
 use crate::protocol::requests::goal::{Goal, Subject};
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row};
@@ -52,7 +53,6 @@ impl Operations {
         };
         let missing = bundles.len();
         operation.finishing = Some(Finishing { answer, missing });
-        self.drains.remove(&id);
         for bundle in bundles {
             let wait = Wait {
                 operation: id,
@@ -107,9 +107,9 @@ impl Operations {
                 {
                     *answer = Answer::Superseded { row: row.cloned() };
                 }
-                _ if !is_moving_on
-                    && row
-                        .is_some_and(|row| wait.is_open(view, bundles, appends, (bundle, row))) =>
+                _ if row.is_some_and(|row| {
+                    wait.is_open(view, bundles, appends, (bundle, row), is_moving_on)
+                }) =>
                 {
                     return true;
                 }
@@ -125,13 +125,28 @@ impl Operations {
             }
             *missing -= 1;
             if *missing == 0 {
-                let answer = answer.clone();
-                self.finish(output, id, &answer);
+                self.on_served(view, output, id);
             }
             false
         });
         if !waits.is_empty() {
             self.waits.insert(bundle.clone(), waits);
+        }
+    }
+
+    /// Answers an operation whose bundles are served. A drain is checked again instead: they may
+    /// have come back to the drained broker.
+    fn on_served(&mut self, view: &BrokerView, output: &mut Output, id: OperationId) {
+        let Some(operation) = self.all.get_mut(&id) else {
+            return;
+        };
+        let finishing = operation.finishing.take();
+        if let (Subject::Drained(broker, _), Some(drain)) =
+            (&operation.subject, self.drains.get_mut(&id))
+        {
+            drain.given_away.extend(left_at(view, broker));
+        } else if let Some(Finishing { answer, .. }) = finishing {
+            self.finish(output, id, &answer);
         }
     }
 }
@@ -144,6 +159,7 @@ impl Wait {
         bundles: &Bundles,
         appends: &mut Appends,
         (bundle, row): (&BundleId, &Row),
+        is_moving_on: bool,
     ) -> bool {
         let holder = row.record.holder();
         // This offer may have replaced the probe without showing on the bundle.
@@ -156,6 +172,7 @@ impl Wait {
             (Record::Releasing { .. }, _) => true,
             _ if holder.is_some() && holder == view.holder() => !bundles.serves(bundle, row.fence),
             _ if holder.is_some_and(|holder| view.has_ended(holder.session, row.version)) => true,
+            _ if is_moving_on => false,
             (Record::Owned { .. }, _) if destination.is_some_and(Destination::is_probe) => {
                 self.probed = Some(row.fence);
                 true
