@@ -115,6 +115,9 @@ const BUNDLES: usize = 10_000;
 /// How many changes the replayed log holds.
 const CHANGES: usize = 30_000;
 
+/// Few enough to end long before their timeout under Valgrind.
+const COMMANDS: usize = 1_000;
+
 fn route(asked: usize) -> (usize, Work) {
     let (brokers, requests) = route::cluster(&Setting::quick());
     let work = move || {
@@ -128,9 +131,9 @@ fn route(asked: usize) -> (usize, Work) {
 /// All commands are submitted at once, so that the batches hardly depend on scheduling.
 fn brokers(workload: Workload) -> (usize, Work) {
     let brokers = Brokers::start(&Setting::quick(), Store::Memory, RULES_VERSION);
-    let brokers = brokers.with_bundles(BUNDLES, BUNDLES);
+    let brokers = brokers.with_bundles(COMMANDS, COMMANDS);
     let mut work = brokers.prepare(workload, usize::MAX);
-    (BUNDLES, Box::new(move || _ = work()))
+    (COMMANDS, Box::new(move || _ = work()))
 }
 
 fn payloads() -> Vec<Payload> {
