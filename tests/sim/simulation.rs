@@ -41,7 +41,7 @@ fn seeds_from_0() {
 
 #[test]
 fn seeds_from_45() {
-    check((45..90).chain([1_358, 1_732, 1_846, 2_169, 3_791, 75_690]));
+    check((45..90).chain([1_358, 1_732, 1_846, 2_169, 3_791, 4_749, 75_690]));
 }
 
 /// `DEEDBOOK_SEEDS`: one number, or `from..to`.
