@@ -107,6 +107,7 @@ impl SimulatedCluster {
         self.table().namespace(bundle.namespace()) == Some(Phase::Live)
             && !self.is_tied_by_split(bundle)
             && (self.servers_of(bundle.namespace()).map(|id| self.node(id)))
+                .filter(|node| running.iter().any(|other| other.broker == node.broker))
                 .any(|node| self.is_healthy(node, bundle) && is_allowed(&node.broker))
     }
 
