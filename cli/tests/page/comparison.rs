@@ -50,8 +50,13 @@ fn page_shows_what_moved_and_why() {
         "document.getElementById('tip').hidden ? '' : document.getElementById('tip').textContent",
     );
     let tip = tip.as_str().unwrap();
-    let stood = ["because its owner stood ", "because its owner stands out: "];
-    assert!(stood.iter().any(|why| tip.contains(*why)), "{tip}");
+    // The marks of several strategies may overlap.
+    let reasons = [
+        "because its owner stood ",
+        "because its owner stands out: ",
+        "because the target is ",
+    ];
+    assert!(reasons.iter().any(|why| tip.contains(*why)), "{tip}");
     browser.take_picture("hover");
     let repeat = browser.see("document.querySelector('pre code').textContent");
     let repeat = repeat.as_str().unwrap();
