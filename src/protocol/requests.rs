@@ -165,7 +165,7 @@ impl Requests<'_> {
         if let Some(subject) = self.operations.leave(ticket) {
             let answer = match subject {
                 Subject::Drained(broker, _) => Answer::NotEmpty {
-                    left: drain::left_at(view, &broker),
+                    left: given_away::left_at(view, &broker),
                 },
                 subject => Answer::TimedOut {
                     last_seen: subject.bundle().cloned().and_then(last_seen),

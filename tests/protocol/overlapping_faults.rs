@@ -462,7 +462,7 @@ fn hung_split_under_version_1_costs_the_session_only_if_it_cannot_be_cancelled()
 }
 
 #[test]
-fn place_succeeds_as_soon_as_a_new_broker_is_ready() {
+fn place_is_accepted_as_soon_as_a_new_broker_is_ready() {
     for seed in 0..30 {
         let mut cluster = cluster_with(seeded(seed), &["old"]);
         create(&mut cluster, 1);
@@ -476,6 +476,7 @@ fn place_succeeds_as_soon_as_a_new_broker_is_ready() {
         };
         assert!(cluster.advance_until(seconds(10), is_ready).unwrap());
         let answer = change(&mut cluster, "new", &bundle(0, 1), PLACE);
-        assert_eq!(answer.outcome(), "done", "seed {seed}");
+        assert_ne!(answer.outcome(), "refused", "seed {seed}");
+        assert!(is_served_within(&mut cluster, &bundle(0, 1), 10));
     }
 }

@@ -4,13 +4,14 @@
 //! The member list says which session is drained. So every broker knows it, whichever leads, and
 //! only the drained broker has to act.
 
-use crate::ids::{BrokerId, BundleId, SessionToken};
+use crate::ids::{BrokerId, SessionToken};
 use crate::protocol::appends::Appends;
 use crate::protocol::appends::lane::OperationId;
 use crate::protocol::destinations::{Destinations, Rank};
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
+use crate::protocol::requests::given_away::left_at;
 use crate::protocol::requests::goal::Subject;
 use crate::protocol::requests::operations::Operations;
 use crate::protocol::session::view::BrokerView;
@@ -165,15 +166,4 @@ fn has_nothing(view: &BrokerView, broker: &BrokerId) -> bool {
     let mut held = view.table.holders().filter(|held| held.broker == *broker);
     held.all(|holder| view.table.held_by(holder).next().is_none())
         && view.table.destined_to(broker).next().is_none()
-}
-
-/// The bundles that a broker holds or is assigned, in order.
-pub(crate) fn left_at(view: &BrokerView, broker: &BrokerId) -> Vec<BundleId> {
-    let held = view.table.holders().filter(|held| held.broker == *broker);
-    let held = held.flat_map(|holder| view.table.held_by(holder));
-    let left = held.chain(view.table.destined_to(broker));
-    let mut left: Vec<BundleId> = left.map(|(bundle, _)| bundle.clone()).collect();
-    left.sort_unstable();
-    left.dedup();
-    left
 }

@@ -1,6 +1,6 @@
 //! What a leaving broker gives away, until others own it.
 
-use crate::ids::BundleId;
+use crate::ids::{BrokerId, BundleId};
 use crate::protocol::session::view::BrokerView;
 use crate::state::Record;
 use crate::table::Destination;
@@ -37,4 +37,15 @@ impl GivenAway {
         }
         true
     }
+}
+
+/// The bundles that a broker holds or is assigned, in order.
+pub(crate) fn left_at(view: &BrokerView, broker: &BrokerId) -> Vec<BundleId> {
+    let held = view.table.holders().filter(|held| held.broker == *broker);
+    let held = held.flat_map(|holder| view.table.held_by(holder));
+    let left = held.chain(view.table.destined_to(broker));
+    let mut left: Vec<BundleId> = left.map(|(bundle, _)| bundle.clone()).collect();
+    left.sort_unstable();
+    left.dedup();
+    left
 }

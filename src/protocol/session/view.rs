@@ -98,8 +98,11 @@ impl BrokerView {
     }
 
     pub(crate) fn is_ready_at(&self, now: Tick) -> bool {
-        // An older member list lacks this broker, so placement would not choose it.
-        let is_listed = |own: &Alive| own.listed_from <= self.members.answered();
+        // An older member list may lack this broker, so that placement would not choose it.
+        let is_listed = |own: &Alive| {
+            own.listed_from <= self.members.answered()
+                || (self.members.list()).is_some_and(|list| list.session_of(&self.me).is_some())
+        };
         self.is_certain(now)
             && self.session.alive().is_some_and(is_listed)
             && !self.log.is_stalled()

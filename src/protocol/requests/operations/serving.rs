@@ -13,7 +13,7 @@ use crate::protocol::destinations::failures::Failures;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::output::Output;
 use crate::protocol::ownership::bundles::Bundles;
-use crate::protocol::requests::drain::left_at;
+use crate::protocol::requests::given_away::left_at;
 use crate::protocol::requests::goal::{Goal, Subject};
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row};
