@@ -31,7 +31,7 @@ pub struct Health {
     pub unserved: Vec<UnservedBundle>,
     /// Its last failed hook, if that was within ten minutes.
     pub last_failure: Option<FailedHook>,
-    /// The version of the [signal](drain_check) that this report answers.
+    /// The version of the [signal](crate::protocol::signals::drain_check) that this report answers.
     pub drain_checked: Option<Position>,
     /// Why it cannot be emptied. Set only in answer to that signal, or while it is drained.
     pub drain_refusal: Option<String>,
@@ -45,7 +45,7 @@ pub struct Health {
 }
 
 impl Health {
-    /// The reports of the live members, from the [profiles](LoadStore::profiles) of a load store.
+    /// The reports of the live members, from the profiles of a load store.
     #[must_use]
     pub fn of_members(profiles: &Profiles, members: &Members) -> BTreeMap<BrokerId, Self> {
         let read = |(session, broker): (SessionToken, &BrokerId)| {
