@@ -70,6 +70,10 @@ fn a_preparation_is_dropped_if_it_is_cancelled_and_served_if_not() {
             while Arc::strong_count(&is_warm) > 2 {
                 yield_now().await;
             }
+            // The cancellation is a probe, whose answer would conflict with the next transfer.
+            while b.read(|table| table.offer(&bundle).is_some()) {
+                yield_now().await;
+            }
 
             is_warm.store(true, Ordering::SeqCst);
             b.transfer(&bundle, &second).await??;
