@@ -65,7 +65,7 @@ impl HealthReporter {
         // An outdated member list may lack the broker that has just joined to take the bundles.
         let can_tell = protocol.is_ready(now) && protocol.knows_members();
         let signal = self.drain_signal.as_ref().filter(|_| can_tell);
-        let asked = signal.filter(|of| protocol.table().namespace(of) == Some(Phase::Live));
+        let asked = signal.filter(|name| protocol.table().namespace(name) == Some(Phase::Live));
         let asked = asked.map(|signal| protocol.version_of(signal));
         if std::mem::replace(&mut self.drain_asked, asked) != asked {
             self.due = Some(now);
