@@ -1,25 +1,24 @@
 //! Builds a simulated cluster.
 
-use super::application;
-use super::broken_hooks::BrokenHooks;
+use super::api::failure::Failure;
+use super::broker::network::{Delays, Engine, Guards};
 use super::checkers::{
-    Answers, Availability, Handovers, Hooks, Horizon, Increments, Orphans, Outcomes, Overload,
-    Reads, Restraint, Retries, Violation,
+    Answers, Availability, Handovers, History, Hooks, Horizon, Increments, Orphans, Outcomes,
+    Overload, Reads, Restraint, Retries, Violation,
 };
-use super::client_request::Clients;
-use super::counter_storage::CounterStorage;
-use super::disk::FaultyDisk;
-use super::event::{Event, SWEEP_INTERVAL};
-use super::failure::Failure;
-use super::faults::Faults;
-use super::handlers::{Configure, Handlers, MakeHandler};
-use super::history::History;
-use super::network::{Delays, Engine, Guards};
-use super::permanent_state::PermanentFaults;
+use super::data::counter_storage::CounterStorage;
+use super::data::register_storage::Store;
+use super::faults::broken_hooks::BrokenHooks;
+use super::faults::disk::FaultyDisk;
+use super::faults::kinds::Faults;
+use super::faults::permanent_state::PermanentFaults;
+use super::hooks::application;
+use super::hooks::handlers::{Configure, Handlers, MakeHandler};
+use super::runtime::event::{Event, SWEEP_INTERVAL};
+use super::runtime::trace::Trace;
 use super::state::{Balancing, LoadReports, SimulatedCluster, Upgrade};
-use super::store::Store;
-use super::trace::Trace;
-use super::workload::Workload;
+use super::workload::client_request::Clients;
+use super::workload::config::Workload;
 use crate::channel::{self, AsyncHandler, HookTask, OwnershipHandler, polled_once};
 use crate::clock::{Clock, ManualClock, Tick};
 use crate::ids::{BrokerId, LogId};

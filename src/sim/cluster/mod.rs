@@ -5,84 +5,39 @@
 //! the seed, so runs are reproducible. After each event the [checkers](Violation) test the
 //! invariants.
 //!
-//! | files | what they hold |
+//! | module | contents |
 //! | --- | --- |
-//! | `state`, `node`, `event` | the data: the cluster, its processes, what happens next |
-//! | `processes`, `steps`, `tails`, `hooks`, `application`, `messages` | brokers at work |
-//! | `operator`, `clients`, `balancing`, `compaction`, `upgrade` | what keeps them busy |
-//! | `counters`, `counter_cache`, `counter_storage` | their application |
-//! | `faults`, `fault_injection`, `hook_fault`, `broken_hooks`, `hook_injection`, `disk`, `disk_faults` | what goes wrong |
-//! | `control`, `requests`, `commands`, `inspect`, `quiesce` | what a test calls |
-//! | `liveness`, `permanent_faults`, `maintenance` | the phase of a chaos run in which faults never end |
-//! | `checkers`, `service` | what must hold |
+//! | `state`, `builder` | the cluster's fields, and its construction |
+//! | `api` | the methods that a test calls |
+//! | `runtime` | the event loop and the trace |
+//! | `broker` | broker processes, their clocks and connections |
+//! | `hooks`, `data` | the application: its hooks and jobs, and the data that they load and flush |
+//! | `workload` | the operator, clients, balancing, compaction and upgrades |
+//! | `faults` | the faults and their injection |
+//! | `checkers` | the invariants |
+//! | `chaos` | seeded runs with random settings and faults |
 
-mod application;
-mod application_runs;
-mod balancing;
-mod broken_hooks;
+mod api;
+mod broker;
 mod builder;
 mod chaos;
 mod checkers;
-mod client_request;
-mod clients;
-mod commands;
-mod compaction;
-mod control;
-mod counter_cache;
-mod counter_storage;
-mod counters;
-mod describe;
-mod disk;
-mod disk_faults;
-mod dispatch;
-mod event;
-mod failure;
-mod fault_injection;
+mod data;
 mod faults;
-mod handlers;
-mod history;
-mod hook_fault;
-mod hook_injection;
 mod hooks;
-mod inspect;
-mod key_map;
-mod liveness;
-mod load_reports;
-mod local_clock;
-mod maintenance;
-mod messages;
-mod network;
-mod node;
-mod node_id;
-mod operator;
-mod outcome;
-mod permanent_faults;
-mod permanent_state;
-mod processes;
-mod quiesce;
-mod requests;
-mod running_hook;
-mod service;
-mod serving;
+mod runtime;
 mod state;
-mod steps;
-mod store;
-mod tail_loss;
-mod tails;
-mod time;
-mod trace;
-mod upgrade;
 mod workload;
 
+pub use api::failure::Failure;
+pub use api::outcome::Outcome;
+pub use broker::network::{Delays, Guards};
 pub use builder::Builder;
-pub use chaos::{Chaos, ChaosReport};
+pub use chaos::run::{Chaos, ChaosReport};
 pub use checkers::Violation;
-pub use failure::Failure;
-pub use faults::{FaultKind, Faults};
-pub use handlers::HookPlan;
-pub use hook_fault::{HookFault, HookKind};
-pub use network::{Delays, Guards};
-pub use outcome::Outcome;
+pub use faults::hook_fault::{HookFault, HookKind};
+pub use faults::kinds::{FaultKind, Faults};
+pub use hooks::handlers::HookPlan;
+pub use runtime::trace::{LINES_KEPT, Trace};
 pub use state::SimulatedCluster;
-pub use trace::{LINES_KEPT, Trace};
-pub use workload::{SplitBy, Workload};
+pub use workload::config::{SplitBy, Workload};

@@ -1,25 +1,24 @@
 //! The state of a simulated cluster. The files beside this one change it.
 
-use super::broken_hooks::BrokenHooks;
+use super::api::outcome::Outcome;
+use super::broker::network::{Delays, Engine, Guards};
+use super::broker::node::Node;
+use super::broker::node_id::NodeId;
 use super::checkers::{
-    Answers, Availability, Handovers, Hooks, Horizon, Increments, Orphans, Outcomes, Overload,
-    Reads, Restraint, Retries, Violation,
+    Answers, Availability, Handovers, History, Hooks, Horizon, Increments, Orphans, Outcomes,
+    Overload, Reads, Restraint, Retries, Violation,
 };
-use super::client_request::Clients;
-use super::counter_storage::CounterStorage;
-use super::disk::FaultyDisk;
-use super::event::Event;
-use super::faults::{FaultKind, Faults};
-use super::handlers::{Handlers, HookPlan};
-use super::history::History;
-use super::network::{Delays, Engine, Guards};
-use super::node::Node;
-use super::node_id::NodeId;
-use super::outcome::Outcome;
-use super::permanent_state::PermanentFaults;
-use super::store::Store;
-use super::trace::Trace;
-use super::workload::Workload;
+use super::data::counter_storage::CounterStorage;
+use super::data::register_storage::Store;
+use super::faults::broken_hooks::BrokenHooks;
+use super::faults::disk::FaultyDisk;
+use super::faults::kinds::{FaultKind, Faults};
+use super::faults::permanent_state::PermanentFaults;
+use super::hooks::handlers::{Handlers, HookPlan};
+use super::runtime::event::Event;
+use super::runtime::trace::Trace;
+use super::workload::client_request::Clients;
+use super::workload::config::Workload;
 use crate::balance::{LeaderBalancer, RecentMoves, Splitter};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};

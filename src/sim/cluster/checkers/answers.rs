@@ -4,7 +4,7 @@ use super::Violation;
 use crate::clock::Tick;
 use crate::ids::BrokerId;
 use crate::protocol::Ticket;
-use crate::sim::cluster::node_id::NodeId;
+use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
 
 /// The requests that wait for an answer.

@@ -1,8 +1,8 @@
 //! I4: the fences of a key's successive owners grow, so that storage can refuse former owners.
 
 use super::Violation;
+use super::key_map::{overlapping, overwrite};
 use crate::ids::{BundleId, Fence, Holder, KeyRange, Namespace};
-use crate::sim::cluster::key_map::{overlapping, overwrite};
 use crate::state::{Row, State};
 use crate::table::Applied;
 use std::collections::BTreeMap;

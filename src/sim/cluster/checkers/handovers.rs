@@ -6,10 +6,10 @@
 //! lags behind the log: the fencing token stops both.
 
 use super::Violation;
+use super::key_map::overlapping;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
-use crate::sim::cluster::key_map::overlapping;
-use crate::sim::cluster::node_id::NodeId;
+use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
 
 /// What the simulator knows, independently of what brokers believe.

@@ -6,7 +6,7 @@
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::protocol::{Hook, Preparation, Protocol};
-use crate::sim::cluster::node_id::NodeId;
+use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
 
 /// The hooks of all processes.

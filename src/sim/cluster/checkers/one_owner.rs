@@ -1,10 +1,10 @@
 //! I3: at no moment do two processes say "mine" for overlapping keys, each by its own clock.
 
 use super::Violation;
+use super::key_map::overlapping;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence};
-use crate::sim::cluster::key_map::overlapping;
-use crate::sim::cluster::node::{Life, Node};
+use crate::sim::cluster::broker::node::{Life, Node};
 
 /// Compares the bundles to which one process says "mine" with those of all others, at one true
 /// time.

@@ -3,7 +3,7 @@
 use super::Violation;
 use crate::ids::{BundleId, Position};
 use crate::protocol::{Action, Answer, Protocol, Refused, Request, Ticket};
-use crate::sim::cluster::node_id::NodeId;
+use crate::sim::cluster::broker::node_id::NodeId;
 use crate::state::Record;
 use std::collections::BTreeMap;
 

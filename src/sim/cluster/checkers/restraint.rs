@@ -4,7 +4,7 @@
 use super::Violation;
 use crate::clock::Tick;
 use crate::ids::BrokerId;
-use crate::sim::cluster::node_id::NodeId;
+use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 use crate::clock::Tick;
 use crate::ids::BundleId;
 use crate::protocol::{Answer, Server};
-use crate::sim::cluster::node::Node;
+use crate::sim::cluster::broker::node::Node;
 
 /// Checks the first and the last key of these bundles, or of all.
 pub(in crate::sim) fn check_routes(node: &Node, now: Tick, only: Option<&[BundleId]>) {

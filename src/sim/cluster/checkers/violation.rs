@@ -6,7 +6,7 @@ use crate::ids::{BrokerId, BundleId, Epoch, Fence, Holder, Namespace, Position};
 use crate::log::file::OpenError;
 use crate::log::{ReadError, SnapshotError};
 use crate::protocol::{Hook, Ticket};
-use crate::sim::cluster::outcome::Outcome;
+use crate::sim::cluster::api::outcome::Outcome;
 use crate::state::Row;
 use crate::table::{self, Digest};
 use std::time::Duration;

@@ -1,0 +1,207 @@
+//! What a test does to a cluster: it starts and stops brokers, and causes faults.
+
+use crate::ids::BrokerId;
+use crate::log::{Append, AppendResult, Guard};
+use crate::planner::Constraints;
+use crate::protocol;
+use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::faults::broken_hooks::NEVER;
+use crate::sim::cluster::faults::permanent_state::PermanentFaults;
+use crate::sim::cluster::hooks::handlers::HookPlan;
+use crate::sim::cluster::runtime::event::SWEEP_INTERVAL;
+use crate::sim::cluster::state::SimulatedCluster;
+use crate::state::Entry;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl SimulatedCluster {
+    /// Starts or restarts a broker, unless it is running.
+    pub fn add_broker(&mut self, broker: &BrokerId) {
+        let process = self.brokers.get(broker);
+        if process.is_none_or(|id| self.node(*id).life == Life::Ended) {
+            self.start_node(broker);
+        }
+    }
+
+    /// Kills a broker. Messages that it had not sent are lost.
+    pub fn crash(&mut self, broker: &BrokerId) {
+        if let Some(&id) = self.brokers.get(broker) {
+            self.end_node(id, "crashes");
+        }
+    }
+
+    /// Kills a broker if it still runs, and starts it again under the same name.
+    pub fn restart(&mut self, broker: &BrokerId) {
+        self.crash(broker);
+        self.start_node(broker);
+    }
+
+    /// Pauses a broker for a while, without it noticing.
+    pub fn pause(&mut self, broker: &BrokerId, time: Duration) {
+        if let Some(id) = self.running(broker) {
+            self.pause_node(id, time);
+        }
+    }
+
+    /// Starts a second process with a broker's name, and pauses the first one for a while. The
+    /// first one resumes as a zombie whose session has ended.
+    pub fn replace(&mut self, broker: &BrokerId, time: Duration) {
+        self.pause(broker, time);
+        self.start_node(broker);
+    }
+
+    /// Shuts a broker down gracefully, with the timeout `limit`.
+    pub fn close(&mut self, broker: &BrokerId, limit: Duration) {
+        if let Some(id) = self.running(broker) {
+            let deadline = self.node(id).clock.local(self.now()).after(limit);
+            self.node_mut(id).is_closing = true;
+            self.availability.disturb(self.now());
+            self.deliver(id, protocol::Event::Close { deadline });
+        }
+    }
+
+    /// Ends a drain of a broker, as [`end_drain`](crate::Channel::end_drain) does.
+    pub fn end_drain(&mut self, broker: &BrokerId) {
+        if let Some(id) = self.running(broker) {
+            self.deliver(id, protocol::Event::EndDrain);
+        }
+    }
+
+    /// Replaces a broker's constraints.
+    pub fn constrain(&mut self, broker: &BrokerId, constraints: Constraints) {
+        if let Some(id) = self.running(broker) {
+            self.deliver(id, protocol::Event::Constrain(Box::new(constraints)));
+        }
+    }
+
+    /// Cuts a broker off from the registry for a while.
+    pub fn cut_registry(&mut self, broker: &BrokerId, time: Duration) {
+        let until = self.now().after(time);
+        if let Some(id) = self.running(broker) {
+            self.node_mut(id).link.registry_cut = until;
+        }
+    }
+
+    /// Partitions a broker from the log for a while: it reads nothing, and its appends are lost.
+    /// Messages in flight still arrive.
+    pub fn cut_log(&mut self, broker: &BrokerId, time: Duration) {
+        let until = self.now().after(time);
+        if let Some(id) = self.running(broker) {
+            let link = &mut self.node_mut(id).link;
+            (link.tail_cut, link.appends_cut) = (until, until);
+        }
+    }
+
+    /// Moves a broker's clock forward, as if its machine had been suspended. Exclusive ownership
+    /// depends on clocks, so it is not checked until all earlier leases have expired.
+    pub fn jump_clock(&mut self, broker: &BrokerId, by: Duration) {
+        if let Some(id) = self.running(broker) {
+            self.trace_node(id, format_args!("its clock jumps by {by:?}"));
+            self.orphans.disturb(self.now());
+            let leases_end = self
+                .config
+                .session_ttl
+                .mul_f64(1.0 + 2.0 * self.config.drift);
+            self.clocks_off = self.now().after(leases_end + SWEEP_INTERVAL);
+            let node = self.node_mut(id);
+            node.clock.jump(by);
+            node.clock_has_jumped = true;
+            // The event that wakes it was scheduled by the old time.
+            node.wakes_at = None;
+            self.wake_when_due(id);
+        }
+    }
+
+    /// Loses most of a broker's appends, or their answers, for a while.
+    pub fn lose_appends(&mut self, broker: &BrokerId, time: Duration) {
+        let until = self.now().after(time);
+        if let Some(id) = self.running(broker) {
+            self.node_mut(id).link.appends_lost = until;
+        }
+    }
+
+    /// Delays the delivery of log entries to a broker for a while.
+    pub fn slow_tail(&mut self, broker: &BrokerId, time: Duration) {
+        let until = self.now().after(time);
+        if let Some(id) = self.running(broker) {
+            self.node_mut(id).link.tail_slow = until;
+        }
+    }
+
+    /// Delivers duplicate log entries to a broker for a while, immediately or out of order.
+    pub fn repeat_tail(&mut self, broker: &BrokerId, time: Duration) {
+        let until = self.now().after(time);
+        if let Some(id) = self.running(broker) {
+            self.node_mut(id).link.tail_repeats = until;
+        }
+    }
+
+    /// Expires a broker's session early, without notifying the broker.
+    pub fn end_session(&mut self, broker: &BrokerId) {
+        if let Some(session) = self.members().session_of(broker) {
+            // If this cannot be written now, the session ends by itself later.
+            let _ = self.registry.leave(session);
+            self.log_grew();
+        }
+    }
+
+    /// Whether a clock has jumped, so that leases from before may still run.
+    pub(in crate::sim) fn clocks_are_off(&self) -> bool {
+        self.now() < self.clocks_off
+    }
+
+    /// Sets how a broker's hooks behave from now on, in all its processes.
+    pub fn set_hooks(&mut self, broker: &BrokerId, plan: HookPlan) {
+        self.hook_plans.insert(broker.clone(), plan);
+    }
+
+    /// Appends an entry from an author that is not a broker of this cluster.
+    pub fn append(&mut self, entry: Entry) -> AppendResult {
+        let append = Append {
+            entry: Arc::new(entry),
+            guard: Guard::None,
+        };
+        let result = self.append_now(append);
+        self.log_grew();
+        result
+    }
+
+    /// Ends all faults and injects no new ones. Crashed brokers restart as scheduled, and paused
+    /// ones resume.
+    pub fn end_faults(&mut self) {
+        self.end_cluster_faults();
+        self.repair_hooks();
+    }
+
+    /// Ends all faults but the [hook faults](Self::break_hooks).
+    pub(in crate::sim) fn end_cluster_faults(&mut self) {
+        self.faults = None;
+        self.permanent = PermanentFaults::default();
+        for index in 0..self.nodes.len() {
+            let id = NodeId(index);
+            let link = std::mem::take(&mut self.node_mut(id).link);
+            if link.tail_cut == NEVER {
+                self.read_soon(id);
+            }
+            if link.hooks_stuck {
+                self.end_node(id, "is killed");
+                let broker = self.node(id).broker.clone();
+                self.add_broker(&broker);
+                continue;
+            }
+            if self.node(id).life == Life::Paused {
+                self.resume(id);
+            }
+        }
+        self.make_room();
+        self.reports.faults.clear();
+        self.hook_plans.clear();
+        self.orphans.disturb(self.now());
+    }
+
+    /// Ends the workload: no more commands, client requests or balancing.
+    pub fn end_workload(&mut self) {
+        self.workload = None;
+    }
+}

@@ -1,0 +1,10 @@
+//! The methods that a test calls on a cluster, and their results.
+
+pub(super) mod commands;
+pub(super) mod control;
+pub(super) mod failure;
+pub(super) mod inspect;
+pub(super) mod outcome;
+pub(super) mod quiesce;
+pub(super) mod requests;
+pub(super) mod time;

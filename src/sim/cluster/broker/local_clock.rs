@@ -1,0 +1,56 @@
+//! The clock of one process.
+
+use crate::clock::Tick;
+use std::time::Duration;
+
+/// The clock of one process: it begins anywhere, and runs a little too fast or too slow.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sim) struct LocalClock {
+    pub(in crate::sim) offset: u64,
+    /// Local nanoseconds in a million true ones.
+    pub(in crate::sim) rate_ppm: u64,
+}
+
+const PPM: u128 = 1_000_000;
+
+impl LocalClock {
+    /// The time that it shows at a true time.
+    pub(in crate::sim) fn local(self, truth: Tick) -> Tick {
+        let passed = u128::from(truth.nanos()) * u128::from(self.rate_ppm) / PPM;
+        let passed = u64::try_from(passed).unwrap_or(u64::MAX);
+        Tick::from_nanos(self.offset.saturating_add(passed))
+    }
+
+    /// Moves it forward from now on.
+    pub(in crate::sim) fn jump(&mut self, by: Duration) {
+        self.offset = Tick::from_nanos(self.offset).after(by).nanos();
+    }
+
+    /// The first true time at which it shows `local`.
+    pub(in crate::sim) fn truth(self, local: Tick) -> Tick {
+        let passed = u128::from(local.nanos().saturating_sub(self.offset)) * PPM;
+        let truth = passed.div_ceil(u128::from(self.rate_ppm));
+        Tick::from_nanos(u64::try_from(truth).unwrap_or(u64::MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_local_moment_has_come_at_its_true_moment_and_not_before() {
+        for rate_ppm in [990_000, 1_000_000, 1_007_919] {
+            let clock = LocalClock {
+                offset: 12_345,
+                rate_ppm,
+            };
+            for nanos in [1, 999_999, 1_000_000_007, 86_400_000_000_001] {
+                let local = Tick::from_nanos(12_345 + nanos);
+                let truth = clock.truth(local);
+                assert!(clock.local(truth) >= local);
+                assert!(clock.local(Tick::from_nanos(truth.nanos() - 1)) < local);
+            }
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Messages to the log and the registry. They take time, and some get lost.
+
+use super::network::{Fate, Guards};
+use super::node::Life;
+use super::node_id::NodeId;
+use crate::clock::Tick;
+use crate::log::{Append, AppendError, AppendRefused, AppendResult, Guard, Indeterminate, Payload};
+use crate::protocol::{self, RegistryAnswer, RegistryCall};
+use crate::registry;
+use crate::sim::cluster::runtime::describe::EntryText;
+use crate::sim::cluster::runtime::event::Event;
+use crate::sim::cluster::state::SimulatedCluster;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+/// The error of a log that takes no appends for now.
+fn unavailable() -> AppendError {
+    let path = PathBuf::from("the log");
+    let kind = ErrorKind::Other;
+    AppendRefused::Unavailable { path, kind }.into()
+}
+
+impl SimulatedCluster {
+    pub(in crate::sim) fn send_append(&mut self, id: NodeId, append: Append) {
+        let now = self.queue.now();
+        let link = self.node(id).link.clone();
+        let fate = link.append(now, &mut self.dice);
+        if fate == Fate::Lost {
+            let answer = protocol::Event::Appended {
+                id: append.entry.id(),
+                result: Err(AppendError::Unknown(Indeterminate::NoAnswer)),
+            };
+            return self
+                .queue
+                .schedule(self.delays.time_out, Event::Deliver(id, answer));
+        }
+        let queued = self.engine.take(now, append.entry.changes().len());
+        let is_late = fate == Fate::Answered && queued > self.delays.time_out;
+        let fate = if is_late { Fate::AnswerLost } else { fate };
+        let delay = queued + self.dice.between(self.delays.log);
+        self.queue.schedule(delay, Event::Append(id, append, fate));
+    }
+
+    pub(in crate::sim) fn append_arrives(&mut self, id: NodeId, mut append: Append, fate: Fate) {
+        if self.is_gone_with_its_host(id) {
+            return;
+        }
+        if self.guards == Guards::Ignored {
+            append.guard = Guard::None;
+        }
+        let entry = append.entry.id();
+        let result = if fate == Fate::Refused {
+            Err(unavailable())
+        } else {
+            self.append_now(append)
+        };
+        self.log_grew();
+        let (delay, result) = if fate != Fate::AnswerLost {
+            (self.dice.between(self.delays.log), result)
+        } else {
+            (
+                self.delays.time_out,
+                Err(AppendError::Unknown(Indeterminate::NoAnswer)),
+            )
+        };
+        let answer = protocol::Event::Appended { id: entry, result };
+        self.queue.schedule(delay, Event::Deliver(id, answer));
+    }
+
+    /// Whether a process has ended together with the log: then its requests are gone, too.
+    fn is_gone_with_its_host(&self, id: NodeId) -> bool {
+        self.disk.is_some() && self.node(id).life == Life::Ended
+    }
+
+    /// Appends to the log. A log with a thread of its own answers in no virtual time.
+    pub(in crate::sim) fn append_now(&mut self, append: Append) -> AppendResult {
+        let answer = self.log.append(append).wait();
+        answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer)))
+    }
+
+    /// Reads what was written to the log, and lets all processes read it in their own time.
+    pub(in crate::sim) fn log_grew(&mut self) {
+        let news = match self.history.read() {
+            Ok(news) => news,
+            // The disk fails. The history is read on later.
+            Err(_) if !self.disk_is_sound() => return,
+            Err(violation) => return self.note(Err(violation)),
+        };
+        if news.is_empty() {
+            return;
+        }
+        let now = self.queue.now();
+        for item in news {
+            let who = format_args!("log");
+            let position = item.position;
+            if let (Payload::Entry(entry), Some(applied)) = (&item.payload, &item.applied) {
+                let judged = self.outcomes.judged(entry, applied);
+                self.note(judged);
+                self.note_entry(entry, applied);
+            }
+            match (&item.payload, item.applied.map(|applied| applied.outcome)) {
+                (Payload::Member(member), _) => {
+                    self.trace
+                        .line(now, who, format_args!("{position} {member:?}"));
+                    self.orphans.disturb(now);
+                    self.restraint.member();
+                }
+                (Payload::Entry(entry), Some(Err(rejection))) => {
+                    let what =
+                        format_args!("{position} {} REJECTED: {rejection}", EntryText(entry));
+                    self.trace.line(now, who, what);
+                }
+                (Payload::Entry(entry), _) => {
+                    self.trace
+                        .line(now, who, format_args!("{position} {}", EntryText(entry)));
+                }
+            }
+        }
+        for index in 0..self.nodes.len() {
+            self.read_soon(NodeId(index));
+        }
+    }
+
+    pub(in crate::sim) fn send_request(&mut self, id: NodeId, request: RegistryCall) {
+        let now = self.queue.now();
+        self.restraint.asked(id);
+        let node = self.node(id);
+        let sent_at = node.clock.local(now);
+        let link = node.link.clone();
+        let fate = link.registry(now, &mut self.dice);
+        if fate == Fate::Lost {
+            return self.time_out(id, request, sent_at);
+        }
+        let delay = self.engine.backlog(now) + self.dice.between(self.delays.registry);
+        self.queue
+            .schedule(delay, Event::Registry(id, request, sent_at, fate));
+    }
+
+    /// Ends a request without answer. Sometimes the broker gets an error, sometimes nothing.
+    fn time_out(&mut self, id: NodeId, request: RegistryCall, sent_at: Tick) {
+        if let Some(answer) = no_answer(request, sent_at).filter(|_| self.dice.per_mille(700)) {
+            let arrive = Event::Deliver(id, protocol::Event::Registry(answer));
+            self.queue.schedule(self.delays.time_out, arrive);
+        }
+    }
+
+    pub(in crate::sim) fn request_arrives(
+        &mut self,
+        id: NodeId,
+        request: RegistryCall,
+        sent_at: Tick,
+        fate: Fate,
+    ) {
+        if self.is_gone_with_its_host(id) {
+            return;
+        }
+        let answer = self.answer_request(id, request, sent_at);
+        self.log_grew();
+        if fate == Fate::AnswerLost {
+            return self.time_out(id, request, sent_at);
+        }
+        if let Some(answer) = answer {
+            let delay = self.dice.between(self.delays.registry);
+            let arrive = Event::Deliver(id, protocol::Event::Registry(answer));
+            self.queue.schedule(delay, arrive);
+        }
+    }
+
+    fn answer_request(
+        &mut self,
+        id: NodeId,
+        request: RegistryCall,
+        sent_at: Tick,
+    ) -> Option<RegistryAnswer> {
+        let registry = &*self.registry;
+        // The broker wants no answer to these.
+        let unanswered = |_: Result<(), registry::Error>| None;
+        match request {
+            RegistryCall::Register(registration) => {
+                let (broker, metadata) = (&self.node(id).broker, self.handlers.metadata(id));
+                let result = registry.register_with_metadata(broker, registration, &metadata);
+                Some(RegistryAnswer::Registered { sent_at, result })
+            }
+            RegistryCall::Renew(session) => Some(RegistryAnswer::Renewed {
+                sent_at,
+                session,
+                result: registry.renew(session),
+            }),
+            RegistryCall::Members(request) => Some(RegistryAnswer::Members {
+                request,
+                result: registry.members(),
+            }),
+            RegistryCall::Campaign(session) => Some(RegistryAnswer::Campaigned {
+                session,
+                result: registry.campaign(session),
+            }),
+            RegistryCall::Drain(session) => unanswered(registry.drain(session)),
+            RegistryCall::Resign(epoch) => unanswered(registry.resign(epoch)),
+            RegistryCall::Leave(session) => unanswered(registry.close_session(session)),
+        }
+    }
+}
+
+/// The answer to a request that timed out; none if the broker waits for no answer.
+fn no_answer(request: RegistryCall, sent_at: Tick) -> Option<RegistryAnswer> {
+    use crate::registry::Error;
+    let error = Error::Unavailable(AppendError::Unknown(Indeterminate::NoAnswer));
+    match request {
+        RegistryCall::Register(_) => Some(RegistryAnswer::Registered {
+            sent_at,
+            result: Err(error),
+        }),
+        RegistryCall::Renew(session) => Some(RegistryAnswer::Renewed {
+            sent_at,
+            session,
+            result: Err(error),
+        }),
+        RegistryCall::Members(request) => Some(RegistryAnswer::Members {
+            request,
+            result: Err(error),
+        }),
+        RegistryCall::Campaign(session) => Some(RegistryAnswer::Campaigned {
+            session,
+            result: Err(error),
+        }),
+        RegistryCall::Drain(_) | RegistryCall::Resign(_) | RegistryCall::Leave(_) => None,
+    }
+}

@@ -1,0 +1,168 @@
+//! How long messages take, and which are lost.
+
+use crate::clock::Tick;
+use crate::sim::cluster::faults::broken_hooks::NEVER;
+use crate::sim::dice::{Dice, Span};
+use std::time::Duration;
+
+/// The latency of messages and hooks without faults.
+#[derive(Clone, Debug)]
+pub struct Delays {
+    /// An append on its way to the log, and its answer on the way back. Default: 1 to 10 ms.
+    pub log: Span,
+    /// From the append of an entry to its arrival at a reader. Default: 1 to 20 ms.
+    pub tail: Span,
+    /// A request to the registry, and its answer. Default: 1 to 20 ms.
+    pub registry: Span,
+    /// A hook. Default: 1 to 200 ms.
+    pub hook: Span,
+    /// The timeout after which a request is considered lost. Default: 2 s.
+    pub time_out: Duration,
+}
+
+impl Default for Delays {
+    fn default() -> Self {
+        Self {
+            log: Span::millis(1, 10),
+            tail: Span::millis(1, 20),
+            registry: Span::millis(1, 20),
+            hook: Span::millis(1, 200),
+            time_out: Duration::from_secs(2),
+        }
+    }
+}
+
+/// The servers behind log and registry. They take one append after the other, so under load every
+/// request waits.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::sim) struct Engine {
+    /// The time for an entry; each of its changes takes a hundredth more.
+    pub(in crate::sim) per_entry: Duration,
+    busy_until: Tick,
+}
+
+impl Engine {
+    /// How long a request waits that is sent at `now`.
+    pub(in crate::sim) fn backlog(&self, now: Tick) -> Duration {
+        self.busy_until.since(now)
+    }
+
+    /// Takes an entry with so many changes; gives the time until it is written.
+    pub(in crate::sim) fn take(&mut self, now: Tick, changes: usize) -> Duration {
+        let work = self.per_entry.mul_f64(1.0 + changes as f64 / 100.0);
+        self.busy_until = self.busy_until.max(now).after(work);
+        self.backlog(now)
+    }
+}
+
+/// Whether the log refuses appends whose session or epoch has ended. The table must be correct
+/// either way, because not every engine checks them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Guards {
+    /// The log checks them.
+    #[default]
+    Checked,
+    /// The log accepts every append.
+    Ignored,
+}
+
+/// What happens to a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sim) enum Fate {
+    /// It arrives and is answered.
+    Answered,
+    /// It arrives, and its answer is lost.
+    AnswerLost,
+    /// It arrives, and the log refuses it.
+    Refused,
+    /// It does not arrive.
+    Lost,
+}
+
+/// The connections of one process. Each fault lasts until the time in its field.
+#[derive(Clone, Debug, Default)]
+pub(in crate::sim) struct Link {
+    /// The registry is out of reach.
+    pub(in crate::sim) registry_cut: Tick,
+    /// Appends and their answers are lost or refused, each by chance.
+    pub(in crate::sim) appends_lost: Tick,
+    /// No append arrives.
+    pub(in crate::sim) appends_cut: Tick,
+    /// The log refuses every append.
+    pub(in crate::sim) appends_refused: Tick,
+    /// The process reads nothing.
+    pub(in crate::sim) tail_cut: Tick,
+    /// The tail is late.
+    pub(in crate::sim) tail_slow: Tick,
+    /// The tail repeats entries.
+    pub(in crate::sim) tail_repeats: Tick,
+    /// Hooks that begin do not end. Only the end of the process ends this.
+    pub(in crate::sim) hooks_stuck: bool,
+}
+
+impl Link {
+    pub(in crate::sim) fn is_sound(&self, now: Tick) -> bool {
+        let appends = self
+            .appends_lost
+            .max(self.appends_cut)
+            .max(self.appends_refused);
+        let tail = self.tail_slow.max(self.tail_cut);
+        !self.hooks_stuck && self.registry_cut.max(appends).max(tail) <= now
+    }
+
+    /// The same link if its current faults never end. A slow or lossy connection fails completely,
+    /// because no bound on recovery holds for one that works by chance.
+    pub(in crate::sim) fn made_permanent(&self, now: Tick) -> Self {
+        let permanent = |until: Tick| if now < until { NEVER } else { Tick::ZERO };
+        Self {
+            registry_cut: permanent(self.registry_cut),
+            appends_cut: permanent(self.appends_cut.max(self.appends_lost)),
+            tail_cut: permanent(self.tail_cut.max(self.tail_slow)),
+            ..Self::default()
+        }
+    }
+
+    /// What the process cannot use at all, for the trace.
+    pub(in crate::sim) fn missing(&self, now: Tick) -> String {
+        let parts = [
+            ("registry", self.registry_cut),
+            ("appends", self.appends_cut.max(self.appends_refused)),
+            ("reads", self.tail_cut),
+        ];
+        let missing = parts.iter().filter(|(_, until)| now < *until);
+        missing
+            .map(|(name, _)| *name)
+            .collect::<Vec<_>>()
+            .join(", ")
+    }
+
+    pub(in crate::sim) fn append(&self, now: Tick, dice: &mut Dice) -> Fate {
+        if now < self.appends_cut {
+            return Fate::Lost;
+        }
+        if now < self.appends_refused {
+            return Fate::Refused;
+        }
+        if now >= self.appends_lost {
+            return Fate::Answered;
+        }
+        match dice.below(5) {
+            0 => Fate::Answered,
+            1 => Fate::AnswerLost,
+            2 => Fate::Refused,
+            _ => Fate::Lost,
+        }
+    }
+
+    /// Draws what happens to a request to the registry. One that is on its way when the registry
+    /// goes out of reach may still arrive.
+    pub(in crate::sim) fn registry(&self, now: Tick, dice: &mut Dice) -> Fate {
+        if now >= self.registry_cut {
+            return Fate::Answered;
+        }
+        match dice.below(8) {
+            0 => Fate::AnswerLost,
+            _ => Fate::Lost,
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! One process of a broker: a real protocol with its own clock and its own place in the log.
+
+use super::local_clock::LocalClock;
+use super::network::Link;
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Fence};
+use crate::log::{EventLog, TailItem};
+use crate::protocol::{CloseReport, HookId, Mine, Protocol};
+use crate::sim::cluster::data::counter_cache::Cache;
+use crate::sim::cluster::hooks::running_hook::RunningHook;
+use crate::sim::cluster::runtime::event::Event;
+use crate::sim::cluster::workload::client_request::Memory;
+use crate::table::Feed;
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::Arc;
+
+/// Whether a process runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sim) enum Life {
+    /// It runs.
+    Running,
+    /// It stands still and does not know it. Its messages wait in its mailbox.
+    Paused,
+    /// It has crashed or closed.
+    Ended,
+}
+
+/// A process.
+pub(in crate::sim) struct Node {
+    pub(in crate::sim) broker: BrokerId,
+    pub(in crate::sim) life: Life,
+    pub(in crate::sim) clock: LocalClock,
+    pub(in crate::sim) clock_has_jumped: bool,
+    pub(in crate::sim) protocol: Protocol,
+    /// The log as this process reads it.
+    pub(in crate::sim) log: Arc<dyn EventLog>,
+    /// Whether it runs an older version, which does not know the newest rules.
+    pub(in crate::sim) is_older: bool,
+    pub(in crate::sim) feed: Feed,
+    pub(in crate::sim) link: Link,
+    /// Whether its next read of the tail is scheduled, or it reads no further.
+    pub(in crate::sim) reads: bool,
+    /// The last items of its tail, while that repeats itself.
+    pub(in crate::sim) recent: VecDeque<TailItem>,
+    /// The true time at which it will be woken.
+    pub(in crate::sim) wakes_at: Option<Tick>,
+    /// Whether it has ever taken commands.
+    pub(in crate::sim) was_ready: bool,
+    /// Whether it was asked to close.
+    pub(in crate::sim) is_closing: bool,
+    /// Whether its hooks are async, so that an overdue one can be dropped.
+    pub(in crate::sim) is_async: bool,
+    /// How it closed, if it did.
+    pub(in crate::sim) closed: Option<CloseReport>,
+    /// The events that came while it stood still.
+    pub(in crate::sim) mailbox: Vec<Event>,
+    /// The data of the bundles that it has acquired.
+    pub(in crate::sim) memory: BTreeMap<BundleId, Memory>,
+    pub(in crate::sim) cache: Cache,
+    /// The hooks that it has called and that have not ended.
+    pub(in crate::sim) hooks: BTreeMap<HookId, RunningHook>,
+    /// The bundles to which it would have answered "mine" after its last step.
+    pub(in crate::sim) serves: BTreeMap<BundleId, Fence>,
+}
+
+impl Node {
+    /// The fence with which it answers "mine" for a bundle at a true time; none if it does not.
+    pub(in crate::sim) fn is_mine(&self, truth: Tick, bundle: &BundleId) -> Option<Fence> {
+        match self.protocol.is_mine(self.clock.local(truth), bundle) {
+            Mine::Yes { fence } => Some(fence),
+            _ => None,
+        }
+    }
+
+    /// Updates the bundles to which it answers "mine".
+    pub(in crate::sim) fn refresh(&mut self, truth: Tick) {
+        let held = self.protocol.held().map(|(bundle, _)| bundle.clone());
+        let held: Vec<BundleId> = held.collect();
+        self.serves = held
+            .into_iter()
+            .filter_map(|bundle| self.is_mine(truth, &bundle).map(|fence| (bundle, fence)))
+            .collect();
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {:?}", self.broker, self.life)
+    }
+}

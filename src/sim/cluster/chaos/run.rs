@@ -1,0 +1,385 @@
+//! A cluster that tries to break every promise. Its settings, its workload and its faults are drawn
+//! from one seed.
+//!
+//! Seeds differ on purpose: some have few brokers and many bundles, some a single kind of fault,
+//! some a log that checks no guards. A mixture of everything would be the same for every seed, and
+//! would never reach the states that need one thing to happen again and again.
+
+use crate::ids::BrokerId;
+use crate::protocol::Config;
+use crate::sim::cluster::api::failure::Failure;
+use crate::sim::cluster::broker::network::{Delays, Guards};
+use crate::sim::cluster::builder::Builder;
+use crate::sim::cluster::faults::kinds::{FaultKind, Faults};
+use crate::sim::cluster::state::SimulatedCluster;
+use crate::sim::cluster::workload::config::{SplitBy, Workload};
+use crate::sim::dice::{Dice, Span};
+use crate::state::RULES_VERSION;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The most runs that are made to find a shorter one that fails.
+const TRIES_MAX: u32 = 60;
+
+/// A seeded run of a cluster under random faults, which checks every guarantee.
+///
+/// # Examples
+///
+/// ```
+/// use deedbook::sim::Chaos;
+///
+/// let report = Chaos::new(7, 2_000).run(|_line| {})?;
+/// assert_eq!(report.steps, 2_000);
+/// # Ok::<(), Box<deedbook::sim::Failure>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Chaos {
+    seed: u64,
+    steps: u64,
+    faults: Option<Vec<FaultKind>>,
+}
+
+/// The result of a run in which every guarantee held.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChaosReport {
+    /// The number of events while faults were injected.
+    pub steps: u64,
+    /// The total number of events, until the cluster was quiescent.
+    pub events: u64,
+    /// How long faults were injected, in virtual time.
+    pub trouble: Duration,
+    /// How long the cluster then took to recover, in virtual time.
+    pub rest: Duration,
+    /// How many brokers there were.
+    pub brokers: usize,
+    /// How many rows the table had at the end.
+    pub bundles: usize,
+    /// How many entries were written to the log.
+    pub entries: u64,
+    /// How often each kind of fault was injected.
+    pub faults: BTreeMap<FaultKind, u64>,
+    /// The number of client writes that storage accepted.
+    pub written: u64,
+    /// The number of writes from former owners that storage rejected.
+    pub refused: u64,
+    /// The number of client reads that were checked for linearizability.
+    pub reads: u64,
+    /// How many increments of counters were acknowledged.
+    pub increments: u64,
+    /// How many of them a write-back cache lost for an allowed reason: a crash, a lost session, or
+    /// a failed or overdue `release`.
+    pub increments_lost: u64,
+    /// A hash of the trace: equal for equal runs.
+    pub hash: u64,
+}
+
+impl Chaos {
+    /// Creates the run for a seed: faults are injected for `steps` events. Then some of them
+    /// become permanent, and the healthy brokers must serve all that they may. Finally all faults
+    /// end, and the cluster must recover.
+    #[must_use]
+    pub const fn new(seed: u64, steps: u64) -> Self {
+        Self {
+            seed,
+            steps,
+            faults: None,
+        }
+    }
+
+    /// Sets the kinds of faults to inject. Default: chosen by the seed.
+    #[must_use]
+    pub fn with_faults(mut self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
+        self.faults = Some(kinds.into_iter().collect());
+        self
+    }
+
+    /// The seed.
+    #[must_use]
+    pub const fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// The number of events during which faults are injected.
+    #[must_use]
+    pub const fn steps(&self) -> u64 {
+        self.steps
+    }
+
+    /// The kinds of faults to inject.
+    #[must_use]
+    pub fn faults(&self) -> Vec<FaultKind> {
+        let drawn = || draw_faults(&mut Dice::new(self.seed));
+        self.faults.clone().unwrap_or_else(drawn)
+    }
+
+    /// The command that reproduces this run.
+    #[must_use]
+    pub fn command(&self) -> String {
+        let (seed, steps) = (self.seed, self.steps);
+        let mut command = format!("deedbook simulate --chaos --seed {seed} --steps {steps}");
+        if let Some(kinds) = &self.faults {
+            let names: Vec<&str> = kinds.iter().map(|kind| kind.name()).collect();
+            let names = if names.is_empty() {
+                "none".to_owned()
+            } else {
+                names.join(",")
+            };
+            command.push_str(" --faults ");
+            command.push_str(&names);
+        }
+        command
+    }
+
+    /// Runs the cluster, and passes each line of the trace to `hear`.
+    ///
+    /// # Errors
+    ///
+    /// [`Failure`] with the first guarantee that was violated.
+    pub fn run(&self, mut hear: impl FnMut(&str)) -> Result<ChaosReport, Box<Failure>> {
+        let mut cluster = self.builder().build()?;
+        let (steps, mut told) = (self.steps, 0);
+        let mut tell = |cluster: &SimulatedCluster| {
+            cluster.trace().lines_from(told).for_each(&mut hear);
+            told = cluster.trace().count();
+        };
+        let forever = Duration::from_nanos(u64::MAX / 2);
+        let result = cluster.advance_until(forever, |cluster| {
+            tell(cluster);
+            cluster.event_count() >= steps
+        });
+        let brokers = cluster.brokers.len();
+        let trouble = Duration::from_nanos(cluster.now().nanos());
+        let result = result
+            .and_then(|_| cluster.check_liveness(&mut tell))
+            .and_then(|()| cluster.heal(&mut tell));
+        tell(&cluster);
+        let rest = result?;
+        let (written, refused) = cluster.writes();
+        Ok(ChaosReport {
+            steps,
+            events: cluster.event_count(),
+            trouble,
+            rest,
+            brokers,
+            bundles: cluster.table().row_count(),
+            entries: cluster.end().get().saturating_sub(1),
+            faults: cluster.fault_counts().clone(),
+            written,
+            refused,
+            reads: cluster.reads.checked,
+            increments: cluster.increments.acknowledged,
+            increments_lost: cluster.increments.lost,
+            hash: cluster.trace().hash(),
+        })
+    }
+
+    /// Searches for a shorter failing run, first with fewer kinds of faults and then with fewer
+    /// events. Returns `None` if this run does not fail.
+    #[must_use]
+    pub fn shrink(&self) -> Option<(Self, Box<Failure>)> {
+        self.shrink_by(|run| run.run(|_| {}).err())
+    }
+
+    /// As [`Self::shrink`]; `fails` gives the failure of a run, if it fails.
+    fn shrink_by(
+        &self,
+        fails: impl Fn(&Self) -> Option<Box<Failure>>,
+    ) -> Option<(Self, Box<Failure>)> {
+        let mut best = self.clone();
+        let mut failure = fails(&best)?;
+        let mut tries = 1;
+        let mut attempt = |best: &mut Self, failure: &mut Box<Failure>, shorter: Self| {
+            tries += 1;
+            let found = (tries <= TRIES_MAX).then(|| fails(&shorter));
+            let Some(found) = found.flatten() else {
+                return false;
+            };
+            (*best, *failure) = (shorter, found);
+            true
+        };
+        for kind in self.faults() {
+            let mut kinds = best.faults();
+            kinds.retain(|other| *other != kind);
+            let fewer = best.clone().with_faults(kinds);
+            attempt(&mut best, &mut failure, fewer);
+        }
+        // A violation that was noticed before the last step needs no more steps than that.
+        if failure.step < best.steps {
+            let mut shorter = best.clone();
+            shorter.steps = failure.step;
+            attempt(&mut best, &mut failure, shorter);
+        }
+        let mut cut = best.steps / 2;
+        while cut > 0 {
+            let mut shorter = best.clone();
+            shorter.steps -= cut;
+            if !attempt(&mut best, &mut failure, shorter) {
+                cut /= 2;
+            }
+            cut = cut.min(best.steps);
+        }
+        Some((best, failure))
+    }
+
+    fn builder(&self) -> Builder {
+        let mut dice = Dice::new(self.seed);
+        let kinds = draw_faults(&mut dice);
+        let kinds = self.faults.clone().unwrap_or(kinds);
+        let mut config = draw_config(&mut dice);
+        let ttl = config.session_ttl;
+        let faults = Faults {
+            kinds,
+            every: span(ttl / 100, ttl / 2),
+            last: span(ttl / 100, ttl * 3),
+        };
+        let delays = Delays {
+            time_out: ttl / 5,
+            ..Delays::default()
+        };
+        let guards = match dice.below(2) {
+            0 => Guards::Checked,
+            _ => Guards::Ignored,
+        };
+        let on_disk = dice.below(3) == 0;
+        let upgrades = dice.below(4) == 0;
+        let compactions = span(ttl / 100, ttl * 3);
+        let workload = draw_workload(&mut dice, ttl);
+        if dice.below(3) == 0 {
+            config.hooks_max = 1 + workload.rows_max / 8;
+            config.prepares_max = 1;
+        }
+        let mut builder = SimulatedCluster::builder(self.seed)
+            .workload(workload)
+            .faults(faults)
+            .config(config)
+            .delays(delays)
+            .guards(guards)
+            .compactions(compactions)
+            .repeat_with(self.command());
+        if on_disk {
+            builder = builder.on_disk();
+        }
+        if dice.below(4) > 0 {
+            builder = builder.rules(RULES_VERSION);
+        }
+        if dice.below(2) == 0 {
+            builder = builder.supervised();
+        }
+        if dice.below(4) == 0 {
+            builder = builder.time_per_entry(ttl / 400);
+        }
+        if upgrades {
+            builder = builder.upgrade(span(ttl / 20, ttl));
+        }
+        let (brokers, is_async) = (1 + dice.below(9), dice.per_mille(500));
+        for number in 1..=brokers {
+            if let Ok(name) = BrokerId::new(format!("b{number}")) {
+                if is_async {
+                    builder = builder.with_async_hooks(name.clone());
+                }
+                builder = builder.broker(name);
+            }
+        }
+        builder
+    }
+}
+
+const fn span(min: Duration, max: Duration) -> Span {
+    Span { min, max }
+}
+
+/// Draws half of the kinds, or all, or a single one.
+fn draw_faults(dice: &mut Dice) -> Vec<FaultKind> {
+    let all: Vec<FaultKind> = FaultKind::all().collect();
+    let share = match dice.below(8) {
+        0 => return dice.pick(&all).copied().into_iter().collect(),
+        1 | 2 => 1_000,
+        _ => 500,
+    };
+    all.into_iter().filter(|_| dice.per_mille(share)).collect()
+}
+
+/// Draws short sessions, so that a few thousand events hold many of them, and all other times in
+/// proportion.
+fn draw_config(dice: &mut Dice) -> Config {
+    let ttl = Duration::from_secs(1 + dice.below(4));
+    Config {
+        session_ttl: ttl,
+        takeover_margin: ttl / 20,
+        // No promise may rest on it.
+        expiry_margin: Duration::ZERO,
+        // A hook that retries may outlast several of its timeouts.
+        prepare_limit: ttl * if ttl.as_secs() == 1 { 20 } else { 9 },
+        reclaim_grace: if dice.below(4) == 0 {
+            ttl
+        } else {
+            Duration::ZERO
+        },
+        monitor_interval: ttl * 3,
+        in_flight_limit: ttl * 3,
+        tombstone_delay: ttl * 10,
+        hook_limit: ttl * 6,
+        lookup_limit: ttl * 3,
+        command_limit: ttl * 6,
+        retry_interval: ttl / 10,
+        close_reserve: ttl / 5,
+        ..Config::default()
+    }
+}
+
+/// Draws a few bundles that many commands meet, or hundreds of bundles.
+fn draw_workload(dice: &mut Dice, ttl: Duration) -> Workload {
+    let rows_max = match dice.below(4) {
+        0 => 500,
+        1 => 100,
+        _ => 12,
+    };
+    let namespaces = 1 + u32::try_from(dice.below(4)).unwrap_or(0);
+    let split_by = match dice.below(2) {
+        0 => SplitBy::Leader,
+        _ => SplitBy::Owners,
+    };
+    let pace = 20 << dice.below(5);
+    Workload {
+        every: Span::millis(1, pace),
+        clients_every: Span::millis(1, pace),
+        balance_every: span(ttl / 20, ttl),
+        split_by,
+        bundles_max: rows_max / namespaces,
+        rows_max: usize::try_from(rows_max).unwrap_or(0),
+        ..Workload::new(namespaces)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::Violation;
+
+    /// The run fails after 700 steps if a broker stood still and the disk was full. The shortest
+    /// such run is found, and its command names it.
+    #[test]
+    fn the_shortest_run_that_fails_is_found() {
+        let fails = |run: &Chaos| {
+            let kinds = run.faults();
+            let fails = [FaultKind::Pause, FaultKind::FullDisk];
+            let fails = fails.iter().all(|kind| kinds.contains(kind)) && run.steps >= 700;
+            let failure = || run.builder().failure(Violation::NobodyLeads);
+            fails.then(failure).map(|failure| {
+                Failure {
+                    step: 900,
+                    ..*failure
+                }
+                .into()
+            })
+        };
+        let long = Chaos::new(1, 3_000).with_faults(FaultKind::ALL);
+        let (shortest, _) = long.shrink_by(fails).unwrap();
+        assert_eq!(
+            shortest.command(),
+            "deedbook simulate --chaos --seed 1 --steps 700 --faults pause,full-disk"
+        );
+        assert!(Chaos::new(1, 600).shrink_by(fails).is_none());
+    }
+}

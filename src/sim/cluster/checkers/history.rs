@@ -1,0 +1,108 @@
+//! The whole history of the log. Every reader is compared with it.
+
+use super::{Fences, FirstValid, Leaders, OneFold, Violation, check_whole};
+use crate::ids::Position;
+use crate::log::{MemberLog, Members, Payload, Tail, TailItem};
+use crate::state::{Row, State};
+use crate::table::{Applied, Table};
+
+/// The table of the whole log, and the checkers that follow it.
+#[derive(Debug)]
+pub(in crate::sim) struct History {
+    tail: Box<dyn Tail>,
+    pub(in crate::sim) table: Table,
+    pub(in crate::sim) members: Members,
+    pub(in crate::sim) fold: OneFold,
+    pub(in crate::sim) first_valid: FirstValid,
+    pub(in crate::sim) fences: Fences,
+    leaders: Leaders,
+    /// How many bundles have an owner, or are on their way to one.
+    pub(in crate::sim) assigned: usize,
+}
+
+/// One payload of the log.
+#[derive(Debug)]
+pub(in crate::sim) struct HistoryItem {
+    pub(in crate::sim) position: Position,
+    pub(in crate::sim) payload: Payload,
+    pub(in crate::sim) applied: Option<Applied>,
+}
+
+impl History {
+    /// Begins a history at the log's first entry.
+    pub(in crate::sim) fn new(log: &dyn MemberLog) -> Result<Self, Violation> {
+        Ok(Self {
+            tail: log.tail(Position::ZERO)?,
+            table: Table::default(),
+            members: Members::default(),
+            fold: OneFold::default(),
+            first_valid: FirstValid::default(),
+            fences: Fences::default(),
+            leaders: Leaders::default(),
+            assigned: 0,
+        })
+    }
+
+    /// Reads on from the same position, after another process has opened the log.
+    pub(in crate::sim) fn open_again(&mut self, log: &dyn MemberLog) -> Result<(), Violation> {
+        self.tail = log.tail(self.table.next())?;
+        Ok(())
+    }
+
+    /// Continues from an older table, after the log has lost its tail. The fences of the lost part
+    /// are kept, so that none can be used again.
+    pub(in crate::sim) fn continue_from(&mut self, table: Table) {
+        self.assigned = table
+            .rows()
+            .filter(|(_, row)| is_assigned(Some(row)))
+            .count();
+        self.first_valid = FirstValid::default();
+        self.fold.note(&table);
+        self.table = table;
+    }
+
+    /// Reads and checks the new payloads.
+    pub(in crate::sim) fn read(&mut self) -> Result<Vec<HistoryItem>, Violation> {
+        let mut all = Vec::new();
+        while let Some(item) = self.tail.poll()? {
+            if let TailItem::Payload { position, payload } = item {
+                all.push(self.take(position, payload)?);
+            }
+        }
+        Ok(all)
+    }
+
+    fn take(&mut self, position: Position, payload: Payload) -> Result<HistoryItem, Violation> {
+        let applied = match &payload {
+            Payload::Entry(entry) => self.table.apply(position, entry)?,
+            Payload::Member(member) => {
+                self.table.skip(position);
+                self.members.apply(position, member);
+                None
+            }
+        };
+        self.fold.note(&self.table);
+        if let Some(applied) = &applied {
+            self.first_valid.note(&payload, applied)?;
+            self.leaders.note(&payload, applied)?;
+            self.fences.note(applied)?;
+            check_whole(&self.table, applied)?;
+            for change in applied.outcome.iter().flatten() {
+                self.assigned += usize::from(is_assigned(change.after.as_ref()));
+                self.assigned -= usize::from(is_assigned(change.before.as_ref()));
+            }
+        }
+        Ok(HistoryItem {
+            position,
+            payload,
+            applied,
+        })
+    }
+}
+
+fn is_assigned(row: Option<&Row>) -> bool {
+    !matches!(
+        Row::state_of(row),
+        State::Init | State::Free | State::Deleted
+    )
+}

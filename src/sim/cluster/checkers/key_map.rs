@@ -1,0 +1,64 @@
+//! Values by key range, found in logarithmic time.
+
+use crate::ids::{BundleId, KeyRange};
+use std::collections::BTreeMap;
+
+/// The entries whose keys overlap `bundle`, last first. The bundles of `map` must be disjoint.
+pub(in crate::sim) fn overlapping<'a, V>(
+    map: &'a BTreeMap<BundleId, V>,
+    bundle: &'a BundleId,
+) -> impl Iterator<Item = (&'a BundleId, &'a V)> {
+    let last = part(bundle, bundle.range().upper() - 1, u32::MAX);
+    let candidates = last.into_iter().flat_map(|last| map.range(..=last).rev());
+    candidates.take_while(|(other, _)| other.overlaps(bundle))
+}
+
+/// Gives all keys of `bundle` a new value. Entries that overlap it keep their other keys.
+pub(in crate::sim) fn overwrite<V: Clone>(
+    map: &mut BTreeMap<BundleId, V>,
+    bundle: &BundleId,
+    value: V,
+) {
+    let old = overlapping(map, bundle).map(|(other, value)| (other.clone(), value.clone()));
+    for (other, value) in old.collect::<Vec<_>>() {
+        map.remove(&other);
+        let before = part(bundle, other.range().lower(), bundle.range().lower());
+        let after = part(bundle, bundle.range().upper(), other.range().upper());
+        for rest in before.into_iter().chain(after) {
+            map.insert(rest, value.clone());
+        }
+    }
+    map.insert(bundle.clone(), value);
+}
+
+/// A range in the namespace of `bundle`, unless it is empty.
+fn part(bundle: &BundleId, lower: u32, upper: u32) -> Option<BundleId> {
+    let range = KeyRange::new(lower, upper).ok()?;
+    Some(BundleId::new(bundle.namespace().clone(), range))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::dice::Dice;
+
+    #[test]
+    fn each_key_has_the_value_that_was_written_last() {
+        let bundle = |namespace: usize, lower: usize, upper: usize| {
+            let range = KeyRange::new(lower as u32, upper as u32).unwrap();
+            BundleId::new(format!("t/{namespace}").parse().unwrap(), range)
+        };
+        let (mut dice, mut map, mut model) = (Dice::new(1), BTreeMap::new(), [[None; 20]; 2]);
+        for value in 0..200 {
+            let (namespace, lower) = (dice.below(2) as usize, dice.below(20) as usize);
+            let upper = lower + 1 + dice.below(20 - lower as u64) as usize;
+            overwrite(&mut map, &bundle(namespace, lower, upper), value);
+            model[namespace][lower..upper].fill(Some(value));
+            for (key, expected) in model[namespace].iter().enumerate() {
+                let one = bundle(namespace, key, key + 1);
+                let found = overlapping(&map, &one).map(|(_, value)| value);
+                assert!(found.eq(expected), "key {key} after write {value}");
+            }
+        }
+    }
+}

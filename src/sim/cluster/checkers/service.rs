@@ -1,0 +1,221 @@
+//! Judges the service as users do: feeds the checkers of availability and of retries.
+
+use super::{Conditions, Orphans, Violation, Work};
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Holder, Namespace};
+use crate::planner::Constraints;
+use crate::protocol::{Action, Config, Request};
+use crate::sim::cluster::broker::node::{Life, Node};
+use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::faults::hook_fault::{Behavior, HookKind};
+use crate::sim::cluster::state::SimulatedCluster;
+use crate::state::{Entry, OFFERS_SINCE, Phase, Record, View};
+use crate::table::Applied;
+use std::time::Duration;
+
+/// The longest backoff, in retry intervals.
+const BACKOFF_INTERVALS: u32 = 20;
+
+impl SimulatedCluster {
+    /// Notes what a request allows: work on its bundle, and perhaps that the bundle stays free.
+    pub(in crate::sim) fn note_request(&mut self, id: NodeId, request: &Request) {
+        let Request::Bundle { bundle, action, .. } = request else {
+            return;
+        };
+        self.retries.reset(bundle);
+        let row = self.node(id).protocol.table().get(bundle);
+        if let (Action::Unload, Some(row)) = (action, row) {
+            self.availability.may_free(bundle, row.version);
+        }
+    }
+
+    /// Follows an entry of the history.
+    pub(in crate::sim) fn note_entry(&mut self, entry: &Entry, applied: &Applied) {
+        self.availability.note(applied);
+        for change in entry.changes() {
+            self.count_work(&change.bundle, Work::Change);
+        }
+    }
+
+    /// Counts a failed hook. That of a future child or merged bundle counts for the present one.
+    pub(in crate::sim) fn note_failed_hook(&mut self, bundle: &BundleId) {
+        let present = self
+            .table()
+            .at_key(bundle.namespace(), bundle.range().lower());
+        if let Some(present) = present.map(|(present, _)| present.clone()) {
+            self.count_work(&present, Work::FailedHook);
+        }
+    }
+
+    fn count_work(&mut self, bundle: &BundleId, work: Work) {
+        let conditions = Conditions {
+            now: self.now(),
+            calm_since: self.orphans.calm_since(),
+            brokers: u32::try_from(self.brokers.len()).unwrap_or(u32::MAX),
+            retry_interval: self.config.retry_interval,
+        };
+        let result = self.retries.count(bundle, work, conditions);
+        self.note(result);
+    }
+
+    /// Checks the availability of all bundles, if that is due.
+    pub(in crate::sim) fn sweep_service(&mut self) {
+        let now = self.now();
+        self.broken_hooks.expire(now);
+        if self.availability.due <= now {
+            self.availability.due = now.after(self.config.in_flight_limit);
+            let result = self.check_availability(self.orphans.calm_since());
+            self.note(result.map(drop));
+        }
+    }
+
+    /// Returns how many bundles wait for an owner although a healthy broker could serve them.
+    pub(in crate::sim) fn check_availability(
+        &mut self,
+        calm_since: Tick,
+    ) -> Result<usize, Violation> {
+        let calm_since = calm_since.max(self.broken_hooks.changed_at());
+        let mut availability = std::mem::take(&mut self.availability);
+        let running = self.running_nodes();
+        let result = availability.check(self.now(), calm_since, |bundle| {
+            let waits =
+                self.server_of(&running, bundle).is_none() && self.can_be_served(&running, bundle);
+            waits.then(|| self.availability_bound(&running, bundle))
+        });
+        self.availability = availability;
+        result
+    }
+
+    pub(in crate::sim) fn running_nodes(&self) -> Vec<&Node> {
+        let running = self.nodes.iter().filter(|node| node.life == Life::Running);
+        running.collect()
+    }
+
+    /// The process that serves a bundle now.
+    pub(in crate::sim) fn server_of<'a>(
+        &self,
+        running: &[&'a Node],
+        bundle: &BundleId,
+    ) -> Option<&'a Node> {
+        let serves = |node: &&Node| node.is_mine(self.now(), bundle).is_some();
+        running.iter().copied().find(serves)
+    }
+
+    /// Whether the bundle has a healthy broker, and all brokers know that it may have the bundle.
+    pub(in crate::sim) fn can_be_served(&self, running: &[&Node], bundle: &BundleId) -> bool {
+        let is_allowed = |broker: &BrokerId| {
+            let mut constraints = running.iter().map(|node| node.protocol.constraints());
+            constraints.all(|constraints| allows(constraints, broker, bundle.namespace()))
+        };
+        self.table().namespace(bundle.namespace()) == Some(Phase::Live)
+            && !self.is_tied_by_split(bundle)
+            && (self.servers_of(bundle.namespace()).map(|id| self.node(id)))
+                .filter(|node| running.iter().any(|other| other.broker == node.broker))
+                .any(|node| self.is_healthy(node, bundle) && is_allowed(&node.broker))
+    }
+
+    /// Whether a process would acquire a bundle. One that is draining counts, as the last resort.
+    pub(in crate::sim) fn is_healthy(&self, node: &Node, bundle: &BundleId) -> bool {
+        let mut faults = self.broken_hooks.of(&node.broker, Some(bundle));
+        let mut held_up = node.hooks.values().filter(|hook| hook.held.is_some());
+        self.is_connected(node)
+            && !node.is_closing
+            && !faults.any(|fault| fault.affects_kind(HookKind::Acquire))
+            && (node.is_async || !held_up.any(|hook| hook.bundle.overlaps(bundle)))
+    }
+
+    /// Whether a process can use the log and the registry.
+    pub(in crate::sim) fn is_connected(&self, node: &Node) -> bool {
+        node.link.is_sound(self.now()) && !(node.is_older && self.rules_are_raised())
+    }
+
+    /// Whether protocol version 1, which cannot cancel a split, ties a bundle to a broken broker.
+    fn is_tied_by_split(&self, bundle: &BundleId) -> bool {
+        let record = self.table().get(bundle).map(|row| &row.record);
+        let Some(Record::Splitting {
+            source: Some(source),
+            ..
+        }) = record
+        else {
+            return false;
+        };
+        let is_broken = |id| !self.is_healthy(self.node(id), bundle);
+        self.table().facts().rules_version < OFFERS_SINCE
+            && self.running(&source.broker).is_some_and(is_broken)
+    }
+
+    /// How long a bundle may be unserved: the time of a failover, and a visit to each broker with a
+    /// fault and to a healthy one. A visit is a backoff, a `release` and an `acquire`. A broker
+    /// without log or registry costs another failover, because it may also be the leader. Each
+    /// failover may restart the backoff of a bundle during whose `acquire` brokers have died.
+    fn availability_bound(&self, running: &[&Node], bundle: &BundleId) -> Duration {
+        let config = &self.config;
+        // With a limit on concurrent hooks, those of all other bundles may come first.
+        let is_limited = config.hooks_max < 2 * self.table().row_count();
+        let turns = (2 * self.table().row_count()).div_ceil(config.hooks_max);
+        let hooks = 2 * u32::try_from(turns).unwrap_or(u32::MAX / 2);
+        let visit = |wasted: Duration| {
+            config.retry_interval * BACKOFF_INTERVALS + (wasted + self.delays.hook.max) * hooks
+        };
+        let broken = running.iter().filter_map(|node| {
+            let faults = self
+                .broken_hooks
+                .of(&node.broker, (!is_limited).then_some(bundle));
+            let held_up = (node.hooks.values())
+                .filter(|hook| is_limited || hook.bundle.overlaps(bundle))
+                .filter_map(|hook| Some(hook.held?.behavior));
+            let behaviors = faults.map(|fault| fault.behavior).chain(held_up);
+            behaviors
+                .map(|behavior| time_wasted(behavior, config))
+                .max()
+        });
+        let visits: Duration = broken.chain([Duration::ZERO]).map(visit).sum();
+        let cut_off = running.iter().filter(|node| !self.is_connected(node));
+        let failovers = cut_off.fold(1, |count, _| count + 1);
+        let backoff = config.crash_backoff(self.table().crashes(bundle)) / 2 * 3;
+        let failover = Orphans::bound(config) + backoff.mul_f64(1.0 + config.drift);
+        // A holder that cannot read has to notice that, and to wait for another leader.
+        let is_cut_off = |holder: &Holder| {
+            (running.iter()).any(|node| node.broker == holder.broker && !self.is_connected(node))
+        };
+        let row = self.table().get(bundle);
+        let isolation = match row
+            .and_then(|row| row.record.holder())
+            .is_some_and(is_cut_off)
+        {
+            true => config.hook_limit + config.in_flight_limit * 2 + Orphans::bound(config),
+            false => Duration::ZERO,
+        };
+        failover * failovers + (isolation + visits).mul_f64(1.0 + config.drift)
+    }
+}
+
+/// Whether a broker may certainly have a namespace's bundles, at least as a secondary. `false`
+/// under constraints that this check does not model.
+fn allows(constraints: &Constraints, broker: &BrokerId, namespace: &Namespace) -> bool {
+    let is_modelled = constraints.drained.is_empty()
+        && constraints.anti_affinity.is_empty()
+        && constraints.versions.is_empty()
+        && constraints.topics_max.is_none();
+    let mut primaries = constraints.allowed.values().flat_map(|list| &list.primary);
+    is_modelled
+        && match constraints.allowed.get(namespace) {
+            Some(list) => {
+                list.primary.contains(broker)
+                    || list.secondary.contains(broker) && list.primaries_min > 0
+            }
+            // An entry may name a host.
+            None => !primaries.any(|entry| broker.as_str().starts_with(entry.as_str())),
+        }
+}
+
+/// How long one broken hook can keep a bundle from being served.
+fn time_wasted(behavior: Behavior, config: &Config) -> Duration {
+    match behavior {
+        Behavior::Fails | Behavior::Panics => Duration::ZERO,
+        Behavior::Crashes => Orphans::bound(config),
+        Behavior::Hangs => config.hook_limit,
+        Behavior::Retries => config.prepare_limit.max(config.hook_limit),
+        Behavior::Takes(time) => time,
+    }
+}

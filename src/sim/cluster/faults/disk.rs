@@ -1,0 +1,142 @@
+//! A disk that fails, and the log on it. The log, the registry and all brokers share one process on
+//! one machine, as embedded brokers do, and end together.
+//!
+//! | fault | why it is survivable |
+//! | --- | --- |
+//! | the process ends | everything written is still there, synced or not; the lock of the next process proves that no other process serves a bundle |
+//! | the power fails, between any two operations of the disk, and any part of what was not synced is lost | an append is acknowledged only after its sync |
+//! | a sync fails | the log takes no more appends until a new process has read what the disk holds |
+//! | the disk is full | a refused append was not written, and is tried again |
+//!
+//! [`MemoryStorage`] says exactly what a crash may leave.
+
+use crate::clock::{Clock, Tick};
+use crate::ids::{Epoch, LogId, Position};
+use crate::log::file::{FileLog, FileLogBuilder, OpenError, SEGMENT_BYTES_MIN};
+use crate::log::{
+    Append, AppendResult, EventLog, Limits, Member, MemberLog, ReadError, SnapshotError,
+    SnapshotSink, SnapshotSource, Tail, TrimError,
+};
+use crate::pending::Pending;
+use crate::storage::MemoryStorage;
+use crate::sync::Mutex;
+use std::sync::Arc;
+
+/// The log on the disk, opened by the present process.
+#[derive(Debug)]
+pub(in crate::sim) struct DiskLog {
+    /// Replaced when the next process opens the log. No other lock is taken while this one is held.
+    open: Mutex<FileLog>,
+}
+
+/// The disk with the log.
+#[derive(Debug)]
+pub(in crate::sim) struct FaultyDisk {
+    pub(in crate::sim) storage: MemoryStorage,
+    log: Arc<DiskLog>,
+    pub(in crate::sim) clock: Arc<dyn Clock>,
+    id: LogId,
+    /// Until when the disk has a fault.
+    pub(in crate::sim) troubled: Tick,
+}
+
+impl DiskLog {
+    fn now(&self) -> FileLog {
+        self.open.lock().clone()
+    }
+
+    /// Writes on the calling thread: the log has no threads, so a run repeats.
+    fn driven(log: &FileLog, pending: Pending<AppendResult>) -> Pending<AppendResult> {
+        while log.drive() {}
+        pending
+    }
+}
+
+impl EventLog for DiskLog {
+    fn id(&self) -> LogId {
+        self.now().id()
+    }
+
+    fn limits(&self) -> Limits {
+        self.now().limits()
+    }
+
+    fn append(&self, append: Append) -> Pending<AppendResult> {
+        let log = self.now();
+        let pending = log.append(append);
+        Self::driven(&log, pending)
+    }
+
+    fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
+        self.now().tail(from)
+    }
+
+    fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
+        self.now().snapshot()
+    }
+
+    fn put_snapshot(
+        &self,
+        horizon: Position,
+        epoch: Epoch,
+    ) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
+        self.now().put_snapshot(horizon, epoch)
+    }
+
+    fn trim(&self, horizon: Position) -> Result<(), TrimError> {
+        self.now().trim(horizon)
+    }
+}
+
+impl MemberLog for DiskLog {
+    fn append_member(&self, member: Member) -> Pending<AppendResult> {
+        let log = self.now();
+        let pending = log.append_member(member);
+        Self::driven(&log, pending)
+    }
+}
+
+impl FaultyDisk {
+    /// An empty disk, and a new log on it.
+    pub(in crate::sim) fn new(id: LogId, clock: Arc<dyn Clock>) -> Result<Self, OpenError> {
+        let storage = MemoryStorage::new();
+        let log = Self::builder(&storage, id, &clock).open()?;
+        let log = DiskLog {
+            open: Mutex::new(log),
+        };
+        Ok(Self {
+            storage,
+            log: Arc::new(log),
+            clock,
+            id,
+            troubled: Tick::ZERO,
+        })
+    }
+
+    pub(in crate::sim) fn log(&self) -> Arc<dyn MemberLog> {
+        self.log.clone()
+    }
+
+    /// The end of the log.
+    pub(in crate::sim) fn end(&self) -> Position {
+        self.log.now().end()
+    }
+
+    fn builder(storage: &MemoryStorage, id: LogId, clock: &Arc<dyn Clock>) -> FileLogBuilder {
+        FileLogBuilder::on(Arc::new(storage.clone()))
+            .segment_bytes(SEGMENT_BYTES_MIN)
+            .new_log(id)
+            .clock(clock.clone())
+            .without_threads()
+    }
+
+    /// Opens the log as the next process.
+    pub(in crate::sim) fn open(&mut self) -> Result<(), OpenError> {
+        self.storage.set_capacity(None);
+        self.troubled = Tick::ZERO;
+        let log = Self::builder(&self.storage, self.id, &self.clock).open()?;
+        let old = std::mem::replace(&mut *self.log.open.lock(), log);
+        drop(old);
+        Ok(())
+    }
+}

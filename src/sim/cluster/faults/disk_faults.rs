@@ -1,0 +1,139 @@
+//! Faults of the log's disk, and the restart after them.
+
+use crate::ids::Position;
+use crate::log::{MemberLog, Payload, TailItem};
+use crate::registry::LogRegistry;
+use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::checkers::Violation;
+use crate::sim::cluster::runtime::event::{Event, HostFailure};
+use crate::sim::cluster::state::SimulatedCluster;
+use crate::sim::dice::Span;
+use crate::table::{Feed, FeedItem, Table};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most operations of the disk before the power fails.
+const OPERATIONS_MAX: u64 = 12;
+
+impl SimulatedCluster {
+    /// Whether the disk has no fault.
+    pub(in crate::sim) fn disk_is_sound(&self) -> bool {
+        let disk = self.disk.as_ref();
+        disk.is_none_or(|disk| disk.troubled <= self.now())
+    }
+
+    /// Stops the disk after a few operations, and the machine a little later.
+    pub(in crate::sim) fn cut_power(&mut self) {
+        let operations = 1 + self.dice.below(OPERATIONS_MAX);
+        if let Some(disk) = &mut self.disk {
+            let last = disk.storage.operation_count() + operations;
+            disk.storage.halt_at(last);
+            self.fail_host_soon(HostFailure::PowerCut);
+        }
+    }
+
+    /// Lets the next sync fail. The process is killed and started again a little later.
+    pub(in crate::sim) fn fail_sync(&mut self) {
+        let drops = self.dice.per_mille(500);
+        if let Some(disk) = &mut self.disk {
+            disk.storage.drop_pages_of_failed_syncs(drops);
+            disk.storage.fail_next_sync();
+            self.fail_host_soon(HostFailure::Killed);
+        }
+    }
+
+    /// Fills the disk for a while: no file can grow.
+    pub(in crate::sim) fn fill_disk(&mut self, time: Duration) {
+        let until = self.now().after(time);
+        if let Some(disk) = &mut self.disk {
+            disk.storage.set_capacity(Some(0));
+            disk.troubled = disk.troubled.max(until);
+            self.queue.schedule(time, Event::MakeRoom);
+        }
+    }
+
+    /// Makes room on the disk again.
+    pub(in crate::sim) fn make_room(&mut self) {
+        if let Some(disk) = &mut self.disk {
+            disk.storage.set_capacity(None);
+        }
+    }
+
+    fn fail_host_soon(&mut self, failure: HostFailure) {
+        let after = self.draw_within_session();
+        let until = self.now().after(after);
+        if let Some(disk) = &mut self.disk {
+            disk.troubled = disk.troubled.max(until);
+        }
+        self.queue.schedule(after, Event::HostFails(failure));
+    }
+
+    /// A time up to that of a session.
+    fn draw_within_session(&mut self) -> Duration {
+        self.dice.between(Span {
+            min: Duration::ZERO,
+            max: self.config.session_ttl,
+        })
+    }
+
+    /// Ends the process or the machine with all brokers. The log is back at once; the brokers start
+    /// again one after the other.
+    pub(in crate::sim) fn fail_host(&mut self, failure: HostFailure) {
+        if self.disk.is_none() {
+            return;
+        }
+        for id in (0..self.nodes.len()).map(NodeId) {
+            self.end_node(id, "goes down with its host");
+        }
+        let Some(disk) = &mut self.disk else { return };
+        let dice = &mut self.dice;
+        disk.storage = match failure {
+            HostFailure::Killed => disk.storage.restart(),
+            HostFailure::PowerCut => disk.storage.crash(|_| dice.per_mille(500)),
+        };
+        let result = self.open_again();
+        self.note(result);
+        for broker in self.brokers.keys().cloned().collect::<Vec<_>>() {
+            let after = self.draw_within_session();
+            self.queue.schedule(after, Event::Start(broker));
+        }
+    }
+
+    /// Opens the log again. It must hold everything that was acknowledged, and nothing that was
+    /// never written.
+    fn open_again(&mut self) -> Result<(), Violation> {
+        let Some(disk) = &mut self.disk else {
+            return Ok(());
+        };
+        disk.open()?;
+        let end = disk.end();
+        let known = self.history.table.next();
+        if end < known {
+            return Err(Violation::Forgotten { known, end });
+        }
+        self.history.open_again(&*self.log)?;
+        let clock = disk.clock.clone();
+        let registry = LogRegistry::new(self.log.clone(), clock, self.config.session_ttl);
+        self.registry = Arc::new(registry);
+        self.log_grew();
+        let whole = read_whole(self.log.clone())?;
+        self.history.fold.check_snapshot(&whole)
+    }
+}
+
+/// The table of a new reader, which begins with the first entry.
+fn read_whole(log: Arc<dyn MemberLog>) -> Result<Table, Violation> {
+    let mut feed = Feed::new(log, Position::ZERO.next());
+    let mut table = Table::default();
+    while let Some(item) = feed.poll()? {
+        match item {
+            FeedItem::Jump(newer) => table = *newer,
+            FeedItem::Tail(TailItem::Payload { position, payload }) => match payload {
+                Payload::Entry(entry) => _ = table.apply(position, &entry)?,
+                Payload::Member(_) => table.skip(position),
+            },
+            FeedItem::Tail(TailItem::CaughtUp { .. }) => break,
+        }
+    }
+    Ok(table)
+}

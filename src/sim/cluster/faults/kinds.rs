@@ -1,0 +1,208 @@
+//! The faults that strike by chance, and why the cluster must survive them.
+//!
+//! | fault | why it is survivable |
+//! | --- | --- |
+//! | a broker crashes and starts again | the log says what it owned; its old session is another party, and the lease limits what it could still have served |
+//! | a broker dies and stays away for long | the leader gives its bundles to others once its lease is over by any clock |
+//! | a broker stands still, perhaps for longer than its session | its lease ends by its own clock before another broker takes over, and storage refuses its late writes |
+//! | a broker stands still and another process takes its name | the new registration ends the old session; the new process waits as long as the leader would |
+//! | appends or their answers get lost, or the log refuses them | an append has an id, so it is sent again until its outcome is known; a refused one is tried again as long as it is needed |
+//! | the tail is late | a late reader acts late; its entries are judged by the version that it saw |
+//! | the tail repeats entries, at once or much later | a position below the next one to read is already applied, and is skipped |
+//! | one broker or all lose the log, while sessions are renewed | a broker is what its session says; what it cannot write waits, and it does not act on what it cannot read |
+//! | the registry is out of reach, perhaps for longer than a session | without renewal a broker stops saying "mine"; a session that is over never comes back, although its broker still reaches the log |
+//! | a session ends early, and its broker notices late | no broker takes over before the lease would have ended by the slowest clock |
+//! | the leader's session ends while its appends still arrive: two brokers believe that they lead | entries of the older epoch are rejected once the newer one has written |
+//! | a clock jumps by more than clocks may drift apart | promises that rest on clocks are suspended until every lease from before is over; those that rest on the log and on fences always hold |
+//! | hooks are slow, fail, or take longer than allowed | those that wait for a hook wait in the log's order; a hook beyond its limit costs its bundle, and a preparation that fails changes nothing |
+//! | hooks never end, until the process is killed | as above: the bundles that wait for a hook go to others |
+//! | the application's hooks fail, panic, hang, retry or take long, on a broker or for some keys, for a while or for good | the bundle goes to another broker, with backoff; `release` ends before the next `acquire` unless it is overdue |
+//! | the application's storage is unreachable | as above, on all brokers at once; they keep trying until it is back |
+//! | load reports are late, repeat old values, are missing, or claim the bundles of others with impossible loads | a plan only proposes: its moves are requests like any others, with the version that it saw |
+//!
+//! The faults of the log's disk are described in `disk`.
+
+use crate::sim::dice::{Dice, Span};
+use std::time::Duration;
+
+/// A kind of fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum FaultKind {
+    /// A broker crashes, and starts again after a while.
+    Crash,
+    /// A broker dies and returns after others had time to take over. The last broker does not die.
+    Death,
+    /// A broker is paused, possibly for longer than its session.
+    Pause,
+    /// A broker is paused, and another process starts with its name.
+    Replace,
+    /// Appends and their answers get lost, or are refused.
+    LostAppends,
+    /// Log entries reach a broker late.
+    SlowTail,
+    /// Log entries reach a broker more than once.
+    RepeatedTail,
+    /// One broker cannot reach the log.
+    CutLog,
+    /// No broker can reach the log.
+    LogOutage,
+    /// One broker cannot reach the registry, perhaps for longer than a session.
+    CutRegistry,
+    /// A session ends early.
+    EndedSession,
+    /// The leader's session ends. It notices late, while its appends still arrive.
+    TwoLeaders,
+    /// A clock jumps forward by more than the allowed drift.
+    ClockJump,
+    /// Hooks are slow and fail.
+    BadHooks,
+    /// Hooks never end, until their process is killed.
+    StuckHooks,
+    /// A broker's load reports are delayed, so the leader sees outdated load.
+    LateReports,
+    /// A broker keeps reporting an old load as if it were current.
+    StaleReports,
+    /// A broker's load is unknown.
+    LostReports,
+    /// A broker reports the bundles of others, and impossible loads.
+    WrongReports,
+    /// The process that hosts the log and all brokers is killed. This fault and the next three need
+    /// a log [on a disk](crate::sim::Builder::on_disk).
+    KilledHost,
+    /// The power fails, and any part of what was not synced is lost.
+    PowerCut,
+    /// A sync of the log fails.
+    FailedSync,
+    /// The disk is full for a while.
+    FullDisk,
+    /// The application's storage is [unreachable](crate::sim::SimulatedCluster::cut_storage).
+    StorageOutage,
+    /// Some hooks [fail](crate::sim::HookFault::fails). This fault and those below affect a broker, some
+    /// keys or both, and one in four is permanent.
+    FailingHooks,
+    /// Some hooks [panic](crate::sim::HookFault::panics).
+    PanickingHooks,
+    /// Some hooks [hang](crate::sim::HookFault::hangs).
+    HangingHooks,
+    /// Some hooks [retry](crate::sim::HookFault::retries) without progress.
+    RetryingHooks,
+    /// Some hooks [take](crate::sim::HookFault::takes) up to four times their timeout.
+    SlowHooks,
+}
+
+impl FaultKind {
+    /// The kinds that are not faults of the application. [`all`](Self::all) has those too.
+    pub const ALL: [Self; 23] = [
+        Self::Crash,
+        Self::Death,
+        Self::Pause,
+        Self::Replace,
+        Self::LostAppends,
+        Self::SlowTail,
+        Self::RepeatedTail,
+        Self::CutLog,
+        Self::LogOutage,
+        Self::CutRegistry,
+        Self::EndedSession,
+        Self::TwoLeaders,
+        Self::ClockJump,
+        Self::BadHooks,
+        Self::StuckHooks,
+        Self::LateReports,
+        Self::StaleReports,
+        Self::LostReports,
+        Self::WrongReports,
+        Self::KilledHost,
+        Self::PowerCut,
+        Self::FailedSync,
+        Self::FullDisk,
+    ];
+
+    /// All kinds.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain([
+            Self::StorageOutage,
+            Self::FailingHooks,
+            Self::PanickingHooks,
+            Self::HangingHooks,
+            Self::RetryingHooks,
+            Self::SlowHooks,
+        ])
+    }
+
+    /// Whether it affects the log's disk, or the machine with that disk.
+    #[must_use]
+    pub const fn is_of_disk(self) -> bool {
+        matches!(
+            self,
+            Self::KilledHost | Self::PowerCut | Self::FailedSync | Self::FullDisk
+        )
+    }
+
+    /// Its name on the command line, such as `lost-appends`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Crash => "crash",
+            Self::Death => "death",
+            Self::Pause => "pause",
+            Self::Replace => "replace",
+            Self::LostAppends => "lost-appends",
+            Self::SlowTail => "slow-tail",
+            Self::RepeatedTail => "repeated-tail",
+            Self::CutLog => "cut-log",
+            Self::LogOutage => "log-outage",
+            Self::CutRegistry => "cut-registry",
+            Self::EndedSession => "ended-session",
+            Self::TwoLeaders => "two-leaders",
+            Self::ClockJump => "clock-jump",
+            Self::BadHooks => "bad-hooks",
+            Self::StuckHooks => "stuck-hooks",
+            Self::LateReports => "late-reports",
+            Self::StaleReports => "stale-reports",
+            Self::LostReports => "lost-reports",
+            Self::WrongReports => "wrong-reports",
+            Self::KilledHost => "killed-host",
+            Self::PowerCut => "power-cut",
+            Self::FailedSync => "failed-sync",
+            Self::FullDisk => "full-disk",
+            Self::StorageOutage => "storage-outage",
+            Self::FailingHooks => "failing-hooks",
+            Self::PanickingHooks => "panicking-hooks",
+            Self::HangingHooks => "hanging-hooks",
+            Self::RetryingHooks => "retrying-hooks",
+            Self::SlowHooks => "slow-hooks",
+        }
+    }
+}
+
+/// The faults to inject at random.
+#[derive(Clone, Debug)]
+pub struct Faults {
+    /// The kinds to inject.
+    pub kinds: Vec<FaultKind>,
+    /// The interval between faults. Faults may overlap.
+    pub every: Span,
+    /// How long a fault lasts.
+    pub last: Span,
+}
+
+impl Default for Faults {
+    /// All kinds, one after 0.5 to 20 seconds, each for up to 30 seconds.
+    fn default() -> Self {
+        Self {
+            kinds: FaultKind::all().collect(),
+            every: Span::millis(500, 20_000),
+            last: Span::millis(100, 30_000),
+        }
+    }
+}
+
+impl Faults {
+    /// Draws the next fault.
+    pub(in crate::sim) fn draw(&self, dice: &mut Dice) -> Option<(FaultKind, Duration)> {
+        let kind = dice.pick(&self.kinds).copied()?;
+        Some((kind, dice.between(self.last)))
+    }
+}

@@ -1,0 +1,109 @@
+//! A store that loses the tail of its log, as in a failover to a lagging standby.
+//!
+//! It recovers as the engine on PostgreSQL does: all sessions end, nobody registers for a while,
+//! and a snapshot of what survived is published above all lost positions. The checkers remember the
+//! lost history, so its owners and fences still count.
+
+use crate::ids::{BrokerId, Epoch, SessionToken};
+use crate::log::{AppendError, Indeterminate, Members};
+use crate::registry::{self, Registry};
+use crate::sim::cluster::api::failure::Failure;
+use crate::sim::cluster::checkers::{Availability, Overload};
+use crate::sim::cluster::state::SimulatedCluster;
+use crate::table::Table;
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl SimulatedCluster {
+    /// Loses everything since the table was `surviving`, and admits brokers again after `hold`.
+    ///
+    /// # Errors
+    ///
+    /// The first invariant that does not hold.
+    ///
+    /// # Panics
+    ///
+    /// If the log does not take the snapshot, because its disk has a fault.
+    #[doc(hidden)]
+    pub fn lose_tail(&mut self, surviving: Table, hold: Duration) -> Result<(), Box<Failure>> {
+        let what = format_args!("the log loses everything from {} on", surviving.next());
+        self.trace
+            .line(self.queue.now(), format_args!("fault"), what);
+        let unreachable = Arc::new(Unreachable(self.registry.ttl()));
+        let registry = std::mem::replace(&mut self.registry, unreachable);
+        for session in self.history.members.sessions().keys() {
+            let _ = registry.leave(*session);
+        }
+        self.log_grew();
+        let held = self.advance(hold);
+        self.registry = registry;
+        held?;
+        let published = self.publish_surviving(surviving);
+        published.expect("a sound log takes the snapshot");
+        self.advance(Duration::ZERO)
+    }
+
+    fn publish_surviving(&mut self, mut table: Table) -> Result<(), Box<dyn Error>> {
+        let session = self.registry.register(&"recovery:0".parse()?)?;
+        let epoch = self
+            .registry
+            .campaign(session)?
+            .ok_or("there is a leader")?;
+        self.log_grew();
+        let horizon = self.history.table.next();
+        table.skip(horizon.previous());
+        table.save(self.log.put_snapshot(horizon, epoch)?, horizon)?;
+        self.log.trim(horizon)?;
+        self.history.continue_from(table);
+        // What clients asked for may have been assigned in the lost part. They ask again.
+        self.overload = Overload::default();
+        self.availability = Availability::default();
+        self.registry.leave(session)?;
+        self.log_grew();
+        Ok(())
+    }
+}
+
+/// The registry during the hold. It does not even tell brokers that their sessions are over, so
+/// they serve for as long as their leases allow.
+#[derive(Debug)]
+struct Unreachable(Duration);
+
+fn no_answer<T>() -> Result<T, registry::Error> {
+    Err(AppendError::Unknown(Indeterminate::NoAnswer).into())
+}
+
+impl Registry for Unreachable {
+    fn ttl(&self) -> Duration {
+        self.0
+    }
+
+    fn register(&self, _: &BrokerId) -> Result<SessionToken, registry::Error> {
+        no_answer()
+    }
+
+    fn renew(&self, _: SessionToken) -> Result<(), registry::Error> {
+        no_answer()
+    }
+
+    fn members(&self) -> Result<Members, registry::Error> {
+        no_answer()
+    }
+
+    fn campaign(&self, _: SessionToken) -> Result<Option<Epoch>, registry::Error> {
+        no_answer()
+    }
+
+    fn drain(&self, _: SessionToken) -> Result<(), registry::Error> {
+        no_answer()
+    }
+
+    fn resign(&self, _: Epoch) -> Result<(), registry::Error> {
+        no_answer()
+    }
+
+    fn leave(&self, _: SessionToken) -> Result<(), registry::Error> {
+        no_answer()
+    }
+}

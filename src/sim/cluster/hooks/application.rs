@@ -1,0 +1,157 @@
+//! The hooks and jobs of a process that a channel's builder has configured, and their runtime.
+//!
+//! The job code is the channel's. This file does for it what the channel's driver and an async
+//! runtime do.
+
+use crate::channel::{Dispatch, HookTask, Host, Keeper, Ownerships};
+use crate::clock::{Clock, ManualClock, Tick};
+use crate::ids::{BundleId, Fence};
+use crate::protocol::{self, Ask, Holdings, Hook, Mine, Protocol};
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver};
+use std::task::{Context, Wake, Waker};
+
+thread_local! {
+    /// The tasks that the process which is being run has spawned.
+    static SPAWNED: RefCell<Vec<HookTask>> = const { RefCell::new(Vec::new()) };
+}
+
+/// The runtime of all simulated processes.
+pub(in crate::sim) fn spawn(task: HookTask) {
+    SPAWNED.with_borrow_mut(|spawned| spawned.push(task));
+}
+
+/// One process of the application.
+pub(in crate::sim) struct Application {
+    pub(in crate::sim) hooks: Arc<Dispatch>,
+    host: Arc<SimulatedHost>,
+    keeper: Keeper,
+    tasks: Vec<(HookTask, Arc<TaskWaker>)>,
+    pub(in crate::sim) rejected_fences: Receiver<(BundleId, Fence)>,
+    /// The true time of its next run.
+    pub(in crate::sim) runs_at: Option<Tick>,
+}
+
+struct SimulatedHost {
+    holdings: Arc<Holdings>,
+    /// The local time of the process, set whenever it runs.
+    clock: ManualClock,
+    is_woken: AtomicBool,
+}
+
+struct TaskWaker {
+    host: Arc<SimulatedHost>,
+    is_woken: AtomicBool,
+}
+
+impl Host for SimulatedHost {
+    fn is_mine(&self, bundle: &BundleId) -> Mine {
+        self.holdings.is_mine(bundle, || self.clock.now())
+    }
+
+    fn now(&self) -> Tick {
+        self.clock.now()
+    }
+
+    fn wake(&self) {
+        self.is_woken.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<Self>) {
+        self.is_woken.store(true, Ordering::Relaxed);
+        Host::wake(&*self.host);
+    }
+}
+
+impl Application {
+    pub(in crate::sim) fn new(hooks: Dispatch, protocol: &Protocol) -> Self {
+        let host = Arc::new(SimulatedHost {
+            holdings: protocol.holdings(),
+            clock: ManualClock::default(),
+            is_woken: AtomicBool::new(false),
+        });
+        let (reject, rejected_fences) = mpsc::channel();
+        let woken = Arc::clone(&host);
+        hooks.connect(Arc::new(move |bundle, fence| {
+            let _ = reject.send((bundle, fence));
+            Host::wake(&*woken);
+        }));
+        Self {
+            hooks: Arc::new(hooks),
+            host,
+            keeper: Keeper::default(),
+            tasks: Vec::new(),
+            rejected_fences,
+            runs_at: None,
+        }
+    }
+
+    /// Returns whether a task was woken since the last call.
+    pub(in crate::sim) fn take_woken(&self) -> bool {
+        self.host.is_woken.swap(false, Ordering::Relaxed)
+    }
+
+    /// Takes over the tasks that its code has just spawned.
+    pub(in crate::sim) fn adopt_spawned(&mut self) {
+        for task in SPAWNED.take() {
+            let (host, is_woken) = (Arc::clone(&self.host), AtomicBool::new(false));
+            let waker = Arc::new(TaskWaker { host, is_woken });
+            waker.wake_by_ref();
+            self.tasks.push((task, waker));
+        }
+    }
+
+    /// Tells its tasks of the end of an ownership or of a split.
+    pub(in crate::sim) fn observe(&self, command: &protocol::Command) {
+        use protocol::Command::{CancelSplit, RunHook, StopServing};
+        match command {
+            StopServing(bundle)
+            | RunHook {
+                hook: Hook::Release { bundle, .. },
+                ..
+            } => self.hooks.stop(bundle),
+            RunHook {
+                hook: Hook::Split { bundle, .. },
+                ..
+            } => self.hooks.set_split_cancelled(bundle, false),
+            CancelSplit(bundle) => self.hooks.set_split_cancelled(bundle, true),
+            _ => {}
+        }
+    }
+
+    /// Starts and polls tasks. Returns the requests of its jobs, and the local time of its next
+    /// timer.
+    pub(in crate::sim) fn run(
+        &mut self,
+        protocol: &Protocol,
+        now: Tick,
+    ) -> (Vec<Ask>, Option<Tick>) {
+        self.host.clock.set(now);
+        let lease = protocol.certain_until().filter(|until| now < *until);
+        if self.hooks.set_in_doubt(lease.is_none()) {
+            self.hooks.notify_all();
+        }
+        let (jobs, mut requests, mut next_check) = (&self.hooks.jobs, Vec::new(), None);
+        if protocol.is_ready(now) {
+            requests = self.keeper.check(jobs, protocol, now);
+            next_check = self.keeper.next_check(jobs);
+        }
+        let timers = [lease, next_check, jobs.start_tasks(&self.host, now)];
+        self.adopt_spawned();
+        self.tasks.retain_mut(|(task, waker)| {
+            let is_woken = waker.is_woken.swap(false, Ordering::Relaxed);
+            let waker = Waker::from(Arc::clone(waker));
+            !is_woken
+                || task
+                    .as_mut()
+                    .poll(&mut Context::from_waker(&waker))
+                    .is_pending()
+        });
+        self.adopt_spawned();
+        (requests, timers.into_iter().flatten().min())
+    }
+}

@@ -1,0 +1,7 @@
+//! The hook calls and jobs of a process, including those of an embedder.
+
+pub(super) mod application;
+pub(super) mod calls;
+pub(super) mod handlers;
+pub(super) mod running_hook;
+pub(super) mod scheduling;

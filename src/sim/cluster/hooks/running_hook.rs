@@ -1,0 +1,57 @@
+//! A hook that a process has called, and that has not ended.
+
+use crate::channel::HookCall;
+use crate::clock::Tick;
+use crate::ids::{BundleId, Fence};
+use crate::protocol::{Hook, HookId, Preparation};
+use crate::sim::cluster::faults::hook_fault::{Behavior, HookKind};
+
+/// A hook that has not ended.
+#[derive(Clone, Debug)]
+pub(in crate::sim) struct RunningHook {
+    pub(in crate::sim) call: HookCall,
+    pub(in crate::sim) kind: HookKind,
+    pub(in crate::sim) bundle: BundleId,
+    /// The default for `prepare`, which has none.
+    pub(in crate::sim) fence: Fence,
+    /// The fault that holds it up, until its work begins.
+    pub(in crate::sim) held: Option<Held>,
+    /// Whether it was dropped, and its failure is about to be reported.
+    pub(in crate::sim) is_dropped: bool,
+}
+
+/// How a fault holds a hook up.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sim) struct Held {
+    pub(in crate::sim) behavior: Behavior,
+    pub(in crate::sim) until: Tick,
+}
+
+impl RunningHook {
+    pub(in crate::sim) fn new(id: HookId, hook: &Hook) -> Self {
+        let (kind, fence) = match *hook {
+            Hook::Acquire { fence, .. } => (HookKind::Acquire, fence),
+            Hook::Split { fence, .. } => (HookKind::Split, fence),
+            Hook::Release { fence, .. } => (HookKind::Release, fence),
+        };
+        Self {
+            call: HookCall::Hook(id, hook.clone()),
+            kind,
+            bundle: hook.bundle().clone(),
+            fence,
+            held: None,
+            is_dropped: false,
+        }
+    }
+
+    pub(in crate::sim) fn prepare(bundle: BundleId, preparation: Preparation) -> Self {
+        Self {
+            call: HookCall::Preparation(preparation),
+            kind: HookKind::Prepare,
+            bundle,
+            fence: Fence::default(),
+            held: None,
+            is_dropped: false,
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The events of a simulated cluster.
+
+use crate::balance::PlannedRound;
+use crate::clock::Tick;
+use crate::compactor::Attempt;
+use crate::ids::BrokerId;
+use crate::log::Append;
+use crate::protocol::{self, HookId, RegistryCall};
+use crate::sim::cluster::broker::network::Fate;
+use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::data::counter_cache::Put;
+use crate::sim::cluster::workload::client_request::{ClientRequest, Reply, Stored, Write};
+use std::time::Duration;
+
+/// How often the invariants are checked that time alone can break.
+pub(in crate::sim) const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An event to come.
+#[derive(Debug)]
+pub(in crate::sim) enum Event {
+    /// A process reads its tail.
+    Read(NodeId),
+    /// A process is woken, at the true time that it asked for.
+    Wake(NodeId, Tick),
+    /// The tasks of a process are polled, at the true time that was set for it.
+    RunApplication(NodeId, Tick),
+    /// A process gets an input.
+    Deliver(NodeId, protocol::Event),
+    /// An append arrives at the log.
+    Append(NodeId, Append, Fate),
+    /// A request arrives at the registry. It was sent at this local time.
+    Registry(NodeId, RegistryCall, Tick, Fate),
+    /// A client makes a request.
+    NewRequest,
+    /// A client's request arrives at a broker.
+    Serve(NodeId, ClientRequest),
+    /// A write arrives at storage.
+    Write(Write),
+    /// Storage's answer arrives at the owner that wrote; none if the write was refused.
+    Written(Write, Option<Stored>),
+    /// A client gets the reply to its request.
+    Reply(ClientRequest, Reply),
+    /// The new value of a write-through counter arrives at storage.
+    Put(Put),
+    /// A hook that a fault holds up continues, wakes up or reports progress.
+    HeldHook(NodeId, HookId),
+    /// The host of the log fails, with all brokers.
+    HostFails(HostFailure),
+    /// There is room on the disk again.
+    MakeRoom,
+    /// A paused process goes on.
+    Resume(NodeId),
+    /// A process is killed.
+    Kill(NodeId),
+    /// A broker starts, unless it runs.
+    Start(BrokerId),
+    /// A process that has become ready places all free bundles.
+    Place(NodeId),
+    /// The operator gives a command.
+    Operate,
+    /// The leader balances.
+    Balance,
+    /// The strategy of a process has finished its plan.
+    Planned(NodeId, Box<PlannedRound>),
+    /// The next broker is upgraded.
+    Upgrade,
+    /// A fault strikes.
+    Fault,
+    /// The leader begins to compact.
+    Compact,
+    /// The next step of a compaction.
+    CompactStep(NodeId, Box<Attempt>),
+    /// The invariants are checked that time alone can break.
+    Sweep,
+}
+
+/// How the host of the log fails, on which all brokers run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sim) enum HostFailure {
+    /// Its process ends.
+    Killed,
+    /// The power fails.
+    PowerCut,
+}

@@ -1,0 +1,130 @@
+//! Compaction by the leader. The product's own compactor makes one step at a time, and everything
+//! else goes on between the steps.
+
+use crate::compactor::{Attempt, Config, End, Error, Progress, Report};
+use crate::ids::Position;
+use crate::log::{EventLog, ReadError, SnapshotError};
+use crate::sim::cluster::broker::node::{Life, Node};
+use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::checkers::Violation;
+use crate::sim::cluster::runtime::event::Event;
+use crate::sim::cluster::state::SimulatedCluster;
+use crate::sim::dice::Span;
+use crate::snapshot;
+use crate::table::{Feed, FeedItem};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long one step takes.
+const STEP: Span = Span::millis(1, 200);
+
+/// How many items a step takes: few, so that a compaction takes long.
+const STEP_ITEMS: usize = 16;
+
+impl SimulatedCluster {
+    /// Compacts the log on behalf of the leader, without advancing time. Returns `None` if there is
+    /// no leader.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`] if the compaction fails.
+    pub fn compact_now(&mut self) -> Option<Result<Report, Error>> {
+        let attempt = self.begin_attempt(self.leader()?)?;
+        let result = attempt.run();
+        self.check_horizon();
+        Some(result)
+    }
+
+    /// The process that leads, by its own knowledge.
+    fn leader(&self) -> Option<NodeId> {
+        let mut nodes = self.nodes.iter();
+        let leads = |node: &Node| node.life == Life::Running && node.protocol.epoch().is_some();
+        nodes.position(leads).map(NodeId)
+    }
+
+    fn begin_attempt(&self, id: NodeId) -> Option<Attempt> {
+        let epoch = self.node(id).protocol.epoch()?;
+        let config = Config {
+            step_items: STEP_ITEMS,
+            ..Config::default()
+        };
+        let log = self.node(id).log.clone();
+        Some(Attempt::new(log, epoch, End::CaughtUp, config))
+    }
+
+    /// Begins a compaction by the leader, and schedules the next one.
+    pub(in crate::sim) fn compact(&mut self) {
+        let Some(every) = self.compactions else {
+            return;
+        };
+        let again = self.dice.between(every);
+        self.queue.schedule(again, Event::Compact);
+        if let Some(id) = self.leader()
+            && let Some(attempt) = self.begin_attempt(id)
+        {
+            self.trace_node(id, format_args!("begins to compact"));
+            self.queue
+                .schedule(Duration::ZERO, Event::CompactStep(id, Box::new(attempt)));
+        }
+    }
+
+    /// Makes one step of a compaction. It goes on after a pause of its process, however long, and
+    /// ends with its process.
+    pub(in crate::sim) fn compact_step(&mut self, id: NodeId, mut attempt: Box<Attempt>) {
+        let delay = self.dice.between(STEP);
+        match self.node(id).life {
+            Life::Ended => return,
+            Life::Paused => return self.queue.schedule(delay, Event::CompactStep(id, attempt)),
+            Life::Running => {}
+        }
+        let result = attempt.step(Duration::ZERO);
+        self.check_horizon();
+        match result {
+            Ok(Progress::Done(report)) => {
+                let (from, to) = (report.horizon_before, report.horizon_after);
+                self.trace_node(id, format_args!("has compacted from {from} to {to}"));
+            }
+            Ok(_) => self.queue.schedule(delay, Event::CompactStep(id, attempt)),
+            // Another leader was faster: the fence has done its work.
+            Err(
+                Error::Publish(SnapshotError::Stale { .. } | SnapshotError::Fenced)
+                | Error::Write(snapshot::Error::Log(
+                    SnapshotError::Stale { .. } | SnapshotError::Fenced,
+                )),
+            ) => self.trace_node(id, format_args!("compacts too late")),
+            Err(error) if !self.disk_is_sound() || self.is_outdated(id) => {
+                self.trace_node(id, format_args!("compacts not: {error}"))
+            }
+            Err(error) => self.note(Err(error.into())),
+        }
+    }
+
+    /// Checks that the horizon does not move back, that nothing above it is gone (I10), and that
+    /// the snapshot is the fold of the entries below it (I1).
+    fn check_horizon(&mut self) {
+        if !self.disk_is_sound() {
+            return;
+        }
+        let result = self.horizon_result();
+        self.note(result);
+    }
+
+    fn horizon_result(&mut self) -> Result<(), Violation> {
+        let source = self.log.snapshot()?;
+        let horizon = source.map_or(Position::ZERO, |source| source.horizon());
+        let first = match self.log.tail(Position::ZERO.next()) {
+            Err(ReadError::Trimmed { horizon }) => horizon,
+            Err(error) => return Err(error.into()),
+            Ok(_) => Position::ZERO,
+        };
+        self.horizon.check(horizon, first)?;
+        if !self.horizon.is_new(horizon) {
+            return Ok(());
+        }
+        let log: Arc<dyn EventLog> = self.log.clone();
+        match Feed::new(log, Position::ZERO.next()).poll()? {
+            Some(FeedItem::Jump(table)) => self.history.fold.check_snapshot(&table),
+            _ => Ok(()),
+        }
+    }
+}

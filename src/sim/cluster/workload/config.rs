@@ -1,0 +1,158 @@
+//! What keeps a cluster busy: an operator, clients and the balancer.
+
+use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace, Position};
+use crate::planner::split::{self, SplitAlgorithm};
+use crate::protocol::signals::is_signal;
+use crate::protocol::{Action, Merge, Request};
+use crate::sim::dice::{Dice, Span};
+use crate::state::Row;
+use crate::table::Table;
+
+/// Which broker splits the bundles that stay too big.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SplitBy {
+    /// The leader, based on the reports of all brokers.
+    #[default]
+    Leader,
+    /// Each broker splits its own bundles, at topic boundaries.
+    Owners,
+}
+
+/// The simulated operator, clients and balancing of a cluster.
+///
+/// The operator creates and deletes namespaces, assigns, moves, unloads, splits and looks up
+/// bundles, and closes brokers.
+#[derive(Clone, Debug)]
+pub struct Workload {
+    /// The namespaces that are created and deleted.
+    pub namespaces: Vec<Namespace>,
+    /// The interval between operator commands.
+    pub every: Span,
+    /// The interval between client requests.
+    pub clients_every: Span,
+    /// The interval between balancing rounds.
+    pub balance_every: Span,
+    /// Which broker splits the bundles that stay too big.
+    pub split_by: SplitBy,
+    /// The maximum number of bundles in a new namespace.
+    pub bundles_max: u32,
+    /// The number of bundles at which splits stop.
+    pub rows_max: usize,
+    /// How many commands per thousand close or drain a broker.
+    pub closing_per_mille: u64,
+}
+
+impl Workload {
+    /// Creates a workload on this many namespaces, with about ten commands per second.
+    #[must_use]
+    pub fn new(namespaces: u32) -> Self {
+        let name = |number| Namespace::new(format!("tenant/n{number}")).ok();
+        Self {
+            namespaces: (0..namespaces).filter_map(name).collect(),
+            every: Span::millis(1, 200),
+            clients_every: Span::millis(1, 200),
+            balance_every: Span::millis(100, 10_000),
+            split_by: SplitBy::default(),
+            bundles_max: 8,
+            rows_max: 200,
+            closing_per_mille: 3,
+        }
+    }
+
+    /// Draws the operator's next request.
+    pub(in crate::sim) fn draw(
+        &self,
+        dice: &mut Dice,
+        table: &Table,
+        brokers: &[BrokerId],
+    ) -> Option<Request> {
+        let namespace = dice.pick(&self.namespaces)?.clone();
+        match dice.below(1_000) {
+            0..80 => Some(Request::CreateNamespace {
+                namespace,
+                cuts: Cuts::even(KeyRange::FULL, 1 + self.parts(dice)),
+                expected: None,
+            }),
+            80..85 => Some(Request::DeleteNamespace {
+                namespace,
+                expected: None,
+            }),
+            85..400 => {
+                let key = u32::try_from(dice.below(1 << 32)).unwrap_or(u32::MAX);
+                Some(Request::Locate { namespace, key })
+            }
+            400..450 => {
+                let (bundle, _) = draw_bundle(dice, table)?;
+                Some(Request::Owner { bundle })
+            }
+            _ => self.change(dice, table, brokers),
+        }
+    }
+
+    fn parts(&self, dice: &mut Dice) -> u32 {
+        u32::try_from(dice.below(self.bundles_max.into())).unwrap_or(0)
+    }
+
+    fn change(&self, dice: &mut Dice, table: &Table, brokers: &[BrokerId]) -> Option<Request> {
+        let (bundle, row) = draw_bundle(dice, table)?;
+        let destination = dice.pick(brokers)?.clone();
+        let action = match dice.below(20) {
+            0..4 => Action::Assign {
+                destination: Some(destination),
+            },
+            4..8 => Action::Assign { destination: None },
+            8..14 => Action::Transfer { destination },
+            14..17 => Action::Unload,
+            _ if table.row_count() < self.rows_max => Action::Split {
+                cuts: Cuts::even(bundle.range(), 2 + u32::try_from(dice.below(2)).ok()?)?,
+            },
+            _ => Action::Unload,
+        };
+        let expected = dice.per_mille(300).then_some(row.version);
+        // Sometimes the operator expects a version that never was.
+        let expected = expected.map(|version| match dice.per_mille(100) {
+            true => Position::ZERO,
+            false => version,
+        });
+        Some(Request::Bundle {
+            bundle,
+            expected,
+            action,
+        })
+    }
+
+    /// When bundles count as too big: often enough that some are split.
+    pub(in crate::sim) fn split_config(&self) -> split::Config {
+        let namespaces = self.namespaces.len().max(1);
+        split::Config {
+            message_rate_max: 15_000.0,
+            hits: 1,
+            splits_per_round_max: 2,
+            namespace_bundles_max: self.rows_max / namespaces,
+            algorithm: match self.split_by {
+                SplitBy::Leader => SplitAlgorithm::RangeEquallyDivide,
+                SplitBy::Owners => SplitAlgorithm::TopicCountEquallyDivide,
+            },
+            ..split::Config::default()
+        }
+    }
+}
+
+/// Draws a bundle and the one that follows it.
+pub(in crate::sim) fn draw_merge(dice: &mut Dice, table: &Table) -> Option<Merge> {
+    let (bundle, _) = draw_bundle(dice, table)?;
+    let (neighbour, _) = table.at_key(bundle.namespace(), bundle.range().upper())?;
+    Some(Merge {
+        bundle,
+        expected: None,
+        neighbour: neighbour.clone(),
+    })
+}
+
+/// Draws one of the table's bundles.
+pub(in crate::sim) fn draw_bundle(dice: &mut Dice, table: &Table) -> Option<(BundleId, Row)> {
+    let count = u64::try_from(table.row_count()).unwrap_or(0);
+    let index = usize::try_from(dice.below(count)).unwrap_or(0);
+    let (bundle, row) = table.rows().nth(index)?;
+    (!is_signal(bundle.namespace())).then(|| (bundle.clone(), row.clone()))
+}

@@ -1,0 +1,65 @@
+//! A rolling upgrade: brokers of an older version run beside upgraded ones.
+//!
+//! An older broker announces version 1 of the rules, and all apply that version until the leader
+//! raises it. An older broker that was away at that moment reads no further and gives up its
+//! session.
+
+use crate::ids::BrokerId;
+use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::runtime::event::Event;
+use crate::sim::cluster::state::SimulatedCluster;
+use crate::state::RULES_VERSION;
+
+impl SimulatedCluster {
+    /// Upgrades the next broker, and schedules the one after it.
+    pub(in crate::sim) fn upgrade_next(&mut self) {
+        let Some(every) = self.upgrade.every else {
+            return;
+        };
+        let again = self.dice.between(every);
+        self.queue.schedule(again, Event::Upgrade);
+        let older: Vec<BrokerId> = self.upgrade.older.iter().cloned().collect();
+        let Some(broker) = self.dice.pick(&older).cloned() else {
+            return;
+        };
+        self.upgrade.older.remove(&broker);
+        self.trace_operator(format_args!("upgrades {broker}"));
+        if self.dice.per_mille(300) {
+            return self.restart(&broker);
+        }
+        let limit = self.dice.between(every);
+        self.close(&broker, limit);
+        self.queue.schedule(limit, Event::Start(broker));
+    }
+
+    pub(in crate::sim) fn rules_are_raised(&self) -> bool {
+        self.table().facts().rules_version == RULES_VERSION
+    }
+
+    /// Whether a process is too old for the rules of the log.
+    pub(in crate::sim) fn is_outdated(&self, id: NodeId) -> bool {
+        self.node(id).is_older && self.rules_are_raised()
+    }
+
+    /// Whether any running process is too old for the rules of the log.
+    pub(in crate::sim) fn any_is_outdated(&self) -> bool {
+        let mut ids = (0..self.nodes.len()).map(NodeId);
+        ids.any(|id| self.node(id).life != Life::Ended && self.is_outdated(id))
+    }
+
+    /// Upgrades the brokers that are too old for the rules of the log. Others may stay older:
+    /// brokers of two versions must work together for any length of time.
+    pub(in crate::sim) fn end_upgrade(&mut self) {
+        self.upgrade.every = None;
+        if !self.rules_are_raised() {
+            return;
+        }
+        self.upgrade.older.clear();
+        for id in (0..self.nodes.len()).map(NodeId) {
+            if self.is_outdated(id) {
+                self.end_node(id, "is killed");
+            }
+        }
+    }
+}
