@@ -54,7 +54,7 @@ impl<E> EventQueue<E> {
     }
 
     /// Moves time to `until`.
-    pub(super) fn pass(&mut self, until: Tick) {
+    pub(super) fn advance_to(&mut self, until: Tick) {
         self.clock.set(until);
     }
 }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_by_time_and_then_as_they_were_scheduled() {
+    fn events_are_ordered_by_time_then_by_insertion() {
         let mut queue = EventQueue::new(ManualClock::default());
         queue.schedule(Duration::from_secs(2), 'c');
         queue.schedule(Duration::from_secs(1), 'a');

@@ -8,12 +8,12 @@
 //! A scenario takes its load from a [`load`] model, and [`measures`] says how well a strategy did.
 
 mod cluster;
-mod dice;
 mod event_queue;
 pub mod load;
 pub mod measures;
 #[doc(hidden)]
 pub mod receiver;
+mod rng;
 pub mod run;
 pub mod scenario;
 
@@ -21,8 +21,8 @@ pub use cluster::{
     Builder, Chaos, ChaosReport, Delays, Failure, FaultKind, Faults, Guards, HookFault, HookKind,
     HookPlan, LINES_KEPT, Outcome, SimulatedCluster, SplitBy, Trace, Violation, Workload,
 };
-pub use dice::Span;
 pub use load::{LoadModel, RandomLoad};
+pub use rng::Span;
 pub use run::{ClusterRun, FastRun};
 pub use scenario::Reporting;
 

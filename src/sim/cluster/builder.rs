@@ -4,10 +4,10 @@ use super::api::failure::Failure;
 use super::broker::network::{Delays, Engine, Guards};
 use super::checkers::{
     Answers, Availability, Handovers, History, Hooks, Horizon, Increments, Orphans, Outcomes,
-    Overload, Reads, Restraint, Retries, Violation,
+    Overload, Reads, RegistryRate, Retries, Violation,
 };
 use super::data::counter_storage::CounterStorage;
-use super::data::register_storage::Store;
+use super::data::register_storage::RegisterStorage;
 use super::faults::broken_hooks::BrokenHooks;
 use super::faults::disk::FaultyDisk;
 use super::faults::kinds::Faults;
@@ -26,8 +26,8 @@ use crate::log::{MemberLog, MemoryLog};
 use crate::planner::Shared;
 use crate::protocol::Config;
 use crate::registry::LogRegistry;
-use crate::sim::dice::{Dice, Span};
 use crate::sim::event_queue::EventQueue;
+use crate::sim::rng::{Rng, Span};
 use crate::state::RULES_VERSION;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -335,7 +335,7 @@ impl Builder {
             overload: Overload::default(),
             repeat: self.repeat,
             queue: EventQueue::new(clock),
-            dice: Dice::new(self.seed),
+            rng: Rng::new(self.seed),
             log,
             registry: Arc::new(registry),
             disk,
@@ -354,8 +354,8 @@ impl Builder {
             retries: Retries::default(),
             orphans: Orphans::default(),
             horizon: Horizon::default(),
-            restraint: Restraint::default(),
-            store: Store::default(),
+            registry_rate: RegistryRate::default(),
+            register_storage: RegisterStorage::default(),
             counter_storage: CounterStorage::default(),
             clients: Clients::default(),
             reads: Reads::default(),
@@ -366,7 +366,7 @@ impl Builder {
             requests: BTreeMap::new(),
             ticket_count: 0,
             handlers: Handlers::new(self.handlers, self.configurations),
-            clocks_off: Tick::ZERO,
+            clocks_unreliable_until: Tick::ZERO,
             fault_counts: BTreeMap::new(),
             hook_plans: BTreeMap::new(),
             broken_hooks: BrokenHooks::default(),
@@ -380,7 +380,7 @@ impl Builder {
             cluster.start_node(&broker);
         }
         cluster.schedule_first_events();
-        cluster.outcome_of_run()?;
+        cluster.run_result()?;
         Ok(cluster)
     }
 

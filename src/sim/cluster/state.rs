@@ -6,10 +6,10 @@ use super::broker::node::Node;
 use super::broker::node_id::NodeId;
 use super::checkers::{
     Answers, Availability, Handovers, History, Hooks, Horizon, Increments, Orphans, Outcomes,
-    Overload, Reads, Restraint, Retries, Violation,
+    Overload, Reads, RegistryRate, Retries, Violation,
 };
 use super::data::counter_storage::CounterStorage;
-use super::data::register_storage::Store;
+use super::data::register_storage::RegisterStorage;
 use super::faults::broken_hooks::BrokenHooks;
 use super::faults::disk::FaultyDisk;
 use super::faults::kinds::{FaultKind, Faults};
@@ -26,8 +26,8 @@ use crate::log::MemberLog;
 use crate::planner::{BrokerLoad, Shared};
 use crate::protocol::{Config, Ticket};
 use crate::registry::Registry;
-use crate::sim::dice::{Dice, Span};
 use crate::sim::event_queue::EventQueue;
+use crate::sim::rng::{Rng, Span};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -78,7 +78,7 @@ pub struct SimulatedCluster {
     /// The command that repeats this run.
     pub(super) repeat: Option<String>,
     pub(super) queue: EventQueue<Event>,
-    pub(super) dice: Dice,
+    pub(super) rng: Rng,
     pub(super) log: Arc<dyn MemberLog>,
     pub(super) registry: Arc<dyn Registry>,
     /// The disk with the log, if the log lies on one.
@@ -101,9 +101,9 @@ pub struct SimulatedCluster {
     pub(super) retries: Retries,
     pub(super) orphans: Orphans,
     pub(super) horizon: Horizon,
-    pub(super) restraint: Restraint,
+    pub(super) registry_rate: RegistryRate,
     pub(super) overload: Overload,
-    pub(super) store: Store,
+    pub(super) register_storage: RegisterStorage,
     pub(super) counter_storage: CounterStorage,
     pub(super) clients: Clients,
     pub(super) reads: Reads,
@@ -113,11 +113,11 @@ pub struct SimulatedCluster {
     /// Whether a process is told that its predecessors are gone, if they are.
     pub(super) is_supervised: bool,
     /// The requests whose outcome a test may ask for.
-    pub(super) requests: BTreeMap<Ticket, Asked>,
+    pub(super) requests: BTreeMap<Ticket, RequestState>,
     pub(super) ticket_count: u64,
     pub(super) handlers: Handlers,
     /// Until when promises that rest on clocks are not checked, because a clock has jumped.
-    pub(super) clocks_off: Tick,
+    pub(super) clocks_unreliable_until: Tick,
     pub(super) fault_counts: BTreeMap<FaultKind, u64>,
     pub(super) hook_plans: BTreeMap<BrokerId, HookPlan>,
     pub(super) broken_hooks: BrokenHooks,
@@ -132,7 +132,7 @@ pub struct SimulatedCluster {
 
 /// A request to a broker.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Asked {
+pub(super) struct RequestState {
     pub(super) outcome: Option<Outcome>,
     pub(super) ended_at: Option<Tick>,
 }

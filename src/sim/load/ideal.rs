@@ -49,7 +49,7 @@ impl LoadModel {
             else {
                 continue;
             };
-            let mut machine = machine.capacity(at, self.chance);
+            let mut machine = machine.capacity(at, self.rng);
             let slopes = self.metrics.values().map(SyntheticMetric::slope);
             machine.slope.extend(slopes);
             for bundle in bundles {
@@ -251,7 +251,7 @@ fn most_coldest(lines: &[Line], mut sizes: Vec<f64>, above: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::load::chance::Chance;
+    use crate::sim::load::keyed_rng::KeyedRng;
 
     fn least_spread(brokers: &[Capacity], bundles: &[PerResource]) -> f64 {
         least_spread_within(brokers, bundles, &Pools::default())
@@ -282,7 +282,7 @@ mod tests {
     fn no_assignment_beats_it() {
         for seed in 0..60 {
             let draw = |what, stream, shape: fn(f64) -> f64| {
-                let one = |resource| shape(Chance::new(seed).unit(what, stream, resource));
+                let one = |resource| shape(KeyedRng::new(seed).unit(what, stream, resource));
                 [0, 1, 2]
                     .map(|resource| {
                         if resource <= seed % 3 {

@@ -1,7 +1,7 @@
 //! The machine of one broker: how much of its resources the traffic uses.
 
-use super::chance::Chance;
 use super::demand::ServedLoad;
+use super::keyed_rng::KeyedRng;
 use super::shape::{Shape, Whose};
 use crate::ids::BrokerId;
 use crate::planner::{BrokerLoad, ClusterLoad, Resource, Traffic};
@@ -93,9 +93,9 @@ impl Machine {
     }
 
     /// Its points without bundles, and for each unit of their work and of their bytes in and out.
-    pub(super) fn capacity(&self, at: Duration, chance: Chance) -> Capacity {
+    pub(super) fn capacity(&self, at: Duration, rng: KeyedRng) -> Capacity {
         let lines = [
-            (self.cpu, self.own.messages(), self.foreign_at(at, chance)),
+            (self.cpu, self.own.messages(), self.foreign_at(at, rng)),
             (self.bandwidth_in, self.own.throughput_in, 0.0),
             (self.bandwidth_out, self.own.throughput_out, 0.0),
         ];
@@ -114,23 +114,23 @@ impl Machine {
     }
 
     /// The processor use of other programs.
-    fn foreign_at(&self, at: Duration, chance: Chance) -> f64 {
+    fn foreign_at(&self, at: Duration, rng: KeyedRng) -> f64 {
         let whose = Whose {
             one: u64::MAX - self.number,
             all: u64::MAX,
         };
         if self.foreign > 0.0 {
-            self.foreign * self.foreign_shape.factor(at, chance, whose)
+            self.foreign * self.foreign_shape.factor(at, rng, whose)
         } else {
             0.0
         }
     }
 
     /// The load that this broker reports when its bundles have this load.
-    pub(super) fn under(&self, served: ServedLoad, at: Duration, chance: Chance) -> BrokerLoad {
+    pub(super) fn under(&self, served: ServedLoad, at: Duration, rng: KeyedRng) -> BrokerLoad {
         let traffic = served.load.short_term + self.own;
         let work = served.work + self.own.messages();
-        let foreign = self.foreign_at(at, chance);
+        let foreign = self.foreign_at(at, rng);
         let cpu = self.cpu.map(|line| line.at(work));
         BrokerLoad {
             cpu: cpu.map(|cpu| Resource::new(cpu.usage + foreign, cpu.limit)),

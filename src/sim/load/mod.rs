@@ -9,10 +9,10 @@
 //! [`Reporting`](super::Reporting).
 
 mod application;
-mod chance;
 mod demand;
 mod hooks;
 mod ideal;
+mod keyed_rng;
 mod machine;
 mod metric;
 mod model;
@@ -22,9 +22,9 @@ mod synthetic;
 mod timeline;
 mod usage;
 
-pub(super) use chance::Chance;
 pub(super) use demand::symmetric;
 pub use hooks::SyntheticHooks;
+pub(super) use keyed_rng::KeyedRng;
 pub use metric::SyntheticMetric;
 pub use model::LoadModel;
 pub use random::RandomLoad;

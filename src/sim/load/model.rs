@@ -1,8 +1,8 @@
 //! The load model: what it consists of, and how events change it.
 
-use super::chance::Chance;
 use super::demand::Demands;
 use super::hooks::SyntheticHooks;
+use super::keyed_rng::KeyedRng;
 use super::machine::Machine;
 use super::metric::SyntheticMetric;
 use super::shape::Shape;
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// The load of all brokers and bundles at any time, for any ownership.
 #[derive(Clone, Debug)]
 pub struct LoadModel {
-    pub(super) chance: Chance,
+    pub(super) rng: KeyedRng,
     /// The recordings, one after the other. There is at least one, and the first holds from the
     /// beginning.
     pub(super) moments: Vec<Moment>,
@@ -69,7 +69,7 @@ impl LoadModel {
     pub(super) fn new(mut moments: Vec<Moment>, groups: Vec<Group>) -> Self {
         moments.sort_by_key(|moment| moment.from);
         Self {
-            chance: Chance::default(),
+            rng: KeyedRng::default(),
             moments,
             groups,
             factor: 1.0,
@@ -101,7 +101,7 @@ impl LoadModel {
     /// The same model with this random seed.
     #[must_use]
     pub fn seeded(mut self, seed: u64) -> Self {
-        self.chance = Chance::new(seed);
+        self.rng = KeyedRng::new(seed);
         for moment in &mut self.moments {
             // By group: the sum of the drawn shares, and their count.
             let mut drawn = vec![(0.0, 0.0); self.groups.len()];
@@ -110,7 +110,7 @@ impl LoadModel {
                 let Some((group, tail)) = tail(demand.group) else {
                     continue;
                 };
-                demand.share = (1.0 - self.chance.unit("tail", demand.number, 0)).powf(-1.0 / tail);
+                demand.share = (1.0 - self.rng.unit("tail", demand.number, 0)).powf(-1.0 / tail);
                 if let Some((sum, count)) = drawn.get_mut(group) {
                     (*sum, *count) = (*sum + demand.share, *count + 1.0);
                 }

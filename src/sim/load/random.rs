@@ -2,7 +2,7 @@
 
 use crate::ids::{BrokerId, BundleId, KeyRange, Namespace};
 use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource};
-use crate::sim::dice::Dice;
+use crate::sim::rng::Rng;
 
 /// How many bundles each namespace has.
 const BUNDLES_A_NAMESPACE: u32 = 1024;
@@ -58,7 +58,7 @@ impl RandomLoad {
     /// message has a thousand bytes.
     #[must_use]
     pub fn load(&self) -> ClusterLoad {
-        let mut dice = Dice::new(self.seed);
+        let mut rng = Rng::new(self.seed);
         let mut load = ClusterLoad::default();
         let Some(brokers) = u64::from(self.brokers).checked_sub(1) else {
             return load;
@@ -66,7 +66,7 @@ impl RandomLoad {
         let mut namespaces = Namespaces::default();
         let mut ranks: Vec<u32> = (0..self.brokers).collect();
         for index in (1..ranks.len()).rev() {
-            let other = dice.below(index as u64 + 1);
+            let other = rng.below(index as u64 + 1);
             ranks.swap(index, usize::try_from(other).unwrap_or(0));
         }
         for (index, rank) in (0u32..).zip(ranks) {
@@ -81,7 +81,7 @@ impl RandomLoad {
             // A point is a thousand messages a second, shared by the bundles.
             let average = points * 1000.0 / f64::from(count.max(1));
             let bundles = (0..count).filter_map(|_| {
-                let messages = average * dice.below(2001) as f64 / 1000.0;
+                let messages = average * rng.below(2001) as f64 / 1000.0;
                 Some((namespaces.next()?, messages))
             });
             let broker = broker_load(points, bundles);

@@ -1,6 +1,6 @@
 //! How load changes over time.
 
-use super::chance::Chance;
+use super::keyed_rng::KeyedRng;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -106,7 +106,7 @@ impl Shape {
     }
 
     /// The factor of the load at a moment.
-    pub(super) fn factor(&self, at: Duration, chance: Chance, whose: Whose) -> f64 {
+    pub(super) fn factor(&self, at: Duration, rng: KeyedRng, whose: Whose) -> f64 {
         let mut factor = 1.0;
         if let Some(daily) = &self.daily {
             factor *= daily.factor(at);
@@ -116,7 +116,7 @@ impl Shape {
         }
         if let Some(spikes) = &self.spikes {
             let (stretch, since) = place(at, spikes.every);
-            let drawn = self.draw("spike", chance, whose, stretch);
+            let drawn = self.draw("spike", rng, whose, stretch);
             let room = spikes.every.saturating_sub(spikes.lasting).as_secs_f64();
             let begins = drawn * room;
             if (begins..begins + spikes.lasting.as_secs_f64()).contains(&since) {
@@ -127,8 +127,8 @@ impl Shape {
             let (stretch, since) = place(at, wander.every);
             let part = since / wander.every.max(SHORTEST).as_secs_f64();
             let (from, to) = (
-                self.draw("wander", chance, whose, stretch),
-                self.draw("wander", chance, whose, stretch + 1),
+                self.draw("wander", rng, whose, stretch),
+                self.draw("wander", rng, whose, stretch + 1),
             );
             // Slow near each drawn value, so that the curve has no corners.
             let smooth = part * part * (3.0 - 2.0 * part);
@@ -139,11 +139,11 @@ impl Shape {
     }
 
     /// Draws a number for one period. It is the common one of the group as often as configured.
-    fn draw(&self, what: &str, chance: Chance, whose: Whose, stretch: u64) -> f64 {
+    fn draw(&self, what: &str, rng: KeyedRng, whose: Whose, stretch: u64) -> f64 {
         let together = self.together_percent > 0.0
-            && chance.unit("together", whose.all, stretch) * 100.0 < self.together_percent;
+            && rng.unit("together", whose.all, stretch) * 100.0 < self.together_percent;
         let of = if together { whose.all } else { whose.one };
-        chance.unit(what, of, stretch)
+        rng.unit(what, of, stretch)
     }
 }
 
@@ -198,7 +198,7 @@ mod tests {
             daily: Some(Daily::default()),
             ..Shape::default()
         };
-        let factor = |hour| shape.factor(HOUR * hour, Chance::default(), ONE);
+        let factor = |hour| shape.factor(HOUR * hour, KeyedRng::default(), ONE);
         assert!((factor(14) - 1.0).abs() < 1e-9);
         assert!((factor(2) - 0.3).abs() < 1e-9);
         assert!((factor(8) - 0.65).abs() < 1e-9);
@@ -237,7 +237,7 @@ mod tests {
             ..Shape::default()
         };
         let day = |shape: &Shape, whose| -> Vec<f64> {
-            let factor = |at| shape.factor(at, Chance::new(3), whose);
+            let factor = |at| shape.factor(at, KeyedRng::new(3), whose);
             minutes().map(factor).collect()
         };
         for hour in day(&shape, ONE).chunks(60) {
@@ -259,7 +259,7 @@ mod tests {
             ..Shape::default()
         };
         let factors: Vec<f64> = minutes()
-            .map(|at| shape.factor(at, Chance::new(3), ONE))
+            .map(|at| shape.factor(at, KeyedRng::new(3), ONE))
             .collect();
         assert!(factors.iter().all(|factor| (0.8..=1.2).contains(factor)));
         // The steepest of the curve is one and a half times the way in an hour.

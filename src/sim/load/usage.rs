@@ -85,7 +85,7 @@ impl LoadModel {
         at: Duration,
     ) -> Option<BrokerLoad> {
         let machine = self.moment(at)?.machines.get(broker)?;
-        Some(machine.under(served.sum(), at, self.chance))
+        Some(machine.under(served.sum(), at, self.rng))
     }
 
     pub(super) fn served(&self, bundle: &BundleId, at: Duration) -> ServedLoad {
@@ -114,7 +114,7 @@ impl LoadModel {
     fn demanded(&self, demand: &Demand, bundle: &BundleId, at: Duration) -> ServedLoad {
         let group = demand.group.and_then(|group| self.groups.get(group));
         let shaped = group.map_or(1.0, |group| {
-            group.shape.factor(at, self.chance, demand.whose())
+            group.shape.factor(at, self.rng, demand.whose())
         });
         let factor = if self.factors.is_empty() {
             1.0

@@ -4,8 +4,8 @@ use super::consumer::{Consumer, Message};
 use super::setup::{Outcome, Setup};
 use crate::clock::{ManualClock, Tick};
 use crate::receive::MemoryLimit;
-use crate::sim::dice::{Dice, Span};
 use crate::sim::event_queue::EventQueue;
+use crate::sim::rng::{Rng, Span};
 use std::time::Duration;
 
 /// An event of a consumer, or of one of its partitions.
@@ -38,15 +38,15 @@ pub(super) struct Experiment {
     queue: EventQueue<(usize, Event)>,
     time: Duration,
     /// Each kind of chance has dice of its own, so that two queues meet the same chances.
-    production: Dice,
-    network: Dice,
-    pauses: Dice,
+    production: Rng,
+    network: Rng,
+    pauses: Rng,
 }
 
 /// A random duration up to `max`.
-fn up_to(dice: &mut Dice, max: Duration) -> Duration {
+fn up_to(rng: &mut Rng, max: Duration) -> Duration {
     let min = Duration::ZERO;
-    dice.between(Span { min, max })
+    rng.between(Span { min, max })
 }
 
 impl Experiment {
@@ -61,9 +61,9 @@ impl Experiment {
             consumers: consumers.collect(),
             queue: EventQueue::new(ManualClock::default()),
             time,
-            production: Dice::new(seed),
-            network: Dice::new(seed.wrapping_add(1)),
-            pauses: Dice::new(seed.wrapping_add(2)),
+            production: Rng::new(seed),
+            network: Rng::new(seed.wrapping_add(1)),
+            pauses: Rng::new(seed.wrapping_add(2)),
         };
         for (at, setup) in setups.iter().enumerate() {
             for partition in 0..setup.parts.max(1) {

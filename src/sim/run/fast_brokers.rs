@@ -7,7 +7,7 @@ use crate::balance::{SplitOrder, Transfer, UnstableBrokers};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position};
 use crate::planner::{self, AtRandom, Constrained, Placement, Shedder};
 use crate::protocol::{Answer, Config};
-use crate::sim::dice::{Dice, Span};
+use crate::sim::rng::{Rng, Span};
 use crate::sim::scenario::{Error, Scenario};
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ pub(super) struct FastBrokers {
     table: FastTable,
     /// Chooses a broker for bundles without a destination.
     placement: Constrained,
-    dice: Dice,
+    rng: Rng,
     now: Duration,
     /// About how long a handover takes.
     hand_over: Duration,
@@ -48,7 +48,7 @@ impl FastBrokers {
         Ok(Self {
             table,
             placement: Constrained::new(placement, scenario.constraints.clone()),
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             now: Duration::ZERO,
             hand_over: scenario.hand_over,
             prepares: scenario.load.prepares,
@@ -60,7 +60,7 @@ impl FastBrokers {
 
     /// Draws how long one handover takes.
     fn draw_hand_over(&mut self) -> Duration {
-        self.dice.between(Span {
+        self.rng.between(Span {
             min: self.hand_over / 2,
             max: self.hand_over * 3 / 2,
         })

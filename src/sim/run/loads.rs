@@ -2,7 +2,7 @@
 
 use super::reporter::Reporter;
 use crate::planner::{ClusterLoad, Placement};
-use crate::sim::load::{Chance, LoadModel};
+use crate::sim::load::{KeyedRng, LoadModel};
 use crate::sim::scenario::Scenario;
 
 /// The true load of all brokers, and their reports of it.
@@ -19,7 +19,7 @@ impl Loads {
             model: scenario.load.clone().seeded(scenario.seed),
             reporter: Reporter::new(
                 scenario.reporting.clone(),
-                Chance::new(scenario.seed),
+                KeyedRng::new(scenario.seed),
                 scenario.constraints.clone(),
                 scenario.owners.keys(),
             ),

@@ -2,7 +2,7 @@
 
 use crate::ids::BrokerId;
 use crate::planner::{BrokerLoad, ClusterLoad, Constraints, Resource, Smoother};
-use crate::sim::load::Chance;
+use crate::sim::load::KeyedRng;
 use crate::sim::scenario::Reporting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(super) struct Reporter {
     config: Reporting,
-    chance: Chance,
+    rng: KeyedRng,
     /// When each broker reports next.
     next: BTreeSet<(Duration, BrokerId)>,
     /// Reports on their way, by when they arrive.
@@ -33,13 +33,13 @@ impl Reporter {
     /// A reporter for brokers that have reported nothing yet.
     pub(super) fn new<'a>(
         config: Reporting,
-        chance: Chance,
+        rng: KeyedRng,
         constraints: Constraints,
         brokers: impl Iterator<Item = &'a BrokerId>,
     ) -> Self {
         let mut reporter = Self {
             config,
-            chance,
+            rng,
             next: BTreeSet::new(),
             in_flight: BTreeMap::new(),
             arrived: BTreeMap::new(),
@@ -160,7 +160,7 @@ impl Reporter {
         ];
         for (what, resource) in ["cpu", "memory", "in", "out"].into_iter().zip(resources) {
             if let Some(Resource { usage, limit }) = resource {
-                let off = self.chance.normal(what, number(broker), millis(now));
+                let off = self.rng.normal(what, number(broker), millis(now));
                 *usage = (*usage * (1.0 + noise / 100.0 * off)).max(0.0);
                 let step = *limit * step / 100.0;
                 if step > 0.0 {
@@ -172,7 +172,7 @@ impl Reporter {
     }
 
     fn draw(&self, what: &str, broker: &BrokerId, at: Duration) -> f64 {
-        self.chance.unit(what, number(broker), millis(at))
+        self.rng.unit(what, number(broker), millis(at))
     }
 }
 
@@ -209,7 +209,7 @@ mod tests {
     fn known(config: Reporting) -> Vec<f64> {
         let mut reporter = Reporter::new(
             config,
-            Chance::new(1),
+            KeyedRng::new(1),
             Constraints::default(),
             [broker()].iter(),
         );

@@ -31,7 +31,9 @@ impl SimulatedCluster {
         self.advance_until(limit, |cluster| {
             let count = cluster.running_brokers().count();
             let knows_all = |broker: &BrokerId| {
-                let members = cluster.protocol(broker).and_then(|p| p.members());
+                let members = cluster
+                    .protocol(broker)
+                    .and_then(|protocol| protocol.members());
                 members.is_some_and(|members| members.sessions().len() >= count)
             };
             let mut brokers = cluster.running_brokers();

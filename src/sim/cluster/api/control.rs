@@ -4,7 +4,7 @@ use crate::ids::BrokerId;
 use crate::log::{Append, AppendResult, Guard};
 use crate::planner::Constraints;
 use crate::protocol;
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::faults::broken_hooks::NEVER;
 use crate::sim::cluster::faults::permanent_state::PermanentFaults;
@@ -19,7 +19,7 @@ impl SimulatedCluster {
     /// Starts or restarts a broker, unless it is running.
     pub fn add_broker(&mut self, broker: &BrokerId) {
         let process = self.brokers.get(broker);
-        if process.is_none_or(|id| self.node(*id).life == Life::Ended) {
+        if process.is_none_or(|id| self.node(*id).state == ProcessState::Ended) {
             self.start_node(broker);
         }
     }
@@ -103,13 +103,13 @@ impl SimulatedCluster {
                 .config
                 .session_ttl
                 .mul_f64(1.0 + 2.0 * self.config.drift);
-            self.clocks_off = self.now().after(leases_end + SWEEP_INTERVAL);
+            self.clocks_unreliable_until = self.now().after(leases_end + SWEEP_INTERVAL);
             let node = self.node_mut(id);
             node.clock.jump(by);
             node.clock_has_jumped = true;
             // The event that wakes it was scheduled by the old time.
             node.wakes_at = None;
-            self.wake_when_due(id);
+            self.schedule_wake(id);
         }
     }
 
@@ -142,13 +142,13 @@ impl SimulatedCluster {
         if let Some(session) = self.members().session_of(broker) {
             // If this cannot be written now, the session ends by itself later.
             let _ = self.registry.leave(session);
-            self.log_grew();
+            self.process_new_entries();
         }
     }
 
     /// Whether a clock has jumped, so that leases from before may still run.
-    pub(in crate::sim) fn clocks_are_off(&self) -> bool {
-        self.now() < self.clocks_off
+    pub(in crate::sim) fn clocks_are_unreliable(&self) -> bool {
+        self.now() < self.clocks_unreliable_until
     }
 
     /// Sets how a broker's hooks behave from now on, in all its processes.
@@ -163,7 +163,7 @@ impl SimulatedCluster {
             guard: Guard::None,
         };
         let result = self.append_now(append);
-        self.log_grew();
+        self.process_new_entries();
         result
     }
 
@@ -182,7 +182,7 @@ impl SimulatedCluster {
             let id = NodeId(index);
             let link = std::mem::take(&mut self.node_mut(id).link);
             if link.tail_cut == NEVER {
-                self.read_soon(id);
+                self.schedule_read(id);
             }
             if link.hooks_stuck {
                 self.end_node(id, "is killed");
@@ -190,11 +190,11 @@ impl SimulatedCluster {
                 self.add_broker(&broker);
                 continue;
             }
-            if self.node(id).life == Life::Paused {
+            if self.node(id).state == ProcessState::Paused {
                 self.resume(id);
             }
         }
-        self.make_room();
+        self.free_disk_space();
         self.reports.faults.clear();
         self.hook_plans.clear();
         self.orphans.disturb(self.now());

@@ -4,7 +4,7 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, Position};
 use crate::log::{MemberLog, Members};
 use crate::protocol::{CloseReport, Protocol};
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::runtime::trace::Trace;
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::table::Table;
@@ -51,7 +51,7 @@ impl SimulatedCluster {
     pub fn running_brokers(&self) -> impl Iterator<Item = &BrokerId> {
         self.brokers
             .iter()
-            .filter(|(_, id)| self.node(**id).life == Life::Running)
+            .filter(|(_, id)| self.node(**id).state == ProcessState::Running)
             .map(|(broker, _)| broker)
     }
 
@@ -69,7 +69,10 @@ impl SimulatedCluster {
 
     /// How many bundles the running brokers say "mine" to.
     pub(in crate::sim) fn served_count(&self) -> usize {
-        let running = self.nodes.iter().filter(|node| node.life == Life::Running);
+        let running = self
+            .nodes
+            .iter()
+            .filter(|node| node.state == ProcessState::Running);
         running.map(|node| node.serves.len()).sum()
     }
 
@@ -97,6 +100,6 @@ impl SimulatedCluster {
     /// rejected.
     #[must_use]
     pub fn writes(&self) -> (u64, u64) {
-        (self.store.written, self.store.refused)
+        (self.register_storage.written, self.register_storage.refused)
     }
 }

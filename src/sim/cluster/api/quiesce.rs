@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use crate::ids::{BrokerId, Holder};
 use crate::protocol::signals::apply_undrains;
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::checkers::{Orphans, Violation};
 use crate::sim::cluster::runtime::event::{Event, SWEEP_INTERVAL};
@@ -24,7 +24,7 @@ impl SimulatedCluster {
     pub fn quiesce(&mut self) -> Result<(), Box<Failure>> {
         self.end_workload();
         self.end_faults();
-        self.wait_until_quiet(&mut |_| {}).map(|_| ())
+        self.wait_until_quiescent(&mut |_| {}).map(|_| ())
     }
 
     /// The time within which a cluster without faults and workload must become quiescent: requests
@@ -40,30 +40,30 @@ impl SimulatedCluster {
 
     /// As [`quiesce`](Self::quiesce), after all brokers have started again, except perhaps one
     /// whose bundles must find new owners. Then checks that all brokers serve lookups. Gives the
-    /// time until the cluster was quiet. `look` sees the cluster at each event.
+    /// time until the cluster was quiet. `observe` sees the cluster at each event.
     pub(in crate::sim) fn heal(
         &mut self,
-        look: &mut dyn FnMut(&Self),
+        observe: &mut dyn FnMut(&Self),
     ) -> Result<Duration, Box<Failure>> {
         self.end_workload();
         self.end_faults();
         self.end_upgrade();
-        if self.dice.per_mille(500) {
-            self.lose_one();
+        if self.rng.per_mille(500) {
+            self.take_down_random_broker();
         }
         for broker in self.brokers.keys() {
             let start = Event::Start(broker.clone());
             self.queue.schedule(Duration::ZERO, start);
         }
-        let took = self.wait_until_quiet(look)?;
-        self.check_service(look)?;
+        let took = self.wait_until_quiescent(observe)?;
+        self.check_service(observe)?;
         Ok(took)
     }
 
     /// Ends a running broker for good, unless it is the last one.
-    fn lose_one(&mut self) {
+    fn take_down_random_broker(&mut self) {
         let running: Vec<BrokerId> = self.running_brokers().cloned().collect();
-        let lost = self.dice.pick(&running).cloned();
+        let lost = self.rng.pick(&running).cloned();
         let Some(broker) = lost.filter(|_| running.len() > 1) else {
             return;
         };
@@ -72,7 +72,10 @@ impl SimulatedCluster {
 
     /// Waits until the cluster is quiet, and stays so until the leader must have checked everything
     /// once more.
-    fn wait_until_quiet(&mut self, look: &mut dyn FnMut(&Self)) -> Result<Duration, Box<Failure>> {
+    fn wait_until_quiescent(
+        &mut self,
+        observe: &mut dyn FnMut(&Self),
+    ) -> Result<Duration, Box<Failure>> {
         let began = self.now();
         let crashes = self
             .table()
@@ -86,16 +89,16 @@ impl SimulatedCluster {
         let mut since = None;
         loop {
             self.advance_until(SWEEP_INTERVAL, |cluster| {
-                look(cluster);
+                observe(cluster);
                 false
             })?;
             let now = self.now();
-            match self.check_quiet() {
+            match self.check_quiescent() {
                 Ok(()) => {
                     let since = *since.get_or_insert(now);
                     if now.since(since) >= round {
                         self.check_counters();
-                        return self.outcome_of_run().map(|()| since.since(began));
+                        return self.run_result().map(|()| since.since(began));
                     }
                 }
                 Err(violation) if now.since(began) >= limit => {
@@ -106,7 +109,7 @@ impl SimulatedCluster {
         }
     }
 
-    fn check_quiet(&self) -> Result<(), Violation> {
+    fn check_quiescent(&self) -> Result<(), Violation> {
         let table = self.table();
         for (bundle, row) in table.rows() {
             let has_server = || self.servers_of(bundle.namespace()).next().is_some();
@@ -130,7 +133,7 @@ impl SimulatedCluster {
         }
         let running = || {
             let nodes = self.nodes.iter().enumerate();
-            nodes.filter(|(_, node)| node.life == Life::Running)
+            nodes.filter(|(_, node)| node.state == ProcessState::Running)
         };
         if running().next().is_none() {
             return Ok(());
@@ -147,8 +150,9 @@ impl SimulatedCluster {
             self.history
                 .fold
                 .check(&node.broker, node.protocol.table())?;
-            self.overload.check_at_rest(NodeId(index), &node.protocol)?;
-            self.hooks.check_at_rest(NodeId(index), &node.protocol)?;
+            self.overload
+                .check_quiescent(NodeId(index), &node.protocol)?;
+            self.hooks.check_quiescent(NodeId(index), &node.protocol)?;
         }
         match self.answers.first_open() {
             Some((ticket, id, due)) => Err(Violation::StillWaiting {

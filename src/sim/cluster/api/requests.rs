@@ -4,7 +4,7 @@ use super::outcome::Outcome;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::{Ask, Intervention, Merge, Request, Ticket};
-use crate::sim::cluster::state::{Asked, SimulatedCluster};
+use crate::sim::cluster::state::{RequestState, SimulatedCluster};
 use std::time::Duration;
 
 impl SimulatedCluster {
@@ -21,7 +21,7 @@ impl SimulatedCluster {
         limit: Option<Duration>,
     ) -> Ticket {
         let ticket = self.next_ticket();
-        self.requests.insert(ticket, Asked::default());
+        self.requests.insert(ticket, RequestState::default());
         self.submit(broker, ticket, request, limit);
         ticket
     }
@@ -29,7 +29,7 @@ impl SimulatedCluster {
     /// Sends a merge request to a broker, with the configured timeout.
     pub fn ask_merge(&mut self, broker: &BrokerId, merge: Merge) -> Ticket {
         let ticket = self.next_ticket();
-        self.requests.insert(ticket, Asked::default());
+        self.requests.insert(ticket, RequestState::default());
         self.submit_ask(broker, ticket, Ask::Merge(merge));
         ticket
     }
@@ -38,7 +38,7 @@ impl SimulatedCluster {
     #[doc(hidden)]
     pub fn intervene(&mut self, broker: &BrokerId, bundle: &BundleId, how: Intervention) -> Ticket {
         let ticket = self.next_ticket();
-        self.requests.insert(ticket, Asked::default());
+        self.requests.insert(ticket, RequestState::default());
         self.retries.reset(bundle);
         if matches!(how, Intervention::Transfer(_) | Intervention::Unload) {
             self.handovers.force(bundle);
@@ -68,7 +68,7 @@ impl SimulatedCluster {
 
     pub(in crate::sim) fn finish_request(&mut self, ticket: Ticket, outcome: Outcome) {
         let now = self.now();
-        self.on_look_up_ended(ticket, &outcome);
+        self.on_lookup_ended(ticket, &outcome);
         self.on_balance_request_ended(ticket, &outcome);
         if let Some(asked) = self.requests.get_mut(&ticket) {
             asked.outcome = Some(outcome);

@@ -48,14 +48,14 @@ impl SimulatedCluster {
     ) -> Result<bool, Box<Failure>> {
         let (mut moment, mut at_once) = (self.now(), 0);
         loop {
-            self.take_hook_results();
+            self.process_hook_results();
             self.schedule_woken_applications();
-            self.outcome_of_run()?;
+            self.run_result()?;
             if done(self) {
                 return Ok(true);
             }
             let Some(event) = self.queue.next(until) else {
-                self.queue.pass(until);
+                self.queue.advance_to(until);
                 return Ok(false);
             };
             if moment != self.now() {
@@ -63,14 +63,14 @@ impl SimulatedCluster {
             }
             at_once += 1;
             if at_once > EVENTS_AT_ONCE_MAX {
-                self.note(Err(Violation::TimeStandsStill { events: at_once }));
+                self.record_violation(Err(Violation::TimeStandsStill { events: at_once }));
             }
             self.event_count += 1;
             self.process(event);
         }
     }
 
-    pub(in crate::sim) fn outcome_of_run(&self) -> Result<(), Box<Failure>> {
+    pub(in crate::sim) fn run_result(&self) -> Result<(), Box<Failure>> {
         match &self.violation {
             None => Ok(()),
             Some(violation) => Err(Box::new(self.failure(violation.clone()))),
@@ -89,7 +89,7 @@ impl SimulatedCluster {
     }
 
     /// Keeps the first violation.
-    pub(in crate::sim) fn note(&mut self, result: Result<(), Violation>) {
+    pub(in crate::sim) fn record_violation(&mut self, result: Result<(), Violation>) {
         if let Err(violation) = result {
             self.violation.get_or_insert(violation);
         }

@@ -1,7 +1,7 @@
 //! Processes of brokers: they start, end, stand still and are woken.
 
 use super::local_clock::LocalClock;
-use super::node::{Life, Node};
+use super::node::{Node, ProcessState};
 use super::node_id::NodeId;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Position};
@@ -27,7 +27,7 @@ impl SimulatedCluster {
     /// The process of a broker, if it runs.
     pub(in crate::sim) fn running(&self, broker: &BrokerId) -> Option<NodeId> {
         let id = *self.brokers.get(broker)?;
-        (self.node(id).life == Life::Running).then_some(id)
+        (self.node(id).state == ProcessState::Running).then_some(id)
     }
 
     /// Writes a line about a process to the trace.
@@ -45,12 +45,8 @@ impl SimulatedCluster {
         let id = NodeId(self.nodes.len());
         // Each clock may be off from the registry's by the whole drift, and half of them are.
         let off = (self.config.drift * 1_000_000.0) as u64;
-        let offset = self.dice.below(1_000_000_000_000_000);
-        let above_slowest = self
-            .dice
-            .below(4 * off + 1)
-            .saturating_sub(off)
-            .min(2 * off);
+        let offset = self.rng.below(1_000_000_000_000_000);
+        let above_slowest = self.rng.below(4 * off + 1).saturating_sub(off).min(2 * off);
         let rate_ppm = (1_000_000 + above_slowest).saturating_sub(off).max(1);
         let clock = LocalClock { offset, rate_ppm };
         let now = clock.local(self.queue.now());
@@ -59,16 +55,16 @@ impl SimulatedCluster {
             Some(shared) => Box::new(shared),
             None => Box::new(AtRandom::new(self.seed)),
         };
-        let is_older = self.upgrade.older.contains(broker);
+        let is_old_version = self.upgrade.older.contains(broker);
         let mut startup = Startup::default();
-        if is_older {
+        if is_old_version {
             startup.rules_read = startup.rules;
         } else {
             startup.rules = self.upgrade.rules;
         }
         let mut earlier = self.nodes.iter().filter(|node| node.broker == *broker);
         startup.replaces_predecessor =
-            self.is_supervised && earlier.all(|node| node.life == Life::Ended);
+            self.is_supervised && earlier.all(|node| node.state == ProcessState::Ended);
         let mut protocol = Protocol::new(broker.clone(), config, startup, placement, now);
         let effects = protocol.machine.step(now, protocol::Event::Flush).collect();
         self.handlers.start(id, &protocol, &self.config);
@@ -80,15 +76,15 @@ impl SimulatedCluster {
         };
         self.nodes.push(Node {
             broker: broker.clone(),
-            life: Life::Running,
+            state: ProcessState::Running,
             clock,
             clock_has_jumped: false,
             protocol,
             feed,
             log,
-            is_older,
+            is_old_version,
             link: self.permanent.link(broker),
-            reads: false,
+            is_read_scheduled: false,
             recent: VecDeque::new(),
             wakes_at: None,
             was_ready: false,
@@ -102,55 +98,55 @@ impl SimulatedCluster {
             serves: BTreeMap::new(),
         });
         self.brokers.insert(broker.clone(), id);
-        self.note_process_change();
+        self.on_process_change();
         self.trace_node(id, format_args!("starts"));
         self.run_effects(id, effects);
-        self.read_soon(id);
-        self.wake_when_due(id);
+        self.schedule_read(id);
+        self.schedule_wake(id);
     }
 
     /// Ends a process. The requests that wait for its answer end as well.
     pub(in crate::sim) fn end_node(&mut self, id: NodeId, how: &str) {
-        if self.node(id).life == Life::Ended {
+        if self.node(id).state == ProcessState::Ended {
             return;
         }
         self.drop_counters(id);
         let node = self.node_mut(id);
-        node.life = Life::Ended;
+        node.state = ProcessState::Ended;
         node.hooks.clear();
         node.serves.clear();
         node.mailbox.clear();
         node.memory.clear();
         self.trace_node(id, format_args!("{how}"));
-        self.hooks.gone(id);
-        self.handovers.gone(id);
-        self.handlers.gone(id);
-        for ticket in self.answers.ended(id) {
+        self.hooks.on_exit(id);
+        self.handovers.on_exit(id);
+        self.handlers.on_exit(id);
+        for ticket in self.answers.on_exit(id) {
             self.finish_request(ticket, Outcome::Lost);
         }
-        self.note_process_change();
+        self.on_process_change();
     }
 
     /// A process has started or ended, so the bounds on recovery count from now.
-    fn note_process_change(&mut self) {
+    fn on_process_change(&mut self) {
         self.orphans.disturb(self.queue.now());
         self.availability.disturb(self.queue.now());
     }
 
     pub(in crate::sim) fn pause_node(&mut self, id: NodeId, time: Duration) {
-        self.node_mut(id).life = Life::Paused;
+        self.node_mut(id).state = ProcessState::Paused;
         self.trace_node(id, format_args!("stands still for {time:?}"));
         self.queue.schedule(time, Event::Resume(id));
     }
 
     pub(in crate::sim) fn resume(&mut self, id: NodeId) {
-        if self.node(id).life != Life::Paused {
+        if self.node(id).state != ProcessState::Paused {
             return;
         }
-        self.node_mut(id).life = Life::Running;
+        self.node_mut(id).state = ProcessState::Running;
         self.trace_node(id, format_args!("goes on"));
         self.orphans.disturb(self.queue.now());
-        self.answers.resumed(id, self.queue.now());
+        self.answers.on_resume(id, self.queue.now());
         // A client may ask it before it has learned anything new.
         let serves = self.node(id).serves.clone().into_iter().collect();
         self.check_owners(id, serves);
@@ -158,18 +154,18 @@ impl SimulatedCluster {
             self.process(event);
         }
         self.deliver(id, protocol::Event::Wake);
-        self.read_soon(id);
+        self.schedule_read(id);
     }
 
-    pub(in crate::sim) fn wake_when_due(&mut self, id: NodeId) {
+    pub(in crate::sim) fn schedule_wake(&mut self, id: NodeId) {
         let node = self.node_mut(id);
-        if node.life == Life::Ended {
+        if node.state == ProcessState::Ended {
             return;
         }
         let Some(local) = node.protocol.next_wake() else {
             return;
         };
-        let at = node.clock.truth(local);
+        let at = node.clock.true_time(local);
         if node.wakes_at.is_none_or(|wakes_at| at < wakes_at) {
             node.wakes_at = Some(at);
             self.queue.schedule_at(at, Event::Wake(id, at));
@@ -184,8 +180,10 @@ impl SimulatedCluster {
         node.wakes_at = None;
         // Its next timer may have moved since this event was scheduled.
         let now = node.clock.local(at);
-        if node.life == Life::Running && node.protocol.next_wake().is_none_or(|due| due > now) {
-            return self.wake_when_due(id);
+        if node.state == ProcessState::Running
+            && node.protocol.next_wake().is_none_or(|due| due > now)
+        {
+            return self.schedule_wake(id);
         }
         self.deliver(id, protocol::Event::Wake);
     }

@@ -15,8 +15,8 @@ const PPM: u128 = 1_000_000;
 
 impl LocalClock {
     /// The time that it shows at a true time.
-    pub(in crate::sim) fn local(self, truth: Tick) -> Tick {
-        let passed = u128::from(truth.nanos()) * u128::from(self.rate_ppm) / PPM;
+    pub(in crate::sim) fn local(self, true_time: Tick) -> Tick {
+        let passed = u128::from(true_time.nanos()) * u128::from(self.rate_ppm) / PPM;
         let passed = u64::try_from(passed).unwrap_or(u64::MAX);
         Tick::from_nanos(self.offset.saturating_add(passed))
     }
@@ -27,10 +27,10 @@ impl LocalClock {
     }
 
     /// The first true time at which it shows `local`.
-    pub(in crate::sim) fn truth(self, local: Tick) -> Tick {
+    pub(in crate::sim) fn true_time(self, local: Tick) -> Tick {
         let passed = u128::from(local.nanos().saturating_sub(self.offset)) * PPM;
-        let truth = passed.div_ceil(u128::from(self.rate_ppm));
-        Tick::from_nanos(u64::try_from(truth).unwrap_or(u64::MAX))
+        let true_time = passed.div_ceil(u128::from(self.rate_ppm));
+        Tick::from_nanos(u64::try_from(true_time).unwrap_or(u64::MAX))
     }
 }
 
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_local_moment_has_come_at_its_true_moment_and_not_before() {
+    fn true_time_is_the_earliest_time_with_that_local_time() {
         for rate_ppm in [990_000, 1_000_000, 1_007_919] {
             let clock = LocalClock {
                 offset: 12_345,
@@ -47,9 +47,9 @@ mod tests {
             };
             for nanos in [1, 999_999, 1_000_000_007, 86_400_000_000_001] {
                 let local = Tick::from_nanos(12_345 + nanos);
-                let truth = clock.truth(local);
-                assert!(clock.local(truth) >= local);
-                assert!(clock.local(Tick::from_nanos(truth.nanos() - 1)) < local);
+                let true_time = clock.true_time(local);
+                assert!(clock.local(true_time) >= local);
+                assert!(clock.local(Tick::from_nanos(true_time.nanos() - 1)) < local);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Processes that read their tail of the log.
 
-use super::node::Life;
+use super::node::ProcessState;
 use super::node_id::NodeId;
 use crate::log::TailItem;
 use crate::protocol;
@@ -17,47 +17,50 @@ const REPEATED_MAX: usize = 16;
 
 impl SimulatedCluster {
     /// Schedules the next read of a process.
-    pub(in crate::sim) fn read_soon(&mut self, id: NodeId) {
+    pub(in crate::sim) fn schedule_read(&mut self, id: NodeId) {
         let now = self.queue.now();
         let node = self.node(id);
-        if node.reads || node.life != Life::Running || node.link.tail_cut == NEVER {
+        if node.is_read_scheduled
+            || node.state != ProcessState::Running
+            || node.link.tail_cut == NEVER
+        {
             return;
         }
         let slow = node.link.tail_slow > now;
         let cut_for = node.link.tail_cut.since(now);
-        let mut delay = self.dice.between(self.delays.tail);
+        let mut delay = self.rng.between(self.delays.tail);
         if slow {
             delay *= 200;
         }
         delay += cut_for;
-        self.node_mut(id).reads = true;
+        self.node_mut(id).is_read_scheduled = true;
         self.queue.schedule(delay, Event::Read(id));
     }
 
     pub(in crate::sim) fn read(&mut self, id: NodeId) {
-        self.node_mut(id).reads = false;
+        self.node_mut(id).is_read_scheduled = false;
         if self.node(id).link.tail_cut > self.queue.now() {
-            return self.read_soon(id);
+            return self.schedule_read(id);
         }
-        let burst = 1 + self.dice.below(BURST_MAX);
+        let burst = 1 + self.rng.below(BURST_MAX);
         for _ in 0..burst {
-            if self.node(id).life != Life::Running {
+            if self.node(id).state != ProcessState::Running {
                 return;
             }
             match self.node_mut(id).feed.poll() {
-                Ok(Some(FeedItem::Tail(item))) => self.take_item(id, item),
+                Ok(Some(FeedItem::Tail(item))) => self.deliver_item(id, item),
                 Ok(Some(FeedItem::Jump(table))) => self.step(id, protocol::Event::Jumped(table)),
                 Ok(None) => return,
-                Err(_) if !self.disk_is_sound() => return self.read_soon(id),
-                Err(error) => return self.note(Err(error.into())),
+                Err(_) if !self.disk_is_healthy() => return self.schedule_read(id),
+                Err(error) => return self.record_violation(Err(error.into())),
             }
         }
-        self.read_soon(id);
+        self.schedule_read(id);
     }
 
     /// Delivers an item of the tail. A tail with that fault may deliver it again, alone or with
     /// those before it.
-    fn take_item(&mut self, id: NodeId, item: TailItem) {
+    fn deliver_item(&mut self, id: NodeId, item: TailItem) {
         let now = self.queue.now();
         if self.node(id).link.tail_repeats <= now {
             return self.step(id, protocol::Event::Tail(item));
@@ -68,15 +71,15 @@ impl SimulatedCluster {
             recent.pop_front();
         }
         self.step(id, protocol::Event::Tail(item));
-        let again = match self.dice.below(8) {
+        let repeats = match self.rng.below(8) {
             0 => self.node(id).recent.len(),
             1..4 => 1,
             _ => 0,
         };
         let recent = &self.node(id).recent;
-        let again: Vec<_> = recent.iter().rev().take(again).rev().cloned().collect();
-        for item in again {
-            if self.node(id).life == Life::Running {
+        let repeats: Vec<_> = recent.iter().rev().take(repeats).rev().cloned().collect();
+        for item in repeats {
+            if self.node(id).state == ProcessState::Running {
                 self.step(id, protocol::Event::Tail(item));
             }
         }

@@ -1,7 +1,7 @@
 //! Messages to the log and the registry. They take time, and some get lost.
 
-use super::network::{Fate, Guards};
-use super::node::Life;
+use super::network::{Delivery, Guards};
+use super::node::ProcessState;
 use super::node_id::NodeId;
 use crate::clock::Tick;
 use crate::log::{Append, AppendError, AppendRefused, AppendResult, Guard, Indeterminate, Payload};
@@ -24,8 +24,8 @@ impl SimulatedCluster {
     pub(in crate::sim) fn send_append(&mut self, id: NodeId, append: Append) {
         let now = self.queue.now();
         let link = self.node(id).link.clone();
-        let fate = link.append(now, &mut self.dice);
-        if fate == Fate::Lost {
+        let delivery = link.append(now, &mut self.rng);
+        if delivery == Delivery::Lost {
             let answer = protocol::Event::Appended {
                 id: append.entry.id(),
                 result: Err(AppendError::Unknown(Indeterminate::NoAnswer)),
@@ -34,29 +34,39 @@ impl SimulatedCluster {
                 .queue
                 .schedule(self.delays.time_out, Event::Deliver(id, answer));
         }
-        let queued = self.engine.take(now, append.entry.changes().len());
-        let is_late = fate == Fate::Answered && queued > self.delays.time_out;
-        let fate = if is_late { Fate::AnswerLost } else { fate };
-        let delay = queued + self.dice.between(self.delays.log);
-        self.queue.schedule(delay, Event::Append(id, append, fate));
+        let queued = self.engine.enqueue(now, append.entry.changes().len());
+        let is_late = delivery == Delivery::Answered && queued > self.delays.time_out;
+        let delivery = if is_late {
+            Delivery::AnswerLost
+        } else {
+            delivery
+        };
+        let delay = queued + self.rng.between(self.delays.log);
+        self.queue
+            .schedule(delay, Event::Append(id, append, delivery));
     }
 
-    pub(in crate::sim) fn append_arrives(&mut self, id: NodeId, mut append: Append, fate: Fate) {
-        if self.is_gone_with_its_host(id) {
+    pub(in crate::sim) fn on_append_arrived(
+        &mut self,
+        id: NodeId,
+        mut append: Append,
+        delivery: Delivery,
+    ) {
+        if self.has_exited_with_log_host(id) {
             return;
         }
         if self.guards == Guards::Ignored {
             append.guard = Guard::None;
         }
         let entry = append.entry.id();
-        let result = if fate == Fate::Refused {
+        let result = if delivery == Delivery::Refused {
             Err(unavailable())
         } else {
             self.append_now(append)
         };
-        self.log_grew();
-        let (delay, result) = if fate != Fate::AnswerLost {
-            (self.dice.between(self.delays.log), result)
+        self.process_new_entries();
+        let (delay, result) = if delivery != Delivery::AnswerLost {
+            (self.rng.between(self.delays.log), result)
         } else {
             (
                 self.delays.time_out,
@@ -68,8 +78,8 @@ impl SimulatedCluster {
     }
 
     /// Whether a process has ended together with the log: then its requests are gone, too.
-    fn is_gone_with_its_host(&self, id: NodeId) -> bool {
-        self.disk.is_some() && self.node(id).life == Life::Ended
+    fn has_exited_with_log_host(&self, id: NodeId) -> bool {
+        self.disk.is_some() && self.node(id).state == ProcessState::Ended
     }
 
     /// Appends to the log. A log with a thread of its own answers in no virtual time.
@@ -79,31 +89,31 @@ impl SimulatedCluster {
     }
 
     /// Reads what was written to the log, and lets all processes read it in their own time.
-    pub(in crate::sim) fn log_grew(&mut self) {
-        let news = match self.history.read() {
-            Ok(news) => news,
+    pub(in crate::sim) fn process_new_entries(&mut self) {
+        let items = match self.history.read() {
+            Ok(items) => items,
             // The disk fails. The history is read on later.
-            Err(_) if !self.disk_is_sound() => return,
-            Err(violation) => return self.note(Err(violation)),
+            Err(_) if !self.disk_is_healthy() => return,
+            Err(violation) => return self.record_violation(Err(violation)),
         };
-        if news.is_empty() {
+        if items.is_empty() {
             return;
         }
         let now = self.queue.now();
-        for item in news {
+        for item in items {
             let who = format_args!("log");
             let position = item.position;
             if let (Payload::Entry(entry), Some(applied)) = (&item.payload, &item.applied) {
-                let judged = self.outcomes.judged(entry, applied);
-                self.note(judged);
-                self.note_entry(entry, applied);
+                let judged = self.outcomes.check_entry(entry, applied);
+                self.record_violation(judged);
+                self.on_entry_applied(entry, applied);
             }
             match (&item.payload, item.applied.map(|applied| applied.outcome)) {
                 (Payload::Member(member), _) => {
                     self.trace
                         .line(now, who, format_args!("{position} {member:?}"));
                     self.orphans.disturb(now);
-                    self.restraint.member();
+                    self.registry_rate.on_member_change();
                 }
                 (Payload::Entry(entry), Some(Err(rejection))) => {
                     let what =
@@ -117,50 +127,50 @@ impl SimulatedCluster {
             }
         }
         for index in 0..self.nodes.len() {
-            self.read_soon(NodeId(index));
+            self.schedule_read(NodeId(index));
         }
     }
 
     pub(in crate::sim) fn send_request(&mut self, id: NodeId, request: RegistryCall) {
         let now = self.queue.now();
-        self.restraint.asked(id);
+        self.registry_rate.on_request(id);
         let node = self.node(id);
         let sent_at = node.clock.local(now);
         let link = node.link.clone();
-        let fate = link.registry(now, &mut self.dice);
-        if fate == Fate::Lost {
-            return self.time_out(id, request, sent_at);
+        let delivery = link.registry(now, &mut self.rng);
+        if delivery == Delivery::Lost {
+            return self.time_out_request(id, request, sent_at);
         }
-        let delay = self.engine.backlog(now) + self.dice.between(self.delays.registry);
+        let delay = self.engine.backlog(now) + self.rng.between(self.delays.registry);
         self.queue
-            .schedule(delay, Event::Registry(id, request, sent_at, fate));
+            .schedule(delay, Event::Registry(id, request, sent_at, delivery));
     }
 
     /// Ends a request without answer. Sometimes the broker gets an error, sometimes nothing.
-    fn time_out(&mut self, id: NodeId, request: RegistryCall, sent_at: Tick) {
-        if let Some(answer) = no_answer(request, sent_at).filter(|_| self.dice.per_mille(700)) {
+    fn time_out_request(&mut self, id: NodeId, request: RegistryCall, sent_at: Tick) {
+        if let Some(answer) = no_answer(request, sent_at).filter(|_| self.rng.per_mille(700)) {
             let arrive = Event::Deliver(id, protocol::Event::Registry(answer));
             self.queue.schedule(self.delays.time_out, arrive);
         }
     }
 
-    pub(in crate::sim) fn request_arrives(
+    pub(in crate::sim) fn on_request_arrived(
         &mut self,
         id: NodeId,
         request: RegistryCall,
         sent_at: Tick,
-        fate: Fate,
+        delivery: Delivery,
     ) {
-        if self.is_gone_with_its_host(id) {
+        if self.has_exited_with_log_host(id) {
             return;
         }
         let answer = self.answer_request(id, request, sent_at);
-        self.log_grew();
-        if fate == Fate::AnswerLost {
-            return self.time_out(id, request, sent_at);
+        self.process_new_entries();
+        if delivery == Delivery::AnswerLost {
+            return self.time_out_request(id, request, sent_at);
         }
         if let Some(answer) = answer {
-            let delay = self.dice.between(self.delays.registry);
+            let delay = self.rng.between(self.delays.registry);
             let arrive = Event::Deliver(id, protocol::Event::Registry(answer));
             self.queue.schedule(delay, arrive);
         }

@@ -2,7 +2,7 @@
 
 use crate::clock::Tick;
 use crate::sim::cluster::faults::broken_hooks::NEVER;
-use crate::sim::dice::{Dice, Span};
+use crate::sim::rng::{Rng, Span};
 use std::time::Duration;
 
 /// The latency of messages and hooks without faults.
@@ -48,7 +48,7 @@ impl Engine {
     }
 
     /// Takes an entry with so many changes; gives the time until it is written.
-    pub(in crate::sim) fn take(&mut self, now: Tick, changes: usize) -> Duration {
+    pub(in crate::sim) fn enqueue(&mut self, now: Tick, changes: usize) -> Duration {
         let work = self.per_entry.mul_f64(1.0 + changes as f64 / 100.0);
         self.busy_until = self.busy_until.max(now).after(work);
         self.backlog(now)
@@ -68,7 +68,7 @@ pub enum Guards {
 
 /// What happens to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sim) enum Fate {
+pub(in crate::sim) enum Delivery {
     /// It arrives and is answered.
     Answered,
     /// It arrives, and its answer is lost.
@@ -101,7 +101,7 @@ pub(in crate::sim) struct Link {
 }
 
 impl Link {
-    pub(in crate::sim) fn is_sound(&self, now: Tick) -> bool {
+    pub(in crate::sim) fn is_healthy(&self, now: Tick) -> bool {
         let appends = self
             .appends_lost
             .max(self.appends_cut)
@@ -136,33 +136,33 @@ impl Link {
             .join(", ")
     }
 
-    pub(in crate::sim) fn append(&self, now: Tick, dice: &mut Dice) -> Fate {
+    pub(in crate::sim) fn append(&self, now: Tick, rng: &mut Rng) -> Delivery {
         if now < self.appends_cut {
-            return Fate::Lost;
+            return Delivery::Lost;
         }
         if now < self.appends_refused {
-            return Fate::Refused;
+            return Delivery::Refused;
         }
         if now >= self.appends_lost {
-            return Fate::Answered;
+            return Delivery::Answered;
         }
-        match dice.below(5) {
-            0 => Fate::Answered,
-            1 => Fate::AnswerLost,
-            2 => Fate::Refused,
-            _ => Fate::Lost,
+        match rng.below(5) {
+            0 => Delivery::Answered,
+            1 => Delivery::AnswerLost,
+            2 => Delivery::Refused,
+            _ => Delivery::Lost,
         }
     }
 
     /// Draws what happens to a request to the registry. One that is on its way when the registry
     /// goes out of reach may still arrive.
-    pub(in crate::sim) fn registry(&self, now: Tick, dice: &mut Dice) -> Fate {
+    pub(in crate::sim) fn registry(&self, now: Tick, rng: &mut Rng) -> Delivery {
         if now >= self.registry_cut {
-            return Fate::Answered;
+            return Delivery::Answered;
         }
-        match dice.below(8) {
-            0 => Fate::AnswerLost,
-            _ => Fate::Lost,
+        match rng.below(8) {
+            0 => Delivery::AnswerLost,
+            _ => Delivery::Lost,
         }
     }
 }

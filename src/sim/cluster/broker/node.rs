@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// Whether a process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sim) enum Life {
+pub(in crate::sim) enum ProcessState {
     /// It runs.
     Running,
     /// It stands still and does not know it. Its messages wait in its mailbox.
@@ -29,18 +29,18 @@ pub(in crate::sim) enum Life {
 /// A process.
 pub(in crate::sim) struct Node {
     pub(in crate::sim) broker: BrokerId,
-    pub(in crate::sim) life: Life,
+    pub(in crate::sim) state: ProcessState,
     pub(in crate::sim) clock: LocalClock,
     pub(in crate::sim) clock_has_jumped: bool,
     pub(in crate::sim) protocol: Protocol,
     /// The log as this process reads it.
     pub(in crate::sim) log: Arc<dyn EventLog>,
     /// Whether it runs an older version, which does not know the newest rules.
-    pub(in crate::sim) is_older: bool,
+    pub(in crate::sim) is_old_version: bool,
     pub(in crate::sim) feed: Feed,
     pub(in crate::sim) link: Link,
     /// Whether its next read of the tail is scheduled, or it reads no further.
-    pub(in crate::sim) reads: bool,
+    pub(in crate::sim) is_read_scheduled: bool,
     /// The last items of its tail, while that repeats itself.
     pub(in crate::sim) recent: VecDeque<TailItem>,
     /// The true time at which it will be woken.
@@ -66,26 +66,29 @@ pub(in crate::sim) struct Node {
 
 impl Node {
     /// The fence with which it answers "mine" for a bundle at a true time; none if it does not.
-    pub(in crate::sim) fn is_mine(&self, truth: Tick, bundle: &BundleId) -> Option<Fence> {
-        match self.protocol.is_mine(self.clock.local(truth), bundle) {
+    pub(in crate::sim) fn is_mine(&self, true_time: Tick, bundle: &BundleId) -> Option<Fence> {
+        match self.protocol.is_mine(self.clock.local(true_time), bundle) {
             Mine::Yes { fence } => Some(fence),
             _ => None,
         }
     }
 
     /// Updates the bundles to which it answers "mine".
-    pub(in crate::sim) fn refresh(&mut self, truth: Tick) {
+    pub(in crate::sim) fn refresh(&mut self, true_time: Tick) {
         let held = self.protocol.held().map(|(bundle, _)| bundle.clone());
         let held: Vec<BundleId> = held.collect();
         self.serves = held
             .into_iter()
-            .filter_map(|bundle| self.is_mine(truth, &bundle).map(|fence| (bundle, fence)))
+            .filter_map(|bundle| {
+                self.is_mine(true_time, &bundle)
+                    .map(|fence| (bundle, fence))
+            })
             .collect();
     }
 }
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {:?}", self.broker, self.life)
+        write!(f, "{} {:?}", self.broker, self.state)
     }
 }

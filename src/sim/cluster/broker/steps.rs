@@ -1,6 +1,6 @@
 //! Steps of a protocol: a process gets an input, the checkers test the result, and the effects run.
 
-use super::node::Life;
+use super::node::ProcessState;
 use super::node_id::NodeId;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
@@ -8,7 +8,7 @@ use crate::log::{Append, TailItem};
 use crate::protocol::{self, Answer, Ask, Request, Ticket};
 use crate::sim::cluster::api::outcome::Outcome;
 use crate::sim::cluster::checkers::{
-    Command, Violation, check_closed, check_one_owner, check_routes,
+    TrackedCommand, Violation, check_closed, check_one_owner, check_routes,
 };
 use crate::sim::cluster::runtime::describe::{CommandText, EventText};
 use crate::sim::cluster::runtime::event::Event;
@@ -17,7 +17,7 @@ use crate::state::OFFERS_SINCE;
 use std::time::Duration;
 
 /// What a step may change about the bundles that a process serves.
-struct Before {
+struct ServingState {
     session: Option<SessionToken>,
     has_lease: bool,
 }
@@ -35,9 +35,9 @@ impl SimulatedCluster {
             return self.finish_request(ticket, Outcome::Lost);
         };
         if let Some(node) = self.nodes.get(id.0).filter(|node| node.was_ready) {
-            self.overload.asked(ticket, &request, &node.protocol);
+            self.overload.on_request(ticket, &request, &node.protocol);
         }
-        self.note_request(id, &request);
+        self.on_request_submitted(id, &request);
         let configured = match &request {
             Request::Owner { .. } | Request::Locate { .. } => self.config.lookup_limit,
             _ => self.config.command_limit,
@@ -78,20 +78,20 @@ impl SimulatedCluster {
         let clock = self.node(id).clock;
         let deadline = clock.local(self.queue.now()).after(limit);
         // The conversion to local time and back may lose a nanosecond.
-        let due = clock.truth(deadline).after(Duration::from_nanos(2));
-        self.answers.asked(ticket, id, due);
+        let due = clock.true_time(deadline).after(Duration::from_nanos(2));
+        self.answers.on_request(ticket, id, due);
         deadline
     }
 
     /// Gives an input to a process. It waits while the process stands still.
     pub(in crate::sim) fn deliver(&mut self, id: NodeId, input: protocol::Event) {
-        match self.node(id).life {
-            Life::Running => self.step(id, input),
-            Life::Paused => {
+        match self.node(id).state {
+            ProcessState::Running => self.step(id, input),
+            ProcessState::Paused => {
                 let event = Event::Deliver(id, input);
                 self.node_mut(id).mailbox.push(event);
             }
-            Life::Ended => {}
+            ProcessState::Ended => {}
         }
     }
 
@@ -106,28 +106,28 @@ impl SimulatedCluster {
             touched.extend(self.on_hook_done(id, *hook, end.is_ok()));
         }
         let entry = self.entry_for_balancer(id, &input);
-        self.step_by(id, touched, input);
+        self.step_and_check(id, touched, input);
         if let Some((position, entry)) = entry {
-            self.note_recent_move(id, position, &entry);
+            self.record_recent_move(id, position, &entry);
         }
         if is_item {
             let node = self.node(id);
             let result = self.history.fold.check(&node.broker, node.protocol.table());
-            self.note(result);
+            self.record_violation(result);
         }
     }
 
     /// Takes a step, which may change whether the process serves the `touched` bundles.
-    fn step_by(&mut self, id: NodeId, mut touched: Vec<BundleId>, event: protocol::Event) {
-        let command = Command::of(&event, self.node(id).protocol.table());
+    fn step_and_check(&mut self, id: NodeId, mut touched: Vec<BundleId>, event: protocol::Event) {
+        let command = TrackedCommand::from_event(&event, self.node(id).protocol.table());
         let changes_members = matches!(
             event,
             protocol::Event::Registry(_) | protocol::Event::Close { .. }
         );
-        let truth = self.queue.now();
+        let true_time = self.queue.now();
         let node = self.node_mut(id);
-        let now = node.clock.local(truth);
-        let before = Before {
+        let now = node.clock.local(true_time);
+        let before = ServingState {
             session: node.protocol.session().map(|holder| holder.session),
             has_lease: node.protocol.certain_until() > Some(now),
         };
@@ -135,7 +135,7 @@ impl SimulatedCluster {
         let mut effects: Vec<_> = machine.step(now, event).collect();
         effects.extend(machine.step(now, protocol::Event::Flush));
         if let Some(command) = command {
-            self.outcomes.asked(command, &effects);
+            self.outcomes.on_request(command, &effects);
         }
         for effect in &effects {
             if let protocol::Command::Applied(applied) = effect {
@@ -145,7 +145,7 @@ impl SimulatedCluster {
                     .history
                     .first_valid
                     .check(&self.node(id).broker, applied);
-                self.note(result);
+                self.record_violation(result);
             }
         }
         let jumped = effects
@@ -158,15 +158,21 @@ impl SimulatedCluster {
         }
         self.update_served(id, &before, jumped, touched);
         self.drop_overdue_hooks(id);
-        self.wake_when_due(id);
-        self.schedule_application(id, truth);
+        self.schedule_wake(id);
+        self.schedule_application(id, true_time);
     }
 
     /// Updates the bundles that the process serves, and checks those that the step added.
-    fn update_served(&mut self, id: NodeId, before: &Before, jumped: bool, touched: Vec<BundleId>) {
-        let truth = self.queue.now();
+    fn update_served(
+        &mut self,
+        id: NodeId,
+        before: &ServingState,
+        jumped: bool,
+        touched: Vec<BundleId>,
+    ) {
+        let true_time = self.queue.now();
         let node = self.node_mut(id);
-        let now = node.clock.local(truth);
+        let now = node.clock.local(true_time);
         let session = node.protocol.session().map(|holder| holder.session);
         let ready = node.protocol.is_ready(now);
         let has_lease = node.protocol.certain_until() > Some(now);
@@ -174,12 +180,12 @@ impl SimulatedCluster {
         node.was_ready |= ready;
         let added: Vec<_> = if jumped || session != before.session || has_lease != before.has_lease
         {
-            node.refresh(truth);
+            node.refresh(true_time);
             node.serves.clone().into_iter().collect()
         } else {
             let mut added = Vec::new();
             for bundle in touched {
-                match node.is_mine(truth, &bundle) {
+                match node.is_mine(true_time, &bundle) {
                     Some(fence) => {
                         node.serves.insert(bundle.clone(), fence);
                         added.push((bundle, fence));
@@ -190,7 +196,7 @@ impl SimulatedCluster {
             added
         };
         for (bundle, _) in &added {
-            self.handovers.serves(id, bundle);
+            self.handovers.on_serving(id, bundle);
             self.availability.served(bundle);
         }
         self.check_owners(id, added);
@@ -209,16 +215,16 @@ impl SimulatedCluster {
 
     pub(in crate::sim) fn check_owners(&mut self, id: NodeId, added: Vec<(BundleId, Fence)>) {
         let node = self.node(id);
-        if node.life != Life::Running || added.is_empty() || self.clocks_are_off() {
+        if node.state != ProcessState::Running || added.is_empty() || self.clocks_are_unreliable() {
             return;
         }
         let now = self.queue.now();
-        let said = added
+        let claimed = added
             .into_iter()
             .filter(|(bundle, _)| node.is_mine(now, bundle).is_some());
-        let said: Vec<_> = said.collect();
-        let result = check_one_owner(&self.nodes, node, now, &said);
-        self.note(result);
+        let claimed: Vec<_> = claimed.collect();
+        let result = check_one_owner(&self.nodes, node, now, &claimed);
+        self.record_violation(result);
     }
 
     /// Checks that an assignment or transfer does not complete while its `acquire` is running.
@@ -270,20 +276,20 @@ impl SimulatedCluster {
                 } => self.run_hook(id, hook, &what),
                 protocol::Command::Answer { ticket, answer } => {
                     let broker = self.node(id).broker.clone();
-                    let result = self.answers.answered(&broker, ticket);
-                    self.note(result);
+                    let result = self.answers.on_answer(&broker, ticket);
+                    self.record_violation(result);
                     let result = self.check_not_early(id, ticket, &answer);
-                    self.note(result);
-                    let result = self.outcomes.answered(&broker, ticket, &answer);
-                    self.note(result);
-                    self.overload.answered(id, ticket, &answer);
+                    self.record_violation(result);
+                    let result = self.outcomes.on_answer(&broker, ticket, &answer);
+                    self.record_violation(result);
+                    self.overload.on_answer(id, ticket, &answer);
                     self.finish_request(ticket, Outcome::Answered(answer));
                 }
                 protocol::Command::Closed(report) => {
                     let result = check_closed(self.node(id), self.queue.now());
-                    self.note(result);
+                    self.record_violation(result);
                     let result = self.handovers.check_closed(id, self);
-                    self.note(result);
+                    self.record_violation(result);
                     self.node_mut(id).closed = Some(report);
                     self.end_node(id, "has closed");
                 }

@@ -14,7 +14,7 @@ use crate::sim::cluster::faults::hook_fault::{HookFault, HookKind};
 use crate::sim::cluster::faults::kinds::FaultKind;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
-use crate::sim::dice::Span;
+use crate::sim::rng::Span;
 use crate::state::State;
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ impl SimulatedCluster {
     /// within the availability bound and stays served. Undoes the operator's changes afterwards.
     pub(in crate::sim) fn check_liveness(
         &mut self,
-        look: &mut dyn FnMut(&Self),
+        observe: &mut dyn FnMut(&Self),
     ) -> Result<(), Box<Failure>> {
         let kinds = self
             .faults
@@ -42,7 +42,7 @@ impl SimulatedCluster {
         let constraints = self.config.constraints.clone();
         self.stop_operator();
         // Beside other faults, each crash would cost a visit to every broken broker.
-        let has_poison = kinds.contains(&FaultKind::Crash) && self.dice.per_mille(150);
+        let has_poison = kinds.contains(&FaultKind::Crash) && self.rng.per_mille(150);
         if has_poison {
             self.repair_hooks();
         }
@@ -54,12 +54,12 @@ impl SimulatedCluster {
             self.queue
                 .schedule_at(Tick::ZERO, Event::Start(broker.clone()));
         }
-        let mut drained = self.run_maintenance(look)?;
+        let mut drained = self.run_maintenance(observe)?;
         if has_poison {
-            self.watch_crash_loop(look)?;
+            self.watch_crash_loop(observe)?;
             self.repair_hooks();
         } else {
-            self.watch_service(look)?;
+            self.watch_service(observe)?;
         }
         self.constrain_all(&constraints);
         // A draining process expects to be killed. All brokers start again in the next phase.
@@ -75,7 +75,7 @@ impl SimulatedCluster {
 
     /// Stops the operator and the balancer. Clients slow down, or in half of the runs stop too.
     fn stop_operator(&mut self) {
-        let (ttl, clients_ask) = (self.config.session_ttl, self.dice.per_mille(500));
+        let (ttl, clients_ask) = (self.config.session_ttl, self.rng.per_mille(500));
         if let Some(workload) = &mut self.workload {
             workload.clients_every = Span {
                 min: ttl / 10,
@@ -96,40 +96,40 @@ impl SimulatedCluster {
             .leader_holder()
             .map(|(_, holder)| holder.broker);
         let mut brokers: Vec<BrokerId> = self.brokers.keys().cloned().collect();
-        let mut first = self.dice.pick(&brokers).cloned();
+        let mut first = self.rng.pick(&brokers).cloned();
         if first == leader {
-            first = self.dice.pick(&brokers).cloned();
+            first = self.rng.pick(&brokers).cloned();
         }
-        brokers.retain(|_| self.dice.per_mille(per_mille));
+        brokers.retain(|_| self.rng.per_mille(per_mille));
         brokers.into_iter().chain(first).collect()
     }
 
     /// Watches until all that can be served is served, and the cluster was left alone for longer
     /// than a failover and a command take.
-    fn watch_service(&mut self, look: &mut dyn FnMut(&Self)) -> Result<(), Box<Failure>> {
+    fn watch_service(&mut self, observe: &mut dyn FnMut(&Self)) -> Result<(), Box<Failure>> {
         let config = self.config.clone();
         let mut watch = Orphans::bound(&config).max(config.command_limit) + config.session_ttl * 2;
-        if self.dice.per_mille(100) {
+        if self.rng.per_mille(100) {
             // Long enough for a bundle to hang on every broker in turn.
             watch += config.hook_limit * u32::try_from(self.brokers.len()).unwrap_or(0);
         }
         let (began, mut settled) = (self.now(), Vec::new());
         let unread = self.members().newest();
         loop {
-            self.pass_time(config.session_ttl, look)?;
-            let calm_since = self.availability.disturbed();
-            let calm_for = self.now().since(calm_since);
-            let waiting = self.check_availability(calm_since);
+            self.advance_observed(config.session_ttl, observe)?;
+            let stable_since = self.availability.disturbed();
+            let stable_for = self.now().since(stable_since);
+            let waiting = self.check_availability(stable_since);
             let waiting = waiting.map_err(|violation| self.failure(violation))?;
             // Until then, earlier commands may still move bundles.
-            if calm_for > config.command_limit {
+            if stable_for > config.command_limit {
                 let result = self.check_still_served(&settled);
-                self.note(result);
+                self.record_violation(result);
                 settled = self.settled_bundles();
             } else {
                 settled.clear();
             }
-            if waiting == 0 && calm_for >= watch {
+            if waiting == 0 && stable_for >= watch {
                 break;
             }
         }
@@ -149,9 +149,9 @@ impl SimulatedCluster {
             behind.find(|broker| self.is_ready(broker) || leader.as_ref() == Some(broker))
         {
             let waited = self.now().since(began);
-            self.note(Err(Violation::ReadyWithoutLog { broker, waited }));
+            self.record_violation(Err(Violation::ReadyWithoutLog { broker, waited }));
         }
-        self.outcome_of_run()
+        self.run_result()
     }
 
     /// The bundles that nothing may interrupt, with their brokers: these are healthy and not
@@ -182,10 +182,10 @@ impl SimulatedCluster {
     }
 
     /// Lets one bundle kill every process that acquires it, and measures the service of the others.
-    fn watch_crash_loop(&mut self, look: &mut dyn FnMut(&Self)) -> Result<(), Box<Failure>> {
+    fn watch_crash_loop(&mut self, observe: &mut dyn FnMut(&Self)) -> Result<(), Box<Failure>> {
         let wanted: Vec<BundleId> = self.availability.wanted().cloned().collect();
-        let Some(bundle) = self.dice.pick(&wanted).cloned() else {
-            return self.watch_service(look);
+        let Some(bundle) = self.rng.pick(&wanted).cloned() else {
+            return self.watch_service(observe);
         };
         let fault = HookFault::crashes().in_hook(HookKind::Acquire);
         self.break_hooks(fault.for_keys_of(bundle.clone()));
@@ -194,10 +194,10 @@ impl SimulatedCluster {
             self.queue.schedule_at(Tick::ZERO, Event::Start(owner));
         }
         let ttl = self.config.session_ttl;
-        self.pass_time(ttl * CRASH_LOOP_GRACE, look)?;
+        self.advance_observed(ttl * CRASH_LOOP_GRACE, observe)?;
         let (mut samples, mut served) = (0, 0);
         for _ in 0..CRASH_LOOP_MEASURED {
-            self.pass_time(ttl, look)?;
+            self.advance_observed(ttl, observe)?;
             let running = self.running_nodes();
             for other in self.availability.wanted() {
                 if self.can_be_served(&running, other) {
@@ -208,8 +208,8 @@ impl SimulatedCluster {
         }
         let percent = (100 * served).checked_div(samples).unwrap_or(100);
         if percent < SERVED_PERCENT_MIN {
-            self.note(Err(Violation::CrashLoop { bundle, percent }));
+            self.record_violation(Err(Violation::CrashLoop { bundle, percent }));
         }
-        self.outcome_of_run()
+        self.run_result()
     }
 }

@@ -7,7 +7,7 @@ use crate::sim::cluster::api::failure::Failure;
 use crate::sim::cluster::api::outcome::Outcome;
 use crate::sim::cluster::checkers::Violation;
 use crate::sim::cluster::state::SimulatedCluster;
-use crate::sim::dice::Span;
+use crate::sim::rng::Span;
 use crate::state::{Phase, State};
 use std::time::Duration;
 
@@ -22,14 +22,14 @@ impl SimulatedCluster {
     /// Each lookup must cause the new assignment itself, and must not wait for another lookup.
     pub(in crate::sim) fn check_service(
         &mut self,
-        look: &mut dyn FnMut(&Self),
+        observe: &mut dyn FnMut(&Self),
     ) -> Result<(), Box<Failure>> {
         for _ in 0..TRIES_MAX {
             let began = self.now().after(Duration::from_nanos(1));
-            self.pass_time(Duration::from_millis(1), look)?;
-            let asked = self.look_up_unloaded(look)?;
-            self.pass_time(self.config.lookup_limit, look)?;
-            if !self.orphans.is_quiet_since(began) {
+            self.advance_observed(Duration::from_millis(1), observe)?;
+            let asked = self.unload_and_locate(observe)?;
+            self.advance_observed(self.config.lookup_limit, observe)?;
+            if !self.orphans.is_stable_since(began) {
                 continue;
             }
             for (ticket, broker, bundle) in asked {
@@ -48,9 +48,9 @@ impl SimulatedCluster {
         Ok(())
     }
 
-    fn look_up_unloaded(
+    fn unload_and_locate(
         &mut self,
-        look: &mut dyn FnMut(&Self),
+        observe: &mut dyn FnMut(&Self),
     ) -> Result<Vec<(Ticket, BrokerId, BundleId)>, Box<Failure>> {
         let mut asked = Vec::new();
         let ready: Vec<BrokerId> = self.running_brokers().cloned().collect();
@@ -58,7 +58,7 @@ impl SimulatedCluster {
             .filter(|broker| self.is_ready(broker) && self.is_candidate(broker))
             .collect();
         for bundle in self.owned_bundles() {
-            if let Some(broker) = self.dice.pick(&ready) {
+            if let Some(broker) = self.rng.pick(&ready) {
                 let request = Request::Bundle {
                     bundle: bundle.clone(),
                     expected: None,
@@ -67,8 +67,8 @@ impl SimulatedCluster {
                 let broker = broker.clone();
                 self.ask_and_forget(&broker, request);
             }
-            let pause = self.dice.between(Span::millis(0, 100));
-            self.pass_time(pause, look)?;
+            let pause = self.rng.between(Span::millis(0, 100));
+            self.advance_observed(pause, observe)?;
             for broker in &ready {
                 let request = Request::Locate {
                     namespace: bundle.namespace().clone(),
@@ -98,13 +98,13 @@ impl SimulatedCluster {
         bundles.take(BUNDLES_MAX).collect()
     }
 
-    pub(in crate::sim) fn pass_time(
+    pub(in crate::sim) fn advance_observed(
         &mut self,
         time: Duration,
-        look: &mut dyn FnMut(&Self),
+        observe: &mut dyn FnMut(&Self),
     ) -> Result<(), Box<Failure>> {
         self.advance_until(time, |cluster| {
-            look(cluster);
+            observe(cluster);
             false
         })?;
         Ok(())

@@ -5,13 +5,13 @@ use crate::planner::{Allowed, Constraints};
 use crate::protocol::signals::is_signal;
 use crate::protocol::{Action, Request};
 use crate::sim::cluster::api::failure::Failure;
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::checkers::Violation;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::cluster::workload::config::draw_bundle;
-use crate::sim::dice::Span;
+use crate::sim::rng::Span;
 use crate::state::Record;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,37 +26,37 @@ impl SimulatedCluster {
     /// Runs a few operations that may overlap. Returns the brokers that it asked to drain.
     pub(in crate::sim) fn run_maintenance(
         &mut self,
-        look: &mut dyn FnMut(&Self),
+        observe: &mut dyn FnMut(&Self),
     ) -> Result<BTreeSet<BrokerId>, Box<Failure>> {
         let mut drained = BTreeSet::new();
-        self.permanent.places_at_startup = self.dice.per_mille(500);
-        if self.dice.per_mille(300) {
+        self.permanent.places_at_startup = self.rng.per_mille(500);
+        if self.rng.per_mille(300) {
             self.draw_constraints();
         }
-        for _ in 0..self.dice.below(OPERATIONS_MAX + 1) {
-            let pause = self.draw_sessions(2);
-            self.pass_time(pause, look)?;
+        for _ in 0..self.rng.below(OPERATIONS_MAX + 1) {
+            let pause = self.draw_ttl_multiple(2);
+            self.advance_observed(pause, observe)?;
             let healthy = self.running_healthy();
             let running: Vec<BrokerId> = self.running_brokers().cloned().collect();
-            let (Some(healthy), Some(any)) = (self.dice.pick(&healthy), self.dice.pick(&running))
+            let (Some(healthy), Some(any)) = (self.rng.pick(&healthy), self.rng.pick(&running))
             else {
                 continue;
             };
             self.availability.disturb(self.now());
-            match self.dice.below(10) {
+            match self.rng.below(10) {
                 0..3 => {
-                    let broker = if self.dice.per_mille(700) {
+                    let broker = if self.rng.per_mille(700) {
                         healthy
                     } else {
                         any
                     };
-                    self.drain_through(healthy, broker, look)?;
+                    self.drain_and_maybe_undrain(healthy, broker, observe)?;
                     drained.insert(broker.clone());
                 }
                 3 | 4 => self.restart_later(any),
                 5 => self.replace_pod(healthy),
                 6 => running.iter().for_each(|broker| self.restart_later(broker)),
-                7 if !self.permanent.healthy.contains(any) => self.close_for_good(any),
+                7 if !self.permanent.healthy.contains(any) => self.close_permanently(any),
                 _ => self.move_bundles(healthy, &running),
             }
         }
@@ -77,7 +77,7 @@ impl SimulatedCluster {
     /// then on if the process is healthy, up to date, and may have the bundle itself.
     pub(in crate::sim) fn place_free_bundles(&mut self, id: NodeId) {
         let node = self.node(id);
-        if node.life != Life::Running || node.is_closing {
+        if node.state != ProcessState::Running || node.is_closing {
             return;
         }
         let rows = node.protocol.table().rows();
@@ -109,13 +109,13 @@ impl SimulatedCluster {
         for namespace in namespaces {
             let mut allowed = Allowed::default();
             for broker in self.brokers.keys() {
-                match (self.permanent.healthy.contains(broker), self.dice.below(8)) {
+                match (self.permanent.healthy.contains(broker), self.rng.below(8)) {
                     (_, 0) => false,
                     (true, 1) | (false, 2..) => allowed.primary.insert(broker.clone()),
                     _ => allowed.secondary.insert(broker.clone()),
                 };
             }
-            if self.dice.per_mille(800) {
+            if self.rng.per_mille(800) {
                 self.trace_operator(format_args!("confines {namespace} to {allowed:?}"));
                 constraints.allowed.insert(namespace, allowed);
             }
@@ -124,11 +124,11 @@ impl SimulatedCluster {
     }
 
     /// Drains a broker, and sometimes ends the drain again, which must not cost the session.
-    fn drain_through(
+    fn drain_and_maybe_undrain(
         &mut self,
         asked: &BrokerId,
         broker: &BrokerId,
-        look: &mut dyn FnMut(&Self),
+        observe: &mut dyn FnMut(&Self),
     ) -> Result<(), Box<Failure>> {
         self.trace_operator(format_args!("drains {broker}"));
         let request = Request::Drain {
@@ -136,24 +136,24 @@ impl SimulatedCluster {
             expected: None,
         };
         self.ask_and_forget(asked, request);
-        if self.dice.per_mille(600) {
+        if self.rng.per_mille(600) {
             return Ok(());
         }
-        let pause = self.draw_sessions(2);
-        self.pass_time(pause, look)?;
+        let pause = self.draw_ttl_multiple(2);
+        self.advance_observed(pause, observe)?;
         self.trace_operator(format_args!("ends the drain of {broker}"));
         let session_of = |cluster: &Self| cluster.protocol(broker)?.session();
         let (began, session) = (self.now(), session_of(self));
         self.availability.disturb(began);
         self.end_drain(broker);
         // A registration would have arrived by now, and no lease runs out that fast.
-        self.pass_time(self.delays.registry.max * 2, look)?;
+        self.advance_observed(self.delays.registry.max * 2, observe)?;
         let successor = self.members().session_of(broker);
         let is_replaced = session
             .zip(successor)
             .is_some_and(|(old, new)| old.session < new);
-        let is_calm = self.availability.disturbed() == began;
-        if is_replaced && is_calm && self.keeps_its_lease(broker) {
+        let is_stable = self.availability.disturbed() == began;
+        if is_replaced && is_stable && self.must_keep_session(broker) {
             let broker = broker.clone();
             return Err(Box::new(
                 self.failure(Violation::SessionReplaced { broker }),
@@ -164,14 +164,14 @@ impl SimulatedCluster {
 
     /// Whether nothing but the operator can have cost a broker its session: it is healthy, and has
     /// only one process. An overloaded engine or a jump of its clock may expire the session.
-    fn keeps_its_lease(&self, broker: &BrokerId) -> bool {
+    fn must_keep_session(&self, broker: &BrokerId) -> bool {
         let mut processes = self.nodes.iter().filter(|node| node.broker == *broker);
         self.permanent.healthy.contains(broker)
             && self.engine.per_entry.is_zero()
             && self.now().since(self.permanent.since) > self.config.session_ttl * 2
             && processes
                 .clone()
-                .filter(|node| node.life != Life::Ended)
+                .filter(|node| node.state != ProcessState::Ended)
                 .count()
                 == 1
             && processes.all(|node| !node.clock_has_jumped)
@@ -179,20 +179,20 @@ impl SimulatedCluster {
 
     /// Closes or kills a broker, and starts it again.
     fn restart_later(&mut self, broker: &BrokerId) {
-        if self.dice.per_mille(700) {
+        if self.rng.per_mille(700) {
             self.trace_operator(format_args!("closes {broker}"));
-            let limit = self.draw_sessions(3);
+            let limit = self.draw_ttl_multiple(3);
             self.close(broker, limit);
         } else {
             self.crash(broker);
         }
-        let back = self.draw_sessions(2);
+        let back = self.draw_ttl_multiple(2);
         self.queue.schedule(back, Event::Start(broker.clone()));
     }
 
-    fn close_for_good(&mut self, broker: &BrokerId) {
+    fn close_permanently(&mut self, broker: &BrokerId) {
         self.trace_operator(format_args!("closes {broker} for good"));
-        let limit = self.draw_sessions(3);
+        let limit = self.draw_ttl_multiple(3);
         self.close(broker, limit);
         self.permanent.down.insert(broker.clone());
     }
@@ -207,18 +207,18 @@ impl SimulatedCluster {
         if self.async_brokers.contains(broker) {
             self.async_brokers.insert(successor.clone());
         }
-        self.close_for_good(broker);
-        let start = self.dice.between(self.delays.hook);
+        self.close_permanently(broker);
+        let start = self.rng.between(self.delays.hook);
         self.queue.schedule(start, Event::Start(successor));
     }
 
     /// Transfers or unloads a few bundles.
     fn move_bundles(&mut self, asked: &BrokerId, running: &[BrokerId]) {
-        for _ in 0..=self.dice.below(BUNDLES_MAX) {
-            let Some((bundle, _)) = draw_bundle(&mut self.dice, &self.history.table) else {
+        for _ in 0..=self.rng.below(BUNDLES_MAX) {
+            let Some((bundle, _)) = draw_bundle(&mut self.rng, &self.history.table) else {
                 return;
             };
-            let destination = self.dice.pick(running).filter(|_| self.dice.per_mille(700));
+            let destination = self.rng.pick(running).filter(|_| self.rng.per_mille(700));
             let action = destination.map_or(Action::Unload, |destination| Action::Transfer {
                 destination: destination.clone(),
             });
@@ -242,9 +242,9 @@ impl SimulatedCluster {
     }
 
     /// A time of up to `count` times a session's time to live.
-    fn draw_sessions(&mut self, count: u32) -> Duration {
+    fn draw_ttl_multiple(&mut self, count: u32) -> Duration {
         let ttl = self.config.session_ttl;
-        self.dice.between(Span {
+        self.rng.between(Span {
             min: ttl / 10,
             max: ttl * count,
         })

@@ -13,7 +13,7 @@ use crate::sim::cluster::builder::Builder;
 use crate::sim::cluster::faults::kinds::{FaultKind, Faults};
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::cluster::workload::config::{SplitBy, Workload};
-use crate::sim::dice::{Dice, Span};
+use crate::sim::rng::{Rng, Span};
 use crate::state::RULES_VERSION;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -109,7 +109,7 @@ impl Chaos {
     /// The kinds of faults to inject.
     #[must_use]
     pub fn faults(&self) -> Vec<FaultKind> {
-        let drawn = || draw_faults(&mut Dice::new(self.seed));
+        let drawn = || draw_faults(&mut Rng::new(self.seed));
         self.faults.clone().unwrap_or_else(drawn)
     }
 
@@ -131,29 +131,29 @@ impl Chaos {
         command
     }
 
-    /// Runs the cluster, and passes each line of the trace to `hear`.
+    /// Runs the cluster, and passes each line of the trace to `on_line`.
     ///
     /// # Errors
     ///
     /// [`Failure`] with the first guarantee that was violated.
-    pub fn run(&self, mut hear: impl FnMut(&str)) -> Result<ChaosReport, Box<Failure>> {
+    pub fn run(&self, mut on_line: impl FnMut(&str)) -> Result<ChaosReport, Box<Failure>> {
         let mut cluster = self.builder().build()?;
-        let (steps, mut told) = (self.steps, 0);
-        let mut tell = |cluster: &SimulatedCluster| {
-            cluster.trace().lines_from(told).for_each(&mut hear);
-            told = cluster.trace().count();
+        let (steps, mut emitted) = (self.steps, 0);
+        let mut emit_trace = |cluster: &SimulatedCluster| {
+            cluster.trace().lines_from(emitted).for_each(&mut on_line);
+            emitted = cluster.trace().count();
         };
         let forever = Duration::from_nanos(u64::MAX / 2);
         let result = cluster.advance_until(forever, |cluster| {
-            tell(cluster);
+            emit_trace(cluster);
             cluster.event_count() >= steps
         });
         let brokers = cluster.brokers.len();
         let trouble = Duration::from_nanos(cluster.now().nanos());
         let result = result
-            .and_then(|_| cluster.check_liveness(&mut tell))
-            .and_then(|()| cluster.heal(&mut tell));
-        tell(&cluster);
+            .and_then(|_| cluster.check_liveness(&mut emit_trace))
+            .and_then(|()| cluster.heal(&mut emit_trace));
+        emit_trace(&cluster);
         let rest = result?;
         let (written, refused) = cluster.writes();
         Ok(ChaosReport {
@@ -223,10 +223,10 @@ impl Chaos {
     }
 
     fn builder(&self) -> Builder {
-        let mut dice = Dice::new(self.seed);
-        let kinds = draw_faults(&mut dice);
+        let mut rng = Rng::new(self.seed);
+        let kinds = draw_faults(&mut rng);
         let kinds = self.faults.clone().unwrap_or(kinds);
-        let mut config = draw_config(&mut dice);
+        let mut config = draw_config(&mut rng);
         let ttl = config.session_ttl;
         let faults = Faults {
             kinds,
@@ -237,15 +237,15 @@ impl Chaos {
             time_out: ttl / 5,
             ..Delays::default()
         };
-        let guards = match dice.below(2) {
+        let guards = match rng.below(2) {
             0 => Guards::Checked,
             _ => Guards::Ignored,
         };
-        let on_disk = dice.below(3) == 0;
-        let upgrades = dice.below(4) == 0;
+        let on_disk = rng.below(3) == 0;
+        let upgrades = rng.below(4) == 0;
         let compactions = span(ttl / 100, ttl * 3);
-        let workload = draw_workload(&mut dice, ttl);
-        if dice.below(3) == 0 {
+        let workload = draw_workload(&mut rng, ttl);
+        if rng.below(3) == 0 {
             config.hooks_max = 1 + workload.rows_max / 8;
             config.prepares_max = 1;
         }
@@ -260,19 +260,19 @@ impl Chaos {
         if on_disk {
             builder = builder.on_disk();
         }
-        if dice.below(4) > 0 {
+        if rng.below(4) > 0 {
             builder = builder.rules(RULES_VERSION);
         }
-        if dice.below(2) == 0 {
+        if rng.below(2) == 0 {
             builder = builder.supervised();
         }
-        if dice.below(4) == 0 {
+        if rng.below(4) == 0 {
             builder = builder.time_per_entry(ttl / 400);
         }
         if upgrades {
             builder = builder.upgrade(span(ttl / 20, ttl));
         }
-        let (brokers, is_async) = (1 + dice.below(9), dice.per_mille(500));
+        let (brokers, is_async) = (1 + rng.below(9), rng.per_mille(500));
         for number in 1..=brokers {
             if let Ok(name) = BrokerId::new(format!("b{number}")) {
                 if is_async {
@@ -290,20 +290,20 @@ const fn span(min: Duration, max: Duration) -> Span {
 }
 
 /// Draws half of the kinds, or all, or a single one.
-fn draw_faults(dice: &mut Dice) -> Vec<FaultKind> {
+fn draw_faults(rng: &mut Rng) -> Vec<FaultKind> {
     let all: Vec<FaultKind> = FaultKind::all().collect();
-    let share = match dice.below(8) {
-        0 => return dice.pick(&all).copied().into_iter().collect(),
+    let share = match rng.below(8) {
+        0 => return rng.pick(&all).copied().into_iter().collect(),
         1 | 2 => 1_000,
         _ => 500,
     };
-    all.into_iter().filter(|_| dice.per_mille(share)).collect()
+    all.into_iter().filter(|_| rng.per_mille(share)).collect()
 }
 
 /// Draws short sessions, so that a few thousand events hold many of them, and all other times in
 /// proportion.
-fn draw_config(dice: &mut Dice) -> Config {
-    let ttl = Duration::from_secs(1 + dice.below(4));
+fn draw_config(rng: &mut Rng) -> Config {
+    let ttl = Duration::from_secs(1 + rng.below(4));
     Config {
         session_ttl: ttl,
         takeover_margin: ttl / 20,
@@ -311,7 +311,7 @@ fn draw_config(dice: &mut Dice) -> Config {
         expiry_margin: Duration::ZERO,
         // A hook that retries may outlast several of its timeouts.
         prepare_limit: ttl * if ttl.as_secs() == 1 { 20 } else { 9 },
-        reclaim_grace: if dice.below(4) == 0 {
+        reclaim_grace: if rng.below(4) == 0 {
             ttl
         } else {
             Duration::ZERO
@@ -329,18 +329,18 @@ fn draw_config(dice: &mut Dice) -> Config {
 }
 
 /// Draws a few bundles that many commands meet, or hundreds of bundles.
-fn draw_workload(dice: &mut Dice, ttl: Duration) -> Workload {
-    let rows_max = match dice.below(4) {
+fn draw_workload(rng: &mut Rng, ttl: Duration) -> Workload {
+    let rows_max = match rng.below(4) {
         0 => 500,
         1 => 100,
         _ => 12,
     };
-    let namespaces = 1 + u32::try_from(dice.below(4)).unwrap_or(0);
-    let split_by = match dice.below(2) {
+    let namespaces = 1 + u32::try_from(rng.below(4)).unwrap_or(0);
+    let split_by = match rng.below(2) {
         0 => SplitBy::Leader,
         _ => SplitBy::Owners,
     };
-    let pace = 20 << dice.below(5);
+    let pace = 20 << rng.below(5);
     Workload {
         every: Span::millis(1, pace),
         clients_every: Span::millis(1, pace),
@@ -360,7 +360,7 @@ mod tests {
     /// The run fails after 700 steps if a broker stood still and the disk was full. The shortest
     /// such run is found, and its command names it.
     #[test]
-    fn the_shortest_run_that_fails_is_found() {
+    fn shrink_finds_the_shortest_failing_run() {
         let fails = |run: &Chaos| {
             let kinds = run.faults();
             let fails = [FaultKind::Pause, FaultKind::FullDisk];

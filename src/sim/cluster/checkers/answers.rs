@@ -21,11 +21,11 @@ struct Open {
 }
 
 impl Answers {
-    pub(in crate::sim) fn asked(&mut self, ticket: Ticket, node: NodeId, due: Tick) {
+    pub(in crate::sim) fn on_request(&mut self, ticket: Ticket, node: NodeId, due: Tick) {
         self.open.insert(ticket, Open { node, due });
     }
 
-    pub(in crate::sim) fn answered(
+    pub(in crate::sim) fn on_answer(
         &mut self,
         broker: &BrokerId,
         ticket: Ticket,
@@ -40,14 +40,14 @@ impl Answers {
     }
 
     /// A process goes on after a pause: requests that were due meanwhile are due now.
-    pub(in crate::sim) fn resumed(&mut self, node: NodeId, now: Tick) {
+    pub(in crate::sim) fn on_resume(&mut self, node: NodeId, now: Tick) {
         for open in self.open.values_mut().filter(|open| open.node == node) {
             open.due = open.due.max(now);
         }
     }
 
     /// A process has ended; gives the requests that get no answer.
-    pub(in crate::sim) fn ended(&mut self, node: NodeId) -> Vec<Ticket> {
+    pub(in crate::sim) fn on_exit(&mut self, node: NodeId) -> Vec<Ticket> {
         let lost = self.open.iter().filter(|(_, open)| open.node == node);
         let lost: Vec<Ticket> = lost.map(|(ticket, _)| *ticket).collect();
         for ticket in &lost {

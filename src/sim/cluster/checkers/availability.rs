@@ -65,7 +65,7 @@ impl Availability {
     }
 
     /// Follows an entry of the history.
-    pub(in crate::sim) fn note(&mut self, applied: &Applied) {
+    pub(in crate::sim) fn on_entry(&mut self, applied: &Applied) {
         for change in applied.outcome.iter().flatten() {
             let version = Row::version_of(change.before.as_ref());
             let record = change.after.as_ref().map(|row| &row.record);
@@ -76,8 +76,9 @@ impl Availability {
     fn changed(&mut self, bundle: &BundleId, version: Position, next: Option<&Record>) {
         let may_free =
             self.may_free.remove(&(bundle.clone(), version)) || self.forced.contains(bundle);
-        let next =
-            next.filter(|it| it.destination().map(Destination::of) != Some(Destination::Suspended));
+        let next = next.filter(|record| {
+            record.destination().map(Destination::of) != Some(Destination::Suspended)
+        });
         match next {
             Some(record) if frees(record) && !may_free => {}
             Some(record) if !frees(record) && *record != Record::Deleted => self.want(bundle),
@@ -92,12 +93,12 @@ impl Availability {
         }
     }
 
-    /// Checks all bundles, and returns how many wait for an owner. Time before `calm_since` does
+    /// Checks all bundles, and returns how many wait for an owner. Time before `stable_since` does
     /// not count. `bound` is `None` for a bundle that is served or has no healthy broker.
     pub(in crate::sim) fn check(
         &mut self,
         now: Tick,
-        calm_since: Tick,
+        stable_since: Tick,
         bound: impl Fn(&BundleId) -> Option<Duration>,
     ) -> Result<usize, Violation> {
         let mut waiting = 0;
@@ -111,7 +112,7 @@ impl Availability {
                 allowed,
             });
             outage.allowed = outage.allowed.max(allowed);
-            let (waited, allowed) = (now.since(calm_since.max(outage.since)), outage.allowed);
+            let (waited, allowed) = (now.since(stable_since.max(outage.since)), outage.allowed);
             if waited > allowed {
                 return Err(Violation::Unavailable {
                     bundle: bundle.clone(),
@@ -156,13 +157,13 @@ mod tests {
         availability
     }
 
-    fn waiting(availability: &mut Availability, now: u64, calm_since: u64) -> Option<usize> {
-        let (now, calm_since) = (Tick::from_nanos(now), Tick::from_nanos(calm_since));
-        availability.check(now, calm_since, |_| Some(BOUND)).ok()
+    fn waiting(availability: &mut Availability, now: u64, stable_since: u64) -> Option<usize> {
+        let (now, stable_since) = (Tick::from_nanos(now), Tick::from_nanos(stable_since));
+        availability.check(now, stable_since, |_| Some(BOUND)).ok()
     }
 
     #[test]
-    fn a_bundle_that_is_dropped_is_missed_and_one_that_is_unloaded_is_not() {
+    fn freed_bundle_stays_wanted_unless_unloaded() {
         let [mut dropped, mut unloaded] = [assigned(), assigned()];
         unloaded.may_free(&bundle(), Position::new(2));
         for availability in [&mut dropped, &mut unloaded] {
@@ -174,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_restarts_after_service_and_after_a_disturbance() {
+    fn outage_timer_restarts_after_service_or_disturbance() {
         let mut availability = assigned();
         assert_eq!(waiting(&mut availability, 0, 0), Some(1));
         availability.served(&bundle());

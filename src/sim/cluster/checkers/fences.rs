@@ -23,7 +23,7 @@ fn owner_of(row: &Row) -> Option<(&Holder, Fence)> {
 impl Fences {
     /// Checks an entry of the history: the new owner of keys has a higher fence than the one
     /// before.
-    pub(in crate::sim) fn note(&mut self, applied: &Applied) -> Result<(), Violation> {
+    pub(in crate::sim) fn check_entry(&mut self, applied: &Applied) -> Result<(), Violation> {
         for change in applied.outcome.iter().flatten() {
             let Some(row) = &change.after else { continue };
             if row.fence != Fence::default() {

@@ -19,7 +19,7 @@ pub(in crate::sim) struct FirstValid {
 
 impl FirstValid {
     /// Checks an entry of the history: no version of a bundle is changed twice.
-    pub(in crate::sim) fn note(
+    pub(in crate::sim) fn check_entry(
         &mut self,
         payload: &Payload,
         applied: &Applied,

@@ -13,7 +13,7 @@ use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
 
 /// What the simulator knows, independently of what brokers believe.
-pub(in crate::sim) trait Truth {
+pub(in crate::sim) trait GroundTruth {
     fn broker(&self, node: NodeId) -> &BrokerId;
     /// The time on the clock of a process.
     fn clock(&self, node: NodeId) -> Tick;
@@ -53,7 +53,7 @@ impl Handovers {
         node: NodeId,
         bundle: &BundleId,
         fence: Fence,
-        truth: &impl Truth,
+        truth: &impl GroundTruth,
     ) -> Result<(), Violation> {
         if self.is_forced(bundle) {
             return Ok(());
@@ -88,7 +88,7 @@ impl Handovers {
     }
 
     /// A process calls `acquire`.
-    pub(in crate::sim) fn acquires(
+    pub(in crate::sim) fn on_acquire(
         &mut self,
         node: NodeId,
         bundle: &BundleId,
@@ -123,7 +123,7 @@ impl Handovers {
     }
 
     /// A process serves a bundle.
-    pub(in crate::sim) fn serves(&mut self, node: NodeId, bundle: &BundleId) {
+    pub(in crate::sim) fn on_serving(&mut self, node: NodeId, bundle: &BundleId) {
         if let Some(holding) = self.holding_mut(node, bundle) {
             holding.has_served = true;
             holding.was_overdue &= holding.deadline.is_some();
@@ -131,14 +131,14 @@ impl Handovers {
     }
 
     /// A `release` has ended, or an `acquire` has failed.
-    pub(in crate::sim) fn dropped(&mut self, node: NodeId, bundle: &BundleId) {
+    pub(in crate::sim) fn on_released(&mut self, node: NodeId, bundle: &BundleId) {
         if let Some(holdings) = self.holdings.get_mut(&node) {
             holdings.remove(bundle);
         }
     }
 
     /// A process has ended.
-    pub(in crate::sim) fn gone(&mut self, node: NodeId) {
+    pub(in crate::sim) fn on_exit(&mut self, node: NodeId) {
         self.holdings.remove(&node);
     }
 
@@ -146,7 +146,7 @@ impl Handovers {
     pub(in crate::sim) fn check_closed(
         &self,
         node: NodeId,
-        truth: &impl Truth,
+        truth: &impl GroundTruth,
     ) -> Result<(), Violation> {
         let mut holdings = self.holdings.get(&node).into_iter().flatten();
         match holdings.find(|(_, holding)| holding.deadline.is_none()) {
@@ -159,11 +159,11 @@ impl Handovers {
     }
 
     /// Whether the next holder need not wait for this one.
-    pub(in crate::sim) fn is_excused(
+    pub(in crate::sim) fn is_exempt(
         &self,
         node: NodeId,
         bundle: &BundleId,
-        truth: &impl Truth,
+        truth: &impl GroundTruth,
     ) -> bool {
         self.holding(node, bundle).is_some_and(|holding| {
             !truth.is_alive(holding.session)
@@ -177,12 +177,12 @@ impl Handovers {
         &self,
         bundle: &BundleId,
         fence: Fence,
-        truth: &impl Truth,
+        truth: &impl GroundTruth,
     ) -> Option<NodeId> {
         self.holdings.keys().copied().find(|&node| {
             let holding = self.holding(node, bundle);
             holding.is_some_and(|holding| holding.fence == fence && holding.is_acquiring)
-                && !self.is_excused(node, bundle, truth)
+                && !self.is_exempt(node, bundle, truth)
         })
     }
 
@@ -214,7 +214,7 @@ mod tests {
         is_alive: bool,
     }
 
-    impl Truth for World {
+    impl GroundTruth for World {
         fn broker(&self, _: NodeId) -> &BrokerId {
             &self.broker
         }
@@ -249,7 +249,7 @@ mod tests {
             bundle(10, 20),
             &world(0, true)
         ));
-        handovers.serves(OLD, &bundle(10, 20));
+        handovers.on_serving(OLD, &bundle(10, 20));
         handovers
     }
 
@@ -257,27 +257,27 @@ mod tests {
         let fence = Fence::new(5 + node.0 as u64);
         let may = handovers.check_acquire(node, &bundle, fence, world).is_ok();
         if may {
-            handovers.acquires(node, &bundle, fence, SessionToken::new(1));
+            handovers.on_acquire(node, &bundle, fence, SessionToken::new(1));
         }
         may
     }
 
     #[test]
-    fn a_child_or_a_merged_bundle_waits_for_the_release_on_any_process() {
+    fn overlapping_acquire_waits_for_release_on_any_process() {
         let world = world(0, true);
         for node in [OLD, NEW] {
             assert!(acquires(&mut served(), node, bundle(20, 30), &world));
             for next in [bundle(15, 20), bundle(0, 20)] {
                 let mut handovers = served();
                 assert!(!acquires(&mut handovers, node, next.clone(), &world));
-                handovers.dropped(OLD, &bundle(10, 20));
+                handovers.on_released(OLD, &bundle(10, 20));
                 assert!(acquires(&mut handovers, node, next, &world));
             }
         }
     }
 
     #[test]
-    fn a_dead_session_excuses_other_processes_and_an_overdue_hook_excuses_all() {
+    fn acquire_skips_a_dead_remote_holder_or_an_overdue_hook() {
         assert!(acquires(
             &mut served(),
             NEW,
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_closes_must_have_called_release() {
+    fn close_requires_a_release_call() {
         let mut handovers = served();
         assert!(handovers.check_closed(OLD, &world(0, true)).is_err());
         handovers.set_deadline(OLD, &bundle(10, 20), Tick::ZERO, Some(Tick::from_nanos(60)));

@@ -44,7 +44,7 @@ impl History {
     }
 
     /// Reads on from the same position, after another process has opened the log.
-    pub(in crate::sim) fn open_again(&mut self, log: &dyn MemberLog) -> Result<(), Violation> {
+    pub(in crate::sim) fn reopen_log(&mut self, log: &dyn MemberLog) -> Result<(), Violation> {
         self.tail = log.tail(self.table.next())?;
         Ok(())
     }
@@ -57,7 +57,7 @@ impl History {
             .filter(|(_, row)| is_assigned(Some(row)))
             .count();
         self.first_valid = FirstValid::default();
-        self.fold.note(&table);
+        self.fold.record(&table);
         self.table = table;
     }
 
@@ -66,13 +66,13 @@ impl History {
         let mut all = Vec::new();
         while let Some(item) = self.tail.poll()? {
             if let TailItem::Payload { position, payload } = item {
-                all.push(self.take(position, payload)?);
+                all.push(self.apply(position, payload)?);
             }
         }
         Ok(all)
     }
 
-    fn take(&mut self, position: Position, payload: Payload) -> Result<HistoryItem, Violation> {
+    fn apply(&mut self, position: Position, payload: Payload) -> Result<HistoryItem, Violation> {
         let applied = match &payload {
             Payload::Entry(entry) => self.table.apply(position, entry)?,
             Payload::Member(member) => {
@@ -81,11 +81,11 @@ impl History {
                 None
             }
         };
-        self.fold.note(&self.table);
+        self.fold.record(&self.table);
         if let Some(applied) = &applied {
-            self.first_valid.note(&payload, applied)?;
-            self.leaders.note(&payload, applied)?;
-            self.fences.note(applied)?;
+            self.first_valid.check_entry(&payload, applied)?;
+            self.leaders.check_entry(&payload, applied)?;
+            self.fences.check_entry(applied)?;
             check_whole(&self.table, applied)?;
             for change in applied.outcome.iter().flatten() {
                 self.assigned += usize::from(is_assigned(change.after.as_ref()));

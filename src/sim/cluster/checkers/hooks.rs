@@ -23,7 +23,7 @@ pub(in crate::sim) struct Hooks {
 
 impl Hooks {
     /// A hook begins.
-    pub(in crate::sim) fn began(
+    pub(in crate::sim) fn on_call(
         &mut self,
         node: NodeId,
         broker: &BrokerId,
@@ -63,7 +63,7 @@ impl Hooks {
     }
 
     /// A preparation begins or is cancelled.
-    pub(in crate::sim) fn prepares(
+    pub(in crate::sim) fn on_preparation(
         &mut self,
         node: NodeId,
         broker: &BrokerId,
@@ -94,7 +94,7 @@ impl Hooks {
     }
 
     /// The hook of a bundle ends. A release that fails counts as done.
-    pub(in crate::sim) fn ended(&mut self, node: NodeId, bundle: &BundleId, is_done: bool) {
+    pub(in crate::sim) fn on_end(&mut self, node: NodeId, bundle: &BundleId, is_done: bool) {
         let key = (node, bundle.clone());
         match self.running.remove(&key) {
             Some(Hook::Acquire { fence, .. }) if is_done => _ = self.acquired.insert(key, fence),
@@ -106,7 +106,7 @@ impl Hooks {
     }
 
     /// A process has ended: its hooks and its bundles are gone.
-    pub(in crate::sim) fn gone(&mut self, node: NodeId) {
+    pub(in crate::sim) fn on_exit(&mut self, node: NodeId) {
         self.running.retain(|(other, _), _| *other != node);
         self.acquired.retain(|(other, _), _| *other != node);
         self.prepared.retain(|(other, _), _| *other != node);
@@ -114,7 +114,7 @@ impl Hooks {
     }
 
     /// Compares the acquired bundles of a quiet process with its table.
-    pub(in crate::sim) fn check_at_rest(
+    pub(in crate::sim) fn check_quiescent(
         &self,
         node: NodeId,
         protocol: &Protocol,

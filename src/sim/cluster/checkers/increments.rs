@@ -39,7 +39,7 @@ impl Increments {
     }
 
     /// Allows the loss of an increment, until a counter is seen to contain it.
-    pub(in crate::sim) fn excuse(&mut self, key: &Key, number: u64) {
+    pub(in crate::sim) fn allow_loss(&mut self, key: &Key, number: u64) {
         let known = self.known.get_mut(key);
         if let Some(may_be_lost) = known.and_then(|known| known.get_mut(&number)) {
             *may_be_lost = true;
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_or_repeated_increment_is_found_and_an_unacknowledged_one_is_allowed() {
+    fn check_rejects_lost_or_repeated_increments_only() {
         let mut increments = acknowledged(&[1, 2]);
         assert_eq!(verdict(&mut increments, &[1, 2, 3]), None);
         let lost = verdict(&mut increments, &[1, 3]);
@@ -110,10 +110,10 @@ mod tests {
     }
 
     #[test]
-    fn an_excuse_covers_one_increment_and_ends_once_that_is_stored() {
+    fn allowed_loss_covers_one_increment_until_it_is_stored() {
         let mut increments = acknowledged(&[1, 2, 3]);
-        increments.excuse(&key(), 2);
-        increments.excuse(&key(), 3);
+        increments.allow_loss(&key(), 2);
+        increments.allow_loss(&key(), 3);
         assert!(verdict(&mut increments, &[2, 3]).is_some());
         assert_eq!(verdict(&mut increments, &[1, 2]), None);
         assert_eq!(increments.lost, 1);

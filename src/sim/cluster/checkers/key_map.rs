@@ -40,18 +40,18 @@ fn part(bundle: &BundleId, lower: u32, upper: u32) -> Option<BundleId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::dice::Dice;
+    use crate::sim::rng::Rng;
 
     #[test]
-    fn each_key_has_the_value_that_was_written_last() {
+    fn overwrite_keeps_the_last_value_of_each_key() {
         let bundle = |namespace: usize, lower: usize, upper: usize| {
             let range = KeyRange::new(lower as u32, upper as u32).unwrap();
             BundleId::new(format!("t/{namespace}").parse().unwrap(), range)
         };
-        let (mut dice, mut map, mut model) = (Dice::new(1), BTreeMap::new(), [[None; 20]; 2]);
+        let (mut rng, mut map, mut model) = (Rng::new(1), BTreeMap::new(), [[None; 20]; 2]);
         for value in 0..200 {
-            let (namespace, lower) = (dice.below(2) as usize, dice.below(20) as usize);
-            let upper = lower + 1 + dice.below(20 - lower as u64) as usize;
+            let (namespace, lower) = (rng.below(2) as usize, rng.below(20) as usize);
+            let upper = lower + 1 + rng.below(20 - lower as u64) as usize;
             overwrite(&mut map, &bundle(namespace, lower, upper), value);
             model[namespace][lower..upper].fill(Some(value));
             for (key, expected) in model[namespace].iter().enumerate() {

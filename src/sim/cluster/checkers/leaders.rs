@@ -13,7 +13,7 @@ pub(in crate::sim) struct Leaders {
 
 impl Leaders {
     /// Checks an entry of the history.
-    pub(in crate::sim) fn note(
+    pub(in crate::sim) fn check_entry(
         &mut self,
         payload: &Payload,
         applied: &Applied,

@@ -17,7 +17,7 @@ pub(in crate::sim) struct OneFold {
 impl OneFold {
     /// Notes the table of the whole log. A digest takes time in proportion to the table, so large
     /// tables are compared less often.
-    pub(in crate::sim) fn note(&mut self, whole: &Table) {
+    pub(in crate::sim) fn record(&mut self, whole: &Table) {
         let stride = 1 + u64::try_from(whole.row_count() / 64).unwrap_or(0);
         if !whole.next().get().is_multiple_of(stride) {
             return;

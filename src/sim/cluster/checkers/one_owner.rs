@@ -4,7 +4,7 @@ use super::Violation;
 use super::key_map::overlapping;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence};
-use crate::sim::cluster::broker::node::{Life, Node};
+use crate::sim::cluster::broker::node::{Node, ProcessState};
 
 /// Compares the bundles to which one process says "mine" with those of all others, at one true
 /// time.
@@ -19,7 +19,7 @@ pub(in crate::sim) fn check_one_owner(
 ) -> Result<(), Violation> {
     let others = nodes
         .iter()
-        .filter(|node| node.life == Life::Running && !std::ptr::eq(*node, own));
+        .filter(|node| node.state == ProcessState::Running && !std::ptr::eq(*node, own));
     for node in others {
         for (bundle, fence) in added {
             let served = overlapping(&node.serves, bundle)

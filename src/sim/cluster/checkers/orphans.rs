@@ -32,12 +32,12 @@ impl Orphans {
     }
 
     /// The end of the last disturbance.
-    pub(in crate::sim) const fn calm_since(&self) -> Tick {
+    pub(in crate::sim) const fn stable_since(&self) -> Tick {
         self.disturbed
     }
 
     /// Whether there was no disturbance since then.
-    pub(in crate::sim) fn is_quiet_since(&self, moment: Tick) -> bool {
+    pub(in crate::sim) fn is_stable_since(&self, moment: Tick) -> bool {
         self.disturbed < moment
     }
 
@@ -54,7 +54,11 @@ impl Orphans {
             .holders()
             .filter(|holder| !members.is_alive(holder.session))
             .flat_map(|holder| whole.held_by(holder))
-            .chain(whole.in_flight().filter(|(_, row)| is_promised(row)));
+            .chain(
+                whole
+                    .in_flight()
+                    .filter(|(_, row)| is_awaiting_destination(row)),
+            );
         let mut since = BTreeMap::new();
         for (bundle, row) in lost {
             let first = self.since.get(bundle).copied().unwrap_or(now);
@@ -86,7 +90,7 @@ impl Orphans {
 }
 
 /// Whether the bundle has no holder, and is promised to a broker.
-fn is_promised(row: &Row) -> bool {
+fn is_awaiting_destination(row: &Row) -> bool {
     match &row.record {
         // The checker of availability judges a bundle that waits for the leader.
         Record::Assigning { destination } => Destination::of(destination).broker().is_some(),

@@ -24,11 +24,11 @@ pub(in crate::sim) struct Outcomes {
 /// The command that wrote an entry.
 #[derive(Debug)]
 struct Written {
-    command: Command,
+    command: TrackedCommand,
     /// The bundle to which the entry gives a new destination.
     moves: Option<BundleId>,
     /// Whether the entry is in the log and was accepted.
-    counts: bool,
+    is_accepted: bool,
     /// Whether the command may be done although its entry was rejected: another command may have
     /// deleted the namespace, or a later entry of the session has done it.
     is_shared: bool,
@@ -38,21 +38,21 @@ struct Written {
 
 /// A command that a broker is about to get.
 #[derive(Debug)]
-pub(in crate::sim) struct Command {
+pub(in crate::sim) struct TrackedCommand {
     ticket: Ticket,
-    about: About,
+    target: CommandTarget,
 }
 
 #[derive(Debug)]
-enum About {
+enum CommandTarget {
     Bundle(BundleId),
     Created(Namespace),
     Deleted(Namespace),
 }
 
-impl Command {
+impl TrackedCommand {
     /// The command in an input; none if no single entry stands for it.
-    pub(in crate::sim) fn of(input: &Event, table: &Table) -> Option<Self> {
+    pub(in crate::sim) fn from_event(input: &Event, table: &Table) -> Option<Self> {
         let Event::Ask {
             ticket, request, ..
         } = input
@@ -63,11 +63,11 @@ impl Command {
             Ask::Request(request) => request,
             Ask::Intervene { .. } => return None,
             Ask::Merge(Merge { bundle, .. }) | Ask::MoveAway { bundle, .. } => {
-                let (ticket, about) = (*ticket, About::Bundle(bundle.clone()));
-                return Some(Self { ticket, about });
+                let (ticket, target) = (*ticket, CommandTarget::Bundle(bundle.clone()));
+                return Some(Self { ticket, target });
             }
         };
-        let about = match request {
+        let target = match request {
             // It asks the leader, which appends the entry that counts.
             Request::Bundle { bundle, .. }
                 if matches!(
@@ -77,18 +77,18 @@ impl Command {
             {
                 return None;
             }
-            Request::Bundle { bundle, .. } => About::Bundle(bundle.clone()),
-            Request::CreateNamespace { namespace, .. } => About::Created(namespace.clone()),
-            Request::DeleteNamespace { namespace, .. } => About::Deleted(namespace.clone()),
+            Request::Bundle { bundle, .. } => CommandTarget::Bundle(bundle.clone()),
+            Request::CreateNamespace { namespace, .. } => CommandTarget::Created(namespace.clone()),
+            Request::DeleteNamespace { namespace, .. } => CommandTarget::Deleted(namespace.clone()),
             Request::Drain { .. } | Request::Owner { .. } | Request::Locate { .. } => return None,
         };
         let ticket = *ticket;
-        Some(Self { ticket, about })
+        Some(Self { ticket, target })
     }
 
     fn is_done_by(&self, entry: &Entry) -> bool {
-        match (&self.about, &entry.body) {
-            (About::Bundle(bundle), Body::Changes(changes)) => {
+        match (&self.target, &entry.body) {
+            (CommandTarget::Bundle(bundle), Body::Changes(changes)) => {
                 // A command that finds its work done may only send a probe.
                 let is_own = |change: &Change| {
                     let to = change.next.as_ref().and_then(Record::destination);
@@ -96,8 +96,10 @@ impl Command {
                 };
                 entry.epoch.is_none() && changes.iter().any(is_own)
             }
-            (About::Created(name), Body::CreateNamespace { namespace, .. })
-            | (About::Deleted(name), Body::DeleteNamespace { namespace, .. }) => name == namespace,
+            (CommandTarget::Created(name), Body::CreateNamespace { namespace, .. })
+            | (CommandTarget::Deleted(name), Body::DeleteNamespace { namespace, .. }) => {
+                name == namespace
+            }
             _ => false,
         }
     }
@@ -105,7 +107,11 @@ impl Command {
 
 impl Outcomes {
     /// Notes the entry that a broker wrote at once for a command, if it wrote one.
-    pub(in crate::sim) fn asked(&mut self, command: Command, effects: &[protocol::Command]) {
+    pub(in crate::sim) fn on_request(
+        &mut self,
+        command: TrackedCommand,
+        effects: &[protocol::Command],
+    ) {
         let written = effects.iter().find_map(|effect| match effect {
             protocol::Command::Append { entry, .. } if command.is_done_by(entry) => Some(entry),
             _ => None,
@@ -113,7 +119,7 @@ impl Outcomes {
         let Some(entry) = written else { return };
         let id = entry.id();
         let moves = entry.changes().iter().find(|change| {
-            matches!(&command.about, About::Bundle(bundle) if *bundle == change.bundle)
+            matches!(&command.target, CommandTarget::Bundle(bundle) if *bundle == change.bundle)
                 && change.next.as_ref().and_then(Record::destination).is_some()
         });
         if self.tickets.len() >= KEPT {
@@ -123,8 +129,8 @@ impl Outcomes {
         self.entries.insert(ticket, id);
         let written = Written {
             moves: moves.map(|change| change.bundle.clone()),
-            counts: false,
-            is_shared: matches!(command.about, About::Deleted(_)),
+            is_accepted: false,
+            is_shared: matches!(command.target, CommandTarget::Deleted(_)),
             failed: None,
             command,
         };
@@ -132,7 +138,7 @@ impl Outcomes {
     }
 
     /// Checks an entry of the history against the answer to its command.
-    pub(in crate::sim) fn judged(
+    pub(in crate::sim) fn check_entry(
         &mut self,
         entry: &Entry,
         applied: &Applied,
@@ -150,14 +156,14 @@ impl Outcomes {
         let Some(written) = self.tickets.get_mut(&id) else {
             return Ok(());
         };
-        written.counts |= applied.outcome.is_ok();
+        written.is_accepted |= applied.outcome.is_ok();
         // A request to cancel a split, which only the holder can carry out.
         written.is_shared |= matches!(applied.outcome, Err(Rejection::WrongAuthor { .. }));
-        if !written.counts && self.entries.contains_key(&written.command.ticket) {
+        if !written.is_accepted && self.entries.contains_key(&written.command.ticket) {
             self.rejected.insert(id);
         }
         match &written.failed {
-            Some((broker, answer)) if written.counts => Err(Violation::WrongOutcome {
+            Some((broker, answer)) if written.is_accepted => Err(Violation::WrongOutcome {
                 ticket: written.command.ticket,
                 broker: broker.clone(),
                 answer,
@@ -173,7 +179,7 @@ impl Outcomes {
     }
 
     /// Checks the answer to a command.
-    pub(in crate::sim) fn answered(
+    pub(in crate::sim) fn on_answer(
         &mut self,
         broker: &BrokerId,
         ticket: Ticket,
@@ -187,12 +193,11 @@ impl Outcomes {
             return Ok(());
         };
         let what = match answer {
-            Answer::Done { .. } => {
-                (!written.counts && !written.is_shared).then_some("no entry of it was accepted")
-            }
+            Answer::Done { .. } => (!written.is_accepted && !written.is_shared)
+                .then_some("no entry of it was accepted"),
             Answer::Conflict { .. } | Answer::Refused(_) => {
                 written.failed = Some((broker.clone(), answer.outcome()));
-                written.counts.then_some("its entry was accepted")
+                written.is_accepted.then_some("its entry was accepted")
             }
             _ => None,
         };

@@ -17,7 +17,12 @@ pub(in crate::sim) struct Overload {
 
 impl Overload {
     /// A process that has read the log gets a request.
-    pub(in crate::sim) fn asked(&mut self, ticket: Ticket, request: &Request, protocol: &Protocol) {
+    pub(in crate::sim) fn on_request(
+        &mut self,
+        ticket: Ticket,
+        request: &Request,
+        protocol: &Protocol,
+    ) {
         let table = protocol.table();
         let wanted = match request {
             Request::Locate { namespace, key } => table.at_key(namespace, *key),
@@ -33,7 +38,7 @@ impl Overload {
         }
     }
 
-    pub(in crate::sim) fn answered(&mut self, node: NodeId, ticket: Ticket, answer: &Answer) {
+    pub(in crate::sim) fn on_answer(&mut self, node: NodeId, ticket: Ticket, answer: &Answer) {
         if let Some((bundle, version)) = self.asked.remove(&ticket)
             && matches!(
                 answer,
@@ -45,7 +50,7 @@ impl Overload {
     }
 
     /// Checks a quiet process that may get any bundle itself.
-    pub(in crate::sim) fn check_at_rest(
+    pub(in crate::sim) fn check_quiescent(
         &self,
         node: NodeId,
         protocol: &Protocol,

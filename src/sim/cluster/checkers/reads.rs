@@ -18,7 +18,7 @@ const VALUES_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Reads {
     registers: BTreeMap<(Namespace, u32), Register>,
-    moments: u64,
+    clock: u64,
     /// How many reads were checked.
     pub(in crate::sim) checked: u64,
 }
@@ -34,28 +34,28 @@ struct Register {
 #[derive(Clone, Copy, Debug)]
 struct Zone {
     /// When the first request ended that proves the value; none while there is no proof.
-    proven: Option<u64>,
+    first_end: Option<u64>,
     /// When the last request began that wrote or read it.
-    asked: u64,
+    last_start: u64,
 }
 
 impl Zone {
     /// Whether both values need the same moment. A value that only needs some moment of its zone
     /// can come before or after another such value.
-    fn clashes(self, other: Self) -> bool {
-        let (Some(proven), Some(other_proven)) = (self.proven, other.proven) else {
+    fn conflicts_with(self, other: Self) -> bool {
+        let (Some(first_end), Some(other_first_end)) = (self.first_end, other.first_end) else {
             return false;
         };
-        let throughout = proven < self.asked || other_proven < other.asked;
-        throughout && proven < other.asked && other_proven < self.asked
+        let throughout = first_end < self.last_start || other_first_end < other.last_start;
+        throughout && first_end < other.last_start && other_first_end < self.last_start
     }
 
-    /// Whether `newer` had certainly replaced the value before `moment`. A read that begins then
+    /// Whether `newer` had certainly replaced the value before `tick`. A read that begins then
     /// must not see the old value.
-    fn is_over(self, newer: Self, moment: u64) -> bool {
-        match (self.proven, newer.proven) {
-            (Some(proven), Some(end)) => {
-                proven < end.min(newer.asked) && end.max(newer.asked) < moment
+    fn is_replaced_before(self, newer: Self, tick: u64) -> bool {
+        match (self.first_end, newer.first_end) {
+            (Some(first_end), Some(end)) => {
+                first_end < end.min(newer.last_start) && end.max(newer.last_start) < tick
             }
             _ => false,
         }
@@ -63,29 +63,31 @@ impl Zone {
 }
 
 impl Reads {
-    fn moment(&mut self) -> u64 {
-        self.moments += 1;
-        self.moments
+    fn tick(&mut self) -> u64 {
+        self.clock += 1;
+        self.clock
     }
 
     /// A client begins to write the value `number`.
-    pub(in crate::sim) fn writes(&mut self, namespace: &Namespace, key: u32, number: u64) {
-        let asked = self.moment();
+    pub(in crate::sim) fn begin_write(&mut self, namespace: &Namespace, key: u32, number: u64) {
+        let last_start = self.tick();
         let zone = Zone {
-            proven: None,
-            asked,
+            first_end: None,
+            last_start,
         };
         self.register(namespace, key).values.insert(number, zone);
     }
 
     /// A client begins the read `number`.
-    pub(in crate::sim) fn reads(&mut self, namespace: &Namespace, key: u32, number: u64) {
-        let asked = self.moment();
-        self.register(namespace, key).open.insert(number, asked);
+    pub(in crate::sim) fn begin_read(&mut self, namespace: &Namespace, key: u32, number: u64) {
+        let last_start = self.tick();
+        self.register(namespace, key)
+            .open
+            .insert(number, last_start);
     }
 
     /// A read ends without a value.
-    pub(in crate::sim) fn gives_up(&mut self, namespace: &Namespace, key: u32, number: u64) {
+    pub(in crate::sim) fn abandon_read(&mut self, namespace: &Namespace, key: u32, number: u64) {
         self.register(namespace, key).open.remove(&number);
     }
 
@@ -99,7 +101,7 @@ impl Reads {
         let before = self.register(namespace, key).values.remove(&number);
         match before {
             Some(Zone {
-                proven: Some(_), ..
+                first_end: Some(_), ..
             }) => Err(Violation::Unexplained {
                 namespace: namespace.clone(),
                 key,
@@ -117,7 +119,7 @@ impl Reads {
         key: u32,
         number: u64,
     ) -> Result<(), Violation> {
-        self.see(namespace, key, number, 0)
+        self.observe_value(namespace, key, number, 0)
     }
 
     /// A client gets the result of the read `number`.
@@ -128,22 +130,22 @@ impl Reads {
         number: u64,
         value: u64,
     ) -> Result<(), Violation> {
-        let Some(asked) = self.register(namespace, key).open.remove(&number) else {
+        let Some(last_start) = self.register(namespace, key).open.remove(&number) else {
             return Ok(());
         };
         self.checked += 1;
-        self.see(namespace, key, value, asked)
+        self.observe_value(namespace, key, value, last_start)
     }
 
-    /// Notes that a request proved the value. It began at `asked` and ends now.
-    fn see(
+    /// Notes that a request proved the value. It began at `last_start` and ends now.
+    fn observe_value(
         &mut self,
         namespace: &Namespace,
         key: u32,
         value: u64,
-        asked: u64,
+        last_start: u64,
     ) -> Result<(), Violation> {
-        let now = self.moment();
+        let now = self.tick();
         let register = self.register(namespace, key);
         let wrong = |why| Violation::Unexplained {
             namespace: namespace.clone(),
@@ -154,14 +156,14 @@ impl Reads {
         let Some(zone) = register.values.get_mut(&value) else {
             return Err(wrong("a value that was never written, or that was gone"));
         };
-        zone.proven.get_or_insert(now);
-        zone.asked = zone.asked.max(asked);
+        zone.first_end.get_or_insert(now);
+        zone.last_start = zone.last_start.max(last_start);
         let zone = *zone;
         let mut others = register.values.iter().filter(|(other, _)| **other != value);
-        if others.any(|(_, other)| zone.clashes(*other)) {
+        if others.any(|(_, other)| zone.conflicts_with(*other)) {
             return Err(wrong("a value that a later one had replaced"));
         }
-        register.forget(now);
+        register.prune(now);
         Ok(())
     }
 
@@ -170,8 +172,8 @@ impl Reads {
         registers.or_insert_with(|| {
             // All clients know that there is no value before the first write.
             let nothing = Zone {
-                proven: Some(0),
-                asked: 0,
+                first_end: Some(0),
+                last_start: 0,
             };
             Register {
                 values: BTreeMap::from([(0, nothing)]),
@@ -183,14 +185,17 @@ impl Reads {
 
 impl Register {
     /// Forgets the values that no request may see any more. A later read of one fails in any case.
-    fn forget(&mut self, now: u64) {
+    fn prune(&mut self, now: u64) {
         if self.values.len() <= VALUES_MAX {
             return;
         }
-        let moment = self.open.values().copied().min().unwrap_or(now);
+        let tick = self.open.values().copied().min().unwrap_or(now);
         let zones: Vec<Zone> = self.values.values().copied().collect();
-        self.values
-            .retain(|_, zone| !zones.iter().any(|newer| zone.is_over(*newer, moment)));
+        self.values.retain(|_, zone| {
+            !zones
+                .iter()
+                .any(|newer| zone.is_replaced_before(*newer, tick))
+        });
     }
 }
 
@@ -208,19 +213,19 @@ mod tests {
     fn written(values: impl IntoIterator<Item = u64>) -> Reads {
         let mut reads = Reads::default();
         for value in values {
-            reads.writes(&namespace(), KEY, value);
+            reads.begin_write(&namespace(), KEY, value);
             reads.written(&namespace(), KEY, value).unwrap();
         }
         reads
     }
 
     fn read(reads: &mut Reads, value: u64) -> Result<(), Violation> {
-        reads.reads(&namespace(), KEY, 1_000);
+        reads.begin_read(&namespace(), KEY, 1_000);
         reads.read(&namespace(), KEY, 1_000, value)
     }
 
     #[test]
-    fn the_last_write_is_read_and_no_other() {
+    fn read_must_return_the_last_write() {
         assert_eq!(read(&mut written([1, 2]), 2), Ok(()));
         assert!(read(&mut written([1, 2]), 1).is_err(), "overwritten");
         assert!(read(&mut written([1, 2]), 0).is_err(), "from before");
@@ -229,9 +234,9 @@ mod tests {
     }
 
     #[test]
-    fn a_write_in_doubt_may_happen_late_or_never_but_not_twice() {
+    fn indeterminate_write_applies_at_most_once() {
         let mut reads = written([1]);
-        reads.writes(&namespace(), KEY, 2);
+        reads.begin_write(&namespace(), KEY, 2);
         assert_eq!(read(&mut reads, 1), Ok(()));
         assert_eq!(read(&mut reads, 2), Ok(()), "it happened now");
         assert_eq!(read(&mut reads, 2), Ok(()));
@@ -239,31 +244,31 @@ mod tests {
     }
 
     #[test]
-    fn reads_beside_a_write_may_see_either_but_in_order() {
+    fn reads_concurrent_with_a_write_see_values_in_order() {
         let (namespace, key) = (&namespace(), KEY);
         let mut reads = written([1]);
-        reads.writes(namespace, key, 2);
-        reads.reads(namespace, key, 10);
-        reads.reads(namespace, key, 11);
+        reads.begin_write(namespace, key, 2);
+        reads.begin_read(namespace, key, 10);
+        reads.begin_read(namespace, key, 11);
         assert_eq!(reads.read(namespace, key, 10, 2), Ok(()));
         assert_eq!(reads.read(namespace, key, 11, 1), Ok(()), "it began before");
         assert!(read(&mut reads, 1).is_err(), "this one began after");
     }
 
     #[test]
-    fn what_was_refused_is_never_seen() {
+    fn refused_write_is_never_read() {
         let (namespace, key) = (&namespace(), KEY);
         let mut reads = written([1]);
-        reads.writes(namespace, key, 2);
+        reads.begin_write(namespace, key, 2);
         assert_eq!(reads.refused(namespace, key, 2), Ok(()));
         assert!(read(&mut reads, 2).is_err());
-        reads.writes(namespace, key, 3);
+        reads.begin_write(namespace, key, 3);
         assert_eq!(read(&mut reads, 3), Ok(()));
         assert!(reads.refused(namespace, key, 3).is_err(), "it was seen");
     }
 
     #[test]
-    fn what_is_forgotten_was_gone() {
+    fn pruning_drops_only_replaced_values() {
         let last = 10 * VALUES_MAX as u64;
         let mut reads = written(1..=last);
         let register = &reads.registers[&(namespace(), KEY)];

@@ -29,7 +29,7 @@ pub(in crate::sim) enum Work {
 pub(in crate::sim) struct Conditions {
     pub(in crate::sim) now: Tick,
     /// The last fault or change of members, which may restart a backoff.
-    pub(in crate::sim) calm_since: Tick,
+    pub(in crate::sim) stable_since: Tick,
     pub(in crate::sim) brokers: u32,
     pub(in crate::sim) retry_interval: Duration,
 }
@@ -66,7 +66,7 @@ impl Retries {
             Work::Change => ("changes in the log", attempt / (CHANGES + brokers)),
         };
         let bucket = self.0.entry((bundle.clone(), work)).or_default();
-        if bucket.empty_at <= now || bucket.since <= conditions.calm_since {
+        if bucket.empty_at <= now || bucket.since <= conditions.stable_since {
             (bucket.since, bucket.count, bucket.empty_at) = (now, 0, now);
         }
         bucket.count += 1;
@@ -94,7 +94,7 @@ mod tests {
         seconds.into_iter().all(|second| {
             let conditions = Conditions {
                 now: Tick::ZERO.after(Duration::from_secs(1 + second)),
-                calm_since: Tick::ZERO,
+                stable_since: Tick::ZERO,
                 brokers: 3,
                 retry_interval: Duration::from_secs(1),
             };
@@ -104,7 +104,9 @@ mod tests {
 
     #[test]
     fn exponential_backoff_passes_and_a_fixed_interval_does_not() {
-        let backoff = [0, 1, 3, 7, 15].into_iter().chain((31..3_600).step_by(30));
+        let backoff = [0, 1, 3, 7, 15]
+            .into_iter()
+            .chain((31..3_600).step_and_check(30));
         assert!(allows(Work::FailedHook, backoff.clone()));
         assert!(allows(Work::Change, backoff.flat_map(|at| [at; 4])));
         assert!(!allows(Work::FailedHook, 0..60));
@@ -112,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_hour_earns_no_larger_burst() {
+    fn idle_time_does_not_increase_the_burst() {
         assert!(!allows(
             Work::FailedHook,
             [0].into_iter().chain([3_600; 17])

@@ -5,7 +5,7 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Holder, Namespace};
 use crate::planner::Constraints;
 use crate::protocol::{Action, Config, Request};
-use crate::sim::cluster::broker::node::{Life, Node};
+use crate::sim::cluster::broker::node::{Node, ProcessState};
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::faults::hook_fault::{Behavior, HookKind};
 use crate::sim::cluster::state::SimulatedCluster;
@@ -18,7 +18,7 @@ const BACKOFF_INTERVALS: u32 = 20;
 
 impl SimulatedCluster {
     /// Notes what a request allows: work on its bundle, and perhaps that the bundle stays free.
-    pub(in crate::sim) fn note_request(&mut self, id: NodeId, request: &Request) {
+    pub(in crate::sim) fn on_request_submitted(&mut self, id: NodeId, request: &Request) {
         let Request::Bundle { bundle, action, .. } = request else {
             return;
         };
@@ -30,15 +30,15 @@ impl SimulatedCluster {
     }
 
     /// Follows an entry of the history.
-    pub(in crate::sim) fn note_entry(&mut self, entry: &Entry, applied: &Applied) {
-        self.availability.note(applied);
+    pub(in crate::sim) fn on_entry_applied(&mut self, entry: &Entry, applied: &Applied) {
+        self.availability.on_entry(applied);
         for change in entry.changes() {
             self.count_work(&change.bundle, Work::Change);
         }
     }
 
     /// Counts a failed hook. That of a future child or merged bundle counts for the present one.
-    pub(in crate::sim) fn note_failed_hook(&mut self, bundle: &BundleId) {
+    pub(in crate::sim) fn count_failed_hook(&mut self, bundle: &BundleId) {
         let present = self
             .table()
             .at_key(bundle.namespace(), bundle.range().lower());
@@ -50,12 +50,12 @@ impl SimulatedCluster {
     fn count_work(&mut self, bundle: &BundleId, work: Work) {
         let conditions = Conditions {
             now: self.now(),
-            calm_since: self.orphans.calm_since(),
+            stable_since: self.orphans.stable_since(),
             brokers: u32::try_from(self.brokers.len()).unwrap_or(u32::MAX),
             retry_interval: self.config.retry_interval,
         };
         let result = self.retries.count(bundle, work, conditions);
-        self.note(result);
+        self.record_violation(result);
     }
 
     /// Checks the availability of all bundles, if that is due.
@@ -64,20 +64,20 @@ impl SimulatedCluster {
         self.broken_hooks.expire(now);
         if self.availability.due <= now {
             self.availability.due = now.after(self.config.in_flight_limit);
-            let result = self.check_availability(self.orphans.calm_since());
-            self.note(result.map(drop));
+            let result = self.check_availability(self.orphans.stable_since());
+            self.record_violation(result.map(drop));
         }
     }
 
     /// Returns how many bundles wait for an owner although a healthy broker could serve them.
     pub(in crate::sim) fn check_availability(
         &mut self,
-        calm_since: Tick,
+        stable_since: Tick,
     ) -> Result<usize, Violation> {
-        let calm_since = calm_since.max(self.broken_hooks.changed_at());
+        let stable_since = stable_since.max(self.broken_hooks.changed_at());
         let mut availability = std::mem::take(&mut self.availability);
         let running = self.running_nodes();
-        let result = availability.check(self.now(), calm_since, |bundle| {
+        let result = availability.check(self.now(), stable_since, |bundle| {
             let waits =
                 self.server_of(&running, bundle).is_none() && self.can_be_served(&running, bundle);
             waits.then(|| self.availability_bound(&running, bundle))
@@ -87,7 +87,10 @@ impl SimulatedCluster {
     }
 
     pub(in crate::sim) fn running_nodes(&self) -> Vec<&Node> {
-        let running = self.nodes.iter().filter(|node| node.life == Life::Running);
+        let running = self
+            .nodes
+            .iter()
+            .filter(|node| node.state == ProcessState::Running);
         running.collect()
     }
 
@@ -108,7 +111,7 @@ impl SimulatedCluster {
             constraints.all(|constraints| allows(constraints, broker, bundle.namespace()))
         };
         self.table().namespace(bundle.namespace()) == Some(Phase::Live)
-            && !self.is_tied_by_split(bundle)
+            && !self.is_pinned_by_split(bundle)
             && (self.servers_of(bundle.namespace()).map(|id| self.node(id)))
                 .filter(|node| running.iter().any(|other| other.broker == node.broker))
                 .any(|node| self.is_healthy(node, bundle) && is_allowed(&node.broker))
@@ -116,21 +119,21 @@ impl SimulatedCluster {
 
     /// Whether a process would acquire a bundle. One that is draining counts, as the last resort.
     pub(in crate::sim) fn is_healthy(&self, node: &Node, bundle: &BundleId) -> bool {
-        let mut faults = self.broken_hooks.of(&node.broker, Some(bundle));
-        let mut held_up = node.hooks.values().filter(|hook| hook.held.is_some());
+        let mut faults = self.broken_hooks.affecting(&node.broker, Some(bundle));
+        let mut stalled = node.hooks.values().filter(|hook| hook.stall.is_some());
         self.is_connected(node)
             && !node.is_closing
             && !faults.any(|fault| fault.affects_kind(HookKind::Acquire))
-            && (node.is_async || !held_up.any(|hook| hook.bundle.overlaps(bundle)))
+            && (node.is_async || !stalled.any(|hook| hook.bundle.overlaps(bundle)))
     }
 
     /// Whether a process can use the log and the registry.
     pub(in crate::sim) fn is_connected(&self, node: &Node) -> bool {
-        node.link.is_sound(self.now()) && !(node.is_older && self.rules_are_raised())
+        node.link.is_healthy(self.now()) && !(node.is_old_version && self.rules_are_raised())
     }
 
     /// Whether protocol version 1, which cannot cancel a split, ties a bundle to a broken broker.
-    fn is_tied_by_split(&self, bundle: &BundleId) -> bool {
+    fn is_pinned_by_split(&self, bundle: &BundleId) -> bool {
         let record = self.table().get(bundle).map(|row| &row.record);
         let Some(Record::Splitting {
             source: Some(source),
@@ -160,14 +163,12 @@ impl SimulatedCluster {
         let broken = running.iter().filter_map(|node| {
             let faults = self
                 .broken_hooks
-                .of(&node.broker, (!is_limited).then_some(bundle));
-            let held_up = (node.hooks.values())
+                .affecting(&node.broker, (!is_limited).then_some(bundle));
+            let stalled = (node.hooks.values())
                 .filter(|hook| is_limited || hook.bundle.overlaps(bundle))
-                .filter_map(|hook| Some(hook.held?.behavior));
-            let behaviors = faults.map(|fault| fault.behavior).chain(held_up);
-            behaviors
-                .map(|behavior| time_wasted(behavior, config))
-                .max()
+                .filter_map(|hook| Some(hook.stall?.behavior));
+            let behaviors = faults.map(|fault| fault.behavior).chain(stalled);
+            behaviors.map(|behavior| max_delay(behavior, config)).max()
         });
         let visits: Duration = broken.chain([Duration::ZERO]).map(visit).sum();
         let cut_off = running.iter().filter(|node| !self.is_connected(node));
@@ -210,7 +211,7 @@ fn allows(constraints: &Constraints, broker: &BrokerId, namespace: &Namespace) -
 }
 
 /// How long one broken hook can keep a bundle from being served.
-fn time_wasted(behavior: Behavior, config: &Config) -> Duration {
+fn max_delay(behavior: Behavior, config: &Config) -> Duration {
     match behavior {
         Behavior::Fails | Behavior::Panics => Duration::ZERO,
         Behavior::Crashes => Orphans::bound(config),

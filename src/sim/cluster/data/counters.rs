@@ -15,7 +15,7 @@ use super::counter_cache::{Cache, Counter, Open, Put};
 use super::register_storage::{is_write_through, keys_of};
 use crate::ids::{BundleId, Fence};
 use crate::protocol::{self, HookId};
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::checkers::Key;
 use crate::sim::cluster::faults::hook_fault::HookKind;
@@ -29,11 +29,11 @@ impl SimulatedCluster {
     pub(in crate::sim) fn increment(&mut self, id: NodeId, key: Key) {
         let (now, node) = (self.now(), self.node(id));
         let bundle = node.protocol.table().at_key(&key.0, key.1);
-        let bundle = bundle.filter(|_| node.life == Life::Running);
+        let bundle = bundle.filter(|_| node.state == ProcessState::Running);
         let served =
             bundle.and_then(|(bundle, _)| Some((bundle.clone(), node.is_mine(now, bundle)?)));
         let Some((bundle, fence)) = served else {
-            self.clients.known.remove(&key);
+            self.clients.cached_owners.remove(&key);
             return;
         };
         let number = self.increments.next_number();
@@ -45,7 +45,7 @@ impl SimulatedCluster {
             counter.count.push(number);
             self.trace_node(id, format_args!("caches increment {number} of {bundle}"));
             self.increments.acknowledged(&key, number);
-            return self.excuse_if_dead_or_overdue(id, &bundle);
+            return self.allow_loss_if_dead_or_overdue(id, &bundle);
         }
         counter.is_writing = true;
         let put = Put {
@@ -68,7 +68,7 @@ impl SimulatedCluster {
             self.deliver(put.node, protocol::Event::FenceRejected { bundle, fence });
         }
         if is_stored
-            && self.node(put.node).life != Life::Ended
+            && self.node(put.node).state != ProcessState::Ended
             && let Some(&number) = put.count.last()
         {
             self.trace_node(put.node, format_args!("stores increment {number}"));
@@ -89,9 +89,9 @@ impl SimulatedCluster {
             let node = self.node(id);
             let counters = node.cache.open.values().flat_map(|open| &open.counters);
             let keys: Vec<Key> = counters.map(|(key, _)| key.clone()).collect();
-            if node.life == Life::Running
+            if node.state == ProcessState::Running
                 && !keys.is_empty()
-                && let Some(key) = self.dice.pick(&keys)
+                && let Some(key) = self.rng.pick(&keys)
             {
                 self.increment(id, key.clone());
             }
@@ -134,7 +134,7 @@ impl SimulatedCluster {
             (HookKind::Prepare | HookKind::Acquire, true) | (HookKind::Split, _) => return,
             (HookKind::Prepare | HookKind::Acquire, false) => {}
             (HookKind::Release, true) => self.flush_counters(id, bundle, usize::MAX),
-            (HookKind::Release, false) => self.excuse_unflushed(id, bundle),
+            (HookKind::Release, false) => self.allow_unflushed_loss(id, bundle),
         }
         let cache = &mut self.node_mut(id).cache;
         cache.prepared.remove(bundle);
@@ -154,7 +154,7 @@ impl SimulatedCluster {
             held.map(move |held| (NodeId(index), held.clone()))
         });
         for (holder, held) in open.collect::<Vec<_>>() {
-            self.excuse_if_dead_or_overdue(holder, &held);
+            self.allow_loss_if_dead_or_overdue(holder, &held);
         }
         let mut prepared = self.node(id).cache.prepared.get(&bundle).cloned();
         let mut counters = BTreeMap::new();
@@ -163,7 +163,7 @@ impl SimulatedCluster {
             let mut count = warm.unwrap_or_default();
             count.extend(self.counter_storage.get(&key).iter().skip(count.len()));
             let result = self.increments.check(&key, &count);
-            self.note(result);
+            self.record_violation(result);
             let counter = Counter {
                 stored: count.len(),
                 flushing: 0,
@@ -201,21 +201,21 @@ impl SimulatedCluster {
         }
     }
 
-    fn excuse_if_dead_or_overdue(&mut self, id: NodeId, bundle: &BundleId) {
-        if self.handovers.is_excused(id, bundle, self) {
-            self.excuse_unflushed(id, bundle);
+    fn allow_loss_if_dead_or_overdue(&mut self, id: NodeId, bundle: &BundleId) {
+        if self.handovers.is_exempt(id, bundle, self) {
+            self.allow_unflushed_loss(id, bundle);
         }
     }
 
     /// Allows the loss of the increments of a bundle that only this process has.
-    fn excuse_unflushed(&mut self, id: NodeId, bundle: &BundleId) {
+    fn allow_unflushed_loss(&mut self, id: NodeId, bundle: &BundleId) {
         let open = self
             .nodes
             .get(id.0)
             .and_then(|node| node.cache.open.get(bundle));
         for (key, counter) in open.into_iter().flat_map(|open| &open.counters) {
             for number in counter.count.iter().skip(counter.stored) {
-                self.increments.excuse(key, *number);
+                self.increments.allow_loss(key, *number);
             }
         }
     }
@@ -226,9 +226,9 @@ impl SimulatedCluster {
         let bundles: Vec<BundleId> = self.node(id).cache.open.keys().cloned().collect();
         for bundle in bundles {
             if self.node(id).closed.is_none() || self.handovers.runs_hook(id, &bundle) {
-                self.excuse_unflushed(id, &bundle);
+                self.allow_unflushed_loss(id, &bundle);
             } else {
-                self.excuse_if_dead_or_overdue(id, &bundle);
+                self.allow_loss_if_dead_or_overdue(id, &bundle);
             }
         }
         self.node_mut(id).cache = Cache::default();
@@ -244,7 +244,7 @@ impl SimulatedCluster {
                 None => self.counter_storage.get(&key),
             };
             let result = self.increments.check(&key, count);
-            self.note(result);
+            self.record_violation(result);
         }
     }
 }

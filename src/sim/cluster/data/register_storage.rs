@@ -35,13 +35,13 @@ struct Cell {
 
 /// The stored data.
 #[derive(Debug, Default)]
-pub(in crate::sim) struct Store {
+pub(in crate::sim) struct RegisterStorage {
     cells: BTreeMap<(Namespace, u32), Cell>,
     pub(in crate::sim) written: u64,
     pub(in crate::sim) refused: u64,
 }
 
-impl Store {
+impl RegisterStorage {
     /// Reads a bundle for a new owner; from here on earlier owners are refused. None if the new
     /// owner is itself a former one already.
     pub(in crate::sim) fn load(

@@ -3,7 +3,7 @@
 use super::hook_fault::{Behavior, HookFault, HookKind};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
-use crate::sim::cluster::hooks::running_hook::Held;
+use crate::sim::cluster::hooks::running_hook::HookStall;
 
 /// The end of a permanent fault.
 pub(in crate::sim) const NEVER: Tick = Tick::from_nanos(u64::MAX);
@@ -68,7 +68,7 @@ impl BrokenHooks {
     }
 
     /// The faults that may affect a broker's hooks for a bundle, or for any bundle.
-    pub(in crate::sim) fn of<'a>(
+    pub(in crate::sim) fn affecting<'a>(
         &'a self,
         broker: &'a BrokerId,
         bundle: Option<&'a BundleId>,
@@ -84,7 +84,7 @@ impl BrokenHooks {
         broker: &BrokerId,
         bundle: &BundleId,
         kind: HookKind,
-    ) -> Option<Held> {
+    ) -> Option<HookStall> {
         let found = self.faults.iter().rfind(|Injected { fault, until }| {
             now < *until && fault.affects_kind(kind) && fault.affects(broker, Some(bundle))
         })?;
@@ -93,6 +93,6 @@ impl BrokenHooks {
             Behavior::Takes(time) => now.after(time),
             _ => found.until,
         };
-        Some(Held { behavior, until })
+        Some(HookStall { behavior, until })
     }
 }

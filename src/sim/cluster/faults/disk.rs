@@ -37,16 +37,16 @@ pub(in crate::sim) struct FaultyDisk {
     pub(in crate::sim) clock: Arc<dyn Clock>,
     id: LogId,
     /// Until when the disk has a fault.
-    pub(in crate::sim) troubled: Tick,
+    pub(in crate::sim) faulty_until: Tick,
 }
 
 impl DiskLog {
-    fn now(&self) -> FileLog {
+    fn current(&self) -> FileLog {
         self.open.lock().clone()
     }
 
     /// Writes on the calling thread: the log has no threads, so a run repeats.
-    fn driven(log: &FileLog, pending: Pending<AppendResult>) -> Pending<AppendResult> {
+    fn drive_to_completion(log: &FileLog, pending: Pending<AppendResult>) -> Pending<AppendResult> {
         while log.drive() {}
         pending
     }
@@ -54,25 +54,25 @@ impl DiskLog {
 
 impl EventLog for DiskLog {
     fn id(&self) -> LogId {
-        self.now().id()
+        self.current().id()
     }
 
     fn limits(&self) -> Limits {
-        self.now().limits()
+        self.current().limits()
     }
 
     fn append(&self, append: Append) -> Pending<AppendResult> {
-        let log = self.now();
+        let log = self.current();
         let pending = log.append(append);
-        Self::driven(&log, pending)
+        Self::drive_to_completion(&log, pending)
     }
 
     fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
-        self.now().tail(from)
+        self.current().tail(from)
     }
 
     fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
-        self.now().snapshot()
+        self.current().snapshot()
     }
 
     fn put_snapshot(
@@ -80,19 +80,19 @@ impl EventLog for DiskLog {
         horizon: Position,
         epoch: Epoch,
     ) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
-        self.now().put_snapshot(horizon, epoch)
+        self.current().put_snapshot(horizon, epoch)
     }
 
     fn trim(&self, horizon: Position) -> Result<(), TrimError> {
-        self.now().trim(horizon)
+        self.current().trim(horizon)
     }
 }
 
 impl MemberLog for DiskLog {
     fn append_member(&self, member: Member) -> Pending<AppendResult> {
-        let log = self.now();
+        let log = self.current();
         let pending = log.append_member(member);
-        Self::driven(&log, pending)
+        Self::drive_to_completion(&log, pending)
     }
 }
 
@@ -109,7 +109,7 @@ impl FaultyDisk {
             log: Arc::new(log),
             clock,
             id,
-            troubled: Tick::ZERO,
+            faulty_until: Tick::ZERO,
         })
     }
 
@@ -119,7 +119,7 @@ impl FaultyDisk {
 
     /// The end of the log.
     pub(in crate::sim) fn end(&self) -> Position {
-        self.log.now().end()
+        self.log.current().end()
     }
 
     fn builder(storage: &MemoryStorage, id: LogId, clock: &Arc<dyn Clock>) -> FileLogBuilder {
@@ -133,7 +133,7 @@ impl FaultyDisk {
     /// Opens the log as the next process.
     pub(in crate::sim) fn open(&mut self) -> Result<(), OpenError> {
         self.storage.set_capacity(None);
-        self.troubled = Tick::ZERO;
+        self.faulty_until = Tick::ZERO;
         let log = Self::builder(&self.storage, self.id, &self.clock).open()?;
         let old = std::mem::replace(&mut *self.log.open.lock(), log);
         drop(old);

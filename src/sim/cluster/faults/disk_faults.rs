@@ -7,7 +7,7 @@ use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::checkers::Violation;
 use crate::sim::cluster::runtime::event::{Event, HostFailure};
 use crate::sim::cluster::state::SimulatedCluster;
-use crate::sim::dice::Span;
+use crate::sim::rng::Span;
 use crate::table::{Feed, FeedItem, Table};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +17,14 @@ const OPERATIONS_MAX: u64 = 12;
 
 impl SimulatedCluster {
     /// Whether the disk has no fault.
-    pub(in crate::sim) fn disk_is_sound(&self) -> bool {
+    pub(in crate::sim) fn disk_is_healthy(&self) -> bool {
         let disk = self.disk.as_ref();
-        disk.is_none_or(|disk| disk.troubled <= self.now())
+        disk.is_none_or(|disk| disk.faulty_until <= self.now())
     }
 
     /// Stops the disk after a few operations, and the machine a little later.
     pub(in crate::sim) fn cut_power(&mut self) {
-        let operations = 1 + self.dice.below(OPERATIONS_MAX);
+        let operations = 1 + self.rng.below(OPERATIONS_MAX);
         if let Some(disk) = &mut self.disk {
             let last = disk.storage.operation_count() + operations;
             disk.storage.halt_at(last);
@@ -34,7 +34,7 @@ impl SimulatedCluster {
 
     /// Lets the next sync fail. The process is killed and started again a little later.
     pub(in crate::sim) fn fail_sync(&mut self) {
-        let drops = self.dice.per_mille(500);
+        let drops = self.rng.per_mille(500);
         if let Some(disk) = &mut self.disk {
             disk.storage.drop_pages_of_failed_syncs(drops);
             disk.storage.fail_next_sync();
@@ -47,13 +47,13 @@ impl SimulatedCluster {
         let until = self.now().after(time);
         if let Some(disk) = &mut self.disk {
             disk.storage.set_capacity(Some(0));
-            disk.troubled = disk.troubled.max(until);
-            self.queue.schedule(time, Event::MakeRoom);
+            disk.faulty_until = disk.faulty_until.max(until);
+            self.queue.schedule(time, Event::FreeDiskSpace);
         }
     }
 
     /// Makes room on the disk again.
-    pub(in crate::sim) fn make_room(&mut self) {
+    pub(in crate::sim) fn free_disk_space(&mut self) {
         if let Some(disk) = &mut self.disk {
             disk.storage.set_capacity(None);
         }
@@ -63,14 +63,14 @@ impl SimulatedCluster {
         let after = self.draw_within_session();
         let until = self.now().after(after);
         if let Some(disk) = &mut self.disk {
-            disk.troubled = disk.troubled.max(until);
+            disk.faulty_until = disk.faulty_until.max(until);
         }
         self.queue.schedule(after, Event::HostFails(failure));
     }
 
     /// A time up to that of a session.
     fn draw_within_session(&mut self) -> Duration {
-        self.dice.between(Span {
+        self.rng.between(Span {
             min: Duration::ZERO,
             max: self.config.session_ttl,
         })
@@ -86,13 +86,13 @@ impl SimulatedCluster {
             self.end_node(id, "goes down with its host");
         }
         let Some(disk) = &mut self.disk else { return };
-        let dice = &mut self.dice;
+        let rng = &mut self.rng;
         disk.storage = match failure {
             HostFailure::Killed => disk.storage.restart(),
-            HostFailure::PowerCut => disk.storage.crash(|_| dice.per_mille(500)),
+            HostFailure::PowerCut => disk.storage.crash(|_| rng.per_mille(500)),
         };
-        let result = self.open_again();
-        self.note(result);
+        let result = self.reopen_log();
+        self.record_violation(result);
         for broker in self.brokers.keys().cloned().collect::<Vec<_>>() {
             let after = self.draw_within_session();
             self.queue.schedule(after, Event::Start(broker));
@@ -101,7 +101,7 @@ impl SimulatedCluster {
 
     /// Opens the log again. It must hold everything that was acknowledged, and nothing that was
     /// never written.
-    fn open_again(&mut self) -> Result<(), Violation> {
+    fn reopen_log(&mut self) -> Result<(), Violation> {
         let Some(disk) = &mut self.disk else {
             return Ok(());
         };
@@ -111,18 +111,18 @@ impl SimulatedCluster {
         if end < known {
             return Err(Violation::Forgotten { known, end });
         }
-        self.history.open_again(&*self.log)?;
+        self.history.reopen_log(&*self.log)?;
         let clock = disk.clock.clone();
         let registry = LogRegistry::new(self.log.clone(), clock, self.config.session_ttl);
         self.registry = Arc::new(registry);
-        self.log_grew();
-        let whole = read_whole(self.log.clone())?;
+        self.process_new_entries();
+        let whole = replay_log(self.log.clone())?;
         self.history.fold.check_snapshot(&whole)
     }
 }
 
 /// The table of a new reader, which begins with the first entry.
-fn read_whole(log: Arc<dyn MemberLog>) -> Result<Table, Violation> {
+fn replay_log(log: Arc<dyn MemberLog>) -> Result<Table, Violation> {
     let mut feed = Feed::new(log, Position::ZERO.next());
     let mut table = Table::default();
     while let Some(item) = feed.poll()? {

@@ -4,9 +4,9 @@ use super::broken_hooks::NEVER;
 use super::hook_fault::{Behavior, HookFault};
 use crate::clock::Tick;
 use crate::protocol::HookId;
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
-use crate::sim::cluster::hooks::running_hook::Held;
+use crate::sim::cluster::hooks::running_hook::HookStall;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
 use std::time::Duration;
@@ -45,23 +45,23 @@ impl SimulatedCluster {
         self.broken_hooks.make_permanent(now, keep);
         for (index, node) in self.nodes.iter_mut().enumerate() {
             for (hook, running) in &mut node.hooks {
-                let Some(held) = &mut running.held else {
+                let Some(stall) = &mut running.stall else {
                     continue;
                 };
                 let fault =
                     self.broken_hooks
                         .find(now, &node.broker, &running.bundle, running.kind);
                 let may_stick = node.is_async && stuck_per_mille > 0;
-                match held.behavior {
+                match stall.behavior {
                     Behavior::Takes(_) if fault.is_some() => {}
                     Behavior::Hangs | Behavior::Retries
-                        if fault.is_some() || may_stick && self.dice.per_mille(stuck_per_mille) =>
+                        if fault.is_some() || may_stick && self.rng.per_mille(stuck_per_mille) =>
                     {
-                        held.until = NEVER;
+                        stall.until = NEVER;
                     }
                     _ => {
-                        held.until = Tick::ZERO;
-                        let event = Event::HeldHook(NodeId(index), *hook);
+                        stall.until = Tick::ZERO;
+                        let event = Event::StalledHook(NodeId(index), *hook);
                         self.queue.schedule(Duration::ZERO, event);
                     }
                 }
@@ -76,18 +76,18 @@ impl SimulatedCluster {
             let (bundle, kind) = (&running.bundle, running.kind);
             self.broken_hooks.find(now, &node.broker, bundle, kind)
         });
-        let Some(held) = fault else {
+        let Some(stall) = fault else {
             return self.call_hook(id, hook);
         };
-        self.trace_node(id, format_args!("hook {} {:?}", hook.0, held.behavior));
-        match held.behavior {
+        self.trace_node(id, format_args!("hook {} {:?}", hook.0, stall.behavior));
+        match stall.behavior {
             Behavior::Fails => self.fail_hook(id, hook, "an injected fault"),
             Behavior::Panics => {
                 self.do_counter_work_until_panic(id, hook);
                 self.fail_hook(id, hook, "it panicked: an injected fault");
             }
             Behavior::Crashes => {
-                let dies_after = self.dice.between(self.delays.hook);
+                let dies_after = self.rng.between(self.delays.hook);
                 self.queue.schedule(dies_after, Event::Kill(id));
                 let start = Event::Start(self.node(id).broker.clone());
                 self.queue
@@ -95,45 +95,47 @@ impl SimulatedCluster {
             }
             Behavior::Hangs | Behavior::Retries | Behavior::Takes(_) => {
                 if let Some(running) = self.node_mut(id).hooks.get_mut(&hook) {
-                    running.held = Some(held);
+                    running.stall = Some(stall);
                 }
-                self.schedule_held(id, hook, held);
+                self.schedule_stalled(id, hook, stall);
             }
         }
     }
 
-    fn schedule_held(&mut self, id: NodeId, hook: HookId, held: Held) {
-        let at = match held.behavior {
-            Behavior::Hangs => held.until,
-            _ => held.until.min(self.now().after(self.config.hook_limit / 2)),
+    fn schedule_stalled(&mut self, id: NodeId, hook: HookId, stall: HookStall) {
+        let at = match stall.behavior {
+            Behavior::Hangs => stall.until,
+            _ => stall
+                .until
+                .min(self.now().after(self.config.hook_limit / 2)),
         };
         if at != NEVER {
-            self.queue.schedule_at(at, Event::HeldHook(id, hook));
+            self.queue.schedule_at(at, Event::StalledHook(id, hook));
         }
     }
 
     /// A hook that is held up continues, wakes up or reports progress.
-    pub(in crate::sim) fn on_held_hook(&mut self, id: NodeId, hook: HookId) {
+    pub(in crate::sim) fn on_stalled_hook(&mut self, id: NodeId, hook: HookId) {
         let now = self.now();
         let node = self.node_mut(id);
-        if node.life == Life::Paused {
-            return node.mailbox.push(Event::HeldHook(id, hook));
+        if node.state == ProcessState::Paused {
+            return node.mailbox.push(Event::StalledHook(id, hook));
         }
         let Some(running) = node.hooks.get_mut(&hook) else {
             return;
         };
-        match running.held {
-            Some(held) if held.until <= now => {
-                running.held = None;
+        match running.stall {
+            Some(stall) if stall.until <= now => {
+                running.stall = None;
                 self.call_hook(id, hook);
             }
-            Some(held) => {
-                match held.behavior {
+            Some(stall) => {
+                match stall.behavior {
                     Behavior::Retries => self.wake_hook(id, hook),
                     Behavior::Takes(_) => self.report_progress(id, hook),
                     _ => {}
                 }
-                self.schedule_held(id, hook, held);
+                self.schedule_stalled(id, hook, stall);
             }
             None => {}
         }

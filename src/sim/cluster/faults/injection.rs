@@ -8,7 +8,7 @@ use crate::sim::cluster::hooks::handlers::HookPlan;
 use crate::sim::cluster::runtime::event::{Event, HostFailure};
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::cluster::workload::config::draw_bundle;
-use crate::sim::dice::Span;
+use crate::sim::rng::Span;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,13 +24,13 @@ impl SimulatedCluster {
         let Some(faults) = self.faults.clone() else {
             return;
         };
-        let again = self.dice.between(faults.every);
-        self.queue.schedule(again, Event::Fault);
+        let interval = self.rng.between(faults.every);
+        self.queue.schedule(interval, Event::Fault);
         let running: Vec<BrokerId> = self.running_brokers().cloned().collect();
-        let Some(broker) = self.dice.pick(&running).cloned() else {
+        let Some(broker) = self.rng.pick(&running).cloned() else {
             return;
         };
-        let Some((kind, time)) = faults.draw(&mut self.dice) else {
+        let Some((kind, time)) = faults.draw(&mut self.rng) else {
             return;
         };
         if kind.is_of_disk() && self.disk.is_none() {
@@ -52,7 +52,7 @@ impl SimulatedCluster {
             FaultKind::Death if self.running_brokers().nth(1).is_some() => {
                 self.crash(broker);
                 let min = Orphans::bound(&self.config);
-                let back = self.dice.between(Span { min, max: min * 3 });
+                let back = self.rng.between(Span { min, max: min * 3 });
                 self.queue.schedule(back, Event::Start(broker.clone()));
             }
             FaultKind::Death => {}
@@ -72,35 +72,37 @@ impl SimulatedCluster {
             FaultKind::ClockJump => {
                 let min = self.config.session_ttl / 2;
                 let max = self.config.session_ttl * 10;
-                let by = self.dice.between(Span { min, max });
+                let by = self.rng.between(Span { min, max });
                 self.jump_clock(broker, by);
             }
             FaultKind::BadHooks => self.draw_hooks(broker),
-            FaultKind::StuckHooks => self.stick_hooks(broker, time),
+            FaultKind::StuckHooks => self.hang_hooks_until_killed(broker, time),
             FaultKind::LateReports
             | FaultKind::StaleReports
             | FaultKind::LostReports
-            | FaultKind::WrongReports => self.spoil_reports(broker, kind, time),
+            | FaultKind::WrongReports => self.inject_report_fault(broker, kind, time),
             FaultKind::KilledHost => self.fail_host(HostFailure::Killed),
             FaultKind::PowerCut => self.cut_power(),
             FaultKind::FailedSync => self.fail_sync(),
             FaultKind::FullDisk => self.fill_disk(time),
             FaultKind::StorageOutage => self.cut_storage(time),
-            FaultKind::FailingHooks => self.place_fault(HookFault::fails(), broker, time),
-            FaultKind::PanickingHooks => self.place_fault(HookFault::panics(), broker, time),
-            FaultKind::HangingHooks => self.place_fault(HookFault::hangs(), broker, time * 4),
-            FaultKind::RetryingHooks => self.place_fault(HookFault::retries(), broker, time * 4),
+            FaultKind::FailingHooks => self.inject_hook_fault(HookFault::fails(), broker, time),
+            FaultKind::PanickingHooks => self.inject_hook_fault(HookFault::panics(), broker, time),
+            FaultKind::HangingHooks => self.inject_hook_fault(HookFault::hangs(), broker, time * 4),
+            FaultKind::RetryingHooks => {
+                self.inject_hook_fault(HookFault::retries(), broker, time * 4)
+            }
             FaultKind::SlowHooks => {
                 let (min, max) = (self.config.hook_limit / 6, self.config.hook_limit * 4);
-                let takes = self.dice.between(Span { min, max });
-                self.place_fault(HookFault::takes(takes), broker, time);
+                let takes = self.rng.between(Span { min, max });
+                self.inject_hook_fault(HookFault::takes(takes), broker, time);
             }
         }
     }
 
     /// Draws which hooks, brokers and keys a fault affects, and whether it is permanent.
-    fn place_fault(&mut self, mut fault: HookFault, broker: &BrokerId, time: Duration) {
-        fault = match self.dice.below(8) {
+    fn inject_hook_fault(&mut self, mut fault: HookFault, broker: &BrokerId, time: Duration) {
+        fault = match self.rng.below(8) {
             0..3 => fault.in_hook(HookKind::Acquire),
             3 => fault.in_hook(HookKind::Prepare),
             4 => fault.in_hook(HookKind::Split),
@@ -108,14 +110,14 @@ impl SimulatedCluster {
             _ => fault,
         };
         fault = match (
-            self.dice.below(4),
-            draw_bundle(&mut self.dice, &self.history.table),
+            self.rng.below(4),
+            draw_bundle(&mut self.rng, &self.history.table),
         ) {
             (0, Some((bundle, _))) => fault.for_keys_of(bundle),
             (1, Some((bundle, _))) => fault.for_keys_of(bundle).on_broker(broker.clone()),
             _ => fault.on_broker(broker.clone()),
         };
-        if self.dice.per_mille(750) {
+        if self.rng.per_mille(750) {
             fault = fault.lasting(time);
         }
         self.break_hooks(fault);
@@ -125,7 +127,7 @@ impl SimulatedCluster {
     fn draw_replacement(&mut self, broker: &BrokerId, time: Duration) {
         if let Some(zombie) = self.running(broker) {
             self.replace(broker, time);
-            let noticed = time + self.dice.between(Span::millis(0, 3_000));
+            let noticed = time + self.rng.between(Span::millis(0, 3_000));
             self.queue.schedule(noticed, Event::Kill(zombie));
         }
     }
@@ -142,7 +144,7 @@ impl SimulatedCluster {
     }
 
     /// Hooks of a process never end, until the process is killed and started again.
-    fn stick_hooks(&mut self, broker: &BrokerId, time: Duration) {
+    fn hang_hooks_until_killed(&mut self, broker: &BrokerId, time: Duration) {
         if let Some(id) = self.running(broker) {
             self.node_mut(id).link.hooks_stuck = true;
             let noticed = self.config.hook_limit + time;
@@ -153,7 +155,7 @@ impl SimulatedCluster {
 
     /// Hooks fail, are slow, or are well again.
     fn draw_hooks(&mut self, broker: &BrokerId) {
-        let takes = match self.dice.below(8) {
+        let takes = match self.rng.below(8) {
             0 => Span {
                 min: self.config.hook_limit / 2,
                 max: self.config.hook_limit * 2,
@@ -164,7 +166,7 @@ impl SimulatedCluster {
             },
             _ => self.delays.hook,
         };
-        let failing_per_mille = match self.dice.below(3) {
+        let failing_per_mille = match self.rng.below(3) {
             0 => 300,
             _ => 0,
         };

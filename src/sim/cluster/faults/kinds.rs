@@ -22,7 +22,7 @@
 //!
 //! The faults of the log's disk are described in `disk`.
 
-use crate::sim::dice::{Dice, Span};
+use crate::sim::rng::{Rng, Span};
 use std::time::Duration;
 
 /// A kind of fault.
@@ -201,8 +201,8 @@ impl Default for Faults {
 
 impl Faults {
     /// Draws the next fault.
-    pub(in crate::sim) fn draw(&self, dice: &mut Dice) -> Option<(FaultKind, Duration)> {
-        let kind = dice.pick(&self.kinds).copied()?;
-        Some((kind, dice.between(self.last)))
+    pub(in crate::sim) fn draw(&self, rng: &mut Rng) -> Option<(FaultKind, Duration)> {
+        let kind = rng.pick(&self.kinds).copied()?;
+        Some((kind, rng.between(self.last)))
     }
 }

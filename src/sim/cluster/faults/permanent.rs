@@ -31,9 +31,9 @@ impl SimulatedCluster {
         self.make_hook_faults_permanent(spares_healthy, 500);
         (self.permanent.healthy, self.permanent.since) = (healthy, now);
         for (broker, mut link) in broken {
-            let kind = self.dice.pick(kinds).copied();
+            let kind = self.rng.pick(kinds).copied();
             self.add_permanent_fault(&broker, kind, &mut link);
-            if !link.is_sound(now) {
+            if !link.is_healthy(now) {
                 let what = format_args!("{broker} stays without {}", link.missing(now));
                 self.trace.line(now, format_args!("fault"), what);
             }
@@ -67,7 +67,7 @@ impl SimulatedCluster {
             _ => return,
         };
         // A broker that prepares well and then fails to acquire is the harder one to avoid.
-        let fault = match self.dice.below(2) {
+        let fault = match self.rng.below(2) {
             0 => fault.in_hook(HookKind::Acquire),
             _ => fault,
         };

@@ -35,7 +35,7 @@ impl SimulatedCluster {
         for session in self.history.members.sessions().keys() {
             let _ = registry.leave(*session);
         }
-        self.log_grew();
+        self.process_new_entries();
         let held = self.advance(hold);
         self.registry = registry;
         held?;
@@ -50,7 +50,7 @@ impl SimulatedCluster {
             .registry
             .campaign(session)?
             .ok_or("there is a leader")?;
-        self.log_grew();
+        self.process_new_entries();
         let horizon = self.history.table.next();
         table.skip(horizon.previous());
         table.save(self.log.put_snapshot(horizon, epoch)?, horizon)?;
@@ -60,7 +60,7 @@ impl SimulatedCluster {
         self.overload = Overload::default();
         self.availability = Availability::default();
         self.registry.leave(session)?;
-        self.log_grew();
+        self.process_new_entries();
         Ok(())
     }
 }

@@ -6,13 +6,13 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, SessionToken};
 use crate::protocol::{self, Hook, HookEnd, HookId, Preparation};
 use crate::sim::cluster::broker::node_id::NodeId;
-use crate::sim::cluster::checkers::Truth;
+use crate::sim::cluster::checkers::GroundTruth;
 use crate::sim::cluster::faults::hook_fault::HookKind;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
 use std::time::Duration;
 
-impl Truth for SimulatedCluster {
+impl GroundTruth for SimulatedCluster {
     fn broker(&self, node: NodeId) -> &BrokerId {
         &self.node(node).broker
     }
@@ -30,14 +30,14 @@ impl SimulatedCluster {
     /// A process calls `acquire`, `split` or `release`.
     pub(in crate::sim) fn run_hook(&mut self, id: NodeId, hook: HookId, what: &Hook) {
         let broker = self.node(id).broker.clone();
-        let result = self.hooks.began(id, &broker, what);
-        self.note(result);
+        let result = self.hooks.on_call(id, &broker, what);
+        self.record_violation(result);
         if let Hook::Acquire { bundle, fence } = what {
             let session = self.node(id).protocol.session();
             let session = session.map(|holder| holder.session).unwrap_or_default();
             let result = self.handovers.check_acquire(id, bundle, *fence, self);
-            self.note(result);
-            self.handovers.acquires(id, bundle, *fence, session);
+            self.record_violation(result);
+            self.handovers.on_acquire(id, bundle, *fence, session);
         }
         let running = RunningHook::new(hook, what);
         self.node_mut(id).hooks.insert(hook, running);
@@ -48,8 +48,8 @@ impl SimulatedCluster {
     /// A process calls `prepare` or `cancel`.
     pub(in crate::sim) fn run_preparation(&mut self, id: NodeId, preparation: Preparation) {
         let broker = self.node(id).broker.clone();
-        let result = self.hooks.prepares(id, &broker, &preparation);
-        self.note(result);
+        let result = self.hooks.on_preparation(id, &broker, &preparation);
+        self.record_violation(result);
         match preparation.clone() {
             Preparation::Begin {
                 id: hook, bundle, ..
@@ -84,7 +84,7 @@ impl SimulatedCluster {
         };
         let is_accepted = match &running.call {
             HookCall::Hook(_, what) => {
-                self.load_or_drop(id, what) && self.begin_counter_work(id, hook)
+                self.load_or_drop_registers(id, what) && self.begin_counter_work(id, hook)
             }
             HookCall::Preparation(_) => self.begin_counter_work(id, hook),
         };
@@ -100,7 +100,7 @@ impl SimulatedCluster {
         } else if !self.handlers.call(id, &running.call) {
             let plan = self.hook_plans.get(&self.node(id).broker);
             let failing = plan.map_or(0, |plan| plan.failing_per_mille);
-            let end = match (self.dice.per_mille(failing), is_accepted) {
+            let end = match (self.rng.per_mille(failing), is_accepted) {
                 (true, _) => Err("an injected fault".to_owned()),
                 (false, false) => Err("storage rejected the fencing token".to_owned()),
                 (false, true) => Ok(()),
@@ -130,7 +130,7 @@ impl SimulatedCluster {
                 continue;
             };
             running.is_dropped = true;
-            if running.held.take().is_some() {
+            if running.stall.take().is_some() {
                 self.skip_hook(id, hook);
             }
             self.handlers.cancel(id, hook);
@@ -146,7 +146,7 @@ impl SimulatedCluster {
         };
         match &running.call {
             HookCall::Hook(_, what @ Hook::Release { .. }) => {
-                self.load_or_drop(id, what);
+                self.load_or_drop_registers(id, what);
                 self.handlers.call_and_ignore(id, &running.call);
             }
             HookCall::Hook(_, Hook::Acquire { .. }) => self.cancel_prepared(id, running.bundle),
@@ -163,7 +163,7 @@ impl SimulatedCluster {
         }
         let plan = self.hook_plans.get(&self.node(id).broker);
         let takes = plan.map_or(self.delays.hook, |plan| plan.takes);
-        let takes = self.dice.between(takes);
+        let takes = self.rng.between(takes);
         if takes > self.config.in_flight_limit {
             // A broker cannot take a bundle back while its own release of that bundle still runs.
             self.orphans.disturb(self.queue.now().after(takes));
@@ -187,16 +187,16 @@ impl SimulatedCluster {
         let running = self.node_mut(id).hooks.remove(&hook)?;
         self.end_counter_work(id, &running, is_done);
         let (bundle, now) = (running.bundle, self.clock(id));
-        self.hooks.ended(id, &bundle, is_done);
+        self.hooks.on_end(id, &bundle, is_done);
         match (running.kind, is_done) {
             (HookKind::Prepare, _) => {}
             (HookKind::Release, _) | (HookKind::Acquire, false) => {
-                self.handovers.dropped(id, &bundle)
+                self.handovers.on_released(id, &bundle)
             }
             _ => self.handovers.set_deadline(id, &bundle, now, None),
         }
         if !is_done {
-            self.note_failed_hook(&bundle);
+            self.count_failed_hook(&bundle);
         }
         Some(bundle)
     }
@@ -223,8 +223,8 @@ impl SimulatedCluster {
     }
 
     /// Takes what the hooks of embedders have reported.
-    pub(in crate::sim) fn take_hook_results(&mut self) {
-        while let Some((id, hook)) = self.handlers.next_sign() {
+    pub(in crate::sim) fn process_hook_results(&mut self) {
+        while let Some((id, hook)) = self.handlers.next_heartbeat() {
             self.report_progress(id, hook);
         }
         while let Some((id, hook, end)) = self.handlers.next_result() {

@@ -6,7 +6,7 @@ use crate::ids::BrokerId;
 use crate::pending::{self, Completer, Pending};
 use crate::protocol::{Config, HookEnd, HookId, Protocol};
 use crate::sim::cluster::broker::node_id::NodeId;
-use crate::sim::dice::Span;
+use crate::sim::rng::Span;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub struct HookPlan {
 
 impl HookPlan {
     /// Whether brokers with such hooks may miss the time in which bundles find an owner.
-    pub(in crate::sim) fn is_troubled(&self) -> bool {
+    pub(in crate::sim) fn is_faulty(&self) -> bool {
         self.failing_per_mille > 0 || self.takes.max > Duration::from_secs(1)
     }
 }
@@ -52,7 +52,7 @@ pub(in crate::sim) struct Handlers {
     sender: Sender<Ended>,
     results: Receiver<Ended>,
     /// The heartbeats of hooks.
-    signs: (Sender<Run>, Receiver<Run>),
+    heartbeats: (Sender<Run>, Receiver<Run>),
 }
 
 impl Handlers {
@@ -69,7 +69,7 @@ impl Handlers {
             open: BTreeMap::new(),
             sender,
             results,
-            signs: mpsc::channel(),
+            heartbeats: mpsc::channel(),
         }
     }
 
@@ -93,7 +93,7 @@ impl Handlers {
     }
 
     /// Drops the hooks and the tasks of a process that has ended.
-    pub(in crate::sim) fn gone(&mut self, id: NodeId) {
+    pub(in crate::sim) fn on_exit(&mut self, id: NodeId) {
         self.running.remove(&id);
         self.applications.remove(&id);
         self.open.retain(|(node, _), _| *node != id);
@@ -112,11 +112,11 @@ impl Handlers {
         call.make(&**handler, |run, _, _| {
             let (completer, cancelled) = pending::channel();
             self.open.insert((id, run), completer);
-            let (sender, signs) = (self.sender.clone(), self.signs.0.clone());
+            let (sender, heartbeats) = (self.sender.clone(), self.heartbeats.0.clone());
             Completion::new(Report {
                 run: (id, run),
                 sender,
-                signs,
+                heartbeats,
                 cancelled,
             })
         });
@@ -134,8 +134,8 @@ impl Handlers {
     }
 
     /// The next hook that has sent a heartbeat.
-    pub(in crate::sim) fn next_sign(&self) -> Option<Run> {
-        self.signs.1.try_recv().ok()
+    pub(in crate::sim) fn next_heartbeat(&self) -> Option<Run> {
+        self.heartbeats.1.try_recv().ok()
     }
 
     /// The next result of a process that still runs.
@@ -149,7 +149,7 @@ impl Handlers {
     }
 
     /// Whether a call has not completed.
-    pub(in crate::sim) fn are_open(&self) -> bool {
+    pub(in crate::sim) fn has_pending_calls(&self) -> bool {
         !self.open.is_empty()
     }
 }
@@ -166,13 +166,13 @@ impl fmt::Debug for Handlers {
 struct Report {
     run: Run,
     sender: Sender<Ended>,
-    signs: Sender<Run>,
+    heartbeats: Sender<Run>,
     cancelled: Pending<()>,
 }
 
 impl HookReport for Report {
     fn progress(&self) {
-        let _ = self.signs.send(self.run);
+        let _ = self.heartbeats.send(self.run);
     }
 
     fn overdue(&self) -> Option<Pending<()>> {

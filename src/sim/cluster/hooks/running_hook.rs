@@ -15,14 +15,14 @@ pub(in crate::sim) struct RunningHook {
     /// The default for `prepare`, which has none.
     pub(in crate::sim) fence: Fence,
     /// The fault that holds it up, until its work begins.
-    pub(in crate::sim) held: Option<Held>,
+    pub(in crate::sim) stall: Option<HookStall>,
     /// Whether it was dropped, and its failure is about to be reported.
     pub(in crate::sim) is_dropped: bool,
 }
 
 /// How a fault holds a hook up.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sim) struct Held {
+pub(in crate::sim) struct HookStall {
     pub(in crate::sim) behavior: Behavior,
     pub(in crate::sim) until: Tick,
 }
@@ -39,7 +39,7 @@ impl RunningHook {
             kind,
             bundle: hook.bundle().clone(),
             fence,
-            held: None,
+            stall: None,
             is_dropped: false,
         }
     }
@@ -50,7 +50,7 @@ impl RunningHook {
             kind: HookKind::Prepare,
             bundle,
             fence: Fence::default(),
-            held: None,
+            stall: None,
             is_dropped: false,
         }
     }

@@ -3,7 +3,7 @@
 use crate::clock::Tick;
 use crate::ids::Namespace;
 use crate::protocol;
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
@@ -26,7 +26,7 @@ impl SimulatedCluster {
     pub(in crate::sim) fn servers_of(&self, namespace: &Namespace) -> impl Iterator<Item = NodeId> {
         let ids = (0..self.nodes.len()).map(NodeId);
         ids.filter(|id| {
-            self.node(*id).life == Life::Running && self.serves_namespace(*id, namespace)
+            self.node(*id).state == ProcessState::Running && self.serves_namespace(*id, namespace)
         })
     }
 
@@ -57,7 +57,7 @@ impl SimulatedCluster {
             return;
         };
         let is_due = application.runs_at.take_if(|runs_at| *runs_at == at);
-        if is_due.is_none() || node.life != Life::Running {
+        if is_due.is_none() || node.state != ProcessState::Running {
             return;
         }
         let (clock, broker) = (node.clock, node.broker.clone());
@@ -73,7 +73,7 @@ impl SimulatedCluster {
             }
         }
         if let Some(timer) = timer {
-            self.schedule_application(id, clock.truth(timer).max(at));
+            self.schedule_application(id, clock.true_time(timer).max(at));
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::event::{Event, SWEEP_INTERVAL};
 use crate::clock::Tick;
 use crate::ids::BrokerId;
-use crate::sim::cluster::broker::node::{Life, Node};
+use crate::sim::cluster::broker::node::{Node, ProcessState};
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::state::SimulatedCluster;
 
@@ -15,9 +15,9 @@ impl SimulatedCluster {
             Event::Wake(id, at) => self.wake(id, at),
             Event::RunApplication(id, at) => self.run_application(id, at),
             Event::Deliver(id, input) => self.deliver(id, input),
-            Event::Append(id, append, fate) => self.append_arrives(id, append, fate),
-            Event::Registry(id, request, sent_at, fate) => {
-                self.request_arrives(id, request, sent_at, fate);
+            Event::Append(id, append, delivery) => self.on_append_arrived(id, append, delivery),
+            Event::Registry(id, request, sent_at, delivery) => {
+                self.on_request_arrived(id, request, sent_at, delivery);
             }
             Event::NewRequest => self.new_client_request(),
             Event::Serve(id, request) => self.serve(id, request),
@@ -25,12 +25,12 @@ impl SimulatedCluster {
             Event::Written(write, stored) => self.on_written(write, stored),
             Event::Reply(request, reply) => self.on_reply(request, reply),
             Event::Put(put) => self.on_put(put),
-            Event::HeldHook(id, hook) => self.on_held_hook(id, hook),
+            Event::StalledHook(id, hook) => self.on_stalled_hook(id, hook),
             Event::HostFails(failure) => self.fail_host(failure),
-            Event::MakeRoom => self.make_room(),
+            Event::FreeDiskSpace => self.free_disk_space(),
             Event::Resume(id) => self.resume(id),
             Event::Kill(id) => self.end_node(id, "is killed"),
-            Event::Start(broker) => self.start_again(broker),
+            Event::Start(broker) => self.start_after_exit(broker),
             Event::Place(id) => self.place_free_bundles(id),
             Event::Operate => self.operate(),
             Event::Balance => self.balance(),
@@ -44,15 +44,15 @@ impl SimulatedCluster {
     }
 
     /// Starts a broker, but not before its process that is closing or paused has ended.
-    fn start_again(&mut self, broker: BrokerId) {
+    fn start_after_exit(&mut self, broker: BrokerId) {
         if self.permanent.down.contains(&broker) {
             return;
         }
         let before = self.brokers.get(&broker).map(|id| self.node(*id));
-        let is_leaving = before.is_some_and(|node| match node.life {
-            Life::Running => node.is_closing,
-            Life::Paused => true,
-            Life::Ended => false,
+        let is_leaving = before.is_some_and(|node| match node.state {
+            ProcessState::Running => node.is_closing,
+            ProcessState::Paused => true,
+            ProcessState::Ended => false,
         });
         if is_leaving {
             return self.queue.schedule(SWEEP_INTERVAL, Event::Start(broker));
@@ -63,27 +63,30 @@ impl SimulatedCluster {
     /// Checks the promises that have a time limit.
     fn sweep(&mut self) {
         let now = self.queue.now();
-        if !self.clocks_are_off() && self.clocks_off != Tick::ZERO {
-            self.clocks_off = Tick::ZERO;
+        if !self.clocks_are_unreliable() && self.clocks_unreliable_until != Tick::ZERO {
+            self.clocks_unreliable_until = Tick::ZERO;
             self.check_all_owners();
         }
         let nodes = &self.nodes;
         let running = |id: NodeId| {
             let node = nodes.get(id.0)?;
-            (node.life == Life::Running).then_some(&node.broker)
+            (node.state == ProcessState::Running).then_some(&node.broker)
         };
         let overdue = self.answers.check(now, running);
-        let checked = overdue.and(self.restraint.check(now, self.config.session_ttl, running));
-        self.note(checked);
-        let sound = |node: &Node| match node.life {
-            Life::Running => node.link.is_sound(now),
-            Life::Paused => false,
-            Life::Ended => true,
+        let checked = overdue.and(
+            self.registry_rate
+                .check(now, self.config.session_ttl, running),
+        );
+        self.record_violation(checked);
+        let sound = |node: &Node| match node.state {
+            ProcessState::Running => node.link.is_healthy(now),
+            ProcessState::Paused => false,
+            ProcessState::Ended => true,
         };
         if !self.nodes.iter().all(sound)
-            || !self.disk_is_sound()
-            || self.hook_plans.values().any(|p| p.is_troubled())
-            || self.handlers.are_open()
+            || !self.disk_is_healthy()
+            || self.hook_plans.values().any(|plan| plan.is_faulty())
+            || self.handlers.has_pending_calls()
             || self.any_is_outdated()
         {
             self.orphans.disturb(now);
@@ -98,10 +101,14 @@ impl SimulatedCluster {
         if lacks_server || !self.broken_hooks.is_empty() || !self.permanent.healthy.is_empty() {
             self.orphans.suspend(now);
         }
-        if self.nodes.iter().any(|node| node.life == Life::Running) {
+        if self
+            .nodes
+            .iter()
+            .any(|node| node.state == ProcessState::Running)
+        {
             let (table, members) = (&self.history.table, &self.history.members);
             let left = self.orphans.check(now, table, members, &self.config);
-            self.note(left);
+            self.record_violation(left);
         }
         self.queue.schedule(SWEEP_INTERVAL, Event::Sweep);
     }

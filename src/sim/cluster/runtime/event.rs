@@ -6,7 +6,7 @@ use crate::compactor::Attempt;
 use crate::ids::BrokerId;
 use crate::log::Append;
 use crate::protocol::{self, HookId, RegistryCall};
-use crate::sim::cluster::broker::network::Fate;
+use crate::sim::cluster::broker::network::Delivery;
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::data::counter_cache::Put;
 use crate::sim::cluster::workload::client_request::{ClientRequest, Reply, Stored, Write};
@@ -27,9 +27,9 @@ pub(in crate::sim) enum Event {
     /// A process gets an input.
     Deliver(NodeId, protocol::Event),
     /// An append arrives at the log.
-    Append(NodeId, Append, Fate),
+    Append(NodeId, Append, Delivery),
     /// A request arrives at the registry. It was sent at this local time.
-    Registry(NodeId, RegistryCall, Tick, Fate),
+    Registry(NodeId, RegistryCall, Tick, Delivery),
     /// A client makes a request.
     NewRequest,
     /// A client's request arrives at a broker.
@@ -43,11 +43,11 @@ pub(in crate::sim) enum Event {
     /// The new value of a write-through counter arrives at storage.
     Put(Put),
     /// A hook that a fault holds up continues, wakes up or reports progress.
-    HeldHook(NodeId, HookId),
+    StalledHook(NodeId, HookId),
     /// The host of the log fails, with all brokers.
     HostFails(HostFailure),
     /// There is room on the disk again.
-    MakeRoom,
+    FreeDiskSpace,
     /// A paused process goes on.
     Resume(NodeId),
     /// A process is killed.

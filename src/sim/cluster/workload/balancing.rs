@@ -15,11 +15,11 @@ use crate::planner::{
 };
 use crate::protocol::{self, Answer, Ask, Protocol, Request, Ticket};
 use crate::sim::cluster::api::outcome::Outcome;
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
-use crate::sim::dice::{Dice, Span};
+use crate::sim::rng::{Rng, Span};
 use crate::state::Entry;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,7 @@ impl RoundInput for ProcessInput<'_> {
         let zones = ["0", "1"].into_iter().cycle();
         let reports = self.cluster.reports.arrived.iter().zip(zones);
         let profiles = reports.map(|((broker, (_, load)), zone)| {
-            let usage = load.cpu.map_or(0.0, |of| of.usage);
+            let usage = load.cpu.map_or(0.0, |cpu| cpu.usage);
             let report = LoadReport::new().label("zone", zone).usage("queue", usage);
             (broker.clone(), Arc::new(report.profile))
         });
@@ -67,14 +67,14 @@ impl SimulatedCluster {
         let Some(every) = self.workload.as_ref().map(|work| work.balance_every) else {
             return;
         };
-        let again = self.dice.between(every);
-        self.queue.schedule(again, Event::Balance);
+        let interval = self.rng.between(every);
+        self.queue.schedule(interval, Event::Balance);
         self.report_loads();
         for id in (0..self.nodes.len()).map(NodeId) {
-            match self.node(id).life {
-                Life::Running => self.begin_round(id, every),
-                Life::Paused => {}
-                Life::Ended => {
+            match self.node(id).state {
+                ProcessState::Running => self.begin_round(id, every),
+                ProcessState::Paused => {}
+                ProcessState::Ended => {
                     self.balancing.balancers.remove(&id);
                     self.balancing.recent_moves.remove(&id);
                 }
@@ -84,7 +84,7 @@ impl SimulatedCluster {
     }
 
     fn new_balancer(&mut self, every: Span) -> Option<LeaderBalancer> {
-        let strategy = *self.dice.pick(&Vec::from_iter(Strategy::all()))?;
+        let strategy = *self.rng.pick(&Vec::from_iter(Strategy::all()))?;
         let mut settings = strategy.settings(Mode::Safe);
         if let Settings::Payback(config) = &mut settings {
             let any = Places::default;
@@ -136,7 +136,7 @@ impl SimulatedCluster {
         recent.or_insert_with(|| RecentMoves::new(balancer.cool_down()));
         let now = self.node(id).clock.local(self.queue.now());
         if let Some(round) = balancer.prepare(now, &ProcessInput { cluster: self, id }) {
-            let takes = self.dice.between(every) / 2;
+            let takes = self.rng.between(every) / 2;
             self.queue
                 .schedule(takes, Event::Planned(id, Box::new(round.plan())));
         }
@@ -145,7 +145,7 @@ impl SimulatedCluster {
 
     /// Checks a plan as a channel does, and starts its moves. Without a workload it is dropped.
     pub(in crate::sim) fn finish_round(&mut self, id: NodeId, round: PlannedRound) {
-        if self.node(id).life == Life::Running
+        if self.node(id).state == ProcessState::Running
             && self.workload.is_some()
             && let Some(mut balancer) = self.balancing.balancers.remove(&id)
         {
@@ -172,7 +172,7 @@ impl SimulatedCluster {
         }
     }
 
-    pub(in crate::sim) fn note_recent_move(
+    pub(in crate::sim) fn record_recent_move(
         &mut self,
         id: NodeId,
         position: Position,
@@ -197,7 +197,7 @@ impl SimulatedCluster {
             }
         }
         for command in due {
-            self.ask_for(id, &broker, command.bundle(), command.request());
+            self.submit_balance_request(id, &broker, command.bundle(), command.request());
         }
     }
 
@@ -210,13 +210,14 @@ impl SimulatedCluster {
         };
         let config = work.split_config();
         let node = self.nodes.get(id.0).expect("nodes are never removed");
-        let (Life::Running, Some((broker, load))) = (node.life, self.own_report(id)) else {
+        let (ProcessState::Running, Some((broker, load))) = (node.state, self.own_report(id))
+        else {
             return;
         };
         let Some(mut splitter) = splitter.or_else(|| Splitter::new(config).ok()) else {
             return;
         };
-        let topics = draw_topics(&mut self.dice, &load);
+        let topics = draw_topics(&mut self.rng, &load);
         let load = ClusterLoad {
             brokers: [(broker.clone(), load)].into(),
             ..ClusterLoad::default()
@@ -225,11 +226,17 @@ impl SimulatedCluster {
         let due = splitter.due();
         self.balancing.splitters.insert(id, splitter);
         for order in due {
-            self.ask_for(id, &broker, &order.split.bundle, order.request());
+            self.submit_balance_request(id, &broker, &order.split.bundle, order.request());
         }
     }
 
-    fn ask_for(&mut self, id: NodeId, broker: &BrokerId, bundle: &BundleId, request: Request) {
+    fn submit_balance_request(
+        &mut self,
+        id: NodeId,
+        broker: &BrokerId,
+        bundle: &BundleId,
+        request: Request,
+    ) {
         let ticket = self.next_ticket();
         self.balancing.asked.insert(ticket, (id, bundle.clone()));
         self.submit(broker, ticket, request, None);
@@ -255,12 +262,12 @@ impl SimulatedCluster {
 }
 
 /// Draws topics for each bundle, anywhere in its key range.
-fn draw_topics(dice: &mut Dice, load: &BrokerLoad) -> Topics {
+fn draw_topics(rng: &mut Rng, load: &BrokerLoad) -> Topics {
     let mut draw = |bundle: &BundleId| {
         let range = bundle.range();
         let width = u64::from(range.upper() - range.lower());
         let topic = |_| TopicLoad {
-            key: range.lower() + u32::try_from(dice.below(width)).unwrap_or(0),
+            key: range.lower() + u32::try_from(rng.below(width)).unwrap_or(0),
             traffic: Traffic::default(),
         };
         (0..TOPICS).map(topic).collect()

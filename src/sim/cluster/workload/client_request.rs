@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 pub(in crate::sim) struct Clients {
     pub(in crate::sim) count: u64,
     /// The requests that wait for a lookup.
-    pub(in crate::sim) looking: BTreeMap<Ticket, ClientRequest>,
+    pub(in crate::sim) awaiting_lookup: BTreeMap<Ticket, ClientRequest>,
     /// Which process served a key at the last lookup. Clients go there again, although the bundle
     /// may have moved.
-    pub(in crate::sim) known: BTreeMap<(Namespace, u32), NodeId>,
+    pub(in crate::sim) cached_owners: BTreeMap<(Namespace, u32), NodeId>,
 }
 
 /// A client's request for a key.

@@ -8,12 +8,12 @@ use super::client_request::{Access, ClientRequest, Memory, Operation, Reply, Sto
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::protocol::{Answer, Hook, Request, Ticket};
 use crate::sim::cluster::api::outcome::Outcome;
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::data::register_storage::key;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
-use crate::sim::dice::Span;
+use crate::sim::rng::Span;
 use std::time::Duration;
 
 impl SimulatedCluster {
@@ -23,52 +23,52 @@ impl SimulatedCluster {
             return;
         };
         let every = workload.clients_every;
-        let namespace = self.dice.pick(&workload.namespaces).cloned();
-        let again = self.dice.between(every);
-        self.queue.schedule(again, Event::NewRequest);
+        let namespace = self.rng.pick(&workload.namespaces).cloned();
+        let interval = self.rng.between(every);
+        self.queue.schedule(interval, Event::NewRequest);
         let Some(namespace) = namespace else { return };
         self.clients.count += 1;
         let request = ClientRequest {
             number: self.clients.count,
-            key: key(u32::try_from(self.dice.below(u64::from(u32::MAX))).unwrap_or(0)),
+            key: key(u32::try_from(self.rng.below(u64::from(u32::MAX))).unwrap_or(0)),
             namespace,
-            operation: match self.dice.below(10) {
+            operation: match self.rng.below(10) {
                 0..4 => Operation::Read,
                 4..7 => Operation::Write,
                 _ => Operation::Increment,
             },
         };
         let place = (request.namespace.clone(), request.key);
-        match self.clients.known.get(&place) {
-            Some(&node) if self.dice.per_mille(700) => self.send_to(node, request),
-            _ => self.look_up_for(request),
+        match self.clients.cached_owners.get(&place) {
+            Some(&node) if self.rng.per_mille(700) => self.send_to(node, request),
+            _ => self.start_lookup(request),
         }
     }
 
-    fn look_up_for(&mut self, request: ClientRequest) {
+    fn start_lookup(&mut self, request: ClientRequest) {
         let brokers: Vec<BrokerId> = self.brokers.keys().cloned().collect();
-        let Some(broker) = self.dice.pick(&brokers) else {
+        let Some(broker) = self.rng.pick(&brokers) else {
             return;
         };
-        let look_up = Request::Locate {
+        let lookup = Request::Locate {
             namespace: request.namespace.clone(),
             key: request.key,
         };
         let ticket = self.next_ticket();
-        self.clients.looking.insert(ticket, request);
-        self.submit(broker, ticket, look_up, None);
+        self.clients.awaiting_lookup.insert(ticket, request);
+        self.submit(broker, ticket, lookup, None);
     }
 
     /// Sends a client's request to the broker that its lookup has found.
-    pub(in crate::sim) fn on_look_up_ended(&mut self, ticket: Ticket, outcome: &Outcome) {
-        let Some(request) = self.clients.looking.remove(&ticket) else {
+    pub(in crate::sim) fn on_lookup_ended(&mut self, ticket: Ticket, outcome: &Outcome) {
+        let Some(request) = self.clients.awaiting_lookup.remove(&ticket) else {
             return;
         };
         if let Outcome::Answered(Answer::Served { broker, .. }) = outcome
             && let Some(&node) = self.brokers.get(broker)
         {
             let place = (request.namespace.clone(), request.key);
-            self.clients.known.insert(place, node);
+            self.clients.cached_owners.insert(place, node);
             self.send_to(node, request);
         }
     }
@@ -76,11 +76,11 @@ impl SimulatedCluster {
     fn send_to(&mut self, node: NodeId, request: ClientRequest) {
         let (namespace, key) = (&request.namespace, request.key);
         match request.operation {
-            Operation::Read => self.reads.reads(namespace, key, request.number),
-            Operation::Write => self.reads.writes(namespace, key, request.number),
+            Operation::Read => self.reads.begin_read(namespace, key, request.number),
+            Operation::Write => self.reads.begin_write(namespace, key, request.number),
             Operation::Increment => {}
         }
-        let delay = self.dice.between(self.delays.log);
+        let delay = self.rng.between(self.delays.log);
         self.queue.schedule(delay, Event::Serve(node, request));
     }
 
@@ -88,19 +88,22 @@ impl SimulatedCluster {
     pub(in crate::sim) fn serve(&mut self, id: NodeId, request: ClientRequest) {
         let now = self.now();
         let node = self.node_mut(id);
-        match node.life {
-            Life::Paused => return node.mailbox.push(Event::Serve(id, request)),
+        match node.state {
+            ProcessState::Paused => return node.mailbox.push(Event::Serve(id, request)),
             _ if request.operation == Operation::Increment => {
                 return self.increment(id, (request.namespace, request.key));
             }
-            Life::Ended => return self.reply(request, Reply::Refused),
-            Life::Running => {}
+            ProcessState::Ended => return self.reply(request, Reply::Refused),
+            ProcessState::Running => {}
         }
         let table = node.protocol.table();
         let bundle = table.at_key(&request.namespace, request.key);
         let served = bundle.and_then(|(bundle, _)| {
             let fence = node.is_mine(now, bundle)?;
-            let memory = node.memory.get(bundle).filter(|of| of.fence == fence)?;
+            let memory = node
+                .memory
+                .get(bundle)
+                .filter(|memory| memory.fence == fence)?;
             let stored = memory.values.get(&request.key).copied();
             Some((bundle.clone(), fence, stored.unwrap_or_default()))
         });
@@ -116,12 +119,12 @@ impl SimulatedCluster {
     /// How long a write takes to reach storage. Some take so long that their broker is no longer
     /// the owner when they arrive.
     pub(in crate::sim) fn draw_write_delay(&mut self) -> Duration {
-        if self.dice.per_mille(50) {
+        if self.rng.per_mille(50) {
             let max = self.config.session_ttl * 6;
             let min = self.config.session_ttl / 10;
-            self.dice.between(Span { min, max })
+            self.rng.between(Span { min, max })
         } else {
-            self.dice.between(self.delays.log)
+            self.rng.between(self.delays.log)
         }
     }
 
@@ -146,13 +149,15 @@ impl SimulatedCluster {
     pub(in crate::sim) fn store_write(&mut self, write: Write) {
         let ClientRequest { key, number, .. } = write.request;
         let fences = &self.history.fences;
-        let result = self.store.write(&write.access, key, number, fences);
+        let result = self
+            .register_storage
+            .write(&write.access, key, number, fences);
         match result {
             Ok(stored) => {
-                let delay = self.dice.between(self.delays.log);
+                let delay = self.rng.between(self.delays.log);
                 self.queue.schedule(delay, Event::Written(write, stored));
             }
-            Err(violation) => self.note(Err(violation)),
+            Err(violation) => self.record_violation(Err(violation)),
         }
     }
 
@@ -160,17 +165,17 @@ impl SimulatedCluster {
     /// client.
     pub(in crate::sim) fn on_written(&mut self, write: Write, stored: Option<Stored>) {
         let node = self.node_mut(write.node);
-        match node.life {
+        match node.state {
             // The client never gets a reply, and never knows whether the write was done.
-            Life::Ended => return,
-            Life::Paused => return node.mailbox.push(Event::Written(write, stored)),
-            Life::Running => {}
+            ProcessState::Ended => return,
+            ProcessState::Paused => return node.mailbox.push(Event::Written(write, stored)),
+            ProcessState::Running => {}
         }
         let Some(stored) = stored else {
             return self.reply(write.request, Reply::Refused);
         };
         let memory = node.memory.get_mut(&write.access.bundle);
-        if let Some(memory) = memory.filter(|of| of.fence == write.access.fence) {
+        if let Some(memory) = memory.filter(|memory| memory.fence == write.access.fence) {
             let kept = memory.values.entry(write.request.key).or_default();
             // Answers may overtake each other.
             if kept.version < stored.version {
@@ -185,12 +190,12 @@ impl SimulatedCluster {
     fn reply(&mut self, request: ClientRequest, reply: Reply) {
         // A clock that jumped may have made two owners for a while. Their fences keep them apart in
         // storage, but not in their memories.
-        let in_doubt = request.operation == Operation::Read && self.clocks_are_off();
-        if in_doubt || self.dice.per_mille(20) {
+        let in_doubt = request.operation == Operation::Read && self.clocks_are_unreliable();
+        if in_doubt || self.rng.per_mille(20) {
             let (namespace, key) = (&request.namespace, request.key);
-            return self.reads.gives_up(namespace, key, request.number);
+            return self.reads.abandon_read(namespace, key, request.number);
         }
-        let delay = self.dice.between(self.delays.log);
+        let delay = self.rng.between(self.delays.log);
         self.queue.schedule(delay, Event::Reply(request, reply));
     }
 
@@ -207,22 +212,22 @@ impl SimulatedCluster {
             Reply::Written => self.reads.written(&namespace, key, number),
             Reply::Refused => {
                 let place = (namespace, key);
-                self.clients.known.remove(&place);
+                self.clients.cached_owners.remove(&place);
                 let (namespace, key) = place;
                 if operation == Operation::Write {
                     self.reads.refused(&namespace, key, number)
                 } else {
-                    self.reads.gives_up(&namespace, key, number);
+                    self.reads.abandon_read(&namespace, key, number);
                     Ok(())
                 }
             }
         };
-        self.note(result);
+        self.record_violation(result);
     }
 
     /// Changes the memory of a process as a hook does. A new owner loads the stored data, which
     /// fences off earlier owners. Says whether the hook succeeds; that of a former owner does not.
-    pub(in crate::sim) fn load_or_drop(&mut self, id: NodeId, hook: &Hook) -> bool {
+    pub(in crate::sim) fn load_or_drop_registers(&mut self, id: NodeId, hook: &Hook) -> bool {
         match hook {
             Hook::Acquire { bundle, fence } => {
                 let access = Access {
@@ -230,7 +235,7 @@ impl SimulatedCluster {
                     bundle: bundle.clone(),
                     fence: *fence,
                 };
-                match self.store.load(&access, &self.history.fences) {
+                match self.register_storage.load(&access, &self.history.fences) {
                     Ok(Some(values)) => {
                         let memory = Memory {
                             fence: *fence,
@@ -241,7 +246,7 @@ impl SimulatedCluster {
                     }
                     Ok(None) => false,
                     Err(violation) => {
-                        self.note(Err(violation));
+                        self.record_violation(Err(violation));
                         false
                     }
                 }

@@ -4,12 +4,12 @@
 use crate::compactor::{Attempt, Config, End, Error, Progress, Report};
 use crate::ids::Position;
 use crate::log::{EventLog, ReadError, SnapshotError};
-use crate::sim::cluster::broker::node::{Life, Node};
+use crate::sim::cluster::broker::node::{Node, ProcessState};
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::checkers::Violation;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
-use crate::sim::dice::Span;
+use crate::sim::rng::Span;
 use crate::snapshot;
 use crate::table::{Feed, FeedItem};
 use std::sync::Arc;
@@ -38,7 +38,8 @@ impl SimulatedCluster {
     /// The process that leads, by its own knowledge.
     fn leader(&self) -> Option<NodeId> {
         let mut nodes = self.nodes.iter();
-        let leads = |node: &Node| node.life == Life::Running && node.protocol.epoch().is_some();
+        let leads =
+            |node: &Node| node.state == ProcessState::Running && node.protocol.epoch().is_some();
         nodes.position(leads).map(NodeId)
     }
 
@@ -57,8 +58,8 @@ impl SimulatedCluster {
         let Some(every) = self.compactions else {
             return;
         };
-        let again = self.dice.between(every);
-        self.queue.schedule(again, Event::Compact);
+        let interval = self.rng.between(every);
+        self.queue.schedule(interval, Event::Compact);
         if let Some(id) = self.leader()
             && let Some(attempt) = self.begin_attempt(id)
         {
@@ -71,11 +72,13 @@ impl SimulatedCluster {
     /// Makes one step of a compaction. It goes on after a pause of its process, however long, and
     /// ends with its process.
     pub(in crate::sim) fn compact_step(&mut self, id: NodeId, mut attempt: Box<Attempt>) {
-        let delay = self.dice.between(STEP);
-        match self.node(id).life {
-            Life::Ended => return,
-            Life::Paused => return self.queue.schedule(delay, Event::CompactStep(id, attempt)),
-            Life::Running => {}
+        let delay = self.rng.between(STEP);
+        match self.node(id).state {
+            ProcessState::Ended => return,
+            ProcessState::Paused => {
+                return self.queue.schedule(delay, Event::CompactStep(id, attempt));
+            }
+            ProcessState::Running => {}
         }
         let result = attempt.step(Duration::ZERO);
         self.check_horizon();
@@ -92,21 +95,21 @@ impl SimulatedCluster {
                     SnapshotError::Stale { .. } | SnapshotError::Fenced,
                 )),
             ) => self.trace_node(id, format_args!("compacts too late")),
-            Err(error) if !self.disk_is_sound() || self.is_outdated(id) => {
+            Err(error) if !self.disk_is_healthy() || self.is_outdated(id) => {
                 self.trace_node(id, format_args!("compacts not: {error}"))
             }
-            Err(error) => self.note(Err(error.into())),
+            Err(error) => self.record_violation(Err(error.into())),
         }
     }
 
     /// Checks that the horizon does not move back, that nothing above it is gone (I10), and that
     /// the snapshot is the fold of the entries below it (I1).
     fn check_horizon(&mut self) {
-        if !self.disk_is_sound() {
+        if !self.disk_is_healthy() {
             return;
         }
         let result = self.horizon_result();
-        self.note(result);
+        self.record_violation(result);
     }
 
     fn horizon_result(&mut self) -> Result<(), Violation> {

@@ -4,7 +4,7 @@ use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace, Position};
 use crate::planner::split::{self, SplitAlgorithm};
 use crate::protocol::signals::is_signal;
 use crate::protocol::{Action, Merge, Request};
-use crate::sim::dice::{Dice, Span};
+use crate::sim::rng::{Rng, Span};
 use crate::state::Row;
 use crate::table::Table;
 
@@ -62,15 +62,15 @@ impl Workload {
     /// Draws the operator's next request.
     pub(in crate::sim) fn draw(
         &self,
-        dice: &mut Dice,
+        rng: &mut Rng,
         table: &Table,
         brokers: &[BrokerId],
     ) -> Option<Request> {
-        let namespace = dice.pick(&self.namespaces)?.clone();
-        match dice.below(1_000) {
+        let namespace = rng.pick(&self.namespaces)?.clone();
+        match rng.below(1_000) {
             0..80 => Some(Request::CreateNamespace {
                 namespace,
-                cuts: Cuts::even(KeyRange::FULL, 1 + self.parts(dice)),
+                cuts: Cuts::even(KeyRange::FULL, 1 + self.parts(rng)),
                 expected: None,
             }),
             80..85 => Some(Request::DeleteNamespace {
@@ -78,25 +78,25 @@ impl Workload {
                 expected: None,
             }),
             85..400 => {
-                let key = u32::try_from(dice.below(1 << 32)).unwrap_or(u32::MAX);
+                let key = u32::try_from(rng.below(1 << 32)).unwrap_or(u32::MAX);
                 Some(Request::Locate { namespace, key })
             }
             400..450 => {
-                let (bundle, _) = draw_bundle(dice, table)?;
+                let (bundle, _) = draw_bundle(rng, table)?;
                 Some(Request::Owner { bundle })
             }
-            _ => self.change(dice, table, brokers),
+            _ => self.change(rng, table, brokers),
         }
     }
 
-    fn parts(&self, dice: &mut Dice) -> u32 {
-        u32::try_from(dice.below(self.bundles_max.into())).unwrap_or(0)
+    fn parts(&self, rng: &mut Rng) -> u32 {
+        u32::try_from(rng.below(self.bundles_max.into())).unwrap_or(0)
     }
 
-    fn change(&self, dice: &mut Dice, table: &Table, brokers: &[BrokerId]) -> Option<Request> {
-        let (bundle, row) = draw_bundle(dice, table)?;
-        let destination = dice.pick(brokers)?.clone();
-        let action = match dice.below(20) {
+    fn change(&self, rng: &mut Rng, table: &Table, brokers: &[BrokerId]) -> Option<Request> {
+        let (bundle, row) = draw_bundle(rng, table)?;
+        let destination = rng.pick(brokers)?.clone();
+        let action = match rng.below(20) {
             0..4 => Action::Assign {
                 destination: Some(destination),
             },
@@ -104,13 +104,13 @@ impl Workload {
             8..14 => Action::Transfer { destination },
             14..17 => Action::Unload,
             _ if table.row_count() < self.rows_max => Action::Split {
-                cuts: Cuts::even(bundle.range(), 2 + u32::try_from(dice.below(2)).ok()?)?,
+                cuts: Cuts::even(bundle.range(), 2 + u32::try_from(rng.below(2)).ok()?)?,
             },
             _ => Action::Unload,
         };
-        let expected = dice.per_mille(300).then_some(row.version);
+        let expected = rng.per_mille(300).then_some(row.version);
         // Sometimes the operator expects a version that never was.
-        let expected = expected.map(|version| match dice.per_mille(100) {
+        let expected = expected.map(|version| match rng.per_mille(100) {
             true => Position::ZERO,
             false => version,
         });
@@ -139,8 +139,8 @@ impl Workload {
 }
 
 /// Draws a bundle and the one that follows it.
-pub(in crate::sim) fn draw_merge(dice: &mut Dice, table: &Table) -> Option<Merge> {
-    let (bundle, _) = draw_bundle(dice, table)?;
+pub(in crate::sim) fn draw_merge(rng: &mut Rng, table: &Table) -> Option<Merge> {
+    let (bundle, _) = draw_bundle(rng, table)?;
     let (neighbour, _) = table.at_key(bundle.namespace(), bundle.range().upper())?;
     Some(Merge {
         bundle,
@@ -150,9 +150,9 @@ pub(in crate::sim) fn draw_merge(dice: &mut Dice, table: &Table) -> Option<Merge
 }
 
 /// Draws one of the table's bundles.
-pub(in crate::sim) fn draw_bundle(dice: &mut Dice, table: &Table) -> Option<(BundleId, Row)> {
+pub(in crate::sim) fn draw_bundle(rng: &mut Rng, table: &Table) -> Option<(BundleId, Row)> {
     let count = u64::try_from(table.row_count()).unwrap_or(0);
-    let index = usize::try_from(dice.below(count)).unwrap_or(0);
+    let index = usize::try_from(rng.below(count)).unwrap_or(0);
     let (bundle, row) = table.rows().nth(index)?;
     (!is_signal(bundle.namespace())).then(|| (bundle.clone(), row.clone()))
 }

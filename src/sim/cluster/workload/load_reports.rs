@@ -7,12 +7,12 @@ use crate::balance::Reported;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{BrokerLoad, Resource};
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::faults::kinds::FaultKind;
 use crate::sim::cluster::state::SimulatedCluster;
-use crate::sim::dice::Dice;
 use crate::sim::load::broker_load;
+use crate::sim::rng::Rng;
 use std::time::Duration;
 
 impl SimulatedCluster {
@@ -21,7 +21,7 @@ impl SimulatedCluster {
         let now = self.now();
         for index in 0..self.nodes.len() {
             let node = self.node(NodeId(index));
-            if node.life != Life::Running {
+            if node.state != ProcessState::Running {
                 continue;
             }
             let broker = node.broker.clone();
@@ -45,12 +45,16 @@ impl SimulatedCluster {
                     let rows = self.history.table.rows();
                     rows.map(|(bundle, _)| bundle.clone()).collect()
                 }
-                _ => node.protocol.held().map(|(b, _)| b.clone()).collect(),
+                _ => node
+                    .protocol
+                    .held()
+                    .map(|(bundle, _)| bundle.clone())
+                    .collect(),
             };
-            let mut load = draw_load(&mut self.dice, bundles);
+            let mut load = draw_load(&mut self.rng, bundles);
             if fault == Some(FaultKind::WrongReports) {
                 let impossible = [f64::NAN, f64::INFINITY, -1.0, 1e300];
-                let usage = self.dice.pick(&impossible).copied();
+                let usage = self.rng.pick(&impossible).copied();
                 load.cpu = usage.map(|usage| Resource::new(usage, 100.0));
             }
             self.reports.arrived.insert(broker, (now, load));
@@ -77,7 +81,7 @@ impl SimulatedCluster {
     }
 
     /// Gives a broker's reports a fault for a while.
-    pub(in crate::sim) fn spoil_reports(
+    pub(in crate::sim) fn inject_report_fault(
         &mut self,
         broker: &BrokerId,
         kind: FaultKind,
@@ -89,8 +93,8 @@ impl SimulatedCluster {
 }
 
 /// Draws a load that has nothing to do with the one before.
-fn draw_load(dice: &mut Dice, bundles: Vec<BundleId>) -> BrokerLoad {
-    let percent = dice.below(100) as f64;
-    let messages = |bundle| (bundle, 2.0 * dice.below(10_000) as f64);
+fn draw_load(rng: &mut Rng, bundles: Vec<BundleId>) -> BrokerLoad {
+    let percent = rng.below(100) as f64;
+    let messages = |bundle| (bundle, 2.0 * rng.below(10_000) as f64);
     broker_load(percent, bundles.into_iter().map(messages))
 }

@@ -5,7 +5,7 @@
 //! session.
 
 use crate::ids::BrokerId;
-use crate::sim::cluster::broker::node::Life;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
@@ -17,18 +17,18 @@ impl SimulatedCluster {
         let Some(every) = self.upgrade.every else {
             return;
         };
-        let again = self.dice.between(every);
-        self.queue.schedule(again, Event::Upgrade);
+        let interval = self.rng.between(every);
+        self.queue.schedule(interval, Event::Upgrade);
         let older: Vec<BrokerId> = self.upgrade.older.iter().cloned().collect();
-        let Some(broker) = self.dice.pick(&older).cloned() else {
+        let Some(broker) = self.rng.pick(&older).cloned() else {
             return;
         };
         self.upgrade.older.remove(&broker);
         self.trace_operator(format_args!("upgrades {broker}"));
-        if self.dice.per_mille(300) {
+        if self.rng.per_mille(300) {
             return self.restart(&broker);
         }
-        let limit = self.dice.between(every);
+        let limit = self.rng.between(every);
         self.close(&broker, limit);
         self.queue.schedule(limit, Event::Start(broker));
     }
@@ -39,13 +39,13 @@ impl SimulatedCluster {
 
     /// Whether a process is too old for the rules of the log.
     pub(in crate::sim) fn is_outdated(&self, id: NodeId) -> bool {
-        self.node(id).is_older && self.rules_are_raised()
+        self.node(id).is_old_version && self.rules_are_raised()
     }
 
     /// Whether any running process is too old for the rules of the log.
     pub(in crate::sim) fn any_is_outdated(&self) -> bool {
         let mut ids = (0..self.nodes.len()).map(NodeId);
-        ids.any(|id| self.node(id).life != Life::Ended && self.is_outdated(id))
+        ids.any(|id| self.node(id).state != ProcessState::Ended && self.is_outdated(id))
     }
 
     /// Upgrades the brokers that are too old for the rules of the log. Others may stay older:

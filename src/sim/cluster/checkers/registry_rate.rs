@@ -17,19 +17,19 @@ const PER_MEMBER_MAX: u64 = 4;
 
 /// The requests of the present time window.
 #[derive(Debug, Default)]
-pub(in crate::sim) struct Restraint {
+pub(in crate::sim) struct RegistryRate {
     began: Tick,
     members: u64,
     requests: BTreeMap<NodeId, u64>,
 }
 
-impl Restraint {
-    pub(in crate::sim) fn asked(&mut self, node: NodeId) {
+impl RegistryRate {
+    pub(in crate::sim) fn on_request(&mut self, node: NodeId) {
         *self.requests.entry(node).or_default() += 1;
     }
 
     /// A member came, left or was elected.
-    pub(in crate::sim) fn member(&mut self) {
+    pub(in crate::sim) fn on_member_change(&mut self) {
         self.members += 1;
     }
 
