@@ -1,11 +1,11 @@
-//! Virtual time, and the events that are to come.
+//! Virtual time and the queue of scheduled events.
 
 use crate::clock::{Clock, ManualClock, Tick};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The queue of all events to come. Events of the same time come in the order in which they were
-/// scheduled, so a run depends on its seed alone.
+/// The scheduled events. Those with the same time run in the order in which they were scheduled, so
+/// a run depends on its seed alone.
 #[derive(Debug)]
 pub(super) struct EventQueue<E> {
     clock: ManualClock,
@@ -38,7 +38,7 @@ impl<E> EventQueue<E> {
         self.events.insert((at, self.scheduled), event);
     }
 
-    /// Takes the next event, if it comes at `until` or before, and moves time to it.
+    /// Pops the next event if it is due by `until`, and advances the clock to it.
     pub(super) fn next(&mut self, until: Tick) -> Option<E> {
         let (&(at, _), _) = self.events.first_key_value()?;
         if at > until {

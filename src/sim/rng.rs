@@ -18,12 +18,12 @@ impl Rng {
         self.0.next_u64().checked_rem(bound).unwrap_or(0)
     }
 
-    /// True in `share` of a thousand cases.
+    /// Returns `true` with a probability of `share` in 1,000.
     pub(super) fn per_mille(&mut self, share: u64) -> bool {
         self.below(1_000) < share
     }
 
-    /// A duration of the span, both ends included, to the microsecond.
+    /// A random duration in the span, inclusive, with microsecond resolution.
     pub(super) fn between(&mut self, span: Span) -> Duration {
         let width = span.max.saturating_sub(span.min).as_micros();
         let width = u64::try_from(width).unwrap_or(u64::MAX - 1);

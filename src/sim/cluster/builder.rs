@@ -131,7 +131,7 @@ impl Builder {
     }
 
     /// Like [`handled_by`](Self::handled_by), for async hooks. There is no runtime, so a hook fails
-    /// unless it completes on its first poll. One that a [fault](super::HookFault) holds up is
+    /// unless it completes on its first poll. One that a [fault](super::HookFault) stalls is
     /// dropped when it is overdue, as in a channel.
     pub fn handled_async_by<H: AsyncHandler>(
         self,
@@ -276,7 +276,7 @@ impl Builder {
         self
     }
 
-    /// Gives all brokers one placement. Default: each places by chance.
+    /// Gives all brokers one shared placement. Default: random placement.
     pub(in crate::sim) fn placement(mut self, placement: Option<Shared>) -> Self {
         self.balancing.placement = placement;
         self

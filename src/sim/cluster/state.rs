@@ -1,4 +1,4 @@
-//! The state of a simulated cluster. The files beside this one change it.
+//! The state of a simulated cluster. The sibling modules implement its methods.
 
 use super::api::outcome::Outcome;
 use super::broker::network::{Delays, Engine, Guards};
@@ -81,7 +81,7 @@ pub struct SimulatedCluster {
     pub(super) rng: Rng,
     pub(super) log: Arc<dyn MemberLog>,
     pub(super) registry: Arc<dyn Registry>,
-    /// The disk with the log, if the log lies on one.
+    /// The disk with the log, if the log is stored on one.
     pub(super) disk: Option<FaultyDisk>,
     /// All processes that ever ran.
     pub(super) nodes: Vec<Node>,
@@ -110,13 +110,13 @@ pub struct SimulatedCluster {
     pub(super) balancing: Balancing,
     pub(super) reports: LoadReports,
     pub(super) upgrade: Upgrade,
-    /// Whether a process is told that its predecessors are gone, if they are.
+    /// Whether a new process is told when all its predecessors have exited.
     pub(super) is_supervised: bool,
     /// The requests whose outcome a test may ask for.
     pub(super) requests: BTreeMap<Ticket, RequestState>,
     pub(super) ticket_count: u64,
     pub(super) handlers: Handlers,
-    /// Until when promises that rest on clocks are not checked, because a clock has jumped.
+    /// Until when guarantees that depend on clocks are not checked, because a clock has jumped.
     pub(super) clocks_unreliable_until: Tick,
     pub(super) fault_counts: BTreeMap<FaultKind, u64>,
     pub(super) hook_plans: BTreeMap<BrokerId, HookPlan>,
@@ -140,7 +140,7 @@ pub(super) struct RequestState {
 /// The moves and splits that brokers plan and have asked for.
 #[derive(Debug, Default)]
 pub(super) struct Balancing {
-    /// The placement of all brokers; without one they place by chance.
+    /// The placement of all brokers; `None` for random placement.
     pub(super) placement: Option<Shared>,
     /// The bundles that processes have opened in `prepare`, if they do that.
     pub(super) opened: Option<BTreeSet<(NodeId, BundleId)>>,
@@ -153,12 +153,12 @@ pub(super) struct Balancing {
     pub(super) asked: BTreeMap<Ticket, (NodeId, BundleId)>,
 }
 
-/// Which rules the brokers know.
+/// The protocol versions of the brokers.
 #[derive(Debug)]
 pub(super) struct Upgrade {
-    /// The rules that brokers of this version announce.
+    /// The protocol version that upgraded brokers announce.
     pub(super) rules: u32,
-    /// The time from the upgrade of one broker to that of the next; none if there is no upgrade.
+    /// The interval between upgrades of brokers; `None` if there is no upgrade.
     pub(super) every: Option<Span>,
     /// The brokers whose next process is still of the older version.
     pub(super) older: BTreeSet<BrokerId>,
@@ -167,7 +167,7 @@ pub(super) struct Upgrade {
 /// The load reports of brokers.
 #[derive(Debug, Default)]
 pub(super) struct LoadReports {
-    /// The newest report of each broker, and the true time that it is of.
+    /// The newest report of each broker, and its timestamp in true time.
     pub(super) arrived: BTreeMap<BrokerId, (Tick, BrokerLoad)>,
     /// What is wrong with a broker's reports, and until when.
     pub(super) faults: BTreeMap<BrokerId, (FaultKind, Tick)>,

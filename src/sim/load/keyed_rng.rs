@@ -1,9 +1,9 @@
-//! Random numbers that can be asked for again: the same question has the same answer, in any order.
+//! Stateless random numbers: the same key gives the same number, in any order of calls.
 
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
 
-/// Random numbers that depend on the seed and on what they are for.
+/// Derives random numbers from the seed, a purpose, a stream and an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::sim) struct KeyedRng {
     seed: u64,
@@ -14,12 +14,12 @@ impl KeyedRng {
         Self { seed }
     }
 
-    /// A number from 0 to 1, without 1.
+    /// A uniformly distributed number in `[0, 1)`.
     pub(in crate::sim) fn unit(self, purpose: &str, stream: u64, index: u64) -> f64 {
         let mut hasher = SipHasher13::new_with_keys(self.seed, stream);
         hasher.write(purpose.as_bytes());
         hasher.write_u64(index);
-        // The 53 bits that a number of this type holds exactly.
+        // An `f64` represents 53 bits exactly.
         (hasher.finish() >> 11) as f64 / (1_u64 << 53) as f64
     }
 

@@ -1,4 +1,4 @@
-//! What a test does to a cluster: it starts and stops brokers, and causes faults.
+//! Methods that start and stop brokers, and inject faults.
 
 use crate::ids::BrokerId;
 use crate::log::{Append, AppendResult, Guard};
@@ -107,7 +107,7 @@ impl SimulatedCluster {
             let node = self.node_mut(id);
             node.clock.jump(by);
             node.clock_has_jumped = true;
-            // The event that wakes it was scheduled by the old time.
+            // Its wake-up was scheduled by the clock before the jump.
             node.wakes_at = None;
             self.schedule_wake(id);
         }
@@ -140,13 +140,13 @@ impl SimulatedCluster {
     /// Expires a broker's session early, without notifying the broker.
     pub fn end_session(&mut self, broker: &BrokerId) {
         if let Some(session) = self.members().session_of(broker) {
-            // If this cannot be written now, the session ends by itself later.
+            // If this write fails, the session expires later.
             let _ = self.registry.leave(session);
             self.process_new_entries();
         }
     }
 
-    /// Whether a clock has jumped, so that leases from before may still run.
+    /// Whether a clock has jumped, and earlier leases may not have expired yet.
     pub(in crate::sim) fn clocks_are_unreliable(&self) -> bool {
         self.now() < self.clocks_unreliable_until
     }

@@ -1,4 +1,4 @@
-//! What a test can see of a cluster.
+//! Methods that inspect a cluster.
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, Position};
@@ -62,12 +62,12 @@ impl SimulatedCluster {
         self.node(id).is_mine(self.now(), bundle)
     }
 
-    /// How many bundles have an owner, or are on their way to one.
+    /// How many bundles have an owner, or are being assigned.
     pub(in crate::sim) const fn assigned_count(&self) -> usize {
         self.history.assigned
     }
 
-    /// How many bundles the running brokers say "mine" to.
+    /// How many bundles the running brokers serve.
     pub(in crate::sim) fn served_count(&self) -> usize {
         let running = self
             .nodes

@@ -1,4 +1,4 @@
-//! The end of a run: without faults and work the cluster must become quiet.
+//! The end of a run: without faults and work the cluster must become quiescent.
 
 use super::failure::Failure;
 use crate::ids::{BrokerId, Holder};
@@ -39,8 +39,8 @@ impl SimulatedCluster {
     }
 
     /// As [`quiesce`](Self::quiesce), after all brokers have started again, except perhaps one
-    /// whose bundles must find new owners. Then checks that all brokers serve lookups. Gives the
-    /// time until the cluster was quiet. `observe` sees the cluster at each event.
+    /// whose bundles must find new owners. Then checks that all brokers serve lookups. Returns the
+    /// time until the cluster was quiescent. `observe` is called at each event.
     pub(in crate::sim) fn heal(
         &mut self,
         observe: &mut dyn FnMut(&Self),
@@ -60,7 +60,7 @@ impl SimulatedCluster {
         Ok(took)
     }
 
-    /// Ends a running broker for good, unless it is the last one.
+    /// Kills a running broker permanently, unless it is the last one.
     fn take_down_random_broker(&mut self) {
         let running: Vec<BrokerId> = self.running_brokers().cloned().collect();
         let lost = self.rng.pick(&running).cloned();
@@ -70,8 +70,8 @@ impl SimulatedCluster {
         self.take_down(&broker);
     }
 
-    /// Waits until the cluster is quiet, and stays so until the leader must have checked everything
-    /// once more.
+    /// Waits until the cluster has been quiescent for long enough that the leader has checked every
+    /// bundle again.
     fn wait_until_quiescent(
         &mut self,
         observe: &mut dyn FnMut(&Self),

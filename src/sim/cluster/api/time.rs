@@ -1,4 +1,4 @@
-//! Time that passes in a cluster, and the events in it.
+//! Methods that advance virtual time and process events.
 
 use super::failure::Failure;
 use crate::clock::Tick;
@@ -6,7 +6,7 @@ use crate::sim::cluster::checkers::Violation;
 use crate::sim::cluster::state::SimulatedCluster;
 use std::time::Duration;
 
-/// The most events at one moment. More mean that the brokers are in a livelock.
+/// The maximum number of events at one instant. More indicate a livelock.
 const EVENTS_AT_ONCE_MAX: u64 = 1_000_000;
 
 impl SimulatedCluster {

@@ -1,4 +1,4 @@
-//! Processes of brokers: they start, end, stand still and are woken.
+//! Processes of brokers: their start, exit, pauses and timers.
 
 use super::local_clock::LocalClock;
 use super::node::{Node, ProcessState};
@@ -43,7 +43,8 @@ impl SimulatedCluster {
     /// Starts a process, with a clock of its own.
     pub(in crate::sim) fn start_node(&mut self, broker: &BrokerId) {
         let id = NodeId(self.nodes.len());
-        // Each clock may be off from the registry's by the whole drift, and half of them are.
+        // A clock may differ from the registry's by up to the maximum drift. Half of them do so by
+        // exactly that.
         let off = (self.config.drift * 1_000_000.0) as u64;
         let offset = self.rng.below(1_000_000_000_000_000);
         let above_slowest = self.rng.below(4 * off + 1).saturating_sub(off).min(2 * off);

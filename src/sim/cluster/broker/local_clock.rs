@@ -3,7 +3,7 @@
 use crate::clock::Tick;
 use std::time::Duration;
 
-/// The clock of one process: it begins anywhere, and runs a little too fast or too slow.
+/// The clock of one process: it has a random offset and a small drift.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sim) struct LocalClock {
     pub(in crate::sim) offset: u64,
@@ -14,7 +14,7 @@ pub(in crate::sim) struct LocalClock {
 const PPM: u128 = 1_000_000;
 
 impl LocalClock {
-    /// The time that it shows at a true time.
+    /// Converts a true time to local time.
     pub(in crate::sim) fn local(self, true_time: Tick) -> Tick {
         let passed = u128::from(true_time.nanos()) * u128::from(self.rate_ppm) / PPM;
         let passed = u64::try_from(passed).unwrap_or(u64::MAX);

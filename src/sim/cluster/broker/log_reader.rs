@@ -9,10 +9,10 @@ use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::table::FeedItem;
 
-/// The most items that a process reads at once.
+/// The maximum number of items that a process reads at once.
 const BURST_MAX: u64 = 64;
 
-/// The most items that a tail repeats.
+/// The maximum number of items that a tail repeats.
 const REPEATED_MAX: usize = 16;
 
 impl SimulatedCluster {
@@ -58,8 +58,8 @@ impl SimulatedCluster {
         self.schedule_read(id);
     }
 
-    /// Delivers an item of the tail. A tail with that fault may deliver it again, alone or with
-    /// those before it.
+    /// Delivers an item of the tail. During a `RepeatedTail` fault it may be delivered again, alone
+    /// or with earlier items.
     fn deliver_item(&mut self, id: NodeId, item: TailItem) {
         let now = self.queue.now();
         if self.node(id).link.tail_repeats <= now {

@@ -13,7 +13,7 @@ use crate::sim::cluster::state::SimulatedCluster;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-/// The error of a log that takes no appends for now.
+/// The error of a log that is temporarily unavailable.
 fn unavailable() -> AppendError {
     let path = PathBuf::from("the log");
     let kind = ErrorKind::Other;
@@ -77,7 +77,7 @@ impl SimulatedCluster {
         self.queue.schedule(delay, Event::Deliver(id, answer));
     }
 
-    /// Whether a process has ended together with the log: then its requests are gone, too.
+    /// Whether a process has ended together with the log: its requests in flight are then lost.
     fn has_exited_with_log_host(&self, id: NodeId) -> bool {
         self.disk.is_some() && self.node(id).state == ProcessState::Ended
     }
@@ -88,11 +88,11 @@ impl SimulatedCluster {
         answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer)))
     }
 
-    /// Reads what was written to the log, and lets all processes read it in their own time.
+    /// Checks the new entries of the log, and schedules a read for each process.
     pub(in crate::sim) fn process_new_entries(&mut self) {
         let items = match self.history.read() {
             Ok(items) => items,
-            // The disk fails. The history is read on later.
+            // The disk has a fault. Reading resumes later.
             Err(_) if !self.disk_is_healthy() => return,
             Err(violation) => return self.record_violation(Err(violation)),
         };
@@ -183,7 +183,7 @@ impl SimulatedCluster {
         sent_at: Tick,
     ) -> Option<RegistryAnswer> {
         let registry = &*self.registry;
-        // The broker wants no answer to these.
+        // The broker expects no response to these.
         let unanswered = |_: Result<(), registry::Error>| None;
         match request {
             RegistryCall::Register(registration) => {

@@ -32,8 +32,8 @@ impl Default for Delays {
     }
 }
 
-/// The servers behind log and registry. They take one append after the other, so under load every
-/// request waits.
+/// The servers of the log and the registry. They process appends one at a time, so requests queue
+/// under load.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::sim) struct Engine {
     /// The time for an entry; each of its changes takes a hundredth more.
@@ -47,7 +47,7 @@ impl Engine {
         self.busy_until.since(now)
     }
 
-    /// Takes an entry with so many changes; gives the time until it is written.
+    /// Queues an entry with this number of changes, and returns the time until it is written.
     pub(in crate::sim) fn enqueue(&mut self, now: Tick, changes: usize) -> Duration {
         let work = self.per_entry.mul_f64(1.0 + changes as f64 / 100.0);
         self.busy_until = self.busy_until.max(now).after(work);
@@ -82,9 +82,9 @@ pub(in crate::sim) enum Delivery {
 /// The connections of one process. Each fault lasts until the time in its field.
 #[derive(Clone, Debug, Default)]
 pub(in crate::sim) struct Link {
-    /// The registry is out of reach.
+    /// The registry is unreachable.
     pub(in crate::sim) registry_cut: Tick,
-    /// Appends and their answers are lost or refused, each by chance.
+    /// Appends and their answers are lost or refused at random.
     pub(in crate::sim) appends_lost: Tick,
     /// No append arrives.
     pub(in crate::sim) appends_cut: Tick,
@@ -111,7 +111,7 @@ impl Link {
     }
 
     /// The same link if its current faults never end. A slow or lossy connection fails completely,
-    /// because no bound on recovery holds for one that works by chance.
+    /// because no bound on recovery holds for one that works intermittently.
     pub(in crate::sim) fn made_permanent(&self, now: Tick) -> Self {
         let permanent = |until: Tick| if now < until { NEVER } else { Tick::ZERO };
         Self {
@@ -154,8 +154,8 @@ impl Link {
         }
     }
 
-    /// Draws what happens to a request to the registry. One that is on its way when the registry
-    /// goes out of reach may still arrive.
+    /// Draws what happens to a request to the registry. One that is in flight when the partition
+    /// begins may still arrive.
     pub(in crate::sim) fn registry(&self, now: Tick, rng: &mut Rng) -> Delivery {
         if now >= self.registry_cut {
             return Delivery::Answered;

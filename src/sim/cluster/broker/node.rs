@@ -1,4 +1,4 @@
-//! One process of a broker: a real protocol with its own clock and its own place in the log.
+//! One process of a broker: a real protocol with its own clock and its own position in the log.
 
 use super::local_clock::LocalClock;
 use super::network::Link;
@@ -15,12 +15,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
-/// Whether a process runs.
+/// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum ProcessState {
     /// It runs.
     Running,
-    /// It stands still and does not know it. Its messages wait in its mailbox.
+    /// It is paused without knowing it. Its messages wait in its mailbox.
     Paused,
     /// It has crashed or closed.
     Ended,
@@ -35,17 +35,17 @@ pub(in crate::sim) struct Node {
     pub(in crate::sim) protocol: Protocol,
     /// The log as this process reads it.
     pub(in crate::sim) log: Arc<dyn EventLog>,
-    /// Whether it runs an older version, which does not know the newest rules.
+    /// Whether it runs an older version, which does not support the newest protocol version.
     pub(in crate::sim) is_old_version: bool,
     pub(in crate::sim) feed: Feed,
     pub(in crate::sim) link: Link,
-    /// Whether its next read of the tail is scheduled, or it reads no further.
+    /// Whether its next read of the tail is scheduled.
     pub(in crate::sim) is_read_scheduled: bool,
-    /// The last items of its tail, while that repeats itself.
+    /// The last items that it read, kept while a fault repeats them.
     pub(in crate::sim) recent: VecDeque<TailItem>,
     /// The true time at which it will be woken.
     pub(in crate::sim) wakes_at: Option<Tick>,
-    /// Whether it has ever taken commands.
+    /// Whether it has ever been ready for commands.
     pub(in crate::sim) was_ready: bool,
     /// Whether it was asked to close.
     pub(in crate::sim) is_closing: bool,
@@ -53,19 +53,19 @@ pub(in crate::sim) struct Node {
     pub(in crate::sim) is_async: bool,
     /// How it closed, if it did.
     pub(in crate::sim) closed: Option<CloseReport>,
-    /// The events that came while it stood still.
+    /// The events that arrived while it was paused.
     pub(in crate::sim) mailbox: Vec<Event>,
     /// The data of the bundles that it has acquired.
     pub(in crate::sim) memory: BTreeMap<BundleId, Memory>,
     pub(in crate::sim) cache: Cache,
     /// The hooks that it has called and that have not ended.
     pub(in crate::sim) hooks: BTreeMap<HookId, RunningHook>,
-    /// The bundles to which it would have answered "mine" after its last step.
+    /// The bundles that it served after its last step.
     pub(in crate::sim) serves: BTreeMap<BundleId, Fence>,
 }
 
 impl Node {
-    /// The fence with which it answers "mine" for a bundle at a true time; none if it does not.
+    /// The fence with which it serves a bundle at a true time, if it does.
     pub(in crate::sim) fn is_mine(&self, true_time: Tick, bundle: &BundleId) -> Option<Fence> {
         match self.protocol.is_mine(self.clock.local(true_time), bundle) {
             Mine::Yes { fence } => Some(fence),
@@ -73,7 +73,7 @@ impl Node {
         }
     }
 
-    /// Updates the bundles to which it answers "mine".
+    /// Recomputes the bundles that it serves.
     pub(in crate::sim) fn refresh(&mut self, true_time: Tick) {
         let held = self.protocol.held().map(|(bundle, _)| bundle.clone());
         let held: Vec<BundleId> = held.collect();

@@ -23,7 +23,7 @@ struct ServingState {
 }
 
 impl SimulatedCluster {
-    /// Gives a request to a broker.
+    /// Submits a request to a broker.
     pub(in crate::sim) fn submit(
         &mut self,
         broker: &BrokerId,
@@ -52,7 +52,7 @@ impl SimulatedCluster {
         self.deliver(id, ask);
     }
 
-    /// Gives a broker a command that is not a [`Request`].
+    /// Submits a command that is not a [`Request`].
     pub(in crate::sim) fn submit_ask(&mut self, broker: &BrokerId, ticket: Ticket, request: Ask) {
         let Some(id) = self.running(broker) else {
             return self.finish_request(ticket, Outcome::Lost);
@@ -73,7 +73,7 @@ impl SimulatedCluster {
         );
     }
 
-    /// Notes by when a request must end. Gives that time by the clock of its process.
+    /// Records the deadline of a request, and returns it in the local time of its process.
     fn expect_answer(&mut self, id: NodeId, ticket: Ticket, limit: Duration) -> Tick {
         let clock = self.node(id).clock;
         let deadline = clock.local(self.queue.now()).after(limit);
@@ -83,7 +83,7 @@ impl SimulatedCluster {
         deadline
     }
 
-    /// Gives an input to a process. It waits while the process stands still.
+    /// Delivers an input to a process, or queues it while the process is paused.
     pub(in crate::sim) fn deliver(&mut self, id: NodeId, input: protocol::Event) {
         match self.node(id).state {
             ProcessState::Running => self.step(id, input),

@@ -18,10 +18,11 @@ use crate::sim::rng::Span;
 use crate::state::State;
 use std::collections::BTreeSet;
 
-/// How long a bundle may kill its brokers before the others must be served, in sessions.
+/// How long a bundle may crash its brokers before the other bundles must be served, in session
+/// TTLs.
 const CRASH_LOOP_GRACE: u32 = 30;
 
-/// For how many sessions their availability is then measured.
+/// For how many session TTLs their availability is then measured.
 const CRASH_LOOP_MEASURED: u32 = 60;
 
 /// How much of that time they must be served.
@@ -41,7 +42,7 @@ impl SimulatedCluster {
             .unwrap_or_default();
         let constraints = self.config.constraints.clone();
         self.stop_operator();
-        // Beside other faults, each crash would cost a visit to every broken broker.
+        // Combined with other faults, each crash would cost a visit to every broken broker.
         let has_poison = kinds.contains(&FaultKind::Crash) && self.rng.per_mille(150);
         if has_poison {
             self.repair_hooks();
@@ -89,7 +90,7 @@ impl SimulatedCluster {
         });
     }
 
-    /// Draws one healthy broker, and a share of the others. The leader is rarely the one.
+    /// Draws one healthy broker, and a share of the others. The first is rarely the leader.
     fn draw_healthy(&mut self, per_mille: u64) -> BTreeSet<BrokerId> {
         let leader = self
             .members()
@@ -104,7 +105,7 @@ impl SimulatedCluster {
         brokers.into_iter().chain(first).collect()
     }
 
-    /// Watches until all that can be served is served, and the cluster was left alone for longer
+    /// Runs until all that can be served is served, and the cluster has been undisturbed for longer
     /// than a failover and a command take.
     fn watch_service(&mut self, observe: &mut dyn FnMut(&Self)) -> Result<(), Box<Failure>> {
         let config = self.config.clone();
@@ -133,7 +134,7 @@ impl SimulatedCluster {
                 break;
             }
         }
-        // The member list has told these processes that they are behind.
+        // These processes know from the member list that they lag behind the log.
         let is_behind =
             |node: &&Node| node.link.tail_cut == NEVER && node.protocol.table().next() <= unread;
         let leader = self

@@ -1,4 +1,4 @@
-//! A quiet cluster serves: a free bundle finds an owner as soon as it is looked up.
+//! The last check of a run: in a quiescent cluster, a lookup assigns a free bundle at once.
 
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::signals::apply_undrains;
@@ -14,12 +14,13 @@ use std::time::Duration;
 /// How many bundles are tried.
 const BUNDLES_MAX: usize = 4;
 
-/// How often the check is tried. A try proves nothing if a broker comes or goes meanwhile.
+/// The maximum number of attempts. An attempt proves nothing if a broker joins or leaves during it.
 const TRIES_MAX: usize = 8;
 
 impl SimulatedCluster {
-    /// Unloads a few bundles, and looks them up at all brokers while their owners still let go.
-    /// Each lookup must cause the new assignment itself, and must not wait for another lookup.
+    /// Unloads a few bundles, and looks them up at all brokers while their owners are releasing
+    /// them. Each lookup must cause the new assignment itself, and must not wait for another
+    /// lookup.
     pub(in crate::sim) fn check_service(
         &mut self,
         observe: &mut dyn FnMut(&Self),

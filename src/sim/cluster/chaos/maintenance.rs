@@ -16,10 +16,10 @@ use crate::state::Record;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The most operations in one run.
+/// The maximum number of operations in one run.
 const OPERATIONS_MAX: u64 = 4;
 
-/// The most bundles that one operation moves or unloads.
+/// The maximum number of bundles that one operation moves or unloads.
 const BUNDLES_MAX: u64 = 4;
 
 impl SimulatedCluster {
@@ -162,8 +162,8 @@ impl SimulatedCluster {
         Ok(())
     }
 
-    /// Whether nothing but the operator can have cost a broker its session: it is healthy, and has
-    /// only one process. An overloaded engine or a jump of its clock may expire the session.
+    /// Whether only the operator could have ended a broker's session: it is healthy, and has only
+    /// one process. An overloaded engine or a jump of its clock may expire the session.
     fn must_keep_session(&self, broker: &BrokerId) -> bool {
         let mut processes = self.nodes.iter().filter(|node| node.broker == *broker);
         self.permanent.healthy.contains(broker)
@@ -241,7 +241,7 @@ impl SimulatedCluster {
         running.cloned().collect()
     }
 
-    /// A time of up to `count` times a session's time to live.
+    /// A random duration of at most `count` session TTLs.
     fn draw_ttl_multiple(&mut self, count: u32) -> Duration {
         let ttl = self.config.session_ttl;
         self.rng.between(Span {

@@ -1,9 +1,9 @@
-//! A cluster that tries to break every promise. Its settings, its workload and its faults are drawn
-//! from one seed.
+//! A cluster run that tries to violate every guarantee. Its settings, its workload and its faults
+//! are drawn from one seed.
 //!
 //! Seeds differ on purpose: some have few brokers and many bundles, some a single kind of fault,
-//! some a log that checks no guards. A mixture of everything would be the same for every seed, and
-//! would never reach the states that need one thing to happen again and again.
+//! some a log that checks no guards. Mixing everything would make all seeds alike, and would never
+//! reach the states that need one fault to repeat.
 
 use crate::ids::BrokerId;
 use crate::protocol::Config;
@@ -18,7 +18,7 @@ use crate::state::RULES_VERSION;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The most runs that are made to find a shorter one that fails.
+/// The maximum number of runs while shrinking a failure.
 const TRIES_MAX: u32 = 60;
 
 /// A seeded run of a cluster under random faults, which checks every guarantee.
@@ -181,7 +181,7 @@ impl Chaos {
         self.shrink_by(|run| run.run(|_| {}).err())
     }
 
-    /// As [`Self::shrink`]; `fails` gives the failure of a run, if it fails.
+    /// As [`Self::shrink`]; `fails` returns the failure of a run, if any.
     fn shrink_by(
         &self,
         fails: impl Fn(&Self) -> Option<Box<Failure>>,
@@ -300,14 +300,14 @@ fn draw_faults(rng: &mut Rng) -> Vec<FaultKind> {
     all.into_iter().filter(|_| rng.per_mille(share)).collect()
 }
 
-/// Draws short sessions, so that a few thousand events hold many of them, and all other times in
-/// proportion.
+/// Draws short sessions, so that a few thousand events span many of them, and scales all other
+/// timeouts to match.
 fn draw_config(rng: &mut Rng) -> Config {
     let ttl = Duration::from_secs(1 + rng.below(4));
     Config {
         session_ttl: ttl,
         takeover_margin: ttl / 20,
-        // No promise may rest on it.
+        // No guarantee may depend on this margin.
         expiry_margin: Duration::ZERO,
         // A hook that retries may outlast several of its timeouts.
         prepare_limit: ttl * if ttl.as_secs() == 1 { 20 } else { 9 },
@@ -328,7 +328,7 @@ fn draw_config(rng: &mut Rng) -> Config {
     }
 }
 
-/// Draws a few bundles that many commands meet, or hundreds of bundles.
+/// Draws either a few heavily contended bundles, or hundreds of bundles.
 fn draw_workload(rng: &mut Rng, ttl: Duration) -> Workload {
     let rows_max = match rng.below(4) {
         0 => 500,
@@ -357,8 +357,7 @@ mod tests {
     use super::*;
     use crate::sim::Violation;
 
-    /// The run fails after 700 steps if a broker stood still and the disk was full. The shortest
-    /// such run is found, and its command names it.
+    /// The run fails from step 700 on if its faults include a pause and a full disk.
     #[test]
     fn shrink_finds_the_shortest_failing_run() {
         let fails = |run: &Chaos| {

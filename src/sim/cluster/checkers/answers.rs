@@ -39,14 +39,14 @@ impl Answers {
         }
     }
 
-    /// A process goes on after a pause: requests that were due meanwhile are due now.
+    /// A process resumes after a pause: requests that were due meanwhile are due now.
     pub(in crate::sim) fn on_resume(&mut self, node: NodeId, now: Tick) {
         for open in self.open.values_mut().filter(|open| open.node == node) {
             open.due = open.due.max(now);
         }
     }
 
-    /// A process has ended; gives the requests that get no answer.
+    /// A process has exited. Returns its unanswered requests.
     pub(in crate::sim) fn on_exit(&mut self, node: NodeId) -> Vec<Ticket> {
         let lost = self.open.iter().filter(|(_, open)| open.node == node);
         let lost: Vec<Ticket> = lost.map(|(ticket, _)| *ticket).collect();

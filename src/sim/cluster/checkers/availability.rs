@@ -15,7 +15,7 @@ use std::time::Duration;
 /// The bundles that must be served.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Availability {
-    /// Each with its outage, if it was seen unserved beside a healthy broker.
+    /// Each with its outage, if it was seen unserved although a broker was healthy.
     wanted: BTreeMap<BundleId, Option<Outage>>,
     /// The versions of rows that may be freed on purpose.
     may_free: BTreeSet<(BundleId, Position)>,
@@ -39,8 +39,8 @@ impl Availability {
         self.wanted.keys()
     }
 
-    /// When a process last started, began to close or ended, or the operator acted. Unlike a change
-    /// of members, this is nothing that brokers can cause themselves.
+    /// When a process last started, began to close or ended, or the operator acted. Unlike a
+    /// membership change, brokers cannot cause this themselves.
     pub(in crate::sim) const fn disturbed(&self) -> Tick {
         self.disturbed
     }
@@ -54,17 +54,17 @@ impl Availability {
         self.wanted.entry(bundle.clone()).or_default();
     }
 
-    /// Allows the change that follows this version of a row to free the bundle for good.
+    /// Allows the change that follows this version of a row to leave the bundle free.
     pub(in crate::sim) fn may_free(&mut self, bundle: &BundleId, version: Position) {
         self.may_free.insert((bundle.clone(), version));
     }
 
-    /// Allows any change to free the bundle for good.
+    /// Allows any change to leave the bundle free.
     pub(in crate::sim) fn force_unload(&mut self, bundle: &BundleId) {
         self.forced.insert(bundle.clone());
     }
 
-    /// Follows an entry of the history.
+    /// Processes an entry of the history.
     pub(in crate::sim) fn on_entry(&mut self, applied: &Applied) {
         for change in applied.outcome.iter().flatten() {
             let version = Row::version_of(change.before.as_ref());

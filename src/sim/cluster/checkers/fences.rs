@@ -29,7 +29,8 @@ impl Fences {
             if row.fence != Fence::default() {
                 overwrite(&mut self.newest, &change.bundle, row.fence);
             }
-            // After the log has lost its tail, a row may still name an owner that was followed.
+            // After the log has lost its tail, a row may still name an owner that has been
+            // replaced.
             let is_new = change.before.as_ref().and_then(owner_of) != owner_of(row);
             if let Some((holder, _)) = owner_of(row).filter(|_| is_new) {
                 self.own(&change.bundle, holder, row.fence)?;

@@ -1,5 +1,6 @@
-//! For any key, `release` of the old holder ends before `acquire` of the next one begins, whatever
-//! the two bundles are called. A process that closes has called `release` for all that it held.
+//! For any key, `release` of the old holder ends before `acquire` of the next one begins, even if
+//! the key has moved to another bundle. A process that closes has called `release` for all that it
+//! held.
 //!
 //! The exceptions are a dead holder and an overdue hook. Between two processes, a bundle that the
 //! first one never served does not count, and neither does an outdated `acquire` of a broker that
@@ -107,7 +108,8 @@ impl Handovers {
         holdings.insert(bundle.clone(), holding);
     }
 
-    /// A hook is called or reports progress, or with `None` ends. Times are those of its process.
+    /// Sets the deadline when a hook is called or reports progress, and clears it when the hook
+    /// ends. Times are local to the process.
     pub(in crate::sim) fn set_deadline(
         &mut self,
         node: NodeId,

@@ -16,7 +16,7 @@ pub(in crate::sim) struct History {
     pub(in crate::sim) first_valid: FirstValid,
     pub(in crate::sim) fences: Fences,
     leaders: Leaders,
-    /// How many bundles have an owner, or are on their way to one.
+    /// How many bundles have an owner, or are being assigned.
     pub(in crate::sim) assigned: usize,
 }
 
@@ -43,7 +43,7 @@ impl History {
         })
     }
 
-    /// Reads on from the same position, after another process has opened the log.
+    /// Resumes reading at the same position, after another process has opened the log.
     pub(in crate::sim) fn reopen_log(&mut self, log: &dyn MemberLog) -> Result<(), Violation> {
         self.tail = log.tail(self.table.next())?;
         Ok(())

@@ -1,7 +1,7 @@
 //! I7: hooks of one bundle run one at a time, and each acquire is followed by exactly one release
-//! once the row no longer names this session with that fence. I4: two living processes never
-//! acquire a bundle with the same fence, as storage could not tell them apart. A preparation that
-//! does not fail is followed by exactly one acquire or cancel.
+//! once the row no longer names this session with that fence. I4: two live processes never acquire
+//! a bundle with the same fence, as storage could not tell them apart. A preparation that does not
+//! fail is followed by exactly one acquire or cancel.
 
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, Fence};
@@ -15,7 +15,7 @@ pub(in crate::sim) struct Hooks {
     running: BTreeMap<(NodeId, BundleId), Hook>,
     /// The bundles that are acquired and not released, with their fences.
     acquired: BTreeMap<(NodeId, BundleId), Fence>,
-    /// The living process that acquired a bundle with a fence, or tried to.
+    /// The live process that acquired a bundle with a fence, or tried to.
     fences: BTreeMap<(BundleId, Fence), NodeId>,
     /// The bundles that are prepared, and whether their hook still runs.
     prepared: BTreeMap<(NodeId, BundleId), bool>,
@@ -113,7 +113,7 @@ impl Hooks {
         self.fences.retain(|_, other| *other != node);
     }
 
-    /// Compares the acquired bundles of a quiet process with its table.
+    /// Compares the acquired bundles of a quiescent process with its table.
     pub(in crate::sim) fn check_quiescent(
         &self,
         node: NodeId,

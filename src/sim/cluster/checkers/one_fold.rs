@@ -1,4 +1,4 @@
-//! I1: all readers have the same table at the same position, from whatever snapshot they began.
+//! I1: all readers have the same table at the same position, whichever snapshot they started from.
 
 use super::Violation;
 use crate::ids::{BrokerId, Position};
@@ -15,8 +15,8 @@ pub(in crate::sim) struct OneFold {
 }
 
 impl OneFold {
-    /// Notes the table of the whole log. A digest takes time in proportion to the table, so large
-    /// tables are compared less often.
+    /// Records the digest of the whole log's table. Its cost grows with the table, so large tables
+    /// are compared less often.
     pub(in crate::sim) fn record(&mut self, whole: &Table) {
         let stride = 1 + u64::try_from(whole.row_count() / 64).unwrap_or(0);
         if !whole.next().get().is_multiple_of(stride) {

@@ -1,4 +1,4 @@
-//! I3: at no moment do two processes say "mine" for overlapping keys, each by its own clock.
+//! I3: two processes never serve overlapping keys at the same time, each judging by its own clock.
 
 use super::Violation;
 use super::key_map::overlapping;
@@ -6,8 +6,7 @@ use crate::clock::Tick;
 use crate::ids::{BundleId, Fence};
 use crate::sim::cluster::broker::node::{Node, ProcessState};
 
-/// Compares the bundles to which one process says "mine" with those of all others, at one true
-/// time.
+/// Compares the bundles that one process serves with those of all others, at one true time.
 ///
 /// Only its own steps add to the bundles that a process serves, so it is enough to check after each
 /// step what that step has added. A paused process answers nothing.
@@ -39,7 +38,7 @@ pub(in crate::sim) fn check_one_owner(
     Ok(())
 }
 
-/// Checks that a closed process says "mine" to no bundle: it has told the cluster that it is gone.
+/// Checks that a closed process serves no bundle, because it has left the cluster.
 pub(in crate::sim) fn check_closed(node: &Node, now: Tick) -> Result<(), Violation> {
     let mut held = node.protocol.held().map(|(bundle, _)| bundle);
     match held.find(|bundle| node.is_mine(now, bundle).is_some()) {

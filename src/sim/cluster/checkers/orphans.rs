@@ -14,19 +14,20 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Orphans {
     since: BTreeMap<BundleId, Tick>,
-    /// The last time at which a member came or went, the leader changed, or there was a fault.
+    /// The last time at which a member joined or left, the leader changed, or there was a fault.
     disturbed: Tick,
-    /// The last time at which hooks were broken. The checker of availability applies meanwhile.
+    /// The last time at which hooks were broken. The availability checker applies meanwhile.
     suspended: Tick,
 }
 
 impl Orphans {
-    /// Notes a disturbance up to this time. The leader may then have to begin its work again.
+    /// Records a disturbance that lasts until this time. The leader may have to start over after
+    /// it.
     pub(in crate::sim) fn disturb(&mut self, until: Tick) {
         self.disturbed = self.disturbed.max(until);
     }
 
-    /// Notes that hooks are broken, so that a bundle may find no broker that can acquire it.
+    /// Records that hooks are broken, so that a bundle may find no broker that can acquire it.
     pub(in crate::sim) const fn suspend(&mut self, now: Tick) {
         self.suspended = now;
     }
@@ -89,10 +90,10 @@ impl Orphans {
     }
 }
 
-/// Whether the bundle has no holder, and is promised to a broker.
+/// Whether the bundle has no holder, and is being assigned to a broker.
 fn is_awaiting_destination(row: &Row) -> bool {
     match &row.record {
-        // The checker of availability judges a bundle that waits for the leader.
+        // The availability checker covers a bundle that waits for the leader.
         Record::Assigning { destination } => Destination::of(destination).broker().is_some(),
         record => matches!(record, Record::Splitting { source: None, .. }),
     }

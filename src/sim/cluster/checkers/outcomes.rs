@@ -32,7 +32,7 @@ struct Written {
     /// Whether the command may be done although its entry was rejected: another command may have
     /// deleted the namespace, or a later entry of the session has done it.
     is_shared: bool,
-    /// The broker that said that the command failed, and its answer.
+    /// The broker that reported the command as failed, and its answer.
     failed: Option<(BrokerId, &'static str)>,
 }
 
@@ -51,7 +51,7 @@ enum CommandTarget {
 }
 
 impl TrackedCommand {
-    /// The command in an input; none if no single entry stands for it.
+    /// The command in an input; `None` if it does not map to a single entry.
     pub(in crate::sim) fn from_event(input: &Event, table: &Table) -> Option<Self> {
         let Event::Ask {
             ticket, request, ..
@@ -68,7 +68,7 @@ impl TrackedCommand {
             }
         };
         let target = match request {
-            // It asks the leader, which appends the entry that counts.
+            // This only signals the leader, which appends the deciding entry.
             Request::Bundle { bundle, .. }
                 if matches!(
                     table.destination(bundle),
@@ -106,7 +106,7 @@ impl TrackedCommand {
 }
 
 impl Outcomes {
-    /// Notes the entry that a broker wrote at once for a command, if it wrote one.
+    /// Records the entry that a broker appended immediately for a command, if it wrote one.
     pub(in crate::sim) fn on_request(
         &mut self,
         command: TrackedCommand,

@@ -49,7 +49,7 @@ impl Overload {
         }
     }
 
-    /// Checks a quiet process that may get any bundle itself.
+    /// Checks a quiescent process that may get any bundle itself.
     pub(in crate::sim) fn check_quiescent(
         &self,
         node: NodeId,

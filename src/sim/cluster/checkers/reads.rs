@@ -1,17 +1,16 @@
-//! Some order of the writes explains what clients read.
+//! Reads of the registers are linearizable.
 //!
-//! Each write has a value of its own, so a read tells which write it saw. Two moments count for
-//! each value: when the first request ended that proves it, and when the last request began that
-//! wrote or read it. Between the two, in its *zone*, the value must have been there for some time.
-//! An order exists if and only if no two values need the same time (Gibbons and Korach, Testing
-//! Shared Memories, 1997). A write without a known outcome may have happened at any time after it
-//! began, or never.
+//! Each write has a value of its own, so a read identifies the write that it saw. Two times matter
+//! for each value: the earliest end and the latest start of the requests that wrote or read it.
+//! Between the two, in its *zone*, the value must have been there for some time. An order exists if
+//! and only if no two values need the same time (Gibbons and Korach, Testing Shared Memories,
+//! 1997). A write without a known outcome may have happened at any time after it began, or never.
 
 use super::Violation;
 use crate::ids::Namespace;
 use std::collections::BTreeMap;
 
-/// How many values of a key are kept before those that are certainly gone are forgotten.
+/// How many values of a key are kept before the replaced ones are pruned.
 const VALUES_MAX: usize = 64;
 
 /// What clients know of all keys.
@@ -33,9 +32,9 @@ struct Register {
 
 #[derive(Clone, Copy, Debug)]
 struct Zone {
-    /// When the first request ended that proves the value; none while there is no proof.
+    /// The earliest end of a request that wrote or read the value, if one has ended.
     first_end: Option<u64>,
-    /// When the last request began that wrote or read it.
+    /// The latest start of a request that wrote or read it.
     last_start: u64,
 }
 
@@ -137,7 +136,7 @@ impl Reads {
         self.observe_value(namespace, key, value, last_start)
     }
 
-    /// Notes that a request proved the value. It began at `last_start` and ends now.
+    /// Records that a request observed the value. It began at `last_start` and ends now.
     fn observe_value(
         &mut self,
         namespace: &Namespace,
@@ -184,7 +183,7 @@ impl Reads {
 }
 
 impl Register {
-    /// Forgets the values that no request may see any more. A later read of one fails in any case.
+    /// Drops the values that no request may see any more. A later read of one fails in any case.
     fn prune(&mut self, now: u64) {
         if self.values.len() <= VALUES_MAX {
             return;

@@ -1,5 +1,5 @@
-//! No broker floods the registry: requests come at intervals, and once more when a member comes or
-//! goes.
+//! No broker floods the registry: requests come at intervals, and once more when a member joins or
+//! leaves.
 
 use super::Violation;
 use crate::clock::Tick;
@@ -8,14 +8,14 @@ use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How many requests a process may make in the time of a session for reasons of its own: it renews
-/// and lists members three times each, registers ten times while it has no session, and leaves.
+/// How many requests a process may make per session TTL without a membership change: it renews and
+/// lists members three times each, registers ten times while it has no session, and leaves.
 const OWN_MAX: u64 = 40;
 
-/// How many more it may make for each member that comes, leaves or is elected.
+/// How many more it may make for each member that joins, leaves or is elected.
 const PER_MEMBER_MAX: u64 = 4;
 
-/// The requests of the present time window.
+/// The requests of the current time window.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct RegistryRate {
     began: Tick,
@@ -28,13 +28,13 @@ impl RegistryRate {
         *self.requests.entry(node).or_default() += 1;
     }
 
-    /// A member came, left or was elected.
+    /// A member joined, left or was elected.
     pub(in crate::sim) fn on_member_change(&mut self) {
         self.members += 1;
     }
 
-    /// Checks the window and begins a new one, if it is over. Members of its end may cause requests
-    /// in the next window, so they count half there.
+    /// Checks the window if it has ended, and begins a new one. Late membership changes may cause
+    /// requests in the next window, so half of the changes carry over.
     pub(in crate::sim) fn check<'a>(
         &mut self,
         now: Tick,

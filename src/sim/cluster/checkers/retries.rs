@@ -8,13 +8,13 @@ use crate::ids::BundleId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The attempts of a burst, beside two for each broker.
+/// The attempts of a burst, in addition to two for each broker.
 const BURST: u32 = 10;
 
 /// The retry intervals between two attempts in the long run.
 const INTERVALS: u32 = 10;
 
-/// The changes of an attempt, beside one for each broker that may lose a race for it.
+/// The changes of an attempt, in addition to one for each broker that may lose a race for it.
 const CHANGES: u32 = 4;
 
 /// What is counted.

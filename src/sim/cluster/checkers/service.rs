@@ -1,4 +1,4 @@
-//! Judges the service as users do: feeds the checkers of availability and of retries.
+//! Feeds the availability and retry checkers with what users would observe.
 
 use super::{Conditions, Orphans, Violation, Work};
 use crate::clock::Tick;
@@ -17,7 +17,7 @@ use std::time::Duration;
 const BACKOFF_INTERVALS: u32 = 20;
 
 impl SimulatedCluster {
-    /// Notes what a request allows: work on its bundle, and perhaps that the bundle stays free.
+    /// Records what a request allows: work on its bundle, and perhaps that the bundle stays free.
     pub(in crate::sim) fn on_request_submitted(&mut self, id: NodeId, request: &Request) {
         let Request::Bundle { bundle, action, .. } = request else {
             return;
@@ -29,7 +29,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Follows an entry of the history.
+    /// Processes an entry of the history.
     pub(in crate::sim) fn on_entry_applied(&mut self, entry: &Entry, applied: &Applied) {
         self.availability.on_entry(applied);
         for change in entry.changes() {
@@ -37,7 +37,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Counts a failed hook. That of a future child or merged bundle counts for the present one.
+    /// Counts a failed hook. A hook of a future child or merged bundle counts for the current
+    /// bundle.
     pub(in crate::sim) fn count_failed_hook(&mut self, bundle: &BundleId) {
         let present = self
             .table()
@@ -132,7 +133,7 @@ impl SimulatedCluster {
         node.link.is_healthy(self.now()) && !(node.is_old_version && self.rules_are_raised())
     }
 
-    /// Whether protocol version 1, which cannot cancel a split, ties a bundle to a broken broker.
+    /// Whether protocol version 1, which cannot cancel a split, pins a bundle to a broken broker.
     fn is_pinned_by_split(&self, bundle: &BundleId) -> bool {
         let record = self.table().get(bundle).map(|row| &row.record);
         let Some(Record::Splitting {
@@ -150,7 +151,7 @@ impl SimulatedCluster {
     /// How long a bundle may be unserved: the time of a failover, and a visit to each broker with a
     /// fault and to a healthy one. A visit is a backoff, a `release` and an `acquire`. A broker
     /// without log or registry costs another failover, because it may also be the leader. Each
-    /// failover may restart the backoff of a bundle during whose `acquire` brokers have died.
+    /// failover may restart the backoff of a bundle whose `acquire` has crashed brokers.
     fn availability_bound(&self, running: &[&Node], bundle: &BundleId) -> Duration {
         let config = &self.config;
         // With a limit on concurrent hooks, those of all other bundles may come first.

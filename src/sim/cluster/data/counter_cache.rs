@@ -23,15 +23,15 @@ pub(in crate::sim) struct Open {
 #[derive(Debug)]
 pub(in crate::sim) struct Counter {
     pub(in crate::sim) count: Count,
-    /// How many of the increments storage has.
+    /// How many of the increments are stored.
     pub(in crate::sim) stored: usize,
-    /// How many of them `release` writes: those that there were when it began.
+    /// How many `release` writes: the count when it was called.
     pub(in crate::sim) flushing: usize,
-    /// Whether a write-through is in flight. The counter takes no other increment meanwhile.
+    /// Whether a write-through is in flight. The counter accepts no other increment meanwhile.
     pub(in crate::sim) is_writing: bool,
 }
 
-/// A write-through on its way to storage.
+/// A write-through in flight to storage.
 #[derive(Debug)]
 pub(in crate::sim) struct Put {
     pub(in crate::sim) node: NodeId,

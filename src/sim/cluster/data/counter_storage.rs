@@ -4,7 +4,8 @@ use crate::ids::Fence;
 use crate::sim::cluster::checkers::Key;
 use std::collections::BTreeMap;
 
-/// The value of a counter, as the numbers of its increments. So the checker can name a lost one.
+/// The value of a counter, as the numbers of its increments, so that the checker can name a lost
+/// one.
 pub(in crate::sim) type Count = Vec<u64>;
 
 /// The stored counters, each with the highest fencing token that it has seen.

@@ -122,7 +122,8 @@ impl SimulatedCluster {
         true
     }
 
-    /// Does the rest of a hook's work if it succeeds, and drops what it leaves behind.
+    /// Finishes a hook's work if it succeeds, and drops the cache entries that are no longer
+    /// needed.
     pub(in crate::sim) fn end_counter_work(
         &mut self,
         id: NodeId,
@@ -220,8 +221,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Drops the cache of a process that ends. A crash excuses all that was not flushed. An orderly
-    /// close excuses only the bundles whose hook outlasts the close timeout.
+    /// Drops the cache of a process that ends. A crash may lose all that was not flushed. A
+    /// graceful close may lose only the bundles whose hook outlasts the close timeout.
     pub(in crate::sim) fn drop_counters(&mut self, id: NodeId) {
         let bundles: Vec<BundleId> = self.node(id).cache.open.keys().cloned().collect();
         for bundle in bundles {
@@ -234,7 +235,7 @@ impl SimulatedCluster {
         self.node_mut(id).cache = Cache::default();
     }
 
-    /// Checks every counter of a quiet cluster, as a client would read it.
+    /// Checks every counter of a quiescent cluster, as a client would read it.
     pub(in crate::sim) fn check_counters(&mut self) {
         for key in self.increments.keys() {
             let mut open = self.nodes.iter().flat_map(|node| node.cache.open.values());

@@ -42,8 +42,8 @@ pub(in crate::sim) struct RegisterStorage {
 }
 
 impl RegisterStorage {
-    /// Reads a bundle for a new owner; from here on earlier owners are refused. None if the new
-    /// owner is itself a former one already.
+    /// Reads a bundle for a new owner; earlier owners are refused from then on. Returns `None` if
+    /// this owner has already been replaced.
     pub(in crate::sim) fn load(
         &mut self,
         access: &Access,
@@ -59,7 +59,7 @@ impl RegisterStorage {
         Ok(Some(loaded))
     }
 
-    /// Writes a value, however late the write comes. None if it is refused.
+    /// Writes a value, however late it arrives. Returns `None` if it is refused.
     pub(in crate::sim) fn write(
         &mut self,
         access: &Access,
@@ -78,8 +78,8 @@ impl RegisterStorage {
         Ok(Some(stored))
     }
 
-    /// The cell of a key; none if the fence is lower than the highest. Only a former owner's fence
-    /// may be lower.
+    /// The cell of a key, or `None` if the fence is lower than the highest. Only a former owner's
+    /// fence may be lower.
     fn open(
         &mut self,
         access: &Access,

@@ -12,7 +12,7 @@ pub(in crate::sim) const NEVER: Tick = Tick::from_nanos(u64::MAX);
 #[derive(Debug, Default)]
 pub(in crate::sim) struct BrokenHooks {
     faults: Vec<Injected>,
-    /// When a fault last began, or ceased to have an effect.
+    /// When a fault last began or stopped having an effect.
     changed_at: Tick,
     /// Until when storage is unreachable.
     pub(in crate::sim) storage_cut: Tick,
@@ -25,7 +25,7 @@ struct Injected {
 }
 
 impl Injected {
-    /// When the last hook continues that this fault holds up.
+    /// When the last hook stalled by this fault continues.
     fn effect_ends(&self) -> Tick {
         match self.fault.behavior {
             Behavior::Takes(time) => self.until.after(time),

@@ -8,7 +8,7 @@
 //! | a sync fails | the log takes no more appends until a new process has read what the disk holds |
 //! | the disk is full | a refused append was not written, and is tried again |
 //!
-//! [`MemoryStorage`] says exactly what a crash may leave.
+//! [`MemoryStorage`] defines what survives a crash.
 
 use crate::clock::{Clock, Tick};
 use crate::ids::{Epoch, LogId, Position};
@@ -22,7 +22,7 @@ use crate::storage::MemoryStorage;
 use crate::sync::Mutex;
 use std::sync::Arc;
 
-/// The log on the disk, opened by the present process.
+/// The log on the disk, opened by the current process.
 #[derive(Debug)]
 pub(in crate::sim) struct DiskLog {
     /// Replaced when the next process opens the log. No other lock is taken while this one is held.
@@ -45,7 +45,7 @@ impl DiskLog {
         self.open.lock().clone()
     }
 
-    /// Writes on the calling thread: the log has no threads, so a run repeats.
+    /// Writes on the calling thread: the log has no threads, so runs are reproducible.
     fn drive_to_completion(log: &FileLog, pending: Pending<AppendResult>) -> Pending<AppendResult> {
         while log.drive() {}
         pending

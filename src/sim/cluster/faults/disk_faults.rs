@@ -12,7 +12,7 @@ use crate::table::{Feed, FeedItem, Table};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most operations of the disk before the power fails.
+/// The maximum number of disk operations before the power fails.
 const OPERATIONS_MAX: u64 = 12;
 
 impl SimulatedCluster {
@@ -32,7 +32,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Lets the next sync fail. The process is killed and started again a little later.
+    /// Makes the next sync fail. The process is killed and started again a little later.
     pub(in crate::sim) fn fail_sync(&mut self) {
         let drops = self.rng.per_mille(500);
         if let Some(disk) = &mut self.disk {
@@ -52,7 +52,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Makes room on the disk again.
+    /// Frees the disk's space again.
     pub(in crate::sim) fn free_disk_space(&mut self) {
         if let Some(disk) = &mut self.disk {
             disk.storage.set_capacity(None);
@@ -68,7 +68,7 @@ impl SimulatedCluster {
         self.queue.schedule(after, Event::HostFails(failure));
     }
 
-    /// A time up to that of a session.
+    /// A random duration of at most the session TTL.
     fn draw_within_session(&mut self) -> Duration {
         self.rng.between(Span {
             min: Duration::ZERO,

@@ -29,7 +29,8 @@ pub(in crate::sim) enum Behavior {
     Takes(Duration),
 }
 
-/// A fault of the application's hooks, for [`break_hooks`](crate::sim::SimulatedCluster::break_hooks).
+/// A fault of the application's hooks, to pass to
+/// [`break_hooks`](crate::sim::SimulatedCluster::break_hooks).
 ///
 /// By default it affects all hooks of all brokers and bundles, until
 /// [`end_faults`](crate::sim::SimulatedCluster::end_faults).

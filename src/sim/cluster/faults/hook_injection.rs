@@ -29,13 +29,13 @@ impl SimulatedCluster {
         self.break_hooks(HookFault::fails().lasting(time));
     }
 
-    /// Ends all hook faults. Hooks that were held up continue.
+    /// Ends all hook faults. Stalled hooks continue.
     pub(in crate::sim) fn repair_hooks(&mut self) {
         self.make_hook_faults_permanent(|_| false, 0);
     }
 
-    /// Makes the hook faults that `keep` selects permanent, and ends the others. Hooks that those
-    /// have held up continue, except `stuck_per_mille` of the async ones, which never do.
+    /// Makes the hook faults that `keep` selects permanent, and ends the others. Hooks stalled by
+    /// an ended fault continue, except `stuck_per_mille` of the async ones, which never do.
     pub(in crate::sim) fn make_hook_faults_permanent(
         &mut self,
         keep: impl Fn(&HookFault) -> bool,
@@ -114,7 +114,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// A hook that is held up continues, wakes up or reports progress.
+    /// A stalled hook continues, wakes up or reports progress.
     pub(in crate::sim) fn on_stalled_hook(&mut self, id: NodeId, hook: HookId) {
         let now = self.now();
         let node = self.node_mut(id);

@@ -1,4 +1,4 @@
-//! Faults strike.
+//! Injects random faults.
 
 use super::hook_fault::{HookFault, HookKind};
 use super::kinds::FaultKind;
@@ -19,7 +19,7 @@ impl SimulatedCluster {
         &self.fault_counts
     }
 
-    /// Causes a fault, and schedules the next one.
+    /// Injects a fault, and schedules the next one.
     pub(in crate::sim) fn inject_fault(&mut self) {
         let Some(faults) = self.faults.clone() else {
             return;
@@ -132,8 +132,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Ends the leader's session and cuts it off from the registry. It reads the log late, and goes
-    /// on writing.
+    /// Ends the leader's session and cuts it off from the registry. It reads the log late, and
+    /// keeps writing.
     fn make_two_leaders(&mut self, time: Duration) {
         let leader = self.members().leader_holder();
         if let Some((_, leader)) = leader {
@@ -153,7 +153,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Hooks fail, are slow, or are well again.
+    /// Makes a broker's hooks fail, run slowly, or recover.
     fn draw_hooks(&mut self, broker: &BrokerId) {
         let takes = match self.rng.below(8) {
             0 => Span {

@@ -1,22 +1,22 @@
-//! The faults that strike by chance, and why the cluster must survive them.
+//! The random faults, and why the cluster must survive them.
 //!
 //! | fault | why it is survivable |
 //! | --- | --- |
-//! | a broker crashes and starts again | the log says what it owned; its old session is another party, and the lease limits what it could still have served |
-//! | a broker dies and stays away for long | the leader gives its bundles to others once its lease is over by any clock |
-//! | a broker stands still, perhaps for longer than its session | its lease ends by its own clock before another broker takes over, and storage refuses its late writes |
-//! | a broker stands still and another process takes its name | the new registration ends the old session; the new process waits as long as the leader would |
+//! | a broker crashes and starts again | the log records what it owned; its old session counts as another holder, and the lease limits what it could still have served |
+//! | a broker dies and stays down for a long time | the leader gives its bundles to others once its lease has expired on every clock |
+//! | a broker is paused, perhaps for longer than its session | its lease ends by its own clock before another broker takes over, and storage refuses its late writes |
+//! | a broker is paused and another process takes its name | the new registration ends the old session; the new process waits as long as the leader would |
 //! | appends or their answers get lost, or the log refuses them | an append has an id, so it is sent again until its outcome is known; a refused one is tried again as long as it is needed |
-//! | the tail is late | a late reader acts late; its entries are judged by the version that it saw |
+//! | the tail is late | a late reader acts late; its entries are validated against the version that it saw |
 //! | the tail repeats entries, at once or much later | a position below the next one to read is already applied, and is skipped |
-//! | one broker or all lose the log, while sessions are renewed | a broker is what its session says; what it cannot write waits, and it does not act on what it cannot read |
-//! | the registry is out of reach, perhaps for longer than a session | without renewal a broker stops saying "mine"; a session that is over never comes back, although its broker still reaches the log |
+//! | one broker or all lose the log, while sessions are renewed | membership depends only on the session; appends wait, and a broker acts only on entries that it has read |
+//! | the registry is unreachable, perhaps for longer than a session | without renewal a broker stops serving; an expired session never comes back, although its broker still reaches the log |
 //! | a session ends early, and its broker notices late | no broker takes over before the lease would have ended by the slowest clock |
 //! | the leader's session ends while its appends still arrive: two brokers believe that they lead | entries of the older epoch are rejected once the newer one has written |
-//! | a clock jumps by more than clocks may drift apart | promises that rest on clocks are suspended until every lease from before is over; those that rest on the log and on fences always hold |
-//! | hooks are slow, fail, or take longer than allowed | those that wait for a hook wait in the log's order; a hook beyond its limit costs its bundle, and a preparation that fails changes nothing |
+//! | a clock jumps by more than clocks may drift apart | guarantees that depend on clocks are suspended until all earlier leases have expired; those that depend on the log and on fences always hold |
+//! | hooks are slow, fail, or take longer than allowed | waiters are served in log order; an overdue hook loses its bundle, and a preparation that fails changes nothing |
 //! | hooks never end, until the process is killed | as above: the bundles that wait for a hook go to others |
-//! | the application's hooks fail, panic, hang, retry or take long, on a broker or for some keys, for a while or for good | the bundle goes to another broker, with backoff; `release` ends before the next `acquire` unless it is overdue |
+//! | the application's hooks fail, panic, hang, retry or take long, on a broker or for some keys, temporarily or permanently | the bundle goes to another broker, with backoff; `release` ends before the next `acquire` unless it is overdue |
 //! | the application's storage is unreachable | as above, on all brokers at once; they keep trying until it is back |
 //! | load reports are late, repeat old values, are missing, or claim the bundles of others with impossible loads | a plan only proposes: its moves are requests like any others, with the version that it saw |
 //!
@@ -78,8 +78,8 @@ pub enum FaultKind {
     FullDisk,
     /// The application's storage is [unreachable](crate::sim::SimulatedCluster::cut_storage).
     StorageOutage,
-    /// Some hooks [fail](crate::sim::HookFault::fails). This fault and those below affect a broker, some
-    /// keys or both, and one in four is permanent.
+    /// Some hooks [fail](crate::sim::HookFault::fails). This fault and the following ones affect a
+    /// broker, some keys or both, and one in four is permanent.
     FailingHooks,
     /// Some hooks [panic](crate::sim::HookFault::panics).
     PanickingHooks,

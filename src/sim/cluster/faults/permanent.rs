@@ -66,7 +66,7 @@ impl SimulatedCluster {
             Some(FaultKind::RetryingHooks) => HookFault::retries(),
             _ => return,
         };
-        // A broker that prepares well and then fails to acquire is the harder one to avoid.
+        // A broker that prepares successfully and then fails to acquire is the harder one to avoid.
         let fault = match self.rng.below(2) {
             0 => fault.in_hook(HookKind::Acquire),
             _ => fault,

@@ -14,7 +14,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::task::{Context, Wake, Waker};
 
 thread_local! {
-    /// The tasks that the process which is being run has spawned.
+    /// The tasks spawned by the process that is currently running.
     static SPAWNED: RefCell<Vec<HookTask>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -95,7 +95,7 @@ impl Application {
         self.host.is_woken.swap(false, Ordering::Relaxed)
     }
 
-    /// Takes over the tasks that its code has just spawned.
+    /// Adopts the tasks that the application has just spawned.
     pub(in crate::sim) fn adopt_spawned(&mut self) {
         for task in SPAWNED.take() {
             let (host, is_woken) = (Arc::clone(&self.host), AtomicBool::new(false));
@@ -105,7 +105,7 @@ impl Application {
         }
     }
 
-    /// Tells its tasks of the end of an ownership or of a split.
+    /// Notifies its tasks of the end of an ownership or of a split.
     pub(in crate::sim) fn observe(&self, command: &protocol::Command) {
         use protocol::Command::{CancelSplit, RunHook, StopServing};
         match command {

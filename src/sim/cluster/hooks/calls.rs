@@ -66,7 +66,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Drops what was prepared, if a fault has not kept `prepare` from being called.
+    /// Drops what was prepared, unless a fault prevented the call of `prepare`.
     fn cancel_prepared(&mut self, id: NodeId, bundle: BundleId) {
         if let Some(opened) = &mut self.balancing.opened {
             opened.remove(&(id, bundle.clone()));
@@ -109,7 +109,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Fails a hook by a fault.
+    /// Fails a hook because of an injected fault.
     pub(in crate::sim) fn fail_hook(&mut self, id: NodeId, hook: HookId, error: &str) {
         self.skip_hook(id, hook);
         self.end_hook(id, hook, Err(error.to_owned()));
@@ -139,7 +139,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Leaves out the work of a hook. The embedder's handler still gets to drop what it holds.
+    /// Skips the work of a hook. The embedder's handler is still called to drop what it holds.
     fn skip_hook(&mut self, id: NodeId, hook: HookId) {
         let Some(running) = self.node(id).hooks.get(&hook).cloned() else {
             return;
@@ -222,7 +222,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Takes what the hooks of embedders have reported.
+    /// Processes the heartbeats and results of embedders' hooks.
     pub(in crate::sim) fn process_hook_results(&mut self) {
         while let Some((id, hook)) = self.handlers.next_heartbeat() {
             self.report_progress(id, hook);

@@ -23,16 +23,16 @@ pub struct HookPlan {
 }
 
 impl HookPlan {
-    /// Whether brokers with such hooks may miss the time in which bundles find an owner.
+    /// Whether such hooks may delay a failover beyond its bound.
     pub(in crate::sim) fn is_faulty(&self) -> bool {
         self.failing_per_mille > 0 || self.takes.max > Duration::from_secs(1)
     }
 }
 
-/// Makes the hooks of one process.
+/// Creates the hooks of one process.
 pub(in crate::sim) type MakeHandler = Box<dyn FnMut() -> Arc<dyn OwnershipHandler> + Send>;
 
-/// Makes the hooks and the jobs of one process.
+/// Creates the hooks and the jobs of one process.
 pub(in crate::sim) type Configure = Box<dyn FnMut(&Config) -> Dispatch + Send>;
 
 /// A hook of a process.
@@ -73,7 +73,7 @@ impl Handlers {
         }
     }
 
-    /// Makes new hooks for a process that starts.
+    /// Creates new hooks for a process that starts.
     pub(in crate::sim) fn start(&mut self, id: NodeId, protocol: &Protocol, config: &Config) {
         if let Some(configure) = self.configurations.get_mut(protocol.broker()) {
             let application = Application::new(configure(config), protocol);
@@ -104,7 +104,7 @@ impl Handlers {
         self.open.remove(&(id, hook));
     }
 
-    /// Calls a hook, if this process has hooks of an embedder; says whether it has.
+    /// Calls the embedder's hook. Returns `false` if this process has no handler.
     pub(in crate::sim) fn call(&mut self, id: NodeId, call: &HookCall) -> bool {
         let Some(handler) = self.running.get(&id) else {
             return false;
@@ -162,7 +162,7 @@ impl fmt::Debug for Handlers {
     }
 }
 
-/// Passes on what a hook reports, unless the cluster is gone.
+/// Forwards a hook's progress and result, unless the cluster was dropped.
 struct Report {
     run: Run,
     sender: Sender<Ended>,

@@ -14,13 +14,13 @@ pub(in crate::sim) struct RunningHook {
     pub(in crate::sim) bundle: BundleId,
     /// The default for `prepare`, which has none.
     pub(in crate::sim) fence: Fence,
-    /// The fault that holds it up, until its work begins.
+    /// The fault that stalls it before its work begins.
     pub(in crate::sim) stall: Option<HookStall>,
     /// Whether it was dropped, and its failure is about to be reported.
     pub(in crate::sim) is_dropped: bool,
 }
 
-/// How a fault holds a hook up.
+/// How a fault stalls a hook, and until when.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sim) struct HookStall {
     pub(in crate::sim) behavior: Behavior,

@@ -14,7 +14,7 @@ use std::time::Duration;
 const POLL_DELAY: Duration = Duration::from_millis(10);
 
 impl SimulatedCluster {
-    /// Whether a process takes bundles of a namespace.
+    /// Whether a process accepts bundles of a namespace.
     pub(in crate::sim) fn serves_namespace(&self, id: NodeId, namespace: &Namespace) -> bool {
         match self.handlers.applications.get(&id) {
             Some(application) => application.hooks.metadata.serves(namespace),
@@ -22,7 +22,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// The running processes that take bundles of a namespace.
+    /// The running processes that accept bundles of a namespace.
     pub(in crate::sim) fn servers_of(&self, namespace: &Namespace) -> impl Iterator<Item = NodeId> {
         let ids = (0..self.nodes.len()).map(NodeId);
         ids.filter(|id| {
@@ -30,7 +30,7 @@ impl SimulatedCluster {
         })
     }
 
-    /// Has the application of a process run at a true time, unless it runs earlier.
+    /// Schedules the application of a process at a true time, unless an earlier run is scheduled.
     pub(in crate::sim) fn schedule_application(&mut self, id: NodeId, at: Tick) {
         if let Some(application) = self.handlers.applications.get_mut(&id)
             && application.runs_at.is_none_or(|runs_at| at < runs_at)

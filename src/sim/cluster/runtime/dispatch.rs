@@ -1,4 +1,4 @@
-//! Processes one event after the other, and checks regularly what time alone can break.
+//! Dispatches events, and periodically checks the invariants that have a time limit.
 
 use super::event::{Event, SWEEP_INTERVAL};
 use crate::clock::Tick;
@@ -43,7 +43,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Starts a broker, but not before its process that is closing or paused has ended.
+    /// Starts a broker once its closing or paused process has exited.
     fn start_after_exit(&mut self, broker: BrokerId) {
         if self.permanent.down.contains(&broker) {
             return;
@@ -60,7 +60,7 @@ impl SimulatedCluster {
         self.add_broker(&broker);
     }
 
-    /// Checks the promises that have a time limit.
+    /// Checks the guarantees that have a time limit.
     fn sweep(&mut self) {
         let now = self.queue.now();
         if !self.clocks_are_unreliable() && self.clocks_unreliable_until != Tick::ZERO {

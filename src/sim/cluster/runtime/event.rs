@@ -12,10 +12,10 @@ use crate::sim::cluster::data::counter_cache::Put;
 use crate::sim::cluster::workload::client_request::{ClientRequest, Reply, Stored, Write};
 use std::time::Duration;
 
-/// How often the invariants are checked that time alone can break.
+/// The interval between checks of the invariants that have a time limit.
 pub(in crate::sim) const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An event to come.
+/// A scheduled event.
 #[derive(Debug)]
 pub(in crate::sim) enum Event {
     /// A process reads its tail.
@@ -36,27 +36,27 @@ pub(in crate::sim) enum Event {
     Serve(NodeId, ClientRequest),
     /// A write arrives at storage.
     Write(Write),
-    /// Storage's answer arrives at the owner that wrote; none if the write was refused.
+    /// Storage's response arrives at the owner; `None` if the write was refused.
     Written(Write, Option<Stored>),
     /// A client gets the reply to its request.
     Reply(ClientRequest, Reply),
     /// The new value of a write-through counter arrives at storage.
     Put(Put),
-    /// A hook that a fault holds up continues, wakes up or reports progress.
+    /// A stalled hook continues, wakes up or reports progress.
     StalledHook(NodeId, HookId),
     /// The host of the log fails, with all brokers.
     HostFails(HostFailure),
-    /// There is room on the disk again.
+    /// The disk has free space again.
     FreeDiskSpace,
-    /// A paused process goes on.
+    /// A paused process resumes.
     Resume(NodeId),
     /// A process is killed.
     Kill(NodeId),
-    /// A broker starts, unless it runs.
+    /// A broker starts, unless it is running.
     Start(BrokerId),
     /// A process that has become ready places all free bundles.
     Place(NodeId),
-    /// The operator gives a command.
+    /// The operator sends a command.
     Operate,
     /// The leader balances.
     Balance,
@@ -64,17 +64,17 @@ pub(in crate::sim) enum Event {
     Planned(NodeId, Box<PlannedRound>),
     /// The next broker is upgraded.
     Upgrade,
-    /// A fault strikes.
+    /// A fault is injected.
     Fault,
     /// The leader begins to compact.
     Compact,
     /// The next step of a compaction.
     CompactStep(NodeId, Box<Attempt>),
-    /// The invariants are checked that time alone can break.
+    /// The invariants that have a time limit are checked.
     Sweep,
 }
 
-/// How the host of the log fails, on which all brokers run.
+/// How the host of the log and all brokers fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum HostFailure {
     /// Its process ends.

@@ -1,4 +1,4 @@
-//! The trace of a run, one line an event: the same seed prints the same bytes.
+//! The trace of a run, one line per event: the same seed prints the same bytes.
 //!
 //! A line is `seconds who what`. `who` is a broker with the number of its process, or `log`,
 //! `operator` or `fault`.

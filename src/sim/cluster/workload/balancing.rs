@@ -1,5 +1,5 @@
-//! Balancing by the library's own rounds, under load that changes all the time: the leader moves
-//! bundles and splits them, or owners split their own.
+//! Runs the library's balancer under constantly changing load: the leader moves bundles and splits
+//! them, or owners split their own.
 
 use super::config::SplitBy;
 use crate::balance::{
@@ -42,7 +42,7 @@ impl RoundInput for ProcessInput<'_> {
         self.cluster.reports_at(self.id)
     }
 
-    /// Two zones, and a metric that is as wrong as the processor's usage.
+    /// Two zones, and a custom metric that copies the CPU usage, including invalid values.
     fn profiles(&self) -> Profiles {
         let zones = ["0", "1"].into_iter().cycle();
         let reports = self.cluster.reports.arrived.iter().zip(zones);
@@ -126,7 +126,7 @@ impl SimulatedCluster {
         })
     }
 
-    /// Begins a round if one is due. Its plan takes time, in which anything may happen.
+    /// Begins a round if one is due. Planning takes time, during which other events run.
     fn begin_round(&mut self, id: NodeId, every: Span) {
         let balancer = self.balancing.balancers.remove(&id);
         let Some(mut balancer) = balancer.or_else(|| self.new_balancer(every)) else {

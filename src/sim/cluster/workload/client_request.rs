@@ -5,14 +5,14 @@ use crate::protocol::Ticket;
 use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
 
-/// The clients' requests and what they know.
+/// The clients' pending requests and cached owners.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Clients {
     pub(in crate::sim) count: u64,
     /// The requests that wait for a lookup.
     pub(in crate::sim) awaiting_lookup: BTreeMap<Ticket, ClientRequest>,
-    /// Which process served a key at the last lookup. Clients go there again, although the bundle
-    /// may have moved.
+    /// Which process served a key at the last lookup. Clients reuse it, although the bundle may
+    /// have moved.
     pub(in crate::sim) cached_owners: BTreeMap<(Namespace, u32), NodeId>,
 }
 
@@ -45,7 +45,7 @@ pub(in crate::sim) enum Reply {
     Refused,
 }
 
-/// A write on its way to storage, or back.
+/// A write request, or its response, in flight.
 #[derive(Clone, Debug)]
 pub(in crate::sim) struct Write {
     pub(in crate::sim) node: NodeId,
@@ -64,7 +64,7 @@ pub(in crate::sim) struct Access {
 /// The value of a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::sim) struct Stored {
-    /// How often the key was written.
+    /// The number of writes to the key.
     pub(in crate::sim) version: u64,
     /// The number of the last write; zero before the first.
     pub(in crate::sim) value: u64,

@@ -116,8 +116,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// How long a write takes to reach storage. Some take so long that their broker is no longer
-    /// the owner when they arrive.
+    /// How long a write takes to reach storage. Some arrive after their broker has lost the bundle.
     pub(in crate::sim) fn draw_write_delay(&mut self) -> Duration {
         if self.rng.per_mille(50) {
             let max = self.config.session_ttl * 6;
@@ -161,7 +160,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Takes storage's answer to the owner that wrote, which updates its memory and then tells the
+    /// Delivers storage's response to the owner, which updates its memory and replies to the
     /// client.
     pub(in crate::sim) fn on_written(&mut self, write: Write, stored: Option<Stored>) {
         let node = self.node_mut(write.node);
@@ -177,7 +176,7 @@ impl SimulatedCluster {
         let memory = node.memory.get_mut(&write.access.bundle);
         if let Some(memory) = memory.filter(|memory| memory.fence == write.access.fence) {
             let kept = memory.values.entry(write.request.key).or_default();
-            // Answers may overtake each other.
+            // Responses may arrive out of order.
             if kept.version < stored.version {
                 *kept = stored;
             }
@@ -188,8 +187,8 @@ impl SimulatedCluster {
     /// Sends a reply to a client. Some replies get lost: the client then does not know whether its
     /// request was done.
     fn reply(&mut self, request: ClientRequest, reply: Reply) {
-        // A clock that jumped may have made two owners for a while. Their fences keep them apart in
-        // storage, but not in their memories.
+        // After a clock jump, two brokers may briefly both be the owner. Fencing protects storage,
+        // but not reads from memory.
         let in_doubt = request.operation == Operation::Read && self.clocks_are_unreliable();
         if in_doubt || self.rng.per_mille(20) {
             let (namespace, key) = (&request.namespace, request.key);
@@ -199,7 +198,7 @@ impl SimulatedCluster {
         self.queue.schedule(delay, Event::Reply(request, reply));
     }
 
-    /// Takes a reply to a client, and checks it.
+    /// Delivers a reply to a client, and checks it.
     pub(in crate::sim) fn on_reply(&mut self, request: ClientRequest, reply: Reply) {
         let ClientRequest {
             number,
@@ -226,7 +225,8 @@ impl SimulatedCluster {
     }
 
     /// Changes the memory of a process as a hook does. A new owner loads the stored data, which
-    /// fences off earlier owners. Says whether the hook succeeds; that of a former owner does not.
+    /// fences off earlier owners. Returns whether the hook succeeds, which it does not for a former
+    /// owner.
     pub(in crate::sim) fn load_or_drop_registers(&mut self, id: NodeId, hook: &Hook) -> bool {
         match hook {
             Hook::Acquire { bundle, fence } => {

@@ -1,5 +1,5 @@
-//! Compaction by the leader. The product's own compactor makes one step at a time, and everything
-//! else goes on between the steps.
+//! Compaction by the leader. The real compactor runs one step at a time, with other events in
+//! between.
 
 use crate::compactor::{Attempt, Config, End, Error, Progress, Report};
 use crate::ids::Position;
@@ -18,7 +18,7 @@ use std::time::Duration;
 /// How long one step takes.
 const STEP: Span = Span::millis(1, 200);
 
-/// How many items a step takes: few, so that a compaction takes long.
+/// The items per step. The number is small, so that a compaction spans many events.
 const STEP_ITEMS: usize = 16;
 
 impl SimulatedCluster {
@@ -35,7 +35,7 @@ impl SimulatedCluster {
         Some(result)
     }
 
-    /// The process that leads, by its own knowledge.
+    /// The first process that believes it is the leader.
     fn leader(&self) -> Option<NodeId> {
         let mut nodes = self.nodes.iter();
         let leads =
@@ -69,8 +69,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Makes one step of a compaction. It goes on after a pause of its process, however long, and
-    /// ends with its process.
+    /// Runs one step of a compaction. The compaction survives any pause of its process, but not its
+    /// exit.
     pub(in crate::sim) fn compact_step(&mut self, id: NodeId, mut attempt: Box<Attempt>) {
         let delay = self.rng.between(STEP);
         match self.node(id).state {
@@ -88,7 +88,7 @@ impl SimulatedCluster {
                 self.trace_node(id, format_args!("has compacted from {from} to {to}"));
             }
             Ok(_) => self.queue.schedule(delay, Event::CompactStep(id, attempt)),
-            // Another leader was faster: the fence has done its work.
+            // A newer leader compacted first, and this one was fenced off.
             Err(
                 Error::Publish(SnapshotError::Stale { .. } | SnapshotError::Fenced)
                 | Error::Write(snapshot::Error::Log(

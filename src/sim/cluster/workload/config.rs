@@ -1,4 +1,4 @@
-//! What keeps a cluster busy: an operator, clients and the balancer.
+//! The settings of a workload, and the random requests of its operator.
 
 use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace, Position};
 use crate::planner::split::{self, SplitAlgorithm};
@@ -109,7 +109,7 @@ impl Workload {
             _ => Action::Unload,
         };
         let expected = rng.per_mille(300).then_some(row.version);
-        // Sometimes the operator expects a version that never was.
+        // Sometimes the operator expects a version that never existed.
         let expected = expected.map(|version| match rng.per_mille(100) {
             true => Position::ZERO,
             false => version,
@@ -121,7 +121,7 @@ impl Workload {
         })
     }
 
-    /// When bundles count as too big: often enough that some are split.
+    /// The split settings, with thresholds low enough that some bundles are split.
     pub(in crate::sim) fn split_config(&self) -> split::Config {
         let namespaces = self.namespaces.len().max(1);
         split::Config {

@@ -1,7 +1,7 @@
 //! The load reports of brokers, and their faults.
 //!
-//! A planner may take any moves from a report: they are requests like any others, with the version
-//! of the row that the planner saw. So a wrong report can do no harm.
+//! A planner may derive any moves from a report: they are requests like any others, with the
+//! version of the row that the planner saw. So a wrong report can do no harm.
 
 use crate::balance::Reported;
 use crate::clock::Tick;
@@ -16,7 +16,7 @@ use crate::sim::rng::Rng;
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// Lets every running process report its load.
+    /// Publishes a load report for every running process.
     pub(in crate::sim) fn report_loads(&mut self) {
         let now = self.now();
         for index in 0..self.nodes.len() {
@@ -80,7 +80,7 @@ impl SimulatedCluster {
         Some((broker.clone(), load.clone()))
     }
 
-    /// Gives a broker's reports a fault for a while.
+    /// Injects a temporary fault into a broker's reports.
     pub(in crate::sim) fn inject_report_fault(
         &mut self,
         broker: &BrokerId,
@@ -92,7 +92,7 @@ impl SimulatedCluster {
     }
 }
 
-/// Draws a load that has nothing to do with the one before.
+/// Draws a load that is independent of the previous one.
 fn draw_load(rng: &mut Rng, bundles: Vec<BundleId>) -> BrokerLoad {
     let percent = rng.below(100) as f64;
     let messages = |bundle| (bundle, 2.0 * rng.below(10_000) as f64);

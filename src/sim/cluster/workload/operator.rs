@@ -1,4 +1,4 @@
-//! The operator: it gives commands to brokers, and closes or drains some.
+//! The operator: it sends commands to brokers, and closes or drains some.
 
 use super::config::{draw_bundle, draw_merge};
 use crate::ids::BrokerId;
@@ -9,7 +9,7 @@ use crate::sim::rng::Span;
 use crate::table::Destination;
 
 impl SimulatedCluster {
-    /// Gives the operator's next command, and schedules the one after it.
+    /// Sends the operator's next command, and schedules the one after it.
     pub(in crate::sim) fn operate(&mut self) {
         let Some(workload) = self.workload.clone() else {
             return;

@@ -1,8 +1,7 @@
-//! A rolling upgrade: brokers of an older version run beside upgraded ones.
+//! A rolling upgrade: brokers of an older version run together with upgraded ones.
 //!
-//! An older broker announces version 1 of the rules, and all apply that version until the leader
-//! raises it. An older broker that was away at that moment reads no further and gives up its
-//! session.
+//! An older broker announces protocol version 1, and all apply that version until the leader raises
+//! it. An older broker that was down at that moment stops reading and gives up its session.
 
 use crate::ids::BrokerId;
 use crate::sim::cluster::broker::node::ProcessState;
@@ -37,18 +36,18 @@ impl SimulatedCluster {
         self.table().facts().rules_version == RULES_VERSION
     }
 
-    /// Whether a process is too old for the rules of the log.
+    /// Whether a process is too old for the log's protocol version.
     pub(in crate::sim) fn is_outdated(&self, id: NodeId) -> bool {
         self.node(id).is_old_version && self.rules_are_raised()
     }
 
-    /// Whether any running process is too old for the rules of the log.
+    /// Whether any running process is too old for the log's protocol version.
     pub(in crate::sim) fn any_is_outdated(&self) -> bool {
         let mut ids = (0..self.nodes.len()).map(NodeId);
         ids.any(|id| self.node(id).state != ProcessState::Ended && self.is_outdated(id))
     }
 
-    /// Upgrades the brokers that are too old for the rules of the log. Others may stay older:
+    /// Upgrades the brokers that are too old for the log's protocol version. Others may stay older:
     /// brokers of two versions must work together for any length of time.
     pub(in crate::sim) fn end_upgrade(&mut self) {
         self.upgrade.every = None;
