@@ -136,7 +136,7 @@ impl SimulatedCluster {
 
     pub(in crate::sim) fn pause_node(&mut self, id: NodeId, time: Duration) {
         self.node_mut(id).state = ProcessState::Paused;
-        self.trace_node(id, format_args!("stands still for {time:?}"));
+        self.trace_node(id, format_args!("is paused for {time:?}"));
         self.queue.schedule(time, Event::Resume(id));
     }
 
@@ -145,7 +145,7 @@ impl SimulatedCluster {
             return;
         }
         self.node_mut(id).state = ProcessState::Running;
-        self.trace_node(id, format_args!("goes on"));
+        self.trace_node(id, format_args!("resumes"));
         self.orphans.disturb(self.queue.now());
         self.answers.on_resume(id, self.queue.now());
         // A client may ask it before it has learned anything new.

@@ -191,7 +191,7 @@ impl SimulatedCluster {
     }
 
     fn close_permanently(&mut self, broker: &BrokerId) {
-        self.trace_operator(format_args!("closes {broker} for good"));
+        self.trace_operator(format_args!("closes {broker} permanently"));
         let limit = self.draw_ttl_multiple(3);
         self.close(broker, limit);
         self.permanent.down.insert(broker.clone());

@@ -34,7 +34,7 @@ impl SimulatedCluster {
             let kind = self.rng.pick(kinds).copied();
             self.add_permanent_fault(&broker, kind, &mut link);
             if !link.is_healthy(now) {
-                let what = format_args!("{broker} stays without {}", link.missing(now));
+                let what = format_args!("{broker} permanently loses {}", link.missing(now));
                 self.trace.line(now, format_args!("fault"), what);
             }
             if let Some(id) = self.running(&broker) {
@@ -78,7 +78,7 @@ impl SimulatedCluster {
     pub(in crate::sim) fn take_down(&mut self, broker: &BrokerId) {
         for id in (0..self.nodes.len()).map(NodeId) {
             if self.node(id).broker == *broker {
-                self.end_node(id, "is gone for good");
+                self.end_node(id, "is killed permanently");
             }
         }
         self.permanent.down.insert(broker.clone());

@@ -54,7 +54,7 @@ impl fmt::Display for EventText<'_> {
             },
             Event::Tail(TailItem::CaughtUp { next }) => write!(f, "< caught up at {next}"),
             Event::Jumped(table) => write!(f, "< jumped to {}", table.next()),
-            Event::ReadFailed => write!(f, "< cannot read on"),
+            Event::ReadFailed => write!(f, "< read failed"),
             Event::Appended { id, result } => match result {
                 Ok(appended) => write!(f, "< appended {id} at {}", appended.position),
                 Err(error) => write!(f, "< append of {id}: {error}"),

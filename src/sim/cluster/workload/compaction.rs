@@ -94,9 +94,9 @@ impl SimulatedCluster {
                 | Error::Write(snapshot::Error::Log(
                     SnapshotError::Stale { .. } | SnapshotError::Fenced,
                 )),
-            ) => self.trace_node(id, format_args!("compacts too late")),
+            ) => self.trace_node(id, format_args!("is fenced off while compacting")),
             Err(error) if !self.disk_is_healthy() || self.is_outdated(id) => {
-                self.trace_node(id, format_args!("compacts not: {error}"))
+                self.trace_node(id, format_args!("fails to compact: {error}"))
             }
             Err(error) => self.record_violation(Err(error.into())),
         }
