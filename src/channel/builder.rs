@@ -6,7 +6,7 @@ use super::hooks::async_handler::{AsyncHandler, HookError, Spawn};
 use super::hooks::handler::{Ignore, OwnershipHandler};
 use super::hooks::tasks::Tasks;
 use super::load::meter::measure_each;
-use super::routing::open_bundles::{Noting, OpenBundles, Ownerships};
+use super::routing::open_bundles::{OpenBundles, Ownerships, TrackingHandler};
 use super::routing::router::Router;
 use super::routing::served::Served;
 use super::settings::{Settings, StartError};
@@ -89,7 +89,7 @@ impl Builder {
         let open = Arc::<OpenBundles<()>>::default();
         Self {
             ownerships: Arc::clone(&open) as _,
-            handler: Arc::new(Noting {
+            handler: Arc::new(TrackingHandler {
                 handler: Ignore,
                 open: Arc::clone(&open),
             }),
@@ -109,7 +109,7 @@ impl<T> Builder<T> {
     /// Sets the hooks that run when ownership changes. Default: [`Ignore`].
     pub fn handler(self, handler: impl OwnershipHandler) -> Builder {
         let open = Arc::default();
-        let handler = Noting {
+        let handler = TrackingHandler {
             handler,
             open: Arc::clone(&open),
         };

@@ -86,7 +86,7 @@ impl<T> Drop for Inner<T> {
         }
         // A listener may drop the last handle. It runs on the thread that drives, which the
         // standby thread waits for, or is.
-        if queue.is_driven_here() {
+        if queue.is_current_thread_driving() {
             return;
         }
         let thread = self.thread.lock().take();

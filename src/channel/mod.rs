@@ -43,7 +43,7 @@
 // | `FailedHooks::last` | the hooks that failed last | to add or copy some | |
 // | `Cancellations::running` | the async hooks that run | to add or take one | |
 // | `Problems::unhealthy` | the error of the health check | to replace or copy it | |
-// | `Problems::noted` | the problems of balancing and measuring | to replace or copy them | |
+// | `Problems::by_source` | the problems of balancing and measuring | to replace or copy them | |
 // | `Reporter::latest` | the last report and measurement | to combine them | |
 // | `Lease::state` | the deadline of the lease | to read or set it | |
 // | `Runner::owned` | the partitions of jobs that this broker owns | to start tasks, or note the end of one | `Opened::waiters` |
@@ -51,11 +51,11 @@
 // | `Opened::waiters` | who waits for the loss of an ownership | to add or take one | |
 // | `Completion`'s state | whether a hook has ended | to note that | |
 // | `LoadReports::reader` | the way to the thread that reads load reports | to ask or start it | |
-// | `BalancerHandle::balancer` | the balancer | before and after a plan | `recent`, `shown`, `protocol` to read |
+// | `BalancerHandle::balancer` | the balancer | before and after a plan | `recent`, `published`, `protocol` to read |
 // | `BalancerHandle::recent` | bundles that moved lately | to note or to copy them | |
-// | `BalancerHandle::shown` | the state that handles see | to copy a pointer | |
-// | `OwnSplits::splitter` | the splitter | while a round is planned | `progress`, `protocol` to read |
-// | `OwnSplits::progress` | how splits ended | to note or to copy it | |
+// | `BalancerHandle::published` | the state that handles see | to copy a pointer | |
+// | `LocalSplitter::splitter` | the splitter | while a round is planned | `progress`, `protocol` to read |
+// | `LocalSplitter::progress` | how splits ended | to note or to copy it | |
 // | `Inner::thread` | the standby thread | to take it out, before it is joined | |
 
 mod builder;
@@ -106,7 +106,7 @@ pub use routing::location::Location;
 #[cfg(feature = "sim")]
 pub(crate) use routing::open_bundles::Ownerships;
 pub use routing::outages::NotServed;
-pub use routing::route::Routing;
+pub use routing::pending_route::Routing;
 pub use routing::router::Route;
 pub use routing::served::{Loss, Served};
 pub use settings::StartError;

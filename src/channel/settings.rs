@@ -11,7 +11,7 @@ use super::load::balancing::{self, BalancerHandle};
 use super::load::load_reports::{self, LoadReports, PlacementKind};
 use super::load::meter::{Measure, Meter};
 use super::load::reporter::Reporter;
-use super::load::splitting::OwnSplits;
+use super::load::splitting::LocalSplitter;
 use super::observe::health_reporter::HealthReporter;
 use super::observe::problems::Problems;
 use super::observe::trace;
@@ -172,7 +172,7 @@ impl Settings {
         let schedule = self.balancer.as_ref().map(LeaderBalancer::schedule);
         let schedule = schedule.map_or_else(Schedule::default, Schedule::clone);
         let reports = LoadReports::new(loads, placement, schedule.report_ttl);
-        let mut reporter = Reporter::new(reports, self.splitter.take().map(OwnSplits::new));
+        let mut reporter = Reporter::new(reports, self.splitter.take().map(LocalSplitter::new));
         let Some(measure) = self.measure.take() else {
             return Ok((Arc::new(reporter), None));
         };
@@ -185,7 +185,10 @@ impl Settings {
 
     /// Completes and checks the settings. Returns the cluster to join.
     fn check(&mut self) -> Result<Cluster, StartError> {
-        let mut cluster = self.cluster.take().unwrap_or_else(|| alone(&self.broker));
+        let mut cluster = self
+            .cluster
+            .take()
+            .unwrap_or_else(|| standalone(&self.broker));
         if self.metadata.is_guest {
             cluster.registry = Arc::new(GuestRegistry::new(cluster.registry));
             self.measure = None;
@@ -270,7 +273,7 @@ impl Settings {
 }
 
 /// A cluster of its own for a broker that was started without one.
-fn alone(broker: &BrokerId) -> Cluster {
-    trace::alone(broker);
+fn standalone(broker: &BrokerId) -> Cluster {
+    trace::standalone(broker);
     Cluster::memory()
 }

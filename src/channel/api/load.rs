@@ -77,7 +77,7 @@ impl<T> Channel<T> {
         self.core().protocol.check_may_read();
         let (completer, pending) = pending::channel();
         if let Some(balancer) = self.parts().balancer.as_deref() {
-            balancer.plan_later(completer);
+            balancer.request_plan(completer);
         }
         pending
     }

@@ -5,9 +5,9 @@ use crate::channel::commands::admin::{BrokerCommand, NamespaceCommand};
 use crate::channel::commands::results::{CommandResult, LookUpError, LookUpResult};
 use crate::channel::handle::Channel;
 use crate::channel::load::balancing::{BalancerHandle, Balancing};
-use crate::channel::load::splitting::{OwnSplits, Splitting};
+use crate::channel::load::splitting::{LocalSplitter, Splitting};
 use crate::channel::observe::subscription::{Subscription, SubscriptionConfig};
-use crate::channel::runtime::listeners::{Interest, Notice};
+use crate::channel::runtime::listeners::{Interest, Notification};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position, Topic};
 use crate::pending::{self, Pending};
 use crate::planner::split::Topics;
@@ -67,7 +67,7 @@ impl<T> Channel<T> {
             return pending::ready(last_known);
         }
         let namespace = namespace.clone();
-        self.look_up(Request::Locate { namespace, key }, Some(within))
+        self.lookup(Request::Locate { namespace, key }, Some(within))
     }
 
     /// Returns the bundles that the log attributes to this broker, in order. Unlike
@@ -160,7 +160,7 @@ impl<T> Channel<T> {
     /// Returns `false` if it has none.
     pub fn switch_splitting(&self, switch: Switch) -> bool {
         self.core().protocol.check_may_read();
-        let splits = self.parts().reporter.own_splits.as_ref();
+        let splits = self.parts().reporter.local_splitter.as_ref();
         splits.inspect(|splits| splits.switch(switch)).is_some()
     }
 
@@ -169,9 +169,9 @@ impl<T> Channel<T> {
     pub fn splitting(&self) -> Option<Splitting> {
         self.parts()
             .reporter
-            .own_splits
+            .local_splitter
             .as_ref()
-            .map(OwnSplits::state)
+            .map(LocalSplitter::state)
     }
 
     /// Returns the row of a bundle in this broker's table, or `None` if there is no such bundle.
@@ -194,7 +194,7 @@ impl<T> Channel<T> {
     pub fn listen(&self, mut listener: impl FnMut(&BundleId, Option<&Row>) + Send + 'static) {
         self.core().listeners.add(move |change| {
             listener(&change.bundle, change.after.as_ref());
-            Interest::Stays
+            Interest::Keep
         });
     }
 
@@ -203,7 +203,8 @@ impl<T> Channel<T> {
     pub fn subscribe_with(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);
         let listeners = &self.core().listeners;
-        listeners.add_keeping(move |notice| Interest::stays_if(sender.send(notice.shared())));
+        listeners
+            .add_shared(move |notification| Interest::keep_if(sender.send(notification.shared())));
         subscription
     }
 
@@ -233,7 +234,9 @@ impl<T> Channel<T> {
     pub fn watch(&self, bundle: &BundleId) -> Subscription {
         let (subscription, mut sender) = Subscription::new(&SubscriptionConfig::default());
         let listeners = &self.core().listeners;
-        let send = move |notice: &Notice<'_>| Interest::stays_if(sender.send(notice.shared()));
+        let send = move |notification: &Notification<'_>| {
+            Interest::keep_if(sender.send(notification.shared()))
+        };
         subscription.guarded(listeners.add_for(bundle, send))
     }
 }

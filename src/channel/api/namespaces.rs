@@ -54,7 +54,7 @@ impl<T> Channel<T> {
             cuts,
             expected: None,
         };
-        let (asked, namespace) = (Arc::clone(&core), namespace.clone());
+        let (reply_core, namespace) = (Arc::clone(&core), namespace.clone());
         // Another broker may create it at the same time, or a snapshot may skip the entry.
         let reply = move |answer| {
             let result = command_result(answer).or_else(|error| match &error {
@@ -62,7 +62,7 @@ impl<T> Channel<T> {
                     rejection: Rejection::NamespaceExists { .. },
                     ..
                 }
-                | CommandError::Superseded { .. } => existing(&asked, &namespace).ok_or(error),
+                | CommandError::Superseded { .. } => existing(&reply_core, &namespace).ok_or(error),
                 _ => Err(error),
             });
             completer.complete(result);

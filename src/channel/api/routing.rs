@@ -4,7 +4,7 @@ use crate::channel::commands::results::LookUpResult;
 use crate::channel::handle::Channel;
 use crate::channel::routing::location::Location;
 use crate::channel::routing::outages::NotServed;
-use crate::channel::routing::route::{Answer, Routing};
+use crate::channel::routing::pending_route::{Answer, Routing};
 use crate::channel::routing::router::Route;
 use crate::channel::routing::served::Served;
 use crate::channel::runtime::replies::ReplyTo;
@@ -43,11 +43,11 @@ impl<T: Send + Sync + 'static> Channel<T> {
     /// Like [`route_within`](Self::route_within), for a key.
     pub fn route_key_within(&self, namespace: &Namespace, key: u32, limit: Duration) -> Routing<T> {
         let route = self.route_key(namespace, key);
-        let is_worth_a_wait = match &route {
+        let is_worth_waiting = match &route {
             Route::Here(_) | Route::Elsewhere { .. } => false,
-            Route::NotYet { why, retry_after } => why.is_worth_a_wait(*retry_after, limit),
+            Route::NotYet { why, retry_after } => why.is_worth_waiting(*retry_after, limit),
         };
-        if !is_worth_a_wait {
+        if !is_worth_waiting {
             return Routing(Answer::Known(route));
         }
         let (completer, pending) = self.core().pending();
@@ -145,17 +145,17 @@ impl<T> Channel<T> {
             return pending::ready(answer);
         }
         let bundle = bundle.clone();
-        self.look_up(Request::Owner { bundle }, None)
+        self.lookup(Request::Owner { bundle }, None)
     }
 
-    pub(super) fn look_up(
+    pub(super) fn lookup(
         &self,
         request: Request,
         within: Option<Duration>,
     ) -> Pending<LookUpResult> {
         let (completer, pending) = self.core().pending();
         self.core()
-            .submit(request, within, ReplyTo::LookUp(completer));
+            .submit(request, within, ReplyTo::Lookup(completer));
         pending
     }
 }

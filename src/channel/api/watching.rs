@@ -14,7 +14,7 @@ impl<T> Channel<T> {
     /// Returns a snapshot of the broker's state, for metrics and health checks.
     #[must_use]
     pub fn status(&self) -> Status {
-        Status::of(self)
+        Status::collect(self)
     }
 
     /// Returns the live brokers and the leader, as this broker last listed them. The list is empty

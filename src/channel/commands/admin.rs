@@ -76,8 +76,8 @@ impl NamespaceCommand<'_> {
 /// a.on(&bundle).assign("a:8080".parse()?).wait_result()?;
 ///
 /// b.on_broker(&"a:8080".parse()?).within(limit).drain().wait_result()?;
-/// assert!(b.row(&bundle).is_some_and(|row| row.record.holder().is_none_or(|of| {
-///     of.broker.as_str() == "b:8080"
+/// assert!(b.row(&bundle).is_some_and(|row| row.record.holder().is_none_or(|holder| {
+///     holder.broker.as_str() == "b:8080"
 /// })));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```

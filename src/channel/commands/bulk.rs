@@ -46,13 +46,13 @@ pub struct BulkCommand<'a> {
 }
 
 /// The results so far. The last reply that lets go of them completes the command.
-struct Gathered {
+struct BulkResults {
     /// Guards the results. Held to set one.
     results: Mutex<BulkResult>,
     completer: Option<Completer<BulkResult>>,
 }
 
-impl Drop for Gathered {
+impl Drop for BulkResults {
     fn drop(&mut self) {
         let results = std::mem::take(&mut *self.results.lock());
         if let Some(completer) = self.completer.take() {
@@ -93,7 +93,7 @@ impl BulkCommand<'_> {
     fn change(self, action: &Action) -> Pending<BulkResult> {
         let (completer, pending) = self.core.pending();
         let unanswered = |bundle: &BundleId| (bundle.clone(), Err(CommandError::Closed));
-        let gathered = Arc::new(Gathered {
+        let gathered = Arc::new(BulkResults {
             results: Mutex::new(self.bundles.iter().map(unanswered).collect()),
             completer: Some(completer),
         });

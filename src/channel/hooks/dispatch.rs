@@ -21,14 +21,14 @@ pub(crate) struct Dispatch {
 }
 
 impl Dispatch {
-    fn handler_of(&self, bundle: &BundleId) -> &dyn OwnershipHandler {
+    fn handler_for(&self, bundle: &BundleId) -> &dyn OwnershipHandler {
         match bundle.namespace().job() {
             Some(_) => &*self.jobs,
             None => &*self.handler,
         }
     }
 
-    fn open_of(&self, bundle: &BundleId) -> &dyn Ownerships {
+    fn open_bundles_for(&self, bundle: &BundleId) -> &dyn Ownerships {
         match bundle.namespace().job() {
             Some(_) => &*self.jobs.open,
             None => &*self.open,
@@ -41,26 +41,27 @@ impl OwnershipHandler for Dispatch {
         if !self.metadata.serves(bundle.namespace()) {
             return done.fail(NOT_SERVED);
         }
-        self.handler_of(bundle).acquire(bundle, fence, done);
+        self.handler_for(bundle).acquire(bundle, fence, done);
     }
 
     fn release(&self, bundle: &BundleId, fence: Fence, to: Option<&BrokerId>, done: Completion) {
-        self.handler_of(bundle).release(bundle, fence, to, done);
+        self.handler_for(bundle).release(bundle, fence, to, done);
     }
 
     fn split(&self, bundle: &BundleId, fence: Fence, children: &[BundleId], done: Completion) {
-        self.handler_of(bundle).split(bundle, fence, children, done);
+        self.handler_for(bundle)
+            .split(bundle, fence, children, done);
     }
 
     fn prepare(&self, bundle: &BundleId, origin: &Origin, done: Completion) {
         if !self.metadata.serves(bundle.namespace()) {
             return done.fail(NOT_SERVED);
         }
-        self.handler_of(bundle).prepare(bundle, origin, done);
+        self.handler_for(bundle).prepare(bundle, origin, done);
     }
 
     fn cancel(&self, bundle: &BundleId) {
-        self.handler_of(bundle).cancel(bundle);
+        self.handler_for(bundle).cancel(bundle);
     }
 }
 
@@ -81,11 +82,11 @@ impl Ownerships for Dispatch {
     }
 
     fn end(&self, bundle: &BundleId, on_idle: &dyn Fn() -> Box<dyn Fn() + Send + Sync>) -> bool {
-        self.open_of(bundle).end(bundle, on_idle)
+        self.open_bundles_for(bundle).end(bundle, on_idle)
     }
 
     fn stop(&self, bundle: &BundleId) {
-        self.open_of(bundle).stop(bundle);
+        self.open_bundles_for(bundle).stop(bundle);
     }
 
     fn stop_all(&self) {
@@ -94,7 +95,7 @@ impl Ownerships for Dispatch {
     }
 
     fn set_split_cancelled(&self, bundle: &BundleId, is_cancelled: bool) {
-        self.open_of(bundle)
+        self.open_bundles_for(bundle)
             .set_split_cancelled(bundle, is_cancelled);
     }
 }

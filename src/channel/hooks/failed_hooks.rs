@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// How many failed hooks are kept.
-const KEPT: usize = 100;
+const FAILURES_MAX: usize = 100;
 
 /// A hook that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,16 +41,16 @@ pub(crate) struct Failure {
 }
 
 impl FailedHooks {
-    pub(crate) fn note(&self, failure: Failure) {
+    pub(crate) fn record(&self, failure: Failure) {
         let mut last = self.last.lock();
         last.push_back(failure);
-        if last.len() > KEPT {
+        if last.len() > FAILURES_MAX {
             last.pop_front();
         }
     }
 
     /// The failure of one run.
-    pub(crate) fn of(&self, id: HookId) -> Option<Failure> {
+    pub(crate) fn find(&self, id: HookId) -> Option<Failure> {
         let last = self.last.lock();
         last.iter().rev().find(|failure| failure.id == id).cloned()
     }
@@ -58,16 +58,19 @@ impl FailedHooks {
     /// The failures that are kept, the oldest first.
     pub(crate) fn list(&self, now: Tick) -> Vec<FailedHook> {
         let last = self.last.lock();
-        last.iter().map(|failure| failure.seen_at(now)).collect()
+        last.iter().map(|failure| failure.to_public(now)).collect()
     }
 
     pub(crate) fn last(&self, now: Tick) -> Option<FailedHook> {
-        self.last.lock().back().map(|failure| failure.seen_at(now))
+        self.last
+            .lock()
+            .back()
+            .map(|failure| failure.to_public(now))
     }
 }
 
 impl Failure {
-    fn seen_at(&self, now: Tick) -> FailedHook {
+    fn to_public(&self, now: Tick) -> FailedHook {
         FailedHook {
             kind: self.kind,
             bundle: self.bundle.clone(),

@@ -106,7 +106,7 @@ impl HookCall {
             }
             Self::Preparation(Preparation::Begin { id, bundle, origin }) => {
                 let done = completion(*id, "prepare", bundle);
-                guarded(done, |done| handler.prepare(bundle, origin, done));
+                call_catching_panic(done, |done| handler.prepare(bundle, origin, done));
             }
             Self::Preparation(Preparation::Cancel { bundle }) => {
                 // Nothing depends on how it ends.
@@ -117,7 +117,7 @@ impl HookCall {
 }
 
 fn call_hook(handler: &dyn OwnershipHandler, hook: &Hook, done: Completion) {
-    guarded(done, |done| match hook {
+    call_catching_panic(done, |done| match hook {
         Hook::Acquire { bundle, fence } => handler.acquire(bundle, *fence, done),
         Hook::Release {
             bundle,
@@ -137,18 +137,18 @@ fn call_hook(handler: &dyn OwnershipHandler, hook: &Hook, done: Completion) {
 }
 
 /// Calls a hook of the embedder. If it panics, it has failed.
-fn guarded(done: Completion, hook: impl FnOnce(Completion)) {
+fn call_catching_panic(done: Completion, hook: impl FnOnce(Completion)) {
     let run = Arc::clone(&done.0);
     run.called_on(Some(thread::current().id()));
     let called = catch_unwind(AssertUnwindSafe(|| hook(done)));
     run.called_on(None);
     if let Err(panic) = called {
-        run.end(Err(&panicked(&*panic)));
+        run.end(Err(&describe_panic(&*panic)));
     }
 }
 
 /// Says that a hook has panicked, with the text of the panic.
-pub(crate) fn panicked(panic: &(dyn Any + Send)) -> String {
+pub(crate) fn describe_panic(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     format!("it panicked: {}", text.unwrap_or("without a text"))
@@ -240,7 +240,7 @@ impl Completion {
 
 impl Drop for Completion {
     fn drop(&mut self) {
-        if !self.0.panics_here() {
+        if !self.0.is_panicking_in_call() {
             self.0.end(Err("its completion was dropped"));
         }
     }
@@ -252,7 +252,7 @@ impl Run<dyn HookReport> {
     }
 
     /// Whether the call of the hook is panicking on this thread.
-    fn panics_here(&self) -> bool {
+    fn is_panicking_in_call(&self) -> bool {
         std::thread::panicking() && self.state.lock().called_on == Some(thread::current().id())
     }
 
@@ -278,9 +278,9 @@ mod tests {
     use std::sync::mpsc;
 
     /// Ends an acquire hook in one of the ways in which hooks end.
-    struct By(fn(Completion));
+    struct AcquireWith(fn(Completion));
 
-    impl OwnershipHandler for By {
+    impl OwnershipHandler for AcquireWith {
         fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
             (self.0)(done);
         }
@@ -296,30 +296,36 @@ mod tests {
         }
     }
 
-    fn end_of(hook: fn(Completion)) -> Vec<HookEnd> {
+    fn reports_from(hook: fn(Completion)) -> Vec<HookEnd> {
         let (sender, ends) = mpsc::channel();
         let bundle = BundleId::new("acme/orders".parse().unwrap(), KeyRange::FULL);
         let fence = Fence::new(1);
         let done = Completion::new(sender);
-        call_hook(&By(hook), &Hook::Acquire { bundle, fence }, done);
+        call_hook(&AcquireWith(hook), &Hook::Acquire { bundle, fence }, done);
         ends.iter().collect()
     }
 
     #[test]
-    fn a_hook_ends_once_and_says_why_it_failed() {
+    fn hook_reports_its_result_exactly_once() {
         let failed = |why: &str| vec![Err(why.to_owned())];
-        assert_eq!(end_of(Completion::done), [Ok(())]);
-        assert_eq!(end_of(|done| done.fail("no space")), failed("no space"));
-        assert_eq!(end_of(Completion::failed), failed("it gave no reason"));
-        assert_eq!(end_of(drop), failed("its completion was dropped"));
+        assert_eq!(reports_from(Completion::done), [Ok(())]);
         assert_eq!(
-            end_of(|_done| panic!("shard {} is gone", 7)),
+            reports_from(|done| done.fail("no space")),
+            failed("no space")
+        );
+        assert_eq!(
+            reports_from(Completion::failed),
+            failed("it gave no reason")
+        );
+        assert_eq!(reports_from(drop), failed("its completion was dropped"));
+        assert_eq!(
+            reports_from(|_done| panic!("shard {} is gone", 7)),
             failed("it panicked: shard 7 is gone")
         );
         let ended_before = |done: Completion| {
             done.done();
             panic!("too late");
         };
-        assert_eq!(end_of(ended_before), [Ok(())]);
+        assert_eq!(reports_from(ended_before), [Ok(())]);
     }
 }

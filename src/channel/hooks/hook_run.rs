@@ -19,7 +19,7 @@ struct HookRun {
     kind: &'static str,
     bundle: BundleId,
     /// The period of its last heartbeat.
-    alive_in: AtomicU64,
+    last_heartbeat_period: AtomicU64,
 }
 
 /// Calls hooks in order. Tells the protocol how far it is, so that the time in the queue does not
@@ -28,12 +28,12 @@ pub(crate) fn call_all(
     core: &Arc<Core>,
     handler: &dyn OwnershipHandler,
     calls: Vec<HookCall>,
-    reported_in: &mut u64,
+    last_reported_period: &mut u64,
 ) {
     for call in calls {
-        let period = period_of(core);
-        if let Some(id) = call.id().filter(|_| period != *reported_in) {
-            *reported_in = period;
+        let period = current_period(core);
+        if let Some(id) = call.id().filter(|_| period != *last_reported_period) {
+            *last_reported_period = period;
             core.queue.push(Message::Step(Event::HookCalled(id)));
         }
         call.make(handler, |id, kind, bundle| {
@@ -42,13 +42,13 @@ pub(crate) fn call_all(
                 id,
                 kind,
                 bundle: bundle.clone(),
-                alive_in: AtomicU64::new(0),
+                last_heartbeat_period: AtomicU64::new(0),
             })
         });
     }
 }
 
-fn period_of(core: &Core) -> u64 {
+fn current_period(core: &Core) -> u64 {
     core.clock.now().nanos() / PERIOD_NANOS
 }
 
@@ -58,9 +58,9 @@ impl HookRun {
         self.kind != "prepare"
     }
 
-    fn report_alive(&self, event: Event) {
-        let period = period_of(&self.core);
-        if self.alive_in.swap(period, Ordering::Relaxed) != period {
+    fn report_heartbeat(&self, event: Event) {
+        let period = current_period(&self.core);
+        if self.last_heartbeat_period.swap(period, Ordering::Relaxed) != period {
             self.core.queue.push(Message::Step(event));
         }
     }
@@ -68,11 +68,11 @@ impl HookRun {
 
 impl HookReport for HookRun {
     fn progress(&self) {
-        self.report_alive(Event::HookProgress(self.id));
+        self.report_heartbeat(Event::HookProgress(self.id));
     }
 
     fn woken(&self) {
-        self.report_alive(Event::HookWoken(self.id));
+        self.report_heartbeat(Event::HookWoken(self.id));
     }
 
     fn overdue(&self) -> Option<Pending<()>> {
@@ -86,7 +86,7 @@ impl HookReport for HookRun {
             self.core.cancellations.remove(&self.bundle);
         }
         if let Err(reason) = end.clone() {
-            self.core.failed_hooks.note(Failure {
+            self.core.failed_hooks.record(Failure {
                 id,
                 kind: self.kind,
                 bundle: self.bundle.clone(),

@@ -1,7 +1,7 @@
 //! Runs the hooks of an [`AsyncHandler`] as tasks, and keeps what they prepare and open.
 
 use super::async_handler::{AsyncHandler, HookError, Spawn};
-use super::handler::{Completion, OwnershipHandler, panicked};
+use super::handler::{Completion, OwnershipHandler, describe_panic};
 use crate::channel::routing::open_bundles::OpenBundles;
 use crate::ids::{BrokerId, BundleId, Fence, IdMap};
 use crate::pending::{self, Completer, Pending};
@@ -34,7 +34,7 @@ pub(crate) struct Tasks<H: AsyncHandler, S> {
 struct Prepared<T> {
     /// Guards what the hook returned. Held to put or take it.
     value: Arc<Mutex<Option<T>>>,
-    _goes_on: Completer<()>,
+    _cancel_on_drop: Completer<()>,
 }
 
 impl<H: AsyncHandler, S: Spawn> Tasks<H, S> {
@@ -64,14 +64,14 @@ pub(crate) fn spawn_hook(
     runtime.spawn(Box::pin(async move {
         let completion = &done;
         let hook = poll_fn(move |context| {
-            let polled = poll_caught(hook.as_mut(), context);
+            let polled = poll_catching_panic(hook.as_mut(), context);
             if polled.is_pending() {
                 completion.woken();
             }
             polled
         });
         let ended = match overdue {
-            Some(overdue) => unless(overdue, hook).await,
+            Some(overdue) => unless_cancelled(overdue, hook).await,
             None => Some(hook.await),
         };
         match ended {
@@ -113,18 +113,18 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
         let cancelled = served.0.opened.split_cancelled();
         let (handler, children) = (Arc::clone(&self.handler), children.to_vec());
         let hook = async move {
-            let ended = unless(cancelled, handler.split(served, &children)).await;
+            let ended = unless_cancelled(cancelled, handler.split(served, &children)).await;
             ended.unwrap_or_else(|| Err(SPLIT_CANCELLED.into()))
         };
         spawn_hook(&self.runtime, hook, done);
     }
 
     fn prepare(&self, bundle: &BundleId, origin: &Origin, done: Completion) {
-        let (goes_on, cancelled) = pending::channel();
+        let (cancel_on_drop, cancelled) = pending::channel();
         let value = Arc::<Mutex<_>>::default();
         let prepared = Prepared {
             value: Arc::clone(&value),
-            _goes_on: goes_on,
+            _cancel_on_drop: cancel_on_drop,
         };
         let _earlier = self.prepared.lock().insert(bundle.clone(), prepared);
         // No `cancel` follows a failure.
@@ -143,7 +143,7 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
         });
         let (handler, bundle, origin) = (Arc::clone(&self.handler), bundle.clone(), origin.clone());
         let hook = async move {
-            let ended = unless(cancelled, handler.prepare(&bundle, &origin)).await;
+            let ended = unless_cancelled(cancelled, handler.prepare(&bundle, &origin)).await;
             let returned = ended.transpose()?.flatten();
             *value.lock() = returned;
             Ok(())
@@ -160,7 +160,10 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
 }
 
 /// Runs a hook, but drops it and returns `None` once `cancelled` completes or is abandoned.
-async fn unless<T>(mut cancelled: Pending<()>, hook: impl Future<Output = T>) -> Option<T> {
+async fn unless_cancelled<T>(
+    mut cancelled: Pending<()>,
+    hook: impl Future<Output = T>,
+) -> Option<T> {
     let mut hook = pin!(hook);
     poll_fn(|context| match Pin::new(&mut cancelled).poll(context) {
         Poll::Ready(_) => Poll::Ready(None),
@@ -181,18 +184,18 @@ pub(crate) fn polled_once(handler: impl AsyncHandler) -> impl OwnershipHandler {
 }
 
 /// Polls a future of the application. Its error or panic becomes a text.
-pub(crate) fn poll_caught(
+pub(crate) fn poll_catching_panic(
     hook: Pin<&mut (impl Future<Output = Result<(), HookError>> + ?Sized)>,
     context: &mut Context<'_>,
 ) -> Poll<Result<(), String>> {
     match catch_unwind(AssertUnwindSafe(|| hook.poll(context))) {
-        Ok(polled) => polled.map_err(|error| with_causes(&*error)),
-        Err(panic) => Poll::Ready(Err(panicked(&*panic))),
+        Ok(polled) => polled.map_err(|error| error_chain(&*error)),
+        Err(panic) => Poll::Ready(Err(describe_panic(&*panic))),
     }
 }
 
 /// The text of an error and of all that caused it.
-pub(crate) fn with_causes(error: &dyn Error) -> String {
+pub(crate) fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -207,7 +210,7 @@ pub(crate) fn with_causes(error: &dyn Error) -> String {
 mod tests {
     use super::*;
     use crate::channel::hooks::async_handler::HookTask;
-    use crate::channel::routing::open_bundles::Noting;
+    use crate::channel::routing::open_bundles::TrackingHandler;
     use crate::ids::KeyRange;
     use std::sync::mpsc;
     use std::task::Waker;
@@ -232,7 +235,7 @@ mod tests {
             |mut hook: HookTask| _ = hook.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         let handler = Tasks::new(Refuses, run, Arc::default());
         let open = Arc::default();
-        let hooks = Noting { handler, open };
+        let hooks = TrackingHandler { handler, open };
         let bundle = BundleId::new("acme/orders".parse().unwrap(), KeyRange::FULL);
         let (source, (ends, _ended)) = ("a".parse().unwrap(), mpsc::channel());
         hooks.prepare(

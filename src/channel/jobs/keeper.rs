@@ -35,12 +35,12 @@ impl Keeper {
         self.due = now.after(jobs.retry_interval);
         let partitions = jobs.partitions.keys();
         let repairs = partitions.filter_map(|bundle| repair(protocol, bundle));
-        let hopeless = jobs.failing(now).into_iter().filter(|failing| {
+        let exhausted = jobs.failing(now).into_iter().filter(|failing| {
             failing.is_in_backoff
                 && failing.failures >= FAILURES_MAX
                 && has_other_broker(protocol, &failing.bundle)
         });
-        let moves = hopeless.map(|failing| move_away(failing.bundle));
+        let moves = exhausted.map(|failing| move_away(failing.bundle));
         repairs.chain(moves).collect()
     }
 

@@ -2,7 +2,7 @@
 
 use super::job::{Job, Work};
 use super::runner::Runner;
-use crate::channel::hooks::tasks::poll_caught;
+use crate::channel::hooks::tasks::poll_catching_panic;
 use crate::channel::routing::served::Loss;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
@@ -102,7 +102,7 @@ impl Future for Task {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let is_lost = Pin::new(&mut self.lost).poll(context).is_ready() || !self.may_run();
         let ended = match self.work.as_mut().filter(|_| !is_lost) {
-            Some(work) => std::task::ready!(poll_caught(work.as_mut(), context)),
+            Some(work) => std::task::ready!(poll_catching_panic(work.as_mut(), context)),
             None => Err("it was cancelled".to_owned()),
         };
         self.end(ended.as_ref().err().map_or("it returned", String::as_str));

@@ -5,7 +5,7 @@ use crate::balance::{
     BalanceCommand, LeaderBalancer, LoadStore, MergeStep, MoveReport, RecentMoves, Reported, Round,
     RoundInput, SplitReport, Switch, Transfer,
 };
-use crate::channel::hooks::handler::panicked;
+use crate::channel::hooks::handler::describe_panic;
 use crate::channel::observe::health::Health;
 use crate::channel::observe::problems::Source;
 use crate::channel::observe::trace;
@@ -65,7 +65,7 @@ pub struct Balancing {
 }
 
 impl Balancing {
-    fn of(balancer: &LeaderBalancer, failure: Option<String>) -> Self {
+    fn capture(balancer: &LeaderBalancer, failure: Option<String>) -> Self {
         Self {
             switch: balancer.switched(),
             failed: failure.is_some(),
@@ -89,7 +89,7 @@ pub(crate) enum BalancerMessage {
     /// A move or a split ended.
     Ended(BundleId, Answer),
     /// Someone wants to see the next plan.
-    Show(Completer<Plan>),
+    DryRun(Completer<Plan>),
     /// The broker has ended.
     Stop,
 }
@@ -116,7 +116,7 @@ pub(crate) struct BalancerHandle {
     /// Guards the state that [`state`](BalancerHandle::state) shows: during a round the one before
     /// it. Written while `balancer` is held, after each change, so that it never goes back. Held to
     /// copy a pointer.
-    shown: Mutex<Arc<Balancing>>,
+    published: Mutex<Arc<Balancing>>,
 }
 
 impl BalancerHandle {
@@ -125,7 +125,7 @@ impl BalancerHandle {
         loads: Arc<dyn LoadStore>,
         messages: Sender<BalancerMessage>,
     ) -> Self {
-        let shown = Balancing::of(&balancer, None);
+        let published = Balancing::capture(&balancer, None);
         Self {
             recent: Mutex::new(RecentMoves::new(balancer.cool_down())),
             balancer: Mutex::new(balancer),
@@ -135,7 +135,7 @@ impl BalancerHandle {
             report_check: Mutex::default(),
             members_seen: AtomicU64::new(0),
             is_stopped: AtomicBool::new(false),
-            shown: Mutex::new(Arc::new(shown)),
+            published: Mutex::new(Arc::new(published)),
         }
     }
 
@@ -161,8 +161,8 @@ impl BalancerHandle {
     }
 
     /// Has the thread plan as the next round would.
-    pub(crate) fn plan_later(&self, completer: Completer<Plan>) {
-        self.send(BalancerMessage::Show(completer));
+    pub(crate) fn request_plan(&self, completer: Completer<Plan>) {
+        self.send(BalancerMessage::DryRun(completer));
     }
 
     fn send(&self, message: BalancerMessage) {
@@ -170,7 +170,7 @@ impl BalancerHandle {
     }
 
     /// Notes an applied entry, by which a leader may have moved a bundle.
-    pub(crate) fn note_entry(
+    pub(crate) fn record_entry(
         &self,
         now: Tick,
         protocol: &Protocol,
@@ -199,20 +199,20 @@ impl BalancerHandle {
 
     /// The state of balancing; during a round the one before it. Never waits for a plan.
     pub(crate) fn state(&self) -> Balancing {
-        let shown = Arc::clone(&self.shown.lock());
-        Balancing::clone(&shown)
+        let published = Arc::clone(&self.published.lock());
+        Balancing::clone(&published)
     }
 
     /// Changes the balancer, and shows its new state.
     fn change(&self, change: impl FnOnce(&mut LeaderBalancer)) {
         let mut balancer = self.balancer.lock();
         change(&mut balancer);
-        self.show(&balancer);
+        self.publish_state(&balancer);
     }
 
-    fn show(&self, balancer: &LeaderBalancer) {
-        let now = Balancing::of(balancer, self.failure.lock().clone());
-        *self.shown.lock() = Arc::new(now);
+    fn publish_state(&self, balancer: &LeaderBalancer) {
+        let now = Balancing::capture(balancer, self.failure.lock().clone());
+        *self.published.lock() = Arc::new(now);
     }
 
     /// Plans a round if one is due. Returns the moves and splits that are to begin, or why the
@@ -228,7 +228,7 @@ impl BalancerHandle {
         let mut planned = None;
         if let Some(prepared) = prepared {
             drop(balancer);
-            let Some(round) = self.plan_in_time(move || prepared.plan(), timeouts)? else {
+            let Some(round) = self.plan_with_timeout(move || prepared.plan(), timeouts)? else {
                 return Ok(Vec::new());
             };
             balancer = self.balancer.lock();
@@ -248,7 +248,7 @@ impl BalancerHandle {
         }
         let due = balancer.due();
         let merges = balancer.due_merges();
-        self.show(&balancer);
+        self.publish_state(&balancer);
         drop(balancer);
         for step in merges {
             // The next round reads in the table what became of it.
@@ -292,7 +292,7 @@ impl BalancerHandle {
     }
 
     /// Notes how a move or a split ended.
-    fn note_end(&self, core: &Core, bundle: &BundleId, answer: Answer) {
+    fn record_end(&self, core: &Core, bundle: &BundleId, answer: Answer) {
         trace::moved(bundle, &answer);
         let now = core.clock.now();
         self.change(|balancer| balancer.on_answer(now, bundle, answer));
@@ -324,7 +324,7 @@ impl BalancerHandle {
     /// Plans on a thread of its own, which is abandoned if the broker ends (`None`) or the strategy
     /// takes longer than the interval of rounds. Each timeout doubles that limit until a plan is
     /// quick again, so a slow strategy gets its time, and one that always hangs costs few threads.
-    fn plan_in_time<T: Send + 'static>(
+    fn plan_with_timeout<T: Send + 'static>(
         &self,
         plan: impl FnOnce() -> T + Send + 'static,
         timeouts: &mut u32,
@@ -335,15 +335,15 @@ impl BalancerHandle {
             .spawn(move || _ = sender.send(catch_unwind(AssertUnwindSafe(plan))))
             .map_err(|error| format!("no thread could be started: {error}"))?;
         let interval = self.balancer.lock().schedule().interval;
-        let usual = interval.max(PLAN_TIMEOUT_MIN);
-        let timeout = usual.saturating_mul(2_u32.saturating_pow(*timeouts));
+        let base_timeout = interval.max(PLAN_TIMEOUT_MIN);
+        let timeout = base_timeout.saturating_mul(2_u32.saturating_pow(*timeouts));
         let mut waited = Duration::ZERO;
         while waited < timeout {
             if let Ok(planned) = sync::receive_within(&result, STOP_CHECK_INTERVAL) {
-                if waited < usual {
+                if waited < base_timeout {
                     *timeouts = 0;
                 }
-                return planned.map(Some).map_err(|panic| panicked(&*panic));
+                return planned.map(Some).map_err(|panic| describe_panic(&*panic));
             }
             if self.is_stopped.load(Ordering::Relaxed) {
                 return Ok(None);
@@ -389,11 +389,12 @@ pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<Ba
         match sync::receive_within(messages, balancer.sleep_for(core)) {
             Ok(BalancerMessage::Wake) | Err(RecvTimeoutError::Timeout) => {}
             Ok(BalancerMessage::Ended(bundle, answer)) => {
-                balancer.note_end(core, &bundle, answer);
+                balancer.record_end(core, &bundle, answer);
             }
-            Ok(BalancerMessage::Show(completer)) => {
+            Ok(BalancerMessage::DryRun(completer)) => {
                 // A strategy that panics or hangs here does so in a copy, and returns no plan.
-                let plan = || balancer.plan_in_time(balancer.prepare_dry_run(core), &mut timeouts);
+                let plan =
+                    || balancer.plan_with_timeout(balancer.prepare_dry_run(core), &mut timeouts);
                 if let Ok(Ok(Some(plan))) = catch_unwind(AssertUnwindSafe(plan)) {
                     completer.complete(plan);
                 }
@@ -402,14 +403,14 @@ pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<Ba
                 // Moves that this thread asked for too late are answered behind the stop.
                 for message in messages.try_iter() {
                     if let BalancerMessage::Ended(bundle, answer) = message {
-                        balancer.note_end(core, &bundle, answer);
+                        balancer.record_end(core, &bundle, answer);
                     }
                 }
                 return;
             }
         }
         let round = catch_unwind(AssertUnwindSafe(|| balancer.run_round(core, &mut timeouts)));
-        match round.unwrap_or_else(|panic| Err(panicked(&*panic))) {
+        match round.unwrap_or_else(|panic| Err(describe_panic(&*panic))) {
             Ok(due) => due.iter().for_each(|command| balancer.begin(core, command)),
             Err(reason) => balancer.fail(core, reason),
         }

@@ -1,6 +1,6 @@
 //! Keeps a panic in the embedder's placement from ending the broker.
 
-use crate::channel::hooks::handler::panicked;
+use crate::channel::hooks::handler::describe_panic;
 use crate::channel::observe::trace;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{AtRandom, ClusterLoad, DenyReason, Placement, Plan, Profiles};
@@ -10,36 +10,36 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 #[derive(Debug)]
 pub(crate) struct GuardedPlacement(pub(crate) Box<dyn Placement>);
 
-fn guarded<R>(call: impl FnOnce() -> R) -> Option<R> {
+fn catch_panic<R>(call: impl FnOnce() -> R) -> Option<R> {
     let result = catch_unwind(AssertUnwindSafe(call));
     result
-        .map_err(|panic| trace::placement_panicked(&panicked(&*panic)))
+        .map_err(|panic| trace::placement_panicked(&describe_panic(&*panic)))
         .ok()
 }
 
 impl Placement for GuardedPlacement {
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
-        let placed = guarded(|| self.0.place(bundle, candidates));
+        let placed = catch_panic(|| self.0.place(bundle, candidates));
         placed.unwrap_or_else(|| AtRandom::default().place(bundle, candidates))
     }
 
     fn observe(&mut self, load: &ClusterLoad) {
-        guarded(|| self.0.observe(load));
+        catch_panic(|| self.0.observe(load));
     }
 
     fn observe_profiles(&mut self, profiles: &Profiles) {
-        guarded(|| self.0.observe_profiles(profiles));
+        catch_panic(|| self.0.observe_profiles(profiles));
     }
 
     fn adopt(&mut self, plan: &Plan) {
-        guarded(|| self.0.adopt(plan));
+        catch_panic(|| self.0.adopt(plan));
     }
 
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
-        guarded(|| self.0.follow(bundle, broker));
+        catch_panic(|| self.0.follow(bundle, broker));
     }
 
     fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
-        guarded(|| self.0.deny(bundle, broker))?
+        catch_panic(|| self.0.deny(bundle, broker))?
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct LoadReports {
 pub(crate) enum PlacementKind {
     /// With a second handle of the placement, by which it gets the profiles.
     ByLoad(Shared),
-    Blind,
+    IgnoresLoad,
 }
 
 /// Returns the placement of a broker: what its balancer makes of the given one, or else chance.
@@ -44,12 +44,12 @@ pub(crate) fn placement(
     };
     match chosen.map(|chosen| Shared::new(Box::new(GuardedPlacement(chosen)))) {
         Some(shared) => (Box::new(shared.clone()), PlacementKind::ByLoad(shared)),
-        None => (Box::<AtRandom>::default(), PlacementKind::Blind),
+        None => (Box::<AtRandom>::default(), PlacementKind::IgnoresLoad),
     }
 }
 
 impl PlacementKind {
-    fn show_profiles(&self, core: &Core, store: &dyn LoadStore) {
+    fn update_profiles(&self, core: &Core, store: &dyn LoadStore) {
         if let Self::ByLoad(placement) = self {
             let mut profiles = store.profiles();
             profiles.retain(|name, _| !Health::is_report(name));
@@ -84,8 +84,8 @@ impl LoadReports {
         }
         match self.store.collect_now() {
             Some(reports) => {
-                self.placement.show_profiles(core, &*self.store);
-                show(core, reports, self.report_ttl);
+                self.placement.update_profiles(core, &*self.store);
+                update_placement(core, reports, self.report_ttl);
             }
             None => self.read_later(core),
         }
@@ -94,15 +94,18 @@ impl LoadReports {
     /// Has the reports read on a thread of their own.
     fn read_later(&self, core: &Arc<Core>) {
         let mut reader = self.reader.lock();
-        if reader.as_ref().is_some_and(|asks| asks.send(()).is_ok()) {
+        if reader
+            .as_ref()
+            .is_some_and(|sender| sender.send(()).is_ok())
+        {
             return;
         }
-        let (sender, asked) = mpsc::channel();
+        let (sender, requests) = mpsc::channel();
         let _ = sender.send(());
         let (core, store, ttl) = (Arc::clone(core), Arc::clone(&self.store), self.report_ttl);
         let placement = self.placement.clone();
         let started = spawn("deedbook-loads", move || {
-            read(&core, &*store, &placement, ttl, &asked)
+            read(&core, &*store, &placement, ttl, &requests)
         });
         // If no thread can be spawned, the next report tries again.
         *reader = started.ok().map(|_| sender);
@@ -115,18 +118,18 @@ fn read(
     store: &dyn LoadStore,
     placement: &PlacementKind,
     ttl: Duration,
-    asked: &Receiver<()>,
+    requests: &Receiver<()>,
 ) {
-    while asked.recv().is_ok() {
-        asked.try_iter().for_each(drop);
+    while requests.recv().is_ok() {
+        requests.try_iter().for_each(drop);
         let reports = store.collect();
-        placement.show_profiles(core, store);
-        show(core, reports, ttl);
+        placement.update_profiles(core, store);
+        update_placement(core, reports, ttl);
     }
 }
 
 /// Shows placement the reports that are not too old.
-fn show(core: &Core, reports: Vec<Reported>, ttl: Duration) {
+fn update_placement(core: &Core, reports: Vec<Reported>, ttl: Duration) {
     let now = core.clock.now();
     let mut recent = ClusterLoad::default();
     for Reported {

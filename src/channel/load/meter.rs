@@ -2,7 +2,7 @@
 
 use super::reporter::Reporter;
 use crate::balance::Schedule;
-use crate::channel::hooks::handler::panicked;
+use crate::channel::hooks::handler::describe_panic;
 use crate::channel::observe::health::Health;
 use crate::channel::observe::problems::Source;
 use crate::channel::routing::open_bundles::OpenBundles;
@@ -23,7 +23,7 @@ use std::time::Duration;
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// For how many measurements a new leader's report may be missing.
-const IGNORED_MAX: u32 = 6;
+const MISSED_LEADER_REPORTS_MAX: u32 = 6;
 
 /// Returns the load of each open bundle, or why it has none.
 pub(crate) type Measure = Box<dyn Fn() -> Vec<(BundleId, Result<f64, String>)> + Send>;
@@ -41,7 +41,7 @@ pub(crate) fn measure_each<T: Send + Sync + 'static>(
             let amount = match catch_unwind(AssertUnwindSafe(|| load(&served))) {
                 Ok(amount) if amount.is_finite() && amount >= 0.0 => Ok(amount),
                 Ok(amount) => Err(format!("it returned {amount}")),
-                Err(panic) => Err(panicked(&*panic)),
+                Err(panic) => Err(describe_panic(&*panic)),
             };
             Some((bundle, amount))
         };
@@ -84,12 +84,14 @@ impl Meter {
                 reporter.report_measured(&core, amounts.collect());
                 let leader = leader_that_ignores_load(&core, &reporter);
                 ignored = leader.as_ref().map_or(0, |_| ignored.saturating_add(1));
-                let problem = leader.filter(|_| ignored > IGNORED_MAX).map(|leader| {
-                    format!(
-                        "the leader {leader} does not balance by load; give all brokers of the \
+                let problem = leader.filter(|_| ignored > MISSED_LEADER_REPORTS_MAX).map(
+                    |leader| {
+                        format!(
+                            "the leader {leader} does not balance by load; give all brokers of the \
                          cluster the same strategy"
-                    )
-                });
+                        )
+                    },
+                );
                 core.problems.set(Source::Leader, problem);
                 flag.store(false, Ordering::Release);
             }

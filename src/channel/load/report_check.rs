@@ -17,7 +17,7 @@ pub(crate) struct ReportCheck {
     /// Whether any report has the traffic of a bundle.
     has_traffic: bool,
     /// Since when the rounds of an epoch have had no report at all.
-    silent_since: Option<(Epoch, Tick)>,
+    no_reports_since: Option<(Epoch, Tick)>,
 }
 
 impl ReportCheck {
@@ -40,9 +40,11 @@ impl ReportCheck {
         let round = balancer.last()?;
         if round.plan.brokers.is_empty() {
             // Brokers need some time for their first reports.
-            let earlier = self.silent_since.filter(|(epoch, _)| *epoch == round.epoch);
+            let earlier = self
+                .no_reports_since
+                .filter(|(epoch, _)| *epoch == round.epoch);
             let (_, since) = *self
-                .silent_since
+                .no_reports_since
                 .insert(earlier.unwrap_or((round.epoch, round.began)));
             return (round.began.since(since) >= balancer.schedule().report_ttl).then(|| {
                 "no broker reports its load, so nothing is balanced; use `Builder::balance_by`, \
@@ -50,13 +52,13 @@ impl ReportCheck {
                     .to_owned()
             });
         }
-        self.silent_since = None;
-        let (brokers, lack) = self.unusable(balancer, round)?;
+        self.no_reports_since = None;
+        let (brokers, defect) = self.unusable(balancer, round)?;
         let mut names = Vec::from_iter(brokers.iter().take(NAMES_MAX).map(ToString::to_string));
         let others = brokers.len() - names.len();
         names.extend((others > 0).then(|| format!("{others} more")));
         Some(format!(
-            "the balancing strategy cannot use the load reports of {}: {lack}",
+            "the balancing strategy cannot use the load reports of {}: {defect}",
             names.join(", ")
         ))
     }
@@ -67,13 +69,13 @@ impl ReportCheck {
         balancer: &LeaderBalancer,
         round: &'a Round,
     ) -> Option<(Vec<&'a BrokerId>, &'static str)> {
-        let find = |is_affected: &dyn Fn(&BrokerId, Option<&StopReason>) -> bool, lack| {
+        let find = |is_affected: &dyn Fn(&BrokerId, Option<&StopReason>) -> bool, defect| {
             let mut brokers = Vec::from_iter(round.plan.brokers.keys());
             brokers.retain(|broker| {
                 let verdict = round.plan.brokers.get(*broker);
                 is_affected(broker, verdict.and_then(|verdict| verdict.stopped.as_ref()))
             });
-            (!brokers.is_empty()).then_some((brokers, lack))
+            (!brokers.is_empty()).then_some((brokers, defect))
         };
         let is_reference = balancer.shedder().is_reference();
         let is_unscored = |broker: &BrokerId, stopped: Option<&StopReason>| {

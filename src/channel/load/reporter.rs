@@ -1,7 +1,7 @@
 //! Combines what the application reports with what the broker measures, and passes it on.
 
 use super::load_reports::LoadReports;
-use super::splitting::OwnSplits;
+use super::splitting::LocalSplitter;
 use crate::channel::runtime::core::Core;
 use crate::ids::BundleId;
 use crate::planner::LoadReport;
@@ -18,16 +18,19 @@ type Amounts = Vec<(BundleId, Option<f64>)>;
 pub(crate) struct Reporter {
     pub(super) load_reports: LoadReports,
     /// The splitter of this broker's own bundles, if it has one.
-    pub(crate) own_splits: Option<OwnSplits>,
+    pub(crate) local_splitter: Option<LocalSplitter>,
     /// With `balance_by`: guards the last report of the application, and the last measurement.
     latest: Option<Mutex<(LoadReport, Amounts)>>,
 }
 
 impl Reporter {
-    pub(crate) const fn new(load_reports: LoadReports, own_splits: Option<OwnSplits>) -> Self {
+    pub(crate) const fn new(
+        load_reports: LoadReports,
+        local_splitter: Option<LocalSplitter>,
+    ) -> Self {
         Self {
             load_reports,
-            own_splits,
+            local_splitter,
             latest: None,
         }
     }
@@ -58,7 +61,7 @@ impl Reporter {
     }
 
     fn publish(&self, core: &Arc<Core>, report: LoadReport, topics: Topics) {
-        if let Some(splits) = &self.own_splits {
+        if let Some(splits) = &self.local_splitter {
             splits.run_round(core, report.clone(), topics);
         }
         self.load_reports.publish(core, report);

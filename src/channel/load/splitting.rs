@@ -17,7 +17,7 @@ use std::mem;
 use std::sync::Arc;
 
 /// How many reports of splits are kept.
-const REPORTS_KEPT: usize = 1000;
+const REPORTS_MAX: usize = 1000;
 
 /// The state of the splitter for a broker's own bundles.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -35,7 +35,7 @@ pub struct Splitting {
 
 /// Splits this broker's own bundles.
 #[derive(Debug)]
-pub(crate) struct OwnSplits {
+pub(crate) struct LocalSplitter {
     /// Guards the splitter. Held while a round is planned; the protocol and `progress` are locked
     /// inside. The driver never takes it.
     splitter: Mutex<Splitter>,
@@ -50,7 +50,7 @@ struct SplitProgress {
     ended: Vec<(BundleId, Answer)>,
 }
 
-impl OwnSplits {
+impl LocalSplitter {
     pub(crate) fn new(splitter: Splitter) -> Self {
         Self {
             splitter: Mutex::new(splitter),
@@ -65,7 +65,7 @@ impl OwnSplits {
             let (progress, bundle) = (Arc::clone(&self.progress), order.split.bundle.clone());
             let reply = move |answer| {
                 trace::split(&bundle, &answer);
-                progress.lock().note_end(bundle, answer);
+                progress.lock().record_end(bundle, answer);
             };
             core.submit(order.request(), None, ReplyTo::Internal(Box::new(reply)));
         }
@@ -104,7 +104,7 @@ impl OwnSplits {
 }
 
 impl SplitProgress {
-    fn note_end(&mut self, bundle: BundleId, answer: Answer) {
+    fn record_end(&mut self, bundle: BundleId, answer: Answer) {
         let Self { state, ended } = self;
         *state.splits.entry(answer.outcome()).or_default() += 1;
         let mut under_way = state.under_way.iter();
@@ -112,7 +112,7 @@ impl SplitProgress {
             let order = state.under_way.remove(index);
             let answer = answer.clone();
             state.reports.push(SplitReport { order, answer });
-            let excess = state.reports.len().saturating_sub(REPORTS_KEPT);
+            let excess = state.reports.len().saturating_sub(REPORTS_MAX);
             state.reports.drain(..excess);
         }
         ended.push((bundle, answer));

@@ -4,7 +4,7 @@ use super::subscription::{Subscription, SubscriptionConfig};
 use crate::channel::cluster::{Cluster, LogUse};
 use crate::channel::runtime::listeners::Interest;
 use crate::channel::runtime::listeners::Listeners;
-use crate::channel::runtime::progress::{STOP_CHECK, is_passing};
+use crate::channel::runtime::progress::{STOP_CHECK_INTERVAL, is_transient};
 use crate::channel::runtime::replies::Replies;
 use crate::ids::{BundleId, Position, Topic};
 use crate::log::EventLog;
@@ -117,7 +117,8 @@ impl Follower {
     pub fn subscribe(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);
         let listeners = &self.shared.listeners;
-        listeners.add_keeping(move |notice| Interest::stays_if(sender.send(notice.shared())));
+        listeners
+            .add_shared(move |notification| Interest::keep_if(sender.send(notification.shared())));
         subscription
     }
 
@@ -166,11 +167,11 @@ impl Shared {
     fn run(&self, log: Arc<dyn EventLog>) {
         let mut feed = Feed::gathered(log);
         while !self.stop.load(Ordering::Acquire) {
-            let applied = match feed.wait(STOP_CHECK) {
+            let applied = match feed.wait(STOP_CHECK_INTERVAL) {
                 Ok(None) => continue,
                 Ok(Some(item)) => self.apply(item),
-                Err(error) if is_passing(&error) => {
-                    thread::park_timeout(STOP_CHECK);
+                Err(error) if is_transient(&error) => {
+                    thread::park_timeout(STOP_CHECK_INTERVAL);
                     continue;
                 }
                 Err(error) => Err(error),

@@ -49,7 +49,7 @@ impl Health {
     #[must_use]
     pub fn of_members(profiles: &Profiles, members: &Members) -> BTreeMap<BrokerId, Self> {
         let read = |(session, broker): (SessionToken, &BrokerId)| {
-            let health = Self::from_labels(&profiles.get(&name_of(broker)?)?.labels, session)?;
+            let health = Self::from_labels(&profiles.get(&report_name(broker)?)?.labels, session)?;
             (health != Self::default()).then(|| (broker.clone(), health))
         };
         let sessions = members.sessions().iter();
@@ -134,7 +134,7 @@ impl Health {
     }
 }
 
-pub(super) fn name_of(broker: &BrokerId) -> Option<BrokerId> {
+pub(super) fn report_name(broker: &BrokerId) -> Option<BrokerId> {
     BrokerId::new(format!("{PREFIX}{broker}")).ok()
 }
 
@@ -169,7 +169,7 @@ mod tests {
     const BUNDLE: &str = "acme/orders/0x00000000_0xffffffff";
 
     #[test]
-    fn a_report_of_version_1_is_written_and_read_as_documented() {
+    fn version_1_report_matches_the_documented_format() {
         let golden = [
             ("health", "1\n7\n120".to_owned()),
             (
@@ -195,7 +195,7 @@ mod tests {
         let errors: Vec<_> = health
             .unserved
             .iter()
-            .map(|one| one.error.as_deref())
+            .map(|bundle| bundle.error.as_deref())
             .collect();
         assert_eq!(errors, [Some("disk full"), None]);
         assert_eq!(health.to_labels(session), golden);

@@ -1,6 +1,6 @@
 //! Decides when a broker publishes its [`Health`].
 
-use super::health::{Health, LISTED_MAX, name_of};
+use super::health::{Health, LISTED_MAX, report_name};
 use super::trace;
 use crate::balance::{LeaderBalancer, LoadStore};
 use crate::channel::runtime::core::Core;
@@ -17,7 +17,7 @@ use std::time::Duration;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How often it repeats a report that has nothing but a failed hook, and for how long.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
-const FAILURE_KEPT: Duration = Duration::from_secs(600);
+const FAILURE_RETENTION: Duration = Duration::from_secs(600);
 /// How often a healthy leader repeats how it balances. Stores drop reports after a few minutes.
 const STRATEGY_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -30,7 +30,7 @@ pub(crate) struct HealthReporter {
     has_reported: bool,
     drain_signal: Option<Namespace>,
     /// The version of that signal, while it exists.
-    drain_asked: Option<Position>,
+    drain_signal_version: Option<Position>,
     /// Whether the broker was not a destination when it last looked.
     is_leaving: bool,
     problems: Vec<String>,
@@ -54,7 +54,7 @@ impl HealthReporter {
             due: None,
             has_reported: false,
             drain_signal: drain_check(broker),
-            drain_asked: None,
+            drain_signal_version: None,
             is_leaving: false,
             problems: Vec::new(),
         }
@@ -63,14 +63,14 @@ impl HealthReporter {
     /// Plans a check if keys may be unserved, a drain begins, or an operator asks about one.
     pub(crate) fn watch(&mut self, now: Tick, protocol: &Protocol) {
         // An outdated member list may lack the broker that has just joined to take the bundles.
-        let can_tell = protocol.is_ready(now) && protocol.knows_members();
-        let signal = self.drain_signal.as_ref().filter(|_| can_tell);
+        let has_current_members = protocol.is_ready(now) && protocol.knows_members();
+        let signal = self.drain_signal.as_ref().filter(|_| has_current_members);
         let asked = signal.filter(|name| protocol.table().namespace(name) == Some(Phase::Live));
         let asked = asked.map(|signal| protocol.version_of(signal));
-        if std::mem::replace(&mut self.drain_asked, asked) != asked {
+        if std::mem::replace(&mut self.drain_signal_version, asked) != asked {
             self.due = Some(now);
         }
-        let is_leaving = can_tell && !protocol.is_destination(protocol.broker());
+        let is_leaving = has_current_members && !protocol.is_destination(protocol.broker());
         let has_changed = std::mem::replace(&mut self.is_leaving, is_leaving) != is_leaving;
         if has_changed || protocol.may_have_unserved() {
             self.check_soon(now);
@@ -112,22 +112,22 @@ impl HealthReporter {
         if protocol.may_have_unserved() {
             self.check_soon(now);
         }
-        let checks_drain = self.is_leaving || self.drain_asked.is_some();
+        let checks_drain = self.is_leaving || self.drain_signal_version.is_some();
         let refused = checks_drain.then(|| protocol.check_own_drain().err());
         drop(protocol);
-        unserved.retain(|one| one.error.is_some() || one.unserved_for >= CHECK_INTERVAL);
+        unserved.retain(|bundle| bundle.error.is_some() || bundle.unserved_for >= CHECK_INTERVAL);
         let unserved_count = unserved.len();
         unserved.truncate(LISTED_MAX);
         let last_failure = core
             .failed_hooks
             .last(now)
-            .filter(|failure| failure.ago < FAILURE_KEPT);
+            .filter(|failure| failure.ago < FAILURE_RETENTION);
         let mut health = Health {
             unserved_count,
             unserved,
             last_failure,
             problems: self.problems.clone(),
-            drain_checked: self.drain_asked,
+            drain_checked: self.drain_signal_version,
             drain_refusal: refused.flatten().map(|refused| refused.to_string()),
             ..Health::default()
         };
@@ -142,7 +142,7 @@ impl HealthReporter {
         }
         let has_content = health != Health::default();
         if (std::mem::replace(&mut self.has_reported, has_content) || has_content)
-            && let Some((name, session)) = name_of(&core.broker).zip(session)
+            && let Some((name, session)) = report_name(&core.broker).zip(session)
         {
             let mut report = LoadReport::new();
             report.profile.labels = health.to_labels(session.session);

@@ -76,7 +76,7 @@ define! {
     UNSERVED_LONGEST = Gauge "deedbook_unserved_longest_seconds":
         "the longest time that a bundle has been unserved, over all attempts";
     IN_FLIGHT = Gauge "deedbook_in_flight_bundles" by "state": "bundles in flight in the cluster";
-    LOOK_UPS = Counter "deedbook_look_ups_total" by "outcome": "completed lookups";
+    LOOKUPS = Counter "deedbook_look_ups_total" by "outcome": "completed lookups";
     DEFERRED = Counter "deedbook_look_ups_deferred_total":
         "lookups that could not be answered immediately";
     COMMANDS = Counter "deedbook_commands_total" by "outcome":
@@ -84,7 +84,7 @@ define! {
     CONFLICTS = Counter "deedbook_conflicts_total" by "reason": "rejected entries, from any broker";
     OVERRIDES = Counter "deedbook_overrides_total":
         "accepted forced changes that this broker wrote as leader";
-    CLEAN_UPS = Counter "deedbook_clean_ups_total": "rows that this broker removed as leader";
+    CLEANUPS = Counter "deedbook_clean_ups_total": "rows that this broker removed as leader";
     HOOKS = Counter "deedbook_hooks_total" by "kind": "completed hooks";
     HOOKS_FAILED = Counter "deedbook_hooks_failed_total" by "kind": "failed hooks";
     HOOK_MILLIS = Counter "deedbook_hook_milliseconds_total" by "kind":
@@ -105,7 +105,7 @@ define! {
     SESSION_AGE = Gauge "deedbook_session_age_seconds":
         "age of the session; without a session it is absent, and recorded as 0";
     PLANNED = Gauge "deedbook_balance_planned_moves": "planned moves that have not started";
-    UNDER_WAY = Gauge "deedbook_balance_moves_under_way": "moves in flight";
+    MOVES_IN_FLIGHT = Gauge "deedbook_balance_moves_under_way": "moves in flight";
     MOVES = Counter "deedbook_balance_moves_total" by "outcome": "completed moves";
     SPLITS = Counter "deedbook_own_splits_total" by "outcome":
         "completed automatic splits of this broker's bundles";
@@ -130,11 +130,11 @@ impl Status {
     #[must_use]
     pub fn samples(&self) -> Vec<Sample> {
         let mut samples = Samples(Vec::new());
-        samples.of_bundles(self);
-        samples.of_questions(self);
-        samples.of_hooks(self);
-        samples.of_log_and_lead(self);
-        samples.of_balancing(self);
+        samples.add_bundle_metrics(self);
+        samples.add_request_metrics(self);
+        samples.add_hook_metrics(self);
+        samples.add_log_and_leader_metrics(self);
+        samples.add_balancing_metrics(self);
         samples.0
     }
 
@@ -195,7 +195,7 @@ impl Samples {
         self.add_by(metric, counts.map(|(label, count)| (label, *count as f64)));
     }
 
-    fn of_bundles(&mut self, status: &Status) {
+    fn add_bundle_metrics(&mut self, status: &Status) {
         self.add(&READY, f64::from(u8::from(status.ready)));
         self.add(&PROBLEMS, status.problems.len() as f64);
         self.add(&IDLE, status.idle_partitions.len() as f64);
@@ -214,17 +214,17 @@ impl Samples {
         self.add_by(&IN_FLIGHT, states.into_iter().map(count));
     }
 
-    fn of_questions(&mut self, status: &Status) {
+    fn add_request_metrics(&mut self, status: &Status) {
         let counters = &status.counters;
-        self.add_counts(&LOOK_UPS, &counters.look_ups);
+        self.add_counts(&LOOKUPS, &counters.look_ups);
         self.add(&DEFERRED, counters.look_ups_deferred as f64);
         self.add_counts(&COMMANDS, &counters.commands);
         self.add_counts(&CONFLICTS, &counters.conflicts);
         self.add(&OVERRIDES, counters.overrides as f64);
-        self.add(&CLEAN_UPS, counters.clean_ups as f64);
+        self.add(&CLEANUPS, counters.clean_ups as f64);
     }
 
-    fn of_hooks(&mut self, status: &Status) {
+    fn add_hook_metrics(&mut self, status: &Status) {
         let hooks = &status.counters.hooks;
         self.add_times(&HOOKS, hooks, |times| times.count as f64);
         self.add_times(&HOOKS_FAILED, hooks, |times| times.failed as f64);
@@ -244,7 +244,7 @@ impl Samples {
         self.add_by(metric, hooks.map(|(kind, times)| (kind, number(times))));
     }
 
-    fn of_log_and_lead(&mut self, status: &Status) {
+    fn add_log_and_leader_metrics(&mut self, status: &Status) {
         self.add(&RULES, f64::from(status.rules_version));
         self.add(&POSITION, status.next.get() as f64);
         self.add(&UNAPPLIED, status.unapplied as f64);
@@ -258,10 +258,10 @@ impl Samples {
         }
     }
 
-    fn of_balancing(&mut self, status: &Status) {
+    fn add_balancing_metrics(&mut self, status: &Status) {
         if let Some(balancing) = &status.balancing {
             self.add(&PLANNED, balancing.planned as f64);
-            self.add(&UNDER_WAY, balancing.under_way.len() as f64);
+            self.add(&MOVES_IN_FLIGHT, balancing.under_way.len() as f64);
             self.add_counts(&MOVES, &balancing.moves);
         }
         if let Some(splitting) = &status.splitting {

@@ -30,7 +30,7 @@ pub(crate) struct Problems {
     /// Guards the error of the last health check. Held to replace or copy it.
     unhealthy: Mutex<Option<Error>>,
     /// Guards the problems that other threads have noted. Held to replace or copy them.
-    noted: Mutex<BTreeMap<Source, String>>,
+    by_source: Mutex<BTreeMap<Source, String>>,
 }
 
 impl Problems {
@@ -39,7 +39,7 @@ impl Problems {
             rules,
             metadata,
             unhealthy: Mutex::default(),
-            noted: Mutex::default(),
+            by_source: Mutex::default(),
         }
     }
 
@@ -52,7 +52,7 @@ impl Problems {
     pub(crate) fn list(&self, protocol: &Protocol) -> Vec<String> {
         let mut problems = Vec::from_iter(self.health().err().map(|error| error.to_string()));
         let balances = protocol.epoch().is_some() && !is_balancing_off(protocol.table());
-        for (source, problem) in &*self.noted.lock() {
+        for (source, problem) in &*self.by_source.lock() {
             if balances || matches!(source, Source::Meter | Source::Leader) {
                 problems.push(problem.clone());
             }
@@ -84,10 +84,10 @@ impl Problems {
     }
 
     pub(crate) fn set(&self, source: Source, problem: Option<String>) {
-        let mut noted = self.noted.lock();
+        let mut by_source = self.by_source.lock();
         match problem {
-            Some(problem) => noted.insert(source, problem),
-            None => noted.remove(&source),
+            Some(problem) => by_source.insert(source, problem),
+            None => by_source.remove(&source),
         };
     }
 

@@ -79,7 +79,7 @@ pub struct Status {
 }
 
 impl Status {
-    pub(crate) fn of<T>(channel: &Channel<T>) -> Self {
+    pub(crate) fn collect<T>(channel: &Channel<T>) -> Self {
         let core = channel.core();
         let ready = channel.is_ready();
         let balancing = channel.balancing();
@@ -88,7 +88,7 @@ impl Status {
         let next = protocol.table().next();
         let leader = protocol.members().and_then(Members::leader_holder);
         let mut problems = core.list_problems(&protocol);
-        problems.extend(without_broker(&protocol));
+        problems.extend(describe_missing_broker(&protocol));
         Self {
             broker: protocol.broker().clone(),
             session: protocol.session().map(|holder| holder.session),
@@ -122,7 +122,7 @@ impl Status {
 
 /// Describes the wanted bundles that no live broker serves. Only the leader does, so that each is
 /// reported once.
-fn without_broker(protocol: &Protocol) -> Option<String> {
+fn describe_missing_broker(protocol: &Protocol) -> Option<String> {
     protocol.epoch()?;
     let wanted = protocol.table().in_flight();
     let mut waiting = wanted.filter(|wanted| lacks_broker(protocol, *wanted));

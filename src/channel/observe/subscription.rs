@@ -299,8 +299,8 @@ impl Gap {
         let Merged { missed, rows } = &mut *merged;
         let Some(rows) = rows else { return false };
         *missed += 1;
-        let is_it = |[first, _]: &[Arc<RowChange>; 2]| first.bundle == change.bundle;
-        match rows.entry(id_hash(&change.bundle), is_it, |[first, _]| {
+        let is_same_bundle = |[first, _]: &[Arc<RowChange>; 2]| first.bundle == change.bundle;
+        match rows.entry(id_hash(&change.bundle), is_same_bundle, |[first, _]| {
             id_hash(&first.bundle)
         }) {
             Entry::Vacant(new) => _ = new.insert([change, change].map(Arc::clone)),

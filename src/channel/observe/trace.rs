@@ -34,7 +34,7 @@ macro_rules! emit {
 }
 
 /// Whether events are emitted.
-pub(crate) const EMITS: bool = cfg!(feature = "tracing");
+pub(crate) const IS_ENABLED: bool = cfg!(feature = "tracing");
 
 /// The lasting state of a broker after one step of the protocol.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -123,17 +123,17 @@ impl StateTrace {
 }
 
 /// Emits what happens to the broker, where its effects don't show it.
-pub(crate) fn of_event(event: &Event, failed_hooks: &FailedHooks) {
+pub(crate) fn on_event(event: &Event, failed_hooks: &FailedHooks) {
     match event {
         Event::Appended {
             id,
             result: Err(error),
         } => emit!(WARN, "deedbook.append.failed", entry = id, error = error),
-        Event::Registry(answer) => of_registry(answer),
+        Event::Registry(answer) => on_registry_answer(answer),
         Event::HookDone { id, end } => match end {
             Ok(()) => emit!(DEBUG, "deedbook.hook.done", hook = id.0),
             Err(_) => {
-                if let Some(failure) = failed_hooks.of(*id) {
+                if let Some(failure) = failed_hooks.find(*id) {
                     emit!(
                         WARN,
                         "deedbook.hook.failed",
@@ -149,7 +149,7 @@ pub(crate) fn of_event(event: &Event, failed_hooks: &FailedHooks) {
     }
 }
 
-fn of_registry(answer: &RegistryAnswer) {
+fn on_registry_answer(answer: &RegistryAnswer) {
     let (asked, error): (_, &registry::Error) = match answer {
         RegistryAnswer::Registered {
             result: Err(error), ..
@@ -174,7 +174,7 @@ fn of_registry(answer: &RegistryAnswer) {
 }
 
 /// Emits what the broker does.
-pub(crate) fn of_command(command: &Command) {
+pub(crate) fn on_command(command: &Command) {
     match command {
         Command::Applied(applied) => match &applied.outcome {
             Ok(changes) => {
@@ -235,7 +235,7 @@ pub(crate) fn of_command(command: &Command) {
 }
 
 /// A broker starts without a cluster that others could join.
-pub(crate) fn alone(broker: &BrokerId) {
+pub(crate) fn standalone(broker: &BrokerId) {
     emit!(WARN, "deedbook.broker.alone", broker = broker);
 }
 

@@ -2,7 +2,7 @@
 
 use super::outages::NotServed;
 use crate::channel::runtime::core::Core;
-use crate::channel::runtime::deferred::{Retry, Turn};
+use crate::channel::runtime::deferred::{Retry, RetryReason};
 use crate::channel::runtime::listeners::Interest;
 use crate::channel::runtime::queue::Message;
 use crate::clock::Tick;
@@ -37,7 +37,7 @@ struct Search {
 }
 
 impl Search {
-    fn look_up(self) {
+    fn lookup(self) {
         let (core, namespace, key) = (Arc::clone(&self.core), self.namespace.clone(), self.key);
         let timeout = self.deadline.since(core.clock.now());
         core.locate(namespace, key, timeout, move || self.end_or_retry());
@@ -46,13 +46,13 @@ impl Search {
     fn end_or_retry(self) {
         let (core, now) = (Arc::clone(&self.core), self.core.clock.now());
         match Location::read(&core, &self.namespace, self.key) {
-            Err(why) if why.may_pass() && now < self.deadline && self.completer.is_wanted() => {
+            Err(why) if why.is_transient() && now < self.deadline && self.completer.is_wanted() => {
                 core.queue.push(Message::Defer(Retry {
                     deadline: now.after(RETRY_DELAY).min(self.deadline),
                     waits_for_readiness: false,
-                    submit: Box::new(move |turn| match turn {
-                        Turn::Due => self.look_up(),
-                        Turn::Overflow => self.completer.complete(Err(why)),
+                    submit: Box::new(move |reason| match reason {
+                        RetryReason::Due => self.lookup(),
+                        RetryReason::Overflow => self.completer.complete(Err(why)),
                     }),
                 }));
             }
@@ -80,7 +80,7 @@ impl Location {
             deadline: core.clock.now().after(timeout),
             completer,
         };
-        search.look_up();
+        search.lookup();
         pending
     }
 
@@ -140,13 +140,13 @@ impl Location {
             let waits = Arc::clone(&waits);
             move || drop(waits.take(key))
         });
-        pending.guarded(core.listeners.add_for(&self.bundle, move |notice| {
+        pending.guarded(core.listeners.add_for(&self.bundle, move |notification| {
             let _kept = &abandon;
-            let stays = notice.change.after.as_ref().is_some_and(is_same);
-            if !stays && let Some(completer) = waits.take(key) {
+            let is_unchanged = notification.change.after.as_ref().is_some_and(is_same);
+            if !is_unchanged && let Some(completer) = waits.take(key) {
                 completer.complete(());
             }
-            Interest::stays_if(stays)
+            Interest::keep_if(is_unchanged)
         }))
     }
 }

@@ -4,6 +4,6 @@ pub(super) mod location;
 pub(super) mod open_bundles;
 pub(super) mod outages;
 pub(super) mod owner_waits;
-pub(super) mod route;
+pub(super) mod pending_route;
 pub(super) mod router;
 pub(super) mod served;

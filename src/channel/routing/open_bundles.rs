@@ -193,12 +193,12 @@ impl<T: Send + Sync> Ownerships for OpenBundles<T> {
 }
 
 /// Notes which bundles the hooks of an embedder open that keeps the values itself.
-pub(crate) struct Noting<H> {
+pub(crate) struct TrackingHandler<H> {
     pub(crate) handler: H,
     pub(crate) open: Arc<OpenBundles<()>>,
 }
 
-impl<H: OwnershipHandler> OwnershipHandler for Noting<H> {
+impl<H: OwnershipHandler> OwnershipHandler for TrackingHandler<H> {
     fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
         // It counts only once the hook has ended: until then the broker does not serve the bundle.
         self.open.open(bundle.clone(), fence, ());

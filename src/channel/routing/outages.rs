@@ -55,12 +55,12 @@ pub enum NotServed {
 
 impl NotServed {
     /// Whether the reason may pass without an operator.
-    pub(crate) const fn may_pass(&self) -> bool {
+    pub(crate) const fn is_transient(&self) -> bool {
         !matches!(self, Self::NoNamespace | Self::Suspended | Self::Closed)
     }
 
     /// Whether the reason may pass within the timeout.
-    pub(crate) fn is_worth_a_wait(&self, retry_after: Duration, timeout: Duration) -> bool {
+    pub(crate) fn is_worth_waiting(&self, retry_after: Duration, timeout: Duration) -> bool {
         match self {
             Self::OwnerDead { .. } => retry_after <= timeout,
             Self::Closed => false,
@@ -79,7 +79,7 @@ impl From<Abandoned> for NotServed {
 #[derive(Debug)]
 pub(crate) struct Outages {
     /// When it is worth asking again where nothing better is known.
-    soon: Duration,
+    default_retry_after: Duration,
     /// Guards the dead. Held to read or to replace them; the protocol may be locked outside it.
     dead: Mutex<BTreeMap<Holder, Tick>>,
 }
@@ -87,7 +87,7 @@ pub(crate) struct Outages {
 impl Outages {
     pub(crate) fn new(config: &Config) -> Self {
         Self {
-            soon: config.retry_interval,
+            default_retry_after: config.retry_interval,
             dead: Mutex::default(),
         }
     }
@@ -128,20 +128,23 @@ impl Outages {
             Some(record) => {
                 let dead = record
                     .holder()
-                    .and_then(|holder| self.taken_at(protocol, holder, now));
-                if let Some((broker, taken_at)) = dead {
-                    let left = taken_at.since(now);
-                    return (NotServed::OwnerDead { broker }, left.max(self.soon));
+                    .and_then(|holder| self.takeover_at(protocol, holder, now));
+                if let Some((broker, takeover_at)) = dead {
+                    let left = takeover_at.since(now);
+                    return (
+                        NotServed::OwnerDead { broker },
+                        left.max(self.default_retry_after),
+                    );
                 }
                 let unserved = found.and_then(|(bundle, _)| protocol.unserved_bundle(now, bundle));
                 unserved.and_then(failing).unwrap_or(NotServed::OnItsWay)
             }
         };
-        (why, self.soon)
+        (why, self.default_retry_after)
     }
 
     /// The broker of a dead session, and when its bundles are taken.
-    fn taken_at(
+    fn takeover_at(
         &self,
         protocol: &Protocol,
         holder: &Holder,

@@ -202,7 +202,7 @@ impl<T> Opened<T> {
         if let Some(answer) = answer(&waiters) {
             return pending::ready(answer);
         }
-        let (pending, _gone) = list(&mut waiters).add();
+        let (pending, _abandoned) = list(&mut waiters).add();
         drop(waiters);
         pending
     }

@@ -22,7 +22,7 @@ pub(crate) struct Compaction {
     compacted_at: u64,
     snapshot_rows: u64,
     /// How many more changes than entries were read since the last attempt began.
-    more_changes: u64,
+    extra_changes: u64,
     last_attempt: Option<Tick>,
 }
 
@@ -47,14 +47,14 @@ impl Compaction {
             requested_at: 0,
             compacted_at: 0,
             snapshot_rows: 0,
-            more_changes: 0,
+            extra_changes: 0,
             last_attempt: None,
         }
     }
 
     /// Counts an entry that was read. Each of its changes costs a new reader as much as an entry.
-    pub(crate) fn note(&mut self, entry: &Entry) {
-        self.more_changes += entry.changes().len().saturating_sub(1) as u64;
+    pub(crate) fn count_entry(&mut self, entry: &Entry) {
+        self.extra_changes += entry.changes().len().saturating_sub(1) as u64;
     }
 
     /// Notes how the last attempt ended, and starts another one if the policy says so.
@@ -80,14 +80,14 @@ impl Compaction {
             return;
         };
         let counters = Counters {
-            entries: state.records.saturating_sub(self.compacted_at) + self.more_changes,
+            entries: state.records.saturating_sub(self.compacted_at) + self.extra_changes,
             bytes: None,
             snapshot_rows: self.snapshot_rows,
             rows: state.rows,
             last_attempt: *self.last_attempt.get_or_insert(now),
         };
         if self.running.is_none() && self.policy.due(&counters, now).is_some() {
-            (self.requested_at, self.more_changes) = (state.records, 0);
+            (self.requested_at, self.extra_changes) = (state.records, 0);
             self.request(epoch);
         }
     }

@@ -205,12 +205,12 @@ impl Core {
             return pending;
         }
         let mut completer = Some(completer);
-        pending.guarded(self.listeners.add_for(bundle, move |notice| {
-            let row = notice.change.after.as_ref();
+        pending.guarded(self.listeners.add_for(bundle, move |notification| {
+            let row = notification.change.after.as_ref();
             if let Some(completer) = completer.take_if(|_| wanted(row)) {
                 completer.complete(result(row));
             }
-            Interest::stays_if(completer.is_some())
+            Interest::keep_if(completer.is_some())
         }))
     }
 

@@ -10,12 +10,12 @@ pub(crate) struct Retry {
     pub(crate) deadline: Tick,
     /// Whether it is submitted as soon as the broker is ready.
     pub(crate) waits_for_readiness: bool,
-    pub(crate) submit: Box<dyn FnOnce(Turn) + Send>,
+    pub(crate) submit: Box<dyn FnOnce(RetryReason) + Send>,
 }
 
 /// Why a retry is called.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Turn {
+pub(crate) enum RetryReason {
     Due,
     /// Too many wait already.
     Overflow,
@@ -44,7 +44,7 @@ impl Deferred {
     /// Keeps a retry, or submits it at once if too many wait.
     pub(crate) fn add(&mut self, retry: Retry) {
         if self.waiting.len() >= self.capacity {
-            return (retry.submit)(Turn::Overflow);
+            return (retry.submit)(RetryReason::Overflow);
         }
         self.added += 1;
         let key = (retry.deadline, self.added);
@@ -58,7 +58,7 @@ impl Deferred {
     pub(crate) fn submit_ready(&mut self) {
         while let Some(key) = self.unready.pop_first() {
             if let Some(retry) = self.waiting.remove(&key) {
-                (retry.submit)(Turn::Due);
+                (retry.submit)(RetryReason::Due);
             }
         }
     }
@@ -71,7 +71,7 @@ impl Deferred {
                 return Some(first.get().deadline);
             }
             self.unready.remove(first.key());
-            (first.remove().submit)(Turn::Due);
+            (first.remove().submit)(RetryReason::Due);
         }
     }
 }

@@ -203,8 +203,8 @@ impl Stepper {
 
     /// Takes a step, starts its commands, and notifies those who wait for what has changed.
     fn step(&mut self, core: &Arc<Core>, event: Event) -> ControlFlow<End> {
-        trace::of_event(&event, &core.failed_hooks);
-        let entry = entry_of(&event).inspect(|(_, entry)| self.compaction.note(entry));
+        trace::on_event(&event, &core.failed_hooks);
+        let entry = log_entry(&event).inspect(|(_, entry)| self.compaction.count_entry(entry));
         let entry = entry.filter(|_| self.balancer.is_some());
         let entry = entry.map(|(position, entry)| (position, Arc::clone(entry)));
         let is_from_registry = matches!(event, Event::Registry(_));
@@ -227,7 +227,7 @@ impl Stepper {
             core.outages.watch(now, &protocol);
         }
         if let Some((balancer, (position, entry))) = self.balancer.as_ref().zip(entry) {
-            balancer.note_entry(now, &protocol, position, &entry);
+            balancer.record_entry(now, &protocol, position, &entry);
         }
         let is_ready = protocol.is_ready(now);
         self.was_ready = is_ready;
@@ -249,7 +249,7 @@ impl Stepper {
             self.health.update(core, now);
             core.wake_waits_for_dead_owners();
         }
-        if trace::EMITS {
+        if trace::IS_ENABLED {
             self.trace.update(&core.protocol.read(), is_ready);
         }
         // The clock may have moved on since the step began.
@@ -272,7 +272,7 @@ impl Stepper {
     /// Starts the commands of a step in order, until the broker closes.
     fn start_commands(&mut self, core: &Arc<Core>) -> ControlFlow<End> {
         for command in self.commands.drain(..) {
-            trace::of_command(&command);
+            trace::on_command(&command);
             match command {
                 Command::Append { entry, guard } => {
                     self.effects.append(core, Append { entry, guard });
@@ -349,7 +349,7 @@ impl Stepper {
 }
 
 /// The log entry in an event, if it has one.
-fn entry_of(event: &Event) -> Option<(Position, &Arc<Entry>)> {
+fn log_entry(event: &Event) -> Option<(Position, &Arc<Entry>)> {
     match event {
         Event::Tail(TailItem::Payload {
             position,

@@ -2,7 +2,7 @@
 
 use super::core::Core;
 use super::queue::Message;
-use super::registry_calls::Lanes;
+use super::registry_calls::RegistryQueues;
 use crate::channel::hooks::handler::HookCall;
 use crate::log::{Append, AppendError, EventLog, Indeterminate};
 use crate::protocol::{Event, RegistryCall};
@@ -14,24 +14,24 @@ use std::sync::Arc;
 pub(crate) struct Effects {
     log: Arc<dyn EventLog>,
     /// The registry's threads end when this is dropped.
-    pub(crate) registry_calls: Option<Lanes<Sender<RegistryCall>>>,
+    pub(crate) registry_calls: Option<RegistryQueues<Sender<RegistryCall>>>,
     /// Gathered until the end of the batch.
     pub(crate) hooks: Vec<HookCall>,
 }
 
 impl Effects {
     /// Also returns what the registry's threads receive.
-    pub(crate) fn new(log: Arc<dyn EventLog>) -> (Self, Lanes<Receiver<RegistryCall>>) {
+    pub(crate) fn new(log: Arc<dyn EventLog>) -> (Self, RegistryQueues<Receiver<RegistryCall>>) {
         let ((renew, renewals), (call, others)) = (mpsc::channel(), mpsc::channel());
         let effects = Self {
             log,
-            registry_calls: Some(Lanes {
+            registry_calls: Some(RegistryQueues {
                 renewals: renew,
                 others: call,
             }),
             hooks: Vec::new(),
         };
-        (effects, Lanes { renewals, others })
+        (effects, RegistryQueues { renewals, others })
     }
 
     /// Submits an entry. The thread that has the log's answer adds it to the queue.
@@ -45,10 +45,10 @@ impl Effects {
     }
 
     pub(crate) fn call_registry(&self, call: RegistryCall) {
-        if let Some(lanes) = &self.registry_calls {
+        if let Some(queues) = &self.registry_calls {
             let calls = match call {
-                RegistryCall::Renew(_) => &lanes.renewals,
-                _ => &lanes.others,
+                RegistryCall::Renew(_) => &queues.renewals,
+                _ => &queues.others,
             };
             // The thread keeps its receiver until the sender is dropped.
             let _ = calls.send(call);

@@ -1,8 +1,8 @@
 //! The application's health check, which gates the broker's heartbeats.
 
 use crate::channel::hooks::async_handler::HookError;
-use crate::channel::hooks::handler::panicked;
-use crate::channel::hooks::tasks::with_causes;
+use crate::channel::hooks::handler::describe_panic;
+use crate::channel::hooks::tasks::error_chain;
 use crate::pending::{self, Pending};
 use crate::sync::thread;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -40,8 +40,8 @@ impl HealthCheck {
         let ((completer, result), check) = (pending::channel(), Arc::clone(&self.check));
         let run = move || {
             completer.complete(match catch_unwind(AssertUnwindSafe(|| check())) {
-                Ok(result) => result.map_err(|error| with_causes(&*error)),
-                Err(panic) => Err(panicked(&*panic)),
+                Ok(result) => result.map_err(|error| error_chain(&*error)),
+                Err(panic) => Err(describe_panic(&*panic)),
             });
         };
         let thread = thread::Builder::new().name("deedbook-health".to_owned());

@@ -14,31 +14,31 @@ use std::sync::Arc;
 /// Whether a listener stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interest {
-    Stays,
-    Ends,
+    Keep,
+    Remove,
 }
 
 impl Interest {
     /// Stays if this is so.
-    pub(crate) const fn stays_if(is_so: bool) -> Self {
-        if is_so { Self::Stays } else { Self::Ends }
+    pub(crate) const fn keep_if(condition: bool) -> Self {
+        if condition { Self::Keep } else { Self::Remove }
     }
 }
 
 /// A change, and the one copy of it that all share who keep it.
-pub(crate) struct Notice<'a> {
+pub(crate) struct Notification<'a> {
     pub(crate) change: &'a RowChange,
     shared: OnceCell<Arc<RowChange>>,
 }
 
-impl Notice<'_> {
+impl Notification<'_> {
     pub(crate) fn shared(&self) -> &Arc<RowChange> {
         self.shared.get_or_init(|| Arc::new(self.change.clone()))
     }
 }
 
 /// Called with one change after another, in log order.
-type Listener = Box<dyn FnMut(&Notice<'_>) -> Interest + Send>;
+type Listener = Box<dyn FnMut(&Notification<'_>) -> Interest + Send>;
 
 /// The listeners of one table.
 #[derive(Default)]
@@ -75,13 +75,13 @@ impl List {
 impl Listeners {
     /// Adds a listener. After the end it drops the listener, which tells a subscriber of the end.
     pub(crate) fn add(&self, mut listener: impl FnMut(&RowChange) -> Interest + Send + 'static) {
-        self.add_keeping(move |notice| listener(notice.change));
+        self.add_shared(move |notification| listener(notification.change));
     }
 
     /// The same for a listener that keeps changes.
-    pub(crate) fn add_keeping(
+    pub(crate) fn add_shared(
         &self,
-        listener: impl FnMut(&Notice<'_>) -> Interest + Send + 'static,
+        listener: impl FnMut(&Notification<'_>) -> Interest + Send + 'static,
     ) {
         let mut list = self.list.lock();
         if !list.is_closed {
@@ -94,7 +94,7 @@ impl Listeners {
     pub(crate) fn add_for(
         &self,
         bundle: &BundleId,
-        listener: impl FnMut(&Notice<'_>) -> Interest + Send + 'static,
+        listener: impl FnMut(&Notification<'_>) -> Interest + Send + 'static,
     ) -> OnDrop {
         let mut list = self.list.lock();
         list.added += 1;
@@ -121,10 +121,10 @@ impl Listeners {
         }
         for change in changes {
             let shared = OnceCell::new();
-            let notice = Notice { change, shared };
-            listeners.retain_mut(|listener| stays(listener, &notice));
+            let notification = Notification { change, shared };
+            listeners.retain_mut(|listener| call_listener(listener, &notification));
             if has_single {
-                self.notify_single(&notice);
+                self.notify_single(&notification);
             }
         }
         let mut list = self.list.lock();
@@ -132,11 +132,11 @@ impl Listeners {
         list.listeners = listeners;
     }
 
-    fn notify_single(&self, notice: &Notice<'_>) {
-        let bundle = &notice.change.bundle;
+    fn notify_single(&self, notification: &Notification<'_>) {
+        let bundle = &notification.change.bundle;
         let listeners = self.list.lock().by_bundle.get(bundle).cloned();
         for (number, listener) in listeners.into_iter().flatten() {
-            if !stays(&mut listener.lock(), notice) {
+            if !call_listener(&mut listener.lock(), notification) {
                 let _removed = self.list.lock().remove(bundle, number);
             }
         }
@@ -154,9 +154,9 @@ impl Listeners {
 }
 
 /// Calls a listener, and returns whether it stays.
-fn stays(listener: &mut Listener, notice: &Notice<'_>) -> bool {
-    let interest = catch_unwind(AssertUnwindSafe(|| listener(notice)));
-    matches!(interest, Ok(Interest::Stays))
+fn call_listener(listener: &mut Listener, notification: &Notification<'_>) -> bool {
+    let interest = catch_unwind(AssertUnwindSafe(|| listener(notification)));
+    matches!(interest, Ok(Interest::Keep))
 }
 
 impl fmt::Debug for Listeners {

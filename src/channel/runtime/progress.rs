@@ -10,7 +10,7 @@ use crate::table::Error;
 use std::time::Duration;
 
 /// How long a reader of the log waits before it checks whether it is to stop, or tries again.
-pub(crate) const STOP_CHECK: Duration = Duration::from_millis(100);
+pub(crate) const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How far a broker has read the log, which may be further than its table, and why it reads no
 /// further.
@@ -46,15 +46,15 @@ impl Progress {
         self.error.lock().clone()
     }
 
-    pub(crate) fn note_next(&self, next: Position) {
+    pub(crate) fn record_next(&self, next: Position) {
         self.next.fetch_max(next.get(), Ordering::AcqRel);
     }
 
-    pub(crate) fn note_records(&self, count: u64) {
+    pub(crate) fn add_records(&self, count: u64) {
         self.records.fetch_add(count, Ordering::AcqRel);
     }
 
-    pub(crate) fn note_end(&self, at: Option<Tick>) {
+    pub(crate) fn record_end(&self, at: Option<Tick>) {
         let nanos = at.map_or(0, Tick::nanos);
         self.at_end.fetch_max(nanos, Ordering::AcqRel);
     }
@@ -65,7 +65,7 @@ impl Progress {
 }
 
 /// Whether the same read may succeed later.
-pub(crate) fn is_passing(error: &Error) -> bool {
+pub(crate) fn is_transient(error: &Error) -> bool {
     matches!(
         error,
         Error::Log(ReadError::Unavailable { .. })

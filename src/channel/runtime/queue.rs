@@ -238,7 +238,7 @@ impl Queue {
     }
 
     /// Whether the calling thread drives.
-    pub(crate) fn is_driven_here(&self) -> bool {
+    pub(crate) fn is_current_thread_driving(&self) -> bool {
         self.state.lock().driving == Some(thread::current().id())
     }
 
@@ -269,9 +269,9 @@ impl Queue {
             changes += event.change_count();
         }
         let batch: Vec<_> = state.events.drain(..count).collect();
-        let is_of_log =
+        let is_from_log =
             |event: &&Message| matches!(event, Message::Step(Event::Tail(_) | Event::Jumped(_)));
-        state.log_event_count -= batch.iter().filter(is_of_log).count();
+        state.log_event_count -= batch.iter().filter(is_from_log).count();
         drop(state);
         self.has_room.notify_one();
         batch
@@ -304,7 +304,7 @@ mod tests {
     fn next(queue: &Queue) -> Option<(&'static str, usize)> {
         Some(match queue.next_job()? {
             Job::Drive(events) => {
-                assert!(queue.is_driven_here());
+                assert!(queue.is_current_thread_driving());
                 queue.end_batch(None, None);
                 ("events", events.len())
             }
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_standby_thread_drives_once_it_sees_the_same_hooks_again() {
+    fn standby_thread_drives_while_a_hook_blocks() {
         let queue = Queue::default();
         queue.push_hooks(&mut hooks(1));
         assert_eq!(next(&queue), Some(("hooks", 1)));
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn the_standby_thread_is_woken_for_an_earlier_timer_only() {
+    fn standby_thread_wakes_only_for_an_earlier_timer() {
         let wakes = |timer| {
             let mut state = State {
                 standby_until: Some(Tick::from_nanos(5)),
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_queue_gives_its_hooks_and_no_event() {
+    fn closed_queue_yields_hooks_but_no_events() {
         let queue = Queue::default();
         queue.push(Message::Stop);
         queue.push_hooks(&mut hooks(2));

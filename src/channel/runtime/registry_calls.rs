@@ -11,7 +11,7 @@ use crate::sync::mpsc::Receiver;
 
 /// One thing for the renewals, and one for all other calls.
 #[derive(Debug)]
-pub(crate) struct Lanes<T> {
+pub(crate) struct RegistryQueues<T> {
     pub(crate) renewals: T,
     pub(crate) others: T,
 }
@@ -31,13 +31,17 @@ pub(crate) fn run(
             let error = result.err().map(|reason| Error::Unhealthy { reason });
             core.problems.set_unhealthy(error);
         }
-        if let Some(answer) = make(core, registry, &call) {
+        if let Some(answer) = call_registry(core, registry, &call) {
             core.queue.push(Message::Step(Event::Registry(answer)));
         }
     }
 }
 
-fn make(core: &Core, registry: &dyn Registry, call: &RegistryCall) -> Option<RegistryAnswer> {
+fn call_registry(
+    core: &Core,
+    registry: &dyn Registry,
+    call: &RegistryCall,
+) -> Option<RegistryAnswer> {
     let (sent_at, health) = (core.clock.now(), core.problems.health());
     match *call {
         RegistryCall::Register(registration) => {

@@ -17,7 +17,7 @@ pub(crate) enum ReplyTo {
     /// To the caller of a command.
     Command(Completer<CommandResult>),
     /// To the caller of a lookup.
-    LookUp(Completer<LookUpResult>),
+    Lookup(Completer<LookUpResult>),
     /// To a part of the channel. It runs on the thread that drives, and must not block.
     Internal(Box<dyn FnOnce(Answer) + Send>),
 }
@@ -26,7 +26,7 @@ impl ReplyTo {
     fn send(self, answer: Answer) {
         match self {
             Self::Command(completer) => completer.complete(command_result(answer)),
-            Self::LookUp(completer) => completer.complete(look_up_result(answer)),
+            Self::Lookup(completer) => completer.complete(look_up_result(answer)),
             Self::Internal(reply) => reply(answer),
         }
     }
@@ -170,7 +170,7 @@ mod tests {
     use crate::pending::Abandoned;
 
     #[test]
-    fn a_position_answers_all_who_wait_for_it_or_an_earlier_one() {
+    fn applied_position_completes_waits_up_to_it() {
         let replies = Replies::default();
         let waits = [3, 5, 7].map(|position| {
             let (completer, pending) = pending::channel();
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn all_who_wait_for_readiness_get_one_answer_or_the_end() {
+    fn readiness_waits_complete_together_or_are_abandoned() {
         let replies = Replies::default();
         let [first, second] = [(); 2].map(|()| replies.wait_ready(pending::channel));
         assert_eq!(first.get(), None);
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn after_the_end_every_request_is_answered_at_once() {
+    fn requests_fail_immediately_after_close() {
         let replies = Replies::default();
         let (completer, before) = pending::channel();
         assert!(replies.add_request(ReplyTo::Command(completer)).is_some());

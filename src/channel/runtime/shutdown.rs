@@ -46,7 +46,7 @@ impl Shutdown {
         if let State::Ended(_) = *state {
             return pending::ready(());
         }
-        let (pending, _gone) = self.watchers.lock().add();
+        let (pending, _abandoned) = self.watchers.lock().add();
         drop(state);
         pending
     }

@@ -6,7 +6,7 @@
 //! [`Tail::poll_ready`]: crate::log::Tail::poll_ready
 
 use super::core::Core;
-use super::progress::{STOP_CHECK, is_passing};
+use super::progress::{STOP_CHECK_INTERVAL, is_transient};
 use super::queue::Message;
 use crate::log::{EventLog, TailItem};
 use crate::protocol::Event;
@@ -61,10 +61,12 @@ pub(crate) fn run(
         });
         core.queue.wake();
         match read {
-            None | Some(Poll::Pending) => _ = sync::receive_within(&woken, STOP_CHECK),
+            None | Some(Poll::Pending) => _ = sync::receive_within(&woken, STOP_CHECK_INTERVAL),
             Some(Poll::Ready(Ok(()))) => {}
             // The feed continues where it stopped.
-            Some(Poll::Ready(Err(error))) if is_passing(&error) => thread::park_timeout(STOP_CHECK),
+            Some(Poll::Ready(Err(error))) if is_transient(&error) => {
+                thread::park_timeout(STOP_CHECK_INTERVAL)
+            }
             Some(Poll::Ready(Err(error))) => {
                 core.queue.push(Message::ReadFailed(error));
                 break;
@@ -99,7 +101,7 @@ impl Reader {
                 Poll::Ready(Some(item)) => self.add(FeedItem::Tail(item)),
                 Poll::Ready(None) => break,
                 Poll::Pending => {
-                    self.pass_on();
+                    self.flush_batch();
                     return Poll::Pending;
                 }
             }
@@ -112,7 +114,7 @@ impl Reader {
         let result = loop {
             // Only an empty batch is worth a wait.
             let next = if self.batch.is_empty() {
-                self.feed.wait(STOP_CHECK)
+                self.feed.wait(STOP_CHECK_INTERVAL)
             } else {
                 self.feed.poll()
             };
@@ -125,7 +127,7 @@ impl Reader {
             }
         };
         match result {
-            Ok(()) => self.pass_on(),
+            Ok(()) => self.flush_batch(),
             Err(_) => self.core.queue.push_from_log(&mut self.batch),
         }
         result
@@ -133,7 +135,7 @@ impl Reader {
 
     fn add(&mut self, item: FeedItem) {
         self.is_at_end = matches!(item, FeedItem::Tail(TailItem::CaughtUp { .. }));
-        self.core.progress.note_records(match &item {
+        self.core.progress.add_records(match &item {
             FeedItem::Tail(_) => u64::from(!self.is_at_end),
             FeedItem::Jump(_) if self.has_caught_up => 0,
             FeedItem::Jump(_) => self.feed.tally().records,
@@ -142,16 +144,16 @@ impl Reader {
             FeedItem::Tail(item) => (item.next(), Event::Tail(item)),
             FeedItem::Jump(table) => (table.next(), Event::Jumped(table)),
         };
-        self.core.progress.note_next(next);
+        self.core.progress.record_next(next);
         // Only the first end of the log is news to the protocol.
         if !self.is_at_end || !mem::replace(&mut self.has_caught_up, true) {
             self.batch.push(Message::Step(input));
         }
     }
 
-    fn pass_on(&mut self) {
+    fn flush_batch(&mut self) {
         if self.is_at_end {
-            self.core.progress.note_end(self.feed.live_at());
+            self.core.progress.record_end(self.feed.live_at());
         }
         self.core.queue.push_from_log(&mut self.batch);
     }

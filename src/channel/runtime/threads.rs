@@ -3,7 +3,7 @@
 use super::driver::Driver;
 use super::health_check::HealthCheck;
 use super::queue::Job;
-use super::registry_calls::{self, Lanes};
+use super::registry_calls::{self, RegistryQueues};
 use super::spawn::spawn;
 use super::tail;
 use crate::channel::hooks::handler::OwnershipHandler;
@@ -25,7 +25,7 @@ const REGISTRY_END_WAIT: Duration = Duration::from_secs(2);
 pub(crate) struct Threads {
     pub(crate) log: Arc<dyn EventLog>,
     pub(crate) registry: Arc<dyn Registry>,
-    pub(crate) registry_calls: Lanes<Receiver<RegistryCall>>,
+    pub(crate) registry_calls: RegistryQueues<Receiver<RegistryCall>>,
     pub(crate) health_check: Option<HealthCheck>,
     pub(crate) handler: Arc<dyn OwnershipHandler>,
     /// The balancer's thread, which runs already.
@@ -43,7 +43,7 @@ impl Threads {
     pub(crate) fn start(self, driver: &Arc<Driver>) -> io::Result<JoinHandle<()>> {
         let (registry_runs, registry_ended) = mpsc::channel::<()>();
         let health_check = self.health_check.map(|check| Arc::new(Mutex::new(check)));
-        let start_lane = |name, calls: Receiver<RegistryCall>, runs| {
+        let start_registry_thread = |name, calls: Receiver<RegistryCall>, runs| {
             let (core, registry) = (Arc::clone(&driver.core), Arc::clone(&self.registry));
             let check = health_check.clone();
             spawn(name, move || {
@@ -51,9 +51,9 @@ impl Threads {
                 drop((registry, runs));
             })
         };
-        let Lanes { renewals, others } = self.registry_calls;
-        start_lane("deedbook-heartbeat", renewals, registry_runs.clone())?;
-        start_lane("deedbook-registry", others, registry_runs)?;
+        let RegistryQueues { renewals, others } = self.registry_calls;
+        start_registry_thread("deedbook-heartbeat", renewals, registry_runs.clone())?;
+        start_registry_thread("deedbook-registry", others, registry_runs)?;
 
         let (lease, clock) = (Arc::clone(&driver.lease), Arc::clone(&driver.core.clock));
         spawn("deedbook-lease", move || lease.watch(&*clock))?;
@@ -84,11 +84,13 @@ impl Threads {
 
 /// The driver thread: steps the protocol, and calls the hooks in the protocol's order.
 fn drive(driver: &Driver, handler: &dyn OwnershipHandler) {
-    let mut reported_in = 0;
+    let mut last_reported_period = 0;
     while let Some(job) = driver.core.queue.next_job() {
         match job {
             Job::Drive(events) => driver.drive(events),
-            Job::Hooks(calls) => hook_run::call_all(&driver.core, handler, calls, &mut reported_in),
+            Job::Hooks(calls) => {
+                hook_run::call_all(&driver.core, handler, calls, &mut last_reported_period)
+            }
         }
     }
 }

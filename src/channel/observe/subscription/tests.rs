@@ -38,7 +38,7 @@ fn bundle(index: u32) -> BundleId {
 }
 
 /// The table's side, and the copy of the subscriber.
-struct Scene {
+struct Fixture {
     table: BTreeMap<BundleId, Row>,
     version: u64,
     sender: UpdateSender,
@@ -48,7 +48,7 @@ struct Scene {
     received: u64,
 }
 
-impl Scene {
+impl Fixture {
     fn new(config: &SubscriptionConfig) -> Self {
         let (subscription, sender) = Subscription::new(config);
         Self {
@@ -62,7 +62,7 @@ impl Scene {
         }
     }
 
-    fn play(&mut self, step: Step) {
+    fn apply_step(&mut self, step: Step) {
         match step {
             Step::Set(index) => {
                 self.version += 1;
@@ -115,19 +115,19 @@ impl Scene {
             None => {}
             Some(Update::Changed(change)) => {
                 self.received += 1;
-                self.take_over(change);
+                self.apply_to_copy(change);
             }
             Some(Update::Lagged { missed, changes }) => {
                 assert!(missed > 0);
                 self.received += missed;
                 changes
                     .into_iter()
-                    .for_each(|change| self.take_over(change));
+                    .for_each(|change| self.apply_to_copy(change));
             }
         }
     }
 
-    fn take_over(&mut self, change: RowChange) {
+    fn apply_to_copy(&mut self, change: RowChange) {
         let before = self.copy.get(&change.bundle);
         assert_eq!(before, change.before.as_ref(), "it continues what was sent");
         match change.after {
@@ -148,46 +148,46 @@ impl Scene {
 
 proptest! {
     #[test]
-    fn a_subscriber_of_any_pace_arrives_at_the_table(
+    fn subscriber_converges_at_any_pace(
         steps in prop::collection::vec(step(), 0..200),
         is_short_of_memory: bool,
     ) {
         let limit = MemoryLimit::new(1_000_000);
         let _held = is_short_of_memory.then(|| limit.try_reserve(800_000).unwrap());
-        let mut scene = Scene::new(&SubscriptionConfig {
+        let mut fixture = Fixture::new(&SubscriptionConfig {
             size_max: SIZE_MAX,
             limit: Some(limit.clone()),
         });
         for step in steps {
-            scene.play(step);
+            fixture.apply_step(step);
         }
-        scene.finish();
-        drop(scene);
+        fixture.finish();
+        drop(fixture);
         prop_assert_eq!(limit.used(), if is_short_of_memory { 800_000 } else { 0 });
     }
 }
 
 /// With memory, the maximum may wait; without, only what the queue has found to be enough.
 #[test]
-fn what_may_wait_depends_on_memory() {
+fn buffer_size_depends_on_memory_pressure() {
     for (used, waiting) in [(0, SIZE_MAX), (800_000, 1)] {
         let limit = MemoryLimit::new(1_000_000);
         let _held = limit.try_reserve(used).unwrap();
-        let mut scene = Scene::new(&SubscriptionConfig {
+        let mut fixture = Fixture::new(&SubscriptionConfig {
             size_max: SIZE_MAX,
             limit: Some(limit),
         });
-        (0..BUNDLES).for_each(|index| scene.play(Step::Set(index)));
+        (0..BUNDLES).for_each(|index| fixture.apply_step(Step::Set(index)));
         assert_eq!(
-            scene.subscription.status().len,
+            fixture.subscription.status().len,
             waiting + 1,
             "and the marker"
         );
         for _ in 0..waiting {
-            let next = scene.subscription.try_next();
+            let next = fixture.subscription.try_next();
             assert!(matches!(next, Ok(Some(Update::Changed(_)))));
         }
-        let Ok(Some(Update::Lagged { missed, changes })) = scene.subscription.try_next() else {
+        let Ok(Some(Update::Lagged { missed, changes })) = fixture.subscription.try_next() else {
             panic!("the marker comes last");
         };
         assert_eq!((missed, changes.len()), ((6 - waiting) as u64, 6 - waiting));
@@ -196,26 +196,26 @@ fn what_may_wait_depends_on_memory() {
 
 /// A row that appears and disappears between two updates is counted, but not sent.
 #[test]
-fn what_came_and_went_leaves_no_trace() {
+fn row_added_and_removed_while_lagging_is_not_sent() {
     let config = SubscriptionConfig {
         size_max: 1,
         ..SubscriptionConfig::default()
     };
-    let mut scene = Scene::new(&config);
+    let mut fixture = Fixture::new(&config);
     for _ in 0..3 {
-        scene.play(Step::Set(0));
+        fixture.apply_step(Step::Set(0));
     }
     for index in 1..BUNDLES {
-        scene.play(Step::Set(index));
-        scene.play(Step::Remove(index));
+        fixture.apply_step(Step::Set(index));
+        fixture.apply_step(Step::Remove(index));
     }
-    let gap = scene.sender.gap.as_ref().unwrap();
+    let gap = fixture.sender.gap.as_ref().unwrap();
     assert_eq!(gap.merged.lock().rows.as_ref().unwrap().len(), 1);
-    scene.finish();
+    fixture.finish();
 }
 
 #[test]
-fn either_side_learns_that_the_other_has_gone() {
+fn sender_and_subscriber_detect_disconnection() {
     let change = RowChange {
         bundle: bundle(0),
         before: None,
