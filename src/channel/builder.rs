@@ -22,9 +22,9 @@ use std::sync::Arc;
 #[must_use = "nothing runs before it is started"]
 pub struct Builder<T = ()> {
     handler: Arc<dyn OwnershipHandler>,
-    /// What the handler opens.
+    /// The bundles that the handler has opened.
     open: Arc<OpenBundles<T>>,
-    /// The same, without the type of the values.
+    /// `open` with the value type erased.
     ownerships: Arc<dyn Ownerships>,
     pub(super) settings: Settings,
 }

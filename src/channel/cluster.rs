@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Who writes a log.
+/// Which processes write to a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LogUse {
     /// Only this process. The log can be reopened once the last handle is dropped.

@@ -63,7 +63,7 @@ impl<T> fmt::Debug for Channel<T> {
     }
 }
 
-/// What a handle works with.
+/// The parts of a handle that do not depend on the value type.
 #[derive(Debug)]
 pub(super) struct Parts {
     pub(super) core: Arc<Core>,
@@ -80,12 +80,12 @@ impl<T> Drop for Inner<T> {
         }
         let queue = &self.parts.core.queue;
         queue.push(Message::Stop);
-        // Other logs may need the very thread that drops this, if it runs tasks.
+        // Do not block: a shared log may need this thread, if it is a runtime's worker.
         if self.parts.log_use == LogUse::Shared {
             return;
         }
-        // A listener may drop the last handle. It runs on the thread that drives, which the
-        // standby thread waits for, or is.
+        // A listener may drop the last handle. It runs on the driving thread, so joining the
+        // standby thread would deadlock.
         if queue.is_current_thread_driving() {
             return;
         }

@@ -4,26 +4,25 @@
 //! an [`AsyncHandler`] that opens and closes bundles. [`Channel::route_within`] tells where each
 //! request goes. A proxy joins as a [guest](Channel::guest), and a [`Follower`] only reads.
 
-// All decisions are made in `protocol`. This module feeds it events and carries
-// out its commands. One thread at a time does that, the one that *drives*. ARCHITECTURE.md shows
-// the threads and queues.
+// All decisions are made in `protocol`. This module feeds it events and carries out its commands.
+// One thread at a time does that: the *driving* thread. ARCHITECTURE.md shows the threads and
+// queues.
 //
-// `is_mine`, `route`, reads of the table, and lookups whose
-// answer is known do not pass through the queue. `is_mine` takes no lock, nor does `route` for a
-// key that some broker serves: `Holdings` lead from the key to its bundle and owner, and
-// `OpenBundles` from there to what the embedder opened.
+// `is_mine`, `route`, reads of the table, and lookups whose answer is known do not pass through the
+// queue. `is_mine` takes no lock, nor does `route` for a key that some broker serves: `Holdings`
+// maps the key to its bundle and owner, and `OpenBundles` maps the bundle to the embedder's value.
 //
 // # The path of a command
 //
 // 1. `api`: `Channel::transfer` turns its arguments into a request.
-// 2. `runtime/core.rs`: `Core::submit` keeps the caller in `Replies`, and queues the request.
+// 2. `runtime/core.rs`: `Core::submit` registers the caller in `Replies`, and queues the request.
 // 3. `runtime/driver.rs`: the driving thread steps the protocol, which appends
 //    entries and runs hooks.
-// 4. `runtime/replies.rs`: once the table shows the goal, the caller gets the result.
+// 4. `runtime/replies.rs`: once the table reaches the requested state, the caller gets the result.
 //
 // # Locks
 //
-// A lock that the last column does not name is never taken inside. Listeners, hooks and answers
+// While a lock is held, only those in the last column may be taken. Listeners, hooks and answers
 // run outside all locks but `stepper`, for which only the end of the broker waits. The embedder's
 // code runs under `protocol` in three places: `Channel::read`, the first call of
 // `Channel::wait_until`, and placement.
@@ -31,31 +30,31 @@
 // | lock | guards | held | may be locked inside |
 // | --- | --- | --- | --- |
 // | `Driver::stepper` | what only the driving thread uses | while a thread drives | all but `balancer` and `splitter` |
-// | `Core::protocol` | the protocol and its table | to write: one step; to read: a look | to read: `Replies`, `Listeners`, `Outages`, `recent` |
-// | `Queue::state` | the events, the hooks, and who drives | to add or take some | |
-// | `SharedReader::reader` | the place in the log | while entries are read; only the tail thread waits for it | the log's locks, `Queue::state` |
+// | `Core::protocol` | the protocol and its table | to write: one step; to read: briefly | to read: `Replies`, `Listeners`, `Outages`, `recent` |
+// | `Queue::state` | events, hooks and the driving thread's ID | to add or take some | |
+// | `SharedReader::reader` | the read position | while entries are read; only the tail thread waits for it | the log's locks, `Queue::state` |
 // | `Replies::waiting` | callers that wait | to add or take one | |
 // | `Shutdown::state` | callers of `close`, and its report | to add or take them | `Shutdown::watchers` |
 // | `Listeners::list` | the listeners | to add one, or to take all out before they are called | |
 // | `OwnerWaits::state` | the waits of proxies | to add or take some | |
-// | `Progress::error` | why the log can't be read | to copy it | |
-// | `Outages::dead` | since when owners are dead | to read or replace it | |
-// | `FailedHooks::last` | the hooks that failed last | to add or copy some | |
+// | `Progress::error` | the read error | to copy it | |
+// | `Outages::dead` | when owners were found dead | to read or replace it | |
+// | `FailedHooks::last` | recent hook failures | to add or copy some | |
 // | `Cancellations::running` | the async hooks that run | to add or take one | |
 // | `Problems::unhealthy` | the error of the health check | to replace or copy it | |
 // | `Problems::by_source` | the problems of balancing and measuring | to replace or copy them | |
 // | `Reporter::latest` | the last report and measurement | to combine them | |
 // | `Lease::state` | the deadline of the lease | to read or set it | |
-// | `Runner::owned` | the partitions of jobs that this broker owns | to start tasks, or note the end of one | `Opened::waiters` |
-// | `OpenBundle::kept` | what keeps a value of the embedder alive | to take it out | |
-// | `Opened::waiters` | who waits for the loss of an ownership | to add or take one | |
-// | `Completion`'s state | whether a hook has ended | to note that | |
-// | `LoadReports::reader` | the way to the thread that reads load reports | to ask or start it | |
+// | `Runner::owned` | the partitions of jobs that this broker owns | to start tasks, or record the end of one | `Opened::waiters` |
+// | `OpenBundle::kept` | the references to the embedder's value | to take it out | |
+// | `Opened::waiters` | waiters for the loss of an ownership | to add or take one | |
+// | `Completion`'s state | whether a hook has ended | to record that | |
+// | `LoadReports::reader` | the sender to the thread that reads load reports | to wake or start it | |
 // | `BalancerHandle::balancer` | the balancer | before and after a plan | `recent`, `published`, `protocol` to read |
-// | `BalancerHandle::recent` | bundles that moved lately | to note or to copy them | |
+// | `BalancerHandle::recent` | recently moved bundles | to record or copy them | |
 // | `BalancerHandle::published` | the state that handles see | to copy a pointer | |
 // | `LocalSplitter::splitter` | the splitter | while a round is planned | `progress`, `protocol` to read |
-// | `LocalSplitter::progress` | how splits ended | to note or to copy it | |
+// | `LocalSplitter::progress` | how splits ended | to record or copy it | |
 // | `Inner::thread` | the standby thread | to take it out, before it is joined | |
 
 mod builder;

@@ -162,7 +162,7 @@ impl Settings {
         Ok((parts, thread))
     }
 
-    /// Returns the way of load reports, and starts the thread that measures for `balance_by`.
+    /// Creates the load reporter, and starts the thread that measures for `balance_by`.
     fn start_reporting(
         &mut self,
         core: &Arc<Core>,
@@ -215,7 +215,7 @@ impl Settings {
         }
     }
 
-    /// The first method of the builder whose argument cannot work, and what that must be.
+    /// The first builder method with an invalid argument, and what it expects.
     fn invalid_argument(&self) -> Option<(&'static str, &'static str)> {
         let address = self.metadata.address.as_ref();
         let (metadata, jobs) = (&self.metadata, &self.jobs);
@@ -272,7 +272,7 @@ impl Settings {
     }
 }
 
-/// A cluster of its own for a broker that was started without one.
+/// A private in-memory cluster for a broker that was started without one.
 fn standalone(broker: &BrokerId) -> Cluster {
     trace::standalone(broker);
     Cluster::memory()

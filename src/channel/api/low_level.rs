@@ -199,7 +199,7 @@ impl<T> Channel<T> {
     }
 
     /// Like [`subscribe`](Self::subscribe), with settings.
-    #[must_use = "dropped, it ends"]
+    #[must_use = "dropping the subscription ends it"]
     pub fn subscribe_with(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);
         let listeners = &self.core().listeners;
@@ -230,7 +230,7 @@ impl<T> Channel<T> {
     /// assert_eq!(change.after.map(|row| row.record.state()), Some(State::Free));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    #[must_use = "dropped, it ends"]
+    #[must_use = "dropping the subscription ends it"]
     pub fn watch(&self, bundle: &BundleId) -> Subscription {
         let (subscription, mut sender) = Subscription::new(&SubscriptionConfig::default());
         let listeners = &self.core().listeners;

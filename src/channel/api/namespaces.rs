@@ -156,7 +156,7 @@ impl<T> Channel<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn end_drain(&self) -> Pending<()> {
-        // A guest is draining for good.
+        // A guest is permanently drained.
         if self.core().problems.metadata.is_guest {
             return pending::ready(());
         }
@@ -166,7 +166,7 @@ impl<T> Channel<T> {
     }
 }
 
-/// The result of a creation whose namespace exists already; none if it is absent or being deleted.
+/// The result of creating a namespace that already exists. `None` if it is absent or being deleted.
 fn existing(core: &Core, namespace: &Namespace) -> Option<Completed> {
     let protocol = core.protocol.read();
     let phase = protocol.table().namespace(namespace);

@@ -53,7 +53,7 @@ impl<T: Send + Sync + 'static> Channel<T> {
         let (completer, pending) = self.core().pending();
         let (router, namespace) = (self.router().clone(), namespace.clone());
         let wanted = namespace.clone();
-        // Whatever the answer is, the table has it too.
+        // The table already reflects the lookup's result, so read the route from there.
         let reply = move || completer.complete(router.route(&namespace, key));
         self.parts().core.locate(wanted, key, limit, reply);
         Routing(Answer::Later(pending))
@@ -94,9 +94,9 @@ impl<T> Channel<T> {
     /// Returns where a request for a topic goes, as far as this broker knows now. It never waits,
     /// and assigns nothing.
     ///
-    /// The answer is [`Route::Here`] exactly when [`is_mine`](Self::is_mine) says yes. If any broker
-    /// serves the topic, the call takes no lock, and allocates only for a thread's first
-    /// redirect to each broker.
+    /// The answer is [`Route::Here`] exactly when [`is_mine`](Self::is_mine) returns `Mine::Yes`.
+    /// If any broker serves the topic, the call takes no lock, and allocates only for a thread's
+    /// first redirect to each broker.
     ///
     /// # Examples
     ///

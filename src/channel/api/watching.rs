@@ -59,13 +59,13 @@ impl<T> Channel<T> {
 
     /// Subscribes to all changes of the table from now on. A slow reader delays neither the channel
     /// nor other readers.
-    #[must_use = "dropped, it ends"]
+    #[must_use = "dropping the subscription ends it"]
     pub fn subscribe(&self) -> Subscription {
         self.subscribe_with(&SubscriptionConfig::default())
     }
 
     /// Completes with the first row of a bundle that `wanted` accepts. It is called with the
-    /// current row and with every later one; `None` stands for an absent bundle.
+    /// current row and with every later one; `None` means that the bundle is absent.
     ///
     /// The wait costs nothing when other bundles change, and dropping the result ends it.
     pub fn wait_until(
@@ -81,7 +81,7 @@ impl<T> Channel<T> {
     ///
     /// A listener must not wait for a later position than that of its change, because no entry is
     /// applied while it runs.
-    #[must_use = "it completes later"]
+    #[must_use = "the table may not have caught up until the result completes"]
     pub fn refresh(&self, position: Position) -> Pending<()> {
         let (completer, pending) = self.core().pending();
         self.core().refresh(position, completer);

@@ -38,14 +38,14 @@ pub type BulkResult = Vec<(BundleId, CommandResult)>;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
-#[must_use = "nothing is asked before one of the commands is called"]
+#[must_use = "nothing is submitted until a command method is called"]
 pub struct BulkCommand<'a> {
     pub(crate) core: &'a Core,
     pub(crate) bundles: Vec<BundleId>,
     pub(crate) within: Option<Duration>,
 }
 
-/// The results so far. The last reply that lets go of them completes the command.
+/// The results so far. Dropping the last reference completes the command.
 struct BulkResults {
     /// Guards the results. Held to set one.
     results: Mutex<BulkResult>,

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// A command with an optional expected version and timeout.
 #[derive(Debug)]
-#[must_use = "nothing is asked before one of the commands is called"]
+#[must_use = "nothing is submitted until a command method is called"]
 pub struct Command<'a, Subject, Seen> {
     core: &'a Core,
     subject: Subject,
@@ -46,7 +46,7 @@ impl<'a, Subject, Seen> Command<'a, Subject, Seen> {
         self
     }
 
-    /// Asks the protocol for what `request` makes of the subject and the expected version.
+    /// Submits the request that `request` builds from the subject and the expected version.
     pub(crate) fn submit<R: Into<Ask>>(
         self,
         request: impl FnOnce(Subject, Option<Seen>) -> R,

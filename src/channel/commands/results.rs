@@ -1,4 +1,4 @@
-//! How commands and lookups end.
+//! The results and errors of commands and lookups.
 
 use crate::ids::{BrokerId, BundleId, Fence, Position};
 use crate::pending::Abandoned;
@@ -84,7 +84,7 @@ pub enum LookUpError {
     /// The bundle could not be assigned because of a conflicting change.
     #[error("the bundle could not be assigned: {rejection}")]
     Conflict {
-        /// Why.
+        /// Why the assignment was rejected.
         rejection: Rejection,
     },
     /// The lookup timed out.
@@ -115,7 +115,7 @@ impl From<Abandoned> for LookUpError {
     }
 }
 
-/// The result that the embedder gets for the protocol's answer to a command.
+/// Converts the protocol's answer to a command into the public result.
 pub(crate) fn command_result(answer: Answer) -> CommandResult {
     match answer {
         Answer::Done { position, fence } => Ok(Completed { position, fence }),
@@ -133,7 +133,7 @@ pub(crate) fn command_result(answer: Answer) -> CommandResult {
     }
 }
 
-/// The result that the embedder gets for the protocol's answer to a lookup.
+/// Converts the protocol's answer to a lookup into the public result.
 pub(crate) fn look_up_result(answer: Answer) -> LookUpResult {
     match answer {
         Answer::Served { bundle, broker } => Ok(Owner {

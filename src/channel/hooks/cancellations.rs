@@ -4,7 +4,7 @@ use crate::ids::{BundleId, IdMap};
 use crate::pending::{self, Completer, Pending};
 use crate::sync::Mutex;
 
-/// The async `acquire`, `release` and `split` hooks that are running. A bundle has one at most.
+/// The async `acquire`, `release` and `split` hooks that are running. Each bundle has at most one.
 #[derive(Debug, Default)]
 pub(crate) struct Cancellations {
     /// Guards the hooks. Held to add or take one.

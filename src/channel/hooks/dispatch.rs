@@ -9,10 +9,10 @@ use crate::log::Metadata;
 use crate::protocol::Origin;
 use std::sync::Arc;
 
-/// A leader of an earlier release may assign such a bundle. The failure passes it on.
+/// A leader of an earlier release may assign such a bundle. Failing the hook reassigns it.
 const NOT_SERVED: &str = "this broker does not serve the namespace";
 
-/// The hooks and the open bundles of both.
+/// The hooks and open bundles of the application's handler and of the jobs.
 pub(crate) struct Dispatch {
     pub(crate) handler: Arc<dyn OwnershipHandler>,
     pub(crate) open: Arc<dyn Ownerships>,

@@ -1,4 +1,4 @@
-//! The hooks that failed last, and why.
+//! The most recent hook failures.
 
 use crate::clock::Tick;
 use crate::ids::BundleId;
@@ -24,10 +24,10 @@ pub struct FailedHook {
     pub ago: Duration,
 }
 
-/// The hooks that failed last.
+/// A bounded list of hook failures.
 #[derive(Debug, Default)]
 pub(crate) struct FailedHooks {
-    /// Guards them, the oldest first. Held to add or to copy some.
+    /// Guards the failures, oldest first. Held to add or copy them.
     last: Mutex<VecDeque<Failure>>,
 }
 
@@ -49,13 +49,13 @@ impl FailedHooks {
         }
     }
 
-    /// The failure of one run.
+    /// Returns the failure of a hook run.
     pub(crate) fn find(&self, id: HookId) -> Option<Failure> {
         let last = self.last.lock();
         last.iter().rev().find(|failure| failure.id == id).cloned()
     }
 
-    /// The failures that are kept, the oldest first.
+    /// Returns the retained failures, oldest first.
     pub(crate) fn list(&self, now: Tick) -> Vec<FailedHook> {
         let last = self.last.lock();
         last.iter().map(|failure| failure.to_public(now)).collect()

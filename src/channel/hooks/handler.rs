@@ -86,7 +86,7 @@ pub(crate) enum HookCall {
 }
 
 impl HookCall {
-    /// The run that it starts, if it needs an answer.
+    /// The ID of the hook run, if the call has a completion.
     pub(crate) const fn id(&self) -> Option<HookId> {
         match self {
             Self::Hook(id, _) | Self::Preparation(Preparation::Begin { id, .. }) => Some(*id),
@@ -94,7 +94,8 @@ impl HookCall {
         }
     }
 
-    /// Makes the call. If an answer is due, `completion` gets its run, its kind and its bundle.
+    /// Calls the handler. If the call needs a completion, `completion` creates it from the hook's
+    /// ID, kind and bundle.
     pub(crate) fn make(
         &self,
         handler: &dyn OwnershipHandler,
@@ -109,7 +110,7 @@ impl HookCall {
                 call_catching_panic(done, |done| handler.prepare(bundle, origin, done));
             }
             Self::Preparation(Preparation::Cancel { bundle }) => {
-                // Nothing depends on how it ends.
+                // A panic in `cancel` has no effect on the protocol.
                 let _ = catch_unwind(AssertUnwindSafe(|| handler.cancel(bundle)));
             }
         }
@@ -136,7 +137,7 @@ fn call_hook(handler: &dyn OwnershipHandler, hook: &Hook, done: Completion) {
     });
 }
 
-/// Calls a hook of the embedder. If it panics, it has failed.
+/// Calls a hook of the embedder. A panic counts as a failure.
 fn call_catching_panic(done: Completion, hook: impl FnOnce(Completion)) {
     let run = Arc::clone(&done.0);
     run.called_on(Some(thread::current().id()));
@@ -147,31 +148,32 @@ fn call_catching_panic(done: Completion, hook: impl FnOnce(Completion)) {
     }
 }
 
-/// Says that a hook has panicked, with the text of the panic.
+/// Formats a panic payload as a failure reason.
 pub(crate) fn describe_panic(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    format!("it panicked: {}", text.unwrap_or("without a text"))
+    format!("it panicked: {}", text.unwrap_or("no message"))
 }
 
 /// Reports that a hook has ended. If it is dropped without a report, the hook has failed.
-#[must_use = "a completion that is dropped says that the hook failed"]
+#[must_use = "dropping the completion fails the hook"]
 pub struct Completion(Arc<Run<dyn HookReport>>);
 
-/// Gets what a hook reports.
+/// Receives the heartbeats and the result of a hook.
 pub(crate) trait HookReport: Send + Sync + 'static {
-    /// Gets each heartbeat.
+    /// Called for each heartbeat.
     fn progress(&self);
 
-    /// Gets each wake-up of an async hook.
+    /// Called each time an async hook is woken.
     fn woken(&self) {}
 
-    /// Makes the hook cancellable, if its driver cancels hooks: the result ends when it is overdue.
+    /// Makes the hook cancellable, if its driver cancels hooks: the result resolves when it is
+    /// overdue.
     fn overdue(&self) -> Option<Pending<()>> {
         None
     }
 
-    /// Gets the end of the hook, once.
+    /// Called exactly once, with the hook's result.
     fn end(&self, end: HookEnd);
 }
 
@@ -185,7 +187,8 @@ struct Run<R: ?Sized> {
 #[derive(Default)]
 struct RunState {
     has_ended: bool,
-    /// The thread that is calling the hook. If it panics, the call says so itself, with the text.
+    /// The thread that is calling the hook. If the hook panics, the caller reports that with the
+    /// panic message.
     called_on: Option<ThreadId>,
     on_failure: Option<Box<dyn FnOnce() + Send>>,
 }
@@ -256,7 +259,7 @@ impl Run<dyn HookReport> {
         std::thread::panicking() && self.state.lock().called_on == Some(thread::current().id())
     }
 
-    /// Reports the end, unless that is done.
+    /// Reports the result, unless one was already reported.
     fn end(&self, end: Result<(), &str>) {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.has_ended, true) {
@@ -277,7 +280,7 @@ mod tests {
     use crate::ids::KeyRange;
     use std::sync::mpsc;
 
-    /// Ends an acquire hook in one of the ways in which hooks end.
+    /// A handler whose `acquire` passes its completion to a function.
     struct AcquireWith(fn(Completion));
 
     impl OwnershipHandler for AcquireWith {

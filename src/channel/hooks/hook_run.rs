@@ -22,7 +22,7 @@ struct HookRun {
     last_heartbeat_period: AtomicU64,
 }
 
-/// Calls hooks in order. Tells the protocol how far it is, so that the time in the queue does not
+/// Calls hooks in order. Reports progress to the protocol, so that time spent in the queue does not
 /// count against a hook's timeout.
 pub(crate) fn call_all(
     core: &Arc<Core>,
@@ -53,7 +53,8 @@ fn current_period(core: &Core) -> u64 {
 }
 
 impl HookRun {
-    /// A `prepare` may run beside another hook of its bundle, and the protocol cancels it itself.
+    /// A `prepare` may run concurrently with another hook of its bundle, and the protocol cancels
+    /// it itself.
     fn can_be_overdue(&self) -> bool {
         self.kind != "prepare"
     }

@@ -1,4 +1,4 @@
-//! Holds each `release` back until the requests in flight on its bundle have ended.
+//! Delays each `release` until the requests in flight on its bundle have ended.
 //!
 //! The wait is measured in real time, also if the cluster has a manual clock: a program that keeps
 //! a `Served` must not hang.
@@ -22,7 +22,7 @@ pub(crate) struct Releases {
     close_reserve: Duration,
     /// The deadline of `close`, once it was called.
     closes_at: Option<Tick>,
-    /// Each call with the end of its wait.
+    /// The delayed calls, each with its deadline.
     waiting: BTreeMap<HookId, (Tick, HookCall)>,
     /// The releases that have not ended, and those that have failed during `close`.
     unflushed: BTreeMap<HookId, BundleId>,
@@ -47,7 +47,7 @@ impl Releases {
         }
     }
 
-    /// The broker begins to close, which leaves less time to wait.
+    /// Shortens the waits when the broker starts to close.
     pub(crate) fn on_close(&mut self, timeout: Duration) {
         self.closes_at.get_or_insert(BootClock.now().after(timeout));
         let latest = self.deadline();
@@ -56,7 +56,7 @@ impl Releases {
         }
     }
 
-    /// Ends the ownership. Returns the call if no request is in flight; keeps it otherwise.
+    /// Ends the ownership. Returns the call if no request is in flight; otherwise delays it.
     pub(crate) fn begin(
         &mut self,
         core: &Arc<Core>,
@@ -93,7 +93,7 @@ impl Releases {
         left.dedup();
     }
 
-    /// When a wait that begins now ends. A closing broker keeps time for the hook itself.
+    /// The deadline of a wait that starts now. A closing broker reserves time for the hook itself.
     fn deadline(&self) -> Tick {
         let (now, quarter) = (BootClock.now(), self.close_reserve / 4);
         let left = self.closes_at.map_or(Duration::MAX, |at| at.since(now));
@@ -101,7 +101,7 @@ impl Releases {
         now.after(self.grace.min(left))
     }
 
-    /// When the first wait ends, in real time.
+    /// The earliest deadline, in real time.
     pub(crate) fn next_due(&self) -> Option<Tick> {
         self.waiting.values().next().map(|(until, _)| *until)
     }
@@ -112,12 +112,12 @@ impl Releases {
         (*until <= BootClock.now()).then_some(*id)
     }
 
-    /// Ends the wait of a release, unless it has ended.
+    /// Removes a delayed release, if it is still waiting.
     pub(crate) fn take(&mut self, id: HookId) -> Option<HookCall> {
         self.waiting.remove(&id).map(|(_, call)| call)
     }
 
-    /// The broker ends, and with it all ownerships and waits.
+    /// Ends all ownerships at shutdown, and returns the delayed releases.
     pub(crate) fn finish(&mut self) -> impl Iterator<Item = HookCall> {
         self.open.stop_all();
         std::mem::take(&mut self.waiting)

@@ -30,7 +30,7 @@ pub(crate) struct Tasks<H: AsyncHandler, S> {
     prepared: Arc<Mutex<IdMap<BundleId, Prepared<H::Value>>>>,
 }
 
-/// A preparation. To drop it cancels its hook.
+/// A preparation. Dropping it cancels its hook.
 struct Prepared<T> {
     /// Guards what the hook returned. Held to put or take it.
     value: Arc<Mutex<Option<T>>>,
@@ -47,7 +47,7 @@ impl<H: AsyncHandler, S: Spawn> Tasks<H, S> {
         }
     }
 
-    /// Ends the preparation of a bundle, and returns what it has returned.
+    /// Ends the preparation of a bundle, and returns its value.
     fn take_prepared(&self, bundle: &BundleId) -> Option<H::Value> {
         let prepared = self.prepared.lock().remove(bundle)?;
         prepared.value.lock().take()
@@ -153,7 +153,7 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
 
     fn cancel(&self, bundle: &BundleId) {
         if let Some(value) = self.take_prepared(bundle) {
-            // It may need its runtime to be dropped.
+            // The value's destructor may need the runtime.
             self.runtime.spawn(Box::pin(async move { drop(value) }));
         }
     }
@@ -172,7 +172,7 @@ async fn unless_cancelled<T>(
     .await
 }
 
-/// The hooks as simulated clusters call them: each is polled once, where it is called.
+/// Adapts an async handler for simulated clusters: each hook is polled once, inline.
 #[cfg(feature = "sim")]
 pub(crate) fn polled_once(handler: impl AsyncHandler) -> impl OwnershipHandler {
     let runtime = |mut hook: super::async_handler::HookTask| {
@@ -183,7 +183,7 @@ pub(crate) fn polled_once(handler: impl AsyncHandler) -> impl OwnershipHandler {
     Tasks::new(handler, runtime, Arc::default())
 }
 
-/// Polls a future of the application. Its error or panic becomes a text.
+/// Polls a future of the application. Converts an error or a panic into a message.
 pub(crate) fn poll_catching_panic(
     hook: Pin<&mut (impl Future<Output = Result<(), HookError>> + ?Sized)>,
     context: &mut Context<'_>,
@@ -194,7 +194,7 @@ pub(crate) fn poll_catching_panic(
     }
 }
 
-/// The text of an error and of all that caused it.
+/// Formats an error and its chain of sources.
 pub(crate) fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

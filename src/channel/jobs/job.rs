@@ -7,7 +7,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// The most partitions of one job.
+/// The maximum number of partitions of a job.
 const JOB_PARTITIONS_MAX: u32 = 1024;
 
 /// The future of a task or of a claim.
@@ -16,7 +16,7 @@ pub(crate) type Work = Pin<Box<dyn Future<Output = Result<(), HookError>> + Send
 /// Claims the fence of a partition in the application's storage.
 pub(crate) type Claim = Arc<dyn Fn(BundleId, Fence) -> Work + Send + Sync>;
 
-/// A job, as the builder got it.
+/// A job, as passed to the builder.
 pub(crate) struct Job {
     pub(crate) name: String,
     pub(crate) count: u32,

@@ -2,7 +2,8 @@
 //!
 //! A partition is a namespace of one bundle, so a job grows without touching existing partitions or
 //! their fences. Like the protocol, this is level-triggered: after each batch the driver starts the
-//! tasks that should run, and from time to time it has missing partitions created and assigned.
+//! tasks that should run, and from time to time it requests that missing partitions be created and
+//! assigned.
 
 mod builder;
 pub(super) mod job;

@@ -15,7 +15,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest backoff, in retry intervals. A task that runs for this long starts afresh.
+/// The longest backoff, in retry intervals. A task that runs for this long resets its failure
+/// count.
 const BACKOFF_MAX: u32 = 32;
 
 /// The partitions of this broker's jobs, and the hooks for their bundles.
@@ -44,7 +45,7 @@ struct Owned {
     release: Option<Completion>,
 }
 
-/// A partition whose task keeps ending on this broker.
+/// A partition whose task keeps failing on this broker.
 pub(super) struct Failing {
     pub(super) bundle: BundleId,
     pub(super) error: String,
@@ -70,7 +71,7 @@ impl Runner {
         }
     }
 
-    /// The partitions whose task has failed, and has not run for long since.
+    /// The partitions whose task has failed, and has not recovered yet.
     pub(super) fn failing(&self, now: Tick) -> Vec<Failing> {
         let owned = self.owned.lock();
         let failing = owned.iter().filter_map(|(bundle, owned)| {
@@ -92,7 +93,7 @@ impl Runner {
             .is_some_and(|since| now.since(since) >= enough)
     }
 
-    /// Starts the tasks that should run and do not. Returns when the next backoff ends.
+    /// Starts the tasks that are due. Returns when the next backoff ends.
     pub(super) fn start_due(
         &self,
         now: Tick,
@@ -112,13 +113,13 @@ impl Runner {
             }
         }
         for (job, task) in tasks {
-            // A task that a panic drops reports its end.
+            // If `spawn` panics, the task is dropped, which reports its failure.
             let _ = catch_unwind(AssertUnwindSafe(|| job.runtime.spawn(task)));
         }
         backoffs.into_iter().min()
     }
 
-    /// A task has been dropped. It has no error if it was cancelled.
+    /// Handles the end of a task. `error` is `None` if it was cancelled.
     pub(super) fn on_task_end(&self, bundle: &BundleId, error: Option<String>, now: Tick) {
         let mut all = self.owned.lock();
         let Some(owned) = all.get_mut(bundle) else {

@@ -22,7 +22,7 @@ pub(crate) trait Host: Send + Sync + 'static {
 
     fn now(&self) -> Tick;
 
-    /// Has the broker call [`Runner::start_tasks`] soon.
+    /// Schedules a call of [`Runner::start_tasks`].
     fn wake(&self);
 }
 
@@ -52,7 +52,7 @@ struct Task {
 }
 
 impl Runner {
-    /// Starts the tasks that should run and do not. Returns when the next backoff ends.
+    /// Starts the tasks that are due. Returns when the next backoff ends.
     ///
     /// Only the driving thread calls this, so no ownership ends between the check and the start.
     pub(crate) fn start_tasks(self: &Arc<Self>, host: &Arc<impl Host>, now: Tick) -> Option<Tick> {

@@ -27,11 +27,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the thread sleeps if no round is due. Placement learns no sooner that a crash loop is
-/// over.
+/// How long the thread sleeps if no round is due. Placement may take this long to learn that a
+/// crash loop is over.
 const IDLE_WAIT: Duration = Duration::from_secs(60);
 
-/// The least time that a strategy gets for a plan, however short the interval of rounds is.
+/// The minimum timeout for a plan, regardless of the round interval.
 const PLAN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// How often the wait for a plan checks whether the broker has ended.
@@ -84,11 +84,11 @@ impl Balancing {
 /// A message to the balancer's thread.
 #[derive(Debug)]
 pub(crate) enum BalancerMessage {
-    /// Who leads, or the switch, may have changed.
+    /// The leader or the switch may have changed.
     Wake,
     /// A move or a split ended.
     Ended(BundleId, Answer),
-    /// Someone wants to see the next plan.
+    /// A request for a dry run.
     DryRun(Completer<Plan>),
     /// The broker has ended.
     Stop,
@@ -97,15 +97,15 @@ pub(crate) enum BalancerMessage {
 /// What the balancer's thread shares with the driver and the handles.
 #[derive(Debug)]
 pub(crate) struct BalancerHandle {
-    /// Guards the balancer. Held before and after the strategy plans, never meanwhile; all other
-    /// locks here and the protocol are locked inside. The driver never takes it.
+    /// Guards the balancer. Not held while the strategy plans; all other locks here and the
+    /// protocol are locked inside. The driver never takes it.
     balancer: Mutex<LeaderBalancer>,
-    /// Guards the recent moves. Held to note an entry or to copy them. The protocol may be locked
+    /// Guards the recent moves. Held to record an entry or to copy them. The protocol may be locked
     /// outside it, never inside.
     recent: Mutex<RecentMoves>,
     loads: Arc<dyn LoadStore>,
     messages: Sender<BalancerMessage>,
-    /// Guards why the last round failed. Held to copy or replace it.
+    /// Guards the error of the last round. Held to copy or replace it.
     failure: Mutex<Option<String>>,
     /// Guards the check of each round's reports. Only the thread takes it.
     report_check: Mutex<ReportCheck>,
@@ -113,9 +113,8 @@ pub(crate) struct BalancerHandle {
     members_seen: AtomicU64,
     /// Whether the broker has ended.
     is_stopped: AtomicBool,
-    /// Guards the state that [`state`](BalancerHandle::state) shows: during a round the one before
-    /// it. Written while `balancer` is held, after each change, so that it never goes back. Held to
-    /// copy a pointer.
+    /// Guards the snapshot that [`state`](BalancerHandle::state) returns. It is written under the
+    /// `balancer` lock after each change, so it never regresses. Held to copy a pointer.
     published: Mutex<Arc<Balancing>>,
 }
 
@@ -139,7 +138,7 @@ impl BalancerHandle {
         }
     }
 
-    /// Has the thread check who leads and whether a round is due.
+    /// Wakes the thread to check the leadership and whether a round is due.
     pub(crate) fn wake(&self) {
         self.send(BalancerMessage::Wake);
     }
@@ -160,7 +159,7 @@ impl BalancerHandle {
         self.send(BalancerMessage::Stop);
     }
 
-    /// Has the thread plan as the next round would.
+    /// Requests a dry run from the thread.
     pub(crate) fn request_plan(&self, completer: Completer<Plan>) {
         self.send(BalancerMessage::DryRun(completer));
     }
@@ -169,7 +168,7 @@ impl BalancerHandle {
         let _ = self.messages.send(message);
     }
 
-    /// Notes an applied entry, by which a leader may have moved a bundle.
+    /// Records an applied entry, which may be a move by any leader.
     pub(crate) fn record_entry(
         &self,
         now: Tick,
@@ -197,13 +196,13 @@ impl BalancerHandle {
         balancer.prepare_dry_run(core.clock.now(), &input)
     }
 
-    /// The state of balancing; during a round the one before it. Never waits for a plan.
+    /// Returns the last published state, without waiting for a round in progress.
     pub(crate) fn state(&self) -> Balancing {
         let published = Arc::clone(&self.published.lock());
         Balancing::clone(&published)
     }
 
-    /// Changes the balancer, and shows its new state.
+    /// Changes the balancer, and publishes its new state.
     fn change(&self, change: impl FnOnce(&mut LeaderBalancer)) {
         let mut balancer = self.balancer.lock();
         change(&mut balancer);
@@ -215,8 +214,8 @@ impl BalancerHandle {
         *self.published.lock() = Arc::new(now);
     }
 
-    /// Plans a round if one is due. Returns the moves and splits that are to begin, or why the
-    /// strategy failed. `timeouts` counts the plans that were given up.
+    /// Plans a round if one is due. Returns the moves and splits to start, or why the strategy
+    /// failed. `timeouts` counts the plans that timed out.
     fn run_round(&self, core: &Core, timeouts: &mut u32) -> Result<Vec<BalanceCommand>, String> {
         let now = core.clock.now();
         let mut input = self.is_due(core, now).then(|| self.input(core));
@@ -251,7 +250,7 @@ impl BalancerHandle {
         self.publish_state(&balancer);
         drop(balancer);
         for step in merges {
-            // The next round reads in the table what became of it.
+            // The next round reads the outcome from the table.
             let reply_to = ReplyTo::Internal(Box::new(drop));
             match step {
                 MergeStep::Move(transfer) => core.submit(transfer.request(), None, reply_to),
@@ -270,8 +269,8 @@ impl BalancerHandle {
         balancer.is_due(now)
     }
 
-    /// Collects the load reports. Not with the balancer locked: a slow store must not hold up a
-    /// caller that switches it.
+    /// Collects the load reports. Call it without the balancer lock: a slow store must not block
+    /// `switch`.
     fn input<'a>(&'a self, core: &'a Core) -> Input<'a> {
         let (mut reports, mut profiles) = (self.loads.collect(), self.loads.profiles());
         reports.retain(|report| !Health::is_report(&report.broker));
@@ -284,21 +283,21 @@ impl BalancerHandle {
         }
     }
 
-    /// Asks for a move or a split. The thread gets the answer as a message.
+    /// Submits a move or a split. The thread receives the answer as a message.
     fn begin(&self, core: &Core, command: &BalanceCommand) {
         let (messages, bundle) = (self.messages.clone(), command.bundle().clone());
         let reply = move |answer| _ = messages.send(BalancerMessage::Ended(bundle, answer));
         core.submit(command.request(), None, ReplyTo::Internal(Box::new(reply)));
     }
 
-    /// Notes how a move or a split ended.
+    /// Records the outcome of a move or a split.
     fn record_end(&self, core: &Core, bundle: &BundleId, answer: Answer) {
         trace::moved(bundle, &answer);
         let now = core.clock.now();
         self.change(|balancer| balancer.on_answer(now, bundle, answer));
     }
 
-    /// Gives up a round.
+    /// Abandons a round.
     fn fail(&self, core: &Core, reason: String) {
         trace::strategy_failed(&core.broker, &reason);
         self.change(|balancer| {
@@ -322,8 +321,8 @@ impl BalancerHandle {
     }
 
     /// Plans on a thread of its own, which is abandoned if the broker ends (`None`) or the strategy
-    /// takes longer than the interval of rounds. Each timeout doubles that limit until a plan is
-    /// quick again, so a slow strategy gets its time, and one that always hangs costs few threads.
+    /// takes longer than the round interval. Each timeout doubles that limit until a plan is quick
+    /// again, so a slow strategy gets its time, and one that always hangs costs few threads.
     fn plan_with_timeout<T: Send + 'static>(
         &self,
         plan: impl FnOnce() -> T + Send + 'static,
@@ -355,7 +354,7 @@ impl BalancerHandle {
     }
 }
 
-/// What a round reads of the cluster. The protocol is locked only to read it, not for the plan.
+/// The cluster state that a round reads. The protocol is locked only to read it, not for the plan.
 struct Input<'a> {
     core: &'a Core,
     recent: &'a Mutex<RecentMoves>,
@@ -392,7 +391,8 @@ pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<Ba
                 balancer.record_end(core, &bundle, answer);
             }
             Ok(BalancerMessage::DryRun(completer)) => {
-                // A strategy that panics or hangs here does so in a copy, and returns no plan.
+                // A dry run uses a copy of the strategy, so a panic or hang only abandons the
+                // result.
                 let plan =
                     || balancer.plan_with_timeout(balancer.prepare_dry_run(core), &mut timeouts);
                 if let Ok(Ok(Some(plan))) = catch_unwind(AssertUnwindSafe(plan)) {
@@ -400,7 +400,7 @@ pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<Ba
                 }
             }
             Ok(BalancerMessage::Stop) | Err(RecvTimeoutError::Disconnected) => {
-                // Moves that this thread asked for too late are answered behind the stop.
+                // Answers to the last moves may be queued after `Stop`.
                 for message in messages.try_iter() {
                     if let BalancerMessage::Ended(bundle, answer) = message {
                         balancer.record_end(core, &bundle, answer);

@@ -1,4 +1,4 @@
-//! Where a broker's load reports go.
+//! Publishes load reports, and passes them to placement.
 
 use super::guarded_placement::GuardedPlacement;
 use crate::balance::{LeaderBalancer, LoadStore, Reported};
@@ -13,27 +13,28 @@ use crate::sync::mpsc::{self, Receiver, Sender};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Publishes the load reports of a broker, and shows placement those of all brokers.
+/// Publishes the load reports of a broker, and passes those of all brokers to placement.
 #[derive(Debug)]
 pub(crate) struct LoadReports {
     pub(super) store: Arc<dyn LoadStore>,
     placement: PlacementKind,
-    /// How long a report counts: for placement as long as for the balancer.
+    /// How long a report is valid. Placement and the balancer use the same TTL.
     report_ttl: Duration,
-    /// Guards the way to the thread that reads the reports where that may wait. It starts with the
-    /// first report that needs it, and ends with the last handle.
+    /// Guards the sender to the thread that reads reports from a blocking store. The thread starts
+    /// on first use, and ends with the last handle.
     reader: Mutex<Option<Sender<()>>>,
 }
 
-/// Whether placement goes by load, even if no constraint needs it.
+/// Whether placement uses load, even if no constraint needs it.
 #[derive(Clone, Debug)]
 pub(crate) enum PlacementKind {
-    /// With a second handle of the placement, by which it gets the profiles.
+    /// Holds a second handle to the placement, for passing it the profiles.
     ByLoad(Shared),
     IgnoresLoad,
 }
 
-/// Returns the placement of a broker: what its balancer makes of the given one, or else chance.
+/// Returns the placement of a broker: the given one as adapted by its balancer, or random placement
+/// by default.
 pub(crate) fn placement(
     given: Option<Box<dyn Placement>>,
     balancer: Option<&LeaderBalancer>,
@@ -91,7 +92,7 @@ impl LoadReports {
         }
     }
 
-    /// Has the reports read on a thread of their own.
+    /// Requests a read of the reports on a background thread.
     fn read_later(&self, core: &Arc<Core>) {
         let mut reader = self.reader.lock();
         if reader
@@ -112,7 +113,7 @@ impl LoadReports {
     }
 }
 
-/// The thread: reads the reports once for all that have asked meanwhile.
+/// The thread's loop. Requests that arrive during a read are coalesced.
 fn read(
     core: &Core,
     store: &dyn LoadStore,
@@ -128,7 +129,7 @@ fn read(
     }
 }
 
-/// Shows placement the reports that are not too old.
+/// Passes the unexpired reports to placement.
 fn update_placement(core: &Core, reports: Vec<Reported>, ttl: Duration) {
     let now = core.clock.now();
     let mut recent = ClusterLoad::default();

@@ -19,7 +19,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The shortest time between two measurements, however short the interval of rounds is.
+/// The shortest time between two measurements, regardless of the round interval.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// For how many measurements a new leader's report may be missing.
@@ -34,7 +34,7 @@ pub(crate) fn measure_each<T: Send + Sync + 'static>(
     load: impl Fn(&Served<T>) -> f64 + Send + 'static,
 ) -> Measure {
     Box::new(move || {
-        // A `Served` holds up its release, so only the one that is being measured is kept.
+        // A `Served` delays its release, so only the one that is being measured is kept.
         let bundles = Vec::from_iter(open.all().iter().map(|served| served.bundle().clone()));
         let measure = |bundle| {
             let served = open.find(&bundle)?;

@@ -9,19 +9,19 @@ use std::collections::BTreeSet;
 /// How many brokers a problem names.
 const NAMES_MAX: usize = 3;
 
-/// Compares the reports of each round with what the strategy made of them.
+/// Compares the reports of each round with the strategy's verdicts.
 #[derive(Debug, Default)]
 pub(crate) struct ReportCheck {
     /// The brokers whose reports have no valid resource usage.
     without_usage: BTreeSet<BrokerId>,
     /// Whether any report has the traffic of a bundle.
     has_traffic: bool,
-    /// Since when the rounds of an epoch have had no report at all.
+    /// The epoch and time of the first of consecutive rounds without any report.
     no_reports_since: Option<(Epoch, Tick)>,
 }
 
 impl ReportCheck {
-    /// Notes the reports of the round that begins.
+    /// Inspects the reports at the start of a round.
     pub(crate) fn observe(&mut self, reports: &[Reported]) {
         let weights = Weights {
             direct_memory: 1.0,

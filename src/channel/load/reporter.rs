@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The load of each bundle, if it could be measured.
 type Amounts = Vec<(BundleId, Option<f64>)>;
 
-/// The way of every load report: to the splitter, the load store and placement.
+/// Passes every load report to the splitter, the load store and placement.
 #[derive(Debug)]
 pub(crate) struct Reporter {
     pub(super) load_reports: LoadReports,

@@ -39,14 +39,14 @@ pub(crate) struct LocalSplitter {
     /// Guards the splitter. Held while a round is planned; the protocol and `progress` are locked
     /// inside. The driver never takes it.
     splitter: Mutex<Splitter>,
-    /// Guards what has become of the splits. Held to note or to copy it.
+    /// Guards the outcomes of splits. Held to record or copy them.
     progress: Arc<Mutex<SplitProgress>>,
 }
 
 #[derive(Debug, Default)]
 struct SplitProgress {
     state: Splitting,
-    /// Splits that ended since the last report, of which the splitter does not know.
+    /// Splits that ended since the last report. The splitter is informed in the next round.
     ended: Vec<(BundleId, Answer)>,
 }
 

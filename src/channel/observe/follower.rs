@@ -1,4 +1,4 @@
-//! A reader of the log that is no member of the cluster.
+//! A reader of the log that is not a member of the cluster.
 
 use super::subscription::{Subscription, SubscriptionConfig};
 use crate::channel::cluster::{Cluster, LogUse};
@@ -37,7 +37,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct Follower {
     shared: Arc<Shared>,
-    /// The thread to wait for at the end; none if its log may need the thread that waits.
+    /// The thread to join on drop. `None` for a shared log, which may need the dropping thread.
     thread: Option<JoinHandle<()>>,
 }
 
@@ -46,9 +46,9 @@ struct Shared {
     /// Guards the table. The follower's thread alone writes it, for one entry at a time.
     table: RwLock<Table>,
     listeners: Listeners,
-    /// Those who wait for a position. The table may be locked outside it, never inside.
+    /// Callers that wait for a position. The table may be locked outside it, never inside.
     replies: Replies,
-    /// Guards the reason why it reads no further. Held to copy it.
+    /// Guards the error that stopped the follower. Held to copy it.
     error: Mutex<Option<Error>>,
     stop: AtomicBool,
 }
@@ -113,7 +113,7 @@ impl Follower {
 
     /// Subscribes to future changes of the table. A slow subscriber does not block the follower.
     /// The subscription ends when the follower stops.
-    #[must_use = "dropped, it ends"]
+    #[must_use = "dropping the subscription ends it"]
     pub fn subscribe(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);
         let listeners = &self.shared.listeners;
@@ -124,10 +124,10 @@ impl Follower {
 
     /// Completes once the table has applied everything up to `position`, or with
     /// [Abandoned](crate::pending::Abandoned) if the follower stops first.
-    #[must_use = "it completes later"]
+    #[must_use = "the table may not have caught up until the result completes"]
     pub fn refresh(&self, position: Position) -> Pending<()> {
         let (completer, pending) = pending::channel();
-        // No entry is applied while this is held, so that none is missed between check and wait.
+        // Hold the lock, so that no entry is applied between the check and the wait.
         let table = self.shared.table.read();
         if table.next() > position {
             drop(table);
@@ -189,8 +189,8 @@ impl Shared {
         self.replies.close();
     }
 
-    /// Applies what was read, and then notifies the subscribers. A subscriber that comes in between
-    /// gets a change that its snapshot has already, and misses none.
+    /// Applies what was read, and then notifies the subscribers. A subscriber added in between may
+    /// receive a change that its snapshot already has, but misses none.
     fn apply(&self, item: FeedItem) -> Result<(), Error> {
         let event = self.table.write().take_item(item)?;
         match event {

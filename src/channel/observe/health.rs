@@ -1,7 +1,7 @@
 //! Health reports: what a broker fails to serve, for tools outside its process.
 //!
 //! The log does not hold this, so it goes through the load store, which every engine has. A report
-//! consists of labels only, and is published under a name of its own beside the broker's load.
+//! consists of labels only, and is published under a separate name from the broker's load.
 
 use crate::channel::hooks::failed_hooks::FailedHook;
 use crate::ids::{BrokerId, Position, SessionToken};
@@ -15,9 +15,9 @@ use std::time::Duration;
 const PREFIX: &str = "deedbook-health:";
 const VERSION: &str = "1";
 
-/// The most bundles that a report lists.
+/// The maximum number of bundles in a report.
 pub(super) const LISTED_MAX: usize = 100;
-/// The most characters of an error in a report.
+/// The maximum length of an error in a report, in characters.
 const ERROR_CHARS_MAX: usize = 500;
 
 /// What a broker reports about itself. A healthy broker reports nothing, unless it balances.
@@ -64,7 +64,7 @@ impl Health {
         name.as_str().starts_with(PREFIX)
     }
 
-    /// Each value has one field a line. An error comes last, as it may have several lines.
+    /// Each value has one field per line. An error comes last, as it may have several lines.
     pub(super) fn to_labels(&self, session: SessionToken) -> Labels {
         let short = |error: &str| error.chars().take(ERROR_CHARS_MAX).collect::<String>();
         let head = format!("{VERSION}\n{session}\n{}", self.unserved_count);

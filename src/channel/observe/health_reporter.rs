@@ -15,10 +15,10 @@ use std::time::Duration;
 
 /// How often a broker checks its health while hooks run. Shorter delays are not reported.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How often it repeats a report that has nothing but a failed hook, and for how long.
+/// How often it repeats a report that contains only a failed hook, and for how long.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 const FAILURE_RETENTION: Duration = Duration::from_secs(600);
-/// How often a healthy leader repeats how it balances. Stores drop reports after a few minutes.
+/// How often a healthy leader republishes its strategy. Stores drop reports after a few minutes.
 const STRATEGY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Publishes the health of this broker while there is something to report.
@@ -26,12 +26,12 @@ const STRATEGY_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct HealthReporter {
     store: Arc<dyn LoadStore>,
     due: Option<Tick>,
-    /// Whether the last report had something in it.
+    /// Whether the last report was non-empty.
     has_reported: bool,
     drain_signal: Option<Namespace>,
     /// The version of that signal, while it exists.
     drain_signal_version: Option<Position>,
-    /// Whether the broker was not a destination when it last looked.
+    /// Whether the broker was not a destination at the last check.
     is_leaving: bool,
     problems: Vec<String>,
     /// The settings of its strategy as JSON, if it has a balancer.
@@ -60,7 +60,7 @@ impl HealthReporter {
         }
     }
 
-    /// Plans a check if keys may be unserved, a drain begins, or an operator asks about one.
+    /// Schedules a check if keys may be unserved, a drain begins, or an operator asks about one.
     pub(crate) fn watch(&mut self, now: Tick, protocol: &Protocol) {
         // An outdated member list may lack the broker that has just joined to take the bundles.
         let has_current_members = protocol.is_ready(now) && protocol.knows_members();
@@ -77,8 +77,8 @@ impl HealthReporter {
         }
     }
 
-    /// Emits an event for each new problem. Plans a report if any has come or gone, or if this
-    /// broker begins or ceases to balance.
+    /// Emits an event for each new problem. Schedules a report if the problems have changed, or if
+    /// this broker starts or stops balancing.
     pub(crate) fn update(&mut self, core: &Core, now: Tick) {
         let protocol = core.protocol.read();
         let balances = self.strategy.is_some() && protocol.epoch().is_some();
@@ -96,7 +96,7 @@ impl HealthReporter {
         }
     }
 
-    /// A hook has failed, or keys may be unserved: plans a check.
+    /// Schedules a check, because a hook has failed or keys may be unserved.
     pub(crate) fn check_soon(&mut self, now: Tick) {
         let at = now.after(CHECK_INTERVAL);
         self.due = Some(self.due.map_or(at, |due| due.min(at)));

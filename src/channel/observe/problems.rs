@@ -7,16 +7,16 @@ use crate::registry::Error;
 use crate::sync::Mutex;
 use std::collections::BTreeMap;
 
-/// A part of the broker that notes a problem, and withdraws it.
+/// The component that sets and clears a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
     /// The strategy failed in the last round.
     Strategy,
-    /// It could not use the load reports.
+    /// The strategy could not use the load reports.
     Reports,
     /// The function of `balance_by` failed.
     Meter,
-    /// The leader does not use what it measures.
+    /// The leader ignores this broker's measurements.
     Leader,
 }
 
@@ -25,11 +25,11 @@ pub(crate) enum Source {
 pub(crate) struct Problems {
     /// The protocol version that the broker announces.
     rules: u32,
-    /// What else it announces.
+    /// The metadata that it announces.
     pub(crate) metadata: Metadata,
     /// Guards the error of the last health check. Held to replace or copy it.
     unhealthy: Mutex<Option<Error>>,
-    /// Guards the problems that other threads have noted. Held to replace or copy them.
+    /// Guards the problems that other threads have set. Held to replace or copy them.
     by_source: Mutex<BTreeMap<Source, String>>,
 }
 

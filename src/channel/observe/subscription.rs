@@ -1,8 +1,8 @@
 //! Changes of a table for subscribers that read at their own pace.
 //!
 //! The sender puts changes into a [receiver queue](crate::receive) and never waits. When the queue
-//! is full, a marker goes in, and behind it the net change of each row gathers until the subscriber
-//! reaches the marker. So memory is bounded, and the last state of every bundle arrives.
+//! is full, it appends a marker, and merges later changes by row until the subscriber reaches the
+//! marker. Memory is thus bounded, and the last state of every bundle is delivered.
 
 use crate::ids::id_hash;
 use crate::pending::OnDrop;
@@ -96,8 +96,8 @@ enum Item {
     Lagged(Arc<Gap>),
 }
 
-/// The table's side of a subscription. After it is dropped, the subscriber gets what is in the
-/// queue, and then the end.
+/// The sending half of a subscription. After it is dropped, the subscriber receives the queued
+/// updates, and then `Closed`.
 pub(crate) struct UpdateSender {
     queue: Queue<Item>,
     /// Where changes are merged, if the subscriber is too slow.
@@ -114,8 +114,8 @@ struct Gap {
 #[derive(Default)]
 struct Merged {
     missed: u64,
-    /// The first and the last change of each row, which all subscribers share; none where the row
-    /// is absent before and after. None at all once the subscriber has taken them.
+    /// The first and last change of each row, shared among subscribers. A row that was added and
+    /// removed again has no entry. `None` once the subscriber has taken them.
     rows: Option<HashTable<[Arc<RowChange>; 2]>>,
 }
 
@@ -161,7 +161,7 @@ impl Subscription {
 
     /// Returns a future for the next update, which works on any runtime. It is cancel safe:
     /// dropping it loses no update. It fails like [`try_next`](Self::try_next).
-    #[must_use = "nothing is taken before it is awaited"]
+    #[must_use = "futures do nothing unless awaited"]
     pub fn next_async(&self) -> NextUpdate {
         NextUpdate(self.queue.take_async())
     }
@@ -215,7 +215,7 @@ impl fmt::Debug for Subscription {
 
 /// The future returned by [`Subscription::next_async`].
 #[derive(Debug)]
-#[must_use = "nothing is taken before it is awaited"]
+#[must_use = "futures do nothing unless awaited"]
 pub struct NextUpdate(Take<Item>);
 
 impl Future for NextUpdate {
@@ -251,7 +251,7 @@ impl UpdateSender {
         !self.queue.is_closed()
     }
 
-    /// Sends a change, and never waits. False if the subscription has ended.
+    /// Sends a change, and never waits. Returns `false` if the subscription has ended.
     pub(crate) fn send(&mut self, change: &Arc<RowChange>) -> bool {
         if let Some(gap) = &self.gap {
             if gap.add(change) {
@@ -293,7 +293,7 @@ impl Gap {
         gap
     }
 
-    /// Merges a change in; false if the subscriber has taken the merged changes.
+    /// Merges a change. Returns `false` if the subscriber has already taken the merged changes.
     fn add(&self, change: &Arc<RowChange>) -> bool {
         let mut merged = self.merged.lock();
         let Merged { missed, rows } = &mut *merged;

@@ -12,7 +12,7 @@ use crate::registry;
 use crate::state::Row;
 use crate::table::{Error, RowChange};
 
-/// Emits an event: its level, its name, and its fields as they display.
+/// Emits an event: its level, its name, and its fields, formatted with `Display`.
 #[cfg(feature = "tracing")]
 macro_rules! emit {
     ($level:ident, $name:literal $(, $field:ident = $value:expr)* $(,)?) => {
@@ -25,7 +25,7 @@ macro_rules! emit {
     };
 }
 
-/// Uses the values, so that the compiler does not call them unused.
+/// Uses the values, so that the compiler does not warn that they are unused.
 #[cfg(not(feature = "tracing"))]
 macro_rules! emit {
     ($level:ident, $name:literal $(, $field:ident = $value:expr)* $(,)?) => {{
@@ -122,7 +122,7 @@ impl StateTrace {
     }
 }
 
-/// Emits what happens to the broker, where its effects don't show it.
+/// Traces an input event whose outcome no command shows.
 pub(crate) fn on_event(event: &Event, failed_hooks: &FailedHooks) {
     match event {
         Event::Appended {
@@ -173,7 +173,7 @@ fn on_registry_answer(answer: &RegistryAnswer) {
     );
 }
 
-/// Emits what the broker does.
+/// Traces a command of the protocol.
 pub(crate) fn on_command(command: &Command) {
     match command {
         Command::Applied(applied) => match &applied.outcome {
@@ -249,7 +249,7 @@ pub(crate) fn problem(broker: &BrokerId, text: &str) {
     );
 }
 
-/// The log can't be read any further.
+/// Reading the log has failed permanently.
 pub(crate) fn read_failed(error: &Error) {
     emit!(ERROR, "deedbook.log.unreadable", error = error);
 }

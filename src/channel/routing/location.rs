@@ -62,7 +62,7 @@ impl Search {
 }
 
 impl Location {
-    /// Has the bundle of a key assigned if necessary, and waits for its owner.
+    /// Assigns the bundle of a key if necessary, and waits for its owner.
     pub(crate) fn find(
         core: &Arc<Core>,
         namespace: &Namespace,
@@ -124,7 +124,7 @@ impl Location {
             row.fence == fence && matches!(row.record.state(), State::Owned | State::Splitting)
         };
         let (core, session) = (&self.core, self.owner.session);
-        // No step is taken while this is held, so that no change is missed in between.
+        // Hold the lock, so that no change is missed between the check and the wait.
         let protocol = core.protocol.read();
         let is_dead = protocol
             .members()

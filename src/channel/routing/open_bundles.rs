@@ -9,50 +9,50 @@ use std::hash::BuildHasherDefault;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-/// The bundles that hooks have opened and not closed. [`Holdings`](crate::protocol::Holdings) say
-/// whether this broker still owns them.
+/// The bundles that hooks have opened and not closed. [`Holdings`](crate::protocol::Holdings)
+/// records whether this broker still owns them.
 pub(crate) struct OpenBundles<T> {
     map: SharedIdMap<BundleId, OpenBundle<T>>,
     broker: Arc<BrokerLink>,
 }
 
-/// An entry of the map, which may drop it long after it was removed. So it is emptied first.
+/// An entry of the map. The map defers dropping removed entries, so they are emptied on removal.
 struct OpenBundle<T> {
-    /// Guards what keeps the value alive. Held to take something out.
+    /// Guards the references that keep the value alive. Held to take one out.
     kept: Mutex<Kept<T>>,
     /// The handle for requests, which must not wait.
     handle: Weak<Handle<T>>,
 }
 
 struct Kept<T> {
-    /// Until the bundle is closed.
+    /// Set until the bundle is closed.
     opened: Option<Arc<Opened<T>>>,
-    /// Until the bundle takes no more requests.
+    /// Set while the bundle accepts requests.
     served: Option<Served<T>>,
 }
 
-/// What the driver does with open bundles, whatever their value is.
+/// The driver's operations on open bundles, with the value type erased.
 pub(crate) trait Ownerships: Send + Sync {
-    /// Says where reports of rejected fences go.
+    /// Sets the callback for rejected fencing tokens.
     fn connect(&self, reject_fence: RejectFence);
 
-    /// Records whether the broker's lease is in doubt. Returns whether that is a change.
+    /// Records whether the broker's lease is in doubt. Returns whether that changed.
     fn set_in_doubt(&self, is_in_doubt: bool) -> bool;
 
-    /// Tells background work of such a change.
+    /// Notifies background work of such a change.
     fn notify_all(&self);
 
-    /// Ends the ownership of a bundle. True if it has no requests in flight. Otherwise the last of
-    /// them calls what `on_idle` returns.
+    /// Ends the ownership of a bundle. Returns `true` if it has no requests in flight. Otherwise
+    /// the last request calls the callback that `on_idle` creates.
     fn end(&self, bundle: &BundleId, on_idle: &dyn Fn() -> Box<dyn Fn() + Send + Sync>) -> bool;
 
-    /// Tells background work that the ownership of a bundle has ended.
+    /// Notifies background work that the ownership of a bundle has ended.
     fn stop(&self, bundle: &BundleId);
 
-    /// The same for all bundles.
+    /// Like [`stop`](Self::stop), for all bundles.
     fn stop_all(&self);
 
-    /// Says whether the bundle's `split` hook, which runs or is about to, is no longer needed.
+    /// Sets whether the bundle's running or queued `split` hook is cancelled.
     fn set_split_cancelled(&self, bundle: &BundleId, is_cancelled: bool);
 }
 
@@ -109,12 +109,12 @@ impl<T> OpenBundles<T> {
         drop(before);
     }
 
-    /// Takes out a bundle that is to be closed.
+    /// Removes a bundle, so that it can be closed.
     pub(crate) fn close(&self, bundle: &BundleId) -> Option<Served<T>> {
         self.map.pin().remove(bundle)?.close()
     }
 
-    /// An open bundle that takes requests. Takes no lock.
+    /// An open bundle that accepts requests. Takes no lock.
     pub(crate) fn find(&self, bundle: &BundleId) -> Option<Served<T>> {
         self.find_in(bundle.namespace(), bundle.range())
     }
@@ -125,7 +125,7 @@ impl<T> OpenBundles<T> {
         self.map.pin().get(&BundleRef(namespace, range))?.find()
     }
 
-    /// All open bundles that take requests, in order.
+    /// All open bundles that accept requests, in order.
     pub(crate) fn all(&self) -> Vec<Served<T>> {
         let mut all: Vec<_> = self
             .map
@@ -192,7 +192,8 @@ impl<T: Send + Sync> Ownerships for OpenBundles<T> {
     }
 }
 
-/// Notes which bundles the hooks of an embedder open that keeps the values itself.
+/// Wraps an [`OwnershipHandler`], which keeps its own values, and tracks the bundles that it has
+/// open.
 pub(crate) struct TrackingHandler<H> {
     pub(crate) handler: H,
     pub(crate) open: Arc<OpenBundles<()>>,
@@ -200,7 +201,7 @@ pub(crate) struct TrackingHandler<H> {
 
 impl<H: OwnershipHandler> OwnershipHandler for TrackingHandler<H> {
     fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
-        // It counts only once the hook has ended: until then the broker does not serve the bundle.
+        // Safe before the hook ends: the broker does not serve the bundle until then.
         self.open.open(bundle.clone(), fence, ());
         let (open, failed) = (Arc::clone(&self.open), bundle.clone());
         done.on_failure(move || drop(open.close(&failed)));

@@ -1,4 +1,4 @@
-//! Why no broker serves a bundle, and when that may have changed.
+//! Why no broker serves a bundle, and when to retry.
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Holder};
@@ -54,12 +54,12 @@ pub enum NotServed {
 }
 
 impl NotServed {
-    /// Whether the reason may pass without an operator.
+    /// Whether the condition can clear without an operator.
     pub(crate) const fn is_transient(&self) -> bool {
         !matches!(self, Self::NoNamespace | Self::Suspended | Self::Closed)
     }
 
-    /// Whether the reason may pass within the timeout.
+    /// Whether the condition can clear within the timeout.
     pub(crate) fn is_worth_waiting(&self, retry_after: Duration, timeout: Duration) -> bool {
         match self {
             Self::OwnerDead { .. } => retry_after <= timeout,
@@ -75,12 +75,13 @@ impl From<Abandoned> for NotServed {
     }
 }
 
-/// Since when the owners of bundles are dead, as this broker learned it.
+/// Tracks when this broker learned that each dead owner had died.
 #[derive(Debug)]
 pub(crate) struct Outages {
-    /// When it is worth asking again where nothing better is known.
+    /// The retry delay if there is no better estimate.
     default_retry_after: Duration,
-    /// Guards the dead. Held to read or to replace them; the protocol may be locked outside it.
+    /// Guards the dead owners. Held to read or to replace them; the protocol may be locked outside
+    /// it.
     dead: Mutex<BTreeMap<Holder, Tick>>,
 }
 
@@ -92,7 +93,7 @@ impl Outages {
         }
     }
 
-    /// Notes who has died or is forgotten. To be called after each news of the registry.
+    /// Updates the dead owners. Call it after each answer from the registry.
     pub(crate) fn watch(&self, now: Tick, protocol: &Protocol) {
         let Some(members) = protocol.members() else {
             return;
@@ -106,7 +107,7 @@ impl Outages {
             .collect();
     }
 
-    /// Why no broker serves a bundle, and after what time it is worth asking again.
+    /// Why no broker serves a bundle, and how long to wait before retrying.
     pub(crate) fn reason(
         &self,
         now: Tick,
@@ -143,7 +144,7 @@ impl Outages {
         (why, self.default_retry_after)
     }
 
-    /// The broker of a dead session, and when its bundles are taken.
+    /// The broker of a dead session, and when its bundles will be taken over.
     fn takeover_at(
         &self,
         protocol: &Protocol,
@@ -151,7 +152,7 @@ impl Outages {
         now: Tick,
     ) -> Option<(BrokerId, Tick)> {
         let is_alive = |members: &Members| members.is_alive(holder.session);
-        // What an earlier session of this broker held, it takes over by itself.
+        // A broker reclaims the bundles of its own earlier session by itself.
         if holder.broker == *protocol.broker() || protocol.members().is_none_or(is_alive) {
             return None;
         }
@@ -176,7 +177,7 @@ pub(crate) fn lacks_broker(protocol: &Protocol, (bundle, row): (&BundleId, &Row)
 
 fn failing(unserved: UnservedBundle) -> Option<NotServed> {
     let attempts = unserved.failed_attempts;
-    // A broker also passes an assignment on when it leaves, so one attempt proves nothing.
+    // A broker also reassigns a bundle when it leaves, so one attempt proves nothing.
     let elsewhere = || (attempts > 1).then(|| "`acquire` failed on other brokers".to_owned());
     let error = unserved.error.or_else(elsewhere)?;
     Some(NotServed::Failing { attempts, error })

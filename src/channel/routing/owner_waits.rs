@@ -1,7 +1,7 @@
 //! Proxies that wait until an ownership ends.
 //!
-//! The table shows most ends. But a dead owner stays in it until a leader replaces it, and there
-//! may be no leader. So the waits are also kept by the owner's session.
+//! The table usually shows that an ownership has ended. But a dead owner stays in it until a leader
+//! replaces it, and there may be no leader. So the waits are also kept by the owner's session.
 
 use crate::ids::SessionToken;
 use crate::log::Members;
@@ -35,7 +35,7 @@ impl OwnerWaits {
         (session, number)
     }
 
-    /// Takes a wait out, unless it has ended.
+    /// Removes a wait, if it is still pending.
     pub(crate) fn take(&self, (session, number): WaitKey) -> Option<Completer<()>> {
         let mut state = self.state.lock();
         let waits = state.by_session.get_mut(&session)?;
@@ -46,7 +46,7 @@ impl OwnerWaits {
         taken
     }
 
-    /// Takes out the waits for owners that are no longer members.
+    /// Removes the waits for owners that are no longer members.
     pub(crate) fn take_orphaned(&self, members: &Members) -> Vec<Completer<()>> {
         let mut orphaned = Vec::new();
         self.state.lock().by_session.retain(|session, waits| {

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 /// A [`Route`] that may come later: `.await` it on any runtime, or [`wait`](Self::wait) for it on a
 /// thread.
-#[must_use = "a route that is not read is lost"]
+#[must_use = "the route must be awaited or waited for"]
 pub struct Routing<T = ()>(pub(crate) Answer<T>);
 
 /// A known route needs no allocation.

@@ -21,9 +21,9 @@ pub enum Route<T = ()> {
     },
     /// No broker serves it now. An HTTP service answers 503 with `Retry-After`.
     NotYet {
-        /// Why.
+        /// The reason.
         why: NotServed,
-        /// After what time it is worth asking again.
+        /// How long to wait before retrying.
         retry_after: Duration,
     },
 }

@@ -44,7 +44,7 @@ pub(crate) struct Opened<T> {
     value: T,
     broker: Arc<BrokerLink>,
     has_ended: AtomicBool,
-    /// Guards those who wait for a change of the ownership. They are answered outside it.
+    /// Guards the waiters for a change of the ownership. They are completed outside the lock.
     waiters: Mutex<Waiters>,
 }
 
@@ -60,7 +60,7 @@ struct Waiters {
 /// Passes a rejected fence on to the protocol.
 pub(crate) type RejectFence = Arc<dyn Fn(BundleId, Fence) + Send + Sync>;
 
-/// What all open bundles know of their broker.
+/// The broker's state that all open bundles share.
 #[derive(Default)]
 pub(crate) struct BrokerLink {
     pub(crate) is_in_doubt: AtomicBool,
@@ -156,14 +156,14 @@ impl<T> Opened<T> {
             .or(is_in_doubt.then_some(Loss::InDoubt))
     }
 
-    /// Ends the ownership. False if it had ended before.
+    /// Ends the ownership. Returns `false` if it had already ended.
     pub(crate) fn end(&self) -> bool {
         let had_ended = self.has_ended.swap(true, Ordering::SeqCst);
         self.notify();
         !had_ended
     }
 
-    /// Answers those who wait for the current state of the ownership.
+    /// Completes the waits for the current state of the ownership.
     pub(crate) fn notify(&self) {
         let mut waiters = self.waiters.lock();
         let loss = self.loss();
@@ -230,7 +230,7 @@ impl<T> Clone for Served<T> {
     }
 }
 
-/// The same bundle with the same fence: there is one value for each ownership.
+/// Compares bundle and fencing token, because each ownership has one value.
 impl<T> PartialEq for Served<T> {
     fn eq(&self, other: &Self) -> bool {
         (self.bundle(), self.fence()) == (other.bundle(), other.fence())
@@ -248,6 +248,6 @@ impl<T> fmt::Debug for Served<T> {
     }
 }
 
-// No panic can leave the shared state beside the value half changed.
+// A panic cannot leave any shared state inconsistent, except in the value itself.
 impl<T: RefUnwindSafe> UnwindSafe for Served<T> {}
 impl<T: RefUnwindSafe> RefUnwindSafe for Served<T> {}

@@ -21,17 +21,18 @@ pub(crate) struct Compaction {
     requested_at: u64,
     compacted_at: u64,
     snapshot_rows: u64,
-    /// How many more changes than entries were read since the last attempt began.
+    /// The number of changes minus the number of entries read since the last attempt began.
     extra_changes: u64,
     last_attempt: Option<Tick>,
 }
 
-/// What the policy goes by.
+/// The inputs of the compaction policy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogState {
     /// The epoch in which this broker leads.
     pub(crate) epoch: Option<Epoch>,
-    /// How many records were read. Positions do not tell: some engines skip many at a restart.
+    /// How many records were read. Positions are no substitute: some engines skip many at a
+    /// restart.
     pub(crate) records: u64,
     /// Rows in the table.
     pub(crate) rows: u64,
@@ -57,7 +58,7 @@ impl Compaction {
         self.extra_changes += entry.changes().len().saturating_sub(1) as u64;
     }
 
-    /// Notes how the last attempt ended, and starts another one if the policy says so.
+    /// Records the result of the last attempt, and starts another if one is due.
     ///
     /// A failed attempt leaves nothing behind. Damage is not reported here: the reader of the log
     /// finds it too.
@@ -75,7 +76,7 @@ impl Compaction {
             }
         }
         let Some(epoch) = state.epoch else {
-            // The policy counts anew when this broker leads again.
+            // The policy restarts its timer when this broker leads again.
             self.last_attempt = None;
             return;
         };

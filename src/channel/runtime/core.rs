@@ -1,4 +1,4 @@
-//! What the threads of a broker and its handles share.
+//! The state shared by a broker's threads and handles.
 
 use super::deferred::Retry;
 use super::listeners::{Interest, Listeners};
@@ -23,7 +23,7 @@ use crate::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What the threads of a broker and its handles share: the protocol, the way in and the ways out.
+/// The protocol, its event queue, and everything that waits for its results.
 #[derive(Debug)]
 pub(crate) struct Core {
     pub(crate) broker: BrokerId,
@@ -35,9 +35,9 @@ pub(crate) struct Core {
     /// The routing table, for callers that must not wait for that lock.
     pub(crate) holdings: Arc<Holdings>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// The way in.
+    /// The input of the protocol.
     pub(crate) queue: Queue,
-    /// The ways out.
+    /// The callers that wait for its answers.
     pub(crate) replies: Replies,
     pub(crate) listeners: Listeners,
     pub(crate) owner_waits: Arc<OwnerWaits>,
@@ -82,13 +82,13 @@ impl Core {
         }
     }
 
-    /// A result that takes a step of the protocol.
+    /// Creates a result that cannot complete while the caller holds the protocol lock.
     pub(crate) fn pending<T>(&self) -> (Completer<T>, Pending<T>) {
         pending::channel_behind(self.protocol.id())
     }
 
-    /// Asks something of the protocol. The answer goes to `reply_to`, after `within` at the latest;
-    /// without it, after the configured limit.
+    /// Submits a request. The answer goes to `reply_to`, at the latest after `within` or the
+    /// default timeout.
     pub(crate) fn submit(
         &self,
         request: impl Into<Ask>,
@@ -106,8 +106,8 @@ impl Core {
         }));
     }
 
-    /// Has the bundle of a key assigned, and calls `then` when a broker serves it, the lookup
-    /// fails, or the timeout elapses. A broker that is not ready waits until it is.
+    /// Assigns the bundle of a key if necessary, and calls `then` when a broker serves it, the
+    /// lookup fails, or the timeout elapses. A broker that is not ready waits until it is.
     pub(crate) fn locate(
         self: &Arc<Self>,
         namespace: Namespace,
@@ -153,21 +153,21 @@ impl Core {
         self.holdings.is_mine(bundle, || self.clock.now())
     }
 
-    /// Who serves a bundle, if that is known without a step of the protocol. After the end of this
-    /// broker, that is what it knew last.
+    /// The owner of a bundle, if it is known without a protocol step. After shutdown, the last
+    /// known owner.
     pub(crate) fn owner_now(&self, bundle: &BundleId) -> Option<LookUpResult> {
         let answer = self.served_at(&self.protocol.read(), bundle)?;
         Some(look_up_result(answer))
     }
 
-    /// As [`owner_now`](Self::owner_now), by a key.
+    /// Like [`owner_now`](Self::owner_now), for a key.
     pub(crate) fn owner_of_key(&self, namespace: &Namespace, key: u32) -> Option<LookUpResult> {
         let protocol = self.protocol.read();
         let (bundle, _) = protocol.table().at_key(namespace, key)?;
         self.served_at(&protocol, bundle).map(look_up_result)
     }
 
-    /// The same, while the protocol is held.
+    /// Like [`owner_now`](Self::owner_now), for a caller that holds the protocol lock.
     pub(crate) fn served_at(&self, protocol: &Protocol, bundle: &BundleId) -> Option<Answer> {
         if self.is_poisoned() {
             return None;
@@ -175,9 +175,9 @@ impl Core {
         protocol.served_at(bundle, || self.clock.now())
     }
 
-    /// Completes once the table has what stands at a position.
+    /// Completes once the entry at `position` is applied.
     pub(crate) fn refresh(&self, position: Position, completer: Completer<()>) {
-        // No entry is applied while this is held, so that none is missed between check and wait.
+        // Hold the lock, so that no entry is applied between the check and the wait.
         let protocol = self.protocol.read();
         if protocol.table().next() > position {
             drop(protocol);
@@ -197,7 +197,7 @@ impl Core {
         result: fn(Option<&Row>) -> R,
     ) -> Pending<R> {
         let (completer, pending) = self.pending();
-        // No entry is applied while this is held, so that no change is missed in between.
+        // Hold the lock, so that no change is missed between the check and the wait.
         let protocol = self.protocol.read();
         let row = protocol.table().get(bundle);
         if wanted(row) {
@@ -231,7 +231,7 @@ impl Core {
         [self.problems.list(protocol), jobs].concat()
     }
 
-    /// Whether commands are taken.
+    /// Whether the broker accepts commands.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_ready_with(&self.protocol.read())
     }
@@ -240,10 +240,9 @@ impl Core {
         self.is_running() && protocol.is_ready(self.clock.now()) && self.problems.health().is_ok()
     }
 
-    /// Completes once commands are taken; abandoned if they never will be.
+    /// Completes once the broker accepts commands. Abandoned if it ends first.
     pub(crate) fn ready(&self) -> Pending<()> {
-        // The protocol takes no step while this is held, so that none is missed between check and
-        // wait.
+        // Hold the lock, so that no step runs between the check and the wait.
         let protocol = self.protocol.read();
         if self.is_ready_with(&protocol) {
             return pending::ready(());
@@ -255,7 +254,7 @@ impl Core {
         self.is_poisoned.store(true, Ordering::Release);
     }
 
-    /// Ends all waits and subscriptions: the protocol is stepped no more.
+    /// Ends all waits and subscriptions, after the last protocol step.
     pub(crate) fn end(&self) {
         self.has_ended.store(true, Ordering::Release);
         self.replies.close();

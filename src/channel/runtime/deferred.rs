@@ -17,7 +17,7 @@ pub(crate) struct Retry {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RetryReason {
     Due,
-    /// Too many wait already.
+    /// The retry queue is full.
     Overflow,
 }
 
@@ -41,7 +41,7 @@ impl Deferred {
         }
     }
 
-    /// Keeps a retry, or submits it at once if too many wait.
+    /// Queues a retry, or submits it immediately if the queue is full.
     pub(crate) fn add(&mut self, retry: Retry) {
         if self.waiting.len() >= self.capacity {
             return (retry.submit)(RetryReason::Overflow);

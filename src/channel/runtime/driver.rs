@@ -30,13 +30,12 @@ use std::sync::Arc;
 pub(crate) struct Driver {
     pub(crate) core: Arc<Core>,
     pub(crate) lease: Arc<Lease>,
-    /// Guards what only the driving thread uses; none once the broker has ended, so that no thread
-    /// that is held up keeps the log. The driving thread holds it for its whole batch, and locks
-    /// everything else inside.
+    /// Guards the driving thread's state. `None` after shutdown, so that a blocked thread does not
+    /// keep the log open. Held for a whole batch, outside all other locks.
     stepper: Mutex<Option<Stepper>>,
 }
 
-/// What only the driving thread uses.
+/// The state of the driving thread.
 #[derive(Debug)]
 struct Stepper {
     effects: Effects,
@@ -132,8 +131,8 @@ impl Driver {
         self.core.queue.close();
     }
 
-    /// Ends the broker, or the parts of one that could not start: answers all who wait, and closes
-    /// the queues of its threads. One that has closed waits for its last calls of the registry.
+    /// Shuts down a broker, even a partly started one: completes all waits, and closes its threads'
+    /// queues. After a graceful close it waits for the last registry calls.
     pub(crate) fn end(&self, wait_for_registry: impl FnOnce()) -> End {
         self.core.queue.close();
         self.lease.end();
@@ -153,7 +152,7 @@ impl Driver {
 }
 
 impl Stepper {
-    /// Handles the events, unless the broker ends. Says when the next timer is due.
+    /// Handles the events, unless the broker ends. Returns the next timer.
     fn run_batch(
         &mut self,
         core: &Arc<Core>,
@@ -201,7 +200,7 @@ impl Stepper {
         Event::HookRequeued(id)
     }
 
-    /// Takes a step, starts its commands, and notifies those who wait for what has changed.
+    /// Takes a step, starts its commands, and notifies the affected waiters.
     fn step(&mut self, core: &Arc<Core>, event: Event) -> ControlFlow<End> {
         trace::on_event(&event, &core.failed_hooks);
         let entry = log_entry(&event).inspect(|(_, entry)| self.compaction.count_entry(entry));
@@ -252,7 +251,7 @@ impl Stepper {
         if trace::IS_ENABLED {
             self.trace.update(&core.protocol.read(), is_ready);
         }
-        // The clock may have moved on since the step began.
+        // The clock may have advanced since the step began.
         if is_ready && core.replies.awaits_ready() && core.is_ready() {
             core.replies.answer_ready();
         }
@@ -312,7 +311,7 @@ impl Stepper {
         ControlFlow::Continue(())
     }
 
-    /// Does the work that is due beside the protocol. Returns the next timer.
+    /// Runs the periodic work outside the protocol. Returns the next timer.
     fn end_batch(&mut self, core: &Arc<Core>, now: Tick) -> Option<Tick> {
         let protocol = core.protocol.read();
         let table = protocol.table();

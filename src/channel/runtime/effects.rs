@@ -1,4 +1,4 @@
-//! Hands on what the protocol wants done: appends, hooks and calls of the registry.
+//! Dispatches the protocol's side effects: appends, hooks and registry calls.
 
 use super::core::Core;
 use super::queue::Message;
@@ -9,18 +9,18 @@ use crate::protocol::{Event, RegistryCall};
 use crate::sync::mpsc::{self, Receiver, Sender};
 use std::sync::Arc;
 
-/// Submits appends to the log, and passes the rest to the threads that wait for it.
+/// Submits appends to the log, and queues hooks and registry calls for their threads.
 #[derive(Debug)]
 pub(crate) struct Effects {
     log: Arc<dyn EventLog>,
     /// The registry's threads end when this is dropped.
     pub(crate) registry_calls: Option<RegistryQueues<Sender<RegistryCall>>>,
-    /// Gathered until the end of the batch.
+    /// Buffered until the end of the batch.
     pub(crate) hooks: Vec<HookCall>,
 }
 
 impl Effects {
-    /// Also returns what the registry's threads receive.
+    /// Also returns the receivers for the registry threads.
     pub(crate) fn new(log: Arc<dyn EventLog>) -> (Self, RegistryQueues<Receiver<RegistryCall>>) {
         let ((renew, renewals), (call, others)) = (mpsc::channel(), mpsc::channel());
         let effects = Self {
@@ -34,7 +34,7 @@ impl Effects {
         (effects, RegistryQueues { renewals, others })
     }
 
-    /// Submits an entry. The thread that has the log's answer adds it to the queue.
+    /// Submits an entry. The thread that receives the log's answer adds it to the queue.
     pub(crate) fn append(&self, core: &Arc<Core>, append: Append) {
         let (core, id) = (Arc::clone(core), append.entry.id());
         self.log.append(append).on_answer(move |answer| {

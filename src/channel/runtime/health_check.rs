@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The check itself. It may block.
 pub(crate) type Check = Arc<dyn Fn() -> Result<(), HookError> + Send + Sync>;
 
-/// Runs the check on another thread, so that one that hangs holds up no call to the registry.
+/// Runs the check on another thread, so that a hung check blocks no registry call.
 pub(crate) struct HealthCheck {
     check: Check,
     timeout: Duration,

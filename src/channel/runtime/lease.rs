@@ -1,4 +1,4 @@
-//! Tells background work when the broker's lease runs out.
+//! Notifies background work when the broker's lease expires.
 //!
 //! A thread of its own watches the deadline, because the application can block the driving thread:
 //! in `Channel::read`, a listener, a placement or a subscriber of `tracing`.
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// The deadline of the lease, and the open bundles that depend on it.
 pub(crate) struct Lease {
-    /// Guards the state, and orders the writes of the doubt. Waiters are woken outside it.
+    /// Guards the state, and orders the writes of the in-doubt flag. Waiters are woken outside it.
     state: Mutex<State>,
     changed: Condvar,
     open: Arc<dyn Ownerships>,

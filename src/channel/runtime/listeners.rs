@@ -1,4 +1,4 @@
-//! Listeners that hear of each change of the table.
+//! Listeners for changes of the table.
 
 use crate::ids::{BundleId, IdMap};
 use crate::pending::OnDrop;
@@ -11,7 +11,7 @@ use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-/// Whether a listener stays.
+/// Whether to keep a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interest {
     Keep,
@@ -19,13 +19,13 @@ pub(crate) enum Interest {
 }
 
 impl Interest {
-    /// Stays if this is so.
+    /// `Keep` if the condition holds, otherwise `Remove`.
     pub(crate) const fn keep_if(condition: bool) -> Self {
         if condition { Self::Keep } else { Self::Remove }
     }
 }
 
-/// A change, and the one copy of it that all share who keep it.
+/// A change, with a lazily created copy that all listeners can share.
 pub(crate) struct Notification<'a> {
     pub(crate) change: &'a RowChange,
     shared: OnceCell<Arc<RowChange>>,
@@ -56,7 +56,7 @@ struct List {
     /// that they can be removed meanwhile. Only the notifying thread locks one.
     by_bundle: IdMap<BundleId, BTreeMap<u64, Arc<Mutex<Listener>>>>,
     added: u64,
-    /// No change follows.
+    /// Whether the table has stopped changing.
     is_closed: bool,
 }
 
@@ -73,12 +73,12 @@ impl List {
 }
 
 impl Listeners {
-    /// Adds a listener. After the end it drops the listener, which tells a subscriber of the end.
+    /// Adds a listener. After `close` it drops the listener, which ends its subscription.
     pub(crate) fn add(&self, mut listener: impl FnMut(&RowChange) -> Interest + Send + 'static) {
         self.add_shared(move |notification| listener(notification.change));
     }
 
-    /// The same for a listener that keeps changes.
+    /// Like [`add`](Self::add), for a listener that retains the shared copy.
     pub(crate) fn add_shared(
         &self,
         listener: impl FnMut(&Notification<'_>) -> Interest + Send + 'static,
@@ -110,7 +110,7 @@ impl Listeners {
     }
 
     /// Calls all listeners with each change. The table has the changes already, and no lock is
-    /// held. A listener that panics is dropped; the others go on.
+    /// held. A listener that panics is dropped; the others still run.
     pub(crate) fn notify<'a>(&self, changes: impl IntoIterator<Item = &'a RowChange>) {
         let mut list = self.list.lock();
         let (mut listeners, has_single) =
@@ -142,7 +142,7 @@ impl Listeners {
         }
     }
 
-    /// Drops all listeners: no change follows.
+    /// Drops all listeners, and accepts no more.
     pub(crate) fn close(&self) {
         let closed = List {
             is_closed: true,
@@ -153,7 +153,7 @@ impl Listeners {
     }
 }
 
-/// Calls a listener, and returns whether it stays.
+/// Calls a listener, and returns whether to keep it.
 fn call_listener(listener: &mut Listener, notification: &Notification<'_>) -> bool {
     let interest = catch_unwind(AssertUnwindSafe(|| listener(notification)));
     matches!(interest, Ok(Interest::Keep))

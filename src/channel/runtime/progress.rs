@@ -9,11 +9,11 @@ use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::table::Error;
 use std::time::Duration;
 
-/// How long a reader of the log waits before it checks whether it is to stop, or tries again.
+/// How often a reader of the log checks for shutdown, or retries a failed read.
 pub(crate) const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How far a broker has read the log, which may be further than its table, and why it reads no
-/// further.
+/// How far a broker has read the log, which may be ahead of its table, and the error that stopped
+/// it.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     next: AtomicU64,
@@ -41,7 +41,7 @@ impl Progress {
         (nanos > 0).then(|| Tick::from_nanos(nanos))
     }
 
-    /// Why the log can't be read any further.
+    /// The error that stopped the reader.
     pub(crate) fn error(&self) -> Option<Error> {
         self.error.lock().clone()
     }

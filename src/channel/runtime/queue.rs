@@ -1,8 +1,8 @@
-//! The events and hooks that wait for a broker, and the choice of the thread that takes them.
+//! A broker's queue of events and hooks, and the choice of the thread that handles them.
 //!
-//! The driver thread takes both in turn: a batch of events, then the hooks that these asked for. So
-//! a hook that returns at once costs no switch of threads. If hooks keep the driver thread busy,
-//! the standby thread takes the events meanwhile.
+//! The driver thread alternates between a batch of events and the hooks that they started, so a
+//! hook that returns immediately costs no context switch. If hooks keep the driver thread busy, the
+//! standby thread takes the events meanwhile.
 
 use super::deferred::Retry;
 use crate::channel::hooks::handler::HookCall;
@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use std::mem;
 use std::time::Duration;
 
-/// How many events of the log may lie here before its reader waits.
+/// How many log events may be queued before the reader blocks.
 const LOG_EVENTS_MAX: usize = 1024;
 
 /// The size of a round of hooks while the backlog is small, so that other brokers can continue with
@@ -40,16 +40,16 @@ pub(crate) enum Message {
     Idle(HookId),
     /// A request is to be submitted again once the broker is ready.
     Defer(Retry),
-    /// The log can't be read any further.
+    /// Reading the log has failed permanently.
     ReadFailed(Error),
-    /// A drain of this broker ends. Tells the caller once the broker may get bundles again.
+    /// Ends a drain of this broker. Completes once the broker may get bundles again.
     EndDrain(Completer<()>),
     /// The broker stops at once, as if its process had died.
     Stop,
 }
 
 impl Message {
-    /// How many bundles it is about, at least 1.
+    /// The number of changes in the message, at least 1.
     fn change_count(&self) -> usize {
         match self {
             Self::Step(Event::Tail(TailItem::Payload {
@@ -61,7 +61,7 @@ impl Message {
     }
 }
 
-/// What a thread has taken out of the queue.
+/// Work that a thread has dequeued.
 #[derive(Debug)]
 pub(crate) enum Job {
     /// Step the protocol, and then call [`Queue::end_batch`]. No other thread drives until then.
@@ -73,7 +73,7 @@ pub(crate) enum Job {
 /// The events and hooks that no thread has taken out yet.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    /// Guards what waits and what the two threads do. Held for a moment; nothing else is locked
+    /// Guards the queues and the state of both threads. Held briefly; nothing else is locked
     /// inside.
     state: Mutex<State>,
     /// Wakes the reader of the log.
@@ -85,7 +85,7 @@ pub(crate) struct Queue {
 #[derive(Debug, Default)]
 struct State {
     events: VecDeque<Message>,
-    /// How many of the events are of the log.
+    /// How many of the events come from the log.
     log_event_count: usize,
     hooks: VecDeque<HookCall>,
     /// The thread that drives.
@@ -96,9 +96,9 @@ struct State {
     real_timer: Option<Tick>,
     /// Whether the driver thread calls hooks.
     is_in_hooks: bool,
-    /// Whether a round of hooks has begun since the standby thread last looked.
+    /// Whether a round of hooks has begun since the standby thread last checked.
     is_new_round: bool,
-    /// When the standby thread wakes by itself; none unless it sleeps for long.
+    /// When the standby thread's sleep times out. `None` unless it is in a long sleep.
     standby_until: Option<Tick>,
     is_closed: bool,
 }
@@ -145,13 +145,13 @@ impl Queue {
         self.unlock_and_wake(self.state.lock());
     }
 
-    /// Whether more events of the log are wanted.
+    /// Whether there is room for more log events.
     pub(crate) fn has_room(&self) -> bool {
         let state = self.state.lock();
         state.log_event_count < LOG_EVENTS_MAX && !state.is_closed
     }
 
-    /// Waits until they are; false if the queue is closed.
+    /// Waits for room. Returns `false` if the queue is closed.
     pub(crate) fn wait_for_room(&self) -> bool {
         let mut state = self.state.lock();
         while state.log_event_count >= LOG_EVENTS_MAX && !state.is_closed {
@@ -206,8 +206,8 @@ impl Queue {
         Some(Job::Hooks(hooks))
     }
 
-    /// One look of the standby thread. Returns a batch to drive with, as [`Job::Drive`] does; or
-    /// turns a due timer into an event; or sleeps until it is to look again.
+    /// One iteration of the standby thread. Returns a batch to drive, like [`Job::Drive`], or
+    /// queues an event for a due timer, or sleeps.
     pub(crate) fn stand_by(&self, now: Tick) -> Option<Vec<Message>> {
         let mut state = self.state.lock();
         if state.is_closed {
@@ -223,7 +223,7 @@ impl Queue {
             drop(state);
             self.push(Message::Step(Event::Wake));
         } else if mem::take(&mut state.is_new_round) {
-            // Events do not end this wait: nearly every hook brings one.
+            // Events do not end this wait: nearly every hook produces one.
             self.wakes_standby.wait_for(&mut state, HOOKS_WAIT);
         } else if state.is_in_hooks && state.needs_driving() {
             return Some(self.begin_batch(state));
@@ -300,7 +300,7 @@ mod tests {
         vec![HookCall::Preparation(Preparation::Cancel { bundle }); count]
     }
 
-    /// Does the next job of the driver thread; says what it was.
+    /// Runs the driver thread's next job, and returns its kind and size.
     fn next(queue: &Queue) -> Option<(&'static str, usize)> {
         Some(match queue.next_job()? {
             Job::Drive(events) => {

@@ -9,7 +9,7 @@ use crate::registry::{Error, Registry};
 use crate::sync::Mutex;
 use crate::sync::mpsc::Receiver;
 
-/// One thing for the renewals, and one for all other calls.
+/// One queue for renewals, and one for all other calls.
 #[derive(Debug)]
 pub(crate) struct RegistryQueues<T> {
     pub(crate) renewals: T,
@@ -67,7 +67,7 @@ fn call_registry(
             let result = health.and_then(|()| registry.campaign(session));
             Some(RegistryAnswer::Campaigned { session, result })
         }
-        // These have no answer: the next list of members shows what they did.
+        // These have no answer: the next member list shows their effect.
         RegistryCall::Drain(session) => {
             let _ = registry.drain(session);
             None

@@ -33,12 +33,14 @@ impl ReplyTo {
 }
 
 /// Callers that wait for an answer: to a request, for a position of the log, or for the broker to
-/// take commands.
+/// accept commands.
 #[derive(Default)]
 pub(crate) struct Replies {
-    /// Guards who waits. No answer is given while it is held, and nothing else is locked inside.
+    /// Guards the waiting callers. No answer is given while it is held, and nothing else is locked
+    /// inside.
     waiting: Mutex<Waiting>,
-    /// Whether a caller waits for the broker to take commands. Each step asks, and spares the lock.
+    /// Whether a caller waits for the broker to accept commands. Every step checks this, without
+    /// the lock.
     awaits_ready: AtomicBool,
 }
 
@@ -49,12 +51,12 @@ struct Waiting {
     is_closed: bool,
     requests: IdMap<Ticket, ReplyTo>,
     positions: BTreeMap<Position, Vec<Completer<()>>>,
-    /// One result for all callers that wait for the broker to take commands.
+    /// One result for all callers that wait for the broker to accept commands.
     ready: Option<(Completer<()>, Pending<()>)>,
 }
 
 impl Replies {
-    /// Keeps where the answer to a request goes. After the end it answers at once, and gives no
+    /// Registers the recipient of an answer. After shutdown it answers immediately, and returns no
     /// ticket.
     pub(crate) fn add_request(&self, reply_to: ReplyTo) -> Option<Ticket> {
         let mut waiting = self.waiting.lock();
@@ -77,8 +79,8 @@ impl Replies {
         }
     }
 
-    /// Keeps a caller that waits until `position` is applied. After the end it returns the caller's
-    /// completer back, which says by being dropped that no answer comes.
+    /// Registers a wait until `position` is applied. After shutdown it returns the completer;
+    /// dropping that abandons the wait.
     #[must_use = "to be dropped outside all locks"]
     pub(crate) fn add_position(
         &self,
@@ -112,7 +114,7 @@ impl Replies {
         }
     }
 
-    /// A result that comes once the broker takes commands. After the end it is abandoned.
+    /// A result that comes once the broker accepts commands. After shutdown it is abandoned.
     pub(crate) fn wait_ready(
         &self,
         new: impl FnOnce() -> (Completer<()>, Pending<()>),
@@ -128,12 +130,12 @@ impl Replies {
         ready.clone()
     }
 
-    /// Whether a caller waits for the broker to take commands. Takes no lock.
+    /// Whether a caller waits for the broker to accept commands. Takes no lock.
     pub(crate) fn awaits_ready(&self) -> bool {
         self.awaits_ready.load(Ordering::Acquire)
     }
 
-    /// Answers the callers that wait for the broker to take commands.
+    /// Answers the callers that wait for the broker to accept commands.
     pub(crate) fn answer_ready(&self) {
         let ready = {
             let mut waiting = self.waiting.lock();

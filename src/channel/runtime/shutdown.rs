@@ -10,7 +10,7 @@ use std::mem;
 pub(crate) struct Shutdown {
     /// Guards the state. No caller is answered while it is held.
     state: Mutex<State>,
-    /// Guards those who wait for the end, however it comes. It is locked inside `state`.
+    /// Guards the waiters for any kind of shutdown. It is locked inside `state`.
     watchers: Mutex<WaitList<()>>,
 }
 

@@ -20,10 +20,10 @@ use std::task::{Poll, Wake, Waker};
 /// How many items go into the queue at once.
 const BATCH_MAX: usize = 64;
 
-/// What the log wakes when it has grown.
+/// The waker that the log calls after an append.
 struct SharedReader {
-    /// Guards the reader; none after the end, so that nothing of the broker keeps the log. Only the
-    /// tail thread waits for it.
+    /// Guards the reader. `None` after shutdown, so that the broker does not keep the log open.
+    /// Only the tail thread waits for it.
     reader: Mutex<Option<Reader>>,
     wake_thread: Sender<()>,
 }
@@ -93,8 +93,8 @@ impl Wake for SharedReader {
 }
 
 impl Reader {
-    /// Takes what the log has ready. Pending if that was all and is in the queue; otherwise the
-    /// tail thread continues with [`read`](Self::read).
+    /// Reads without blocking. Returns `Pending` if it has caught up and queued everything;
+    /// otherwise the tail thread continues with [`read`](Self::read).
     fn read_ready(&mut self, waker: &Waker) -> Poll<()> {
         while self.batch.len() < BATCH_MAX {
             match self.feed.poll_ready(waker) {
@@ -112,7 +112,7 @@ impl Reader {
     /// Reads a batch into the queue. May wait for the log.
     fn read(&mut self) -> Result<(), Error> {
         let result = loop {
-            // Only an empty batch is worth a wait.
+            // Block only while the batch is empty.
             let next = if self.batch.is_empty() {
                 self.feed.wait(STOP_CHECK_INTERVAL)
             } else {
@@ -145,7 +145,7 @@ impl Reader {
             FeedItem::Jump(table) => (table.next(), Event::Jumped(table)),
         };
         self.core.progress.record_next(next);
-        // Only the first end of the log is news to the protocol.
+        // The protocol needs only the first `CaughtUp`.
         if !self.is_at_end || !mem::replace(&mut self.has_caught_up, true) {
             self.batch.push(Message::Step(input));
         }

@@ -18,10 +18,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the end of a broker waits for the registry.
+/// How long shutdown waits for the registry.
 const REGISTRY_END_WAIT: Duration = Duration::from_secs(2);
 
-/// What the threads of a broker work with.
+/// The resources that a broker's threads need.
 pub(crate) struct Threads {
     pub(crate) log: Arc<dyn EventLog>,
     pub(crate) registry: Arc<dyn Registry>,
@@ -33,7 +33,7 @@ pub(crate) struct Threads {
 }
 
 impl Threads {
-    /// Starts them, and returns the standby thread. When that has ended, nothing of the broker
+    /// Starts them, and returns the standby thread. Once that has exited, the broker no longer
     /// holds the log. It does not wait for the driver thread: a hook may be what drops the last
     /// handle.
     ///
@@ -95,7 +95,7 @@ fn drive(driver: &Driver, handler: &dyn OwnershipHandler) {
     }
 }
 
-/// The standby thread: keeps the timers, and drives while a hook holds the driver thread up.
+/// The standby thread: keeps the timers, and drives while a hook blocks the driver thread.
 fn stand_by(driver: &Driver) {
     let core = &driver.core;
     while !core.queue.is_closed() {

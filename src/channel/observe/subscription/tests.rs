@@ -1,6 +1,6 @@
-//! Goal: a subscriber of any pace ends with the right table, each update continues the one before,
-//! and what is kept for the subscriber is bounded. Method: random changes of a few rows, a
-//! subscriber that takes updates at random, and a copy that it makes from the updates alone.
+//! Applies random changes to a few rows while a subscriber reads at random and builds a copy from
+//! the updates alone. The copy must converge, each update must continue the previous one, and the
+//! buffer must stay bounded.
 
 use super::*;
 use crate::ids::{BundleId, Fence, Position};
@@ -13,13 +13,13 @@ const SIZE_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// A row comes, or changes.
+    /// Adds or changes a row.
     Set(u32),
-    /// A row goes.
+    /// Removes a row.
     Remove(u32),
-    /// The subscriber takes this many.
+    /// The subscriber reads this many updates.
     Take(usize),
-    /// The subscriber takes what there is of a batch.
+    /// The subscriber reads one batch.
     Batch,
 }
 
@@ -37,7 +37,7 @@ fn bundle(index: u32) -> BundleId {
     name.parse().unwrap()
 }
 
-/// The table's side, and the copy of the subscriber.
+/// A table with its sender, and a subscriber with its copy.
 struct Fixture {
     table: BTreeMap<BundleId, Row>,
     version: u64,
@@ -129,14 +129,14 @@ impl Fixture {
 
     fn apply_to_copy(&mut self, change: RowChange) {
         let before = self.copy.get(&change.bundle);
-        assert_eq!(before, change.before.as_ref(), "it continues what was sent");
+        assert_eq!(before, change.before.as_ref(), "a gap between updates");
         match change.after {
             Some(row) => self.copy.insert(change.bundle, row),
             None => self.copy.remove(&change.bundle),
         };
     }
 
-    /// The subscriber catches up, and has received of everything.
+    /// Drains the subscription, and checks that no change was lost.
     fn finish(&mut self) {
         while let Some(update) = self.subscription.try_next().unwrap() {
             self.receive(Some(update));
@@ -167,7 +167,7 @@ proptest! {
     }
 }
 
-/// With memory, the maximum may wait; without, only what the queue has found to be enough.
+/// Without memory pressure the buffer grows to its maximum. Under pressure it keeps its size.
 #[test]
 fn buffer_size_depends_on_memory_pressure() {
     for (used, waiting) in [(0, SIZE_MAX), (800_000, 1)] {
@@ -181,7 +181,7 @@ fn buffer_size_depends_on_memory_pressure() {
         assert_eq!(
             fixture.subscription.status().len,
             waiting + 1,
-            "and the marker"
+            "the changes and one marker"
         );
         for _ in 0..waiting {
             let next = fixture.subscription.try_next();
