@@ -64,6 +64,7 @@ impl Drop for BulkResults {
 impl BulkCommand<'_> {
     /// Sets the timeout. Default:
     /// [`Config::command_limit`](crate::protocol::Config::command_limit).
+    #[doc(alias = "timeout")]
     pub const fn within(mut self, limit: Duration) -> Self {
         self.within = Some(limit);
         self

@@ -41,6 +41,7 @@ impl<'a, Subject, Seen> Command<'a, Subject, Seen> {
 
     /// Sets the timeout. Default:
     /// [`Config::command_limit`](crate::protocol::Config::command_limit).
+    #[doc(alias = "timeout")]
     pub fn within(mut self, limit: Duration) -> Self {
         self.within = Some(limit);
         self

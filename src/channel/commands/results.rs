@@ -18,6 +18,7 @@ pub struct Completed {
 }
 
 /// The result of a lookup.
+#[doc(alias = "LookupResult")]
 pub type LookUpResult = Result<Owner, LookUpError>;
 
 /// Why a command did not complete.
@@ -75,6 +76,7 @@ pub struct Owner {
 }
 
 /// Why a lookup failed.
+#[doc(alias = "LookupError")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LookUpError {

@@ -53,6 +53,7 @@ pub struct Balancing {
     /// The strategy's findings in that round: named scores, and spare capacity for failures.
     pub findings: Option<Findings>,
     /// The moves in flight.
+    #[doc(alias = "in_flight")]
     pub under_way: Vec<Transfer>,
     /// How many planned moves have not started.
     pub planned: usize,

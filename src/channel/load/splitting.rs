@@ -26,6 +26,7 @@ pub struct Splitting {
     /// The splits planned for the last report, and why other oversized bundles were not split.
     pub last: SplitPlan,
     /// The splits in flight.
+    #[doc(alias = "in_flight")]
     pub under_way: Vec<SplitOrder>,
     /// How many splits have ended, by outcome.
     pub splits: BTreeMap<&'static str, u64>,

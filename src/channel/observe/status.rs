@@ -67,6 +67,7 @@ pub struct Status {
     /// How many `prepare` hooks are running.
     pub preparing: usize,
     /// The protocol version of the log.
+    #[doc(alias = "protocol_version")]
     pub rules_version: u32,
     /// Its counters since it started.
     pub counters: Counters,

@@ -26,6 +26,7 @@ pub enum NotServed {
     #[error("its bundle is suspended until an operator resumes it")]
     Suspended,
     /// Its bundle is being moved to a broker, or that broker is opening it.
+    #[doc(alias = "InTransit")]
     #[error("its bundle is being moved or opened")]
     OnItsWay,
     /// Brokers have failed to open its bundle, and keep trying with a backoff.
