@@ -11,8 +11,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let reports = [("a".parse()?, busy), ("b".parse()?, LoadReport::new())];
     let (load, context) = Context::split(reports);
     let plan = PaybackPlanner::default().plan_with(&load, &Constraints::default(), &context);
-    for one in &plan.moves {
-        println!("{} {}", one.bundle, plan.outcome(&one.bundle, &load));
+    for planned in &plan.moves {
+        println!(
+            "{} {}",
+            planned.bundle,
+            plan.outcome(&planned.bundle, &load)
+        );
     }
     Ok(())
 }

@@ -5,11 +5,11 @@ use deedbook::planner::{BrokerVerdict, ClusterLoad, Plan, Resource, Shedder, Sto
 use deedbook::{BrokerLoad, Constraints};
 
 #[derive(Clone, Debug)]
-struct BusyProcessor {
+struct CpuShedder {
     limit: f64, // percent
 }
 
-impl Shedder for BusyProcessor {
+impl Shedder for CpuShedder {
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
         let (mut plan, limit) = (Plan::default(), self.limit);
         for (from, broker) in &load.brokers {
@@ -48,7 +48,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         };
         load.brokers.insert(name.parse()?, broker);
     }
-    let plan = BusyProcessor { limit: 80.0 }.plan(&load, &Constraints::default());
+    let plan = CpuShedder { limit: 80.0 }.plan(&load, &Constraints::default());
     for (broker, verdict) in &plan.brokers {
         match &verdict.stopped {
             Some(reason) => println!("nothing leaves {broker}: {reason}"),

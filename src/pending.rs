@@ -71,7 +71,7 @@ pub(crate) fn driven_channel<T>(work: Arc<dyn SharedWork>) -> (Completer<T>, Pen
 
 fn channel_with<T>(
     work: Option<Arc<dyn SharedWork>>,
-    needs: Option<LockId>,
+    required_lock: Option<LockId>,
 ) -> (Completer<T>, Pending<T>) {
     let shared = Arc::new(Shared {
         state: Mutex::new(State::Waiting(Waiting {
@@ -79,7 +79,7 @@ fn channel_with<T>(
             ..Waiting::default()
         })),
         changed: Condvar::new(),
-        needs,
+        required_lock,
     });
     (Completer(Some(Arc::clone(&shared))), Pending(shared, None))
 }
@@ -110,7 +110,7 @@ impl<T> Completer<T> {
     pub(crate) fn choose_driver(&self) -> bool {
         let Some(shared) = &self.0 else { return false };
         match &mut *shared.state.lock() {
-            State::Waiting(waiting) if waiting.has_candidate => waiting.is_chosen = true,
+            State::Waiting(waiting) if waiting.has_driver_candidate => waiting.is_chosen = true,
             _ => return false,
         }
         shared.changed.notify_all();
@@ -152,7 +152,7 @@ impl<T: Clone> Pending<T> {
             State::Waiting(waiting) => {
                 // From here on the thread can be chosen. It must say so before it looks for a
                 // driver: a driver that hands its role on at the same time then finds it.
-                waiting.has_candidate = true;
+                waiting.has_driver_candidate = true;
                 waiting.work.clone()
             }
         };
@@ -220,7 +220,7 @@ impl<T: Clone> Future for Pending<T> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let polled = self.0.poll(context.waker());
-        if let (Poll::Pending, Some(lock)) = (&polled, self.0.needs) {
+        if let (Poll::Pending, Some(lock)) = (&polled, self.0.required_lock) {
             lock.check_may_poll();
         }
         polled
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn every_clone_gets_the_answer_on_every_thread() {
+    fn every_clone_receives_the_result_on_any_thread() {
         let (completer, pending) = channel();
         let waiters: Vec<_> = (0..4)
             .map(|_| {
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_is_woken_once_however_often_it_polled() {
+    fn task_is_woken_once_after_repeated_polls() {
         let count = Arc::new(Count(AtomicUsize::new(0)));
         let waker = Waker::from(Arc::clone(&count));
         let mut context = Context::from_waker(&waker);
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn an_abandoned_call_ends_with_an_error_of_the_call() {
+    fn wait_result_converts_abandoned_into_the_error_type() {
         assert_eq!(ready(Ok::<_, CallError>(3)).wait_result(), Ok(3));
         let refused = ready(Err::<u8, _>(CallError::Refused));
         assert_eq!(refused.wait_result(), Err(CallError::Refused));
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn joined_results_come_with_the_last_one_and_keep_their_order() {
+    fn join_waits_for_all_results_and_keeps_their_order() {
         let [(first, a), (second, b)] = [channel(), channel()];
         let all = join(vec![a, b, ready(3)], 0);
         drop(second);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_in_vain_says_so() {
+    fn wait_for_returns_none_on_timeout() {
         let (_completer, pending) = channel::<u8>();
         assert_eq!(pending.wait_for(Duration::ZERO), None);
         assert_eq!(pending.get(), None);

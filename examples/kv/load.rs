@@ -40,7 +40,7 @@ pub(crate) struct Report {
 }
 
 #[derive(Default)]
-struct Tally {
+struct Counters {
     served: AtomicU64,
     redirected: AtomicU64,
     fenced: AtomicU64,
@@ -49,7 +49,7 @@ struct Tally {
     split: AtomicU64,
 }
 
-fn add(count: &AtomicU64) {
+fn increment(count: &AtomicU64) {
     count.fetch_add(1, Ordering::Relaxed);
 }
 
@@ -97,42 +97,43 @@ pub(crate) fn keep_busy(
         .channel
         .create_namespace(&namespace, Cuts::even(KeyRange::FULL, 8));
     drop(created.wait()?);
-    let tally = Tally::default();
+    let counters = Counters::default();
     let began = BootClock.now();
     let limit = Duration::from_secs(load.seconds_max);
-    let goes_on = || BootClock.now().since(began) < limit && of(&tally.late) < load.late_writes_max;
+    let is_running =
+        || BootClock.now().since(began) < limit && of(&counters.late) < load.late_writes_max;
     thread::scope(|scope| {
         for client in 0..CLIENTS {
-            let dice = Dice(load.seed ^ (client << 32));
-            let (namespace, tally, goes_on) = (&namespace, &tally, &goes_on);
-            scope.spawn(move || be_a_client(dice, nodes, names, namespace, tally, goes_on));
+            let rng = Rng(load.seed ^ (client << 32));
+            let (namespace, counters, is_running) = (&namespace, &counters, &is_running);
+            scope.spawn(move || run_client(rng, nodes, names, namespace, counters, is_running));
         }
-        move_around(Dice(!load.seed), nodes, names, &tally, &goes_on);
+        move_bundles(Rng(!load.seed), nodes, names, &counters, &is_running);
     });
     Ok(Report {
-        served: of(&tally.served),
-        redirected: of(&tally.redirected),
-        refused_by_fence: of(&tally.fenced),
-        moved: of(&tally.moved),
-        split: of(&tally.split),
+        served: of(&counters.served),
+        redirected: of(&counters.redirected),
+        refused_by_fence: of(&counters.fenced),
+        moved: of(&counters.moved),
+        split: of(&counters.split),
         violations: 0,
     })
 }
 
 /// Counts keys at random, each at the node that is said to serve it.
-fn be_a_client(
-    mut dice: Dice,
+fn run_client(
+    mut rng: Rng,
     nodes: &[Node],
     names: &[BrokerId],
     namespace: &Namespace,
-    tally: &Tally,
-    goes_on: &dyn Fn() -> bool,
+    counters: &Counters,
+    is_running: &dyn Fn() -> bool,
 ) {
     let mut at = 0;
-    while goes_on() {
+    while is_running() {
         // Spread over the whole key space.
-        let key = u32::try_from(dice.below(KEYS) * (u64::from(u32::MAX) / KEYS)).unwrap_or(0);
-        let stalls = dice.below(STALLS_ONE_IN) == 0;
+        let key = u32::try_from(rng.below(KEYS) * (u64::from(u32::MAX) / KEYS)).unwrap_or(0);
+        let stalls = rng.below(STALLS_ONE_IN) == 0;
         // Ask where one is; be sent on where one is not served.
         let Some(node) = nodes.get(at) else { return };
         let stall = |bundle: &BundleId, fence: Fence| {
@@ -142,15 +143,15 @@ fn be_a_client(
                 };
                 let gone = node.channel.wait_until(bundle, moved).wait_for(LIMIT);
                 if gone.is_some() {
-                    add(&tally.late);
+                    increment(&counters.late);
                 }
             }
         };
         match node.count(namespace, key, stall) {
-            Ok(_) => add(&tally.served),
-            Err(Refused::Fenced) => add(&tally.fenced),
+            Ok(_) => increment(&counters.served),
+            Err(Refused::Fenced) => increment(&counters.fenced),
             Err(Refused::NotMine) => {
-                add(&tally.redirected);
+                increment(&counters.redirected);
                 let owner = node.channel.locate_key(namespace, key, LIMIT).wait();
                 let name = owner
                     .ok()
@@ -167,43 +168,43 @@ fn be_a_client(
 }
 
 /// Moves a bundle to another node, over and over, and divides one now and then.
-fn move_around(
-    mut dice: Dice,
+fn move_bundles(
+    mut rng: Rng,
     nodes: &[Node],
     names: &[BrokerId],
-    tally: &Tally,
-    goes_on: &dyn Fn() -> bool,
+    counters: &Counters,
+    is_running: &dyn Fn() -> bool,
 ) {
     let Some(node) = nodes.first() else { return };
-    while goes_on() {
+    while is_running() {
         let bundles = node.channel.read(|table| {
             let rows = table
                 .rows()
                 .filter(|(_, row)| row.record.holder().is_some());
             rows.map(|(bundle, _)| bundle.clone()).collect::<Vec<_>>()
         });
-        let Some(bundle) = dice.pick(&bundles) else {
+        let Some(bundle) = rng.pick(&bundles) else {
             continue;
         };
         // A command that is impossible or comes too late is refused; then another is tried.
-        if bundles.len() < BUNDLES_MAX && dice.below(20) == 0 {
+        if bundles.len() < BUNDLES_MAX && rng.below(20) == 0 {
             let cuts = Cuts::even(bundle.range(), 2);
             let split = cuts.map(|cuts| node.channel.split(bundle, cuts).wait());
             if let Some(Ok(Ok(_))) = split {
-                add(&tally.split);
+                increment(&counters.split);
             }
-        } else if let Some(destination) = dice.pick(names)
+        } else if let Some(destination) = rng.pick(names)
             && let Ok(Ok(_)) = node.channel.transfer(bundle, destination).wait()
         {
-            add(&tally.moved);
+            increment(&counters.moved);
         }
     }
 }
 
 /// Numbers at random, the same for the same seed (splitmix64).
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;

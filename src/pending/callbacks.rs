@@ -42,14 +42,14 @@ pub(crate) fn join<T: Clone + Send + 'static, All: FromIterator<T> + Send + 'sta
         return ready(All::from_iter([]));
     }
     let (completer, all) = channel();
-    let open = Some((vec![abandoned; parts.len()], parts.len(), completer));
-    let open = Arc::new(Mutex::new(open));
+    let partial = Some((vec![abandoned; parts.len()], parts.len(), completer));
+    let partial = Arc::new(Mutex::new(partial));
     for (index, part) in parts.into_iter().enumerate() {
-        let open = Arc::clone(&open);
+        let partial = Arc::clone(&partial);
         part.on_answer(move |answer| {
-            let complete = open.lock().take_if(|(answers, missing, _)| {
-                if let (Some(place), Ok(answer)) = (answers.get_mut(index), answer) {
-                    *place = answer;
+            let complete = partial.lock().take_if(|(answers, missing, _)| {
+                if let (Some(slot), Ok(answer)) = (answers.get_mut(index), answer) {
+                    *slot = answer;
                 }
                 *missing -= 1;
                 *missing == 0

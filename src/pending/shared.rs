@@ -12,7 +12,7 @@ pub(super) struct Shared<T> {
     /// Signals that the result is there, or that a waiter was chosen to drive.
     pub(super) changed: Condvar,
     /// The lock that must be free for the result to come.
-    pub(super) needs: Option<LockId>,
+    pub(super) required_lock: Option<LockId>,
 }
 
 pub(super) enum State<T> {
@@ -25,7 +25,7 @@ pub(super) struct Waiting {
     pub(super) wakers: Vec<Waker>,
     pub(super) work: Option<Arc<dyn SharedWork>>,
     /// Whether a thread waits that can drive the work.
-    pub(super) has_candidate: bool,
+    pub(super) has_driver_candidate: bool,
     /// Whether one such thread was chosen to drive.
     pub(super) is_chosen: bool,
 }
@@ -99,7 +99,7 @@ impl<T: Clone> Shared<T> {
 
     /// Sleeps until there is a result.
     pub(super) fn sleep(&self) -> Result<T, Abandoned> {
-        self.needs.inspect(|lock| lock.check_may_wait());
+        self.required_lock.inspect(|lock| lock.check_may_wait());
         let mut state = self.state.lock();
         loop {
             if let Some(answer) = state.answer() {

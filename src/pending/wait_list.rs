@@ -16,15 +16,15 @@ impl<T> Default for WaitList<T> {
 impl<T: Copy> WaitList<T> {
     /// Adds a caller. Also returns callers that no longer wait, to be dropped outside the lock.
     pub(crate) fn add(&mut self) -> (Pending<T>, Vec<Completer<T>>) {
-        let mut gone = Vec::new();
+        let mut abandoned = Vec::new();
         if self.0.len() == self.0.capacity() {
-            gone.extend(self.0.extract_if(.., |waiter| !waiter.is_wanted()));
+            abandoned.extend(self.0.extract_if(.., |waiter| !waiter.is_wanted()));
             // This keeps the cost of the scans constant per caller.
             self.0.reserve(self.0.len());
         }
         let (completer, pending) = channel();
         self.0.push(completer);
-        (pending, gone)
+        (pending, abandoned)
     }
 
     pub(crate) fn complete(self, answer: T) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// For how many times to live it is kept how a session ended.
-const ENDS_KEPT_TTLS: u32 = 6;
+const END_RETENTION_TTLS: u32 = 6;
 
 /// The registry for a cluster whose brokers share one process and one log.
 ///
@@ -82,14 +82,15 @@ impl LogRegistry {
     /// Ends the sessions whose leases have run out.
     fn expire(&self, state: &mut State) -> Result<(), Error> {
         let now = self.clock.now();
-        let over: Vec<SessionToken> = state
+        let expired: Vec<SessionToken> = state
             .leases
             .iter()
             .filter(|(_, end)| **end <= now)
             .map(|(token, _)| *token)
             .collect();
-        state.ended.retain(|_, (_, forgotten)| now < *forgotten);
-        over.into_iter()
+        state.ended.retain(|_, (_, forget_at)| now < *forget_at);
+        expired
+            .into_iter()
             .try_for_each(|session| self.end(state, session, SessionEnd::Expired))
     }
 
@@ -101,11 +102,11 @@ impl LogRegistry {
         }
         if (is_alive || how.proves_silence()) && state.leases.remove(&session).is_some() {
             state.announced.remove(&session);
-            let forgotten = self
+            let forget_at = self
                 .clock
                 .now()
-                .after(self.ttl.saturating_mul(ENDS_KEPT_TTLS));
-            state.ended.insert(session, (how, forgotten));
+                .after(self.ttl.saturating_mul(END_RETENTION_TTLS));
+            state.ended.insert(session, (how, forget_at));
         }
         Ok(())
     }
@@ -268,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn one_leader_at_a_time_and_epochs_grow() {
+    fn leadership_is_exclusive_and_epochs_increase() {
         let (registry, clock) = registry();
         let a = registry.register(&broker("a")).unwrap();
         let b = registry.register(&broker("b")).unwrap();
@@ -283,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn registering_again_ends_the_earlier_session_and_its_lease() {
+    fn second_registration_ends_the_earlier_session() {
         let (registry, clock) = registry();
         let first = registry.register(&broker("a")).unwrap();
         let second = registry.register(&broker("a")).unwrap();
@@ -298,7 +299,7 @@ mod tests {
 
     /// If the next session cannot be written, the earlier one lives on and still ends in time.
     #[test]
-    fn a_registration_that_fails_leaves_the_earlier_session_its_lease() {
+    fn failed_registration_keeps_the_earlier_lease() {
         let clock = ManualClock::default();
         let storage = MemoryStorage::new();
         let log = FileLogBuilder::on(Arc::new(storage.clone()))
@@ -320,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn resigning_makes_room_for_the_next() {
+    fn resignation_allows_a_new_election() {
         let (registry, _) = registry();
         let a = registry.register(&broker("a")).unwrap();
         let epoch = registry.campaign(a).unwrap().unwrap();

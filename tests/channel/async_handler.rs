@@ -1,7 +1,7 @@
 //! Hooks as async functions, on both kinds of tokio's runtime: they run side by side, what they
 //! open reaches the requests, and what makes them fail is told.
 
-use super::runtimes::{EACH, Kind};
+use super::runtimes::{Kind, RUNTIME_KINDS};
 use deedbook::channel::{AsyncHandler, FailedHook, HookError, HookTask, Served};
 use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, KeyRange, Topic};
 use deedbook::{Channel, Cluster, Route};
@@ -26,43 +26,43 @@ fn bundles<T>(broker: &Channel<T>) -> Vec<BundleId> {
 /// What serves a bundle. Counts how many of them exist.
 struct Shard {
     range: KeyRange,
-    living: Arc<AtomicUsize>,
+    live_count: Arc<AtomicUsize>,
 }
 
 impl Drop for Shard {
     fn drop(&mut self) {
-        self.living.fetch_sub(1, Ordering::SeqCst);
+        self.live_count.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
 /// No hook ends before all bundles are being opened.
-struct Together {
-    living: Arc<AtomicUsize>,
+struct ConcurrentHooks {
+    live_count: Arc<AtomicUsize>,
     count: usize,
 }
 
-impl AsyncHandler for Together {
+impl AsyncHandler for ConcurrentHooks {
     type Value = Shard;
 
     async fn acquire(&self, bundle: &BundleId, _: Fence) -> Result<Shard, HookError> {
-        self.living.fetch_add(1, Ordering::SeqCst);
-        while self.living.load(Ordering::SeqCst) < self.count {
+        self.live_count.fetch_add(1, Ordering::SeqCst);
+        while self.live_count.load(Ordering::SeqCst) < self.count {
             tokio::task::yield_now().await;
         }
         Ok(Shard {
             range: bundle.range(),
-            living: Arc::clone(&self.living),
+            live_count: Arc::clone(&self.live_count),
         })
     }
 }
 
 #[test]
-fn requests_get_what_the_hook_opened() {
-    for kind in EACH {
+fn route_returns_the_value_from_acquire() {
+    for kind in RUNTIME_KINDS {
         kind.run(|| async {
-            let living = Arc::default();
-            let hooks = Together {
-                living: Arc::clone(&living),
+            let live_count = Arc::default();
+            let hooks = ConcurrentHooks {
+                live_count: Arc::clone(&live_count),
                 count: 3,
             };
             let broker = Channel::join(Cluster::memory(), BrokerId::new("a")?)
@@ -85,22 +85,22 @@ fn requests_get_what_the_hook_opened() {
                 assert!(matches!(route, Route::Here(_)), "{route:?}");
             }
 
-            let asked = topic("eu");
-            let Route::Here(shard) = broker.route_within(&asked, LIMIT).await else {
+            let requested = topic("eu");
+            let Route::Here(shard) = broker.route_within(&requested, LIMIT).await else {
                 return Err("there is only one broker".into());
             };
-            assert!(shard.range.contains(asked.key()));
+            assert!(shard.range.contains(requested.key()));
             assert_eq!(shard.bundle().range(), shard.range);
-            assert!(matches!(broker.route(&asked), Route::Here(again) if again == shard));
+            assert!(matches!(broker.route(&requested), Route::Here(again) if again == shard));
             assert_eq!(broker.served().len(), 3);
 
             // A request that is under way keeps the value, and nothing else does.
             broker.unload(shard.bundle()).await??;
-            assert_eq!(living.load(Ordering::SeqCst), 3);
+            assert_eq!(live_count.load(Ordering::SeqCst), 3);
             drop(shard);
-            assert_eq!(living.load(Ordering::SeqCst), 2);
+            assert_eq!(live_count.load(Ordering::SeqCst), 2);
             broker.close(LIMIT).await?;
-            assert_eq!(living.load(Ordering::SeqCst), 0);
+            assert_eq!(live_count.load(Ordering::SeqCst), 0);
             Ok(())
         });
     }
@@ -127,7 +127,7 @@ impl AsyncHandler for Failing {
 }
 
 /// Has both halves of a namespace opened, and gives the reasons why that fails.
-async fn reasons(broker: &Channel<()>) -> Result<Vec<String>, HookError> {
+async fn failure_reasons(broker: &Channel<()>) -> Result<Vec<String>, HookError> {
     broker.ready().await?;
     let halves = Cuts::even(KeyRange::FULL, 2);
     let namespace = topic("eu").namespace().clone();
@@ -146,16 +146,16 @@ async fn reasons(broker: &Channel<()>) -> Result<Vec<String>, HookError> {
             } = hook;
             format!("{kind} {bundle}: {reason}")
         });
-        let reasons: BTreeSet<String> = failed.collect();
-        if reasons.len() == 2 {
-            return Ok(reasons.into_iter().collect());
+        let failure_reasons: BTreeSet<String> = failed.collect();
+        if failure_reasons.len() == 2 {
+            return Ok(failure_reasons.into_iter().collect());
         }
         tokio::task::yield_now().await;
     }
 }
 
 #[test]
-fn a_hook_that_fails_says_why() {
+fn failed_hook_reports_its_reason() {
     Kind::CurrentThread.run(|| async {
         let runtime = Handle::current();
         // Any function that spawns a task will do.
@@ -168,15 +168,15 @@ fn a_hook_that_fails_says_why() {
              in string",
             "acquire acme/orders/0x80000000_0xffffffff: it panicked: the shard is gone",
         ];
-        assert_eq!(reasons(&broker).await?, expected);
+        assert_eq!(failure_reasons(&broker).await?, expected);
         Ok(())
     });
 }
 
 /// Sends each release to the test, with the fence of what is closed.
-struct Told(tokio::sync::mpsc::UnboundedSender<(Fence, Option<BrokerId>)>);
+struct ReleaseRecorder(tokio::sync::mpsc::UnboundedSender<(Fence, Option<BrokerId>)>);
 
-impl AsyncHandler for Told {
+impl AsyncHandler for ReleaseRecorder {
     type Value = ();
 
     async fn acquire(&self, _: &BundleId, _: Fence) -> Result<(), HookError> {
@@ -190,12 +190,12 @@ impl AsyncHandler for Told {
 }
 
 #[test]
-fn a_release_gets_what_was_opened_and_where_clients_go() {
+fn release_receives_the_value_and_the_destination() {
     Kind::CurrentThread.run(|| async {
         let cluster = Cluster::memory();
         let (sender, mut released) = tokio::sync::mpsc::unbounded_channel();
         let a = Channel::join(cluster.clone(), BrokerId::new("a")?)
-            .async_handler(Told(sender), Handle::current())
+            .async_handler(ReleaseRecorder(sender), Handle::current())
             .start()?;
         let b = Channel::join(cluster, BrokerId::new("b")?).start()?;
         a.ready().await?;

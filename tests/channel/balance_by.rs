@@ -99,7 +99,7 @@ fn manual_reports_are_added_to_each_measurement() {
 }
 
 #[test]
-fn a_failed_measurement_is_a_problem_until_the_next_good_one() {
+fn failed_measurement_is_reported_until_one_succeeds() {
     let ((cluster, clock), result) = (manual_cluster(), Arc::new(Mutex::new(None)));
     let shared = Arc::clone(&result);
     let builder = join(&cluster, "a").balance(balancer(Strategy::Avg, Mode::Safe));
@@ -122,7 +122,7 @@ fn a_failed_measurement_is_a_problem_until_the_next_good_one() {
 }
 
 #[test]
-fn a_measurement_that_hangs_is_a_problem_and_does_not_block_close() {
+fn hung_measurement_is_reported_and_does_not_block_close() {
     let ((cluster, clock), (_gate, opened)) = (manual_cluster(), mpsc::channel::<f64>());
     let builder = join(&cluster, "a").balance(balancer(Strategy::Avg, Mode::Safe));
     let a = start(builder.balance_by(move |_| opened.recv().unwrap_or(0.0)));
@@ -134,7 +134,7 @@ fn a_measurement_that_hangs_is_a_problem_and_does_not_block_close() {
 }
 
 #[test]
-fn a_leader_that_does_not_balance_is_a_problem() {
+fn leader_without_a_balancer_is_reported() {
     let (cluster, clock) = manual_cluster();
     let worker = start(join(&cluster, "worker"));
     until(|| worker.status().epoch.is_some());
@@ -166,7 +166,7 @@ fn has_problem(broker: &Channel, text: &str) -> bool {
 }
 
 #[test]
-fn a_metric_is_a_problem_for_strategies_that_ignore_it() {
+fn metric_that_the_strategy_ignores_is_reported() {
     for (strategy, mode) in [
         (Strategy::Threshold, Mode::Safe),
         (Strategy::Avg, Mode::Reference),
@@ -183,7 +183,7 @@ fn a_metric_is_a_problem_for_strategies_that_ignore_it() {
 }
 
 #[test]
-fn missing_reports_and_usage_without_traffic_are_problems_of_the_leader() {
+fn leader_reports_missing_load_and_missing_traffic() {
     for strategy in [Strategy::Avg, Strategy::Threshold] {
         let (cluster, clock) = manual_cluster();
         let start = |pod| start(join(&cluster, pod).balance(balancer(strategy, Mode::Safe)));

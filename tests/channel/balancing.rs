@@ -36,9 +36,9 @@ fn cluster() -> Cluster {
 }
 
 /// Never completes a release, so that moves do not end.
-struct NeverLetsGo(std::sync::mpsc::Sender<Completion>);
+struct NeverReleases(std::sync::mpsc::Sender<Completion>);
 
-impl OwnershipHandler for NeverLetsGo {
+impl OwnershipHandler for NeverReleases {
     fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
         done.done();
     }
@@ -132,7 +132,7 @@ fn has_balanced(balancing: &Balancing) -> bool {
 }
 
 #[test]
-fn a_strategy_that_panics_is_reported_and_asked_again() {
+fn panicking_strategy_is_reported_and_retried() {
     let is_broken = Arc::new(AtomicBool::new(true));
     let script = {
         let is_broken = Arc::clone(&is_broken);
@@ -149,7 +149,7 @@ fn a_strategy_that_panics_is_reported_and_asked_again() {
 }
 
 #[test]
-fn a_strategy_that_hangs_costs_one_round() {
+fn hung_strategy_costs_one_round() {
     let barrier = Arc::new(Barrier::new(2));
     let [a, _b] = uneven_pair(&cluster(), first_waits_at(&barrier));
     barrier.wait();
@@ -159,7 +159,7 @@ fn a_strategy_that_hangs_costs_one_round() {
 
 /// With a round every hour, the strategy has an hour for its plan.
 #[test]
-fn a_strategy_that_hangs_does_not_hold_up_the_end_of_the_broker() {
+fn hung_strategy_does_not_block_shutdown() {
     let barrier = Arc::new(Barrier::new(2));
     let script = first_waits_at(&barrier);
     let shedder = Scripted(Arc::new(move |_| script()));
@@ -175,7 +175,7 @@ fn a_strategy_that_hangs_does_not_hold_up_the_end_of_the_broker() {
 }
 
 #[test]
-fn a_dry_run_that_hangs_does_not_stop_balancing() {
+fn hung_dry_run_does_not_stop_balancing() {
     let barrier = Arc::new(Barrier::new(2));
     let (script, is_armed) = (first_waits_at(&barrier), Arc::new(AtomicBool::new(false)));
     let armed = Arc::clone(&is_armed);
@@ -195,7 +195,7 @@ fn a_dry_run_that_hangs_does_not_stop_balancing() {
 }
 
 #[test]
-fn a_failure_is_no_longer_reported_when_the_broker_stops_balancing() {
+fn strategy_failure_clears_when_balancing_stops() {
     let [a, _b] = uneven_pair(&cluster(), || panic!("always"));
     until(&a, |balancing| balancing.failed);
     a.switch_balancing(Switch::Off);
@@ -203,7 +203,7 @@ fn a_failure_is_no_longer_reported_when_the_broker_stops_balancing() {
 }
 
 #[test]
-fn a_plan_is_dropped_if_balancing_is_switched_off_or_leadership_ends_meanwhile() {
+fn plan_is_discarded_after_switch_off_or_loss_of_leadership() {
     for resigns in [false, true] {
         let (cluster, barrier) = (cluster(), Arc::new(Barrier::new(2)));
         let [a, b] = uneven_pair(&cluster, first_waits_at(&barrier));
@@ -229,7 +229,7 @@ fn a_plan_is_dropped_if_balancing_is_switched_off_or_leadership_ends_meanwhile()
 
 /// Each closing broker hands all its bundles to the one that was started for it.
 #[test]
-fn a_deploy_without_load_reports_moves_each_bundle_once() {
+fn deploy_without_load_reports_moves_each_bundle_once() {
     let cluster = cluster();
     let start = |name: String| {
         let builder = Channel::join(cluster.clone(), broker(&name));
@@ -260,9 +260,9 @@ fn a_deploy_without_load_reports_moves_each_bundle_once() {
 
 /// Reports the brokers that are being drained, and no others.
 #[derive(Clone, Debug)]
-struct TellsOfDrained;
+struct ListsDrainedBrokers;
 
-impl Shedder for TellsOfDrained {
+impl Shedder for ListsDrainedBrokers {
     fn plan(&mut self, _: &ClusterLoad, constraints: &Constraints) -> Plan {
         let drained = constraints.drained.iter().cloned();
         Plan {
@@ -276,14 +276,14 @@ impl Shedder for TellsOfDrained {
 
 /// A balancer plans under the constraints that its broker has now.
 #[test]
-fn the_balancer_keeps_to_the_constraints_of_its_broker() {
+fn balancer_uses_the_current_constraints() {
     let drained = |name: &str| Constraints {
         drained: [broker(name)].into(),
         ..Constraints::default()
     };
     let mut config = deedbook::protocol::Config::default();
     config.constraints = drained("b:1");
-    let shedder = Box::new(TellsOfDrained);
+    let shedder = Box::new(ListsDrainedBrokers);
     let balancer = Balancer::new(shedder, balance::Config::default());
     let a = Channel::builder(broker("a:1"))
         .config(config)
@@ -303,9 +303,9 @@ fn the_balancer_keeps_to_the_constraints_of_its_broker() {
 
 /// Moves the one bundle to `b`.
 #[derive(Clone, Debug)]
-struct ToB;
+struct MoveToB;
 
-impl Shedder for ToB {
+impl Shedder for MoveToB {
     fn plan(&mut self, load: &ClusterLoad, _: &Constraints) -> Plan {
         let has = |name: &str| load.brokers.get(&broker(name));
         let own = has("a:1").is_some_and(|of| of.bundles.contains_key(&whole()));
@@ -327,8 +327,8 @@ impl Shedder for ToB {
 }
 
 /// `a` owns the one bundle and leads, and both report it.
-fn two(cluster: &Cluster, handler: impl OwnershipHandler) -> (Channel, Channel) {
-    let a = start("a:1", cluster, ToB, handler);
+fn two_brokers(cluster: &Cluster, handler: impl OwnershipHandler) -> (Channel, Channel) {
+    let a = start("a:1", cluster, MoveToB, handler);
     let namespace = whole().namespace().clone();
     a.create_namespace(&namespace, None)
         .wait()
@@ -339,7 +339,7 @@ fn two(cluster: &Cluster, handler: impl OwnershipHandler) -> (Channel, Channel) 
     while a.status().leader != Some(broker("a:1")) {
         thread::yield_now();
     }
-    let b = start("b:1", cluster, ToB, deedbook::channel::Ignore);
+    let b = start("b:1", cluster, MoveToB, deedbook::channel::Ignore);
     a.report_load(BrokerLoad {
         bundles: [(whole(), None)].into(),
         ..BrokerLoad::default()
@@ -349,9 +349,9 @@ fn two(cluster: &Cluster, handler: impl OwnershipHandler) -> (Channel, Channel) 
 }
 
 #[test]
-fn a_move_that_the_end_of_the_channel_cuts_off_has_a_report_too() {
+fn move_interrupted_by_close_is_reported() {
     let (sender, held) = std::sync::mpsc::channel();
-    let (a, _b) = two(&cluster(), NeverLetsGo(sender));
+    let (a, _b) = two_brokers(&cluster(), NeverReleases(sender));
     let begun = until(&a, |balancing| !balancing.under_way.is_empty());
     assert_eq!(begun.reports.len(), 0);
     a.close(Duration::ZERO).wait().unwrap();
@@ -363,8 +363,8 @@ fn a_move_that_the_end_of_the_channel_cuts_off_has_a_report_too() {
 }
 
 #[test]
-fn the_next_leader_does_not_move_a_bundle_again() {
-    let (a, b) = two(&cluster(), deedbook::channel::Ignore);
+fn non_leader_tracks_recent_moves() {
+    let (a, b) = two_brokers(&cluster(), deedbook::channel::Ignore);
     until(&a, |balancing| balancing.moves.get("done") == Some(&1));
     // A command moves it back, once the other broker knows that it came; then the leader changes.
     let arrived = a.row(&whole()).unwrap().version;
@@ -379,15 +379,15 @@ fn the_next_leader_does_not_move_a_bundle_again() {
 
 /// Plans until the test ends the plan.
 #[derive(Clone, Debug)]
-struct TakesItsTime {
+struct SlowStrategy {
     began: Arc<AtomicBool>,
-    enough: Arc<AtomicBool>,
+    may_finish: Arc<AtomicBool>,
 }
 
-impl Shedder for TakesItsTime {
+impl Shedder for SlowStrategy {
     fn plan(&mut self, _: &ClusterLoad, _: &Constraints) -> Plan {
         self.began.store(true, Ordering::SeqCst);
-        while !self.enough.load(Ordering::SeqCst) {
+        while !self.may_finish.load(Ordering::SeqCst) {
             thread::yield_now();
         }
         Plan::default()
@@ -396,10 +396,10 @@ impl Shedder for TakesItsTime {
 
 /// While a round is planned, commands and the status still get their answers.
 #[test]
-fn a_slow_plan_holds_up_nothing_else() {
-    let strategy = TakesItsTime {
+fn slow_plan_does_not_block_commands_or_status() {
+    let strategy = SlowStrategy {
         began: Arc::default(),
-        enough: Arc::default(),
+        may_finish: Arc::default(),
     };
     let a = start(
         "a:1",
@@ -418,23 +418,23 @@ fn a_slow_plan_holds_up_nothing_else() {
     a.place(&whole()).wait().unwrap().unwrap();
     let balancing = a.status().balancing.unwrap();
     assert!(balancing.last.is_none(), "it is still being planned");
-    strategy.enough.store(true, Ordering::SeqCst);
+    strategy.may_finish.store(true, Ordering::SeqCst);
     until(&a, |balancing| balancing.last.is_some());
 }
 
 /// Answers a request for the load reports only when the test allows it.
 #[derive(Clone, Debug, Default)]
 struct SlowStore {
-    asked: Arc<AtomicBool>,
-    enough: Arc<AtomicBool>,
+    was_called: Arc<AtomicBool>,
+    may_finish: Arc<AtomicBool>,
 }
 
 impl LoadStore for SlowStore {
     fn publish(&self, _: &BrokerId, _: BrokerLoad) {}
 
     fn collect(&self) -> Vec<Reported> {
-        self.asked.store(true, Ordering::SeqCst);
-        while !self.enough.load(Ordering::SeqCst) {
+        self.was_called.store(true, Ordering::SeqCst);
+        while !self.may_finish.load(Ordering::SeqCst) {
             thread::yield_now();
         }
         Vec::new()
@@ -443,11 +443,11 @@ impl LoadStore for SlowStore {
 
 /// An operator can stop balancing while the load reports are still being read.
 #[test]
-fn a_slow_load_store_does_not_hold_up_the_switch() {
+fn slow_load_store_does_not_block_the_switch() {
     let store = SlowStore::default();
     let cluster = cluster().loads_in(Arc::new(store.clone()));
-    let a = start("a:1", &cluster, ToB, deedbook::channel::Ignore);
-    while !store.asked.load(Ordering::SeqCst) {
+    let a = start("a:1", &cluster, MoveToB, deedbook::channel::Ignore);
+    while !store.was_called.load(Ordering::SeqCst) {
         thread::yield_now();
     }
     a.switch_balancing(Switch::Off);
@@ -456,12 +456,12 @@ fn a_slow_load_store_does_not_hold_up_the_switch() {
         (balancing.switch, balancing.last.is_none()),
         (Switch::Off, true)
     );
-    store.enough.store(true, Ordering::SeqCst);
+    store.may_finish.store(true, Ordering::SeqCst);
 }
 
 /// After a rolling restart, the last broker to come back has nothing. No broker reports load.
 #[test]
-fn brokers_get_equally_many_bundles_without_any_report() {
+fn by_count_balances_without_load_reports() {
     let cluster = Cluster::memory();
     let mut by_count = balance::ByCount::default();
     by_count.schedule.interval = Duration::from_millis(1);

@@ -18,7 +18,7 @@ fn run(fences: Fences) -> Report {
 }
 
 #[test]
-fn no_write_of_a_former_owner_is_taken() {
+fn fencing_rejects_stale_writes() {
     let report = run(Fences::Checked);
     assert_eq!(report.violations, 0, "{report:?}");
     assert!(report.refused_by_fence > 0, "{report:?}");
@@ -27,7 +27,7 @@ fn no_write_of_a_former_owner_is_taken() {
 /// The deliberate break: a storage that does not look at fences takes what former owners write, and
 /// acknowledged counts are lost.
 #[test]
-fn without_fences_writes_of_former_owners_are_noticed() {
+fn stale_writes_are_detected_without_fencing() {
     let report = run(Fences::Ignored);
     assert!(report.violations > 0, "{report:?}");
     assert_eq!(report.refused_by_fence, 0, "{report:?}");

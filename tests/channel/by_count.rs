@@ -18,7 +18,7 @@ fn create(broker: &Channel, parts: u32) -> Vec<BundleId> {
     created.wait_result().unwrap();
     let located = bundles
         .iter()
-        .map(|of| broker.locate_key(of.namespace(), of.range().lower(), LIMIT));
+        .map(|bundle| broker.locate_key(bundle.namespace(), bundle.range().lower(), LIMIT));
     for pending in located.collect::<Vec<_>>() {
         pending.wait_result().unwrap();
     }
@@ -27,7 +27,7 @@ fn create(broker: &Channel, parts: u32) -> Vec<BundleId> {
 
 /// Balancing is off, so the counts are the work of placement alone.
 #[test]
-fn the_first_assignment_is_even_and_a_rolling_restart_piles_nothing_up() {
+fn placement_stays_even_through_a_rolling_restart() {
     let cluster = Cluster::memory();
     let start = |index: usize| {
         let builder = Channel::join(cluster.clone(), format!("b{index}:1").parse().unwrap());
@@ -42,7 +42,7 @@ fn the_first_assignment_is_even_and_a_rolling_restart_piles_nothing_up() {
         let mut counts: Vec<_> = broker.read(|table| {
             table
                 .holders()
-                .map(|of| table.held_by(of).count())
+                .map(|holder| table.held_by(holder).count())
                 .collect()
         });
         counts.sort_unstable();
@@ -65,7 +65,7 @@ fn backlog(bundles: &[BundleId], amounts: [f64; 4]) -> LoadReport {
         ..BundleLoad::default()
     };
     load.bundles
-        .extend(bundles.iter().map(|of| (of.clone(), Some(idle))));
+        .extend(bundles.iter().map(|bundle| (bundle.clone(), Some(idle))));
     let report = LoadReport::from(load).limit("backlog", 100.0);
     report.amounts("backlog", bundles.iter().cloned().zip(amounts))
 }
@@ -93,12 +93,16 @@ fn bundles_that_are_big_in_a_metric_are_not_merged() {
     while broker.read(|table| table.deleted().count()) == 0 {
         std::thread::yield_now();
     }
-    let merged = broker.read(|table| table.deleted().all(|(of, _)| bundles[2..].contains(of)));
+    let merged = broker.read(|table| {
+        table
+            .deleted()
+            .all(|(bundle, _)| bundles[2..].contains(bundle))
+    });
     assert!(merged);
 }
 
 #[test]
-fn a_bundle_with_more_than_half_of_a_brokers_limit_is_split() {
+fn bundle_with_more_than_half_of_a_brokers_limit_is_split() {
     let config = split::Config {
         hits: 0,
         ..split::Config::default()
@@ -112,6 +116,8 @@ fn a_bundle_with_more_than_half_of_a_brokers_limit_is_split() {
     let bundles = create(&broker, 4);
     broker.report(backlog(&bundles, [50.0, 51.0, 1.0, 1.0]));
     let planned = broker.splitting().unwrap().last.splits;
-    let planned = planned.iter().map(|of| (&of.bundle, of.reason.rule()));
+    let planned = planned
+        .iter()
+        .map(|split| (&split.bundle, split.reason.rule()));
     assert!(planned.eq([(&bundles[1], "metric")]));
 }

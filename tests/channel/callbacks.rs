@@ -36,7 +36,7 @@ fn read_may_call_the_channel_while_a_step_waits_for_the_table() {
 }
 
 #[test]
-fn waiting_for_a_command_inside_read_panics_and_the_broker_goes_on() {
+fn command_wait_inside_read_panics_only_the_caller() {
     let a = start(Channel::join(Cluster::memory(), name("a")));
     let waited = catch_unwind(AssertUnwindSafe(|| a.read(|_| a.place(&whole()).wait())));
     assert!(waited.is_err());
@@ -44,8 +44,8 @@ fn waiting_for_a_command_inside_read_panics_and_the_broker_goes_on() {
 }
 
 #[test]
-fn waiting_inside_read_for_an_earlier_request_panics_too() {
-    must_end(|| {
+fn row_wait_inside_read_panics_only_the_caller() {
+    run_with_timeout(|| {
         let a = start(Channel::join(Cluster::memory(), name("a")));
         let owned = a.wait_until(&whole(), |row| row.is_some_and(|row| row.fence.get() > 0));
         assert!(catch_unwind(AssertUnwindSafe(|| a.read(|_| owned.wait()))).is_err());
@@ -56,7 +56,7 @@ fn waiting_inside_read_for_an_earlier_request_panics_too() {
 
 #[test]
 fn read_may_wait_for_another_channel() {
-    let [a, b] = ["a", "b"].map(|of| start(Channel::join(Cluster::memory(), name(of))));
+    let [a, b] = ["a", "b"].map(|broker| start(Channel::join(Cluster::memory(), name(broker))));
     let placed = a.read(|_| {
         drop(a.place(&whole()));
         b.place(&whole()).wait_result()
@@ -66,18 +66,20 @@ fn read_may_wait_for_another_channel() {
 
 /// Calls its own channel once it has one, and panics before that.
 #[derive(Debug, Default)]
-struct Faulty(Arc<OnceLock<Channel>>);
+struct FaultyPlacement(Arc<OnceLock<Channel>>);
 
-impl Placement for Faulty {
+impl Placement for FaultyPlacement {
     fn place(&mut self, _: &BundleId, _: &[BrokerId]) -> Option<BrokerId> {
         self.0.get().unwrap().status().leader
     }
 }
 
 #[test]
-fn the_default_placement_replaces_one_that_panics_or_calls_the_channel() {
+fn faulty_placement_falls_back_to_the_default() {
     let own = Arc::default();
-    let a = start(Channel::join(Cluster::memory(), name("a")).placement(Faulty(Arc::clone(&own))));
+    let a = start(
+        Channel::join(Cluster::memory(), name("a")).placement(FaultyPlacement(Arc::clone(&own))),
+    );
     a.place(&whole()).wait_result().unwrap();
     a.unload(&whole()).wait_result().unwrap();
     own.set(a.clone()).unwrap();
@@ -87,9 +89,9 @@ fn the_default_placement_replaces_one_that_panics_or_calls_the_channel() {
 
 /// Tells the routes of two keys while its broker is in the middle of a step.
 #[derive(Debug)]
-struct Routes(Arc<OnceLock<Channel>>, mpsc::Sender<[Route; 2]>);
+struct RoutingPlacement(Arc<OnceLock<Channel>>, mpsc::Sender<[Route; 2]>);
 
-impl Placement for Routes {
+impl Placement for RoutingPlacement {
     fn place(&mut self, _: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         let channel = self.0.get().unwrap();
         let route = |key| {
@@ -103,9 +105,9 @@ impl Placement for Routes {
 }
 
 #[test]
-fn a_known_route_does_not_wait_for_a_step() {
+fn known_route_does_not_wait_for_a_step() {
     let (cluster, own, (sender, routes)) = (Cluster::memory(), Arc::default(), mpsc::channel());
-    let placement = Routes(Arc::clone(&own), sender);
+    let placement = RoutingPlacement(Arc::clone(&own), sender);
     let a = start(Channel::join(cluster.clone(), name("a")).placement(placement));
     own.set(a.clone()).unwrap();
     let _b = start(Channel::join(cluster, name("b")));
@@ -124,7 +126,7 @@ fn a_known_route_does_not_wait_for_a_step() {
 }
 
 /// Fails instead of hanging if `work` deadlocks.
-fn must_end(work: impl FnOnce() + Send + 'static) {
+fn run_with_timeout(work: impl FnOnce() + Send + 'static) {
     let (done, ended) = mpsc::channel();
     std::thread::spawn(move || {
         work();
@@ -135,7 +137,7 @@ fn must_end(work: impl FnOnce() + Send + 'static) {
 
 #[test]
 fn read_may_switch_the_balancer_while_a_step_waits_for_the_table() {
-    must_end(|| {
+    run_with_timeout(|| {
         let a = start(Channel::join(Cluster::memory(), name("a")).balance(ByCount::default()));
         let placed = a.read(|_| {
             let placed = a.place(&whole());
@@ -151,9 +153,9 @@ fn read_may_switch_the_balancer_while_a_step_waits_for_the_table() {
 
 /// Switches the balancer of its own channel off.
 #[derive(Debug)]
-struct Switches(Arc<OnceLock<Channel>>);
+struct SwitchingPlacement(Arc<OnceLock<Channel>>);
 
-impl Placement for Switches {
+impl Placement for SwitchingPlacement {
     fn place(&mut self, _: &BundleId, _: &[BrokerId]) -> Option<BrokerId> {
         self.0.get()?.switch_balancing(Switch::Off);
         None
@@ -162,10 +164,10 @@ impl Placement for Switches {
 
 /// The balancer's thread may be waiting for the step that runs the placement.
 #[test]
-fn a_placement_that_waits_for_the_balancer_is_replaced() {
+fn placement_that_waits_for_the_balancer_is_replaced() {
     let own = Arc::default();
     let builder = Channel::join(Cluster::memory(), name("a")).balance(ByCount::default());
-    let a = start(builder.placement(Switches(Arc::clone(&own))));
+    let a = start(builder.placement(SwitchingPlacement(Arc::clone(&own))));
     own.set(a.clone()).unwrap();
     a.place(&whole()).wait_result().unwrap();
     assert_eq!(a.balancing().unwrap().switch, Switch::On);
@@ -192,8 +194,8 @@ impl Placement for Observer {
 }
 
 #[test]
-fn a_placement_may_read_the_channel_when_load_is_reported() {
-    must_end(|| {
+fn placement_may_read_the_channel_when_load_is_reported() {
+    run_with_timeout(|| {
         let own = Arc::default();
         let builder = Channel::join(Cluster::memory(), name("a"));
         let a = start(builder.placement(Observer(Arc::clone(&own))));
@@ -205,7 +207,7 @@ fn a_placement_may_read_the_channel_when_load_is_reported() {
 }
 
 #[test]
-fn a_configuration_that_cannot_work_is_rejected_by_the_name_of_its_field() {
+fn invalid_config_error_names_the_field() {
     let check = |expected: &str, change: fn(&mut Config)| {
         let mut config = Config::default();
         change(&mut config);
@@ -229,7 +231,7 @@ fn a_configuration_that_cannot_work_is_rejected_by_the_name_of_its_field() {
 }
 
 #[test]
-fn endless_timeouts_are_honoured() {
+fn maximum_timeouts_do_not_overflow() {
     let mut config = Config::default();
     for timeout in [
         &mut config.takeover_margin,
@@ -260,7 +262,7 @@ fn endless_timeouts_are_honoured() {
 }
 
 #[test]
-fn a_starting_broker_does_not_deny_a_namespace() {
+fn starting_broker_does_not_report_an_unknown_namespace() {
     let cluster = Cluster::memory();
     let _a = start(Channel::join(cluster.clone(), name("a")));
     let topic = "persistent://acme/orders/eu".parse().unwrap();
@@ -276,9 +278,9 @@ fn a_starting_broker_does_not_deny_a_namespace() {
 
 /// Waits for a dry run of its own channel's balancer.
 #[derive(Debug)]
-struct Plans(Arc<OnceLock<Channel>>);
+struct PlanningPlacement(Arc<OnceLock<Channel>>);
 
-impl Placement for Plans {
+impl Placement for PlanningPlacement {
     fn place(&mut self, _: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         drop(self.0.get()?.plan_balancing().wait());
         candidates.first().cloned()
@@ -286,19 +288,19 @@ impl Placement for Plans {
 }
 
 #[test]
-fn a_placement_that_waits_for_a_plan_is_replaced() {
-    must_end(|| {
+fn placement_that_waits_for_a_plan_is_replaced() {
+    run_with_timeout(|| {
         let own = Arc::default();
         let builder = Channel::join(Cluster::memory(), name("a")).balance(ByCount::default());
-        let a = start(builder.placement(Plans(Arc::clone(&own))));
+        let a = start(builder.placement(PlanningPlacement(Arc::clone(&own))));
         own.set(a.clone()).unwrap();
         a.place(&whole()).wait_result().unwrap();
     });
 }
 
 #[test]
-fn a_condition_that_waits_for_a_command_at_a_later_row_does_not_stop_the_broker() {
-    must_end(|| {
+fn blocking_wait_until_condition_does_not_stall_the_broker() {
+    run_with_timeout(|| {
         let a = start(Channel::join(Cluster::memory(), name("a")));
         let own = a.clone();
         let _waiting = a.wait_until(&whole(), move |row| {
@@ -310,8 +312,8 @@ fn a_condition_that_waits_for_a_command_at_a_later_row_does_not_stop_the_broker(
 }
 
 #[test]
-fn blocking_on_a_command_inside_read_panics_and_the_broker_goes_on() {
-    must_end(|| {
+fn block_on_inside_read_panics_only_the_caller() {
+    run_with_timeout(|| {
         let a = start(Channel::join(Cluster::memory(), name("a")));
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         let runtime = runtime.unwrap();

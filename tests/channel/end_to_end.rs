@@ -27,9 +27,9 @@ const LONG: Duration = Duration::from_secs(20);
 const SHORT: Duration = Duration::from_secs(2);
 
 /// Sends each call of a hook to the test.
-struct Told(mpsc::Sender<String>);
+struct HookRecorder(mpsc::Sender<String>);
 
-impl OwnershipHandler for Told {
+impl OwnershipHandler for HookRecorder {
     fn acquire(&self, bundle: &BundleId, _: Fence, done: Completion) {
         let _ = self.0.send(format!("acquire {}", bundle.range()));
         done.done();
@@ -75,7 +75,7 @@ impl Brokers {
         config.takeover_margin = Duration::from_millis(50);
         let channel = Channel::builder(broker(name))
             .cluster(self.cluster.clone())
-            .handler(Told(sender))
+            .handler(HookRecorder(sender))
             .config(config)
             .start()
             .unwrap();
@@ -85,18 +85,18 @@ impl Brokers {
 
     /// Gives the whole key space to a broker, as soon as the others know that it is there.
     fn assign(&self, by: &str, to: &str) {
-        self.patiently(|| self.get(by).on(&whole()).assign(broker(to)));
+        self.retry_until_destination_is_known(|| self.get(by).on(&whole()).assign(broker(to)));
     }
 
     /// Moves the whole key space to a broker, as soon as the others know that it is there.
     fn transfer(&self, by: &str, to: &str) {
-        self.patiently(|| self.get(by).on(&whole()).transfer(broker(to)));
+        self.retry_until_destination_is_known(|| self.get(by).on(&whole()).transfer(broker(to)));
     }
 
     /// Asks until the destination is known to live.
-    fn patiently(&self, ask: impl Fn() -> Pending<CommandResult>) {
+    fn retry_until_destination_is_known(&self, submit: impl Fn() -> Pending<CommandResult>) {
         loop {
-            match ask().wait().unwrap() {
+            match submit().wait().unwrap() {
                 Err(CommandError::Refused(Refused::NotADestination { .. })) => {}
                 ended => {
                     ended.unwrap();
@@ -111,7 +111,7 @@ impl Brokers {
     }
 
     /// The next call of the broker's hooks.
-    fn hook_of(&self, name: &str) -> String {
+    fn next_hook_call(&self, name: &str) -> String {
         self.channels[name].1.recv_timeout(LIMIT).unwrap()
     }
 }
@@ -138,7 +138,7 @@ fn owned_by(name: &str) -> impl Fn(Option<&Row>) -> bool + Send + 'static + use<
 }
 
 /// Waits until every broker has read what makes the row as wanted.
-fn everywhere(
+fn wait_on_all_brokers(
     brokers: &Brokers,
     bundle: &BundleId,
     wanted: impl Fn(Option<&Row>) -> bool + Send + Clone + 'static,
@@ -152,7 +152,7 @@ fn everywhere(
 }
 
 #[test]
-fn a_bundle_is_assigned_moved_freed_and_divided() {
+fn bundle_is_assigned_transferred_split_and_unloaded() {
     let brokers = Brokers::start(&["a", "b", "c"], LONG);
     let a = brokers.get("a");
     a.create_namespace(&namespace(), None)
@@ -160,13 +160,18 @@ fn a_bundle_is_assigned_moved_freed_and_divided() {
         .unwrap()
         .unwrap();
     brokers.assign("a", "b");
-    assert_eq!(brokers.hook_of("b"), "acquire 0x00000000_0xffffffff");
+    assert_eq!(brokers.next_hook_call("b"), "acquire 0x00000000_0xffffffff");
 
     // After a transfer one broker has released the bundle, and the other has acquired it.
     let version = a.row(&whole()).unwrap().version;
-    brokers.patiently(|| a.on(&whole()).expecting(version).transfer(broker("c")));
-    assert_eq!(brokers.hook_of("b"), "release 0x00000000_0xffffffff to c");
-    assert_eq!(brokers.hook_of("c"), "acquire 0x00000000_0xffffffff");
+    brokers.retry_until_destination_is_known(|| {
+        a.on(&whole()).expecting(version).transfer(broker("c"))
+    });
+    assert_eq!(
+        brokers.next_hook_call("b"),
+        "release 0x00000000_0xffffffff to c"
+    );
+    assert_eq!(brokers.next_hook_call("c"), "acquire 0x00000000_0xffffffff");
     assert!(!matches!(
         brokers.get("b").is_mine(&whole()),
         Mine::Yes { .. }
@@ -182,8 +187,11 @@ fn a_bundle_is_assigned_moved_freed_and_divided() {
 
     let cuts = Cuts::even(KeyRange::FULL, 2).unwrap();
     a.split(&whole(), cuts).wait().unwrap().unwrap();
-    assert_eq!(brokers.hook_of("c"), "split 0x00000000_0xffffffff into 2");
-    let mut rest: Vec<String> = (0..3).map(|_| brokers.hook_of("c")).collect();
+    assert_eq!(
+        brokers.next_hook_call("c"),
+        "split 0x00000000_0xffffffff into 2"
+    );
+    let mut rest: Vec<String> = (0..3).map(|_| brokers.next_hook_call("c")).collect();
     rest.sort();
     assert_eq!(
         rest,
@@ -204,7 +212,7 @@ fn a_bundle_is_assigned_moved_freed_and_divided() {
 }
 
 #[test]
-fn a_thousand_look_ups_cost_one_assignment() {
+fn concurrent_lookups_share_one_assignment() {
     let brokers = Brokers::start(&["a", "b"], LONG);
     let a = brokers.get("a");
     a.create_namespace(&namespace(), None)
@@ -212,15 +220,15 @@ fn a_thousand_look_ups_cost_one_assignment() {
         .unwrap()
         .unwrap();
     let before = a.status().next;
-    let asked: Vec<_> = (0..1000)
+    let lookups: Vec<_> = (0..1000)
         .map(|key| a.locate_key(&namespace(), key, LIMIT))
         .collect();
-    let owners: Vec<_> = asked
+    let owners: Vec<_> = lookups
         .iter()
         .map(|owner| owner.wait().unwrap().unwrap())
         .collect();
     assert!(owners.iter().all(|owner| owner.broker.is_some()));
-    everywhere(&brokers, &whole(), |row| Row::state_of(row) == State::Owned);
+    wait_on_all_brokers(&brokers, &whole(), |row| Row::state_of(row) == State::Owned);
     // Assigning and Owned, and perhaps an election with the leader's first entry.
     let changes = a.status().next.get() - before.get();
     assert!(changes <= 4, "{changes} entries for a thousand lookups");
@@ -228,7 +236,7 @@ fn a_thousand_look_ups_cost_one_assignment() {
 
 /// A listener runs on the thread that steps the protocol, which gives no answer meanwhile.
 #[test]
-fn who_serves_a_bundle_is_told_while_a_listener_is_busy() {
+fn known_owner_is_returned_inside_a_listener() {
     let brokers = Brokers::start(&["a"], LONG);
     let a = brokers.get("a");
     a.create_namespace(&namespace(), None)
@@ -239,9 +247,9 @@ fn who_serves_a_bundle_is_told_while_a_listener_is_busy() {
     let owned = a.wait_until(&whole(), owned_by("a"));
     owned.wait_for(LIMIT).expect("in time").unwrap();
     let (sender, answers) = mpsc::channel();
-    let asked = a.clone();
+    let handle = a.clone();
     a.listen(move |_, _| {
-        let _ = sender.send(asked.owner(&whole()).get());
+        let _ = sender.send(handle.owner(&whole()).get());
     });
     let other = Namespace::new("acme/other").unwrap();
     a.create_namespace(&other, None).wait().unwrap().unwrap();
@@ -252,7 +260,7 @@ fn who_serves_a_bundle_is_told_while_a_listener_is_busy() {
 }
 
 #[test]
-fn a_lost_broker_is_replaced_and_comes_back_as_another_session() {
+fn crashed_broker_is_replaced_and_rejoins() {
     let mut brokers = Brokers::start(&["a", "b"], SHORT);
     let a = brokers.get("a").clone();
     a.create_namespace(&namespace(), None)
@@ -274,14 +282,14 @@ fn a_lost_broker_is_replaced_and_comes_back_as_another_session() {
         row.fence > fence_of_b,
         "the later owner has the higher fence"
     );
-    assert_eq!(brokers.hook_of("a"), "acquire 0x00000000_0xffffffff");
+    assert_eq!(brokers.next_hook_call("a"), "acquire 0x00000000_0xffffffff");
 
     brokers.add("b");
     brokers.transfer("a", "b");
     let b = brokers.get("b");
     let mine = b.wait_until(&whole(), owned_by("b")).wait_for(LIMIT);
     assert!(mine.is_some());
-    assert_eq!(brokers.hook_of("b"), "acquire 0x00000000_0xffffffff");
+    assert_eq!(brokers.next_hook_call("b"), "acquire 0x00000000_0xffffffff");
 }
 
 #[test]
@@ -322,7 +330,7 @@ fn close_hands_over_and_the_last_broker_leaves_the_bundles_wanted() {
 }
 
 #[test]
-fn the_leader_keeps_the_log_short_and_newcomers_start_from_its_snapshot() {
+fn leader_compacts_and_new_readers_start_from_the_snapshot() {
     let clock = Arc::new(BootClock);
     let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
     let cluster = Cluster::embedded(log.clone(), clock, LONG);
@@ -364,7 +372,7 @@ fn the_leader_keeps_the_log_short_and_newcomers_start_from_its_snapshot() {
 
 #[cfg(unix)]
 #[test]
-fn a_cluster_on_files_remembers_and_a_restarted_broker_takes_back_what_was_its_own() {
+fn restarted_broker_reclaims_its_bundles_from_a_file_log() {
     let folder = tempfile::tempdir().unwrap();
     let fence = {
         let cluster = Cluster::file(folder.path()).unwrap();
@@ -400,16 +408,22 @@ fn a_cluster_on_files_remembers_and_a_restarted_broker_takes_back_what_was_its_o
 
 /// Moves one bundle from the broker with more to the one without any.
 #[derive(Clone, Debug)]
-struct OneToTheIdle;
+struct MoveOneToIdleBroker;
 
-impl Shedder for OneToTheIdle {
+impl Shedder for MoveOneToIdleBroker {
     fn plan(&mut self, load: &ClusterLoad, _: &Constraints) -> Plan {
-        let busy = load.brokers.iter().find(|(_, of)| of.bundles.len() > 1);
-        let idle = load.brokers.iter().find(|(_, of)| of.bundles.is_empty());
-        let (Some((from, of)), Some((to, _))) = (busy, idle) else {
+        let busy = load
+            .brokers
+            .iter()
+            .find(|(_, report)| report.bundles.len() > 1);
+        let idle = load
+            .brokers
+            .iter()
+            .find(|(_, report)| report.bundles.is_empty());
+        let (Some((from, report)), Some((to, _))) = (busy, idle) else {
             return Plan::default();
         };
-        let bundles = of.bundles.keys().take(1);
+        let bundles = report.bundles.keys().take(1);
         let moves = bundles.map(|bundle| Move {
             bundle: bundle.clone(),
             from: from.clone(),
@@ -427,13 +441,13 @@ impl Shedder for OneToTheIdle {
 
 /// The leader balances by what the brokers report, once it is switched on; a dry run moves nothing.
 #[test]
-fn the_leader_balances_by_the_reports_of_all() {
+fn leader_balances_by_the_reports_of_all_brokers() {
     let clock = Arc::new(BootClock);
     let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
     let cluster = Cluster::embedded(log, clock, LONG);
     let start = |name: &str| {
         let config = balance::Config::default();
-        let balancer = Balancer::new(Box::new(OneToTheIdle), config);
+        let balancer = Balancer::new(Box::new(MoveOneToIdleBroker), config);
         let mut schedule = Schedule::default();
         schedule.interval = Duration::from_millis(20);
         let channel = Channel::builder(broker(name))

@@ -1,7 +1,7 @@
 //! No call of a broker blocks a thread that runs tasks. The engine of these brokers needs that very
 //! thread for each answer, like one on etcd that shares the runtime of its embedder.
 
-use super::runtimes::EACH;
+use super::runtimes::RUNTIME_KINDS;
 use deedbook::balance::{LoadStore, MemoryLoadStore, Reported};
 use deedbook::channel::{Channel, Cluster, Follower, Route};
 use deedbook::clock::BootClock;
@@ -23,14 +23,14 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 /// An engine whose answers come from tasks of the embedder's runtime.
 #[derive(Clone, Debug)]
-struct ByTask {
+struct RuntimeEngine {
     log: MemoryLog,
     registry: Arc<LogRegistry>,
     loads: Arc<MemoryLoadStore>,
     runtime: Handle,
 }
 
-impl ByTask {
+impl RuntimeEngine {
     fn cluster(runtime: Handle) -> Cluster {
         let clock = Arc::new(BootClock);
         let log = MemoryLog::new(LogId::new(1), clock.clone());
@@ -45,7 +45,7 @@ impl ByTask {
     }
 
     /// The answer of a task; none once the runtime has ended.
-    fn ask<T: Send + 'static>(
+    fn call<T: Send + 'static>(
         &self,
         request: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> Option<T> {
@@ -57,17 +57,17 @@ impl ByTask {
         answer.recv().ok()
     }
 
-    fn ask_registry<T: Send + 'static>(
+    fn call_registry<T: Send + 'static>(
         &self,
         request: impl FnOnce(&LogRegistry) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let session = SessionToken::default();
-        let answer = self.ask(|engine| request(&engine.registry));
+        let answer = self.call(|engine| request(&engine.registry));
         answer.unwrap_or(Err(Error::SessionLost { session }))
     }
 }
 
-impl EventLog for ByTask {
+impl EventLog for RuntimeEngine {
     fn id(&self) -> LogId {
         self.log.id()
     }
@@ -81,7 +81,7 @@ impl EventLog for ByTask {
     }
 
     fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
-        let opened = self.ask(move |engine| engine.log.tail(from));
+        let opened = self.call(move |engine| engine.log.tail(from));
         opened.unwrap_or(Err(ReadError::Closed))
     }
 
@@ -102,57 +102,57 @@ impl EventLog for ByTask {
     }
 }
 
-impl Registry for ByTask {
+impl Registry for RuntimeEngine {
     fn ttl(&self) -> Duration {
         self.registry.ttl()
     }
 
     fn register(&self, broker: &BrokerId) -> Result<SessionToken, Error> {
         let broker = broker.clone();
-        self.ask_registry(move |registry| registry.register(&broker))
+        self.call_registry(move |registry| registry.register(&broker))
     }
 
     fn renew(&self, session: SessionToken) -> Result<(), Error> {
-        self.ask_registry(move |registry| registry.renew(session))
+        self.call_registry(move |registry| registry.renew(session))
     }
 
     fn members(&self) -> Result<Members, Error> {
-        self.ask_registry(|registry| registry.members())
+        self.call_registry(|registry| registry.members())
     }
 
     fn campaign(&self, session: SessionToken) -> Result<Option<Epoch>, Error> {
-        self.ask_registry(move |registry| registry.campaign(session))
+        self.call_registry(move |registry| registry.campaign(session))
     }
 
     fn drain(&self, session: SessionToken) -> Result<(), Error> {
-        self.ask_registry(move |registry| registry.drain(session))
+        self.call_registry(move |registry| registry.drain(session))
     }
 
     fn resign(&self, epoch: Epoch) -> Result<(), Error> {
-        self.ask_registry(move |registry| registry.resign(epoch))
+        self.call_registry(move |registry| registry.resign(epoch))
     }
 
     fn leave(&self, session: SessionToken) -> Result<(), Error> {
-        self.ask_registry(move |registry| registry.leave(session))
+        self.call_registry(move |registry| registry.leave(session))
     }
 }
 
-impl LoadStore for ByTask {
+impl LoadStore for RuntimeEngine {
     fn publish(&self, broker: &BrokerId, load: BrokerLoad) {
         self.loads.publish(broker, load);
     }
 
     fn collect(&self) -> Vec<Reported> {
-        self.ask(|engine| engine.loads.collect())
+        self.call(|engine| engine.loads.collect())
             .unwrap_or_default()
     }
 }
 
 /// Tells the test how many brokers have reported.
 #[derive(Debug)]
-struct Watched(UnboundedSender<usize>);
+struct ReportCounter(UnboundedSender<usize>);
 
-impl Placement for Watched {
+impl Placement for ReportCounter {
     fn place(&mut self, _: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         candidates.first().cloned()
     }
@@ -167,13 +167,13 @@ fn topic() -> Topic {
 }
 
 #[test]
-fn a_task_does_all_that_a_thread_can_do() {
-    for kind in EACH {
+fn channel_api_does_not_block_the_runtime() {
+    for kind in RUNTIME_KINDS {
         kind.run(|| async {
-            let cluster = ByTask::cluster(Handle::current());
+            let cluster = RuntimeEngine::cluster(Handle::current());
             let (sender, mut reported) = tokio::sync::mpsc::unbounded_channel();
             let broker = Channel::join(cluster.clone(), BrokerId::new("a")?)
-                .placement(Watched(sender))
+                .placement(ReportCounter(sender))
                 .balance(Strategy::Avg)
                 .start()?;
             broker.ready().await?;
@@ -198,10 +198,10 @@ fn a_task_does_all_that_a_thread_can_do() {
 
 /// Its threads wait for tasks that cannot run before the handle is dropped.
 #[test]
-fn a_broker_that_is_not_ready_can_be_dropped() {
-    for kind in EACH {
+fn broker_that_is_not_ready_can_be_dropped() {
+    for kind in RUNTIME_KINDS {
         kind.run(|| async {
-            let cluster = ByTask::cluster(Handle::current());
+            let cluster = RuntimeEngine::cluster(Handle::current());
             drop(Channel::join(cluster.clone(), BrokerId::new("a")?).start()?);
             drop(Follower::open(&cluster)?);
             Ok(())

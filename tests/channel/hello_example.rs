@@ -14,12 +14,12 @@ const RUN_EXAMPLE: &str = "DEEDBOOK_RUN_HELLO";
 
 /// The example runs in a process of its own, so that all it prints can be read.
 #[test]
-fn it_serves_a_bundle_and_closes_it() {
+fn hello_serves_a_bundle_and_closes_it() {
     if env::var_os(RUN_EXAMPLE).is_some() {
         hello::main().unwrap();
         return;
     }
-    let name = "hello_example::it_serves_a_bundle_and_closes_it";
+    let name = "hello_example::hello_serves_a_bundle_and_closes_it";
     let output = Command::new(env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture", "--quiet"])
         .env(RUN_EXAMPLE, "1")
@@ -37,7 +37,7 @@ fn it_serves_a_bundle_and_closes_it() {
 }
 
 #[test]
-fn the_readme_shows_it() {
+fn readme_contains_the_hello_example() {
     let example = include_str!("../../examples/hello.rs");
     let (_, code) = example.split_once("\n\n").unwrap();
     let code = code.replace("pub(crate) fn main", "fn main");
@@ -46,7 +46,7 @@ fn the_readme_shows_it() {
 }
 
 #[test]
-fn the_tour_prints_what_the_readme_shows() {
+fn tour_output_matches_the_readme() {
     let mut printed = Vec::new();
     tour::run(&mut printed).unwrap();
     let printed = String::from_utf8(printed).unwrap();

@@ -64,12 +64,12 @@ fn release_one_after_the_other(has_requests_in_flight: bool) {
 }
 
 #[test]
-fn time_in_the_queue_behind_healthy_hooks_does_not_count() {
+fn hook_timeout_excludes_queue_time() {
     release_one_after_the_other(false);
 }
 
 #[test]
-fn time_in_the_queue_does_not_count_for_a_release_that_has_waited_for_requests() {
+fn delayed_release_timeout_excludes_queue_time() {
     release_one_after_the_other(true);
 }
 
@@ -84,7 +84,7 @@ impl AsyncHandler for NeverOpens {
 }
 
 #[test]
-fn an_async_hook_that_keeps_waking_up_is_cancelled_after_the_prepare_limit() {
+fn async_hook_that_keeps_waking_up_is_cancelled_after_the_prepare_limit() {
     let ((cluster, clock), (spawned, tasks)) = (manual_cluster(), mpsc::channel());
     let spawn = move |task: HookTask| spawned.send(task).unwrap();
     let a = start(Channel::join(cluster, name("a")).async_handler(NeverOpens, spawn));
@@ -137,7 +137,7 @@ impl AsyncHandler for HangsOnce {
 }
 
 #[test]
-fn an_overdue_async_hook_is_dropped_before_its_bundle_is_acquired_again() {
+fn overdue_async_hook_is_dropped_before_its_bundle_is_acquired_again() {
     for kind in ["acquire", "release"] {
         let ((cluster, clock), (sender, events)) = (manual_cluster(), mpsc::channel());
         let (runtime, hooks) = (

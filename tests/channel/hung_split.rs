@@ -52,7 +52,7 @@ fn splitting_broker(cluster: Cluster) -> (Channel, Receiver<&'static str>, Runti
 }
 
 #[test]
-fn a_bundle_is_released_after_its_split_has_timed_out() {
+fn bundle_is_released_after_its_split_has_timed_out() {
     let (cluster, clock) = manual_cluster();
     let (a, calls, _runtime) = splitting_broker(cluster);
     catch_up(&a);
@@ -67,7 +67,7 @@ fn a_bundle_is_released_after_its_split_has_timed_out() {
 }
 
 #[test]
-fn a_bundle_is_released_after_its_split_was_cancelled_by_command() {
+fn bundle_is_released_after_its_split_was_cancelled_by_command() {
     let (a, calls, _runtime) = splitting_broker(manual_cluster().0);
     a.transfer(&whole(), &name("a")).wait_result().unwrap();
     drop(a.unload(&whole()));
@@ -100,7 +100,7 @@ impl OwnershipHandler for KeepsSplit {
 }
 
 #[test]
-fn background_work_learns_of_a_loss_while_a_split_hook_runs() {
+fn lost_completes_while_a_split_hook_runs() {
     let (sender, splits) = mpsc::channel();
     let a = start(Channel::join(manual_cluster().0, name("a")).handler(KeepsSplit(sender)));
     begin_split(&a);

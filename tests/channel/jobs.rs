@@ -134,7 +134,7 @@ fn each_partition_runs_once_through_scale_out_a_crash_and_a_full_restart() {
 }
 
 #[test]
-fn a_job_grows_in_a_rolling_deploy_and_its_partitions_keep_their_fences() {
+fn job_grows_in_a_rolling_deploy_and_its_partitions_keep_their_fences() {
     let shop = Shop::new(YEAR);
     let old = start(shop.worker("old", 2));
     shop.settle(&[&old], &[("old", 2)]);
@@ -151,7 +151,7 @@ fn a_job_grows_in_a_rolling_deploy_and_its_partitions_keep_their_fences() {
 }
 
 #[test]
-fn a_task_is_cancelled_while_the_lease_is_in_doubt() {
+fn task_is_cancelled_while_the_lease_is_in_doubt() {
     let (shop, is_broken) = (
         Shop::new(Duration::from_secs(20)),
         Arc::new(AtomicBool::new(false)),
@@ -171,7 +171,7 @@ fn a_task_is_cancelled_while_the_lease_is_in_doubt() {
 }
 
 #[test]
-fn a_successor_waits_for_a_task_that_blocks_its_thread() {
+fn successor_waits_for_a_task_that_blocks_its_thread() {
     let (shop, blocked_runtime) = (Shop::new(YEAR), runtime());
     let (calls, gates) = mpsc::channel();
     let block = move |_, _| {
@@ -207,7 +207,7 @@ async fn fail(attempt: usize) -> Result<(), HookError> {
 }
 
 #[test]
-fn a_task_that_ends_is_a_problem_and_is_restarted_with_a_doubling_backoff() {
+fn failed_task_is_reported_and_restarted_with_backoff() {
     let ((cluster, clock), starts) = (manual_cluster(), Arc::new(Mutex::new(Vec::new())));
     let (time, log, runtime) = (Arc::clone(&clock), Arc::clone(&starts), runtime());
     let task = move |_, _| {
@@ -238,7 +238,7 @@ fn a_task_that_ends_is_a_problem_and_is_restarted_with_a_doubling_backoff() {
 }
 
 #[test]
-fn a_partition_whose_task_keeps_failing_moves_to_another_worker() {
+fn partition_whose_task_keeps_failing_moves_to_another_worker() {
     let shop = Shop::new(YEAR);
     let fail = |_, _| ready(Err("wrong password".into()));
     let broken = start(shop.join("broken").run("shop/outbox", 1, run_now, fail));
@@ -249,7 +249,7 @@ fn a_partition_whose_task_keeps_failing_moves_to_another_worker() {
 }
 
 #[test]
-fn a_panic_of_the_runtime_is_a_failure_of_the_task() {
+fn panic_in_spawn_fails_the_task() {
     let (shop, calls) = (Shop::new(YEAR), AtomicUsize::new(0));
     // The first call runs the claim, the second one the task.
     let spawn = move |task| match calls.fetch_add(1, Ordering::SeqCst) {
@@ -270,7 +270,7 @@ fn a_panic_of_the_runtime_is_a_failure_of_the_task() {
 }
 
 #[test]
-fn a_second_claim_runs_after_the_first() {
+fn second_claim_runs_after_the_first() {
     let (shop, (seen, claimed)) = (Shop::new(YEAR), mpsc::channel());
     let ledger = Arc::clone(&shop.ledger);
     let second = move |bundle, _| {
@@ -282,7 +282,7 @@ fn a_second_claim_runs_after_the_first() {
 }
 
 #[test]
-fn a_wanted_bundle_that_no_live_broker_serves_is_reported() {
+fn wanted_bundle_that_no_live_broker_serves_is_reported() {
     let shop = Shop::new(YEAR);
     let (worker, a) = (start(shop.worker("worker", 1)), start(shop.join("a")));
     a.place(&whole()).wait_result().unwrap();

@@ -25,7 +25,7 @@ fn whole() -> BundleId {
 }
 
 /// Waits until splits have ended.
-fn ended(channel: &Channel) -> Splitting {
+fn wait_for_splits(channel: &Channel) -> Splitting {
     loop {
         let splitting = channel.splitting().unwrap();
         if !splitting.reports.is_empty() {
@@ -37,7 +37,7 @@ fn ended(channel: &Channel) -> Splitting {
 
 /// Waits until a broker takes another one for a possible destination, which it learns from the log.
 /// The bundle is free afterwards.
-fn meet(one: &Channel, other: &BrokerId) {
+fn wait_until_destination_is_known(one: &Channel, other: &BrokerId) {
     let assign = || one.on(&whole()).assign(other.clone()).wait().unwrap();
     let unknown = Refused::NotADestination {
         broker: other.clone(),
@@ -51,7 +51,7 @@ fn meet(one: &Channel, other: &BrokerId) {
 /// A bundle of four topics, where three are allowed, is split between topics after two reports in a
 /// row. While splitting is off, reports do not count.
 #[test]
-fn an_owner_splits_a_bundle_between_its_topics() {
+fn owner_splits_a_bundle_between_its_topics() {
     let splitter = Splitter::new(Config {
         topics_max: 3,
         hits: 1,
@@ -90,7 +90,7 @@ fn an_owner_splits_a_bundle_between_its_topics() {
     report();
     assert!(channel.splitting().unwrap().under_way.is_empty());
     report();
-    let splitting = ended(&channel);
+    let splitting = wait_for_splits(&channel);
     assert!(matches!(splitting.reports[0].answer, Answer::Done { .. }));
     assert_eq!(splitting.splits, [("done", 1)].into());
     let parts = channel.owned();
@@ -104,7 +104,7 @@ fn an_owner_splits_a_bundle_between_its_topics() {
 
 /// The broker with less load gets the bundle, also if another one places it.
 #[test]
-fn placement_goes_by_what_all_brokers_report() {
+fn placement_uses_the_reports_of_all_brokers() {
     for (usage, wanted) in [([80.0, 10.0], "b:1"), ([10.0, 80.0], "a:1")] {
         let cluster = Cluster::memory();
         let [a, b] = ["a:1", "b:1"].map(|name| {
@@ -116,7 +116,7 @@ fn placement_goes_by_what_all_brokers_report() {
         });
         let created = a.create_namespace(whole().namespace(), None);
         created.wait().unwrap().unwrap();
-        meet(&a, &broker("b:1"));
+        wait_until_destination_is_known(&a, &broker("b:1"));
         // The broker that places reports last, so that it has both reports.
         for (channel, usage) in [&b, &a].into_iter().zip([usage[1], usage[0]]) {
             channel.report_load(BrokerLoad {
@@ -147,7 +147,7 @@ impl Placement for Observer {
 /// Of two reports one is ten minutes old. Placement gets it if the schedule of the balancer lets it
 /// count, which is what the leader goes by.
 #[test]
-fn placement_and_balancer_let_the_same_reports_count() {
+fn placement_uses_the_report_ttl_of_the_balancer() {
     let age = Duration::from_secs(600);
     for (report_ttl, expected) in [(age, vec!["a:1", "b:1"]), (age / 2, vec!["b:1"])] {
         let clock = Arc::new(ManualClock::default());

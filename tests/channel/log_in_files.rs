@@ -29,7 +29,7 @@ fn builder() -> FileLogBuilder {
 }
 
 #[test]
-fn a_broker_writes_a_log_that_has_no_threads() {
+fn broker_writes_a_log_that_has_no_threads() {
     let broker = start(&builder().without_threads().open().unwrap());
     let created = broker.create_namespace(&"acme/orders".parse().unwrap(), None);
     created.wait_result().unwrap();
@@ -37,10 +37,10 @@ fn a_broker_writes_a_log_that_has_no_threads() {
 }
 
 #[test]
-fn a_broker_that_stands_still_holds_up_no_append_and_misses_no_entry() {
+fn stalled_broker_blocks_no_append_and_misses_no_entry() {
     let log = builder().open().unwrap();
     let broker = start(&log);
-    let (go_on, waits) = mpsc::channel::<()>();
+    let (resume, waits) = mpsc::channel::<()>();
     broker.listen(move |_, _| _ = waits.recv());
     // More than its queue takes.
     for counter in 0..3000 {
@@ -63,7 +63,7 @@ fn a_broker_that_stands_still_holds_up_no_append_and_misses_no_entry() {
         .unwrap()
         .unwrap();
     }
-    drop(go_on);
+    drop(resume);
     broker.refresh(log.end().previous()).wait().unwrap();
     assert_eq!(broker.read(Table::row_count), 3000);
 }

@@ -32,7 +32,7 @@ fn start(config: &Config) -> ([Channel; 2], Vec<BundleId>) {
 }
 
 #[test]
-fn plans_go_by_count_until_brokers_report_a_number() {
+fn plans_use_bundle_counts_until_a_metric_is_reported() {
     let ([a, b], bundles) = start(&Config::default());
     for bundle in &bundles {
         b.on(bundle)
@@ -47,7 +47,12 @@ fn plans_go_by_count_until_brokers_report_a_number() {
         bundles.iter().cloned().zip([1.0, 7.0, 2.0, 4.0]),
     ));
     let moves = b.dry_run_balancing().unwrap().moves;
-    assert!(moves.iter().map(|one| &one.bundle).eq([&bundles[1]]));
+    assert!(
+        moves
+            .iter()
+            .map(|planned| &planned.bundle)
+            .eq([&bundles[1]])
+    );
 }
 
 #[test]
@@ -64,6 +69,11 @@ fn bundles_are_placed_in_the_zone_that_they_require() {
         b.place(bundle).wait_result().unwrap();
     }
     let plan = b.dry_run_balancing().unwrap();
-    assert!(plan.brokers.values().map(|of| of.bundles).eq([4, 0]));
+    assert!(
+        plan.brokers
+            .values()
+            .map(|verdict| verdict.bundles)
+            .eq([4, 0])
+    );
     assert!(plan.moves.is_empty());
 }

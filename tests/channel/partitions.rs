@@ -43,7 +43,7 @@ fn partitions_are_the_bundles_of_their_namespace_in_order() {
 }
 
 #[test]
-fn the_number_of_partitions_cannot_change() {
+fn partition_count_cannot_change() {
     let (broker, partitions) = (broker(), Partitions::new("t/n", 2).unwrap());
     let namespace = partitions.namespace().clone();
     for _ in 0..2 {
@@ -65,7 +65,7 @@ fn the_number_of_partitions_cannot_change() {
 }
 
 #[test]
-fn a_splitter_passes_over_partitions() {
+fn splitter_skips_partitions() {
     let (broker, partitions) = (broker(), Partitions::new("t/n", 1).unwrap());
     let ordinary = BundleId::new("t/n".parse().unwrap(), KeyRange::FULL);
     let mut load = BrokerLoad::default();
@@ -98,7 +98,7 @@ fn a_splitter_passes_over_partitions() {
 }
 
 #[test]
-fn the_leader_merges_other_bundles_instead_of_partitions() {
+fn leader_merges_other_bundles_instead_of_partitions() {
     let (mut schedule, mut merges) = (Schedule::default(), MergeConfig::default());
     schedule.interval = Duration::from_millis(1);
     merges.small_for = Duration::ZERO;

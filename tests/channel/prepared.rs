@@ -1,6 +1,6 @@
 //! What an async hook prepares reaches the requests, or is dropped.
 
-use super::runtimes::EACH;
+use super::runtimes::RUNTIME_KINDS;
 use deedbook::{
     AsyncHandler, BrokerId, BundleId, Channel, Cluster, CommandError, Fence, HookError, KeyRange,
     Origin, Route,
@@ -42,8 +42,8 @@ impl AsyncHandler for Warming {
 }
 
 #[test]
-fn a_preparation_is_dropped_if_it_is_cancelled_and_served_if_not() {
-    for kind in EACH {
+fn preparation_is_activated_unless_cancelled() {
+    for kind in RUNTIME_KINDS {
         kind.run(|| async {
             let (cluster, is_warm) = (Cluster::memory(), Arc::<AtomicBool>::default());
             let (first, second) = (BrokerId::new("a")?, BrokerId::new("b")?);

@@ -18,7 +18,7 @@ fn gateway(cluster: &Cluster) -> Channel {
 }
 
 #[test]
-fn a_guest_that_has_just_started_has_a_bundle_assigned_and_follows_its_moves() {
+fn new_guest_finds_the_owner_and_follows_moves() {
     let cluster = Cluster::memory();
     let (a, gateway) = (broker(&cluster, "a"), gateway(&cluster));
     let find = || {
@@ -96,7 +96,7 @@ fn find_owner_waits_for_the_replacement_of_the_only_broker() {
 }
 
 #[test]
-fn end_drain_leaves_a_guest_a_guest() {
+fn end_drain_has_no_effect_on_a_guest() {
     let cluster = Cluster::memory();
     let gateway = gateway(&cluster);
     assert!(gateway.wait_ready(LIMIT));
@@ -126,7 +126,7 @@ fn close_ends_all_waits_and_lookups_of_a_guest() {
 }
 
 #[test]
-fn a_wait_is_freed_when_its_last_clone_is_dropped() {
+fn wait_is_freed_when_its_last_clone_is_dropped() {
     let (a, captured) = (broker(&Cluster::memory(), "a"), Arc::new(()));
     let kept = Arc::clone(&captured);
     let wait = a.wait_until(&whole(), move |_| Arc::strong_count(&kept) == 0);
@@ -138,7 +138,7 @@ fn a_wait_is_freed_when_its_last_clone_is_dropped() {
 }
 
 #[test]
-fn a_wait_sees_only_its_own_bundle() {
+fn wait_sees_only_its_own_bundle() {
     let a = broker(&Cluster::memory(), "a");
     let other = BundleId::new("acme/other".parse().unwrap(), KeyRange::FULL);
     let created = a.wait_until(&other, |row| row.is_some());
@@ -151,7 +151,7 @@ fn a_wait_sees_only_its_own_bundle() {
 }
 
 #[test]
-fn an_address_with_whitespace_is_refused() {
+fn address_with_whitespace_is_refused() {
     let builder = Channel::join(Cluster::memory(), name("a")).address("a:80\nguest");
     assert!(matches!(
         builder.start(),

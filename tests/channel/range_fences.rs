@@ -41,12 +41,12 @@ impl FencedStorage for InMemory {
 }
 
 #[test]
-fn a_store_with_range_fences_passes_the_suite() {
+fn store_with_range_fences_passes_the_suite() {
     check_storage(&InMemory::default());
 }
 
 #[test]
-fn the_stored_form_of_version_1_is_read_and_written() {
+fn version_1_format_round_trips() {
     let stored = r#"{"v1":{"10":7,"20":null}}"#;
     let mut fences = RangeFences::default();
     fences
@@ -67,16 +67,16 @@ proptest! {
         let (mut fences, mut model) = (RangeFences::default(), KEYS.map(|key| (key, None)));
         for (lower, upper, fence) in claims {
             let Ok(range) = KeyRange::new(KEYS[lower], KEYS[upper]) else { continue };
-            let is_stale = model.iter().any(|(key, of)| range.contains(*key) && *of > Some(fence));
+            let is_stale = model.iter().any(|(key, claimed)| range.contains(*key) && *claimed > Some(fence));
             prop_assert_eq!(fences.claim(range, Fence::new(fence)).is_err(), is_stale);
-            for (key, of) in &mut model {
+            for (key, claimed) in &mut model {
                 prop_assert_eq!(range.contains(*key), (range.lower()..=range.last()).contains(key));
                 if !is_stale && range.contains(*key) {
-                    *of = Some(fence);
+                    *claimed = Some(fence);
                 }
                 for fence in 0..6 {
                     let is_accepted = fences.check(*key, Fence::new(fence)).is_ok();
-                    prop_assert_eq!(is_accepted, *of == Some(fence));
+                    prop_assert_eq!(is_accepted, *claimed == Some(fence));
                 }
             }
         }

@@ -27,7 +27,7 @@ fn checked(cluster: &Cluster, is_broken: &Arc<AtomicBool>) -> Channel {
 }
 
 #[test]
-fn an_unhealthy_broker_says_why_loses_its_bundles_and_joins_again() {
+fn unhealthy_broker_loses_its_bundles_and_rejoins() {
     let ((cluster, clock), is_broken) = (manual_cluster_with(MINUTE), Arc::default());
     let a = checked(&cluster, &is_broken);
     assert!(a.wait_ready(LIMIT));
@@ -54,7 +54,7 @@ fn an_unhealthy_broker_says_why_loses_its_bundles_and_joins_again() {
 }
 
 #[test]
-fn a_blocked_runtime_fails_the_health_check() {
+fn blocked_runtime_fails_the_health_check() {
     let (runtime, (unblock, blocked)) = (runtime(), mpsc::channel::<()>());
     runtime.spawn(async move { blocked.recv() });
     let (cluster, clock) = manual_cluster_with(Duration::from_millis(400));
@@ -138,7 +138,7 @@ impl Registry for Minimal {
 }
 
 #[test]
-fn a_registry_that_drops_what_a_broker_announces_is_a_problem() {
+fn registry_that_drops_metadata_is_reported() {
     let (full, clock) = manual_cluster();
     let registry = Arc::new(Minimal(Arc::clone(full.registry())));
     let minimal = Cluster::on(Arc::clone(full.log()), registry, clock);

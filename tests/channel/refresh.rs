@@ -15,7 +15,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// A refresh completes once the table has the position, also if the entry there was rejected. A
 /// listener may wait for the change that it gets.
 #[test]
-fn a_refresh_ends_once_the_effect_is_visible() {
+fn refresh_completes_once_the_entry_is_applied() {
     let clock = Arc::new(BootClock);
     let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
     let cluster = Cluster::embedded(log.clone(), clock, LIMIT);

@@ -18,10 +18,10 @@ pub(super) enum Kind {
     MultiThread,
 }
 
-pub(super) const EACH: [Kind; 2] = [Kind::CurrentThread, Kind::MultiThread];
+pub(super) const RUNTIME_KINDS: [Kind; 2] = [Kind::CurrentThread, Kind::MultiThread];
 
 /// How a test ends; its error may come from anywhere.
-pub(super) type Ended = Result<(), Box<dyn Error + Send + Sync>>;
+pub(super) type TestResult = Result<(), Box<dyn Error + Send + Sync>>;
 
 impl Kind {
     fn runtime(self) -> Runtime {
@@ -35,7 +35,7 @@ impl Kind {
     /// Runs a test as a task. If the task blocks its thread for good, this fails and does not hang.
     pub(super) fn run<F>(self, test: impl FnOnce() -> F + Send + 'static)
     where
-        F: Future<Output = Ended> + Send + 'static,
+        F: Future<Output = TestResult> + Send + 'static,
     {
         let (sender, ended) = mpsc::channel();
         thread::spawn(move || {

@@ -43,9 +43,9 @@ fn start_with(cluster: &Cluster, name: &str, hooks: impl OwnershipHandler) -> Ch
 }
 
 /// Hooks that the test ends.
-struct ByTest(mpsc::Sender<Completion>);
+struct ManualHooks(mpsc::Sender<Completion>);
 
-impl OwnershipHandler for ByTest {
+impl OwnershipHandler for ManualHooks {
     fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
         self.0.send(done).unwrap();
     }
@@ -56,7 +56,7 @@ impl OwnershipHandler for ByTest {
 }
 
 /// Why no broker serves the topic.
-fn not_yet(channel: &Channel) -> NotServed {
+fn not_served_reason(channel: &Channel) -> NotServed {
     match channel.route(&topic()) {
         Route::NotYet { why, .. } => why,
         known => panic!("{known:?}"),
@@ -72,22 +72,26 @@ fn fence_here(route: Route) -> Fence {
 }
 
 #[test]
-fn a_request_is_served_here_or_sent_to_the_owner() {
+fn request_is_served_here_or_sent_to_the_owner() {
     let cluster = Cluster::memory();
     let (sender, hooks) = mpsc::channel();
-    let a = start_with(&cluster, "a", ByTest(sender));
+    let a = start_with(&cluster, "a", ManualHooks(sender));
     let b = start(&cluster, "b");
     let to = |name| Route::Elsewhere {
         broker: broker(name),
     };
-    assert_eq!(not_yet(&a), NotServed::NoNamespace);
+    assert_eq!(not_served_reason(&a), NotServed::NoNamespace);
     let created = a.create_namespace(topic().namespace(), None);
     created.wait().unwrap().unwrap();
-    assert_eq!(not_yet(&a), NotServed::Free);
+    assert_eq!(not_served_reason(&a), NotServed::Free);
 
     let assigned = a.on(&whole()).assign(broker("a"));
     let acquire = hooks.recv_timeout(LIMIT).unwrap();
-    assert_eq!(not_yet(&a), NotServed::OnItsWay, "its acquire hook runs");
+    assert_eq!(
+        not_served_reason(&a),
+        NotServed::OnItsWay,
+        "its acquire hook runs"
+    );
     let [first, second] = [
         a.route_within(&topic(), LIMIT),
         a.route_within(&topic(), LIMIT),
@@ -101,7 +105,11 @@ fn a_request_is_served_here_or_sent_to_the_owner() {
 
     let moved = a.transfer(&whole(), &broker("b"));
     let release = hooks.recv_timeout(LIMIT).unwrap();
-    assert_eq!(not_yet(&a), NotServed::OnItsWay, "its release hook runs");
+    assert_eq!(
+        not_served_reason(&a),
+        NotServed::OnItsWay,
+        "its release hook runs"
+    );
     release.done();
     let moved = moved.wait().unwrap().unwrap();
     b.refresh(moved.position).wait().unwrap();
@@ -156,7 +164,7 @@ impl Registry for Gated {
 }
 
 #[test]
-fn a_broker_is_ready_while_it_is_certain_of_its_session() {
+fn broker_is_ready_only_with_a_valid_lease() {
     let clock = Arc::new(ManualClock::default());
     let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
     let ttl = Duration::from_secs(3600);
@@ -185,7 +193,7 @@ fn a_broker_is_ready_while_it_is_certain_of_its_session() {
     let closed = registry.gate.lock();
     clock.advance(ttl.mul_f64(0.995));
     assert_eq!(a.is_mine(&whole()), Mine::Unknown);
-    assert_eq!(not_yet(&a), NotServed::InDoubt);
+    assert_eq!(not_served_reason(&a), NotServed::InDoubt);
     let ready = a.ready();
     let owner = a.owner_of(&topic());
     assert_eq!((ready.get(), owner.get()), (None, None));
@@ -201,13 +209,13 @@ fn a_broker_is_ready_while_it_is_certain_of_its_session() {
 
     a.close(LIMIT).wait().unwrap();
     assert_eq!(a.ready().wait(), Err(Abandoned));
-    assert_eq!(not_yet(&a), NotServed::Closed);
+    assert_eq!(not_served_reason(&a), NotServed::Closed);
 }
 
 /// A broker learns of the end of another one's session at once, and by its own clock knows when the
 /// leader may take over.
 #[test]
-fn while_an_owner_is_dead_a_route_says_when_to_ask_again() {
+fn route_to_a_dead_owner_has_the_takeover_delay() {
     let clock = Arc::new(ManualClock::default());
     let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
     let mut config = Config::default();
@@ -240,7 +248,7 @@ fn while_an_owner_is_dead_a_route_says_when_to_ask_again() {
 }
 
 #[test]
-fn after_the_close_look_ups_say_where_clients_go() {
+fn closed_broker_redirects_to_the_new_owner() {
     let cluster = Cluster::memory();
     let [a, b] = ["a", "b"].map(|name| start(&cluster, name));
     a.create_namespace(topic().namespace(), None)
@@ -274,9 +282,9 @@ fn after_the_close_look_ups_say_where_clients_go() {
 /// A lookup names a broker that would send the client away again only if that one is about to
 /// serve: the owner itself answers once it does.
 #[test]
-fn an_owner_names_itself_once_it_serves() {
+fn lookup_on_the_owner_waits_for_acquire() {
     let (sender, hooks) = mpsc::channel();
-    let a = start_with(&Cluster::memory(), "a", ByTest(sender));
+    let a = start_with(&Cluster::memory(), "a", ManualHooks(sender));
     a.create_namespace(topic().namespace(), None)
         .wait_result()
         .unwrap();
@@ -291,12 +299,12 @@ fn an_owner_names_itself_once_it_serves() {
 }
 
 #[test]
-fn all_brokers_may_ensure_a_namespace_at_once() {
+fn concurrent_ensure_namespace_creates_it_once() {
     let cluster = Cluster::memory();
     let brokers = ["a", "b", "c"].map(|name| start(&cluster, name));
     let cuts = Cuts::even(KeyRange::FULL, 4);
-    let asked = brokers.iter().cycle().take(12);
-    let ensured: Vec<_> = asked
+    let callers = brokers.iter().cycle().take(12);
+    let ensured: Vec<_> = callers
         .map(|broker| broker.ensure_namespace(topic().namespace(), cuts.clone()))
         .collect();
     let ended = ensured.iter().map(|ensured| ensured.wait().unwrap());
@@ -306,9 +314,9 @@ fn all_brokers_may_ensure_a_namespace_at_once() {
 }
 
 #[test]
-fn a_namespace_that_is_being_deleted_is_not_ensured() {
+fn ensure_namespace_fails_during_deletion() {
     let (sender, hooks) = mpsc::channel();
-    let a = start_with(&Cluster::memory(), "a", ByTest(sender));
+    let a = start_with(&Cluster::memory(), "a", ManualHooks(sender));
     let namespace = whole().namespace().clone();
     let ensure = || a.ensure_namespace(&namespace, None).wait().unwrap();
     ensure().unwrap();
@@ -333,7 +341,7 @@ fn a_namespace_that_is_being_deleted_is_not_ensured() {
 }
 
 #[test]
-fn members_show_who_leads_and_who_is_drained() {
+fn members_list_the_leader_and_drained_brokers() {
     let cluster = Cluster::memory();
     let [a, _b] = ["a", "b"].map(|name| start(&cluster, name));
     a.drain(&broker("b")).wait().unwrap().unwrap();

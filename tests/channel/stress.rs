@@ -21,8 +21,8 @@ const BUNDLES_MAX: usize = 64;
 /// Far more than any step takes; reaching it is a failure.
 const LIMIT: Duration = Duration::from_secs(60);
 
-fn below(dice: &mut ChaCha8Rng, bound: usize) -> usize {
-    usize::try_from(dice.next_u64() % bound as u64).unwrap()
+fn below(rng: &mut ChaCha8Rng, bound: usize) -> usize {
+    usize::try_from(rng.next_u64() % bound as u64).unwrap()
 }
 
 fn namespace() -> Namespace {
@@ -39,15 +39,15 @@ fn bundles(channel: &Channel) -> Vec<BundleId> {
 }
 
 /// Sends one command. Any result is right, but it must come.
-fn step(dice: &mut ChaCha8Rng, channels: &[Channel], names: &[BrokerId]) {
-    let channel = &channels[below(dice, channels.len())];
+fn step(rng: &mut ChaCha8Rng, channels: &[Channel], names: &[BrokerId]) {
+    let channel = &channels[below(rng, channels.len())];
     let all = bundles(channel);
-    let bundle = &all[below(dice, all.len())];
-    let name = names[below(dice, names.len())].clone();
+    let bundle = &all[below(rng, all.len())];
+    let name = names[below(rng, names.len())].clone();
     let command = channel.on(bundle).within(Duration::from_secs(10));
-    let ended = match below(dice, 10) {
+    let ended = match below(rng, 10) {
         0..=2 => {
-            let key = u32::try_from(dice.next_u64() >> 32).unwrap();
+            let key = u32::try_from(rng.next_u64() >> 32).unwrap();
             let found = channel.locate_key(&namespace(), key, Duration::from_secs(10));
             assert!(found.wait_for(LIMIT).is_some(), "a lookup ends");
             return;
@@ -66,7 +66,7 @@ fn step(dice: &mut ChaCha8Rng, channels: &[Channel], names: &[BrokerId]) {
 }
 
 #[test]
-fn whatever_eight_threads_do_the_book_stays_whole() {
+fn concurrent_commands_keep_the_table_consistent() {
     let seed = std::env::var("STRESS_SEED").ok();
     let seed = seed.and_then(|seed| seed.parse().ok()).unwrap_or(1);
     println!("STRESS_SEED={seed} cargo test --test channel stress");
@@ -93,9 +93,9 @@ fn whatever_eight_threads_do_the_book_stays_whole() {
         for number in 0..THREADS {
             let (channels, names, done) = (&channels, &names, &done);
             scope.spawn(move || {
-                let mut dice = ChaCha8Rng::seed_from_u64(seed * THREADS + number);
+                let mut rng = ChaCha8Rng::seed_from_u64(seed * THREADS + number);
                 for at in 0..STEPS {
-                    step(&mut dice, channels, names);
+                    step(&mut rng, channels, names);
                     done.fetch_add(1, Ordering::Relaxed);
                     // One broker leaves while the others work.
                     if number == 0 && at == STEPS / 2 {
@@ -109,7 +109,7 @@ fn whatever_eight_threads_do_the_book_stays_whole() {
     // Changes in flight end, whichever broker reads that first.
     catch_up(&channels[..3]);
     for bundle in bundles(&channels[0]) {
-        let at_rest = |row: Option<&deedbook::state::Row>| {
+        let is_stable = |row: Option<&deedbook::state::Row>| {
             row.is_none_or(|row| {
                 matches!(
                     row.record.state(),
@@ -120,7 +120,7 @@ fn whatever_eight_threads_do_the_book_stays_whole() {
         for channel in &channels[..3] {
             assert!(
                 channel
-                    .wait_until(&bundle, at_rest)
+                    .wait_until(&bundle, is_stable)
                     .wait_for(LIMIT)
                     .is_some(),
                 "{bundle}"

@@ -27,7 +27,7 @@ fn start() -> (Cluster, Channel) {
     (cluster, channel)
 }
 
-fn narrow() -> SubscriptionConfig {
+fn small_buffer() -> SubscriptionConfig {
     let mut config = SubscriptionConfig::default();
     config.size_max = 3;
     config
@@ -38,7 +38,7 @@ fn namespace(index: usize) -> Namespace {
 }
 
 /// Namespaces of sixteen bundles each; the first one is deleted again.
-fn work(channel: &Channel) {
+fn change_table(channel: &Channel) {
     for index in 0..4 {
         let cuts = Cuts::even(KeyRange::FULL, 16);
         let created = channel.create_namespace(&namespace(index), cuts);
@@ -55,7 +55,7 @@ fn copied(table: &Table) -> Copy {
 }
 
 /// Applies an update to the copy. True if it was a lag.
-fn take_over(copy: &mut Copy, update: Update) -> bool {
+fn apply_update(copy: &mut Copy, update: Update) -> bool {
     let (changes, is_lag) = match update {
         Update::Changed(change) => (vec![change], false),
         Update::Lagged { changes, .. } => (changes, true),
@@ -74,19 +74,19 @@ fn take_over(copy: &mut Copy, update: Update) -> bool {
 fn drain(subscription: &Subscription, copy: &mut Copy) -> bool {
     let mut lagged = false;
     while let Ok(Some(update)) = subscription.try_next() {
-        lagged |= take_over(copy, update);
+        lagged |= apply_update(copy, update);
     }
     lagged
 }
 
 /// A subscriber that does not read holds up nothing, and little memory is kept for it.
 #[test]
-fn a_subscriber_that_never_reads_holds_up_nothing_and_arrives_in_the_end() {
+fn idle_subscriber_blocks_nothing_and_catches_up() {
     let (cluster, channel) = start();
     let follower = Follower::open(&cluster).unwrap();
-    let followed = follower.subscribe(&narrow());
-    let subscription = channel.subscribe_with(&narrow());
-    work(&channel);
+    let followed = follower.subscribe(&small_buffer());
+    let subscription = channel.subscribe_with(&small_buffer());
+    change_table(&channel);
     let end = channel.status().next;
     assert!(follower.wait_for(end.previous(), LIMIT));
     assert_eq!((subscription.status().len, followed.status().len), (4, 4));
@@ -95,7 +95,7 @@ fn a_subscriber_that_never_reads_holds_up_nothing_and_arrives_in_the_end() {
     assert!(report.is_ok());
     let expected = copied(&channel.snapshot());
     assert_eq!(expected.len(), 3 * 16);
-    for (subscription, is_over) in [(&subscription, true), (&followed, false)] {
+    for (subscription, is_closed) in [(&subscription, true), (&followed, false)] {
         let mut copy = Copy::new();
         assert!(
             drain(subscription, &mut copy),
@@ -103,9 +103,9 @@ fn a_subscriber_that_never_reads_holds_up_nothing_and_arrives_in_the_end() {
         );
         // The table has a change a moment before its subscribers.
         while copy != expected {
-            take_over(&mut copy, subscription.next_for(LIMIT).unwrap().unwrap());
+            apply_update(&mut copy, subscription.next_for(LIMIT).unwrap().unwrap());
         }
-        if is_over {
+        if is_closed {
             // The subscription ends after the channel has closed.
             assert_eq!(subscription.next_for(LIMIT), Err(Closed));
         } else {
@@ -118,10 +118,10 @@ fn a_subscriber_that_never_reads_holds_up_nothing_and_arrives_in_the_end() {
 
 /// A subscriber that reads while the channel works, one with a listener, and one that is awaited.
 #[test]
-fn subscribers_of_every_form_arrive_at_the_same_table() {
+fn blocking_async_and_listening_subscribers_converge() {
     let (_cluster, channel) = start();
     let limit = MemoryLimit::new(1 << 20);
-    let mut config = narrow();
+    let mut config = small_buffer();
     config.limit = Some(limit.clone());
     let (sender, updates) = mpsc::channel();
     let subscription = channel.subscribe_with(&config);
@@ -131,25 +131,25 @@ fn subscribers_of_every_form_arrive_at_the_same_table() {
     let reader = std::thread::spawn(move || {
         let mut copy = Copy::new();
         while let Ok(update) = reads.next_for(LIMIT) {
-            take_over(&mut copy, update.expect("the channel ends before that"));
+            apply_update(&mut copy, update.expect("the channel ends before that"));
         }
         copy
     });
-    work(&channel);
+    change_table(&channel);
     channel.close(LIMIT).wait().unwrap();
     let expected = copied(&channel.snapshot());
     assert_eq!(reader.join().unwrap(), expected);
     assert_eq!(listener.unwrap().wait(), Ended::Closed);
     let mut copy = Copy::new();
     for update in updates {
-        take_over(&mut copy, update);
+        apply_update(&mut copy, update);
     }
     assert_eq!(copy, expected);
 
     let mut copy = Copy::new();
     let mut context = Context::from_waker(Waker::noop());
     while let Poll::Ready(Ok(update)) = pin!(awaits.next_async()).poll(&mut context) {
-        assert!(!take_over(&mut copy, update), "it had room for all");
+        assert!(!apply_update(&mut copy, update), "it had room for all");
     }
     assert_eq!(copy, expected);
     drop(awaits);
@@ -159,7 +159,7 @@ fn subscribers_of_every_form_arrive_at_the_same_table() {
 /// A subscriber that takes a snapshot later may get changes that the snapshot has, and ends with
 /// the right table.
 #[test]
-fn a_snapshot_and_the_changes_behind_it_make_the_table() {
+fn snapshot_plus_later_changes_equals_the_table() {
     let (_cluster, channel) = start();
     let started = std::sync::Barrier::new(2);
     let copy = std::thread::scope(|scope| {
@@ -179,7 +179,7 @@ fn a_snapshot_and_the_changes_behind_it_make_the_table() {
             copy
         });
         started.wait();
-        work(&channel);
+        change_table(&channel);
         channel.close(LIMIT).wait().unwrap();
         subscriber.join().unwrap()
     });
@@ -189,7 +189,7 @@ fn a_snapshot_and_the_changes_behind_it_make_the_table() {
 /// The listener of a dropped wait for a row ends with the next change of any row. A watch gets the
 /// changes of its bundle alone, and its listener ends likewise.
 #[test]
-fn who_gives_up_is_not_told_of_everything_for_ever() {
+fn dropped_wait_removes_its_listener() {
     let (_cluster, channel) = start();
     let one = BundleId::new(namespace(1), KeyRange::FULL);
     let alive = Arc::new(());

@@ -66,7 +66,7 @@ fn writes_survive_a_split_a_merge_and_an_immediate_close() {
 }
 
 #[test]
-fn a_request_in_flight_ends_before_the_flush() {
+fn request_in_flight_ends_before_the_flush() {
     let (cluster, store) = (Cluster::memory(), Store::default());
     let a = store.broker(&cluster, "a", LIMIT);
     let request = here(&a, 7);
@@ -85,7 +85,7 @@ fn a_request_in_flight_ends_before_the_flush() {
 }
 
 #[test]
-fn a_served_that_is_kept_delays_the_release_only_even_if_the_clock_stands_still() {
+fn request_grace_expires_in_real_time() {
     let store = Store::default();
     let a = store.broker(&manual_cluster().0, "a", Duration::from_millis(1));
     let kept = here(&a, 7);
@@ -96,7 +96,7 @@ fn a_served_that_is_kept_delays_the_release_only_even_if_the_clock_stands_still(
 }
 
 #[test]
-fn a_rejected_fence_ends_the_ownership_and_the_next_one_has_a_higher_fence() {
+fn rejected_fence_causes_reassignment_with_a_higher_fence() {
     let ((cluster, clock), store) = (manual_cluster(), Store::default());
     let a = store.broker(&cluster, "a", LIMIT);
     let served = here(&a, 7);
@@ -122,7 +122,7 @@ impl Wake for Task {
 }
 
 #[test]
-fn requests_that_have_watched_for_a_loss_keep_no_memory() {
+fn dropped_loss_waits_do_not_leak_tasks() {
     let a = start(Channel::join(Cluster::memory(), name("a")));
     let (served, background) = (here(&a, 7), here(&a, 7).lost());
     let request = |_| {
@@ -149,7 +149,9 @@ fn status_shows_a_bundle_whose_release_is_slow() {
     request.lost().wait().unwrap();
     clock.advance(Duration::from_secs(5));
     let unserved = a.status().unserved.into_iter();
-    let unserved: Vec<_> = unserved.map(|one| (one.broker, one.unserved_for)).collect();
+    let unserved: Vec<_> = unserved
+        .map(|bundle| (bundle.broker, bundle.unserved_for))
+        .collect();
     assert_eq!(unserved, [(name("a"), Duration::from_secs(5))]);
     drop(request);
     moved.wait_result().unwrap();

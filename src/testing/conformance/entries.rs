@@ -1,6 +1,6 @@
 //! Entries to append: small ones, and the largest that every engine takes.
 
-use super::promise::broken;
+use super::assertions::violated;
 use crate::ids::{BrokerId, BundleId, Cuts, Holder, KeyRange, Namespace, Position, SessionToken};
 use crate::log::{AppendRefused, ENTRY_BYTES_MAX, Payload, codec};
 use crate::state::{Body, CHANGES_MAX, Change, Entry, PARTS_MAX, Record};
@@ -15,7 +15,7 @@ pub fn broker(index: u64) -> BrokerId {
 fn name(name: &str) -> BrokerId {
     match BrokerId::new(name) {
         Ok(broker) => broker,
-        Err(error) => broken(&format!("{name} names a broker: {error}")),
+        Err(error) => violated(&format!("{name} names a broker: {error}")),
     }
 }
 
@@ -37,10 +37,10 @@ pub fn entry_of(author: Holder, counter: u64) -> Arc<Entry> {
         expected: Position::new(counter / 2),
         next: Some(Record::Assigning { destination }),
     };
-    saying(author, counter, vec![change])
+    entry_with(author, counter, vec![change])
 }
 
-fn saying(author: Holder, counter: u64, changes: Vec<Change>) -> Arc<Entry> {
+fn entry_with(author: Holder, counter: u64, changes: Vec<Change>) -> Arc<Entry> {
     Arc::new(Entry {
         author,
         counter,
@@ -52,7 +52,7 @@ fn saying(author: Holder, counter: u64, changes: Vec<Change>) -> Arc<Entry> {
 fn bundle() -> BundleId {
     match Namespace::new("acme/orders") {
         Ok(namespace) => BundleId::new(namespace, KeyRange::FULL),
-        Err(error) => broken(&format!("a namespace has a name: {error}")),
+        Err(error) => violated(&format!("a namespace has a name: {error}")),
     }
 }
 
@@ -71,14 +71,14 @@ pub struct AtLimit {
 #[must_use]
 pub fn at_limits() -> [AtLimit; 3] {
     let author = || Holder::new(broker(0), SessionToken::new(9));
-    let changes = |count| saying(author(), 1, vec![free(); count]);
-    let split = |parts| saying(author(), 2, vec![split_into(parts)]);
+    let changes = |count| entry_with(author(), 1, vec![free(); count]);
+    let split = |parts| entry_with(author(), 2, vec![split_into(parts)]);
     let too_many =
         |what, count, max| AppendRefused::Codec(codec::Error::TooMany { what, count, max });
     let largest = entry_of_bytes(ENTRY_BYTES_MAX);
-    let letter_more = name(&format!("{}x", largest.author.broker));
+    let longer_name = name(&format!("{}x", largest.author.broker));
     let larger = Entry {
-        author: Holder::new(letter_more, largest.author.session),
+        author: Holder::new(longer_name, largest.author.session),
         ..Entry::clone(&largest)
     };
     [
@@ -115,7 +115,7 @@ fn free() -> Change {
 fn split_into(parts: usize) -> Change {
     let cuts: Vec<u32> = (1..).take(parts - 1).collect();
     let Ok(cuts) = Cuts::new(cuts) else {
-        broken("numbers that grow are cuts")
+        violated("numbers that grow are cuts")
     };
     let source = None;
     Change {
@@ -130,7 +130,7 @@ fn entry_of_bytes(bytes: usize) -> Arc<Entry> {
         let author = Holder::new(name(&"x".repeat(name_bytes)), SessionToken::new(9));
         let mut changes = vec![split_into(60_000); 5];
         changes.push(split_into(parts));
-        saying(author, 3, changes)
+        entry_with(author, 3, changes)
     };
     let bytes_of = |entry: &Arc<Entry>| {
         let payload = Payload::Entry(Arc::clone(entry));

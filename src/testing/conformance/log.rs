@@ -1,8 +1,8 @@
 //! The guarantees of an event log.
 
+use super::assertions::{expect_ok, violated};
 use super::entries::{at_limits, broker, entry, entry_of};
-use super::promise::{broken, kept};
-use super::subject::{PATIENCE, Subject};
+use super::subject::{Subject, TIMEOUT};
 use crate::ids::{Epoch, Position};
 use crate::log::{
     Append, AppendError, AppendRefused, Appended, ENTRY_BYTES_MAX, Guard, Payload, ReadError,
@@ -15,7 +15,7 @@ use std::task::{Poll, Wake, Waker};
 use std::time::Duration;
 
 /// A position beyond the end of any log under test.
-const FAR: Position = Position::new(1 << 40);
+const BEYOND_END: Position = Position::new(1 << 40);
 
 /// Every position is greater than all before it, also after the whole log was trimmed.
 pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
@@ -31,9 +31,9 @@ pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
     }
     let all = last.next();
     put_snapshot(subject, all, epoch, &[b"all"]).unwrap_or_else(|error| {
-        broken(&format!("a snapshot can be published: {error}"));
+        violated(&format!("a snapshot can be published: {error}"));
     });
-    kept("what is covered can be trimmed", subject.log.trim(all));
+    expect_ok("what is covered can be trimmed", subject.log.trim(all));
     assert!(subject.must_append(9, 21) > last);
 }
 
@@ -41,7 +41,7 @@ pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
 pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
     let positions: Vec<_> = (1..=10).map(|n| subject.must_append(9, n)).collect();
     for (counter, &position) in (1..).zip(&positions) {
-        let again = kept(
+        let again = expect_ok(
             "a repeated append is answered",
             subject.append(&entry(9, counter), Guard::None),
         );
@@ -61,15 +61,15 @@ pub fn a_batch_says_what_became_of_each_entry(subject: &Subject) {
         guard: Guard::None,
     };
     let answer = subject.log.append_batch((1..=5).map(append).collect());
-    let Some(Ok(results)) = answer.wait_for(PATIENCE) else {
-        broken("a batch is answered");
+    let Some(Ok(results)) = answer.wait_for(TIMEOUT) else {
+        violated("a batch is answered");
     };
     assert_eq!(results.iter().count(), 5);
     for (counter, result) in (1..).zip(results.iter()) {
         // A repeated append says where the entry is.
         let position = subject.must_append(9, counter);
         if !matches!(result, Err(AppendError::Unknown(_))) {
-            assert_eq!(kept("an entry is taken", result).position, position);
+            assert_eq!(expect_ok("an entry is taken", result).position, position);
         }
     }
     assert_eq!(subject.entries(Position::ZERO).len(), 5);
@@ -87,7 +87,7 @@ pub fn a_reader_that_waits_is_woken(subject: &Subject) {
 
     let (sender, woken) = mpsc::channel();
     let waker = Waker::from(Arc::new(Signal(sender)));
-    let mut tail = kept("a log can be read", subject.log.tail(Position::ZERO));
+    let mut tail = expect_ok("a log can be read", subject.log.tail(Position::ZERO));
     for counter in 1..=2 {
         while let Poll::Ready(item) = tail.poll_ready(&waker) {
             if item.is_none() {
@@ -95,10 +95,10 @@ pub fn a_reader_that_waits_is_woken(subject: &Subject) {
             }
         }
         let position = subject.must_append(9, counter);
-        kept("the waker is woken", woken.recv_timeout(PATIENCE));
+        expect_ok("the waker is woken", woken.recv_timeout(TIMEOUT));
         let payload = Payload::Entry(entry(9, counter));
         assert_eq!(
-            tail.next(PATIENCE),
+            tail.next(TIMEOUT),
             Ok(Some(TailItem::Payload { position, payload }))
         );
     }
@@ -114,32 +114,32 @@ pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     let (leader, epoch) = subject.lead(&broker(0));
     let by_leader = |counter| entry_of(leader.clone(), counter);
     let (session, lead) = (Guard::Session(leader.session), Guard::Epoch(epoch));
-    kept(
+    expect_ok(
         "a session may append",
         subject.append(&by_leader(1), session),
     );
-    kept("a leader may append", subject.append(&by_leader(2), lead));
+    expect_ok("a leader may append", subject.append(&by_leader(2), lead));
 
-    kept("a leader can resign", subject.registry.resign(epoch));
+    expect_ok("a leader can resign", subject.registry.resign(epoch));
     assert_eq!(subject.append(&by_leader(3), lead), fenced());
-    kept(
+    expect_ok(
         "its session goes on",
         subject.append(&by_leader(3), session),
     );
 
-    let again = kept(
+    let again = expect_ok(
         "it can lead again",
         subject.registry.campaign(leader.session),
     );
     let lead_again = again.map_or(Guard::None, Guard::Epoch);
-    kept("in a new epoch", subject.append(&by_leader(4), lead_again));
+    expect_ok("in a new epoch", subject.append(&by_leader(4), lead_again));
     assert_eq!(subject.append(&by_leader(5), lead), fenced());
 
-    kept("a session can end", subject.registry.leave(leader.session));
+    expect_ok("a session can end", subject.registry.leave(leader.session));
     assert_eq!(subject.append(&by_leader(5), session), fenced());
     assert_eq!(subject.append(&by_leader(5), lead_again), fenced());
     let first = subject.append(&by_leader(1), session);
-    assert!(kept("an entry stays taken", first).already);
+    assert!(expect_ok("an entry stays taken", first).already);
 }
 
 /// All readers see the same payloads at the same positions, from wherever they begin.
@@ -155,8 +155,8 @@ pub fn every_reader_sees_the_same(subject: &Subject) {
     assert!(all.is_sorted_by(|a, b| a.0 < b.0), "positions grow");
     for (index, (position, _)) in all.iter().enumerate().step_by(7) {
         assert!(subject.read(*position).iter().eq(all.iter().skip(index)));
-        let behind = subject.read(position.next());
-        assert!(behind.iter().eq(all.iter().skip(index + 1)));
+        let later = subject.read(position.next());
+        assert!(later.iter().eq(all.iter().skip(index + 1)));
     }
 }
 
@@ -164,8 +164,8 @@ pub fn every_reader_sees_the_same(subject: &Subject) {
 /// payloads.
 pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
     let first = subject.must_append(9, 1);
-    let mut tail = kept("a log can be read", subject.log.tail(first));
-    let mut next = |limit| kept("a tail can be read", tail.next(limit));
+    let mut tail = expect_ok("a log can be read", subject.log.tail(first));
+    let mut next = |limit| expect_ok("a tail can be read", tail.next(limit));
     let item = |position, counter| {
         let payload = Payload::Entry(entry(9, counter));
         Some(TailItem::Payload { position, payload })
@@ -174,12 +174,12 @@ pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
         Some(TailItem::CaughtUp { next }) => next > last,
         _ => false,
     };
-    assert_eq!(next(PATIENCE), item(first, 1));
-    assert!(caught_up(next(PATIENCE), first));
+    assert_eq!(next(TIMEOUT), item(first, 1));
+    assert!(caught_up(next(TIMEOUT), first));
     assert_eq!(next(Duration::ZERO), None);
     let second = subject.must_append(9, 2);
-    assert_eq!(next(PATIENCE), item(second, 2));
-    assert!(caught_up(next(PATIENCE), second));
+    assert_eq!(next(TIMEOUT), item(second, 2));
+    assert!(caught_up(next(TIMEOUT), second));
     assert_eq!(next(Duration::ZERO), None);
 }
 
@@ -193,7 +193,7 @@ pub fn what_is_too_large_is_refused_and_the_largest_is_taken(subject: &Subject) 
         assert_eq!(refused, Err(AppendError::Refused(limit.refusal)));
         assert_eq!(subject.entries(Position::ZERO), taken);
         let appended = subject.append(&limit.within, Guard::None);
-        let position = kept("the largest is taken", appended).position;
+        let position = expect_ok("the largest is taken", appended).position;
         taken.push((position, limit.within));
         assert_eq!(subject.entries(Position::ZERO), taken);
     }
@@ -206,7 +206,7 @@ pub fn a_snapshot_is_read_as_it_was_written(subject: &Subject) {
     let horizon = subject.must_append(9, 1).next();
     let large: Vec<u8> = (0..=u8::MAX).cycle().take(BLOCK_BYTES_MAX).collect();
     let blocks: [&[u8]; 5] = [b"first", &[], &large, &large, &[0]];
-    kept(
+    expect_ok(
         "a leader can publish a snapshot",
         put_snapshot(subject, horizon, epoch, &blocks),
     );
@@ -221,19 +221,19 @@ pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject)
     let second = subject.must_append(9, 2).next();
     let begin = |horizon| {
         let sink = subject.log.put_snapshot(horizon, epoch);
-        let mut sink = kept("a leader can begin a snapshot", sink);
-        kept("a block can be written", sink.write_block(b"half of it"));
+        let mut sink = expect_ok("a leader can begin a snapshot", sink);
+        expect_ok("a block can be written", sink.write_block(b"half of it"));
         sink
     };
     drop(begin(second));
     assert_eq!(newest(subject), None);
     let unfinished = begin(second);
-    kept(
+    expect_ok(
         "a lower one goes first",
         put_snapshot(subject, first, epoch, &[b"1"]),
     );
     assert_eq!(newest(subject), Some((first, vec![b"1".to_vec()])));
-    kept("the higher one follows", unfinished.commit());
+    expect_ok("the higher one follows", unfinished.commit());
     assert_eq!(
         newest(subject),
         Some((second, vec![b"half of it".to_vec()]))
@@ -251,12 +251,14 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
     let put = |horizon, epoch| put_snapshot(subject, horizon, epoch, &[b"all below"]);
     let unused = Epoch::at(four.next());
     assert_eq!(put(*two, unused), Err(SnapshotError::Fenced));
-    let beyond = put(FAR, epoch);
-    assert!(matches!(beyond, Err(SnapshotError::BeyondEnd { wanted: FAR, end }) if end > *four));
+    let beyond = put(BEYOND_END, epoch);
+    assert!(
+        matches!(beyond, Err(SnapshotError::BeyondEnd { wanted: BEYOND_END, end }) if end > *four)
+    );
 
     // Two attempts at once: the later one changes nothing.
-    let late = kept("it can begin", subject.log.put_snapshot(*two, epoch));
-    kept("another can overtake it", put(*three, epoch));
+    let late = expect_ok("it can begin", subject.log.put_snapshot(*two, epoch));
+    expect_ok("another can overtake it", put(*three, epoch));
     let stale = |wanted| {
         let committed = *three;
         Err(SnapshotError::Stale { wanted, committed })
@@ -267,10 +269,10 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
     assert_eq!(newest(subject).map(|(horizon, _)| horizon), Some(*three));
 
     // A leader that another one has followed publishes nothing.
-    let doubtful = kept("it can begin", subject.log.put_snapshot(*four, epoch));
-    kept("a leader can leave", subject.registry.leave(leader.session));
+    let superseded = expect_ok("it can begin", subject.log.put_snapshot(*four, epoch));
+    expect_ok("a leader can leave", subject.registry.leave(leader.session));
     subject.lead(&broker(1));
-    assert_eq!(doubtful.commit(), Err(SnapshotError::Fenced));
+    assert_eq!(superseded.commit(), Err(SnapshotError::Fenced));
     assert_eq!(newest(subject).map(|(horizon, _)| horizon), Some(*three));
 }
 
@@ -279,9 +281,9 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
 pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
     let positions: Vec<_> = (1..=40).map(|n| subject.must_append(9, n)).collect();
-    let mut reader = kept("a log can be read", subject.log.tail(Position::ZERO));
-    let untold = kept("a tail can be read", reader.next(PATIENCE));
-    assert!(matches!(untold, Some(TailItem::Payload { .. })));
+    let mut reader = expect_ok("a log can be read", subject.log.tail(Position::ZERO));
+    let first_item = expect_ok("a tail can be read", reader.next(TIMEOUT));
+    assert!(matches!(first_item, Some(TailItem::Payload { .. })));
     let Some(&horizon) = positions.get(30) else {
         return;
     };
@@ -291,18 +293,18 @@ pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
     };
     assert_eq!(subject.log.trim(horizon), Err(beyond));
     let whole = subject.read(Position::ZERO);
-    kept(
+    expect_ok(
         "a snapshot can be published",
         put_snapshot(subject, horizon, epoch, &[b"below"]),
     );
-    kept("what is covered can go", subject.log.trim(horizon));
+    expect_ok("what is covered can go", subject.log.trim(horizon));
 
     let kept_entries: Vec<_> = positions.iter().filter(|at| **at >= horizon).collect();
     let read = subject.entries(horizon);
     assert!(read.iter().map(|(position, _)| position).eq(kept_entries));
     match subject.log.tail(Position::ZERO.next()) {
         Err(ReadError::Trimmed { horizon: first }) => assert!(first <= horizon),
-        Err(error) => broken(&format!(
+        Err(error) => violated(&format!(
             "reading a trimmed position returns `Trimmed`: {error}"
         )),
         Ok(_) => assert_eq!(subject.read(Position::ZERO.next()), whole),
@@ -310,14 +312,14 @@ pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
     // The reader that had begun gets all of the rest, or an error that says that it was trimmed.
     let mut expected = whole.into_iter().skip(1);
     loop {
-        match reader.next(PATIENCE) {
+        match reader.next(TIMEOUT) {
             Ok(Some(TailItem::Payload { position, payload })) => {
                 assert_eq!(expected.next(), Some((position, payload)));
             }
             Ok(Some(TailItem::CaughtUp { .. })) => break assert_eq!(expected.next(), None),
             Err(ReadError::Trimmed { horizon: first }) => break assert!(first <= horizon),
-            Ok(None) => broken("a tail says when it has caught up"),
-            Err(error) => broken(&format!("a reader hears that it was overtaken: {error}")),
+            Ok(None) => violated("a tail says when it has caught up"),
+            Err(error) => violated(&format!("a reader hears that it was overtaken: {error}")),
         }
     }
 }
@@ -338,9 +340,9 @@ fn put_snapshot(
 
 /// The horizon and the blocks of the newest snapshot.
 fn newest(subject: &Subject) -> Option<(Position, Vec<Vec<u8>>)> {
-    let mut source = kept("a snapshot can be found", subject.log.snapshot())?;
+    let mut source = expect_ok("a snapshot can be found", subject.log.snapshot())?;
     let mut blocks = Vec::new();
-    while let Some(block) = kept("a snapshot can be read", source.next_block()) {
+    while let Some(block) = expect_ok("a snapshot can be read", source.next_block()) {
         blocks.push(block);
     }
     Some((source.horizon(), blocks))

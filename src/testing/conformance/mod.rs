@@ -32,9 +32,9 @@
 //! }
 //! ```
 
+mod assertions;
 mod entries;
 mod log;
-mod promise;
 mod registry;
 mod shared;
 mod storage;

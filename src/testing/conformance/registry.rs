@@ -1,17 +1,17 @@
 //! The guarantees of a registry.
 
+use super::assertions::{expect_ok, violated};
 use super::entries::broker;
-use super::promise::{broken, kept};
 use super::subject::Subject;
 use crate::ids::{Position, SessionToken};
 use crate::log::{Member, Members, Payload};
 use crate::registry::{Error, Registration};
 
 fn members(subject: &Subject) -> Members {
-    kept("members can be listed", subject.registry.members())
+    expect_ok("members can be listed", subject.registry.members())
 }
 
-fn is_over(subject: &Subject, session: SessionToken) -> bool {
+fn has_ended(subject: &Subject, session: SessionToken) -> bool {
     subject.registry.renew(session) == Err(Error::SessionLost { session })
 }
 
@@ -19,11 +19,11 @@ fn is_over(subject: &Subject, session: SessionToken) -> bool {
 fn outlive_others(subject: &Subject, session: SessionToken) {
     let renew = || {
         let renewed = subject.registry.renew(session);
-        kept("a session that is renewed in time lives", renewed);
+        expect_ok("a session that is renewed in time lives", renewed);
     };
     renew();
     for _ in 0..3 {
-        (subject.pass)(subject.registry.ttl().mul_f64(0.6));
+        (subject.advance_time)(subject.registry.ttl().mul_f64(0.6));
         renew();
     }
 }
@@ -35,15 +35,15 @@ pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
     let other = subject.register(&b);
     let second = subject.register(&a);
     assert!(first < other && other < second);
-    assert!(is_over(subject, first));
+    assert!(has_ended(subject, first));
     let listed = members(subject);
     assert!(listed.sessions().keys().eq([&other, &second]));
     assert_eq!(listed.session_of(&a), Some(second));
     assert_eq!(listed.session_of(&b), Some(other));
-    kept("the others go on", subject.registry.renew(other));
-    kept("the new one lives", subject.registry.renew(second));
+    expect_ok("the others go on", subject.registry.renew(other));
+    expect_ok("the new one lives", subject.registry.renew(second));
     // If the earlier session leaves late, the new one goes on.
-    kept("leaving twice is no error", subject.registry.leave(first));
+    expect_ok("leaving twice is no error", subject.registry.leave(first));
     assert!(members(subject).is_alive(second));
 }
 
@@ -52,16 +52,16 @@ pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     let ttl = subject.registry.ttl();
     assert!(ttl >= subject.log.limits().session_ttl_min);
     let kept_alive = subject.register(&broker(1));
-    let forgotten = subject.register(&broker(2));
+    let expired = subject.register(&broker(2));
     outlive_others(subject, kept_alive);
     assert!(members(subject).sessions().keys().eq([&kept_alive]));
-    assert!(is_over(subject, forgotten));
+    assert!(has_ended(subject, expired));
     assert!(
-        is_over(subject, forgotten),
+        has_ended(subject, expired),
         "an expired session stays expired"
     );
-    let campaign = subject.registry.campaign(forgotten);
-    assert_eq!(campaign, Err(Error::SessionLost { session: forgotten }));
+    let campaign = subject.registry.campaign(expired);
+    assert_eq!(campaign, Err(Error::SessionLost { session: expired }));
     assert!(subject.register(&broker(2)) > kept_alive);
 }
 
@@ -69,24 +69,25 @@ pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
 pub fn there_is_one_leader_at_a_time(subject: &Subject) {
     let (leader, first) = subject.lead(&broker(1));
     let other = subject.register(&broker(2));
-    let campaign = |session| kept("a session may campaign", subject.registry.campaign(session));
+    let campaign =
+        |session| expect_ok("a session may campaign", subject.registry.campaign(session));
     assert_eq!(campaign(other), None);
     let listed = members(subject).leader();
     let listed = listed.map(|listed| (listed.epoch, listed.session));
     assert_eq!(listed, Some((first, leader.session)));
 
-    kept("a leader can resign", subject.registry.resign(first));
+    expect_ok("a leader can resign", subject.registry.resign(first));
     assert_eq!(members(subject).leader(), None);
     let second = campaign(other);
     assert!(second > Some(first));
     // A late resignation does not end the epoch of the next leader.
-    kept(
+    expect_ok(
         "resigning twice is no error",
         subject.registry.resign(first),
     );
     assert_eq!(members(subject).leader().map(|listed| listed.epoch), second);
 
-    kept("a leader can leave", subject.registry.leave(other));
+    expect_ok("a leader can leave", subject.registry.leave(other));
     assert_eq!(members(subject).leader(), None);
     assert!(campaign(leader.session) > second);
     // A leader that registers again is no longer the leader.
@@ -97,19 +98,19 @@ pub fn there_is_one_leader_at_a_time(subject: &Subject) {
 /// A session that drains is listed as draining, and one that left is not listed.
 pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
     let (leaving, staying) = (subject.register(&broker(1)), subject.register(&broker(2)));
-    kept("a session can drain", subject.registry.drain(leaving));
+    expect_ok("a session can drain", subject.registry.drain(leaving));
     let draining = |session| {
         let listed = members(subject);
         listed.sessions().get(&session).map(|info| info.draining)
     };
     assert_eq!(draining(leaving), Some(true));
     assert_eq!(draining(staying), Some(false));
-    kept(
+    expect_ok(
         "it goes on until it leaves",
         subject.registry.renew(leaving),
     );
     assert_eq!(draining(leaving), Some(true));
-    kept("a session can leave", subject.registry.leave(leaving));
+    expect_ok("a session can leave", subject.registry.leave(leaving));
     assert_eq!(draining(leaving), None);
     let drain = subject.registry.drain(leaving);
     assert_eq!(drain, Err(Error::SessionLost { session: leaving }));
@@ -118,7 +119,7 @@ pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
     let guest = subject
         .registry
         .register_with(&broker(3), Registration::default().as_guest());
-    assert_eq!(draining(kept("a guest can join", guest)), Some(true));
+    assert_eq!(draining(expect_ok("a guest can join", guest)), Some(true));
 }
 
 /// If the engine declares that it records membership in the log, the log's payloads yield the
@@ -128,27 +129,27 @@ pub fn members_stand_in_the_log(subject: &Subject) {
         return;
     }
     let (leader, epoch) = subject.lead(&broker(1));
-    let forgotten = subject.register(&broker(2));
+    let expired = subject.register(&broker(2));
     subject.must_append(9, 1);
     outlive_others(subject, leader.session);
     let drains = subject.register(&broker(3));
-    kept("a session can drain", subject.registry.drain(drains));
+    expect_ok("a session can drain", subject.registry.drain(drains));
     let listed = members(subject);
     assert!(listed.sessions().keys().eq([&leader.session, &drains]));
 
-    let mut told = Members::default();
+    let mut replayed = Members::default();
     let mut lost = None;
     for (position, payload) in subject.read(Position::ZERO) {
         if let Payload::Member(member) = payload {
-            if member == (Member::Left { session: forgotten }) {
+            if member == (Member::Left { session: expired }) {
                 lost = Some(position);
             }
-            told.apply(position, &member);
+            replayed.apply(position, &member);
         }
     }
-    assert_eq!(told, listed);
-    assert_eq!(told.leader().map(|leader| leader.epoch), Some(epoch));
+    assert_eq!(replayed, listed);
+    assert_eq!(replayed.leader().map(|leader| leader.epoch), Some(epoch));
     if lost.is_none() {
-        broken("the end of a session that was not renewed is in the log");
+        violated("the end of a session that was not renewed is in the log");
     }
 }

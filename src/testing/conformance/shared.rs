@@ -1,8 +1,8 @@
 //! The guarantees of an engine that several processes share.
 
+use super::assertions::{expect_ok, violated};
 use super::entries::{broker, entry};
-use super::promise::{broken, kept};
-use super::subject::{PATIENCE, Subject, append_to};
+use super::subject::{Subject, TIMEOUT, append_to};
 use crate::ids::Position;
 use crate::log::{Guard, Payload, TailItem};
 use crate::registry::Error;
@@ -14,7 +14,7 @@ const ENTRIES: u64 = 25;
 /// Writers on separate connections get one order. A reader that follows meanwhile misses nothing,
 /// and an entry that all of them append is in the log once.
 pub fn writers_on_separate_connections_share_one_order(subject: &Subject) {
-    let mut tail = kept("a log can be read", subject.log.tail(Position::ZERO));
+    let mut tail = expect_ok("a log can be read", subject.log.tail(Position::ZERO));
     let mut followed = Vec::new();
     let mut acknowledged: Vec<_> = thread::scope(|scope| {
         let writers = (1..=WRITERS).map(|writer| {
@@ -23,7 +23,7 @@ pub fn writers_on_separate_connections_share_one_order(subject: &Subject) {
                 let own_and_common = |counter| [entry(writer, counter), entry(99, counter)];
                 let append = |entry| {
                     let appended = append_to(&*log, &entry, Guard::None);
-                    (kept("an entry is taken", appended).position, entry)
+                    (expect_ok("an entry is taken", appended).position, entry)
                 };
                 let entries = (1..=ENTRIES).flat_map(own_and_common);
                 entries.map(append).collect::<Vec<_>>()
@@ -31,18 +31,18 @@ pub fn writers_on_separate_connections_share_one_order(subject: &Subject) {
         });
         let writers: Vec<_> = writers.collect();
         while (followed.len() as u64) < (WRITERS + 1) * ENTRIES {
-            match kept("a tail can be read", tail.next(PATIENCE)) {
+            match expect_ok("a tail can be read", tail.next(TIMEOUT)) {
                 Some(TailItem::Payload {
                     position,
                     payload: Payload::Entry(entry),
                 }) => followed.push((position, entry)),
                 Some(_) => {}
-                None => broken("a reader that follows the log misses no entry"),
+                None => violated("a reader that follows the log misses no entry"),
             }
         }
         let results = writers.into_iter().map(|writer| writer.join());
         results
-            .flat_map(|appended| appended.unwrap_or_else(|_| broken("every writer finishes")))
+            .flat_map(|appended| appended.unwrap_or_else(|_| violated("every writer finishes")))
             .collect()
     });
     acknowledged.sort_by_key(|(position, _)| *position);
@@ -59,15 +59,15 @@ pub fn an_outage_longer_than_a_session_loses_nothing(subject: &Subject) {
     (subject.outage)(ttl.mul_f64(1.2));
     let renewed = (0..100).find_map(|_| match subject.registry.renew(session) {
         Err(Error::Unavailable(_)) => {
-            (subject.pass)(ttl / 10);
+            (subject.advance_time)(ttl / 10);
             None
         }
         answer => Some(answer),
     });
     let Some(renewed) = renewed else {
-        broken("the engine reconnects after an outage")
+        violated("the engine reconnects after an outage")
     };
-    let listed = kept("members can be listed", subject.registry.members());
+    let listed = expect_ok("members can be listed", subject.registry.members());
     assert_eq!(listed.is_alive(session), renewed.is_ok());
     assert_eq!(subject.must_append(9, 1), before, "a retry is recognised");
     let after = subject.must_append(9, 2);

@@ -1,7 +1,7 @@
 //! What storage must do so that a stale owner cannot write.
 
-use super::promise::{broken, kept};
-use super::subject::PATIENCE;
+use super::assertions::{expect_ok, violated};
+use super::subject::TIMEOUT;
 use crate::ids::{BundleId, Fence, KeyRange, Namespace};
 use crate::sync::mpsc;
 use std::error::Error;
@@ -65,7 +65,7 @@ pub trait FencedStorage: Sync {
 pub fn check_storage(storage: &dyn FencedStorage) {
     let case = |name| Case {
         storage,
-        namespace: kept("the name is valid", Namespace::new(name)),
+        namespace: expect_ok("the name is valid", Namespace::new(name)),
     };
     case("fencing/transfer").transfer();
     case("fencing/split").split();
@@ -86,14 +86,14 @@ type Owner = (BundleId, Fence);
 
 impl Case<'_> {
     fn owner(&self, lower: u32, upper: u32, fence: u64) -> Owner {
-        let range = kept("the range is valid", KeyRange::new(lower, upper));
+        let range = expect_ok("the range is valid", KeyRange::new(lower, upper));
         let bundle = BundleId::new(self.namespace.clone(), range);
         (bundle, Fence::new(fence))
     }
 
     fn claim(&self, lower: u32, upper: u32, fence: u64) -> Owner {
         let (bundle, fence) = self.owner(lower, upper, fence);
-        kept("a new owner can claim", self.storage.claim(&bundle, fence));
+        expect_ok("a new owner can claim", self.storage.claim(&bundle, fence));
         (bundle, fence)
     }
 
@@ -104,9 +104,9 @@ impl Case<'_> {
     fn accepts(&self, (bundle, fence): &Owner, key: u32) {
         let value = self.read(key).unwrap_or(0) + 1;
         let written = self.storage.write(bundle, *fence, key, value, &|| {});
-        kept("the owner can write", written);
+        expect_ok("the owner can write", written);
         if self.read(key) != Some(value) {
-            broken("an accepted write can be read");
+            violated("an accepted write can be read");
         }
     }
 
@@ -114,7 +114,7 @@ impl Case<'_> {
         let before = self.read(key);
         let written = self.storage.write(bundle, *fence, key, 1_000, &|| {});
         if written.is_ok() || self.read(key) != before {
-            broken(&format!("{rule}: fence {fence} wrote key {key:#010x}"));
+            violated(&format!("{rule}: fence {fence} wrote key {key:#010x}"));
         }
     }
 
@@ -161,7 +161,7 @@ impl Case<'_> {
         for (lower, upper, fence) in [(0, u32::MAX, 25), (199, 300, 25), (200, 300, 10)] {
             let (bundle, fence) = self.owner(lower, upper, fence);
             if self.storage.claim(&bundle, fence).is_ok() {
-                broken("a claim fails if a higher fence has claimed any of its keys");
+                violated("a claim fails if a higher fence has claimed any of its keys");
             }
         }
         self.accepts(&inner, 199);
@@ -175,7 +175,7 @@ impl Case<'_> {
     fn unknown_commit(&self) {
         let rule = "a commit with an unknown outcome cannot land after its owner has settled it";
         let owner = self.overtake(rule, |(bundle, fence)| {
-            kept("an owner can settle", self.storage.settle(bundle, *fence));
+            expect_ok("an owner can settle", self.storage.settle(bundle, *fence));
         });
         self.accepts(&owner, 7);
     }
@@ -195,9 +195,9 @@ impl Case<'_> {
                 // The storage may finish this write first, or abort it.
                 let _ = self.storage.write(&bundle, fence, 7, 1, &stall);
             });
-            kept(
+            expect_ok(
                 "a write calls `before_commit`",
-                stalled.recv_timeout(PATIENCE),
+                stalled.recv_timeout(TIMEOUT),
             );
             barrier(&owner);
             let seen = self.read(7);
@@ -205,7 +205,7 @@ impl Case<'_> {
             seen
         });
         if self.read(7) != seen {
-            broken(rule);
+            violated(rule);
         }
         owner
     }
@@ -226,18 +226,18 @@ impl Case<'_> {
                     };
                     (cached + 1..=cached + 50).take_while(write).collect()
                 });
-                let _ = counting.recv_timeout(PATIENCE);
+                let _ = counting.recv_timeout(TIMEOUT);
                 owner
             });
             let owners: Vec<thread::ScopedJoinHandle<'_, Vec<u64>>> = owners.collect();
             let counted = owners.into_iter().map(|owner| owner.join());
             counted
-                .flat_map(|values| values.unwrap_or_else(|_| broken("a write does not panic")))
+                .flat_map(|values| values.unwrap_or_else(|_| violated("a write does not panic")))
                 .collect()
         });
         counted.sort_unstable();
         if !counted.into_iter().eq(1..=self.read(7).unwrap_or(0)) {
-            broken("owners that race hand out each value of a counter once");
+            violated("owners that race hand out each value of a counter once");
         }
     }
 }

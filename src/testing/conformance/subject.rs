@@ -1,7 +1,7 @@
 //! The engine under test.
 
+use super::assertions::{expect_ok, violated};
 use super::entries::entry;
-use super::promise::{broken, kept};
 use crate::ids::{BrokerId, Epoch, Holder, Position, SessionToken};
 use crate::log::{
     Append, AppendError, Appended, EventLog, Guard, Indeterminate, Payload, TailItem,
@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a promise waits for an engine before it counts as broken.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One cluster of an engine. Its log holds only what the engine wrote when it was opened.
 pub struct Subject {
     pub(super) log: Arc<dyn EventLog>,
     pub(super) registry: Arc<dyn Registry>,
-    pub(super) pass: Rc<dyn Fn(Duration)>,
+    pub(super) advance_time: Rc<dyn Fn(Duration)>,
     pub(super) connect: Box<dyn Fn() -> Arc<dyn EventLog>>,
     pub(super) outage: Rc<dyn Fn(Duration)>,
 }
@@ -34,19 +34,19 @@ impl fmt::Debug for Subject {
 }
 
 impl Subject {
-    /// Creates a subject. `pass` advances the time of its sessions by the given duration.
+    /// Creates a subject. `advance_time` advances the time of its sessions by the given duration.
     #[must_use]
     pub fn new(
         log: Arc<dyn EventLog>,
         registry: Arc<dyn Registry>,
-        pass: impl Fn(Duration) + 'static,
+        advance_time: impl Fn(Duration) + 'static,
     ) -> Self {
-        let (pass, shared) = (Rc::new(pass), Arc::clone(&log));
+        let (advance_time, shared) = (Rc::new(advance_time), Arc::clone(&log));
         Self {
             log,
             registry,
-            outage: pass.clone(),
-            pass,
+            outage: advance_time.clone(),
+            advance_time,
             connect: Box::new(move || Arc::clone(&shared)),
         }
     }
@@ -73,32 +73,32 @@ impl Subject {
 
     pub(super) fn must_append(&self, session: u64, counter: u64) -> Position {
         let appended = self.append(&entry(session, counter), Guard::None);
-        kept("an entry is taken", appended).position
+        expect_ok("an entry is taken", appended).position
     }
 
     pub(super) fn register(&self, broker: &BrokerId) -> SessionToken {
-        kept("a broker can register", self.registry.register(broker))
+        expect_ok("a broker can register", self.registry.register(broker))
     }
 
     /// Registers a broker and makes it the leader.
     pub(super) fn lead(&self, broker: &BrokerId) -> (Holder, Epoch) {
         let session = self.register(broker);
-        let epoch = kept("a session can lead", self.registry.campaign(session));
+        let epoch = expect_ok("a session can lead", self.registry.campaign(session));
         let Some(epoch) = epoch else {
-            broken("a session that campaigns leads if there is no leader")
+            violated("a session that campaigns leads if there is no leader")
         };
         (Holder::new(broker.clone(), session), epoch)
     }
 
     /// Reads everything from a position on, until the tail says that it has caught up.
     pub(super) fn read(&self, from: Position) -> Vec<(Position, Payload)> {
-        let mut tail = kept("what is retained can be read", self.log.tail(from));
+        let mut tail = expect_ok("what is retained can be read", self.log.tail(from));
         let mut read = Vec::new();
         loop {
-            match kept("a tail can be read", tail.next(PATIENCE)) {
+            match expect_ok("a tail can be read", tail.next(TIMEOUT)) {
                 Some(TailItem::Payload { position, payload }) => read.push((position, payload)),
                 Some(TailItem::CaughtUp { .. }) => return read,
-                None => broken("a tail says when it has caught up"),
+                None => violated("a tail says when it has caught up"),
             }
         }
     }
@@ -122,8 +122,8 @@ pub(super) fn append_to(
 ) -> Result<Appended, AppendError> {
     loop {
         let entry = Arc::clone(entry);
-        let Some(answer) = log.append(Append { entry, guard }).wait_for(PATIENCE) else {
-            broken("an append is answered")
+        let Some(answer) = log.append(Append { entry, guard }).wait_for(TIMEOUT) else {
+            violated("an append is answered")
         };
         match answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer))) {
             Err(AppendError::Unknown(_)) => {}
