@@ -1,13 +1,13 @@
-//! Three nodes of a small key-value broker in one process, under load, while bundles move and are
-//! divided. Some writes stall until their key has another owner; storage refuses them by their
-//! fence.
+//! Three nodes of a small key-value broker in one process, under load, while bundles move and
+//! split. Some writes stall until their key has another owner; storage rejects them by their
+//! fencing token.
 //!
 //! ```sh
 //! cargo run --release --example broker -- --seconds 30
 //! ```
 //!
-//! Ends with 1 if a write of a former owner was taken, or a count that was acknowledged is lost;
-//! `--no-fence` shows that both happen if storage does not look at fences.
+//! Exits with status 1 if a stale write was accepted, or an acknowledged increment was lost.
+//! `--no-fence` shows that both happen if storage does not check fencing tokens.
 
 mod kv;
 

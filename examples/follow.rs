@@ -32,7 +32,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     while let Some(update) = changes.next_for(Duration::from_secs(1))? {
         match update {
             Update::Changed(change) => print(&change),
-            // This reader was too slow for single changes: it gets the last one of each bundle.
+            // This reader fell behind: it gets the net change of each bundle.
             Update::Lagged { changes, .. } => changes.iter().for_each(print),
         }
     }

@@ -1,4 +1,4 @@
-//! A strategy of your own: it unloads one bundle from each broker whose processor is too busy.
+//! A strategy of your own: it unloads one bundle from each broker whose CPU usage is too high.
 //! `Balancer::new` takes it in place of a built-in one.
 
 use deedbook::planner::{BrokerVerdict, ClusterLoad, Plan, Resource, Shedder, StopReason, Unload};

@@ -41,13 +41,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let (namespace, key) = ("acme/orders".parse()?, 0);
     let owner = cluster.look_up(&names[0], Request::Locate { namespace, key })??;
-    let dead = owner.broker.ok_or("it has an owner")?;
+    let dead = owner.broker.ok_or("the bundle has no owner")?;
     cluster.crash(&dead);
 
     let other = names
         .iter()
         .find(|name| **name != dead)
-        .ok_or("there are two")?;
+        .ok_or("no other broker")?;
     let serves = |cluster: &SimulatedCluster| cluster.is_mine(other, &owner.bundle).is_some();
     assert!(cluster.advance_until(Duration::from_secs(120), serves)?);
     println!("{dead} died, and {other} serves");

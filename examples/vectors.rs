@@ -1,7 +1,7 @@
 //! Compares the planner with recorded decisions of Apache Pulsar, file by file.
 //!
 //! `cargo run --release --example vectors [-- FILE...]`; without a file it takes those in
-//! `tests/data`. The exit status is 1 if a decision differs, 2 if a file cannot be judged.
+//! `tests/data`. The exit status is 1 if a decision differs, 2 if a file cannot be evaluated.
 
 #[path = "../tests/pulsar/vectors/mod.rs"]
 mod vectors;

@@ -48,7 +48,7 @@ pub struct Abandoned;
 /// drop(completer);
 /// assert_eq!(pending.wait(), Err(Abandoned));
 /// ```
-#[must_use = "a result that is not read is lost"]
+#[must_use = "the result must be awaited or waited for"]
 pub struct Pending<T>(Arc<Shared<T>>, Option<Arc<OnDrop>>);
 
 /// The side that provides the result, once.
@@ -59,7 +59,8 @@ pub fn channel<T>() -> (Completer<T>, Pending<T>) {
     channel_with(None, None)
 }
 
-/// A result that cannot come while a thread holds this lock. If that thread waits, it panics.
+/// Creates a result that cannot complete while `lock` is held. A thread that waits for it while
+/// holding the lock panics instead of deadlocking.
 pub(crate) fn channel_behind<T>(lock: LockId) -> (Completer<T>, Pending<T>) {
     channel_with(None, Some(lock))
 }
@@ -106,7 +107,7 @@ impl<T> Completer<T> {
             .is_some_and(|shared| Arc::strong_count(shared) > 1)
     }
 
-    /// Makes a thread that waits for this result the driver; false if none waits.
+    /// Passes the driver role to a thread that waits for this result. Returns `false` if none does.
     pub(crate) fn choose_driver(&self) -> bool {
         let Some(shared) = &self.0 else { return false };
         match &mut *shared.state.lock() {
@@ -150,8 +151,8 @@ impl<T: Clone> Pending<T> {
         let work = match &mut *self.0.state.lock() {
             State::Answered(answer) => return answer.clone(),
             State::Waiting(waiting) => {
-                // From here on the thread can be chosen. It must say so before it looks for a
-                // driver: a driver that hands its role on at the same time then finds it.
+                // Register as a candidate before looking for a driver, so that a driver that is
+                // passing its role on concurrently finds this thread.
                 waiting.has_driver_candidate = true;
                 waiting.work.clone()
             }
@@ -187,7 +188,7 @@ impl<T: Clone, E: Clone + From<Abandoned>> Pending<Result<T, E>> {
     /// use std::time::Duration;
     ///
     /// fn create(broker: &Channel) -> Result<(), CommandError> {
-    ///     let namespace = "acme/orders".parse().expect("it is a name");
+    ///     let namespace = "acme/orders".parse().expect("a valid name");
     ///     broker.create_namespace(&namespace, None).wait_result()?;
     ///     Ok(())
     /// }

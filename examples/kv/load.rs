@@ -1,4 +1,4 @@
-//! Clients that count keys at their owners, while bundles move and are divided.
+//! Clients that increment counters on their owners, while bundles move and split.
 
 use super::node::{Node, Refused};
 use super::storage::{Fences, Storage};
@@ -14,16 +14,16 @@ use std::time::Duration;
 const CLIENTS: u64 = 4;
 const KEYS: u64 = 1_000;
 const BUNDLES_MAX: usize = 24;
-/// One write of so many stalls until its bundle has another owner.
+/// One in this many writes stalls until its bundle has another owner.
 const STALLS_ONE_IN: u64 = 2_000;
 const LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     pub(crate) seed: u64,
-    /// It ends after so long,
+    /// The maximum duration of the run.
     pub(crate) seconds_max: u64,
-    /// or once so many writes came late: after their key had another owner.
+    /// The run also ends after this many writes have arrived after their key moved.
     pub(crate) late_writes_max: u64,
     pub(crate) fences: Fences,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Report {
     pub(crate) refused_by_fence: u64,
     pub(crate) moved: u64,
     pub(crate) split: u64,
-    /// Writes of former owners that were taken, and counts that were acknowledged and are lost.
+    /// Stale writes that were accepted, plus acknowledged increments that were lost.
     pub(crate) violations: u64,
 }
 
@@ -57,7 +57,7 @@ fn of(count: &AtomicU64) -> u64 {
     count.load(Ordering::Relaxed)
 }
 
-/// Starts three nodes in this process, keeps them busy, and looks what became of it.
+/// Starts three nodes in this process, runs the workload, and reports the result.
 pub(crate) fn run(load: Load) -> Result<Report, Box<dyn Error>> {
     let cluster = Cluster::memory();
     let storage = Arc::new(Storage::new(load.fences));
@@ -76,13 +76,13 @@ pub(crate) fn run(load: Load) -> Result<Report, Box<dyn Error>> {
     })
 }
 
-/// The names of so many nodes.
+/// The names of `count` nodes.
 pub(crate) fn names(count: usize) -> Result<Vec<BrokerId>, deedbook::ids::Error> {
     let names = (1..=count).map(|number| format!("node-{number}:1").parse());
     names.collect()
 }
 
-/// Counts and moves keys at the nodes of this process, which are some of those named.
+/// Runs the workload on this process's nodes. `names` also lists those of other processes.
 pub(crate) fn keep_busy(
     load: Load,
     nodes: &[Node],
@@ -90,7 +90,7 @@ pub(crate) fn keep_busy(
 ) -> Result<Report, Box<dyn Error>> {
     let namespace: Namespace = "acme/counters".parse()?;
     let [first, ..] = nodes else {
-        return Err("there is a node".into());
+        return Err("at least one node is required".into());
     };
     // Another process may have been faster.
     let created = first
@@ -120,7 +120,7 @@ pub(crate) fn keep_busy(
     })
 }
 
-/// Counts keys at random, each at the node that is said to serve it.
+/// Increments random keys, and follows redirects to their owners.
 fn run_client(
     mut rng: Rng,
     nodes: &[Node],
@@ -134,7 +134,7 @@ fn run_client(
         // Spread over the whole key space.
         let key = u32::try_from(rng.below(KEYS) * (u64::from(u32::MAX) / KEYS)).unwrap_or(0);
         let stalls = rng.below(STALLS_ONE_IN) == 0;
-        // Ask where one is; be sent on where one is not served.
+        // Send to the current node, and switch to the owner if redirected.
         let Some(node) = nodes.get(at) else { return };
         let stall = |bundle: &BundleId, fence: Fence| {
             if stalls {
@@ -157,7 +157,7 @@ fn run_client(
                     .ok()
                     .and_then(Result::ok)
                     .and_then(|owner| owner.broker);
-                // One in another process is asked by that one's clients.
+                // An owner in another process has its own clients.
                 at = name
                     .and_then(|name| names.iter().position(|known| *known == name))
                     .filter(|at| *at < nodes.len())
@@ -167,7 +167,7 @@ fn run_client(
     }
 }
 
-/// Moves a bundle to another node, over and over, and divides one now and then.
+/// Keeps moving bundles to other nodes, and occasionally splits one.
 fn move_bundles(
     mut rng: Rng,
     nodes: &[Node],
@@ -201,7 +201,7 @@ fn move_bundles(
     }
 }
 
-/// Numbers at random, the same for the same seed (splitmix64).
+/// A seeded random number generator (splitmix64).
 struct Rng(u64);
 
 impl Rng {

@@ -1,8 +1,8 @@
 //! A small key-value broker: how deedbook is embedded. Each node counts keys, and answers only for
-//! those that it owns; what it counts stands in a storage that all nodes share.
+//! those that it owns; the counts are kept in storage that all nodes share.
 //!
-//! `examples/broker.rs` runs the nodes in one process, `engines/etcd/examples/brokers.rs` each in
-//! one of its own.
+//! `examples/broker.rs` runs the nodes in one process, `engines/etcd/examples/brokers.rs` each in a
+//! separate process.
 #![allow(
     dead_code,
     unused_imports,

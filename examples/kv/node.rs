@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Why a node did not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
-    /// It does not serve the key now: ask who does.
+    /// It does not serve the key now: look up the owner.
     NotMine,
     /// Storage knows a newer owner.
     Fenced,
@@ -61,13 +61,13 @@ impl Node {
             .async_handler(Bundles(Arc::clone(&storage)), run_now)
             .start()?;
         if !channel.wait_ready(Duration::from_secs(30)) {
-            return Err("the node does not become ready".into());
+            return Err("the node did not become ready".into());
         }
         Ok(Self { channel, storage })
     }
 
-    /// Counts a key once, if this node owns it. `stall` is called in the middle, between the look
-    /// at ownership and the write: any time may pass there.
+    /// Counts a key once, if this node owns it. `stall` is called between the ownership check and
+    /// the write: any time may pass there.
     pub(crate) fn count(
         &self,
         namespace: &Namespace,

@@ -8,7 +8,7 @@ use deedbook::{Fence, KeyRange, RangeFences};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// Whether fences are looked at. Without them a former owner's late write is taken.
+/// Whether fencing tokens are checked. Without that, a former owner's late write is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fences {
     Checked,
@@ -19,7 +19,7 @@ pub(crate) enum Fences {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fenced;
 
-/// A storage as nodes know it, wherever it is.
+/// The nodes' interface to storage, which may be local or remote.
 pub(crate) trait Shared: Send + Sync {
     /// Claims the keys of a range, and returns their values.
     fn open(&self, range: KeyRange, fence: Fence) -> BTreeMap<u32, u64>;
@@ -49,8 +49,8 @@ impl Storage {
         Self { fences, inner }
     }
 
-    /// How many writes of former owners were taken, and how many counts were written over by no
-    /// higher one, and so lost.
+    /// How many stale writes were accepted, plus how many counts were overwritten without
+    /// increasing.
     pub(crate) fn violations(&self) -> u64 {
         let inner = self.inner.lock();
         inner.stale_writes + inner.lost_counts

@@ -1,4 +1,4 @@
-//! Callbacks on a result, and results that are made of others.
+//! Callbacks on a result, and joining several results.
 
 use super::{Abandoned, Pending, channel, ready};
 use crate::sync::Mutex;
@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 
 impl<T: Clone + Send + 'static> Pending<T> {
-    /// Calls `then` once with the result: here if it is there, else on the thread that provides
-    /// it. Work without a thread of its own is done here.
+    /// Calls `then` once with the result: inline if it is available, otherwise on the thread that
+    /// provides it. Work without a worker thread is driven inline.
     pub(crate) fn on_answer(self, then: impl Fn(Result<T, Abandoned>) + Send + Sync + 'static) {
         if self.0.work().is_some_and(|work| !work.has_worker()) {
             return then(self.wait());
@@ -33,7 +33,7 @@ impl<T: Clone, F: Fn(Result<T, Abandoned>)> Wake for Callback<T, F> {
     }
 }
 
-/// One result for many, in their order. `abandoned` stands for each one that is abandoned.
+/// Joins many results in order. `abandoned` replaces each one that is abandoned.
 pub(crate) fn join<T: Clone + Send + 'static, All: FromIterator<T> + Send + 'static>(
     parts: Vec<Pending<T>>,
     abandoned: T,

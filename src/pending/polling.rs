@@ -1,4 +1,4 @@
-//! A wait that polls for a moment before it sleeps, for as long as that pays.
+//! Adaptive waiting: polls briefly before sleeping, if the previous wait was short.
 
 use crate::clock::{BootClock, Clock};
 use crate::sync::{Condvar, MutexGuard, thread};
@@ -22,9 +22,9 @@ pub(crate) fn poll_while<T>(
     poll_before(guard, &condition, |guard| on.wait_while(guard, &condition));
 }
 
-/// Calls `wait`. A thread whose last wait was short polls first while the condition holds, and lets
-/// other threads run between its looks. So it sleeps at once if it waits for a disk or a network,
-/// or if the CPUs are busy.
+/// Calls `wait`. A thread whose last wait was short polls first while the condition holds, and
+/// yields between checks. So it sleeps at once if it waits for a disk or a network, or if the CPUs
+/// are busy.
 pub(crate) fn poll_before<'a, T, End>(
     guard: &mut MutexGuard<'a, T>,
     condition: impl Fn(&mut T) -> bool,
@@ -34,7 +34,7 @@ pub(crate) fn poll_before<'a, T, End>(
         return wait(guard);
     }
     let start = BootClock.now();
-    // A checker of schedules has no time.
+    // Shuttle's schedules must not depend on real time.
     let is_short = || !cfg!(shuttle) && BootClock.now().since(start) < POLL_MAX;
     while WAS_SHORT.get() && condition(guard) && is_short() {
         MutexGuard::unlocked(guard, thread::yield_now);

@@ -1,4 +1,4 @@
-//! The state that a completer shares with those who wait, and how they wait.
+//! The state shared by a completer and its waiters, and the ways to wait.
 
 use super::{Abandoned, poll_while};
 use crate::sync::{Condvar, LockId, Mutex};
@@ -9,9 +9,9 @@ pub(super) struct Shared<T> {
     /// Guards the result and the list of waiters. No other lock is taken and no waker runs while it
     /// is held.
     pub(super) state: Mutex<State<T>>,
-    /// Signals that the result is there, or that a waiter was chosen to drive.
+    /// Signals that the result is available, or that a waiter was chosen to drive.
     pub(super) changed: Condvar,
-    /// The lock that must be free for the result to come.
+    /// The lock that must be free for the result to complete.
     pub(super) required_lock: Option<LockId>,
 }
 
@@ -42,16 +42,16 @@ impl<T> State<T> {
 /// Work that produces results and that one thread at a time drives. A thread that waits for a
 /// result can be the driver itself. That saves waking another thread.
 pub(crate) trait SharedWork: Send + Sync {
-    /// Makes the caller the driver; false if there is one already.
+    /// Makes the caller the driver; returns `false` if there already is one.
     fn try_drive(&self) -> bool;
 
-    /// Does a part of the work and hands the role of the driver on: to a waiting thread by
+    /// Does part of the work and passes the driver role on: to a waiting thread by
     /// [`Completer::choose_driver`], to a thread of its own, or to none if nothing is left. Only
     /// the driver may call this.
     fn drive(&self);
 
-    /// Tells the work's own thread that a result is wanted by something that cannot drive: a task,
-    /// or a thread that waits with a limit.
+    /// Wakes the worker thread for a waiter that cannot drive: a task, or a thread that waits with
+    /// a timeout.
     fn wake_worker(&self);
 
     /// Whether the work has a thread of its own.
@@ -67,7 +67,7 @@ impl<T> Shared<T> {
         }
     }
 
-    /// The work that produces the result, until that is there.
+    /// The work that produces the result, while it is pending.
     pub(super) fn work(&self) -> Option<Arc<dyn SharedWork>> {
         match &*self.state.lock() {
             State::Waiting(waiting) => waiting.work.clone(),

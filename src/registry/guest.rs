@@ -60,7 +60,7 @@ impl Registry for GuestRegistry {
         self.0.members()
     }
 
-    /// Always none: a guest does not lead.
+    /// Always `None`: a guest does not lead.
     fn campaign(&self, _: SessionToken) -> Result<Option<Epoch>, Error> {
         Ok(None)
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// For how many times to live it is kept how a session ended.
+/// How long to remember how a session ended, in session TTLs.
 const END_RETENTION_TTLS: u32 = 6;
 
 /// The registry for a cluster whose brokers share one process and one log.
@@ -48,11 +48,11 @@ pub struct LogRegistry {
 #[derive(Debug, Default)]
 struct State {
     members: Members,
-    /// When each lease runs out. That of a replaced session runs on, but cannot be renewed.
+    /// When each lease expires. A replaced session's lease keeps running, but cannot be renewed.
     leases: BTreeMap<SessionToken, Tick>,
     /// The protocol version and the metadata that each live session has announced.
     announced: BTreeMap<SessionToken, (u32, String)>,
-    /// How sessions ended, and when that is forgotten.
+    /// How sessions ended, and when to forget that.
     ended: BTreeMap<SessionToken, (SessionEnd, Tick)>,
 }
 
@@ -79,7 +79,7 @@ impl LogRegistry {
         Ok(appended.position)
     }
 
-    /// Ends the sessions whose leases have run out.
+    /// Ends the sessions whose leases have expired.
     fn expire(&self, state: &mut State) -> Result<(), Error> {
         let now = self.clock.now();
         let expired: Vec<SessionToken> = state
@@ -164,7 +164,7 @@ impl Registry for LogRegistry {
         registration: Registration,
         metadata: &str,
     ) -> Result<SessionToken, Error> {
-        // No member list comes in between.
+        // Hold the lock throughout, so that no member list shows a partial registration.
         let state = &mut *self.state.lock();
         let session = self.join(state, broker)?;
         state
@@ -297,7 +297,8 @@ mod tests {
         assert_eq!(registry.renew(second), Ok(()));
     }
 
-    /// If the next session cannot be written, the earlier one lives on and still ends in time.
+    /// If the next session cannot be written, the earlier one stays alive and still expires on
+    /// time.
     #[test]
     fn failed_registration_keeps_the_earlier_lease() {
         let clock = ManualClock::default();

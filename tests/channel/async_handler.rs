@@ -1,5 +1,5 @@
-//! Hooks as async functions, on both kinds of tokio's runtime: they run side by side, what they
-//! open reaches the requests, and what makes them fail is told.
+//! Async hooks on both tokio runtimes: they run concurrently, their values reach requests, and
+//! their failures are reported.
 
 use super::runtimes::{Kind, RUNTIME_KINDS};
 use deedbook::channel::{AsyncHandler, FailedHook, HookError, HookTask, Served};
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// Far more than any step takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(30);
 
 fn topic(name: &str) -> Topic {
@@ -23,7 +23,7 @@ fn bundles<T>(broker: &Channel<T>) -> Vec<BundleId> {
     broker.read(|table| table.rows().map(|(bundle, _)| bundle.clone()).collect())
 }
 
-/// What serves a bundle. Counts how many of them exist.
+/// The value of a bundle. Counts its live instances.
 struct Shard {
     range: KeyRange,
     live_count: Arc<AtomicUsize>,
@@ -94,7 +94,7 @@ fn route_returns_the_value_from_acquire() {
             assert!(matches!(broker.route(&requested), Route::Here(again) if again == shard));
             assert_eq!(broker.served().len(), 3);
 
-            // A request that is under way keeps the value, and nothing else does.
+            // A request in flight keeps the value, and nothing else does.
             broker.unload(shard.bundle()).await??;
             assert_eq!(live_count.load(Ordering::SeqCst), 3);
             drop(shard);
@@ -126,7 +126,7 @@ impl AsyncHandler for Failing {
     }
 }
 
-/// Has both halves of a namespace opened, and gives the reasons why that fails.
+/// Places both halves of a namespace, and returns the reasons why `acquire` failed.
 async fn failure_reasons(broker: &Channel<()>) -> Result<Vec<String>, HookError> {
     broker.ready().await?;
     let halves = Cuts::even(KeyRange::FULL, 2);
@@ -173,7 +173,7 @@ fn failed_hook_reports_its_reason() {
     });
 }
 
-/// Sends each release to the test, with the fence of what is closed.
+/// Sends each release to the test, with its fencing token.
 struct ReleaseRecorder(tokio::sync::mpsc::UnboundedSender<(Fence, Option<BrokerId>)>);
 
 impl AsyncHandler for ReleaseRecorder {

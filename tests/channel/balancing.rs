@@ -15,7 +15,7 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Duration;
 
-/// Far more than anything here takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// A session that outlives every pause of a busy machine.
@@ -258,7 +258,7 @@ fn deploy_without_load_reports_moves_each_bundle_once() {
     }
 }
 
-/// Reports the brokers that are being drained, and no others.
+/// Has a verdict only for the drained brokers.
 #[derive(Clone, Debug)]
 struct ListsDrainedBrokers;
 
@@ -366,18 +366,18 @@ fn move_interrupted_by_close_is_reported() {
 fn non_leader_tracks_recent_moves() {
     let (a, b) = two_brokers(&cluster(), deedbook::channel::Ignore);
     until(&a, |balancing| balancing.moves.get("done") == Some(&1));
-    // A command moves it back, once the other broker knows that it came; then the leader changes.
+    // A command moves it back, once `b` has applied the first move.
     let arrived = a.row(&whole()).unwrap().version;
     b.refresh(arrived).wait().unwrap();
     let back = b.transfer(&whole(), &broker("a:1")).wait().unwrap();
     let position = back.unwrap().position;
     b.refresh(position).wait().unwrap();
     let moved = b.dry_run_balancing().unwrap();
-    assert_eq!(moved.moves, [], "it knows, though it never led");
+    assert_eq!(moved.moves, [], "a follower knows of recent moves");
     assert!(b.balancing().unwrap().last.is_none());
 }
 
-/// Plans until the test ends the plan.
+/// Blocks in `plan` until the test releases it.
 #[derive(Clone, Debug)]
 struct SlowStrategy {
     began: Arc<AtomicBool>,

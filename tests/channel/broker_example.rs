@@ -1,4 +1,4 @@
-//! The example of embedding, `examples/broker.rs`, holds what it says, and notices if it did not.
+//! `examples/broker.rs` loses no write, and detects it if fencing is off.
 
 #[path = "../../examples/kv/mod.rs"]
 mod kv;
@@ -24,8 +24,8 @@ fn fencing_rejects_stale_writes() {
     assert!(report.refused_by_fence > 0, "{report:?}");
 }
 
-/// The deliberate break: a storage that does not look at fences takes what former owners write, and
-/// acknowledged counts are lost.
+/// The negative control: storage that ignores fencing tokens accepts stale writes, and loses
+/// acknowledged increments.
 #[test]
 fn stale_writes_are_detected_without_fencing() {
     let report = run(Fences::Ignored);

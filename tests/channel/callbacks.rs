@@ -87,7 +87,7 @@ fn faulty_placement_falls_back_to_the_default() {
     a.close(LIMIT).wait().unwrap();
 }
 
-/// Tells the routes of two keys while its broker is in the middle of a step.
+/// Routes two keys during a protocol step, and sends the results to the test.
 #[derive(Debug)]
 struct RoutingPlacement(Arc<OnceLock<Channel>>, mpsc::Sender<[Route; 2]>);
 

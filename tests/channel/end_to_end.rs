@@ -17,13 +17,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// Far more than any step takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// A session that outlives every pause of a busy machine.
 const LONG: Duration = Duration::from_secs(20);
 
-/// A session that is over soon, and still outlives a pause of a second.
+/// A session that expires soon, but outlives a pause of a second.
 const SHORT: Duration = Duration::from_secs(2);
 
 /// Sends each call of a hook to the test.
@@ -83,17 +83,17 @@ impl Brokers {
         self.channels.insert(name, (channel, hooks));
     }
 
-    /// Gives the whole key space to a broker, as soon as the others know that it is there.
+    /// Gives the whole key space to a broker, once it is a known member.
     fn assign(&self, by: &str, to: &str) {
         self.retry_until_destination_is_known(|| self.get(by).on(&whole()).assign(broker(to)));
     }
 
-    /// Moves the whole key space to a broker, as soon as the others know that it is there.
+    /// Moves the whole key space to a broker, once it is a known member.
     fn transfer(&self, by: &str, to: &str) {
         self.retry_until_destination_is_known(|| self.get(by).on(&whole()).transfer(broker(to)));
     }
 
-    /// Asks until the destination is known to live.
+    /// Retries a command until its destination is a known member.
     fn retry_until_destination_is_known(&self, submit: impl Fn() -> Pending<CommandResult>) {
         loop {
             match submit().wait().unwrap() {
@@ -137,7 +137,7 @@ fn owned_by(name: &str) -> impl Fn(Option<&Row>) -> bool + Send + 'static + use<
     }
 }
 
-/// Waits until every broker has read what makes the row as wanted.
+/// Waits until the row satisfies `wanted` on every broker.
 fn wait_on_all_brokers(
     brokers: &Brokers,
     bundle: &BundleId,
@@ -182,7 +182,7 @@ fn bundle_is_assigned_transferred_split_and_unloaded() {
             stale,
             Err(CommandError::Refused(Refused::StaleVersion { .. }))
         ),
-        "the version is an old one: {stale:?}"
+        "the version is stale: {stale:?}"
     );
 
     let cuts = Cuts::even(KeyRange::FULL, 2).unwrap();
@@ -234,7 +234,7 @@ fn concurrent_lookups_share_one_assignment() {
     assert!(changes <= 4, "{changes} entries for a thousand lookups");
 }
 
-/// A listener runs on the thread that steps the protocol, which gives no answer meanwhile.
+/// A listener runs on the thread that steps the protocol, which answers no request meanwhile.
 #[test]
 fn known_owner_is_returned_inside_a_listener() {
     let brokers = Brokers::start(&["a"], LONG);
@@ -351,7 +351,7 @@ fn leader_compacts_and_new_readers_start_from_the_snapshot() {
     let horizon = || log.snapshot().unwrap().map(|snapshot| snapshot.horizon());
     let trimmed = || matches!(log.tail(Position::new(1)), Err(ReadError::Trimmed { .. }));
     // Each turn of assigning and unloading is four entries. A broker whose tail falls behind the
-    // horizon meanwhile does not learn what became of its commands; that is no failure here.
+    // horizon meanwhile does not learn the outcome of its commands; this test tolerates that.
     let end = a.status().next.get() + 100_000;
     while !trimmed() && a.status().next.get() < end {
         let _ = a.place(&whole()).wait();

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// Far more than any step takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// An engine whose answers come from tasks of the embedder's runtime.
@@ -44,7 +44,7 @@ impl RuntimeEngine {
         Cluster::on(engine.clone(), engine.clone(), clock).loads_in(engine)
     }
 
-    /// The answer of a task; none once the runtime has ended.
+    /// Runs a request as a task. `None` once the runtime has ended.
     fn call<T: Send + 'static>(
         &self,
         request: impl FnOnce(&Self) -> T + Send + 'static,
@@ -148,7 +148,7 @@ impl LoadStore for RuntimeEngine {
     }
 }
 
-/// Tells the test how many brokers have reported.
+/// Sends the test how many brokers have reported.
 #[derive(Debug)]
 struct ReportCounter(UnboundedSender<usize>);
 

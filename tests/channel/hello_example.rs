@@ -1,4 +1,4 @@
-//! The programs of the README do what it says.
+//! The README's examples and their output are up to date.
 
 use std::env;
 use std::process::Command;
@@ -9,7 +9,7 @@ mod hello;
 #[path = "../../examples/tour.rs"]
 mod tour;
 
-/// Tells this test program to be the example.
+/// Makes this test program run the example.
 const RUN_EXAMPLE: &str = "DEEDBOOK_RUN_HELLO";
 
 /// The example runs in a process of its own, so that all it prints can be read.

@@ -53,7 +53,7 @@ fn release_one_after_the_other(has_requests_in_flight: bool) {
     for request in &requests {
         request.lost().wait().unwrap();
     }
-    // They end in another order than that in which their releases began to wait.
+    // End the requests in the reverse order of their releases.
     requests.into_iter().rev().for_each(drop);
     for _ in 0..5 {
         let gate = gates.recv_timeout(LIMIT).unwrap();

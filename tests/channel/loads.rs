@@ -13,7 +13,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-/// Far more than any step takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(30);
 
 fn broker(name: &str) -> BrokerId {
@@ -35,8 +35,8 @@ fn wait_for_splits(channel: &Channel) -> Splitting {
     }
 }
 
-/// Waits until a broker takes another one for a possible destination, which it learns from the log.
-/// The bundle is free afterwards.
+/// Waits until a broker accepts another one as a destination, which it learns from the log. The
+/// bundle is free afterwards.
 fn wait_until_destination_is_known(one: &Channel, other: &BrokerId) {
     let assign = || one.on(&whole()).assign(other.clone()).wait().unwrap();
     let unknown = Refused::NotADestination {
@@ -130,7 +130,7 @@ fn placement_uses_the_reports_of_all_brokers() {
     }
 }
 
-/// Sends on the load that placement gets.
+/// Sends the load that placement observes to the test.
 #[derive(Debug)]
 struct Observer(mpsc::Sender<ClusterLoad>);
 
@@ -144,8 +144,8 @@ impl Placement for Observer {
     }
 }
 
-/// Of two reports one is ten minutes old. Placement gets it if the schedule of the balancer lets it
-/// count, which is what the leader goes by.
+/// One of two reports is ten minutes old. Placement sees it only if the balancer's `report_ttl`
+/// allows that.
 #[test]
 fn placement_uses_the_report_ttl_of_the_balancer() {
     let age = Duration::from_secs(600);

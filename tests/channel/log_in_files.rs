@@ -42,7 +42,7 @@ fn stalled_broker_blocks_no_append_and_misses_no_entry() {
     let broker = start(&log);
     let (resume, waits) = mpsc::channel::<()>();
     broker.listen(move |_, _| _ = waits.recv());
-    // More than its queue takes.
+    // More entries than its queue holds.
     for counter in 0..3000 {
         let namespace = format!("acme/n{counter}").parse().unwrap();
         let entry = Arc::new(Entry {

@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::runtime::Handle;
 use tokio::task::yield_now;
 
-/// Its value says which hooks have made it. A preparation holds a clone of `is_warm` while it runs.
+/// Its value lists the hooks that produced it. A preparation holds a clone of `is_warm` while it
+/// runs.
 struct Warming {
     is_warm: Arc<AtomicBool>,
 }

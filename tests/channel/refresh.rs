@@ -9,7 +9,7 @@ use deedbook::state::{Body, Entry};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// Far more than any step takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// A refresh completes once the table has the position, also if the entry there was rejected. A

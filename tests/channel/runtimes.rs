@@ -1,5 +1,4 @@
-//! Both kinds of tokio's runtime, each with a single thread for tasks: what blocks that thread
-//! holds up everything.
+//! Both tokio runtimes, each with a single worker thread, so that blocking it stalls every task.
 
 use std::error::Error;
 use std::future::Future;
@@ -8,19 +7,19 @@ use std::thread;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
-/// Far more than any test takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
-    /// As `#[tokio::test]` has it.
+    /// The default of `#[tokio::test]`.
     CurrentThread,
     MultiThread,
 }
 
 pub(super) const RUNTIME_KINDS: [Kind; 2] = [Kind::CurrentThread, Kind::MultiThread];
 
-/// How a test ends; its error may come from anywhere.
+/// The result of a test, with any error.
 pub(super) type TestResult = Result<(), Box<dyn Error + Send + Sync>>;
 
 impl Kind {
@@ -32,7 +31,7 @@ impl Kind {
         builder.worker_threads(1).enable_time().build().unwrap()
     }
 
-    /// Runs a test as a task. If the task blocks its thread for good, this fails and does not hang.
+    /// Runs a test as a task. If the task blocks its thread forever, this fails instead of hanging.
     pub(super) fn run<F>(self, test: impl FnOnce() -> F + Send + 'static)
     where
         F: Future<Output = TestResult> + Send + 'static,
@@ -44,7 +43,7 @@ impl Kind {
             let _ = sender.send(ended);
         });
         let ended = ended.recv_timeout(LIMIT);
-        let ended = ended.unwrap_or_else(|_| panic!("{self:?}: a thread for tasks is blocked"));
+        let ended = ended.unwrap_or_else(|_| panic!("{self:?}: the worker thread is blocked"));
         ended.unwrap().unwrap();
     }
 }

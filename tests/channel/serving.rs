@@ -1,5 +1,4 @@
-//! What a service asks of its broker: whether it is ready, where a request goes, and who else is
-//! there.
+//! Readiness, routing and the member list, as a service uses them.
 
 use deedbook::channel::{
     Channel, Cluster, CommandError, Completion, Ignore, Loss, NotServed, OwnershipHandler, Route,
@@ -16,7 +15,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-/// Far more than any step takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(30);
 
 fn broker(name: &str) -> BrokerId {
@@ -42,7 +41,7 @@ fn start_with(cluster: &Cluster, name: &str, hooks: impl OwnershipHandler) -> Ch
     channel
 }
 
-/// Hooks that the test ends.
+/// Hooks that the test completes.
 struct ManualHooks(mpsc::Sender<Completion>);
 
 impl OwnershipHandler for ManualHooks {
@@ -189,7 +188,7 @@ fn broker_is_ready_only_with_a_valid_lease() {
     let served = a.served().remove(0);
     let lost = served.lost();
 
-    // The session lives on, but by a slow clock it might be over.
+    // The session is alive, but allowing for clock drift it might have expired.
     let closed = registry.gate.lock();
     clock.advance(ttl.mul_f64(0.995));
     assert_eq!(a.is_mine(&whole()), Mine::Unknown);
@@ -279,8 +278,8 @@ fn closed_broker_redirects_to_the_new_owner() {
     assert!(matches!(route, Route::Here(_)), "{route:?}");
 }
 
-/// A lookup names a broker that would send the client away again only if that one is about to
-/// serve: the owner itself answers once it does.
+/// The owner answers a lookup only once it serves the bundle, so that it does not send clients to
+/// itself too early.
 #[test]
 fn lookup_on_the_owner_waits_for_acquire() {
     let (sender, hooks) = mpsc::channel();

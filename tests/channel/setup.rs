@@ -11,7 +11,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// Far more than any step takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn name(name: &str) -> BrokerId {
@@ -27,7 +27,7 @@ pub(crate) fn manual_cluster() -> (Cluster, Arc<ManualClock>) {
     manual_cluster_with(Duration::from_secs(365 * 24 * 3600))
 }
 
-/// The same with another session TTL.
+/// Like [`manual_cluster`], with the given session TTL.
 pub(crate) fn manual_cluster_with(ttl: Duration) -> (Cluster, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::default());
     let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));

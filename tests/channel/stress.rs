@@ -1,9 +1,9 @@
 //! Eight threads send random commands, by seed, to brokers on real threads: assign, look up, move,
-//! unload, split, close. Every command gets an answer. In the end the key space is whole, all
-//! brokers agree, and each one says of exactly its own bundles in the table that they are its own.
+//! unload, split, close. Every command completes. In the end the key space is whole, all brokers
+//! agree, and none claims a bundle that it does not own.
 //!
-//! `STRESS_SEED=n cargo test --test channel stress` repeats a seed's steps; the schedule is the
-//! machine's.
+//! `STRESS_SEED=n cargo test --test channel stress` repeats a seed's steps, but not the thread
+//! schedule.
 
 use deedbook::channel::{Channel, Cluster};
 use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace};
@@ -18,7 +18,7 @@ use std::time::Duration;
 const THREADS: u64 = 8;
 const STEPS: usize = 150;
 const BUNDLES_MAX: usize = 64;
-/// Far more than any step takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn below(rng: &mut ChaCha8Rng, bound: usize) -> usize {
@@ -38,7 +38,7 @@ fn bundles(channel: &Channel) -> Vec<BundleId> {
     })
 }
 
-/// Sends one command. Any result is right, but it must come.
+/// Sends one command. Any result is acceptable, but it must complete.
 fn step(rng: &mut ChaCha8Rng, channels: &[Channel], names: &[BrokerId]) {
     let channel = &channels[below(rng, channels.len())];
     let all = bundles(channel);

@@ -1,6 +1,5 @@
-//! Goal: a subscriber of any pace ends with the table that it subscribed to, and holds up nothing.
-//! Method: a channel and a follower that change faster than a subscriber reads, and copies that are
-//! made from the updates alone.
+//! Subscribers converge at any pace, and block nothing. A channel and a follower change faster than
+//! subscribers read, and the tests build copies from the updates alone.
 
 use deedbook::channel::{Channel, Cluster, Follower, Subscription, SubscriptionConfig, Update};
 use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
@@ -14,7 +13,7 @@ use std::sync::mpsc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// Far more than any step takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(30);
 
 type Copy = BTreeMap<BundleId, Row>;
@@ -54,7 +53,7 @@ fn copied(table: &Table) -> Copy {
         .collect()
 }
 
-/// Applies an update to the copy. True if it was a lag.
+/// Applies an update to the copy. Returns whether it was `Lagged`.
 fn apply_update(copy: &mut Copy, update: Update) -> bool {
     let (changes, is_lag) = match update {
         Update::Changed(change) => (vec![change], false),
@@ -70,7 +69,7 @@ fn apply_update(copy: &mut Copy, update: Update) -> bool {
     is_lag
 }
 
-/// Applies all updates that are there. True if one was a lag.
+/// Applies all available updates. Returns whether one was `Lagged`.
 fn drain(subscription: &Subscription, copy: &mut Copy) -> bool {
     let mut lagged = false;
     while let Ok(Some(update)) = subscription.try_next() {
@@ -79,7 +78,7 @@ fn drain(subscription: &Subscription, copy: &mut Copy) -> bool {
     lagged
 }
 
-/// A subscriber that does not read holds up nothing, and little memory is kept for it.
+/// A subscriber that does not read blocks nothing, and little memory is kept for it.
 #[test]
 fn idle_subscriber_blocks_nothing_and_catches_up() {
     let (cluster, channel) = start();
@@ -99,7 +98,7 @@ fn idle_subscriber_blocks_nothing_and_catches_up() {
         let mut copy = Copy::new();
         assert!(
             drain(subscription, &mut copy),
-            "three of many were kept one by one"
+            "all but three changes were merged"
         );
         // The table has a change a moment before its subscribers.
         while copy != expected {
@@ -186,8 +185,7 @@ fn snapshot_plus_later_changes_equals_the_table() {
     assert_eq!(copy, copied(&channel.snapshot()));
 }
 
-/// The listener of a dropped wait for a row ends with the next change of any row. A watch gets the
-/// changes of its bundle alone, and its listener ends likewise.
+/// Dropping a wait for a row removes its listener. A watch receives only the changes of its bundle.
 #[test]
 fn dropped_wait_removes_its_listener() {
     let (_cluster, channel) = start();
@@ -198,7 +196,10 @@ fn dropped_wait_removes_its_listener() {
     let watch = channel.watch(&one);
     create(&channel, 2);
     assert_eq!(Arc::strong_count(&alive), 2, "it still waits");
-    assert!(watch.try_next().unwrap().is_none(), "that was another one");
+    assert!(
+        watch.try_next().unwrap().is_none(),
+        "another bundle changed"
+    );
     drop(waits);
     create(&channel, 3);
     assert_eq!(Arc::strong_count(&alive), 1);
@@ -209,7 +210,7 @@ fn dropped_wait_removes_its_listener() {
     ));
 }
 
-/// Creates a namespace of one bundle, and waits until all listeners had that change.
+/// Creates a namespace of one bundle, and waits until all listeners have seen that change.
 fn create(channel: &Channel, index: usize) {
     let created = channel.create_namespace(&namespace(index), None);
     created.wait().unwrap().unwrap();

@@ -114,7 +114,7 @@ fn rejected_fence_causes_reassignment_with_a_higher_fence() {
     assert!(here(&a, 7).fence() > fence);
 }
 
-/// Stands for the task of a request, which lives as long as its waker.
+/// Represents the task of a request, which lives as long as its waker.
 struct Task;
 
 impl Wake for Task {

@@ -2,8 +2,8 @@
 //! restarts real brokers by seed. Only a crash may lose an acknowledged increment, and no key is
 //! open in two processes at once.
 //!
-//! `STRESS_SEED=n cargo test --test channel write_back_stress` repeats a seed's steps; the schedule
-//! is the machine's.
+//! `STRESS_SEED=n cargo test --test channel write_back_stress` repeats a seed's steps, but not the
+//! thread schedule.
 
 use crate::setup::*;
 use deedbook::protocol::Config;
@@ -24,7 +24,7 @@ const BROKERS: [&str; 3] = ["a", "b", "c"];
 const BUNDLES: u32 = 8;
 const STEPS: usize = 60;
 const REQUESTS_PER_STEP: usize = 16;
-/// A command that takes longer continues beside the next steps.
+/// A command that takes longer continues during the next steps.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The durable counters, and what the checks need. Processes are numbered.

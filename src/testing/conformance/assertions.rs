@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The value of a promise that was kept; panics if it was broken.
+/// Returns the value, or panics with the violated guarantee.
 #[track_caller]
 pub(super) fn expect_ok<T, E: fmt::Display>(guarantee: &str, result: Result<T, E>) -> T {
     match result {
@@ -12,7 +12,7 @@ pub(super) fn expect_ok<T, E: fmt::Display>(guarantee: &str, result: Result<T, E
 }
 
 #[track_caller]
-#[expect(clippy::panic, reason = "this is how a test says that it failed")]
+#[expect(clippy::panic, reason = "tests fail by panicking")]
 pub(super) fn violated(guarantee: &str) -> ! {
     panic!("a guarantee is violated: {guarantee}")
 }

@@ -1,4 +1,4 @@
-//! Entries to append: small ones, and the largest that every engine takes.
+//! Entries to append: small ones, and the largest that every engine accepts.
 
 use super::assertions::violated;
 use crate::ids::{BrokerId, BundleId, Cuts, Holder, KeyRange, Namespace, Position, SessionToken};
@@ -15,7 +15,7 @@ pub fn broker(index: u64) -> BrokerId {
 fn name(name: &str) -> BrokerId {
     match BrokerId::new(name) {
         Ok(broker) => broker,
-        Err(error) => violated(&format!("{name} names a broker: {error}")),
+        Err(error) => violated(&format!("{name} is a valid broker name: {error}")),
     }
 }
 
@@ -52,7 +52,7 @@ fn entry_with(author: Holder, counter: u64, changes: Vec<Change>) -> Arc<Entry> 
 fn bundle() -> BundleId {
     match Namespace::new("acme/orders") {
         Ok(namespace) => BundleId::new(namespace, KeyRange::FULL),
-        Err(error) => violated(&format!("a namespace has a name: {error}")),
+        Err(error) => violated(&format!("the namespace name is valid: {error}")),
     }
 }
 
@@ -115,7 +115,7 @@ fn free() -> Change {
 fn split_into(parts: usize) -> Change {
     let cuts: Vec<u32> = (1..).take(parts - 1).collect();
     let Ok(cuts) = Cuts::new(cuts) else {
-        violated("numbers that grow are cuts")
+        violated("increasing numbers are valid cuts")
     };
     let source = None;
     Change {
@@ -124,7 +124,7 @@ fn split_into(parts: usize) -> Change {
     }
 }
 
-/// An entry that takes exactly this many bytes, standing alone.
+/// An entry that encodes to exactly this many bytes, outside a batch.
 fn entry_of_bytes(bytes: usize) -> Arc<Entry> {
     let entry = |parts: usize, name_bytes: usize| {
         let author = Holder::new(name(&"x".repeat(name_bytes)), SessionToken::new(9));
@@ -136,7 +136,7 @@ fn entry_of_bytes(bytes: usize) -> Arc<Entry> {
         let payload = Payload::Entry(Arc::clone(entry));
         codec::encode(&payload).map_or(usize::MAX, |encoded| encoded.len())
     };
-    // One cut more takes three bytes more, and one letter takes one.
+    // Each further cut adds three bytes, and each letter adds one.
     let parts = 1_000 + (bytes - bytes_of(&entry(1_000, 1))) / 3;
     let name_bytes = 1 + bytes - bytes_of(&entry(parts, 1));
     entry(parts, name_bytes)

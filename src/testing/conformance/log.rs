@@ -25,7 +25,7 @@ pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
         let position = subject.must_append(9, counter);
         assert!(position > last, "{position} after {last}");
         if subject.log.limits().contiguous {
-            assert_eq!(position, last.next(), "this log leaves no position out");
+            assert_eq!(position, last.next(), "a contiguous log skips no position");
         }
         last = position;
     }
@@ -33,7 +33,10 @@ pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
     put_snapshot(subject, all, epoch, &[b"all"]).unwrap_or_else(|error| {
         violated(&format!("a snapshot can be published: {error}"));
     });
-    expect_ok("what is covered can be trimmed", subject.log.trim(all));
+    expect_ok(
+        "positions below a snapshot can be trimmed",
+        subject.log.trim(all),
+    );
     assert!(subject.must_append(9, 21) > last);
 }
 
@@ -66,10 +69,10 @@ pub fn a_batch_says_what_became_of_each_entry(subject: &Subject) {
     };
     assert_eq!(results.iter().count(), 5);
     for (counter, result) in (1..).zip(results.iter()) {
-        // A repeated append says where the entry is.
+        // Repeating the append returns the entry's position.
         let position = subject.must_append(9, counter);
         if !matches!(result, Err(AppendError::Unknown(_))) {
-            assert_eq!(expect_ok("an entry is taken", result).position, position);
+            assert_eq!(expect_ok("an entry is accepted", result).position, position);
         }
     }
     assert_eq!(subject.entries(Position::ZERO).len(), 5);
@@ -123,23 +126,26 @@ pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     expect_ok("a leader can resign", subject.registry.resign(epoch));
     assert_eq!(subject.append(&by_leader(3), lead), fenced());
     expect_ok(
-        "its session goes on",
+        "a session outlives its epoch",
         subject.append(&by_leader(3), session),
     );
 
     let again = expect_ok(
-        "it can lead again",
+        "a former leader can campaign again",
         subject.registry.campaign(leader.session),
     );
     let lead_again = again.map_or(Guard::None, Guard::Epoch);
-    expect_ok("in a new epoch", subject.append(&by_leader(4), lead_again));
+    expect_ok(
+        "a leader may append in its new epoch",
+        subject.append(&by_leader(4), lead_again),
+    );
     assert_eq!(subject.append(&by_leader(5), lead), fenced());
 
     expect_ok("a session can end", subject.registry.leave(leader.session));
     assert_eq!(subject.append(&by_leader(5), session), fenced());
     assert_eq!(subject.append(&by_leader(5), lead_again), fenced());
     let first = subject.append(&by_leader(1), session);
-    assert!(expect_ok("an entry stays taken", first).already);
+    assert!(expect_ok("an accepted entry is acknowledged again", first).already);
 }
 
 /// All readers see the same payloads at the same positions, from wherever they begin.
@@ -193,7 +199,7 @@ pub fn what_is_too_large_is_refused_and_the_largest_is_taken(subject: &Subject) 
         assert_eq!(refused, Err(AppendError::Refused(limit.refusal)));
         assert_eq!(subject.entries(Position::ZERO), taken);
         let appended = subject.append(&limit.within, Guard::None);
-        let position = expect_ok("the largest is taken", appended).position;
+        let position = expect_ok("the largest entry is accepted", appended).position;
         taken.push((position, limit.within));
         assert_eq!(subject.entries(Position::ZERO), taken);
     }
@@ -229,11 +235,11 @@ pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject)
     assert_eq!(newest(subject), None);
     let unfinished = begin(second);
     expect_ok(
-        "a lower one goes first",
+        "a lower snapshot can commit first",
         put_snapshot(subject, first, epoch, &[b"1"]),
     );
     assert_eq!(newest(subject), Some((first, vec![b"1".to_vec()])));
-    expect_ok("the higher one follows", unfinished.commit());
+    expect_ok("a higher snapshot can commit later", unfinished.commit());
     assert_eq!(
         newest(subject),
         Some((second, vec![b"half of it".to_vec()]))
@@ -257,8 +263,11 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
     );
 
     // Two attempts at once: the later one changes nothing.
-    let late = expect_ok("it can begin", subject.log.put_snapshot(*two, epoch));
-    expect_ok("another can overtake it", put(*three, epoch));
+    let late = expect_ok(
+        "a leader can begin a snapshot",
+        subject.log.put_snapshot(*two, epoch),
+    );
+    expect_ok("a higher snapshot can commit meanwhile", put(*three, epoch));
     let stale = |wanted| {
         let committed = *three;
         Err(SnapshotError::Stale { wanted, committed })
@@ -268,8 +277,11 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
     assert_eq!(put(*one, epoch), stale(*one));
     assert_eq!(newest(subject).map(|(horizon, _)| horizon), Some(*three));
 
-    // A leader that another one has followed publishes nothing.
-    let superseded = expect_ok("it can begin", subject.log.put_snapshot(*four, epoch));
+    // A superseded leader cannot publish.
+    let superseded = expect_ok(
+        "a leader can begin a snapshot",
+        subject.log.put_snapshot(*four, epoch),
+    );
     expect_ok("a leader can leave", subject.registry.leave(leader.session));
     subject.lead(&broker(1));
     assert_eq!(superseded.commit(), Err(SnapshotError::Fenced));
@@ -297,7 +309,10 @@ pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
         "a snapshot can be published",
         put_snapshot(subject, horizon, epoch, &[b"below"]),
     );
-    expect_ok("what is covered can go", subject.log.trim(horizon));
+    expect_ok(
+        "positions below a snapshot can be trimmed",
+        subject.log.trim(horizon),
+    );
 
     let kept_entries: Vec<_> = positions.iter().filter(|at| **at >= horizon).collect();
     let read = subject.entries(horizon);
@@ -309,7 +324,7 @@ pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
         )),
         Ok(_) => assert_eq!(subject.read(Position::ZERO.next()), whole),
     }
-    // The reader that had begun gets all of the rest, or an error that says that it was trimmed.
+    // The existing reader gets all remaining payloads, or a `Trimmed` error.
     let mut expected = whole.into_iter().skip(1);
     loop {
         match reader.next(TIMEOUT) {
@@ -318,8 +333,10 @@ pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
             }
             Ok(Some(TailItem::CaughtUp { .. })) => break assert_eq!(expected.next(), None),
             Err(ReadError::Trimmed { horizon: first }) => break assert!(first <= horizon),
-            Ok(None) => violated("a tail says when it has caught up"),
-            Err(error) => violated(&format!("a reader hears that it was overtaken: {error}")),
+            Ok(None) => violated("a tail reports that it has caught up"),
+            Err(error) => violated(&format!(
+                "a reader that fell behind gets `Trimmed`: {error}"
+            )),
         }
     }
 }

@@ -19,7 +19,7 @@ fn has_ended(subject: &Subject, session: SessionToken) -> bool {
 fn outlive_others(subject: &Subject, session: SessionToken) {
     let renew = || {
         let renewed = subject.registry.renew(session);
-        expect_ok("a session that is renewed in time lives", renewed);
+        expect_ok("a session that is renewed in time stays alive", renewed);
     };
     renew();
     for _ in 0..3 {
@@ -40,10 +40,13 @@ pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
     assert!(listed.sessions().keys().eq([&other, &second]));
     assert_eq!(listed.session_of(&a), Some(second));
     assert_eq!(listed.session_of(&b), Some(other));
-    expect_ok("the others go on", subject.registry.renew(other));
-    expect_ok("the new one lives", subject.registry.renew(second));
-    // If the earlier session leaves late, the new one goes on.
-    expect_ok("leaving twice is no error", subject.registry.leave(first));
+    expect_ok(
+        "other sessions are unaffected",
+        subject.registry.renew(other),
+    );
+    expect_ok("the new session is alive", subject.registry.renew(second));
+    // A late `leave` of the earlier session does not end the new one.
+    expect_ok("leaving is idempotent", subject.registry.leave(first));
     assert!(members(subject).is_alive(second));
 }
 
@@ -81,10 +84,7 @@ pub fn there_is_one_leader_at_a_time(subject: &Subject) {
     let second = campaign(other);
     assert!(second > Some(first));
     // A late resignation does not end the epoch of the next leader.
-    expect_ok(
-        "resigning twice is no error",
-        subject.registry.resign(first),
-    );
+    expect_ok("resigning is idempotent", subject.registry.resign(first));
     assert_eq!(members(subject).leader().map(|listed| listed.epoch), second);
 
     expect_ok("a leader can leave", subject.registry.leave(other));
@@ -106,7 +106,7 @@ pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
     assert_eq!(draining(leaving), Some(true));
     assert_eq!(draining(staying), Some(false));
     expect_ok(
-        "it goes on until it leaves",
+        "a draining session can be renewed",
         subject.registry.renew(leaving),
     );
     assert_eq!(draining(leaving), Some(true));
@@ -150,6 +150,6 @@ pub fn members_stand_in_the_log(subject: &Subject) {
     assert_eq!(replayed, listed);
     assert_eq!(replayed.leader().map(|leader| leader.epoch), Some(epoch));
     if lost.is_none() {
-        violated("the end of a session that was not renewed is in the log");
+        violated("the expiry of a session is in the log");
     }
 }

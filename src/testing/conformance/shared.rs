@@ -23,7 +23,7 @@ pub fn writers_on_separate_connections_share_one_order(subject: &Subject) {
                 let own_and_common = |counter| [entry(writer, counter), entry(99, counter)];
                 let append = |entry| {
                     let appended = append_to(&*log, &entry, Guard::None);
-                    (expect_ok("an entry is taken", appended).position, entry)
+                    (expect_ok("an entry is accepted", appended).position, entry)
                 };
                 let entries = (1..=ENTRIES).flat_map(own_and_common);
                 entries.map(append).collect::<Vec<_>>()

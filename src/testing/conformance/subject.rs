@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a promise waits for an engine before it counts as broken.
+/// How long a test waits for the engine before it fails.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One cluster of an engine. Its log holds only what the engine wrote when it was opened.
@@ -73,7 +73,7 @@ impl Subject {
 
     pub(super) fn must_append(&self, session: u64, counter: u64) -> Position {
         let appended = self.append(&entry(session, counter), Guard::None);
-        expect_ok("an entry is taken", appended).position
+        expect_ok("an entry is accepted", appended).position
     }
 
     pub(super) fn register(&self, broker: &BrokerId) -> SessionToken {
@@ -90,20 +90,20 @@ impl Subject {
         (Holder::new(broker.clone(), session), epoch)
     }
 
-    /// Reads everything from a position on, until the tail says that it has caught up.
+    /// Reads everything from a position on, until the tail has caught up.
     pub(super) fn read(&self, from: Position) -> Vec<(Position, Payload)> {
-        let mut tail = expect_ok("what is retained can be read", self.log.tail(from));
+        let mut tail = expect_ok("retained positions can be read", self.log.tail(from));
         let mut read = Vec::new();
         loop {
             match expect_ok("a tail can be read", tail.next(TIMEOUT)) {
                 Some(TailItem::Payload { position, payload }) => read.push((position, payload)),
                 Some(TailItem::CaughtUp { .. }) => return read,
-                None => violated("a tail says when it has caught up"),
+                None => violated("a tail reports that it has caught up"),
             }
         }
     }
 
-    /// Reads the entries from a position on, without the payloads about members.
+    /// Reads the entries from a position on, without membership records.
     pub(super) fn entries(&self, from: Position) -> Vec<(Position, Arc<Entry>)> {
         let read = self.read(from).into_iter();
         let entries = read.filter_map(|(position, payload)| match payload {
