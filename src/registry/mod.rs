@@ -49,6 +49,7 @@ pub enum Error {
 #[non_exhaustive]
 pub struct Registration {
     /// The newest protocol version that it supports. Default: 1.
+    #[doc(alias = "protocol_version")]
     pub rules: u32,
     /// Whether the session is draining from the start, so that it is never a destination. Default:
     /// `false`.
@@ -63,6 +64,7 @@ impl Default for Registration {
 
 impl Registration {
     /// Creates the registration of a broker that supports protocol versions up to this one.
+    #[doc(alias = "with_protocol_version")]
     #[must_use]
     pub const fn knowing(rules: u32) -> Self {
         Self {

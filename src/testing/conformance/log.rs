@@ -18,6 +18,7 @@ use std::time::Duration;
 const BEYOND_END: Position = Position::new(1 << 40);
 
 /// Every position is greater than all before it, also after the whole log was trimmed.
+#[doc(alias = "positions_strictly_increase")]
 pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
     let mut last = subject.must_append(9, 1);
@@ -41,6 +42,7 @@ pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
 }
 
 /// Appends are idempotent: a repeated entry is not appended again, and gets its first position.
+#[doc(alias = "append_is_idempotent")]
 pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
     let positions: Vec<_> = (1..=10).map(|n| subject.must_append(9, n)).collect();
     for (counter, &position) in (1..).zip(&positions) {
@@ -57,6 +59,7 @@ pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
 }
 
 /// A batch has one result for each entry, in order, and its entries succeed or fail independently.
+#[doc(alias = "batch_has_one_result_per_entry")]
 pub fn a_batch_says_what_became_of_each_entry(subject: &Subject) {
     subject.must_append(9, 3);
     let append = |counter| Append {
@@ -109,6 +112,7 @@ pub fn a_reader_that_waits_is_woken(subject: &Subject) {
 
 /// An engine that checks guards refuses an entry whose session or epoch has ended. An entry that is
 /// already in the log stays there, and its append is acknowledged again.
+#[doc(alias = "stale_guard_is_refused")]
 pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     if !subject.log.limits().guards {
         return;
@@ -149,6 +153,7 @@ pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
 }
 
 /// All readers see the same payloads at the same positions, from wherever they begin.
+#[doc(alias = "readers_see_the_same_log")]
 pub fn every_reader_sees_the_same(subject: &Subject) {
     (1..=3).for_each(|n| _ = subject.register(&broker(n)));
     (1..=30).for_each(|n| _ = subject.must_append(9, n));
@@ -168,6 +173,7 @@ pub fn every_reader_sees_the_same(subject: &Subject) {
 
 /// A tail reports once that it has caught up after the last payload, and again after later
 /// payloads.
+#[doc(alias = "tail_reports_caught_up")]
 pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
     let first = subject.must_append(9, 1);
     let mut tail = expect_ok("a log can be read", subject.log.tail(first));
@@ -191,6 +197,7 @@ pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
 
 /// Each limit is exact: an entry beyond it is refused without a trace, and the largest one within
 /// it is accepted.
+#[doc(alias = "entry_limits_are_exact")]
 pub fn what_is_too_large_is_refused_and_the_largest_is_taken(subject: &Subject) {
     assert_eq!(subject.log.limits().entry_bytes_max, ENTRY_BYTES_MAX);
     let mut taken = Vec::new();
@@ -221,6 +228,7 @@ pub fn a_snapshot_is_read_as_it_was_written(subject: &Subject) {
 }
 
 /// A snapshot is not visible unless it has been committed.
+#[doc(alias = "uncommitted_snapshot_is_invisible")]
 pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
     let first = subject.must_append(9, 1).next();
@@ -290,6 +298,7 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
 
 /// Nothing above the horizon is trimmed. A reader that asks for trimmed positions, initially or
 /// later, gets an error with the first retained position. No reader silently skips entries.
+#[doc(alias = "lagging_reader_gets_trimmed_error")]
 pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
     let positions: Vec<_> = (1..=40).map(|n| subject.must_append(9, n)).collect();

@@ -51,6 +51,7 @@ pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
 }
 
 /// A session lives for its TTL after each renewal, and is never revived once it has ended.
+#[doc(alias = "expired_session_is_never_revived")]
 pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     let ttl = subject.registry.ttl();
     assert!(ttl >= subject.log.limits().session_ttl_min);
@@ -96,6 +97,7 @@ pub fn there_is_one_leader_at_a_time(subject: &Subject) {
 }
 
 /// A session that drains is listed as draining, and one that left is not listed.
+#[doc(alias = "member_list_shows_drain_and_leave")]
 pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
     let (leaving, staying) = (subject.register(&broker(1)), subject.register(&broker(2)));
     expect_ok("a session can drain", subject.registry.drain(leaving));
@@ -124,6 +126,7 @@ pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
 
 /// If the engine declares that it records membership in the log, the log's payloads yield the
 /// listed members, and tokens and epochs are log positions.
+#[doc(alias = "membership_is_recorded_in_the_log")]
 pub fn members_stand_in_the_log(subject: &Subject) {
     if !subject.log.limits().members_in_order {
         return;
