@@ -53,7 +53,7 @@ fn increment(count: &AtomicU64) {
     count.fetch_add(1, Ordering::Relaxed);
 }
 
-fn of(count: &AtomicU64) -> u64 {
+fn current(count: &AtomicU64) -> u64 {
     count.load(Ordering::Relaxed)
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn keep_busy(
     let began = BootClock.now();
     let limit = Duration::from_secs(load.seconds_max);
     let is_running =
-        || BootClock.now().since(began) < limit && of(&counters.late) < load.late_writes_max;
+        || BootClock.now().since(began) < limit && current(&counters.late) < load.late_writes_max;
     thread::scope(|scope| {
         for client in 0..CLIENTS {
             let rng = Rng(load.seed ^ (client << 32));
@@ -111,11 +111,11 @@ pub(crate) fn keep_busy(
         move_bundles(Rng(!load.seed), nodes, names, &counters, &is_running);
     });
     Ok(Report {
-        served: of(&counters.served),
-        redirected: of(&counters.redirected),
-        refused_by_fence: of(&counters.fenced),
-        moved: of(&counters.moved),
-        split: of(&counters.split),
+        served: current(&counters.served),
+        redirected: current(&counters.redirected),
+        refused_by_fence: current(&counters.fenced),
+        moved: current(&counters.moved),
+        split: current(&counters.split),
         violations: 0,
     })
 }

@@ -308,7 +308,7 @@ struct MoveToB;
 impl Shedder for MoveToB {
     fn plan(&mut self, load: &ClusterLoad, _: &Constraints) -> Plan {
         let has = |name: &str| load.brokers.get(&broker(name));
-        let own = has("a:1").is_some_and(|of| of.bundles.contains_key(&whole()));
+        let own = has("a:1").is_some_and(|report| report.bundles.contains_key(&whole()));
         if !own || has("b:1").is_none() || load.recently_moved.contains(&whole()) {
             return Plan::default();
         }

@@ -67,7 +67,8 @@ proptest! {
         let (mut fences, mut model) = (RangeFences::default(), KEYS.map(|key| (key, None)));
         for (lower, upper, fence) in claims {
             let Ok(range) = KeyRange::new(KEYS[lower], KEYS[upper]) else { continue };
-            let is_stale = model.iter().any(|(key, claimed)| range.contains(*key) && *claimed > Some(fence));
+            let mut inside = model.iter().filter(|(key, _)| range.contains(*key));
+            let is_stale = inside.any(|(_, claimed)| *claimed > Some(fence));
             prop_assert_eq!(fences.claim(range, Fence::new(fence)).is_err(), is_stale);
             for (key, claimed) in &mut model {
                 prop_assert_eq!(range.contains(*key), (range.lower()..=range.last()).contains(key));
