@@ -1,0 +1,123 @@
+//! A broker that speaks the line protocol of `run`. Arguments: ADDRESS NAME BUNDLES.
+#![expect(clippy::disallowed_methods, reason = "a benchmark runs in real time")]
+
+use deedbook::state::{Row, State};
+use deedbook::{
+    BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange, OwnershipHandler,
+};
+use deedbook_postgres::PostgresCluster;
+use std::error::Error;
+use std::io::{self, BufWriter, Write};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, UNIX_EPOCH};
+
+const REPORT_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The time of each bundle's `acquire`, until the broker serves it; otherwise 0.
+#[derive(Clone)]
+struct Acquisitions(Arc<[AtomicU64]>);
+
+impl Acquisitions {
+    /// The bundles divide the keys evenly, so the lower bound gives the index.
+    fn index(&self, bundle: &BundleId) -> usize {
+        ((u64::from(bundle.range().lower()) * self.0.len() as u64 + (1 << 31)) >> 32) as usize
+    }
+
+    fn replace(&self, bundle: &BundleId, time: u64) -> u64 {
+        let slot = self.0.get(self.index(bundle));
+        slot.map_or(0, |slot| slot.swap(time, Relaxed))
+    }
+}
+
+impl OwnershipHandler for Acquisitions {
+    fn acquire(&self, bundle: &BundleId, _: Fence, done: Completion) {
+        self.replace(bundle, now_micros());
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+}
+
+fn now_micros() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64
+}
+
+fn connect(address: &str) -> Result<Cluster, Box<dyn Error>> {
+    Ok(match address.parse::<deedbook_etcd::Address>() {
+        Ok(address) => address.connect(Default::default())?.into(),
+        Err(_) => {
+            let connecting = PostgresCluster::connect(address, Default::default());
+            connecting.wait_result()?.into()
+        }
+    })
+}
+
+/// Reports each bundle when the broker reads its own confirmation, from which on it serves.
+fn report_arrivals(broker: &Channel, name: BrokerId, acquisitions: Acquisitions) {
+    let (sender, arrivals) = mpsc::channel();
+    broker.listen(move |bundle, row| {
+        let holder = row.and_then(|row| row.record.holder());
+        let is_mine = holder.is_some_and(|holder| holder.broker == name);
+        if Row::state_of(row) == State::Owned && is_mine {
+            // An offer also changes the row of a bundle that is served.
+            let acquired_at = acquisitions.replace(bundle, 0);
+            if acquired_at > 0 {
+                let _ = sender.send((acquisitions.index(bundle), now_micros(), acquired_at));
+            }
+        }
+    });
+    thread::spawn(move || -> io::Result<()> {
+        let mut output = BufWriter::new(io::stdout());
+        loop {
+            thread::sleep(REPORT_INTERVAL);
+            for (index, served_at, acquired_at) in arrivals.try_iter() {
+                writeln!(output, "own {index} {served_at} {acquired_at}")?;
+            }
+            output.flush()?;
+        }
+    });
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let [_, address, name, count] = &Vec::from_iter(std::env::args())[..] else {
+        return Err("usage: peer-node ADDRESS NAME BUNDLES".into());
+    };
+    let (name, count): (BrokerId, u32) = (name.parse()?, count.parse()?);
+    let acquisitions = Acquisitions((0..count).map(|_| AtomicU64::new(0)).collect());
+    let builder = Channel::join(connect(address)?, name.clone());
+    let broker = builder.handler(acquisitions.clone()).start()?;
+    if !broker.wait_ready(Duration::from_secs(60)) {
+        return Err("the broker did not become ready".into());
+    }
+    let whole = BundleId::new("bench/space".parse()?, KeyRange::FULL);
+    let cuts = Cuts::even(KeyRange::FULL, count).ok_or("BUNDLES must be at least 2")?;
+    let bundles = Vec::from_iter(whole.children(&cuts));
+    let created = broker.ensure_namespace(whole.namespace(), Some(cuts));
+    created.wait_result()?;
+    println!("ready {name}");
+    report_arrivals(&broker, name, acquisitions);
+
+    for line in io::stdin().lines() {
+        let mut commands = Vec::new();
+        for step in line?.split_whitespace() {
+            let [index, from, to] = Vec::from_iter(step.split(','))[..] else {
+                return Err(format!("expected INDEX,FROM,TO: {step}").into());
+            };
+            let bundle = bundles.get(index.parse::<usize>()?);
+            let command = broker.on(bundle.ok_or("no such bundle")?);
+            commands.push(match from {
+                "" => command.assign(to.parse()?),
+                _ => command.transfer(to.parse()?),
+            });
+        }
+        // In reverse, so that this thread is not woken for each of them.
+        for command in commands.into_iter().rev() {
+            command.wait_result()?;
+        }
+    }
+    Ok(())
+}
