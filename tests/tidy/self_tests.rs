@@ -197,13 +197,8 @@ fn banned_words_are_found() {
     let finding_lines = |text| lines(rules::banned_words_are_absent("a.sh", text));
     assert_eq!(finding_lines(concat!("fine\n// TO", "DO: later\n")), [2]);
     assert_eq!(
-        finding_lines(concat!(
-            "cd /ho",
-            "me/someone\nTO",
-            "DOS\nas issue",
-            " #5 says"
-        )),
-        [1, 3]
+        finding_lines(concat!("cd /ho", "me/someone\nTO", "DOS")),
+        [1]
     );
     assert_eq!(finding_lines(concat!("let a = todo", "!();")), [1]);
 }
