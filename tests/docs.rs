@@ -1,11 +1,11 @@
-//! The documents tell the truth, as far as a machine can see: numbers are the code's, links lead
-//! somewhere, every module of the library has its place in the architecture, and every decision in
-//! the index.
+//! Compares the documentation with the code: constants, defaults, names, messages and links.
 #![cfg(test)]
 
 use deedbook::channel::METRICS;
 use deedbook::log::file;
 use deedbook::planner::{Constraints, Mode, Strategy, split};
+use deedbook::protocol::signals;
+use deedbook::table::Destination;
 use deedbook::{ids, log, receive, reports, state};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,10 +49,12 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The Markdown files of the repository: those at its top, and all below docs.
+/// The Markdown files at the top of the repository and of its packages, and all below docs.
 fn documents() -> Vec<PathBuf> {
     let mut found = Vec::new();
-    collect(root(), false, &mut found);
+    for package in ["", "cli", "engines/etcd", "engines/postgres"] {
+        collect(&root().join(package), false, &mut found);
+    }
     collect(&root().join("docs"), true, &mut found);
     assert!(found.contains(&root().join("README.md")));
     found
@@ -152,15 +154,15 @@ fn strategy_settings_are_listed_with_their_defaults() {
         }
         listed
     };
-    for (heading, settings_of) in all {
+    for (heading, defaults) in all {
         let mut expected = BTreeMap::new();
-        settings("", &settings_of, &mut expected);
+        settings("", &defaults, &mut expected);
         let mut listed = table("\n### Shared settings\n");
         listed.retain(|key, _| expected.contains_key(key));
         listed.extend(table(&heading));
         let number = |value: &Value| value.as_f64().map_or_else(|| value.clone(), Value::from);
-        for defaults in [&mut listed, &mut expected] {
-            for value in defaults.values_mut() {
+        for table in [&mut listed, &mut expected] {
+            for value in table.values_mut() {
                 *value = number(value);
             }
         }
@@ -203,14 +205,14 @@ fn links_resolve() {
                 }
                 let place = format!("{}:{number}: no {target}", path.display());
                 let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
-                let led_to = match file {
+                let destination = match file {
                     "" => path.clone(),
                     file => path.parent().unwrap().join(file),
                 };
-                assert!(led_to.exists(), "{place}");
-                let is_there =
-                    anchor.is_empty() || anchors(&read(&led_to)).contains(&anchor.into());
-                assert!(is_there, "{place}");
+                assert!(destination.exists(), "{place}");
+                let has_anchor =
+                    anchor.is_empty() || anchors(&read(&destination)).contains(&anchor.into());
+                assert!(has_anchor, "{place}");
                 links += 1;
             }
         }
@@ -314,7 +316,37 @@ fn sources(folder: &Path) -> String {
     found
 }
 
-/// The messages by which users find their fault; `...` stands for what differs.
+#[test]
+fn reserved_names_are_in_the_format() {
+    let page = read(&root().join("docs/format.md"));
+    let (_, section) = page.split_once("\n## Reserved names\n").unwrap();
+    let broker = "BROKER".parse().unwrap();
+    let destinations = [
+        Destination::Probe,
+        Destination::Opening,
+        Destination::UNASSIGNED,
+        Destination::Suspended,
+    ];
+    let mut names = Vec::from(destinations.map(|destination| destination.name().to_string()));
+    names.push(signals::balancing_off().to_string());
+    names.push(signals::end_of_drain(&broker).unwrap().to_string());
+    names.push(signals::drain_check(&broker).unwrap().to_string());
+    for name in names {
+        let (_, name) = name.split_once([':', '/']).unwrap();
+        assert!(section.contains(&format!("`{name}`")), "{name}");
+    }
+    // The signals about a session are private, so their prefixes are taken from the source.
+    let sources = sources(&root().join("src"));
+    let literals = sources.split("\"deedbook-signals/").skip(1);
+    let literals = literals.filter_map(|rest| rest.split('"').next());
+    let prefixes: Vec<_> = literals.filter(|name| name.ends_with('-')).collect();
+    assert!(!prefixes.is_empty());
+    for prefix in prefixes {
+        assert!(section.contains(&format!("`{prefix}SESSION`")), "{prefix}");
+    }
+}
+
+/// Users search for these messages. `...` stands for their variable parts.
 #[test]
 fn quoted_errors_match_the_code() {
     let sources = sources(&root().join("src"));
@@ -332,14 +364,13 @@ fn quoted_errors_match_the_code() {
     assert!(quoted > 0, "no error is quoted");
 }
 
-/// A mutant proves something only while it applies: the lines that it takes away, with those
-/// around them, stand in the file once.
+/// The lines that each hunk removes, with their context, must occur exactly once in the file.
 #[test]
 fn every_mutant_applies() {
     let folder = root().join("tests/mutants");
     let mut patches: Vec<_> = fs::read_dir(folder)
         .unwrap()
-        .map(|e| e.unwrap().path())
+        .map(|entry| entry.unwrap().path())
         .collect();
     patches.sort();
     assert!(patches.len() >= 10);
@@ -358,8 +389,8 @@ fn every_mutant_applies() {
             let old = lines.filter_map(|line| line.strip_prefix([' ', '-']));
             let old: Vec<_> = old.collect();
             let source = read(&root().join(file));
-            let there = source.matches(&old.join("\n")).count();
-            assert_eq!(there, 1, "{name}: {file} has changed; make the patch anew");
+            let count = source.matches(&old.join("\n")).count();
+            assert_eq!(count, 1, "{name}: {file} has changed; regenerate the patch");
         }
     }
 }
@@ -377,7 +408,7 @@ fn rows_of(heading: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn every_metric_has_its_row() {
+fn metrics_table_matches_the_code() {
     let rows = rows_of("\n## Metrics\n");
     let expected = METRICS.iter().map(|metric| {
         let label = metric.label.unwrap_or_default();
@@ -392,7 +423,7 @@ fn every_metric_has_its_row() {
     assert_eq!(rows, expected.collect::<Vec<_>>());
 }
 
-/// The events that the channel tells of, as its source has them: name, level, fields.
+/// The name, level and fields of each event that the channel emits, from its source.
 fn events() -> BTreeSet<[String; 3]> {
     let source = read(&root().join("src/channel/observe/trace.rs"));
     let calls = source.split("emit!(").skip(1);
@@ -416,7 +447,7 @@ fn events() -> BTreeSet<[String; 3]> {
 }
 
 #[test]
-fn every_event_has_its_row() {
+fn events_table_matches_the_code() {
     let rows = rows_of("\n## Events\n").into_iter();
     let rows = rows.map(|row| [row[0].clone(), row[1].clone(), row[2].clone()]);
     assert_eq!(rows.collect::<BTreeSet<_>>(), events());
