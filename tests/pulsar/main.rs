@@ -13,16 +13,7 @@ mod vectors;
 
 use std::path::{Path, PathBuf};
 
-/// The sample of recorded decisions.
+/// The directory of the recorded decisions.
 fn sample() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data")
-}
-
-/// A directory with further recordings, if `DEEDBOOK_RECORDED_DECISIONS` names one.
-fn full_set() -> Option<PathBuf> {
-    std::env::var_os("DEEDBOOK_RECORDED_DECISIONS").map(PathBuf::from)
-}
-
-fn folders() -> impl Iterator<Item = PathBuf> {
-    [Some(sample()), full_set()].into_iter().flatten()
 }

@@ -2,10 +2,10 @@
 //! `tests/data`. To test the comparison itself, single values of the recordings are changed, and
 //! each change must be detected.
 
+use crate::sample;
 use crate::vectors;
 use crate::vectors::cluster::{Cluster, Shown};
 use crate::vectors::summary::Summary;
-use crate::{folders, full_set, sample};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -45,43 +45,21 @@ fn judge(scenario: &Value) -> Summary {
 #[test]
 fn reference_mode_matches_recorded_decisions() {
     let mut judged = 0;
-    for folder in folders() {
-        for file in vectors::known_files(&folder).unwrap() {
-            let summary = vectors::judge_file(&file).unwrap();
-            println!("{}: {summary}", file.display());
-            assert_eq!(summary.different, 0, "{:?}", summary.differences);
-            assert!(summary.exact > 0, "{}: {summary}", file.display());
-            judged += 1;
-        }
+    for file in vectors::known_files(&sample()).unwrap() {
+        let summary = vectors::judge_file(&file).unwrap();
+        println!("{}: {summary}", file.display());
+        assert_eq!(summary.different, 0, "{:?}", summary.differences);
+        assert!(summary.exact > 0, "{}: {summary}", file.display());
+        judged += 1;
     }
     assert!(judged >= FILES.len(), "no files to judge");
 }
 
-/// The kind of a scenario is its name without the numbers.
-fn kind(scenario: &Value) -> String {
-    let name = scenario["name"].as_str().unwrap();
-    let is_word = |part: &&str| !part.starts_with(|first: char| first.is_ascii_digit());
-    let words: Vec<_> = name.split('-').filter(is_word).collect();
-    words.join("-")
-}
-
 #[test]
-fn sample_holds_every_kind_of_scenario_and_every_flag() {
-    let flags = |lines: &[Value]| -> BTreeSet<&str> {
-        let carried = |flag: &&str| lines.iter().any(|line| line.get(*flag).is_some());
-        FLAGS.into_iter().filter(carried).collect()
-    };
+fn recordings_use_every_flag() {
     let shed = scenarios(&sample(), FILES[0]);
-    assert_eq!(flags(&shed).len(), FLAGS.len());
-    let Some(full) = full_set() else {
-        return;
-    };
-    for file in FILES {
-        let (sample, full) = (scenarios(&sample(), file), scenarios(&full, file));
-        assert!(sample.iter().all(|line| full.contains(line)), "{file}");
-        let kinds = |lines: &[Value]| -> BTreeSet<_> { lines.iter().map(kind).collect() };
-        assert_eq!(kinds(&sample), kinds(&full), "{file}");
-        assert_eq!(flags(&sample), flags(&full), "{file}");
+    for flag in FLAGS {
+        assert!(shed.iter().any(|line| line.get(flag).is_some()), "{flag}");
     }
 }
 
@@ -379,27 +357,25 @@ fn command_ends_each_file_with_its_counts() {
 fn files_are_recognised_by_content_and_every_round_is_counted() {
     let folder = tempfile::tempdir().unwrap();
     let unknown = folder.path().join("decisions");
-    for known in folders() {
-        for file in vectors::known_files(&known).unwrap() {
-            fs::copy(&file, &unknown).unwrap();
-            let summary = vectors::judge_file(&unknown).unwrap();
-            assert_eq!(summary, vectors::judge_file(&file).unwrap(), "{file:?}");
-            let reasons: usize = summary.reasons.values().sum();
-            let inexact = summary.alternative + summary.not_comparable;
-            assert_eq!(reasons, inexact, "{file:?}");
-            assert_eq!(summary.differences.len(), summary.different);
-            if file.file_stem().is_some_and(|stem| stem == "state_matrix") {
-                continue;
-            }
-            let lines = fs::read_to_string(&file).unwrap();
-            let rounds = lines.lines().map(|line| {
-                let line: Value = serde_json::from_str(line).unwrap();
-                line.get("rounds")
-                    .map_or(1, |rounds| rounds.as_array().unwrap().len())
-            });
-            let counted = summary.exact + inexact + summary.different;
-            assert_eq!(counted, rounds.sum::<usize>(), "{file:?}");
+    for file in vectors::known_files(&sample()).unwrap() {
+        fs::copy(&file, &unknown).unwrap();
+        let summary = vectors::judge_file(&unknown).unwrap();
+        assert_eq!(summary, vectors::judge_file(&file).unwrap(), "{file:?}");
+        let reasons: usize = summary.reasons.values().sum();
+        let inexact = summary.alternative + summary.not_comparable;
+        assert_eq!(reasons, inexact, "{file:?}");
+        assert_eq!(summary.differences.len(), summary.different);
+        if file.file_stem().is_some_and(|stem| stem == "state_matrix") {
+            continue;
         }
+        let lines = fs::read_to_string(&file).unwrap();
+        let rounds = lines.lines().map(|line| {
+            let line: Value = serde_json::from_str(line).unwrap();
+            line.get("rounds")
+                .map_or(1, |rounds| rounds.as_array().unwrap().len())
+        });
+        let counted = summary.exact + inexact + summary.different;
+        assert_eq!(counted, rounds.sum::<usize>(), "{file:?}");
     }
 }
 

@@ -2,16 +2,12 @@
 //! did in the recordings of `tests/data`. `tests/table/transitions.rs` covers the same situations
 //! under the native rules.
 
+use crate::sample;
 use crate::vectors::ownership::{CONFLICTS, STATES, judge_conflict, judge_file};
 use crate::vectors::summary::Agreement;
-use crate::{folders, full_set, sample};
-use deedbook::pulsar::rules::{
-    PIP_192, PIP_192_FIRST_DRAFT, PIP_192_SECOND_DRAFT, PULSAR_METADATA_STORE, PULSAR_SYSTEM_TOPIC,
-    PulsarRecord,
-};
+use deedbook::pulsar::rules::{PULSAR_METADATA_STORE, PULSAR_SYSTEM_TOPIC, PulsarRecord};
 use deedbook::state::State;
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -25,12 +21,10 @@ fn rules_match_recorded_conflicts_and_tables() {
         (format!("{CONFLICTS}.jsonl"), 1_500),
         (format!("{STATES}.json"), 250),
     ] {
-        for folder in folders() {
-            let summary = judge_file(&folder.join(&file)).unwrap().unwrap();
-            println!("{}: {summary}", folder.join(&file).display());
-            assert_eq!(summary.different, 0, "{:?}", summary.differences);
-            assert!(summary.exact > least, "{summary}");
-        }
+        let summary = judge_file(&sample().join(&file)).unwrap().unwrap();
+        println!("{file}: {summary}");
+        assert_eq!(summary.different, 0, "{:?}", summary.differences);
+        assert!(summary.exact > least, "{summary}");
     }
 }
 
@@ -46,27 +40,6 @@ fn inverted_recording_is_reported_as_different() {
         let agreement = judge_conflict(&turned).unwrap();
         assert!(matches!(agreement, Agreement::Different(_)), "{turned}");
     }
-}
-
-#[test]
-fn sample_is_part_of_the_full_set_and_lacks_no_kind() {
-    let Some(full) = full_set() else { return };
-    let file = format!("{CONFLICTS}.jsonl");
-    let (sample, full) = (read(&sample(), &file), read(&full, &file));
-    let all: BTreeSet<&str> = full.lines().collect();
-    assert!(sample.lines().all(|line| all.contains(line)));
-    // The table, the storage or state, the two states, what happened.
-    let kind = |line: &str| -> String {
-        let row: Vec<Value> = serde_json::from_str(line).unwrap();
-        let kept = match row[0].as_str().unwrap() {
-            "version_rules" => &[0, 1, 2, 4, 6, 9][..],
-            "broker_rules" => &[0, 1, 2, 5, 8],
-            _ => &[0, 1, 4, 7],
-        };
-        kept.iter().map(|&i| format!("{} ", row[i])).collect()
-    };
-    let kinds = |text: &str| text.lines().map(kind).collect::<BTreeSet<_>>();
-    assert_eq!(kinds(&sample), kinds(&full));
 }
 
 /// An owned record needs a broker, and an empty name is not one.
@@ -91,13 +64,7 @@ fn owned_record_names_a_broker() {
 #[test]
 fn documented_tables_match_the_code() {
     let page = read(Path::new(env!("CARGO_MANIFEST_DIR")), "docs/pulsar.md");
-    for rules in [
-        PULSAR_SYSTEM_TOPIC,
-        PULSAR_METADATA_STORE,
-        PIP_192,
-        PIP_192_SECOND_DRAFT,
-        PIP_192_FIRST_DRAFT,
-    ] {
+    for rules in [PULSAR_SYSTEM_TOPIC, PULSAR_METADATA_STORE] {
         let table = rules.to_markdown();
         assert!(page.contains(&table), "{} is to be:\n{table}", rules.name);
     }

@@ -1,5 +1,5 @@
 //! `deedbook simulate` with several strategies, `deedbook tune`, and the findings of
-//! docs/simulating.md, which hold with other seeds as well.
+//! docs/comparison.md, which hold with other seeds as well.
 
 use crate::keys::{documented, keys};
 use crate::{deedbook, root};

@@ -35,8 +35,19 @@ pub(crate) fn documented(command: &str) -> BTreeSet<String> {
         .split_once(&format!("### JSON of `{command}`"))
         .unwrap();
     let section = section.split("\n#").next().unwrap();
-    let rows = section
-        .lines()
-        .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
-    rows.map(str::to_owned).collect()
+    let rows = section.lines().filter_map(|line| line.strip_prefix("| `"));
+    let mut found = BTreeSet::from(["schema".to_owned()]);
+    for row in rows {
+        let (key, meaning) = row.split_once('`').unwrap();
+        // A row that says "same keys as `other`" has the keys listed so far below `other`.
+        if let Some((_, rest)) = meaning.split_once("same keys as `") {
+            let other = rest.split('`').next().unwrap();
+            let below = found.iter().filter_map(|known| known.strip_prefix(other));
+            let below = below.filter(|suffix| suffix.starts_with(['.', '[']));
+            let copies: Vec<_> = below.map(|suffix| format!("{key}{suffix}")).collect();
+            found.extend(copies);
+        }
+        found.insert(key.to_owned());
+    }
+    found
 }

@@ -1,4 +1,5 @@
-//! `deedbook simulate --queue`, in short runs. docs/simulating.md has the results of longer ones.
+//! `deedbook simulate --queue`, in short runs. docs/decisions/receiver-queue.md has the results of
+//! longer ones.
 
 use crate::deedbook;
 use crate::keys::{documented, keys};
