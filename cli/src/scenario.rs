@@ -289,8 +289,8 @@ pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
     let names = Names::from(&scenario);
     scenario.constraints = names.expand(scenario.constraints);
     let unknown = names.unknown(&scenario.constraints);
-    notes.extend(unknown.iter().map(|of| {
-        let Unknown { key, name } = of;
+    notes.extend(unknown.iter().map(|entry| {
+        let Unknown { key, name } = entry;
         format!("the cluster has no {name} ({key} in [constraints])")
     }));
     let table = text.parse::<toml::Table>().unwrap_or_default();
@@ -363,7 +363,7 @@ impl File {
         let namespaces = scenario.namespaces().map_err(|error| error.to_string())?;
         for (name, metric) in &self.metrics {
             let mut named = metric.fixed.keys().chain(metric.per_message.keys());
-            if let Some(other) = named.find(|of| !namespaces.contains_key(*of)) {
+            if let Some(other) = named.find(|namespace| !namespaces.contains_key(*namespace)) {
                 return Err(format!("the cluster has no {other} (in [metrics.{name}])"));
             }
             scenario.load.set_metric(name, metric.clone());

@@ -67,7 +67,7 @@ pub struct Measure {
     pub better: Better,
     /// Whether it also applies to a single round.
     pub is_of_rounds: bool,
-    of: fn(&History) -> Option<f64>,
+    compute: fn(&History) -> Option<f64>,
 }
 
 /// Which of two values is better.
@@ -155,7 +155,7 @@ const fn measure(
     name: &'static str,
     title: &'static str,
     unit: &'static str,
-    of: fn(&History) -> Option<f64>,
+    compute: fn(&History) -> Option<f64>,
 ) -> Measure {
     Measure {
         name,
@@ -163,7 +163,7 @@ const fn measure(
         unit,
         better: Better::Less,
         is_of_rounds: true,
-        of,
+        compute,
     }
 }
 
@@ -172,11 +172,11 @@ const fn of_all(
     name: &'static str,
     title: &'static str,
     unit: &'static str,
-    of: fn(&History) -> Option<f64>,
+    compute: fn(&History) -> Option<f64>,
 ) -> Measure {
     Measure {
         is_of_rounds: false,
-        ..measure(name, title, unit, of)
+        ..measure(name, title, unit, compute)
     }
 }
 
@@ -195,7 +195,7 @@ impl Measure {
     /// Its value for a history; `None` if there is nothing to measure.
     #[must_use]
     pub fn of(&self, history: &History) -> Option<f64> {
-        (self.of)(history)
+        (self.compute)(history)
     }
 }
 
@@ -305,7 +305,7 @@ mod tests {
         }
     }
 
-    fn of(name: &str, history: &History) -> Option<f64> {
+    fn value_of(name: &str, history: &History) -> Option<f64> {
         Measure::named(name).unwrap().of(history)
     }
 
@@ -332,17 +332,17 @@ mod tests {
             ("entries", 10.0),
         ];
         for (name, expected) in expected {
-            let found = of(name, &history).unwrap();
+            let found = value_of(name, &history).unwrap();
             assert!((found - expected).abs() < 1e-6, "{name}: {found}");
         }
         history.events.push((2, "something".to_owned()));
         assert_eq!(
-            of("even_after", &history),
+            value_of("even_after", &history),
             Some(1.0),
             "counted from the event on"
         );
-        assert_eq!(of("even_after_sheddings", &history), Some(1.0));
-        assert_eq!(of("spread", &History::default()), None);
+        assert_eq!(value_of("even_after_sheddings", &history), Some(1.0));
+        assert_eq!(value_of("spread", &History::default()), None);
     }
 
     #[test]
@@ -353,7 +353,9 @@ mod tests {
         );
         history.events.push((3, "something".to_owned()));
         let rounds = |history: &History, name| {
-            let rounds = history.rounds().map(|round| of(name, &round).unwrap());
+            let rounds = history
+                .rounds()
+                .map(|round| value_of(name, &round).unwrap());
             rounds.collect::<Vec<_>>()
         };
         assert_eq!(rounds(&history, "spread"), [60.0, 20.0, 10.0]);
@@ -361,7 +363,7 @@ mod tests {
         assert_eq!(rounds(&history, "entries"), [1.0, 2.0, 3.0]);
         history.truncate(2);
         assert_eq!(rounds(&history, "moves"), [1.0, 2.0]);
-        assert_eq!(of("moves", &history), Some(3.0));
+        assert_eq!(value_of("moves", &history), Some(3.0));
         assert!(history.events.is_empty());
     }
 }

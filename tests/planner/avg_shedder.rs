@@ -42,10 +42,10 @@ fn shedding_rounds(mode: Mode, differences: &[f64]) -> Vec<usize> {
 fn a_bundle_that_the_partner_may_not_have_goes_to_another_broker() {
     let mut load = cluster_with_bundles(&[("a", 90.0), ("b", 80.0), ("c", 10.0), ("d", 20.0)]);
     let own = Namespace::new("t/own").unwrap();
-    let of = load.brokers.get_mut(&broker("a")).unwrap();
-    let bundles = std::mem::take(&mut of.bundles).into_iter();
+    let broker_load = load.brokers.get_mut(&broker("a")).unwrap();
+    let bundles = std::mem::take(&mut broker_load.bundles).into_iter();
     let renamed = bundles.map(|(id, load)| (BundleId::new(own.clone(), id.range()), load));
-    of.bundles = renamed.collect();
+    broker_load.bundles = renamed.collect();
     let allowed = Allowed {
         primary: [broker("a")].into(),
         secondary: [broker("d")].into(),

@@ -27,8 +27,10 @@ fn moves(strategy: Strategy, change: impl FnOnce(&mut Scenario)) -> Vec<Moved> {
 #[test]
 fn budgets_come_back_after_an_hour() {
     for strategy in [Strategy::Avg, Strategy::Payback] {
-        let of_all = moves(strategy, |of| of.balance.moves_per_hour_max = 5);
-        let of_broker = moves(strategy, |of| of.balance.moves_per_broker_hour_max = 5);
+        let of_all = moves(strategy, |scenario| scenario.balance.moves_per_hour_max = 5);
+        let of_broker = moves(strategy, |scenario| {
+            scenario.balance.moves_per_broker_hour_max = 5
+        });
         for moves in [of_all, of_broker] {
             assert_eq!(moves.len(), 10, "{strategy}");
             assert!(moves[5].round - moves[0].round >= 60, "{strategy}");
@@ -40,9 +42,9 @@ fn budgets_come_back_after_an_hour() {
 #[test]
 fn slow_hand_overs_raise_the_price_of_the_next_ones() {
     let with = |seconds| {
-        moves(Strategy::Payback, |of| {
-            of.balance.moves_per_round_max = 2;
-            of.hand_over = Duration::from_secs(seconds);
+        moves(Strategy::Payback, |scenario| {
+            scenario.balance.moves_per_round_max = 2;
+            scenario.hand_over = Duration::from_secs(seconds);
         })
     };
     // Fifty moves bring the brokers within the trigger of 15 points.

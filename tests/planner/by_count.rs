@@ -15,13 +15,14 @@ fn shedder() -> Box<dyn Shedder> {
 fn cluster(counts: &[Vec<u32>]) -> ClusterLoad {
     let (mut load, mut keys) = (ClusterLoad::default(), 0..);
     for (index, counts) in counts.iter().enumerate() {
-        let of = load
+        let broker_load = load
             .brokers
             .entry(broker(&format!("b{index:02}")))
             .or_default();
         for (name, count) in counts.iter().enumerate() {
             for key in keys.by_ref().take(*count as usize) {
-                of.bundles
+                broker_load
+                    .bundles
                     .insert(bundle_of(&format!("t/{name}"), key, key + 1), None);
             }
         }
@@ -39,7 +40,10 @@ fn carry_out(load: &mut ClusterLoad, plan: &Plan) {
 }
 
 fn counts(load: &ClusterLoad) -> Vec<usize> {
-    load.brokers.values().map(|of| of.bundles.len()).collect()
+    load.brokers
+        .values()
+        .map(|broker_load| broker_load.bundles.len())
+        .collect()
 }
 
 /// The fewest moves are made if the fullest brokers keep the bundles that do not divide evenly.
@@ -56,7 +60,7 @@ fn one_plan_evens_the_counts_with_the_fewest_moves() {
         let excess = before
             .iter()
             .enumerate()
-            .map(|(rank, of)| of.saturating_sub(keeps(rank)));
+            .map(|(rank, count)| count.saturating_sub(keeps(rank)));
         let plan = shedder().plan(&load, &Constraints::default());
         assert_eq!(plan.moves.len(), excess.sum::<usize>());
         carry_out(&mut load, &plan);
@@ -72,7 +76,7 @@ fn a_new_broker_gets_its_share_of_each_namespace() {
     let moved = |name| {
         plan.moves
             .iter()
-            .filter(|of| *of.bundle.namespace() == namespace(name))
+            .filter(|planned| *planned.bundle.namespace() == namespace(name))
             .count()
     };
     assert_eq!(["t/0", "t/1", "t/2"].map(moved), [6, 6, 12]);
@@ -100,7 +104,7 @@ fn a_broker_whose_bundles_must_stay_holds_up_no_others() {
     let stopped = plan
         .brokers
         .values()
-        .map(|of| of.stopped.as_ref().map(|of| of.rule()));
+        .map(|verdict| verdict.stopped.as_ref().map(|reason| reason.rule()));
     assert!(stopped.eq([Some("no_bundle_may_move"), None, Some("even_count")]));
 }
 

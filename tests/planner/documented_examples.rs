@@ -3,7 +3,9 @@
 //! it should differ.
 
 use crate::support::load::{broker, messages, settle};
-use crate::support::shedding::{carry_out_to, cluster, leave, of, plan, rule, with_traffic};
+use crate::support::shedding::{
+    carry_out_to, cluster, leave, plan, rule, verdict_of, with_traffic,
+};
 use deedbook::planner::avg::{self, AvgShedder};
 use deedbook::planner::overload::{self, OverloadShedder};
 use deedbook::planner::threshold::{self, ThresholdShedder};
@@ -37,8 +39,8 @@ fn history_scoring_overestimates_a_broker_after_its_unloads() {
     ] {
         let points = |count| vec![1.0; count];
         let plan = plan(&mut shedder, &cluster(&[&points(a), &points(b)]));
-        assert_points(of(&plan, "a").smoothed.unwrap(), score_a);
-        assert_points(of(&plan, "b").smoothed.unwrap(), score_b);
+        assert_points(verdict_of(&plan, "a").smoothed.unwrap(), score_a);
+        assert_points(verdict_of(&plan, "b").smoothed.unwrap(), score_b);
         assert!(leave(&plan, "a") > 0, "{a} and {b}");
         assert_eq!(leave(&plan, "b"), 0);
     }
@@ -141,8 +143,8 @@ fn four_hundred_and_fifty_megabytes_are_uneven_with_one_hundred() {
     for mode in BOTH {
         for (megabytes, uneven) in [(450, true), (400, false)] {
             let mut load = cluster(&[&vec![1.0; megabytes], &[1.0; 100]]);
-            for of in load.brokers.values_mut() {
-                of.cpu = of.cpu.map(|cpu| Resource::new(cpu.usage, 1000.0));
+            for broker_load in load.brokers.values_mut() {
+                broker_load.cpu = broker_load.cpu.map(|cpu| Resource::new(cpu.usage, 1000.0));
             }
             let config = uniform::Config {
                 mode,
@@ -153,7 +155,7 @@ fn four_hundred_and_fifty_megabytes_are_uneven_with_one_hundred() {
             // A fifth of the difference of 350.
             let expected = if uneven { 70 } else { 0 };
             assert_eq!(leave(&plan, "a"), expected, "{mode:?}, {megabytes}");
-            let amount = of(&plan, "a").amount.map(|amount| amount.measure);
+            let amount = verdict_of(&plan, "a").amount.map(|amount| amount.measure);
             assert_eq!(amount, uneven.then_some(Measure::Bytes), "{mode:?}");
         }
     }

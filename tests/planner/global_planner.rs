@@ -136,20 +136,22 @@ fn better_than_weighted_moves() {
         );
         all.push(found);
     }
-    let before = all.iter().map(|of| of.before).sum::<f64>() / f64::from(CLUSTERS);
+    let before = all.iter().map(|result| result.before).sum::<f64>() / f64::from(CLUSTERS);
     println!("on average the hottest of {before:.1} points comes to");
     let lines: [(&str, Column); 6] = [
-        ("global", |of| of.ours),
-        ("global without tolerance", |of| of.exact),
-        ("weighted moves, stopped at as much", |of| of.theirs),
-        ("weighted moves, stopped as low", |of| of.as_low),
-        ("weighted moves, in the end", |of| of.theirs_in_the_end),
-        ("avg, one round", |of| of.of_avg),
+        ("global", |result| result.ours),
+        ("global without tolerance", |result| result.exact),
+        ("weighted moves, stopped at as much", |result| result.theirs),
+        ("weighted moves, stopped as low", |result| result.as_low),
+        ("weighted moves, in the end", |result| {
+            result.theirs_in_the_end
+        }),
+        ("avg, one round", |result| result.of_avg),
     ];
-    for (name, of) in lines {
+    for (name, column) in lines {
         let sum = all
             .iter()
-            .map(of)
+            .map(column)
             .fold((0.0, 0.0), |a, b| (a.0 + b.0, a.1 + b.1));
         let [points, moved] = [sum.0, sum.1].map(|sum| sum / f64::from(CLUSTERS));
         println!("{points:.1} for {moved:.3} of the load: {name}");
@@ -182,13 +184,19 @@ fn compared(load: &ClusterLoad) -> Comparison {
     };
     let ours = reached(load, &planned(config, load));
     let stages = weighted_moves::rebalance(load);
-    let of = |stage: &weighted_moves::Stage| (stage.hottest, stage.churn);
-    let with_as_much = stages.iter().filter(|stage| stage.churn <= ours.1).map(of);
+    let reached_at = |stage: &weighted_moves::Stage| (stage.hottest, stage.churn);
+    let with_as_much = stages
+        .iter()
+        .filter(|stage| stage.churn <= ours.1)
+        .map(reached_at);
     let theirs = with_as_much
         .reduce(|a, b| if b.0 < a.0 { b } else { a })
         .unwrap();
-    let end = stages.last().map(of).unwrap();
-    let as_low = stages.iter().map(of).find(|stage| stage.0 <= ours.0);
+    let end = stages.last().map(reached_at).unwrap();
+    let as_low = stages
+        .iter()
+        .map(reached_at)
+        .find(|stage| stage.0 <= ours.0);
     let mut avg = AvgShedder::new(eager()).unwrap();
     Comparison {
         before: hottest(load),

@@ -31,8 +31,9 @@ fn made_up(dice: &mut ChaCha8Rng) -> ClusterLoad {
 
 /// Adds the load that each broker smooths itself.
 fn report(load: &mut ClusterLoad) {
-    for of in load.brokers.values_mut() {
-        of.smoothed = Some(Smoother::default().smooth(of, &Constraints::default()));
+    for broker_load in load.brokers.values_mut() {
+        broker_load.smoothed =
+            Some(Smoother::default().smooth(broker_load, &Constraints::default()));
     }
 }
 
@@ -128,16 +129,20 @@ fn units_do_not_matter() {
     for_each_seed("units_do_not_matter", |dice| {
         let load = made_up(dice);
         let mut bigger = load.clone();
-        for of in bigger.brokers.values_mut() {
+        for broker_load in bigger.brokers.values_mut() {
             let four_times = |traffic| {
                 let twice = traffic + traffic;
                 twice + twice
             };
-            of.traffic = four_times(of.traffic);
-            for bundle in of.bundles.values_mut().flatten() {
+            broker_load.traffic = four_times(broker_load.traffic);
+            for bundle in broker_load.bundles.values_mut().flatten() {
                 bundle.short_term = four_times(bundle.short_term);
             }
-            let resources = [&mut of.cpu, &mut of.bandwidth_in, &mut of.bandwidth_out];
+            let resources = [
+                &mut broker_load.cpu,
+                &mut broker_load.bandwidth_in,
+                &mut broker_load.bandwidth_out,
+            ];
             for resource in resources.into_iter().flatten() {
                 resource.usage *= 4.0;
                 resource.limit *= 4.0;
@@ -176,12 +181,12 @@ fn brokers_that_are_not_chosen_do_not_matter() {
             let again = shown(kind, Mode::Safe, 1, &load).place(&next, &without);
             assert_eq!(chosen, again, "{kind} without {other}");
             let mut worse = load.clone();
-            let of = worse.brokers.get_mut(other).unwrap();
-            of.traffic = of.traffic + of.traffic;
-            for bundle in of.bundles.values_mut().flatten() {
+            let broker_load = worse.brokers.get_mut(other).unwrap();
+            broker_load.traffic = broker_load.traffic + broker_load.traffic;
+            for bundle in broker_load.bundles.values_mut().flatten() {
                 bundle.short_term = bundle.short_term + bundle.short_term;
             }
-            of.cpu.as_mut().unwrap().usage *= 2.0;
+            broker_load.cpu.as_mut().unwrap().usage *= 2.0;
             report(&mut worse);
             let again = shown(kind, Mode::Safe, 1, &worse).place(&next, &brokers);
             assert_eq!(chosen, again, "{kind} with more on {other}");
@@ -195,9 +200,9 @@ fn two_of_the_same_cluster_share() {
     for_each_seed("two_of_the_same_cluster_share", |dice| {
         let load = made_up(dice);
         let mut both = load.clone();
-        for (name, of) in &load.brokers {
+        for (name, broker_load) in &load.brokers {
             let twin = BrokerId::new(format!("{name}-twin")).unwrap();
-            both.brokers.insert(twin, of.clone());
+            both.brokers.insert(twin, broker_load.clone());
         }
         let (brokers, all) = (named(&load), named(&both));
         for kind in BY_LOAD {

@@ -275,8 +275,8 @@ fn a_placed_bundle_counts_with_its_load() {
         long_term: Some(messages(30.0)),
         ..BundleLoad::default()
     };
-    let of = load.brokers.get_mut(&brokers[1]).unwrap();
-    of.bundles.insert(bundle(0), Some(known));
+    let broker_load = load.brokers.get_mut(&brokers[1]).unwrap();
+    broker_load.bundles.insert(bundle(0), Some(known));
     let mut placement = LeastLongTermMessageRate::new(1);
     placement.observe(&load);
     // The bundle has no owner at this point.
@@ -293,8 +293,8 @@ fn a_placed_bundle_counts_with_its_load() {
     // Unknown bundles count as 100: there is room for a second one, which is placed twice.
     assert_eq!(placement.place(&bundle(1), &brokers), Some(broker(0)));
     assert_eq!(placement.place(&bundle(1), &brokers), Some(broker(0)));
-    let of = load.brokers.get_mut(&brokers[0]).unwrap();
-    of.preallocated = [(bundle(0), messages(30.0)), (bundle(1), messages(100.0))].into();
+    let broker_load = load.brokers.get_mut(&brokers[0]).unwrap();
+    broker_load.preallocated = [(bundle(0), messages(30.0)), (bundle(1), messages(100.0))].into();
     placement.observe(&load);
     assert!((placement.expected(&brokers[0]) - 230.0).abs() < 1e-9);
 }
@@ -336,7 +336,7 @@ fn reported_usage_decides_and_brokers_without_it_come_last() {
 fn turns_go_by_name_and_include_new_brokers_at_once() {
     let all: Vec<_> = (1..5).map(broker).collect();
     let mut turns = InTurn::new();
-    let mut next = |of: &[BrokerId]| turns.place(&bundle(0), of);
+    let mut next = |candidates: &[BrokerId]| turns.place(&bundle(0), candidates);
     assert_eq!(next(&all[..2]), Some(broker(1)));
     assert_eq!(next(&all[..2]), Some(broker(2)));
     assert_eq!(next(&all[2..]), Some(broker(3)));

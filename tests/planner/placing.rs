@@ -41,13 +41,13 @@ fn cluster(brokers: &[(&str, f64, f64)]) -> ClusterLoad {
             let name = format!("t/n{space}/{lower:#010x}_{upper:#010x}");
             (name.parse().unwrap(), Some(known))
         });
-        let of = BrokerLoad {
+        let broker_load = BrokerLoad {
             cpu: Some(Resource::new(bytes / MB, 120.0)),
             traffic: share(1.0),
             bundles: bundles.collect(),
             ..BrokerLoad::default()
         };
-        load.brokers.insert(broker(name), of);
+        load.brokers.insert(broker(name), broker_load);
     }
     load
 }
@@ -206,7 +206,10 @@ fn play(settings: Settings, placement: Option<(PlacementKind, Mode)>) -> (Vec<Ro
         rounds.push(round);
     }
     let load = play.finish().unwrap().load;
-    let bytes = load.brokers.values().map(|of| of.traffic.bytes());
+    let bytes = load
+        .brokers
+        .values()
+        .map(|broker_load| broker_load.traffic.bytes());
     let (least, most) = bytes.fold((f64::INFINITY, 0.0_f64), |(least, most), bytes| {
         (least.min(bytes), most.max(bytes))
     });
@@ -259,8 +262,11 @@ fn only_the_safe_mode_stops_if_bundles_are_shed_by_bytes_and_placed_by_messages(
         println!("safe: {ratio} {}", last_move(&rounds));
         let last = &rounds.last().unwrap().plan;
         let even = ratio <= 1.1;
-        let helpless =
-            last.moves.is_empty() && last.brokers.values().all(|of| of.stopped.is_some());
+        let helpless = last.moves.is_empty()
+            && last
+                .brokers
+                .values()
+                .all(|verdict| verdict.stopped.is_some());
         assert!(even || helpless, "{ratio}");
         assert!(ratio < 2.0, "{ratio}");
         assert!(last_move(&rounds) < 40, "it is quiet at the end");

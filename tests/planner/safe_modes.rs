@@ -109,7 +109,10 @@ fn every_plan_keeps_to_the_constraints() {
             let settings = eager(strategy, dice);
             let constraints = constraints(dice, &load);
             let mut load = load.clone();
-            let bundles = load.brokers.values().flat_map(|of| of.bundles.keys());
+            let bundles = load
+                .brokers
+                .values()
+                .flat_map(|broker_load| broker_load.bundles.keys());
             load.recently_moved = bundles
                 .filter(|_| dice.next_u32().is_multiple_of(8))
                 .cloned()
@@ -117,8 +120,11 @@ fn every_plan_keeps_to_the_constraints() {
             let plan = plan(&settings, &load, &constraints);
             assert_measured(&plan, strategy.name());
             let mut owned: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-            for (broker, of) in &load.brokers {
-                owned.insert(broker.clone(), of.bundles.keys().cloned().collect());
+            for (broker, broker_load) in &load.brokers {
+                owned.insert(
+                    broker.clone(),
+                    broker_load.bundles.keys().cloned().collect(),
+                );
             }
             for one in &plan.moves {
                 assert!(
@@ -205,13 +211,13 @@ fn broken(
     if version(&one.to) < version(&one.from) {
         return Some("older version");
     }
-    let of = |bundle: &BundleId| {
+    let load_of = |bundle: &BundleId| {
         load.brokers
             .values()
-            .find_map(|of| of.bundles.get(bundle))
+            .find_map(|broker_load| broker_load.bundles.get(bundle))
             .unwrap()
     };
-    let topics = |bundle: &BundleId| of(bundle).map_or(0, |of| of.topics);
+    let topics = |bundle: &BundleId| load_of(bundle).map_or(0, |bundle_load| bundle_load.topics);
     let has: u64 = owned[&one.to].iter().map(topics).sum();
     if constraints
         .topics_max
@@ -255,10 +261,11 @@ fn moves(plan: &Plan, rename: impl Fn(&str) -> String) -> BTreeSet<[String; 3]> 
 /// Returns the same cluster with other names.
 fn renamed(load: &ClusterLoad, rename: impl Fn(&str) -> String) -> ClusterLoad {
     let mut again = ClusterLoad::default();
-    for (name, of) in load.brokers.iter().rev() {
-        let mut copy = of.clone();
-        let bundles = of.bundles.iter().rev();
-        let bundles = bundles.map(|(name, of)| (rename(&name.to_string()).parse().unwrap(), *of));
+    for (name, broker_load) in load.brokers.iter().rev() {
+        let mut copy = broker_load.clone();
+        let bundles = broker_load.bundles.iter().rev();
+        let bundles = bundles
+            .map(|(name, bundle_load)| (rename(&name.to_string()).parse().unwrap(), *bundle_load));
         copy.bundles = bundles.collect();
         again
             .brokers
@@ -320,10 +327,10 @@ fn units_do_not_matter() {
         settle(&mut load, Measure::Bytes);
         let mut scaled = load.clone();
         let mut bigger = load.clone();
-        for (name, of) in &mut scaled.brokers {
-            of.traffic = four_times(of.traffic);
+        for (name, broker_load) in &mut scaled.brokers {
+            broker_load.traffic = four_times(broker_load.traffic);
             let bigger = bigger.brokers.get_mut(name).unwrap();
-            bigger.traffic = of.traffic;
+            bigger.traffic = broker_load.traffic;
             let resources = [
                 &mut bigger.cpu,
                 &mut bigger.bandwidth_in,
@@ -333,7 +340,7 @@ fn units_do_not_matter() {
                 resource.usage *= 4.0;
                 resource.limit *= 4.0;
             }
-            for (bundle, load) in &mut of.bundles {
+            for (bundle, load) in &mut broker_load.bundles {
                 let load = load.as_mut().unwrap();
                 load.short_term = four_times(load.short_term);
                 bigger.bundles.insert(bundle.clone(), Some(*load));
@@ -413,21 +420,25 @@ fn unusable_numbers_decide_nothing() {
     for_each_seed("unusable_numbers_decide_nothing", |dice| {
         let mut load = cluster(dice, 2..9);
         settle(&mut load, Measure::Messages);
-        for of in load.brokers.values_mut() {
+        for broker_load in load.brokers.values_mut() {
             let mut pick = || senseless[dice.next_u32() as usize % senseless.len()];
             let (number, other) = (pick(), pick());
             match dice.next_u32() % 6 {
-                0 => of.traffic.message_rate_in = number,
-                1 => of.cpu.as_mut().unwrap().usage = number,
-                2 => of.cpu.as_mut().unwrap().limit = 0.0,
+                0 => broker_load.traffic.message_rate_in = number,
+                1 => broker_load.cpu.as_mut().unwrap().usage = number,
+                2 => broker_load.cpu.as_mut().unwrap().limit = 0.0,
                 3 => {
-                    let all = [&mut of.cpu, &mut of.bandwidth_in, &mut of.bandwidth_out];
+                    let all = [
+                        &mut broker_load.cpu,
+                        &mut broker_load.bandwidth_in,
+                        &mut broker_load.bandwidth_out,
+                    ];
                     for resource in all.into_iter().flatten() {
                         (resource.usage, resource.limit) = (number, other);
                     }
                 }
                 4 => {
-                    for bundle in of.bundles.values_mut().flatten() {
+                    for bundle in broker_load.bundles.values_mut().flatten() {
                         bundle.short_term.throughput_out = number;
                     }
                 }

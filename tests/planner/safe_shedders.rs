@@ -3,7 +3,7 @@
 //! worked out by hand.
 
 use crate::support::load::{broker, carry_out, messages};
-use crate::support::shedding::{cluster, of, plan, rule, until_quiet, with_traffic};
+use crate::support::shedding::{cluster, plan, rule, until_quiet, verdict_of, with_traffic};
 use deedbook::planner::overload::{self, OverloadShedder};
 use deedbook::planner::threshold::{self, ThresholdShedder};
 use deedbook::planner::transfer::{self, TransferShedder};
@@ -27,7 +27,7 @@ fn history_alone_sheds_nothing_and_says_so() {
     for round in 2..=22 {
         let plan = plan(&mut shedder, &load);
         expected = expected * 0.9 + 5.0;
-        let smoothed = of(&plan, "a").smoothed.unwrap();
+        let smoothed = verdict_of(&plan, "a").smoothed.unwrap();
         assert!((smoothed - expected).abs() < 1e-9, "{round}: {smoothed}");
         assert!(plan.moves.is_empty(), "{round}");
         let far = expected >= 60.0;
@@ -79,7 +79,7 @@ fn an_idle_broker_is_filled_with_the_lower_boundary() {
     let first = plan(&mut with, &load);
     assert_eq!(first.moves.len(), 1);
     assert_eq!(rule(&first, "a"), "gives");
-    let amount = of(&first, "a").amount.unwrap();
+    let amount = verdict_of(&first, "a").amount.unwrap();
     assert!((amount.wanted - 80.0e6 / 11.0).abs() < 1.0, "{amount:?}");
     // With smaller bundles it becomes one of them.
     let busy: &[f64] = &[1.0; 80];
@@ -116,7 +116,7 @@ fn the_reason_gives_the_amount_and_the_minimum() {
         ..threshold::Config::default()
     };
     let plan = plan(&mut ThresholdShedder::new(config).unwrap(), &load);
-    let said = of(&plan, "a").stopped.as_ref().unwrap().to_string();
+    let said = verdict_of(&plan, "a").stopped.as_ref().unwrap().to_string();
     assert_eq!(said, "wanted 35000000.0 B/s, below the minimum of 36000000");
 }
 
@@ -196,7 +196,7 @@ fn the_busiest_is_found_by_one_measure_at_a_time() {
             ..uniform::Config::default()
         };
         let plan = plan(&mut UniformShedder::new(config).unwrap(), &load);
-        let verdict = of(&plan, busiest);
+        let verdict = verdict_of(&plan, busiest);
         assert_eq!(verdict.triggered.as_ref().unwrap().rule(), "busiest");
         let amount = verdict.amount.unwrap();
         assert_eq!(amount.measure, measure);
@@ -223,7 +223,7 @@ fn a_measure_that_is_switched_off_decides_nothing() {
         ..uniform::Config::default()
     };
     let plan = plan(&mut UniformShedder::new(config).unwrap(), &load);
-    assert!(of(&plan, "b").triggered.is_some());
+    assert!(verdict_of(&plan, "b").triggered.is_some());
     assert!(plan.moves.iter().all(|one| one.from == broker("b")));
 }
 
@@ -250,7 +250,7 @@ fn idle_bundles_and_small_amounts_stay() {
     };
     let third = plan(&mut UniformShedder::new(config).unwrap(), &load);
     assert!(third.moves.is_empty());
-    let idle = of(&third, "a")
+    let idle = verdict_of(&third, "a")
         .kept
         .iter()
         .filter(|(_, kept)| kept.rule() == "idle");
@@ -285,7 +285,10 @@ fn bundles_shed_by_bytes_are_placed_by_bytes() {
     for one in plans.iter().flat_map(|plan| &plan.moves) {
         assert!(moved.insert(one.bundle.clone()), "{one} again");
     }
-    let bytes = load.brokers.values().map(|of| of.traffic.bytes());
+    let bytes = load
+        .brokers
+        .values()
+        .map(|broker_load| broker_load.traffic.bytes());
     let (least, most) = bytes.fold((f64::MAX, 0.0_f64), |(least, most), bytes| {
         (least.min(bytes), most.max(bytes))
     });

@@ -179,12 +179,12 @@ fn the_busiest_bundles_are_those_of_a_whole_sort() {
         let mut all: Vec<_> = broker.bundles.iter().collect();
         all.sort_by_key(|(_, load)| {
             let load = load.unwrap();
-            let of = load.short_term;
+            let traffic = load.short_term;
             let sessions = (load.topics + load.consumers) as f64;
             std::cmp::Reverse((
-                step(of.throughput_in, 1e5),
-                step(of.throughput_out, 1e5),
-                step(of.messages(), 100.0),
+                step(traffic.throughput_in, 1e5),
+                step(traffic.throughput_out, 1e5),
+                step(traffic.messages(), 100.0),
                 step(sessions, 500.0),
             ))
         });
@@ -198,11 +198,11 @@ fn the_busiest_bundles_are_those_of_a_whole_sort() {
 #[test]
 fn a_broker_without_known_bundles_reports_that() {
     let mut cluster = load::cluster(&[("a", 90.0), ("b", 5.0)]);
-    for of in cluster.brokers.values_mut() {
-        of.bundles.insert(bundle(0), None);
-        let smoothed = Smoother::default().smooth(of, &Constraints::default());
+    for broker_load in cluster.brokers.values_mut() {
+        broker_load.bundles.insert(bundle(0), None);
+        let smoothed = Smoother::default().smooth(broker_load, &Constraints::default());
         assert_eq!(smoothed.top_bundles, Some(Vec::new()));
-        of.smoothed = Some(smoothed);
+        broker_load.smoothed = Some(smoothed);
     }
     let mut shedder = Strategy::Transfer
         .settings(Mode::Reference)

@@ -157,10 +157,16 @@ fn a_bundle_that_is_too_big_to_move_is_split_and_then_moves() {
     assert!(rounds.iter().any(|round| !round.moves.is_empty()));
     let brokers = ending.load.brokers.values();
     let bundles: Vec<_> = brokers
-        .flat_map(|of| of.bundles.values().flatten())
+        .flat_map(|broker_load| broker_load.bundles.values().flatten())
         .collect();
     assert_eq!(bundles.len(), 4);
-    assert_eq!(bundles.iter().map(|of| of.topics).sum::<u64>(), 400);
+    assert_eq!(
+        bundles
+            .iter()
+            .map(|bundle_load| bundle_load.topics)
+            .sum::<u64>(),
+        400
+    );
     let gap = points(&ending.load, "hot") - points(&ending.load, "idle");
     assert!(gap.abs() < 15.0, "within the low threshold: {gap}");
     assert!(ending.agrees());

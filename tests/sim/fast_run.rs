@@ -221,7 +221,8 @@ fn prepared_hand_overs_halve_the_time_without_an_owner() {
         let mut prepared = plain.clone();
         prepared.prepare_hand_overs();
         for run in [fast_run, cluster_run] {
-            let [plain, prepared] = [&plain, &prepared].map(|of| run(of, safe(Strategy::Avg)));
+            let [plain, prepared] =
+                [&plain, &prepared].map(|scenario| run(scenario, safe(Strategy::Avg)));
             assert_eq!(moves(&plain), moves(&prepared));
             let ratio = measured("unavailable", &prepared) / measured("unavailable", &plain);
             assert!((0.35..0.65).contains(&ratio), "{rounds} rounds: {ratio}");

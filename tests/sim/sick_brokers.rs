@@ -22,7 +22,9 @@ fn the_others_are_balanced_and_the_broker_is_used_again_once_it_works() {
             let history = run(&scenario, strategy);
             let counts = |round: usize| -> Vec<u32> {
                 let standings = history.moments[round - 1].standings.iter();
-                standings.map(|of| of.unwrap().bundles).collect()
+                standings
+                    .map(|standing| standing.unwrap().bundles)
+                    .collect()
             };
             let case = format!(
                 "{strategy}, {fault:?}: {:?}, then {:?}",

@@ -129,6 +129,12 @@ fn the_limit_of_concurrent_moves_outlives_timeouts_and_leaders() {
     scenario.balance.moves_at_once_max = 5;
     scenario.change_leader(12);
     let history = run(&scenario, Strategy::Count);
-    let arrived_by = |round| history.moves.iter().filter(|of| of.round <= round).count();
+    let arrived_by = |round| {
+        history
+            .moves
+            .iter()
+            .filter(|moved| moved.round <= round)
+            .count()
+    };
     assert_eq!([21, 41, 120].map(arrived_by), [0, 5, 10]);
 }

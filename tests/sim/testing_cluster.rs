@@ -220,9 +220,9 @@ fn each_ownership_is_one_acquire_and_one_release() {
             call("b", Call::Split),
         ]
     );
-    let of = |which| children.iter().filter(|(_, call)| *call == which).count();
+    let count_of = |which| children.iter().filter(|(_, call)| *call == which).count();
     assert_eq!(
-        (of(Call::Acquire), of(Call::Release)),
+        (count_of(Call::Acquire), count_of(Call::Release)),
         (2, 1),
         "{children:?}"
     );
@@ -400,7 +400,7 @@ fn a_broker_without_the_registry_is_uncertain_and_so_is_one_that_stood_still() {
         let calls = scene.calls();
         let released = calls
             .iter()
-            .filter(|of| **of == call("a", Call::Release))
+            .filter(|reported| **reported == call("a", Call::Release))
             .count();
         assert_eq!(released, 1, "the bundle is released once: {calls:?}");
     }

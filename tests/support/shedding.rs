@@ -55,13 +55,13 @@ pub(crate) fn plan(shedder: &mut impl Shedder, load: &ClusterLoad) -> Plan {
 }
 
 /// The verdict on a broker.
-pub(crate) fn of<'p>(plan: &'p Plan, name: &str) -> &'p BrokerVerdict {
+pub(crate) fn verdict_of<'p>(plan: &'p Plan, name: &str) -> &'p BrokerVerdict {
     &plan.brokers[&broker(name)]
 }
 
 /// The rule that stops a broker from shedding, or that it sheds.
 pub(crate) fn rule(plan: &Plan, name: &str) -> &'static str {
-    of(plan, name)
+    verdict_of(plan, name)
         .stopped
         .as_ref()
         .map_or("gives", |stopped| stopped.rule())

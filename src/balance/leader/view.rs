@@ -86,8 +86,8 @@ impl LeaderBalancer {
         view.load = self.balancer.correct(now, table, view.load);
         let splits = self.splitter.iter().flat_map(Splitter::under_way);
         for bundle in splits.map(|order| &order.split.bundle) {
-            for of in view.load.brokers.values_mut() {
-                of.bundles.remove(bundle);
+            for broker_load in view.load.brokers.values_mut() {
+                broker_load.bundles.remove(bundle);
             }
         }
         view

@@ -27,12 +27,12 @@ impl<'a> Candidates<'a> {
     /// Collects the bundles of a broker. Bundles of unknown load stay. If the plan explains single
     /// bundles, none is skipped.
     pub(crate) fn new(
-        of: &'a BrokerLoad,
+        broker_load: &'a BrokerLoad,
         measure: Measure,
         kept_bundles: &mut KeptBundles,
     ) -> Self {
-        let mut known = Vec::with_capacity(of.bundles.len());
-        for (bundle, load) in &of.bundles {
+        let mut known = Vec::with_capacity(broker_load.bundles.len());
+        for (bundle, load) in &broker_load.bundles {
             match load {
                 Some(load) => known.push(Candidate {
                     bundle,

@@ -28,16 +28,16 @@ impl Demand {
         } else {
             Measure::Messages
         };
-        let of = |points: f64| {
+        let to_traffic = |points: f64| {
             let share = if score > 0.0 { points / score } else { 0.0 };
             measure.of(traffic) * share.clamp(0.0, 1.0)
         };
-        let amount = of(most);
+        let amount = to_traffic(most);
         Self {
             measure,
             minimum: 0.0,
             amount,
-            enough: of(enough).min(amount),
+            enough: to_traffic(enough).min(amount),
             bundles_max: usize::MAX,
             limit_points: f64::INFINITY,
         }

@@ -144,15 +144,15 @@ impl Projection {
             (Some(share), None) | (None, Some(share)) => (share, share),
             (None, None) => (0.0, 0.0),
         };
-        let of =
+        let share_by =
             |moved: f64, all: f64| share(moved, all).unwrap_or(f64::from(u8::from(moved > 0.0)));
         let shares = [
             by_messages,
             by_messages,
             by_bytes,
             by_bytes,
-            of(traffic.throughput_in, self.traffic.throughput_in),
-            of(traffic.throughput_out, self.traffic.throughput_out),
+            share_by(traffic.throughput_in, self.traffic.throughput_in),
+            share_by(traffic.throughput_out, self.traffic.throughput_out),
         ];
         let mut load_share = shares;
         for (load_share, usage) in load_share.iter_mut().zip(self.usage) {

@@ -86,9 +86,13 @@ impl LoadReport {
     }
 
     /// Sets each bundle's amount of a metric, and lists the bundles as the broker's own.
-    pub fn amounts(mut self, name: &str, of: impl IntoIterator<Item = (BundleId, f64)>) -> Self {
+    pub fn amounts(
+        mut self,
+        name: &str,
+        by_bundle: impl IntoIterator<Item = (BundleId, f64)>,
+    ) -> Self {
         let metric = self.profile.metrics.entry(name.into()).or_default();
-        for (bundle, amount) in of {
+        for (bundle, amount) in by_bundle {
             self.load.bundles.entry(bundle.clone()).or_default();
             metric.bundles.insert(bundle, amount);
         }

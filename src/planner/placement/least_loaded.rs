@@ -86,26 +86,26 @@ impl LeastLoaded {
     }
 
     /// Returns the load of a broker, smoothed if this placement does that.
-    fn load(&mut self, broker: &BrokerId, of: &BrokerLoad) -> Option<f64> {
+    fn load(&mut self, broker: &BrokerId, broker_load: &BrokerLoad) -> Option<f64> {
         match self.measure {
             Measure::Usage(config) => {
-                let now = score::score(of, config.weights, Mode::Safe)?.points;
-                let idle = of.bundles.is_empty() || of.traffic.messages() == 0.0;
+                let now = score::score(broker_load, config.weights, Mode::Safe)?.points;
+                let idle = broker_load.bundles.is_empty() || broker_load.traffic.messages() == 0.0;
                 let before = self.smoothed.get(broker).filter(|_| !idle);
                 let history = config.history_ratio;
                 Some(before.map_or(now, |before| before * history + (1.0 - history) * now))
             }
             Measure::Reported(_) => {
-                let usage = of.smoothed.as_ref()?.usage;
+                let usage = broker_load.smoothed.as_ref()?.usage;
                 (usage.is_finite() && usage >= 0.0).then_some(usage * 100.0)
             }
             Measure::Messages {
                 limit_points,
                 weights,
             } => {
-                let score = score::score(of, weights, Mode::Safe);
+                let score = score::score(broker_load, weights, Mode::Safe);
                 let overloaded = score.is_some_and(|score| score.points > limit_points);
-                let messages = long_term_messages(of);
+                let messages = long_term_messages(broker_load);
                 let usable = messages.is_finite() && messages >= 0.0;
                 usable.then_some(if overloaded { f64::INFINITY } else { messages })
             }
@@ -123,10 +123,10 @@ impl Placement for LeastLoaded {
     fn observe(&mut self, load: &ClusterLoad) {
         let mut smoothed = BTreeMap::new();
         let mut reports = Vec::new();
-        for (broker, of) in &load.brokers {
-            let points = self.load(broker, of);
+        for (broker, broker_load) in &load.brokers {
+            let points = self.load(broker, broker_load);
             smoothed.extend(points.map(|points| (broker.clone(), points)));
-            reports.push((broker.clone(), points, of.bundles.len()));
+            reports.push((broker.clone(), points, broker_load.bundles.len()));
         }
         self.smoothed = smoothed;
         self.expected_loads.renew(reports);

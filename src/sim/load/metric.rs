@@ -32,9 +32,11 @@ impl SyntheticMetric {
     }
 
     pub(super) fn amount(&self, bundle: &BundleId, load: &BundleLoad) -> f64 {
-        let of = |part: &BTreeMap<Namespace, f64>| *part.get(bundle.namespace()).unwrap_or(&0.0);
+        let for_namespace =
+            |part: &BTreeMap<Namespace, f64>| *part.get(bundle.namespace()).unwrap_or(&0.0);
         let keys = bundle.range().width() as f64 / KeyRange::FULL.width() as f64;
-        of(&self.fixed) * keys + of(&self.per_message) * load.short_term.messages()
+        for_namespace(&self.fixed) * keys
+            + for_namespace(&self.per_message) * load.short_term.messages()
     }
 
     /// What a broker with this load reports.

@@ -142,8 +142,8 @@ impl Shape {
     fn draw(&self, what: &str, rng: KeyedRng, whose: Whose, stretch: u64) -> f64 {
         let together = self.together_percent > 0.0
             && rng.unit("together", whose.all, stretch) * 100.0 < self.together_percent;
-        let of = if together { whose.all } else { whose.one };
-        rng.unit(what, of, stretch)
+        let stream = if together { whose.all } else { whose.one };
+        rng.unit(what, stream, stretch)
     }
 }
 

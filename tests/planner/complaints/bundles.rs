@@ -3,7 +3,7 @@
 
 use super::BOTH;
 use crate::support::load::{broker, bundle, bundle_load, bytes};
-use crate::support::shedding::{carry_out_to, cluster, leave, of, plan, rule, sources};
+use crate::support::shedding::{carry_out_to, cluster, leave, plan, rule, sources, verdict_of};
 use deedbook::ids::{BundleId, Namespace};
 use deedbook::planner::avg::{self, AvgShedder};
 use deedbook::planner::overload::{Config, OverloadShedder};
@@ -39,18 +39,18 @@ fn all(mode: Mode) -> Vec<Settings> {
 
 /// Adds the reports that the transfer strategy needs.
 fn reported(mut load: ClusterLoad) -> ClusterLoad {
-    for of in load.brokers.values_mut() {
-        of.smoothed = Some(Smoothed {
-            usage: of.cpu.unwrap().usage / 100.0,
-            throughput: of.traffic.bytes(),
-            top_bundles: Some(of.bundles.keys().cloned().collect()),
+    for broker_load in load.brokers.values_mut() {
+        broker_load.smoothed = Some(Smoothed {
+            usage: broker_load.cpu.unwrap().usage / 100.0,
+            throughput: broker_load.traffic.bytes(),
+            top_bundles: Some(broker_load.bundles.keys().cloned().collect()),
         });
     }
     load
 }
 
 fn kept(plan: &Plan, name: &str, bundle: &BundleId) -> Option<&'static str> {
-    let kept = of(plan, name).kept.iter();
+    let kept = verdict_of(plan, name).kept.iter();
     let mut kept = kept.filter(|(one, _)| one == bundle);
     kept.next().map(|(_, why)| why.rule())
 }
@@ -209,7 +209,7 @@ fn heartbeats_are_no_candidates() {
         let plan = plan(&mut overload(mode), &load);
         assert_eq!(kept(&plan, "a", &heartbeat), Some("excluded_namespace"));
         assert!(leave(&plan, "a") <= 2, "{mode:?}");
-        let amount = of(&plan, "a").amount.unwrap();
+        let amount = verdict_of(&plan, "a").amount.unwrap();
         assert!(amount.reached <= 10e6, "{mode:?}: {amount:?}");
     }
 }

@@ -2,7 +2,7 @@
 
 use super::BOTH;
 use crate::support::load::broker;
-use crate::support::shedding::{carry_out_to, cluster, leave, of, plan, rule, sources};
+use crate::support::shedding::{carry_out_to, cluster, leave, plan, rule, sources, verdict_of};
 use deedbook::planner::threshold::{Config, ThresholdShedder};
 use deedbook::planner::{ClusterLoad, Mode, Resource};
 
@@ -37,7 +37,7 @@ fn history_sheds_again_after_balance_is_reached() {
         for round in 2..=11 {
             let plan = plan(&mut shedder, &even);
             expected = expected * 0.9 + 5.0;
-            let smoothed = of(&plan, "a").smoothed.unwrap();
+            let smoothed = verdict_of(&plan, "a").smoothed.unwrap();
             assert!(
                 (smoothed - expected).abs() < POINTS,
                 "{mode:?}, round {round}"
@@ -52,8 +52,12 @@ fn history_sheds_again_after_balance_is_reached() {
         // It was 63.95 and keeps falling; the reason names the history.
         let last = plan(&mut shedder, &even);
         let words = match mode {
-            Mode::Reference => of(&last, "a").triggered.as_ref().unwrap().to_string(),
-            Mode::Safe => of(&last, "a").stopped.as_ref().unwrap().to_string(),
+            Mode::Reference => verdict_of(&last, "a")
+                .triggered
+                .as_ref()
+                .unwrap()
+                .to_string(),
+            Mode::Safe => verdict_of(&last, "a").stopped.as_ref().unwrap().to_string(),
         };
         assert!(words.contains("its history"), "{words}");
         assert!(
@@ -69,7 +73,7 @@ fn a_new_leader_starts_with_the_current_load() {
     let load = cluster(&[&[10.0; 9], &[10.0; 9], &[]]);
     for mode in BOTH {
         let plan = plan(&mut shedder(config(mode)), &load);
-        assert!((of(&plan, "a").smoothed.unwrap() - 90.0).abs() < POINTS);
+        assert!((verdict_of(&plan, "a").smoothed.unwrap() - 90.0).abs() < POINTS);
         assert_eq!(sources(&plan), ["a", "b"], "{mode:?}");
     }
 }
@@ -80,8 +84,8 @@ fn ten_and_an_idle_one(tens: usize) -> ClusterLoad {
     let mut brokers = vec![bundles.as_slice(); 10];
     brokers.push(&[]);
     let mut load = cluster(&brokers);
-    for of in load.brokers.values_mut() {
-        let cpu = of.cpu.as_mut().unwrap();
+    for broker_load in load.brokers.values_mut() {
+        let cpu = broker_load.cpu.as_mut().unwrap();
         *cpu = Resource::new(if cpu.usage > 0.0 { 80.0 } else { 0.0 }, 100.0);
     }
     load
@@ -154,7 +158,7 @@ fn points_count_as_a_share_of_bytes() {
     for (mode, bundles, wanted) in [(Mode::Reference, 3, 15e6), (Mode::Safe, 5, 30e6)] {
         let plan = plan(&mut shedder(config(mode)), &load);
         assert_eq!(leave(&plan, "a"), bundles, "{mode:?}");
-        let amount = of(&plan, "a").amount.unwrap();
+        let amount = verdict_of(&plan, "a").amount.unwrap();
         assert!(
             (amount.wanted - wanted).abs() < 10.0,
             "{mode:?}: {amount:?}"
@@ -174,7 +178,7 @@ fn a_load_at_the_threshold_is_above_it() {
                 ..config(mode)
             };
             let plan = plan(&mut shedder(config), &at);
-            let triggered = of(&plan, "a").triggered.is_some();
+            let triggered = verdict_of(&plan, "a").triggered.is_some();
             assert_eq!(triggered, gives, "{mode:?}, {threshold_points}");
         }
     }
@@ -192,7 +196,7 @@ fn a_broker_that_left_leaves_no_history() {
         plan(&mut shedder, &without);
         assert_eq!(shedder.usage().len(), 2, "{mode:?}");
         let plan = plan(&mut shedder, &back);
-        let smoothed = of(&plan, "c").smoothed.unwrap();
+        let smoothed = verdict_of(&plan, "c").smoothed.unwrap();
         assert!((smoothed - 5.0).abs() < POINTS, "{mode:?}: {smoothed}");
     }
 }
@@ -208,7 +212,7 @@ fn the_lower_boundary_counts_a_report_twice() {
         let mut shedder = shedder(lower_boundary);
         plan(&mut shedder, &cluster(&[&[1.0; 80], &[1.0; 80]]));
         let plan = plan(&mut shedder, &cluster(&[&[], &[]]));
-        let smoothed = of(&plan, "a").smoothed.unwrap();
+        let smoothed = verdict_of(&plan, "a").smoothed.unwrap();
         assert!((smoothed - expected).abs() < POINTS, "{mode:?}: {smoothed}");
     }
 }

@@ -2,7 +2,7 @@
 
 use super::BOTH;
 use crate::support::load::{broker, bytes, messages, settle};
-use crate::support::shedding::{leave, of, plan, rule, sources, with_traffic};
+use crate::support::shedding::{leave, plan, rule, sources, verdict_of, with_traffic};
 use deedbook::planner::uniform::{Config, UniformShedder};
 use deedbook::planner::{ClusterLoad, Measure, Mode, Traffic};
 
@@ -60,8 +60,8 @@ fn two_measures_are_not_mixed() {
     for mode in BOTH {
         for order in orders(&five) {
             let load = tenths(&order);
-            let place = |of: (f64, f64)| order.iter().position(|one| *one == of).unwrap();
-            let name = |of| ["a", "b", "c", "d", "e"][place(of)];
+            let place = |rates: (f64, f64)| order.iter().position(|one| *one == rates).unwrap();
+            let name = |rates| ["a", "b", "c", "d", "e"][place(rates)];
             for (messages_percent, busiest, measure, wanted) in [
                 (50.0, name(five[2]), Measure::Messages, 12e3),
                 (0.0, name(five[3]), Measure::Bytes, 14e6),
@@ -71,7 +71,7 @@ fn two_measures_are_not_mixed() {
                     ..config(mode)
                 };
                 let plan = plan(&mut shedder(config), &load);
-                let verdict = of(&plan, busiest);
+                let verdict = verdict_of(&plan, busiest);
                 assert!(verdict.triggered.is_some(), "{mode:?}, {order:?}");
                 let amount = verdict.amount.unwrap();
                 assert_eq!(amount.measure, measure);
@@ -194,7 +194,13 @@ fn each_broker_has_the_rule_that_stopped_it() {
             ..config(mode)
         };
         let plan = plan(&mut shedder(config), &load);
-        let said = |name| of(&plan, name).stopped.as_ref().unwrap().to_string();
+        let said = |name| {
+            verdict_of(&plan, name)
+                .stopped
+                .as_ref()
+                .unwrap()
+                .to_string()
+        };
         let expected = "wanted 300.0 msg/s, below the minimum of 1000";
         assert_eq!(said("a"), expected, "{mode:?}");
         assert!(said("b").contains('a'), "{mode:?}: {}", said("b"));
@@ -260,7 +266,7 @@ fn the_reference_keeps_amounts_in_32_bits() {
                 Mode::Reference => cut,
                 Mode::Safe => exact,
             };
-            let amount = of(&plan, "a").amount.unwrap();
+            let amount = verdict_of(&plan, "a").amount.unwrap();
             assert!((amount.wanted - wanted).abs() < 1.0, "{mode:?}: {amount:?}");
         }
     }

@@ -75,14 +75,16 @@ fn a_reported_bundle_is_not_counted_again() {
     let report = |on_a: f64, has: bool| {
         let mut load = ClusterLoad::default();
         for (name, rate) in [("a", on_a), ("b", 250.0)] {
-            let mut of = BrokerLoad {
+            let mut broker_load = BrokerLoad {
                 long_term: Some(messages(rate)),
                 ..BrokerLoad::default()
             };
             if has && name == "a" {
-                of.bundles.insert(bundle(1), bundle_load(messages(100.0)));
+                broker_load
+                    .bundles
+                    .insert(bundle(1), bundle_load(messages(100.0)));
             }
-            load.brokers.insert(broker(name), of);
+            load.brokers.insert(broker(name), broker_load);
         }
         load
     };

@@ -79,8 +79,8 @@ fn reported(owner: Option<&str>) -> ClusterLoad {
         load.brokers.entry(name).or_default();
     }
     if let Some(owner) = owner {
-        let of = load.brokers.entry(broker(owner)).or_default();
-        of.bundles.insert(bundle(1), None);
+        let broker_load = load.brokers.entry(broker(owner)).or_default();
+        broker_load.bundles.insert(bundle(1), None);
     }
     load
 }

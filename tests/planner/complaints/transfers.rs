@@ -24,12 +24,12 @@ fn reporting(brokers: &[(f64, f64)], top: usize) -> ClusterLoad {
         .collect();
     let bundles: Vec<_> = bundles.iter().map(Vec::as_slice).collect();
     let mut load = cluster(&bundles);
-    for (of, (points, bytes)) in load.brokers.values_mut().zip(brokers) {
-        of.cpu = Some(Resource::new(*points, 100.0));
-        of.smoothed = Some(Smoothed {
+    for (broker_load, (points, bytes)) in load.brokers.values_mut().zip(brokers) {
+        broker_load.cpu = Some(Resource::new(*points, 100.0));
+        broker_load.smoothed = Some(Smoothed {
             usage: points / 100.0,
             throughput: *bytes,
-            top_bundles: Some(of.bundles.keys().take(top).cloned().collect()),
+            top_bundles: Some(broker_load.bundles.keys().take(top).cloned().collect()),
         });
     }
     load
@@ -38,7 +38,10 @@ fn reporting(brokers: &[(f64, f64)], top: usize) -> ClusterLoad {
 fn trigger(brokers: &[(f64, f64)], mode: Mode) -> (String, f64) {
     let mut shedder = shedder(mode);
     let plan = plan(&mut shedder, &reporting(brokers, 10));
-    let triggered = plan.brokers.values().filter_map(|of| of.triggered.as_ref());
+    let triggered = plan
+        .brokers
+        .values()
+        .filter_map(|verdict| verdict.triggered.as_ref());
     let mut rules = triggered.map(|why| why.rule());
     let why = rules.find(|rule| *rule != "in_return").unwrap_or("none");
     let why = why.to_owned();
@@ -133,11 +136,11 @@ fn a_missing_report_of_bundles_is_the_reason() {
 #[test]
 fn swapped_bundles_count_in_debug_mode_only() {
     let mut load = cluster(&[&[50.0, 50.0], &[24.0, 24.0]]);
-    for of in load.brokers.values_mut() {
-        of.smoothed = Some(Smoothed {
-            usage: of.cpu.unwrap().usage / 100.0,
-            throughput: of.traffic.bytes(),
-            top_bundles: Some(of.bundles.keys().cloned().collect()),
+    for broker_load in load.brokers.values_mut() {
+        broker_load.smoothed = Some(Smoothed {
+            usage: broker_load.cpu.unwrap().usage / 100.0,
+            throughput: broker_load.traffic.bytes(),
+            top_bundles: Some(broker_load.bundles.keys().cloned().collect()),
         });
     }
     let after = |count_swaps| {
@@ -163,10 +166,10 @@ fn swapped_bundles_count_in_debug_mode_only() {
 #[test]
 fn bundles_in_return_are_considered_once() {
     let mut load = cluster(&[&[62.0, 15.0], &[60.0, 30.0, 10.0]]);
-    for (of, usage) in load.brokers.values_mut().zip([0.0, 1.0]) {
-        of.smoothed = Some(Smoothed {
+    for (broker_load, usage) in load.brokers.values_mut().zip([0.0, 1.0]) {
+        broker_load.smoothed = Some(Smoothed {
             usage,
-            top_bundles: Some(of.bundles.keys().cloned().collect()),
+            top_bundles: Some(broker_load.bundles.keys().cloned().collect()),
             ..Smoothed::default()
         });
     }

@@ -9,7 +9,7 @@ fn first_move(sizes: impl IntoIterator<Item = f64>) -> Option<usize> {
     let mut planner = planner(|_| ());
     service.round(&mut planner);
     sizes.into_iter().position(|size| {
-        *service.of("a").values_mut().next().unwrap() = size;
+        *service.bundles_mut("a").values_mut().next().unwrap() = size;
         !service.round(&mut planner).moves.is_empty()
     })
 }
@@ -29,10 +29,10 @@ fn bursts_that_keep_coming_count_as_load() {
 #[test]
 fn an_emptied_broker_waits_for_the_next_restart_and_a_new_one_does_not() {
     let mut service = Service::new(&[("a", &[5.0; 6]), ("b", &[5.0; 6])]);
-    let mut planner = planner(|of| of.restart_rounds = 2);
+    let mut planner = planner(|config| config.restart_rounds = 2);
     service.round(&mut planner);
-    let bundles = std::mem::take(service.of("b"));
-    service.of("a").extend(bundles);
+    let bundles = std::mem::take(service.bundles_mut("b"));
+    service.bundles_mut("a").extend(bundles);
     for _ in 0..2 {
         assert_eq!(rule(&service.round(&mut planner), "b"), "restarted");
         assert_eq!(service.sums(), [60.0, 0.0]);
@@ -51,11 +51,11 @@ fn room_is_kept_for_about_half_of_the_bursts_of_other_programs() {
     let mut planner = planner(|_| ());
     for round in 1..=12 {
         let usage = service.sums()[0] + if round % 10 == 0 { 24.0 } else { 0.0 };
-        let reports = service.reports(|name, of| {
+        let reports = service.reports(|name, report| {
             if name == "a" {
-                of.usage("sessions", usage)
+                report.usage("sessions", usage)
             } else {
-                of
+                report
             }
         });
         service.round_by(&mut planner, &reports);
@@ -69,7 +69,7 @@ fn where_rounds_are_five_minutes_apart_a_jump_counts_in_its_second() {
     let mut service = Service::new(&[("a", &[5.0; 8]), ("b", &[5.0; 8])]);
     let mut planner = planner(|_| ());
     let moves = [5.0, 55.0, 55.0].map(|size| {
-        *service.of("a").values_mut().next().unwrap() = size;
+        *service.bundles_mut("a").values_mut().next().unwrap() = size;
         let mut reports = service.reports(|_, report| report);
         reports.1.elapsed = Some(Duration::from_secs(300));
         !service.round_by(&mut planner, &reports).moves.is_empty()
@@ -99,8 +99,8 @@ fn a_rolling_restart_is_left_alone_unless_a_broker_is_nearly_full() {
         let mut service = Service::new(&[("a", sizes), ("b", sizes), ("c", sizes)]);
         let mut planner = planner(|_| ());
         service.round(&mut planner);
-        let bundles = std::mem::take(service.of("c"));
-        service.of("a").extend(bundles);
+        let bundles = std::mem::take(service.bundles_mut("c"));
+        service.bundles_mut("a").extend(bundles);
         assert_eq!(rule(&service.round(&mut planner), "a"), expected);
     }
 }
@@ -115,7 +115,7 @@ fn bundles_that_keep_bursting_together_are_shared_out() {
         let mut planner = planner(|_| ());
         let moving = (0..50).filter(|round| {
             let all = service.brokers.values_mut().flatten();
-            for (_, size) in all.filter(|of| of.0.namespace().as_str() == "t/bursts") {
+            for (_, size) in all.filter(|entry| entry.0.namespace().as_str() == "t/bursts") {
                 *size = if round % 10 == 9 { 42.0 } else { 2.0 } / count as f64;
             }
             !service.round(&mut planner).moves.is_empty()

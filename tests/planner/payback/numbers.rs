@@ -28,8 +28,8 @@ fn no_number_balances_by_count() {
 #[test]
 fn a_bigger_machine_gets_more() {
     let mut service = Service::new(&[("a", &[10.0; 8]), ("b", &[])]);
-    let reports =
-        service.reports(|name, of| of.limit("sessions", if name == "b" { 300.0 } else { 100.0 }));
+    let reports = service
+        .reports(|name, report| report.limit("sessions", if name == "b" { 300.0 } else { 100.0 }));
     service.round_by(&mut planner(|_| ()), &reports);
     assert_eq!(service.sums(), [20.0, 60.0]);
 }
@@ -45,12 +45,13 @@ fn the_fullest_number_counts_by_its_weight_beside_the_five() {
                 .limit("queue", 10.0)
                 .usage("queue", if name == "a" { 8.0 } else { 4.0 })
         });
-        let mut planner = planner(|of| of.metric_weights = [("queue".into(), weight)].into());
+        let mut planner =
+            planner(|config| config.metric_weights = [("queue".into(), weight)].into());
         let plan = service.round_by(&mut planner, &reports);
         assert_eq!(!plan.moves.is_empty(), moves);
         let scores = planner.findings().unwrap().scores[&broker("a")].iter();
         let scores: Vec<_> = scores
-            .map(|(name, of)| (name.as_str(), of.round()))
+            .map(|(name, points)| (name.as_str(), points.round()))
             .collect();
         assert_eq!(
             scores,
@@ -62,12 +63,12 @@ fn the_fullest_number_counts_by_its_weight_beside_the_five() {
 #[test]
 fn a_broker_that_reports_no_metrics_is_not_taken_for_empty() {
     let mut service = Service::new(&[("a", &[10.0; 8]), ("old", &[10.0; 8])]);
-    let reports = service.reports(|name, mut of| {
-        of.load.cpu = Some(Resource::new(5.0, 100.0));
+    let reports = service.reports(|name, mut report| {
+        report.load.cpu = Some(Resource::new(5.0, 100.0));
         if name == "old" {
-            LoadReport::from(of.load)
+            LoadReport::from(report.load)
         } else {
-            of
+            report
         }
     });
     let plan = service.round_by(&mut planner(|_| ()), &reports);
@@ -78,7 +79,8 @@ fn a_broker_that_reports_no_metrics_is_not_taken_for_empty() {
 fn numbers_without_sense_do_not_count() {
     for bad in [f64::NAN, f64::INFINITY, -1.0, f64::MAX] {
         let mut service = Service::new(&[("a", &[bad, 30.0, 30.0]), ("b", &[])]);
-        let reports = service.reports(|_, of| of.limit("sessions", bad).usage("other", bad));
+        let reports =
+            service.reports(|_, report| report.limit("sessions", bad).usage("other", bad));
         service.round_by(&mut planner(|_| ()), &reports);
         assert_eq!(service.sums()[1], 30.0, "{bad}");
     }
@@ -89,7 +91,7 @@ fn numbers_without_sense_do_not_count() {
 fn a_broker_makes_room_for_a_big_bundle_unless_the_budget_is_too_small() {
     for (moves_max, sums) in [(3, [60.0, 60.0]), (1, [80.0, 40.0])] {
         let mut service = Service::new(&[("a", &[40.0; 2]), ("b", &[10.0; 4])]);
-        service.round(&mut planner(|of| of.moves_max = moves_max));
+        service.round(&mut planner(|config| config.moves_max = moves_max));
         assert_eq!(service.sums(), sums);
     }
 }

@@ -7,7 +7,7 @@ use deedbook::planner::{AtRandom, Placement, Shedder};
 
 /// A planner that has places for the namespace `t/p`.
 fn placing(places: Places) -> PaybackPlanner {
-    planner(|of| of.places = [(namespace("t/p"), places)].into())
+    planner(|config| config.places = [(namespace("t/p"), places)].into())
 }
 
 #[test]
@@ -48,11 +48,11 @@ fn a_preferred_zone_may_be_twenty_points_hotter() {
 #[test]
 fn it_says_whether_there_is_room_for_a_loss() {
     let mut service = Service::new(&[("a1", &[40.0]), ("a2", &[40.0]), ("b1", &[40.0])]);
-    let mut planner = planner(|of| of.survive.push("zone".into()));
+    let mut planner = planner(|config| config.survive.push("zone".into()));
     service.round(&mut planner);
     let found = planner.findings().unwrap().headroom.iter();
     let found: Vec<_> = found
-        .map(|of| (of.lost.as_str(), of.points, of.has_room()))
+        .map(|headroom| (headroom.lost.as_str(), headroom.points, headroom.has_room()))
         .collect();
     assert_eq!(found, [("a1", Some(60.0), true), ("a", Some(120.0), false)]);
 }
@@ -86,7 +86,7 @@ fn placement_keeps_to_the_same_places_and_loads() {
         let all: Vec<_> = all.collect();
         brokers
             .each_ref()
-            .map(|one| all.iter().filter(|of| *of == one).count())
+            .map(|one| all.iter().filter(|placed_on| *placed_on == one).count())
     };
     let any = Places::default;
     assert_eq!(placed(any(), None), [0, 0, 8]);
@@ -136,7 +136,12 @@ fn placement_fills_no_broker_past_its_limit_for_a_spread() {
     placement.observe(&load);
     let brokers = ["a1", "a2", "b1"].map(broker);
     let placed = (0..12).map(|at| placement.place(&bundle_of("t/p", at, at + 1), &brokers));
-    assert_eq!(placed.filter(|of| *of == Some(broker("b1"))).count(), 2);
+    assert_eq!(
+        placed
+            .filter(|destination| *destination == Some(broker("b1")))
+            .count(),
+        2
+    );
 }
 
 #[test]

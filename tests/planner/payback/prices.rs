@@ -14,7 +14,10 @@ fn a_move_must_earn_its_price_in_time() {
         let mut reports = service.reports(|_, report| report);
         // Measured for one bundle, and assumed for the other one of the namespace.
         reports.1.hand_overs.insert(bundle_of("t/n", 0, 1), MINUTE);
-        let plan = service.round_by(&mut planner(|of| of.payback = MINUTE * minutes), &reports);
+        let plan = service.round_by(
+            &mut planner(|config| config.payback = MINUTE * minutes),
+            &reports,
+        );
         assert_eq!(plan.moves.len(), moves);
         if moves == 0 {
             let why = plan
@@ -32,10 +35,10 @@ fn the_cheap_bundle_moves_and_one_that_moved_rests() {
         let [cheap, rests, dear] =
             [cheap, rests, 3 - cheap - rests].map(|at| bundle_of("t/n", at, at + 1));
         let mut service = Service::new(&[("a", &[20.0; 3]), ("b", &[])]);
-        let mut reports = service.reports(|_, of| of.move_cost(dear.clone(), MINUTE));
+        let mut reports = service.reports(|_, report| report.move_cost(dear.clone(), MINUTE));
         reports.0.recently_moved.insert(rests);
         service.round_by(&mut planner(|_| ()), &reports);
-        assert!(service.of("b").keys().eq([&cheap]));
+        assert!(service.bundles_mut("b").keys().eq([&cheap]));
     }
 }
 

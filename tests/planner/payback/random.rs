@@ -49,14 +49,17 @@ fn all_places_together_come_to_rest_and_hold() {
             (namespace("t/spread"), Places::default().spread("zone")),
             (namespace("t/near"), Places::default().prefer("zone", ["c"])),
         ];
-        let mut planner = planner(|of| of.places = places.into());
+        let mut planner = planner(|config| config.places = places.into());
         until_quiet(|| service.round(&mut planner).moves.len());
         assert_eq!(service.counts("t/kept")[2..], [0; 4]);
         let counts = service.counts("t/spread");
-        let zones = || counts.chunks(2).map(|of| of[0] + of[1]);
+        let zones = || counts.chunks(2).map(|pair| pair[0] + pair[1]);
         let (most, sums) = (zones().max().unwrap(), service.sums());
         // A zone may lag only if none of its brokers has room for one more bundle.
-        for (_, sums) in zones().zip(sums.chunks(2)).filter(|(of, _)| of + 1 < most) {
+        for (_, sums) in zones()
+            .zip(sums.chunks(2))
+            .filter(|(count, _)| count + 1 < most)
+        {
             assert!(sums.iter().all(|sum| *sum > 80.0), "{counts:?} {sums:?}");
             assert_eq!(planner.findings().unwrap().yielded, [namespace("t/spread")]);
         }

@@ -49,7 +49,7 @@ impl Service {
         self
     }
 
-    pub(super) fn of(&mut self, name: &str) -> &mut BTreeMap<BundleId, f64> {
+    pub(super) fn bundles_mut(&mut self, name: &str) -> &mut BTreeMap<BundleId, f64> {
         self.brokers.get_mut(&broker(name)).unwrap()
     }
 
@@ -80,15 +80,22 @@ impl Service {
     ) -> Plan {
         let plan = shedder.plan_with(load, &Constraints::default(), context);
         for one in &plan.moves {
-            let size = self.of(one.from.as_str()).remove(&one.bundle).unwrap();
-            self.of(one.to.as_str()).insert(one.bundle.clone(), size);
+            let size = self
+                .bundles_mut(one.from.as_str())
+                .remove(&one.bundle)
+                .unwrap();
+            self.bundles_mut(one.to.as_str())
+                .insert(one.bundle.clone(), size);
         }
         plan
     }
 
     /// Returns the sessions of each broker, by name.
     pub(super) fn sums(&self) -> Vec<f64> {
-        self.brokers.values().map(|of| of.values().sum()).collect()
+        self.brokers
+            .values()
+            .map(|bundles| bundles.values().sum())
+            .collect()
     }
 
     /// Returns how many bundles of a namespace each broker has.
@@ -96,7 +103,7 @@ impl Service {
         let is_of = |bundle: &&BundleId| bundle.namespace().as_str() == namespace;
         self.brokers
             .values()
-            .map(|of| of.keys().filter(is_of).count())
+            .map(|bundles| bundles.keys().filter(is_of).count())
             .collect()
     }
 }

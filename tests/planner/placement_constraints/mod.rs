@@ -34,7 +34,7 @@ fn cluster(owned: &[(&str, &[BundleId])]) -> ClusterLoad {
             topics: 1,
             ..BundleLoad::default()
         };
-        let of = BrokerLoad {
+        let broker_load = BrokerLoad {
             cpu: Some(Resource::new(rate / 100.0, 100.0)),
             traffic: Traffic {
                 message_rate_in: rate,
@@ -46,7 +46,7 @@ fn cluster(owned: &[(&str, &[BundleId])]) -> ClusterLoad {
                 .collect(),
             ..BrokerLoad::default()
         };
-        load.brokers.insert(broker(name), of);
+        load.brokers.insert(broker(name), broker_load);
     }
     load
 }
@@ -162,11 +162,11 @@ fn isolation_binds_placement() {
 /// belongs on b2, since its own namespace does not count. Bundles placed since the report count.
 #[test]
 fn a_namespace_does_not_avoid_itself() {
-    let of = |name: &str| [bundle(name, 0)];
+    let only = |name: &str| [bundle(name, 0)];
     let load = cluster(&[
-        ("b0", &of("t/ns-0")),
-        ("b1", &of("t/ns-1")),
-        ("b2", &of("t/ns-2")),
+        ("b0", &only("t/ns-0")),
+        ("b1", &only("t/ns-1")),
+        ("b2", &only("t/ns-2")),
     ]);
     let group = ["t/ns-0", "t/ns-1", "t/ns-2", "t/ns-3"].map(namespace);
     let constraints = Constraints {
@@ -232,8 +232,8 @@ fn a_namespace_does_not_avoid_itself() {
 /// A broker reaches the most topics allowed, and no more; bundles placed since the report count.
 #[test]
 fn a_full_broker_gets_no_more_topics() {
-    let of = |index| [bundle("t/n", index)];
-    let load = cluster(&[("a", &of(0)), ("b", &[])]);
+    let only = |index| [bundle("t/n", index)];
+    let load = cluster(&[("a", &only(0)), ("b", &[])]);
     let constraints = |topics_max| Constraints {
         topics_max: Some(topics_max),
         ..Constraints::default()
@@ -262,14 +262,16 @@ fn a_full_broker_gets_no_more_topics() {
         assert_eq!(rules, ["too_many_topics"; 2], "{kind}");
         // A bundle may stay on its broker; a bundle reported with ten topics needs room for ten.
         assert!(placement.place(&bundle("t/n", 3), &all).is_some(), "{kind}");
-        let mut big = cluster(&[("a", &[]), ("c", &of(5))]);
+        let mut big = cluster(&[("a", &[]), ("c", &only(5))]);
         let known = big
             .brokers
             .get_mut(&broker("c"))
             .unwrap()
             .bundles
             .values_mut();
-        known.flatten().for_each(|of| of.topics = 10);
+        known
+            .flatten()
+            .for_each(|bundle_load| bundle_load.topics = 10);
         placement.observe(&big);
         assert_eq!(placement.place(&bundle("t/n", 5), &all), None, "{kind}");
     }

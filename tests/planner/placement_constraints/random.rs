@@ -60,8 +60,8 @@ impl Drawn {
     }
 
     fn constraints(&self) -> Constraints {
-        let brokers = |of: &dyn Fn(usize) -> bool| -> BTreeSet<_> {
-            (0..5).filter(|i| of(*i)).map(name).collect()
+        let brokers = |is_selected: &dyn Fn(usize) -> bool| -> BTreeSet<_> {
+            (0..5).filter(|i| is_selected(*i)).map(name).collect()
         };
         let allowed = Allowed {
             primary: brokers(&|i| self.primary[i]),
@@ -89,11 +89,11 @@ impl Drawn {
                 ..BundleLoad::default()
             };
             let index = u32::try_from(i).unwrap();
-            let of = BrokerLoad {
+            let broker_load = BrokerLoad {
                 bundles: [(bundle(space, index), Some(known))].into(),
                 ..BrokerLoad::default()
             };
-            load.brokers.insert(name(i), of);
+            load.brokers.insert(name(i), broker_load);
         }
         load
     }

@@ -43,9 +43,10 @@ fn by_traffic_no_part_exceeds_a_limit() {
         },
     };
     let mut topics = vec![topic("test695-partition-0".to_owned(), 35.0)];
-    for of in 1..=12 {
-        let rate = if of <= 5 { 24.5 } else { 25.5 };
-        let partitions = (0..20).map(|part| topic(format!("test{of}-partition-{part}"), rate));
+    for topic_number in 1..=12 {
+        let rate = if topic_number <= 5 { 24.5 } else { 25.5 };
+        let partitions =
+            (0..20).map(|part| topic(format!("test{topic_number}-partition-{part}"), rate));
         topics.extend(partitions);
     }
     let limits = PartLimits {

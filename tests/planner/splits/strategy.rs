@@ -235,7 +235,8 @@ fn a_bundle_that_is_reported_twice_counts_once() {
     let mut load = cluster(&[(name, hot(9)), (calm.clone(), quiet)]);
     let twice = cluster(&[(calm, quiet)]).brokers.into_values();
     let second = BrokerId::new("broker-2").unwrap();
-    load.brokers.extend(twice.map(|of| (second.clone(), of)));
+    load.brokers
+        .extend(twice.map(|broker_load| (second.clone(), broker_load)));
     let config = Config {
         hits: 0,
         namespace_bundles_max: 3,

@@ -47,7 +47,7 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
         return vec![problem("recovering", text, advice)];
     }
     let mut problems = Vec::new();
-    let has = |role| overview.brokers.iter().any(|of| of.role == role);
+    let has = |role| overview.brokers.iter().any(|broker| broker.role == role);
     let has_destination = has(Role::Leads) || has(Role::Serves);
     if !has_destination && has(Role::Leaves) {
         let text = "Every live broker is draining, so free bundles cannot be served.";
@@ -62,23 +62,32 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
                       and no balancing.";
         problems.push(problem("no_leader", "No broker leads.", advice));
     }
-    let dead = overview.brokers.iter().filter(|of| of.role == Role::Dead);
+    let dead = overview
+        .brokers
+        .iter()
+        .filter(|broker| broker.role == Role::Dead);
     problems.extend(dead.map(|broker| dead_broker(overview, broker)));
     if has_destination {
         problems.extend(neglected(overview));
     }
     problems.extend(unserved(overview));
-    let is_stuck = |of: &&InFlight| {
-        let limit = match of.state.as_str() {
-            "splitting" if overview.rules > 1 && of.waits_for.is_some() => PREPARED_SPLIT_MAX,
+    let is_stuck = |in_flight: &&InFlight| {
+        let limit = match in_flight.state.as_str() {
+            "splitting" if overview.rules > 1 && in_flight.waits_for.is_some() => {
+                PREPARED_SPLIT_MAX
+            }
             _ => IN_FLIGHT_MAX,
         };
-        of.start.seconds > Some(limit) && overview.hooks.overlapping(&of.bundle).is_none()
+        in_flight.start.seconds > Some(limit)
+            && overview.hooks.overlapping(&in_flight.bundle).is_none()
     };
     let stuck = overview.in_flight.iter().filter(is_stuck);
-    problems.extend(stuck.map(|of| stuck_bundle(of, overview.rules)));
-    problems.extend(overview.avoided.iter().map(|(broker, of)| {
-        let text = format!("{broker} is avoided and gets no bundles: {}.", of.fault);
+    problems.extend(stuck.map(|in_flight| stuck_bundle(in_flight, overview.rules)));
+    problems.extend(overview.avoided.iter().map(|(broker, avoided)| {
+        let text = format!(
+            "{broker} is avoided and gets no bundles: {}.",
+            avoided.fault
+        );
         let advice = "Fix the cause of the hook failure. The broker is probed with one bundle, \
             with backoff, and is used again once a probe succeeds or it restarts.";
         problem("avoided", text, advice)
@@ -100,7 +109,8 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
 fn dead_broker(overview: &Overview, broker: &Broker) -> Problem {
     let name = &broker.broker;
     let bundles = count(broker.bundles, "bundle");
-    let is_back = (overview.brokers.iter()).any(|of| of.broker == *name && of.role != Role::Dead);
+    let is_back =
+        (overview.brokers.iter()).any(|other| other.broker == *name && other.role != Role::Dead);
     if is_back {
         let text = format!("{name} has restarted, and has not taken back its {bundles} yet.");
         let advice = "Wait: it takes them back once its session is confirmed.";
@@ -167,8 +177,8 @@ fn unserved(overview: &Overview) -> Option<Problem> {
 fn failed_hooks(overview: &Overview) -> impl Iterator<Item = Problem> {
     let failed = overview.hooks.failed_hooks.iter();
     // A bundle that is still unserved is a problem of its own, and may fail on every broker.
-    let failed = failed.filter(|of| overview.hooks.overlapping(&of.bundle).is_none());
-    let recent = failed.filter(|of| of.seconds_ago < FAILURE_RECENT);
+    let failed = failed.filter(|failed| overview.hooks.overlapping(&failed.bundle).is_none());
+    let recent = failed.filter(|failed| failed.seconds_ago < FAILURE_RECENT);
     recent.map(|failed| {
         let advice = format!(
             "Check the logs of {}. Drain it if it keeps failing.",
@@ -178,13 +188,15 @@ fn failed_hooks(overview: &Overview) -> impl Iterator<Item = Problem> {
     })
 }
 
-fn stuck_bundle(of: &InFlight, rules: u32) -> Problem {
-    let bundle = &of.bundle;
-    let time = length(Duration::from_secs(of.start.seconds.unwrap_or_default()));
-    let waits_for = of.waits_for.as_ref().map(ToString::to_string);
+fn stuck_bundle(in_flight: &InFlight, rules: u32) -> Problem {
+    let bundle = &in_flight.bundle;
+    let time = length(Duration::from_secs(
+        in_flight.start.seconds.unwrap_or_default(),
+    ));
+    let waits_for = in_flight.waits_for.as_ref().map(ToString::to_string);
     let broker = waits_for.unwrap_or_else(|| "a broker".to_owned());
-    let (what, advice) = match of.state.as_str() {
-        "assigning" if of.waits_for.is_none() => (
+    let (what, advice) = match in_flight.state.as_str() {
+        "assigning" if in_flight.waits_for.is_none() => (
             "it waits for a broker".to_owned(),
             "Start a broker that the constraints allow to have it.".to_owned(),
         ),
@@ -224,9 +236,9 @@ fn stuck_bundle(of: &InFlight, rules: u32) -> Problem {
 
 /// Some brokers report their load, and others do not.
 fn no_report(overview: &Overview) -> Option<Problem> {
-    let serving = |of: &&Broker| matches!(of.role, Role::Leads | Role::Serves);
+    let serving = |broker: &&Broker| matches!(broker.role, Role::Leads | Role::Serves);
     let brokers = overview.brokers.iter().filter(serving);
-    let (with, without): (Vec<_>, Vec<_>) = brokers.partition(|of| of.load.is_some());
+    let (with, without): (Vec<_>, Vec<_>) = brokers.partition(|broker| broker.load.is_some());
     let first = without.first().filter(|_| !with.is_empty())?;
     let others = match without.len() {
         1 => String::new(),
@@ -240,7 +252,7 @@ fn no_report(overview: &Overview) -> Option<Problem> {
 /// The hottest broker, if it is too hot.
 fn hot(overview: &Overview) -> Option<Problem> {
     let loads = overview.brokers.iter();
-    let loads = loads.filter_map(|of| Some((of.load.as_ref()?.percent?, of)));
+    let loads = loads.filter_map(|broker| Some((broker.load.as_ref()?.percent?, broker)));
     let (percent, hottest) = loads.max_by(|(a, _), (b, _)| a.total_cmp(b))?;
     let resource = hottest.load.as_ref()?.resource.as_deref()?;
     if percent < HOT {
@@ -257,7 +269,7 @@ fn hot(overview: &Overview) -> Option<Problem> {
 /// The state in a sentence.
 fn summarize(overview: &Overview) -> String {
     let brokers = overview.brokers.iter();
-    let alive = brokers.filter(|of| of.role != Role::Dead).count();
+    let alive = brokers.filter(|broker| broker.role != Role::Dead).count();
     let cluster = format!(
         "{}, {} in {}",
         count(alive, "broker"),
@@ -269,7 +281,7 @@ fn summarize(overview: &Overview) -> String {
         None => "no broker leads".to_owned(),
     };
     // The owner of a splitting bundle may still serve it.
-    let is_paused = |of: &&InFlight| of.state != "splitting" || overview.rules == 1;
+    let is_paused = |in_flight: &&InFlight| in_flight.state != "splitting" || overview.rules == 1;
     let paused = overview.in_flight.iter().filter(is_paused).count() + overview.probed;
     match overview.problems.len() {
         _ if overview.is_abandoned => format!("Nothing is served: {cluster}; {leader}."),

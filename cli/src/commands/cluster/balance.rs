@@ -164,16 +164,16 @@ impl Now {
                 }
             }
             pause(POLL_INTERVAL);
-            for (bundle, asked) in given.extract_if(.., |(_, of)| of.has_ended()) {
+            for (bundle, asked) in given.extract_if(.., |(_, command)| command.has_ended()) {
                 if balancer.end(&bundle).is_some() {
                     ended.insert(bundle, asked.wait(guest));
                     last_end = BootClock.now();
                 }
             }
         }
-        let outcome = |of: &Wanted| {
-            let ended = ended.remove(&of.bundle);
-            ended.unwrap_or_else(|| Outcome::not_started(of, &obstacle(&story, of)))
+        let outcome = |planned: &Wanted| {
+            let ended = ended.remove(&planned.bundle);
+            ended.unwrap_or_else(|| Outcome::not_started(planned, &obstacle(&story, planned)))
         };
         let mut outcomes: Vec<_> = moves.iter().map(outcome).collect();
         add_hooks(guest, &mut outcomes, began);
@@ -201,7 +201,7 @@ fn obstacle(story: &Story, wanted: &Wanted) -> String {
         .and_then(|to| story.avoided().remove_entry(to));
     match avoided {
         Some((to, avoided)) => format!("{to} is avoided, because {}", avoided.fault),
-        None if holder.is_some_and(|of| of.broker == wanted.from) => {
+        None if holder.is_some_and(|holder| holder.broker == wanted.from) => {
             "other moves are still in flight".to_owned()
         }
         None => "it has changed since the plan".to_owned(),

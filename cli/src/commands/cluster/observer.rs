@@ -71,7 +71,9 @@ impl Observer {
         }
         let story = &mut self.story;
         let members = members.map(|members| apply_undrains(members, story.table()));
-        let health = members.as_ref().map(|of| self.connection.health(of));
+        let health = members
+            .as_ref()
+            .map(|members| self.connection.health(members));
         let hooks = Hooks::of(health.unwrap_or_default(), story.table());
         if let Some(members) = &members {
             story.members.know_leader(members);

@@ -297,7 +297,10 @@ fn brokers(
     hooks: &Hooks,
 ) -> Vec<Broker> {
     let table = story.table();
-    let loads: BTreeMap<_, _> = loads.iter().map(|of| (&of.broker, &of.load)).collect();
+    let loads: BTreeMap<_, _> = loads
+        .iter()
+        .map(|report| (&report.broker, &report.load))
+        .collect();
     let leader = members.leader().map(|leader| leader.session);
     let since = |session: SessionToken| story.times.at(Position::new(session.get()));
     let brokers = members.sessions().iter();
@@ -374,7 +377,10 @@ impl Start {
         Self {
             since,
             seconds: since.map(|since| now.since(since).as_secs()),
-            why: story.moves.begun(bundle).and_then(|of| of.why.clone()),
+            why: story
+                .moves
+                .begun(bundle)
+                .and_then(|started| started.why.clone()),
             position: position.get(),
         }
     }

@@ -91,7 +91,8 @@ impl Overview {
     /// The version of the rules, and which brokers keep it from being raised.
     pub(super) fn rules_in_words(&self) -> String {
         let text = format!("The cluster uses protocol version {}.", self.rules);
-        let is_behind = |of: &&Broker| self.rules < RULES_VERSION && of.rules == Some(self.rules);
+        let is_behind =
+            |broker: &&Broker| self.rules < RULES_VERSION && broker.rules == Some(self.rules);
         let mut behind = self.brokers.iter().filter(is_behind);
         let Some(first) = behind.next() else {
             return text;
@@ -106,7 +107,7 @@ impl Overview {
     /// Failed hooks that are too old to be a problem.
     pub(super) fn earlier_failures(&self) -> impl Iterator<Item = &Failed> {
         let failed = self.hooks.failed_hooks.iter();
-        failed.filter(|of| of.seconds_ago >= FAILURE_RECENT)
+        failed.filter(|failure| failure.seconds_ago >= FAILURE_RECENT)
     }
 
     fn write_hooks(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -253,19 +254,21 @@ fn usage(load: &Load) -> String {
 }
 
 /// What a broker does, and since when.
-fn role(of: &Broker) -> String {
-    match of.role {
-        Role::Serves if of.unserved > 0 => return format!("has {} unserved", of.unserved),
-        Role::Leads if of.unserved > 0 => return format!("leads, {} unserved", of.unserved),
+fn role(broker: &Broker) -> String {
+    match broker.role {
+        Role::Serves if broker.unserved > 0 => return format!("has {} unserved", broker.unserved),
+        Role::Leads if broker.unserved > 0 => {
+            return format!("leads, {} unserved", broker.unserved);
+        }
         _ => {}
     }
-    let role = match of.role {
+    let role = match broker.role {
         Role::Leads => "leads",
         Role::Serves => "serves",
         Role::Leaves => "is leaving",
         Role::Dead => "is dead",
     };
-    match of.since.filter(|_| of.role == Role::Dead) {
+    match broker.since.filter(|_| broker.role == Role::Dead) {
         Some(since) => format!("{role} since {}", clock(since)),
         None => role.to_owned(),
     }

@@ -61,7 +61,7 @@ impl Compared {
         let unit = units.reduce(|one, other| if one == other { one } else { "points" });
         let effect = results.first().map(|(first, _)| first.effect);
         let effect = effect.unwrap_or_default();
-        let bundles = load.brokers.values().map(|of| of.bundles.len());
+        let bundles = load.brokers.values().map(|broker| broker.bundles.len());
         let mut compared = Self {
             verdict: String::new(),
             best: None,
@@ -80,11 +80,11 @@ impl Compared {
     /// Finds the strategy that lowers the highest score most. What looks the same is a tie.
     fn judge(&mut self, unit: &str) {
         let before = self.hottest_before.round();
-        let after = |of: &&Comparison| of.hottest_after.map_or(f64::INFINITY, f64::round);
+        let after = |row: &&Comparison| row.hottest_after.map_or(f64::INFINITY, f64::round);
         let mut order: Vec<&Comparison> = self.compared.iter().collect();
         order.sort_by(|one, other| after(one).total_cmp(&after(other)));
         let lowest = order.first().map_or(before, after);
-        if order.iter().all(|of| of.moves + of.unloads == 0) {
+        if order.iter().all(|row| row.moves + row.unloads == 0) {
             self.verdict =
                 format!("No strategy moves anything; the highest score is {before} {unit}.");
             return;
@@ -98,8 +98,8 @@ impl Compared {
             };
             return;
         }
-        let (first, rest) = order.split_at(order.partition_point(|of| after(of) <= lowest));
-        let names: Vec<&str> = first.iter().map(|of| of.strategy.name()).collect();
+        let (first, rest) = order.split_at(order.partition_point(|row| after(row) <= lowest));
+        let names: Vec<&str> = first.iter().map(|row| row.strategy.name()).collect();
         let (who, best) = match (first, names.as_slice()) {
             ([best], _) => {
                 let moves = count(best.moves, "move");
@@ -116,7 +116,7 @@ impl Compared {
             }
             _ => return,
         };
-        let next = rest.iter().find(|of| of.hottest_after.is_some());
+        let next = rest.iter().find(|row| row.hottest_after.is_some());
         let next = next.map_or_else(String::new, |next| {
             format!(" Next is {} with {} {unit}.", next.strategy, after(next))
         });
@@ -167,26 +167,26 @@ impl Display for Compared {
             f,
             "\n{brokers}, {bundles}; the highest score is {hottest:.1} points\n"
         )?;
-        let left = |of: &Comparison| {
-            let after = of.imbalance_after.filter(|_| self.imbalance_before > 0.0);
+        let left = |row: &Comparison| {
+            let after = row.imbalance_after.filter(|_| self.imbalance_before > 0.0);
             or_dash(after.map(|after| percent(after / self.imbalance_before)))
         };
         let share = |share| or_dash(self.has_traffic.then(|| percent(share)));
         let mut table = Grid::of(&self.compared)
-            .text("strategy", |of| of.strategy)
-            .number("highest after", |of| points(of.hottest_after))
-            .number("moves", |of| of.moves + of.unloads)
+            .text("strategy", |row| row.strategy)
+            .number("highest after", |row| points(row.hottest_after))
+            .number("moves", |row| row.moves + row.unloads)
             .number("messages moved", |row| share(row.messages_share))
             .number("imbalance left", left)
-            .number("rounds", |of| of.rounds);
+            .number("rounds", |row| row.rounds);
         if self.details.wanted {
             table = table
                 .number("bytes moved", |row| share(row.bytes_share))
-                .text("mode", |of| of.mode);
+                .text("mode", |row| row.mode);
         }
         table.fmt(f)?;
-        for of in self.compared.iter().filter(|of| !of.misplaced.is_empty()) {
-            let (strategy, names) = (of.strategy, joined(&of.misplaced, ", "));
+        for row in self.compared.iter().filter(|row| !row.misplaced.is_empty()) {
+            let (strategy, names) = (row.strategy, joined(&row.misplaced, ", "));
             paragraph(
                 f,
                 "",
@@ -194,7 +194,7 @@ impl Display for Compared {
             )?;
         }
         let stopped = self.compared.iter();
-        Grid::of(stopped.filter_map(|of| Some((of.strategy, of.stopped.as_ref()?))))
+        Grid::of(stopped.filter_map(|row| Some((row.strategy, row.stopped.as_ref()?))))
             .text("strategy", |(strategy, _)| strategy)
             .name("broker", |(_, stop)| &stop.broker)
             .text("reason", |(_, stop)| &stop.text)

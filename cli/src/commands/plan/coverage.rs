@@ -108,7 +108,9 @@ impl<'a> Coverage<'a> {
         let report = self.load.brokers.get(broker)?;
         let bundles = &report.bundles;
         let kept = drained.kept.iter();
-        let kept = kept.filter(|of| bundles.contains_key(&of.bundle)).count() as u64;
+        let kept = kept
+            .filter(|kept| bundles.contains_key(&kept.bundle))
+            .count() as u64;
         let unnamed = self.unnamed.get(broker).copied().unwrap_or(0);
         let why = match (kept, unnamed) {
             (0, 0) => return None,
@@ -135,11 +137,13 @@ impl<'a> Coverage<'a> {
             self.load
                 .brokers
                 .values()
-                .flat_map(|of| of.bundles.values())
+                .flat_map(|broker| broker.bundles.values())
         };
         let known = named().flatten().count() as u64;
         let unnamed = self.unnamed.values();
-        let all = unnamed.fold(named().count() as u64, |sum, of| sum.saturating_add(*of));
+        let all = unnamed.fold(named().count() as u64, |sum, count| {
+            sum.saturating_add(*count)
+        });
         (known < all).then(|| {
             let all = count(all, "bundle");
             let load = traffic_left_out(self.load.brokers.values());

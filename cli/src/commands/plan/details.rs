@@ -46,18 +46,18 @@ pub(super) fn search(f: &mut Formatter<'_>, search: Option<&SearchVerdict>) -> f
 
 /// The brokers that stand out, for strategies that look at one broker at a time.
 pub(super) fn triggered(f: &mut Formatter<'_>, brokers: &[BrokerOutput]) -> fmt::Result {
-    Grid::of(brokers.iter().filter(|of| of.triggered.is_some()))
-        .name("broker", |of| &of.broker)
-        .text("reason", |of| or_dash(of.triggered.as_ref()))
-        .number("sheds", |of| or_dash(of.amount.as_ref().map(amount)))
+    Grid::of(brokers.iter().filter(|row| row.triggered.is_some()))
+        .name("broker", |row| &row.broker)
+        .text("reason", |row| or_dash(row.triggered.as_ref()))
+        .number("sheds", |row| or_dash(row.amount.as_ref().map(amount)))
         .section(f, "Brokers that should shed load")
 }
 
 /// The rule that stopped each broker.
 pub(super) fn stopped(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::Result {
-    Grid::of(brokers.iter().filter(|of| of.stopped.is_some()))
-        .name("broker", |of| &of.broker)
-        .text("reason", |of| or_dash(of.stopped.as_ref()))
+    Grid::of(brokers.iter().filter(|row| row.stopped.is_some()))
+        .name("broker", |row| &row.broker)
+        .text("reason", |row| or_dash(row.stopped.as_ref()))
         .section(f, "Nothing moves away from")
 }
 
@@ -69,29 +69,32 @@ pub(super) fn kept(f: &mut Formatter<'_>, broker: &BrokerOutput) -> fmt::Result 
 /// Everything about one broker except its bundles.
 pub(super) fn broker(
     f: &mut Formatter<'_>,
-    of: &BrokerOutput,
+    broker_output: &BrokerOutput,
     pairs: &[PairVerdict],
     gives: &[Move],
 ) -> fmt::Result {
     let mut line = |label, text: &str| statement(f, label, text);
-    line("broker", of.broker.as_str())?;
-    let resource = of.resource.as_deref().unwrap_or("no resource in use");
-    match of.score {
+    line("broker", broker_output.broker.as_str())?;
+    let resource = broker_output
+        .resource
+        .as_deref()
+        .unwrap_or("no resource in use");
+    match broker_output.score {
         Some(score) => line("score", &format!("{score:.1} points ({resource})"))?,
         None => line("score", "unknown")?,
     }
-    if !of.unknown_resources.is_empty() {
-        line("unknown", &of.unknown_resources.join(", "))?;
+    if !broker_output.unknown_resources.is_empty() {
+        line("unknown", &broker_output.unknown_resources.join(", "))?;
     }
-    if let Some(score) = of.smoothed {
+    if let Some(score) = broker_output.smoothed {
         let text = format!("{score:.1} points with earlier rounds");
         line("smoothed", &text)?;
     }
-    let after = points(of.score_after);
+    let after = points(broker_output.score_after);
     line("after", &format!("{after} points after all moves"))?;
     let (bundles, rates) = (
-        count(of.bundles, "bundle"),
-        rates(of.message_rate, of.throughput),
+        count(broker_output.bundles, "bundle"),
+        rates(broker_output.message_rate, broker_output.throughput),
     );
     line("load", &format!("{bundles}, {rates}"))?;
     for pair in pairs {
@@ -99,7 +102,7 @@ pub(super) fn broker(
             "low hits {} of {}, high hits {} of {}",
             pair.low.count, pair.low.needed, pair.high.count, pair.high.needed
         );
-        let (which, other) = if pair.hot == of.broker {
+        let (which, other) = if pair.hot == broker_output.broker {
             ("more", &pair.cold)
         } else {
             ("less", &pair.hot)
@@ -110,13 +113,13 @@ pub(super) fn broker(
             line("moves", &amount(moved))?;
         }
     }
-    if let Some(rule) = &of.triggered {
+    if let Some(rule) = &broker_output.triggered {
         line("trigger", &rule.to_string())?;
     }
-    if let Some(moved) = &of.amount {
+    if let Some(moved) = &broker_output.amount {
         line("moves", &amount(moved))?;
     }
-    match &of.stopped {
+    match &broker_output.stopped {
         Some(StopReason::Drained) if !gives.is_empty() => {
             line("result", "is drained, and its bundles move")
         }

@@ -61,7 +61,8 @@ impl Drained {
         }
         let is_avoided = |broker: &BrokerId| {
             let verdict = result.plan.brokers.get(broker);
-            verdict.is_some_and(|of| matches!(of.stopped, Some(StopReason::Avoided { .. })))
+            verdict
+                .is_some_and(|verdict| matches!(verdict.stopped, Some(StopReason::Avoided { .. })))
         };
         for one in leaving {
             if let Some(reason) = constraints.keep(one.bundle) {
@@ -93,8 +94,8 @@ impl Drained {
         let (Self { moves, kept }, load) = (Self::new(input, &result), input.load);
         for Staying { bundle, reason } in kept {
             let owns = |broker: &BrokerId| {
-                let of = load.brokers.get(broker);
-                of.is_some_and(|of| of.bundles.contains_key(&bundle))
+                let broker_load = load.brokers.get(broker);
+                broker_load.is_some_and(|broker_load| broker_load.bundles.contains_key(&bundle))
             };
             let mut verdicts = result.plan.brokers.iter_mut();
             if let Some((_, verdict)) = verdicts.find(|(broker, _)| owns(broker)) {
@@ -127,7 +128,8 @@ impl<'a> Expected<'a> {
     fn new(load: &'a ClusterLoad, profiles: &Profiles, result: &DryRunResult) -> Self {
         let weights = weights(&result.settings);
         let brokers = load.brokers.iter();
-        let brokers = brokers.map(|(broker, of)| (broker, ExpectedLoad::new(of, weights)));
+        let brokers =
+            brokers.map(|(broker, broker_load)| (broker, ExpectedLoad::new(broker_load, weights)));
         let mut expected = match &result.settings {
             Settings::Payback(config) => {
                 Self::ByProfiles(Box::new(Forecast::new(config.clone(), load, profiles)))
@@ -149,17 +151,17 @@ impl<'a> Expected<'a> {
     /// The bundles of all drained brokers, the heaviest first.
     fn leaving(&self, load: &'a ClusterLoad, constraints: &Constraints) -> Vec<Leaving<'a>> {
         let mut leaving = Vec::new();
-        for (from, of) in &load.brokers {
+        for (from, broker_load) in &load.brokers {
             if !constraints.drained.contains(from) {
                 continue;
             }
             // The broker checks its own health in this namespace, which ends with it.
             let own = format!("pulsar/{from}");
-            let bundles = of.bundles.iter();
+            let bundles = broker_load.bundles.iter();
             for (bundle, known) in bundles.filter(|(id, _)| id.namespace().as_str() != own) {
-                let needs = Needs::new(known.as_ref(), of);
+                let needs = Needs::new(known.as_ref(), broker_load);
                 let points = match self {
-                    Self::ByResources(all) => all.get(from).map(|of| of.points(needs)),
+                    Self::ByResources(all) => all.get(from).map(|expected| expected.points(needs)),
                     Self::ByProfiles(forecast) => forecast.points(bundle, from),
                 };
                 leaving.push(Leaving {

@@ -332,10 +332,13 @@ impl ConstraintFlags {
         let constraints = names.expand(constraints);
         for Unknown { key, name } in names.unknown(&constraints) {
             let flag = match key {
-                "drained" if self.drain.iter().any(|of| of.as_str() == name) => "drain",
-                "pinned" if self.pin.iter().any(|of| of.to_string() == name) => "pin",
+                "drained" if self.drain.iter().any(|broker| broker.as_str() == name) => "drain",
+                "pinned" if self.pin.iter().any(|bundle| bundle.to_string() == name) => "pin",
                 "excluded_namespaces"
-                    if self.exclude_namespace.iter().any(|of| of.as_str() == name) =>
+                    if self
+                        .exclude_namespace
+                        .iter()
+                        .any(|namespace| namespace.as_str() == name) =>
                 {
                     "exclude-namespace"
                 }

@@ -230,7 +230,8 @@ impl Plan {
     fn check(&self) -> Result<(), Error> {
         let refuse = |flag, reason| Err(Error::Apart { flag, reason });
         let is_scenario = |path: &PathBuf| {
-            path.extension().is_some_and(|of| of == "toml")
+            path.extension()
+                .is_some_and(|extension| extension == "toml")
                 && crate::scenario::read(path, None).is_ok()
         };
         if self.paths.iter().any(is_scenario) {
@@ -268,7 +269,11 @@ impl Plan {
         splits: split::Config,
     ) -> Result<(), Error> {
         let load = input.load;
-        let results = Vec::from_iter(results.into_iter().map(|of| Drained::added_to(input, of)));
+        let results = Vec::from_iter(
+            results
+                .into_iter()
+                .map(|result| Drained::added_to(input, result)),
+        );
         if self.is_comparison() && self.explain.is_none() {
             let results = profiles::measure(input, results);
             return printer.print(&Compared::new(load, results, self.details));
@@ -282,9 +287,12 @@ impl Plan {
         let tool = address.map_or(Tool::PulsarAdmin, Tool::Deedbook);
         let commands = results
             .iter()
-            .flat_map(|of| tool.commands(&of.plan, &splits));
+            .flat_map(|result| tool.commands(&result.plan, &splits));
         let commands = Vec::from_iter(commands);
-        let without_port = load.brokers.keys().find(|of| !of.as_str().contains(':'));
+        let without_port = load
+            .brokers
+            .keys()
+            .find(|broker| !broker.as_str().contains(':'));
         if commands.is_empty() {
             let _ = writeln!(
                 printer.err,

@@ -98,13 +98,17 @@ impl Output {
 
     /// Adds the findings, and names the metric of each score that no resource has made.
     pub(super) fn with_findings(mut self, findings: Option<Findings>) -> Self {
-        for broker in self.brokers.iter_mut().filter(|of| of.resource.is_none()) {
+        for broker in self
+            .brokers
+            .iter_mut()
+            .filter(|broker| broker.resource.is_none())
+        {
             let scores = findings
                 .iter()
-                .filter_map(|of| of.scores.get(&broker.broker))
+                .filter_map(|findings| findings.scores.get(&broker.broker))
                 .flatten();
             let fullest = scores
-                .filter(|of| *of.1 > 0.0)
+                .filter(|score| *score.1 > 0.0)
                 .max_by(|a, b| a.1.total_cmp(b.1));
             broker.resource = fullest.map(|(name, _)| name.clone());
         }

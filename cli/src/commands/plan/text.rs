@@ -37,7 +37,7 @@ impl Display for Output {
             details::stopped(f, &self.staying())?;
             self.brokers
                 .iter()
-                .try_for_each(|of| details::kept(f, of))?;
+                .try_for_each(|broker| details::kept(f, broker))?;
         } else {
             stays(f, &self.staying())?;
         }
@@ -77,12 +77,17 @@ impl Output {
         let Some(findings) = &self.findings else {
             return Ok(());
         };
-        let room = findings.headroom.iter().map(|of| format!("There is {of}."));
-        let misplaced = findings.misplaced.iter().map(|of| {
-            if findings.yielded.contains(of) {
-                format!("{of} stays spread unevenly: an even spread would overload a broker.")
+        let room = findings
+            .headroom
+            .iter()
+            .map(|headroom| format!("There is {headroom}."));
+        let misplaced = findings.misplaced.iter().map(|namespace| {
+            if findings.yielded.contains(namespace) {
+                format!(
+                    "{namespace} stays spread unevenly: an even spread would overload a broker."
+                )
             } else {
-                format!("{of} still violates a placement rule.")
+                format!("{namespace} still violates a placement rule.")
             }
         });
         room.chain(misplaced).try_for_each(|sentence| {
@@ -93,12 +98,16 @@ impl Output {
 
     /// The brokers that are not emptied.
     fn staying(&self) -> Vec<&BrokerOutput> {
-        let gives = |of: &BrokerOutput| {
+        let gives = |broker: &BrokerOutput| {
             let mut moves = self.drained.moves.iter();
-            moves.any(|one| one.from == of.broker)
+            moves.any(|one| one.from == broker.broker)
         };
-        let is_emptied = |of: &BrokerOutput| of.stopped == Some(StopReason::Drained) && gives(of);
-        self.brokers.iter().filter(|of| !is_emptied(of)).collect()
+        let is_emptied =
+            |broker: &BrokerOutput| broker.stopped == Some(StopReason::Drained) && gives(broker);
+        self.brokers
+            .iter()
+            .filter(|broker| !is_emptied(broker))
+            .collect()
     }
 }
 

@@ -63,7 +63,7 @@ impl Output {
     }
 
     fn highest_after(&self, unit: &str) -> String {
-        let after = self.brokers.iter().filter_map(|of| of.score_after);
+        let after = self.brokers.iter().filter_map(|broker| broker.score_after);
         rounded(after.max_by(f64::total_cmp), unit)
     }
 
@@ -85,7 +85,7 @@ impl Output {
             return format!("The reports name only one broker, {broker} at {score}.");
         }
         // A broker without a score may be the hottest of all.
-        let is_unknown = |of: &&BrokerOutput| of.score.is_none() && !drained(of);
+        let is_unknown = |broker: &&BrokerOutput| broker.score.is_none() && !drained(broker);
         let unknown = match Vec::from_iter(self.brokers.iter().filter(is_unknown)).as_slice() {
             [] => None,
             [one] => Some(one.broker.to_string()),
@@ -111,7 +111,7 @@ impl Output {
         let hot = self
             .brokers
             .iter()
-            .filter(|of| sources.contains(&of.broker));
+            .filter(|broker| sources.contains(&broker.broker));
         let Some(hottest) = hot.max_by(|a, b| by_score(a, b)) else {
             return String::new();
         };
@@ -128,7 +128,7 @@ impl Output {
             return format!("{who}: {bundles}, and placement chooses the destinations.");
         }
         let mut others = self.brokers.iter();
-        let target = others.find(|of| targets.contains(&of.broker));
+        let target = others.find(|broker| targets.contains(&broker.broker));
         if let (1, 1, Some(target)) = (sources.len(), targets.len(), target) {
             let scores = [target.score, hottest.score_after, target.score_after];
             let [before, from, to] = scores.map(|score| rounded(score, unit));
@@ -142,7 +142,7 @@ impl Output {
 
 /// Compares brokers by their scores. An unknown score is the lowest.
 pub(super) fn by_score(a: &BrokerOutput, b: &BrokerOutput) -> Ordering {
-    let score = |of: &BrokerOutput| of.score.unwrap_or(-1.0);
+    let score = |broker: &BrokerOutput| broker.score.unwrap_or(-1.0);
     score(a).total_cmp(&score(b))
 }
 

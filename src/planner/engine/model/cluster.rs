@@ -57,14 +57,14 @@ impl<'a> Model<'a> {
             plan: Plan::default(),
         };
         let mut nodes = nodes.into_iter().peekable();
-        for (broker, of) in &load.brokers {
+        for (broker, broker_load) in &load.brokers {
             let node = nodes.next_if(|node| node.report.id == broker);
             let mut verdict = BrokerVerdict {
                 score: node
                     .as_ref()
                     .map(|node| score(&node.report, &model.dimensions)),
                 smoothed: node.as_ref().map(Node::score),
-                bundles: of.bundles.len(),
+                bundles: broker_load.bundles.len(),
                 stopped: Some(StopReason::NoData),
                 ..BrokerVerdict::default()
             };
@@ -200,7 +200,7 @@ impl<'a> Model<'a> {
 
     /// The same if some brokers keep an amount, and take no more.
     pub(in crate::planner) fn level_of(&self, keeps: impl Fn(&Gauge) -> Option<f64>) -> f64 {
-        let of = |dimension: usize| {
+        let level_in = |dimension: usize| {
             let gauges = || {
                 self.coldest_first()
                     .filter_map(|index| self.node(index).gauges.get(dimension))
@@ -218,18 +218,20 @@ impl<'a> Model<'a> {
                 0.0
             }
         };
-        (0..self.dimensions.len()).map(of).fold(0.0, f64::max)
+        (0..self.dimensions.len())
+            .map(level_in)
+            .fold(0.0, f64::max)
     }
 
     /// Returns the reported points of each broker in each dimension.
     pub(in crate::planner) fn scores(&self) -> BTreeMap<BrokerId, BTreeMap<String, f64>> {
-        let of = |node: &Node<'_>| {
+        let points_of = |node: &Node<'_>| {
             let gauges = self.dimensions.iter().zip(&node.gauges);
             let points = gauges
                 .map(|(it, gauge)| (it.name.clone(), (gauge.usage + gauge.surplus) * gauge.slope));
             (node.report.id.clone(), points.collect())
         };
-        self.nodes.iter().map(of).collect()
+        self.nodes.iter().map(points_of).collect()
     }
 
     /// Returns why a node above the level gives.

@@ -110,25 +110,25 @@ impl Footprint {
                 change(&mut resource.usage, sign * amount);
             }
         }
-        let Some(of) = self.load else { return };
-        change_traffic(&mut load.traffic, &of.short_term, sign);
+        let Some(moved) = self.load else { return };
+        change_traffic(&mut load.traffic, &moved.short_term, sign);
         if let Some(total) = &mut load.long_term {
-            change_traffic(total, &of.long_term.unwrap_or(of.short_term), sign);
+            change_traffic(total, &moved.long_term.unwrap_or(moved.short_term), sign);
         }
     }
 
     fn change_metrics(&self, bundle: &BundleId, profile: &mut Profile, sign: f64) {
-        for of in &self.metrics {
-            let metric = profile.metrics.entry(of.name.clone()).or_default();
-            if !of.is_listed {
+        for moved in &self.metrics {
+            let metric = profile.metrics.entry(moved.name.clone()).or_default();
+            if !moved.is_listed {
                 metric.usage.get_or_insert(0.0);
             } else if sign > 0.0 {
-                metric.bundles.insert(bundle.clone(), of.amount);
+                metric.bundles.insert(bundle.clone(), moved.amount);
             } else {
                 metric.bundles.remove(bundle);
             }
             if let Some(usage) = &mut metric.usage {
-                change(usage, sign * of.amount);
+                change(usage, sign * moved.amount);
             }
         }
     }

@@ -187,8 +187,8 @@ impl AvgShedder {
         ranking: &[RankedBroker<'a>],
         judged: &mut [Judged<'a>],
     ) -> Draft<'a> {
-        let mut chosen: Vec<_> = judged.iter_mut().flat_map(|(_, of)| of).collect();
-        if chosen.iter().all(|of| of.barred.is_empty()) {
+        let mut chosen: Vec<_> = judged.iter_mut().flat_map(|(_, choice)| choice).collect();
+        if chosen.iter().all(|choice| choice.barred.is_empty()) {
             return draft;
         }
         let sound = ranking.iter().filter(|one| one.load.traffic.is_sound());
@@ -196,18 +196,20 @@ impl AvgShedder {
         let mut states: BTreeMap<_, _> = sound
             .map(|one| (one.broker, BrokerState::new(one.broker, one.load, weights)))
             .collect();
-        let halves = chosen.iter().flat_map(|of| of.halves);
+        let halves = chosen.iter().flat_map(|choice| choice.halves);
         states.extend(halves.map(|state| (state.id, state)));
         let mut rebalancer = Rebalancer::continuing(draft, states.into_values(), weights);
-        for of in &mut chosen {
-            for refused in std::mem::take(&mut of.barred) {
-                let fits = refused.traffic <= of.amount.wanted - of.amount.reached;
-                let [hot, _] = of.halves;
+        for choice in &mut chosen {
+            for refused in std::mem::take(&mut choice.barred) {
+                let fits = refused.traffic <= choice.amount.wanted - choice.amount.reached;
+                let [hot, _] = choice.halves;
                 if fits && rebalancer.move_one(hot.id, &refused.movable) {
-                    of.amount.reached += refused.traffic;
-                    of.count += 1;
+                    choice.amount.reached += refused.traffic;
+                    choice.count += 1;
                 } else {
-                    of.kept_bundles.add(refused.movable.bundle, refused.rule);
+                    choice
+                        .kept_bundles
+                        .add(refused.movable.bundle, refused.rule);
                 }
             }
         }
@@ -217,7 +219,7 @@ impl AvgShedder {
     /// Plans one round without remembering the moves: the global planner may still change them.
     pub(crate) fn decide(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
         let unsettled = self.unreported.unsettled(load);
-        let mut draft = Draft::new(load, constraints, |of| self.score(of));
+        let mut draft = Draft::new(load, constraints, |broker_load| self.score(broker_load));
         draft.explained = self.config.explain_bundles;
         let ranking = rank(&mut draft, &unsettled);
         let (pairs, middle) = pair_up(&ranking, self.config.mode);

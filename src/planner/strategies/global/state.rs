@@ -228,14 +228,14 @@ impl<'a> SearchState<'a> {
             let colder = self.order.range(..(self.score(from).to_bits(), 0));
             return colder.map(|&(_, index)| index).collect();
         }
-        let of = |order: &mut dyn Iterator<Item = &(u64, usize)>| -> Vec<usize> {
+        let first_brokers = |order: &mut dyn Iterator<Item = &(u64, usize)>| -> Vec<usize> {
             let others = order
                 .map(|&(_, index)| index)
                 .filter(|index| *index != from);
             others.take(DESTINATIONS_TRIED).collect()
         };
-        let mut destinations = of(&mut self.order.iter());
-        let roomy = of(&mut self.room.iter().rev());
+        let mut destinations = first_brokers(&mut self.order.iter());
+        let roomy = first_brokers(&mut self.room.iter().rev());
         for index in roomy {
             if !destinations.contains(&index) {
                 destinations.push(index);
@@ -391,7 +391,7 @@ fn measure_capacity(brokers: &mut [SearchBroker<'_>], config: &Config) {
 
 /// Returns the score of every broker if all resources were used evenly.
 fn level(brokers: &[SearchBroker<'_>], config: &Config) -> f64 {
-    let of = |(kind, weight)| {
+    let resource_level = |(kind, weight)| {
         let mut usage = 0.0;
         let mut limit = 0.0;
         for broker in brokers {
@@ -407,6 +407,6 @@ fn level(brokers: &[SearchBroker<'_>], config: &Config) -> f64 {
             0.0
         }
     };
-    let levels = config.avg.weights.counted().map(of);
+    let levels = config.avg.weights.counted().map(resource_level);
     levels.fold(0.0, f64::max)
 }

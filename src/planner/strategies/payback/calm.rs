@@ -43,9 +43,9 @@ impl<'a> Round<'a> {
     }
 
     /// Returns the hottest score of the brokers that can give, minus the coldest of all.
-    fn spread(&self, of: fn(&Node<'a>) -> f64) -> f64 {
-        let coldest = self.active().map(of).reduce(f64::min).unwrap_or(0.0);
-        self.givers().map(of).fold(coldest, f64::max) - coldest
+    fn spread(&self, score_of: fn(&Node<'a>) -> f64) -> f64 {
+        let coldest = self.active().map(score_of).reduce(f64::min).unwrap_or(0.0);
+        self.givers().map(score_of).fold(coldest, f64::max) - coldest
     }
 
     /// Returns the nodes except those with a single bundle that would be as hot anywhere else.

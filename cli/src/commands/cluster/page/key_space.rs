@@ -58,11 +58,23 @@ pub(super) enum Condition {
 
 impl KeySpace {
     pub(super) fn of(table: &Table, overview: &Overview) -> Self {
-        let dead = overview.brokers.iter().filter(|of| of.role == Role::Dead);
-        let dead: BTreeSet<u64> = dead.map(|of| of.session).collect();
-        let offers = overview.offers.iter().map(|of| (&of.bundle, &of.to));
+        let dead = overview
+            .brokers
+            .iter()
+            .filter(|broker| broker.role == Role::Dead);
+        let dead: BTreeSet<u64> = dead.map(|broker| broker.session).collect();
+        let offers = overview
+            .offers
+            .iter()
+            .map(|offer| (&offer.bundle, &offer.to));
         let offers: BTreeMap<_, _> = offers.collect();
-        let unserved = BTreeSet::from_iter(overview.hooks.unserved.iter().map(|of| &of.bundle));
+        let unserved = BTreeSet::from_iter(
+            overview
+                .hooks
+                .unserved
+                .iter()
+                .map(|unserved| &unserved.bundle),
+        );
         let condition = |bundle: &BundleId, row: &Row| match &row.record {
             _ if unserved.contains(bundle) => Condition::Unserved,
             Record::Free => Condition::Free,
@@ -99,7 +111,9 @@ impl KeySpace {
     fn most_urgent(strips: BTreeMap<&Namespace, Vec<Segment>>) -> Self {
         let mut strips = Vec::from_iter(strips);
         let omitted = strips.len().saturating_sub(STRIPS_MAX);
-        strips.sort_by_cached_key(|(_, all)| Reverse(all.iter().map(|of| of.condition).max()));
+        strips.sort_by_cached_key(|(_, all)| {
+            Reverse(all.iter().map(|segment| segment.condition).max())
+        });
         strips.truncate(STRIPS_MAX);
         // Strips keep their places from one second to the next.
         strips.sort_by_key(|(namespace, _)| *namespace);
@@ -150,9 +164,17 @@ mod tests {
             append(&mut segments, segment);
         }
         assert!(segments.len() <= 512);
-        assert_eq!(segments.iter().map(|of| of.bundles).sum::<usize>(), 10_000);
-        segments.retain(|of| of.condition == Condition::Unserved);
-        let named = segments.iter().map(|of| of.bundle.range().lower());
+        assert_eq!(
+            segments
+                .iter()
+                .map(|segment| segment.bundles)
+                .sum::<usize>(),
+            10_000
+        );
+        segments.retain(|segment| segment.condition == Condition::Unserved);
+        let named = segments
+            .iter()
+            .map(|segment| segment.bundle.range().lower());
         assert_eq!(Vec::from_iter(named), [777 << 18]);
     }
 }

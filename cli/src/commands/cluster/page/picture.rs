@@ -28,7 +28,11 @@ const LEGEND: [Condition; 4] = [
 struct Numbers<'a>(BTreeMap<&'a BrokerId, usize>);
 
 pub(super) fn picture(keys: &KeySpace, overview: &Overview) -> Markup {
-    let names: BTreeSet<&BrokerId> = overview.brokers.iter().map(|of| &of.broker).collect();
+    let names: BTreeSet<&BrokerId> = overview
+        .brokers
+        .iter()
+        .map(|broker| &broker.broker)
+        .collect();
     let numbers = Numbers(names.into_iter().zip(1..).collect());
     html! {
         section #keys {
@@ -45,7 +49,7 @@ pub(super) fn picture(keys: &KeySpace, overview: &Overview) -> Markup {
                     svg role="img" aria-label={ "Owners of " (strip.namespace) } {
                         // What needs attention is drawn last, over its neighbours.
                         @let (calm, urgent): (Vec<_>, Vec<_>) =
-                            strip.segments.iter().partition(|of| of.condition <= Condition::Free);
+                            strip.segments.iter().partition(|segment| segment.condition <= Condition::Free);
                         @for one in calm.into_iter().chain(urgent) { (segment(one, &numbers)) }
                     }
                 }
@@ -91,22 +95,22 @@ fn sample(condition: Condition) -> Markup {
     }
 }
 
-fn segment(of: &Segment, numbers: &Numbers<'_>) -> Markup {
+fn segment(segment: &Segment, numbers: &Numbers<'_>) -> Markup {
     let percent = |key: u32| f64::from(key) * 100.0 / f64::from(u32::MAX);
-    let least = if of.condition > Condition::Free {
+    let least = if segment.condition > Condition::Free {
         VISIBLE_MIN
     } else {
         0.0
     };
-    let width = (percent(of.upper) - percent(of.lower)).max(least);
-    let left = percent(of.lower).min(100.0 - width);
+    let width = (percent(segment.upper) - percent(segment.lower)).max(least);
+    let left = percent(segment.lower).min(100.0 - width);
     let [x, middle, wide] = [left, left + width / 2.0, width].map(|at| format!("{at:.3}%"));
-    let (holder, next) = (of.holder.as_ref(), of.next.as_ref());
+    let (holder, next) = (segment.holder.as_ref(), segment.next.as_ref());
     html! {
-        g class=(class(of.condition)) {
-            title { (describe(of)) }
+        g class=(class(segment.condition)) {
+            title { (describe(segment)) }
             rect class={ "bundle " (numbers.colour(holder)) } x=(x) width=(wide) height="100%" {}
-            @if next.is_some() || of.condition == Condition::Offered {
+            @if next.is_some() || segment.condition == Condition::Offered {
                 rect class={ "next " (numbers.colour(next)) } x=(x) y="72%" width=(wide)
                     height="28%" {}
             }
@@ -120,12 +124,22 @@ fn segment(of: &Segment, numbers: &Numbers<'_>) -> Markup {
     }
 }
 
-fn describe(of: &Segment) -> String {
-    let mut text = format!("{}: {}", of.bundle, words(of.condition));
-    text.extend(of.holder.iter().map(|holder| format!("\nowner: {holder}")));
-    text.extend(of.next.iter().map(|next| format!("\nnext owner: {next}")));
-    if of.bundles > 1 {
-        text += &format!("\nrepresents {} narrow bundles", of.bundles);
+fn describe(segment: &Segment) -> String {
+    let mut text = format!("{}: {}", segment.bundle, words(segment.condition));
+    text.extend(
+        segment
+            .holder
+            .iter()
+            .map(|holder| format!("\nowner: {holder}")),
+    );
+    text.extend(
+        segment
+            .next
+            .iter()
+            .map(|next| format!("\nnext owner: {next}")),
+    );
+    if segment.bundles > 1 {
+        text += &format!("\nrepresents {} narrow bundles", segment.bundles);
     }
     text
 }
@@ -155,7 +169,7 @@ impl Numbers<'_> {
         let number = broker.and_then(|broker| self.0.get(broker));
         number.map_or_else(
             || "other".to_owned(),
-            |of| format!("c{}", (of - 1) % COLOURS),
+            |number| format!("c{}", (number - 1) % COLOURS),
         )
     }
 

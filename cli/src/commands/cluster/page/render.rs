@@ -73,11 +73,11 @@ pub(super) fn state(Seen { overview, keys }: &Seen) -> Markup {
 
 fn unserved(all: &[Unserved]) -> Markup {
     Grid::of(all.iter().take(30))
-        .name("bundle", |of| &of.bundle)
-        .name("broker", |of| &of.broker)
-        .text("for", |of| seconds(Some(of.seconds)))
-        .number("failed attempts", |of| of.failed_attempts)
-        .text("error", |of| match (&of.error_broker, &of.error) {
+        .name("bundle", |row| &row.bundle)
+        .name("broker", |row| &row.broker)
+        .text("for", |row| seconds(Some(row.seconds)))
+        .number("failed attempts", |row| row.failed_attempts)
+        .text("error", |row| match (&row.error_broker, &row.error) {
             (Some(broker), Some(error)) => format!("{broker}: {error}"),
             _ => String::new(),
         })
@@ -86,33 +86,33 @@ fn unserved(all: &[Unserved]) -> Markup {
 
 fn offers(all: &[Offered]) -> Markup {
     Grid::of(all)
-        .name("bundle", |of| &of.bundle)
-        .name("owner", |of| or_dash(of.from.as_ref()))
-        .text("change", |of| &of.text)
-        .text("for", |of| seconds(of.start.seconds))
-        .text("because", |of| reason(of.start.why.as_ref()))
+        .name("bundle", |row| &row.bundle)
+        .name("owner", |row| or_dash(row.from.as_ref()))
+        .text("change", |row| &row.text)
+        .text("for", |row| seconds(row.start.seconds))
+        .text("because", |row| reason(row.start.why.as_ref()))
         .html()
 }
 
 fn in_flight(all: &[InFlight]) -> Markup {
     Grid::of(all)
-        .name("bundle", |of| &of.bundle)
-        .text("state", |of| &of.state)
-        .name("from", |of| or_dash(of.from.as_ref()))
-        .name("to", |of| or_dash(of.to.as_ref()))
-        .text("for", |of| seconds(of.start.seconds))
-        .text("because", |of| reason(of.start.why.as_ref()))
+        .name("bundle", |row| &row.bundle)
+        .text("state", |row| &row.state)
+        .name("from", |row| or_dash(row.from.as_ref()))
+        .name("to", |row| or_dash(row.to.as_ref()))
+        .text("for", |row| seconds(row.start.seconds))
+        .text("because", |row| reason(row.start.why.as_ref()))
         .html()
 }
 
 fn moves(all: &[Moved]) -> Markup {
-    let position = |of: &Moved| format!("position {}", of.position);
+    let position = |row: &Moved| format!("position {}", row.position);
     Grid::of(all.iter().take(30))
-        .name("bundle", |of| &of.bundle)
-        .text("at", |of| of.time.map_or_else(|| position(of), clock))
-        .name("from", |of| or_dash(of.from.as_ref()))
+        .name("bundle", |row| &row.bundle)
+        .text("at", |row| row.time.map_or_else(|| position(row), clock))
+        .name("from", |row| or_dash(row.from.as_ref()))
         .name("to", Moved::destination)
-        .text("because", |of| reason(of.why.as_ref()))
+        .text("because", |row| reason(row.why.as_ref()))
         .html()
 }
 
