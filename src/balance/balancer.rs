@@ -1,18 +1,18 @@
 //! Carries out plans, a few moves at a time, and tracks how the moves ended.
 
 mod planning;
-mod roll_out;
+mod rollout;
 mod slots;
 
 pub(super) use planning::Planner;
 
 use super::config::Config;
 use super::failed_moves::FailedMoves;
+use super::hourly_budget::HourlyBudget;
 use super::in_flight::{self, InFlight, Projection, holder};
 use super::member_history::MemberHistory;
 use super::owned;
 use super::recent_moves::Departure;
-use super::spending::Spending;
 use super::transfer::{MoveReport, Transfer};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
@@ -42,7 +42,7 @@ pub struct Balancer {
     /// The brokers that the last round could move bundles to.
     destinations: Vec<BrokerId>,
     /// The requests that have no answer yet.
-    under_way: BTreeMap<BundleId, Transfer>,
+    requested: BTreeMap<BundleId, Transfer>,
     /// The moves in the table when it was last read.
     in_table: BTreeMap<BundleId, InFlight>,
     /// The stalled offers whose withdrawal has no answer yet.
@@ -68,7 +68,7 @@ pub struct Balancer {
     /// The last move of each bundle, until it has cooled down.
     moved: BTreeMap<BundleId, Departure>,
     context: Context,
-    spending: Spending,
+    hourly_budget: HourlyBudget,
     /// The latest time that a caller has told.
     now: Tick,
     /// When the first round that the strategy remembers began.
@@ -92,7 +92,7 @@ impl Balancer {
             queue: VecDeque::new(),
             keeps_queue: false,
             destinations: Vec::new(),
-            under_way: BTreeMap::new(),
+            requested: BTreeMap::new(),
             in_table: BTreeMap::new(),
             withdrawing: BTreeSet::new(),
             retried: BTreeSet::new(),
@@ -108,7 +108,7 @@ impl Balancer {
             findings: None,
             moved: BTreeMap::new(),
             context: Context::default(),
-            spending: Spending::default(),
+            hourly_budget: HourlyBudget::default(),
             now: Tick::ZERO,
             first_round: None,
             last_round: None,
@@ -181,7 +181,7 @@ impl Balancer {
     }
 
     /// Brings the context up to date for a round.
-    fn renew_context(&mut self, now: Tick, table: &Table, load: &ClusterLoad) {
+    fn update_context(&mut self, now: Tick, table: &Table, load: &ClusterLoad) {
         self.advance(now);
         let each = self.config.moves_per_broker_hour_max;
         let hourly = Budget {
@@ -194,7 +194,7 @@ impl Balancer {
         };
         let context = &mut self.context;
         context.profiles.clone_from(&self.profiles);
-        context.budget = self.spending.left(now, hourly);
+        context.budget = self.hourly_budget.left(now, hourly);
         context.budget.moves = context.budget.moves.min(self.config.moves_per_round_max);
         context.elapsed = self.last_round.map(|last| now.since(last));
         context.observed = Some(now.since(self.first_round.unwrap_or(now)));
@@ -248,7 +248,7 @@ impl Balancer {
         table: &Table,
         mut load: ClusterLoad,
     ) -> ClusterLoad {
-        self.renew_context(now, table, &load);
+        self.update_context(now, table, &load);
         let cool_down = self.cool_down();
         self.moved
             .retain(|_, moved| now.since(moved.at) < cool_down);
@@ -267,13 +267,13 @@ impl Balancer {
             self.keeps_queue = false;
             for (broker, reported) in &mut load.brokers {
                 reported.bundles.retain(|bundle, _| {
-                    owned(table, broker, bundle).is_some() && !self.under_way.contains_key(bundle)
+                    owned(table, broker, bundle).is_some() && !self.requested.contains_key(bundle)
                 });
             }
         } else {
             self.project(now, table, &mut load);
             load.recently_moved
-                .extend(self.failed_moves.resting().cloned());
+                .extend(self.failed_moves.backing_off().cloned());
             self.context.barred = self.failed_moves.barred();
             self.limit_destinations(now, &load);
         }
@@ -286,7 +286,7 @@ impl Balancer {
             && !self.shedder.ignores_load()
             && self.usable(load).eq(&self.destinations);
         let queued = self.queue.iter().filter(|_| self.keeps_queue);
-        let asked = queued.chain(self.under_way.values());
+        let asked = queued.chain(self.requested.values());
         let asked = asked.filter(|transfer| transfer.is_current(table));
         let asked = asked.filter_map(|transfer| Some((&transfer.bundle, transfer.to.as_ref()?)));
         let in_table = self
@@ -303,7 +303,7 @@ impl Balancer {
         for (broker, reported) in &mut load.brokers {
             reported.bundles.retain(|bundle, _| {
                 let is_moving = moving.contains_key(bundle);
-                let is_asked = is_moving || self.under_way.contains_key(bundle);
+                let is_asked = is_moving || self.requested.contains_key(bundle);
                 if !is_asked && owned(table, broker, bundle).is_some() {
                     return true;
                 }
@@ -353,7 +353,7 @@ impl Balancer {
     }
 
     /// Drops the planned moves of bundles that will be split.
-    pub(super) fn drop_moves_of(&mut self, splits: &SplitPlan) {
+    pub(super) fn drop_planned_moves_of(&mut self, splits: &SplitPlan) {
         let split: BTreeSet<_> = splits.splits.iter().map(|split| &split.bundle).collect();
         self.queue
             .retain(|transfer| !split.contains(&transfer.bundle));
@@ -382,7 +382,7 @@ impl Balancer {
 
     /// Returns the requested moves that have not ended.
     pub fn under_way(&self) -> impl Iterator<Item = &Transfer> {
-        self.under_way.values()
+        self.requested.values()
     }
 
     /// Returns the number of planned moves that are not requested yet.
@@ -411,7 +411,7 @@ impl Balancer {
         if self.withdrawing.remove(bundle) {
             return None;
         }
-        self.under_way.remove(bundle)
+        self.requested.remove(bundle)
     }
 
     /// Records how a move ended.
@@ -453,6 +453,6 @@ impl Balancer {
     /// Whether no move is planned or in flight.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.under_way.is_empty()
+        self.queue.is_empty() && self.requested.is_empty()
     }
 }

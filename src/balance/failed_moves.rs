@@ -50,12 +50,12 @@ impl Backoff {
 
 impl FailedMoves {
     /// The bundles that stay in this round.
-    pub(super) fn resting(&self) -> impl Iterator<Item = &BundleId> {
-        let resting = self
+    pub(super) fn backing_off(&self) -> impl Iterator<Item = &BundleId> {
+        let backing_off = self
             .bundles
             .iter()
             .filter(|(_, backoff)| self.round < backoff.until);
-        resting.map(|(bundle, _)| bundle)
+        backing_off.map(|(bundle, _)| bundle)
     }
 
     /// The brokers that get no bundle of a namespace in this round.

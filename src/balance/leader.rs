@@ -325,7 +325,7 @@ impl LeaderBalancer {
         let splits = splitter.map(|one| one.round_with(table, view.load, profiles, Topics::new()));
         let splits = splits.unwrap_or_default();
         self.balancer.begin(table, &plan);
-        self.balancer.drop_moves_of(&splits);
+        self.balancer.drop_planned_moves_of(&splits);
         self.next = now.after(self.schedule.interval);
         // Other strategies count rounds, so theirs keep the interval.
         if let Some(end) = self.balancer.surge_ends

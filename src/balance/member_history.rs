@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// From this many failures in a row on, a broker is in a crash loop.
-const FAILURES_OF_A_LOOP: u32 = 2;
+const CRASH_LOOP_FAILURES: u32 = 2;
 
 /// A session that lasts this long ends a series of failures.
 const STABLE_AFTER: Duration = Duration::from_secs(10 * 60);
@@ -28,7 +28,7 @@ const TRUST_COMPLETE: f64 = 6.0;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     /// It was drained or closed.
-    Orderly,
+    Graceful,
     Crash,
 }
 
@@ -68,13 +68,13 @@ struct Departure {
 }
 
 impl Sessions {
-    const fn is_in_loop(&self) -> bool {
-        self.failures >= FAILURES_OF_A_LOOP
+    const fn is_in_crash_loop(&self) -> bool {
+        self.failures >= CRASH_LOOP_FAILURES
     }
 
     /// The part of its share of bundles that the broker may have, from 0 to 1.
     fn trust(&self, now: Tick) -> f64 {
-        if !self.is_in_loop() {
+        if !self.is_in_crash_loop() {
             return 1.0;
         }
         let uptime = now.since(self.since).as_secs_f64();
@@ -102,7 +102,7 @@ impl MemberHistory {
 
     /// Whether any broker is in a crash loop, or was until recently.
     pub(super) fn has_crash_loop(&self) -> bool {
-        self.brokers.values().any(Sessions::is_in_loop)
+        self.brokers.values().any(Sessions::is_in_crash_loop)
     }
 
     /// When a broker last left that is not in a crash loop.
@@ -162,10 +162,12 @@ impl MemberHistory {
                     self.extend_departure(now, &member.broker);
                 }
                 _ if member.draining => {}
-                Some(present) if present.draining => self.leave(now, &member.broker, Exit::Orderly),
+                Some(present) if present.draining => {
+                    self.leave(now, &member.broker, Exit::Graceful)
+                }
                 Some(_) => {}
                 None if members.end_of(&holder) == SessionEnd::Closed => {
-                    self.leave(now, &member.broker, Exit::Orderly);
+                    self.leave(now, &member.broker, Exit::Graceful);
                 }
                 None => self.leave(now, &member.broker, Exit::Crash),
             }
@@ -183,7 +185,7 @@ impl MemberHistory {
             let has_just_joined = !before.is_empty()
                 || *session == own.session && table.held_by(&own).next().is_none();
             if has_just_joined && table.holders().next().is_some() {
-                self.arrive(now, &member.broker);
+                self.on_arrival(now, &member.broker);
             } else {
                 self.join(now, &member.broker);
             }
@@ -201,12 +203,12 @@ impl MemberHistory {
     }
 
     /// A broker joins a cluster that has bundles.
-    pub(crate) fn arrive(&mut self, now: Tick, broker: &BrokerId) {
+    pub(crate) fn on_arrival(&mut self, now: Tick, broker: &BrokerId) {
         let is_new = !self.brokers.contains_key(broker);
         let sessions = self.brokers.entry(broker.clone()).or_default();
         if !sessions.is_present {
             (sessions.is_present, sessions.is_new, sessions.since) = (true, is_new, now);
-            if !sessions.is_in_loop() {
+            if !sessions.is_in_crash_loop() {
                 self.last_arrival = Some((broker.clone(), now));
             }
         }
@@ -239,10 +241,10 @@ impl MemberHistory {
             sessions.failures = sessions.failures.saturating_add(1);
         }
         (sessions.is_present, sessions.is_new, sessions.since) = (false, false, now);
-        if !sessions.is_in_loop() {
+        if !sessions.is_in_crash_loop() {
             let (arrival, previous) = (self.last_arrival.as_ref(), self.last_departure());
             let restart = previous.filter(|left| arrival.is_some_and(|(_, at)| at >= left));
-            let arrival = arrival.filter(|(other, _)| other != broker && exit == Exit::Orderly);
+            let arrival = arrival.filter(|(other, _)| other != broker && exit == Exit::Graceful);
             self.last_departure = Some(Departure {
                 broker: broker.clone(),
                 at: now,

@@ -107,7 +107,7 @@ impl Reports {
     }
 
     /// Counts a move for its destination. Returns false, and counts nothing, if there is no room.
-    fn book(&mut self, bundle: &BundleId, from: &BrokerId, to: &BrokerId) -> bool {
+    fn try_reserve(&mut self, bundle: &BundleId, from: &BrokerId, to: &BrokerId) -> bool {
         let Some(forecast) = &mut self.forecast else {
             return true;
         };
@@ -276,7 +276,7 @@ impl Merger {
             self.small.remove(right);
             return None;
         }
-        small.was_moved = reports.book(right, &from, &to);
+        small.was_moved = reports.try_reserve(right, &from, &to);
         if !small.was_moved {
             return None;
         }

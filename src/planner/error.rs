@@ -46,7 +46,7 @@ fn strategies() -> String {
 
 impl Error {
     /// Returns an error for the first setting that is negative or not finite.
-    pub(super) fn unless_usable(
+    pub(super) fn check_non_negative(
         settings: impl IntoIterator<Item = (&'static str, f64)>,
     ) -> Result<(), Self> {
         let usable = |number: f64| number.is_finite() && number >= 0.0;

@@ -113,7 +113,7 @@ fn plan_around_avoided(
         };
         let verdict = plan.brokers.entry(broker.clone());
         let verdict = verdict.or_insert_with(|| BrokerVerdict {
-            score: forecast.score(broker).map(Score::of),
+            score: forecast.score(broker).map(Score::from_points),
             bundles: of.bundles.len(),
             ..BrokerVerdict::default()
         });

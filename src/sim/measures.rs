@@ -84,7 +84,7 @@ pub const MEASURES: [Measure; 16] = [
     measure("spread", "spread, average", "points", |history| {
         mean(history.spreads())
     }),
-    of_all("spread_max", "spread, at worst", "points", |history| {
+    whole_run_measure("spread_max", "spread, at worst", "points", |history| {
         history.spreads().reduce(f64::max)
     }),
     measure("deviation", "standard deviation", "points", |history| {
@@ -95,21 +95,21 @@ pub const MEASURES: [Measure; 16] = [
     }),
     Measure {
         better: Better::More,
-        ..of_all("even", "rounds within 15 points", "%", |history| {
+        ..whole_run_measure("even", "rounds within 15 points", "%", |history| {
             within(history.spreads(), EVEN_POINTS)
         })
     },
     Measure {
         better: Better::More,
-        ..of_all("nearly_even", "rounds within 20 points", "%", |history| {
+        ..whole_run_measure("nearly_even", "rounds within 20 points", "%", |history| {
             within(history.spreads(), 20.0)
         })
     },
-    of_all("even_after", "time until even", "min", |history| {
+    whole_run_measure("even_after", "time until even", "min", |history| {
         let (even, since) = history.first_even()?;
         Some((even.at.saturating_sub(since.at)).as_secs_f64() / 60.0)
     }),
-    of_all(
+    whole_run_measure(
         "even_after_sheddings",
         "sheddings until even",
         "",
@@ -146,10 +146,11 @@ pub const MEASURES: [Measure; 16] = [
 ];
 
 /// When the hottest broker first has at most 1.15 times the average.
-const PEAK_AFTER: Measure = of_all("peak_after", "time until peak 1.15x", "min", |history| {
-    let is_low = |moment: &&Moment| moment.peak().is_some_and(|peak| peak <= 1.15);
-    Some(history.moments.iter().find(is_low)?.at.as_secs_f64() / 60.0)
-});
+const PEAK_AFTER: Measure =
+    whole_run_measure("peak_after", "time until peak 1.15x", "min", |history| {
+        let is_low = |moment: &&Moment| moment.peak().is_some_and(|peak| peak <= 1.15);
+        Some(history.moments.iter().find(is_low)?.at.as_secs_f64() / 60.0)
+    });
 
 const fn measure(
     name: &'static str,
@@ -168,7 +169,7 @@ const fn measure(
 }
 
 /// A measure that does not apply to a single round.
-const fn of_all(
+const fn whole_run_measure(
     name: &'static str,
     title: &'static str,
     unit: &'static str,

@@ -64,9 +64,9 @@ impl Balancer {
         {
             if slots.admit(&transfer, &self.config) {
                 let bundle = &transfer.bundle;
-                self.under_way.insert(bundle.clone(), transfer.clone());
+                self.requested.insert(bundle.clone(), transfer.clone());
                 self.began.insert(bundle.clone(), self.now);
-                self.spending
+                self.hourly_budget
                     .note(self.now, &transfer.from, transfer.to.as_ref());
                 due.push(transfer);
             } else {
@@ -106,7 +106,7 @@ impl Balancer {
 
     /// Whether every move in flight is a stalled offer.
     fn is_blocked(&self) -> bool {
-        let mut asked = self.under_way.keys();
+        let mut asked = self.requested.keys();
         self.in_table
             .values()
             .all(|moving| moving.stalled.is_some())
@@ -120,12 +120,12 @@ impl Balancer {
             // A broker that keeps failing to open a bundle retries it without changing the table.
             let is_stuck = moving.from.is_none()
                 && self.assigning.get(bundle).is_some_and(|rounds| *rounds > 1)
-                && !self.under_way.contains_key(bundle);
+                && !self.requested.contains_key(bundle);
             if select(&moving) && !is_stuck {
                 slots.take(moving.from.iter().chain([&moving.to]));
             }
         }
-        for (bundle, transfer) in &self.under_way {
+        for (bundle, transfer) in &self.requested {
             if !self.in_table.contains_key(bundle) {
                 slots.take(transfer.ends());
             }
@@ -138,7 +138,7 @@ impl Balancer {
     /// nothing else can move.
     fn withdrawals(&self, slots: &Slots) -> Vec<Transfer> {
         let stalled = self.in_table.iter();
-        let stalled = stalled.filter(|(bundle, _)| !self.under_way.contains_key(*bundle));
+        let stalled = stalled.filter(|(bundle, _)| !self.requested.contains_key(*bundle));
         let stalled = stalled.filter_map(|(bundle, moving)| {
             Some((moving.stalled?, bundle, moving.from.as_ref()?, &moving.to))
         });

@@ -22,7 +22,7 @@ pub(crate) struct Demand {
 impl Demand {
     /// Converts points of a broker's score into the same share of its traffic: at most `most`,
     /// stopping at `enough`. Measures bytes, or messages if the broker has no bytes.
-    pub(crate) fn of_points(traffic: &Traffic, score: f64, [most, enough]: [f64; 2]) -> Self {
+    pub(crate) fn from_points(traffic: &Traffic, score: f64, [most, enough]: [f64; 2]) -> Self {
         let measure = if traffic.bytes() > 0.0 {
             Measure::Bytes
         } else {

@@ -12,7 +12,7 @@ use crate::planner::{
 };
 
 /// Reserves memory for the move of one in this many bundles.
-const MOVING_ONE_OF: usize = 16;
+const MOVING_FRACTION_DIVISOR: usize = 16;
 
 /// The safety rules, and the moves accepted so far.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ impl AfterMove {
     }
 
     /// Returns the move with this result; `shown` picks the forecast of the scores.
-    pub(crate) fn of(
+    pub(crate) fn to_move(
         &self,
         movable: &MovableBundle<'_>,
         (from, to): (&BrokerId, &BrokerId),
@@ -194,7 +194,8 @@ impl<'a> Guard<'a> {
                 .brokers
                 .values()
                 .map(|report| report.bundles.len());
-            self.moving.reserve(bundles.sum::<usize>() / MOVING_ONE_OF);
+            self.moving
+                .reserve(bundles.sum::<usize>() / MOVING_FRACTION_DIVISOR);
         }
         self.moving.insert(bundle, ());
     }

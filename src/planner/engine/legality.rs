@@ -14,7 +14,7 @@ pub(crate) struct Legality<'a> {
     constraints: &'a Constraints,
     load: &'a ClusterLoad,
     /// The last namespace asked about, and whether it is excluded.
-    asked: Cell<Option<(&'a Namespace, bool)>>,
+    last_lookup: Cell<Option<(&'a Namespace, bool)>>,
     rules: Rules<'a>,
     /// The counts of the brokers asked about so far.
     counted: BTreeMap<&'a BrokerId, BrokerCounts>,
@@ -51,7 +51,7 @@ impl<'a> Legality<'a> {
         Self {
             constraints,
             load,
-            asked: Cell::new(None),
+            last_lookup: Cell::new(None),
             rules: Rules::new(constraints, load.brokers.keys()),
             counted: BTreeMap::new(),
         }
@@ -75,11 +75,11 @@ impl<'a> Legality<'a> {
     /// by namespace.
     #[inline]
     fn excludes(&self, namespace: &'a Namespace) -> bool {
-        match self.asked.get() {
-            Some((asked, excluded)) if asked == namespace => excluded,
+        match self.last_lookup.get() {
+            Some((last_lookup, excluded)) if last_lookup == namespace => excluded,
             _ => {
                 let excluded = self.constraints.excludes(namespace);
-                self.asked.set(Some((namespace, excluded)));
+                self.last_lookup.set(Some((namespace, excluded)));
                 excluded
             }
         }

@@ -64,7 +64,7 @@ pub(crate) enum Rank {
 impl Participant<'_> {
     /// Returns the demand for points of this broker's score: at most `most`, stopping at `enough`.
     pub(crate) fn demand(&self, most: f64, enough: f64) -> Demand {
-        Demand::of_points(&self.broker.load.traffic, self.points, [most, enough])
+        Demand::from_points(&self.broker.load.traffic, self.points, [most, enough])
     }
 }
 
@@ -361,7 +361,7 @@ impl<'a> Rebalancer<'a> {
             return;
         };
         self.draft.guard.record_move(movable, from_id, to_id);
-        let planned = after.of(movable, (from_id, to_id), Scores::worst);
+        let planned = after.to_move(movable, (from_id, to_id), Scores::worst);
         self.draft.plan.moves.push(planned);
         let traffic = movable.load.short_term;
         for (index, projection, sign) in [(from, after.source, -1.0), (to, after.destination, 1.0)]

@@ -13,7 +13,7 @@ macro_rules! check_numbers {
             pub fn check(&self) -> Result<(), $crate::planner::Error> {
                 let numbers = [$((stringify!($number), self.$number)),+];
                 $(let numbers = numbers.into_iter().chain(self.$weights.settings());)?
-                $crate::planner::Error::unless_usable(numbers)
+                $crate::planner::Error::check_non_negative(numbers)
             }
         }
     };

@@ -83,7 +83,7 @@ fn fullest(
     weights: Weights,
     percent: impl Fn(Resource) -> Option<f64>,
 ) -> Score {
-    let mut score = Score::of(0.0);
+    let mut score = Score::from_points(0.0);
     for (kind, weight) in weights.counted() {
         match load.resource(kind).and_then(&percent) {
             Some(percent) if percent * weight > score.points => {

@@ -177,7 +177,7 @@ impl PairVerdict {
 
 impl Score {
     /// Creates a score that names no resource.
-    pub(crate) const fn of(points: f64) -> Self {
+    pub(crate) const fn from_points(points: f64) -> Self {
         Self {
             points,
             resource: None,

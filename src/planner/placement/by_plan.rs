@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 const PLANS_KEPT: u32 = 2;
 
 /// For how many plans a destination is remembered while no broker has the bundle.
-const PLANS_KEPT_ON_THE_WAY: u32 = 60;
+const PLANS_KEPT_IN_FLIGHT: u32 = 60;
 
 /// Returns the planned destination, if it is a candidate and not
 /// [overloaded](Self::OVERLOADED_POINTS). Otherwise returns the least loaded candidate, by its last
@@ -51,7 +51,7 @@ impl ByPlan {
     }
 
     /// Whether a broker is still a good destination.
-    fn is_fit(&self, broker: &BrokerId) -> bool {
+    fn is_usable(&self, broker: &BrokerId) -> bool {
         let points = self.expected_loads.reported(broker);
         points.is_none_or(|points| points <= Self::OVERLOADED_POINTS)
     }
@@ -60,7 +60,7 @@ impl ByPlan {
 impl Placement for ByPlan {
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         let source = match self.planned.get(bundle) {
-            Some(planned) if candidates.contains(&planned.to) && self.is_fit(&planned.to) => {
+            Some(planned) if candidates.contains(&planned.to) && self.is_usable(&planned.to) => {
                 return Some(planned.to.clone());
             }
             Some(planned) => Some(&planned.from),
@@ -96,7 +96,7 @@ impl Placement for ByPlan {
             if has_left != planned.has_left {
                 planned.has_left = has_left;
                 planned.plans_left = if has_left {
-                    PLANS_KEPT_ON_THE_WAY
+                    PLANS_KEPT_IN_FLIGHT
                 } else {
                     PLANS_KEPT
                 };

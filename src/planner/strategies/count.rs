@@ -85,7 +85,7 @@ impl Shedder for CountShedder {
             .map(|report| report.bundles.len())
             .sum();
         let points = |bundles: usize| 100.0 * bundles as f64 / total.max(1) as f64;
-        let score = |report: &BrokerLoad| Score::of(points(report.bundles.len()));
+        let score = |report: &BrokerLoad| Score::from_points(points(report.bundles.len()));
         let mut plan = Draft::new(load, constraints, |report| Some(score(report))).plan;
         let mut tally = Tally::new(load, constraints, self.rounds);
         self.rounds = self.rounds.wrapping_add(1);

@@ -26,7 +26,7 @@ pub struct ModularLeader {
 
 /// A strategy under a leader.
 #[derive(Debug)]
-struct LedShedder {
+struct ModularShedder {
     leader: ModularLeader,
     shedder: Box<dyn Shedder>,
     weights: Weights,
@@ -114,7 +114,7 @@ impl ModularLeader {
             }
             Some(other) => Some(other.build(Mode::Reference, seed)?),
         };
-        Ok(Box::new(LedShedder {
+        Ok(Box::new(ModularShedder {
             leader,
             shedder: settings.build()?,
             weights: usage.weights,
@@ -149,7 +149,7 @@ fn visible_to_strategy(constraints: &Constraints) -> Constraints {
     }
 }
 
-impl Clone for LedShedder {
+impl Clone for ModularShedder {
     fn clone(&self) -> Self {
         Self {
             shedder: self.shedder.boxed_clone(),
@@ -159,7 +159,7 @@ impl Clone for LedShedder {
     }
 }
 
-impl Shedder for LedShedder {
+impl Shedder for ModularShedder {
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
         let mut plan = self.shedder.plan(load, &visible_to_strategy(constraints));
         if let Some(placement) = &mut self.placement {

@@ -171,7 +171,8 @@ impl Audit {
         let ours = self
             .rows()
             .map(|(bundle, row)| (other.get(&bundle), bundle, row));
-        let ours = ours.filter(|(there, _, row)| !there.is_some_and(|there| is_alike(row, there)));
+        let ours =
+            ours.filter(|(there, _, row)| !there.is_some_and(|there| is_equivalent(row, there)));
         let ours = ours.map(|(there, bundle, row)| (bundle, Some(row), there));
         let theirs = other
             .rows()
@@ -181,7 +182,7 @@ impl Audit {
     }
 }
 
-fn is_alike(one: &AuditRow, other: &AuditRow) -> bool {
+fn is_equivalent(one: &AuditRow, other: &AuditRow) -> bool {
     let (one, other) = (&one.observed.record, &other.observed.record);
     (one.state, one.holder(), one.successor()) == (other.state, other.holder(), other.successor())
 }

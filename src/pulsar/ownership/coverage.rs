@@ -39,7 +39,7 @@ impl Coverage {
 
 /// Drops the free bundles that share keys with a bundle in use, or with a newer free one. The rows
 /// of one namespace come and go in order of their ranges.
-pub(super) fn without_leftovers<'a>(
+pub(super) fn without_stale_free_bundles<'a>(
     rows: impl Iterator<Item = (KeyRange, &'a AuditRow)>,
 ) -> Vec<(KeyRange, &'a AuditRow)> {
     let rows =
@@ -75,7 +75,7 @@ pub(super) fn without_leftovers<'a>(
 pub(super) fn cover<'a>(rows: impl Iterator<Item = (KeyRange, &'a AuditRow)>) -> Coverage {
     let mut coverage = Coverage::default();
     let mut furthest: Option<(KeyRange, &AuditRow)> = None;
-    for (range, row) in without_leftovers(rows) {
+    for (range, row) in without_stale_free_bundles(rows) {
         let covered = furthest.map_or(0, |(before, _)| before.upper());
         match furthest {
             Some((before, of)) if before.overlaps(range) => {

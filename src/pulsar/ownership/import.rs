@@ -1,7 +1,7 @@
 //! The result of an audit as the first entries of a new log.
 
 use super::audit::Audit;
-use super::coverage::{Overlap, is_child, without_leftovers};
+use super::coverage::{Overlap, is_child, without_stale_free_bundles};
 use super::dropped::NotNative;
 use super::native::{BEFORE, cuts, native};
 use super::row::AuditRow;
@@ -144,7 +144,8 @@ impl Import {
             }
             for (range, target) in target {
                 let bundle = BundleId::new(namespace.clone(), *range);
-                if let Some((author, change)) = toward(bundle, target, table, sessions) {
+                if let Some((author, change)) = next_change_toward(bundle, target, table, sessions)
+                {
                     changes.entry(author).or_default().push(change);
                 }
             }
@@ -159,7 +160,7 @@ impl Import {
 
 /// The bundles of a namespace by their lower bound, the widest first: parents before children.
 fn by_width<'a>(audit: &'a Audit, namespace: &Namespace) -> Vec<(KeyRange, &'a AuditRow)> {
-    let mut rows = without_leftovers(audit.rows_of(namespace));
+    let mut rows = without_stale_free_bundles(audit.rows_of(namespace));
     rows.sort_by_key(|(range, _)| (range.lower(), std::cmp::Reverse(range.upper())));
     rows
 }
@@ -197,7 +198,7 @@ fn create(namespace: &Namespace, target: &BTreeMap<KeyRange, Record>, table: &Ta
 }
 
 /// The next change toward the target, and the broker that must sign it; none for any.
-fn toward(
+fn next_change_toward(
     bundle: BundleId,
     target: &Record,
     table: &Table,

@@ -42,7 +42,7 @@ pub enum Issue {
         field: Field,
     },
     /// A value is not a number, or is impossibly large; it counts as unknown.
-    #[error("{field} is {found}, {}; ignored", why_no_number(found))]
+    #[error("{field} is {found}, {}; ignored", invalid_number_reason(found))]
     NotANumber {
         /// Which one.
         field: Field,
@@ -250,7 +250,7 @@ impl Serialize for Note {
 }
 
 /// Why a value is unusable: if it parses as a number, it is implausibly large.
-fn why_no_number(found: &str) -> &'static str {
+fn invalid_number_reason(found: &str) -> &'static str {
     if found.parse().is_ok_and(f64::is_finite) {
         "too large"
     } else {

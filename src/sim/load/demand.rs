@@ -1,6 +1,6 @@
 //! The load of bundles, without regard to the broker that serves them.
 
-use super::shape::Whose;
+use super::shape::Streams;
 use crate::ids::{BundleId, IdMap, KeyRange, Namespace};
 use crate::planner::{BundleLoad, ClusterLoad, Traffic};
 use std::iter::Sum;
@@ -49,8 +49,8 @@ impl Demand {
         }
     }
 
-    pub(super) fn whose(&self) -> Whose {
-        Whose {
+    pub(super) fn streams(&self) -> Streams {
+        Streams {
             one: self.number,
             all: self
                 .group

@@ -173,7 +173,7 @@ fn hottest(brokers: &[Capacity], bundles: &[PerResource]) -> f64 {
         hottest = lines.iter().map(|line| line.idle).fold(hottest, f64::max);
         if lines.iter().all(|line| line.slope > 0.0) {
             let sizes = bundles.iter().map(|bundle| pick(bundle, resource));
-            hottest = hottest.max(least_hottest(&lines, sizes.collect()));
+            hottest = hottest.max(hottest_lower_bound(&lines, sizes.collect()));
         }
     }
     hottest
@@ -199,12 +199,12 @@ fn coldest(brokers: &[Capacity], bundles: &[PerResource], above: f64) -> f64 {
             *mass = mass.max(pick(bundle, resource) * unit);
         }
     }
-    most_coldest(&hulls, masses, above)
+    coldest_upper_bound(&hulls, masses, above)
 }
 
 /// Some broker reaches the level of all. And of the `k * n + 1` biggest bundles, one of `n` brokers
 /// has `k + 1`.
-fn least_hottest(lines: &[Line], mut sizes: Vec<f64>) -> f64 {
+fn hottest_lower_bound(lines: &[Line], mut sizes: Vec<f64>) -> f64 {
     sizes.sort_by(|a, b| b.total_cmp(a));
     let idle: f64 = lines.iter().map(|line| line.idle / line.slope).sum();
     let capacity: f64 = lines.iter().map(|line| 1.0 / line.slope).sum();
@@ -219,7 +219,7 @@ fn least_hottest(lines: &[Line], mut sizes: Vec<f64>) -> f64 {
 
 /// The `k` biggest bundles lie on `k` brokers at most, so the rest must lift all others. And some
 /// broker has no more than its share of the count. Searches up to `above`.
-fn most_coldest(lines: &[Line], mut sizes: Vec<f64>, above: f64) -> f64 {
+fn coldest_upper_bound(lines: &[Line], mut sizes: Vec<f64>, above: f64) -> f64 {
     sizes.sort_by(|a, b| b.total_cmp(a));
     let all: f64 = sizes.iter().sum();
     let share: f64 = sizes.iter().take(sizes.len() / lines.len().max(1)).sum();

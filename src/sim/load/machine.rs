@@ -2,7 +2,7 @@
 
 use super::demand::ServedLoad;
 use super::keyed_rng::KeyedRng;
-use super::shape::{Shape, Whose};
+use super::shape::{Shape, Streams};
 use crate::ids::BrokerId;
 use crate::planner::{BrokerLoad, ClusterLoad, Resource, Traffic};
 use std::collections::BTreeMap;
@@ -115,19 +115,24 @@ impl Machine {
 
     /// The processor use of other programs.
     fn foreign_at(&self, at: Duration, rng: KeyedRng) -> f64 {
-        let whose = Whose {
+        let streams = Streams {
             one: u64::MAX - self.number,
             all: u64::MAX,
         };
         if self.foreign > 0.0 {
-            self.foreign * self.foreign_shape.factor(at, rng, whose)
+            self.foreign * self.foreign_shape.factor(at, rng, streams)
         } else {
             0.0
         }
     }
 
     /// The load that this broker reports when its bundles have this load.
-    pub(super) fn under(&self, served: ServedLoad, at: Duration, rng: KeyedRng) -> BrokerLoad {
+    pub(super) fn report_under(
+        &self,
+        served: ServedLoad,
+        at: Duration,
+        rng: KeyedRng,
+    ) -> BrokerLoad {
         let traffic = served.load.short_term + self.own;
         let work = served.work + self.own.messages();
         let foreign = self.foreign_at(at, rng);

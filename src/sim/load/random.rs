@@ -5,10 +5,10 @@ use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource};
 use crate::sim::rng::Rng;
 
 /// How many bundles each namespace has.
-const BUNDLES_A_NAMESPACE: u32 = 1024;
+const BUNDLES_PER_NAMESPACE: u32 = 1024;
 
 /// The size of a message.
-const BYTES_A_MESSAGE: f64 = 1000.0;
+const BYTES_PER_MESSAGE: f64 = 1000.0;
 
 /// The load of a broker that uses each of its resources to the same percentage. Each bundle comes
 /// with its messages per second, half of them in and half out.
@@ -25,7 +25,7 @@ pub(in crate::sim) fn broker_load(
         ..BrokerLoad::default()
     };
     let bundles = bundles.into_iter().map(|(bundle, messages)| {
-        let short_term = super::symmetric(messages, BYTES_A_MESSAGE);
+        let short_term = super::symmetric(messages, BYTES_PER_MESSAGE);
         load.traffic = load.traffic + short_term;
         let bundle_load = BundleLoad {
             short_term,
@@ -103,15 +103,15 @@ struct Namespaces {
 
 impl Namespaces {
     fn next(&mut self) -> Option<BundleId> {
-        if self.current.is_none() || self.next == BUNDLES_A_NAMESPACE {
+        if self.current.is_none() || self.next == BUNDLES_PER_NAMESPACE {
             self.current = Namespace::new(format!("made-up/n{:05}", self.namespaces)).ok();
             self.namespaces += 1;
             self.next = 0;
         }
-        let width = u32::MAX / BUNDLES_A_NAMESPACE;
+        let width = u32::MAX / BUNDLES_PER_NAMESPACE;
         let lower = self.next * width;
         self.next += 1;
-        let last = self.next == BUNDLES_A_NAMESPACE;
+        let last = self.next == BUNDLES_PER_NAMESPACE;
         let upper = if last { u32::MAX } else { lower + width };
         Some(BundleId::new(
             self.current.clone()?,

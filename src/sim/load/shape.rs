@@ -90,7 +90,7 @@ impl Default for Daily {
 
 /// Whose chance is drawn: that of one bundle, or the common one of its group.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Whose {
+pub(super) struct Streams {
     pub(super) one: u64,
     pub(super) all: u64,
 }
@@ -106,7 +106,7 @@ impl Shape {
     }
 
     /// The factor of the load at a moment.
-    pub(super) fn factor(&self, at: Duration, rng: KeyedRng, whose: Whose) -> f64 {
+    pub(super) fn factor(&self, at: Duration, rng: KeyedRng, streams: Streams) -> f64 {
         let mut factor = 1.0;
         if let Some(daily) = &self.daily {
             factor *= daily.factor(at);
@@ -115,8 +115,8 @@ impl Shape {
             factor *= ramp.factor(at);
         }
         if let Some(spikes) = &self.spikes {
-            let (stretch, since) = place(at, spikes.every);
-            let drawn = self.draw("spike", rng, whose, stretch);
+            let (period, since) = period_and_offset(at, spikes.every);
+            let drawn = self.draw("spike", rng, streams, period);
             let room = spikes.every.saturating_sub(spikes.lasting).as_secs_f64();
             let begins = drawn * room;
             if (begins..begins + spikes.lasting.as_secs_f64()).contains(&since) {
@@ -124,11 +124,11 @@ impl Shape {
             }
         }
         if let Some(wander) = &self.wander {
-            let (stretch, since) = place(at, wander.every);
+            let (period, since) = period_and_offset(at, wander.every);
             let part = since / wander.every.max(SHORTEST).as_secs_f64();
             let (from, to) = (
-                self.draw("wander", rng, whose, stretch),
-                self.draw("wander", rng, whose, stretch + 1),
+                self.draw("wander", rng, streams, period),
+                self.draw("wander", rng, streams, period + 1),
             );
             // Slow near each drawn value, so that the curve has no corners.
             let smooth = part * part * (3.0 - 2.0 * part);
@@ -139,11 +139,11 @@ impl Shape {
     }
 
     /// Draws a number for one period. It is the common one of the group as often as configured.
-    fn draw(&self, what: &str, rng: KeyedRng, whose: Whose, stretch: u64) -> f64 {
+    fn draw(&self, purpose: &str, rng: KeyedRng, streams: Streams, period: u64) -> f64 {
         let together = self.together_percent > 0.0
-            && rng.unit("together", whose.all, stretch) * 100.0 < self.together_percent;
-        let stream = if together { whose.all } else { whose.one };
-        rng.unit(what, stream, stretch)
+            && rng.unit("together", streams.all, period) * 100.0 < self.together_percent;
+        let stream = if together { streams.all } else { streams.one };
+        rng.unit(purpose, stream, period)
     }
 }
 
@@ -170,12 +170,12 @@ impl Ramp {
 }
 
 /// The number of the period that a moment lies in, and the seconds since its beginning.
-fn place(at: Duration, every: Duration) -> (u64, f64) {
+fn period_and_offset(at: Duration, every: Duration) -> (u64, f64) {
     let every = every.max(SHORTEST);
-    let stretch = at.as_nanos() / every.as_nanos();
+    let period = at.as_nanos() / every.as_nanos();
     let into = at.as_nanos() % every.as_nanos();
     (
-        u64::try_from(stretch).unwrap_or(u64::MAX - 1),
+        u64::try_from(period).unwrap_or(u64::MAX - 1),
         into as f64 / 1e9,
     )
 }
@@ -185,8 +185,8 @@ mod tests {
     use super::*;
 
     const HOUR: Duration = Duration::from_secs(3600);
-    const ONE: Whose = Whose { one: 1, all: 0 };
-    const OTHER: Whose = Whose { one: 2, all: 0 };
+    const ONE: Streams = Streams { one: 1, all: 0 };
+    const OTHER: Streams = Streams { one: 2, all: 0 };
 
     fn minutes() -> impl Iterator<Item = Duration> {
         (0..24 * 60).map(|minute| Duration::from_secs(minute * 60))
@@ -236,8 +236,8 @@ mod tests {
             spikes: Some(spikes),
             ..Shape::default()
         };
-        let day = |shape: &Shape, whose| -> Vec<f64> {
-            let factor = |at| shape.factor(at, KeyedRng::new(3), whose);
+        let day = |shape: &Shape, streams| -> Vec<f64> {
+            let factor = |at| shape.factor(at, KeyedRng::new(3), streams);
             minutes().map(factor).collect()
         };
         for hour in day(&shape, ONE).chunks(60) {

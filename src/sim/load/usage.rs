@@ -26,7 +26,7 @@ impl LoadModel {
         bundles: impl Iterator<Item = &'a BundleId>,
         at: Duration,
     ) -> Option<BrokerLoad> {
-        self.under(broker, bundles.map(|bundle| self.served(bundle, at)), at)
+        self.report_under(broker, bundles.map(|bundle| self.served(bundle, at)), at)
     }
 
     /// As [`broker`](Self::broker), with the load of each bundle.
@@ -43,7 +43,7 @@ impl LoadModel {
             listed.push((bundle.clone(), Some(served.load)));
             served
         });
-        let mut load = self.under(broker, served, at)?;
+        let mut load = self.report_under(broker, served, at)?;
         load.bundles = listed.into_iter().collect();
         Some(load)
     }
@@ -78,14 +78,14 @@ impl LoadModel {
     }
 
     /// What a broker uses under this load.
-    fn under(
+    fn report_under(
         &self,
         broker: &BrokerId,
         served: impl Iterator<Item = ServedLoad>,
         at: Duration,
     ) -> Option<BrokerLoad> {
         let machine = self.moment(at)?.machines.get(broker)?;
-        Some(machine.under(served.sum(), at, self.rng))
+        Some(machine.report_under(served.sum(), at, self.rng))
     }
 
     pub(super) fn served(&self, bundle: &BundleId, at: Duration) -> ServedLoad {
@@ -114,7 +114,7 @@ impl LoadModel {
     fn demanded(&self, demand: &Demand, bundle: &BundleId, at: Duration) -> ServedLoad {
         let group = demand.group.and_then(|group| self.groups.get(group));
         let shaped = group.map_or(1.0, |group| {
-            group.shape.factor(at, self.rng, demand.whose())
+            group.shape.factor(at, self.rng, demand.streams())
         });
         let factor = if self.factors.is_empty() {
             1.0

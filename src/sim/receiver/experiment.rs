@@ -91,7 +91,7 @@ impl Experiment {
     }
 
     /// The one of two values that holds in the present half of the time.
-    fn present<T>(&self, [first, second]: [T; 2]) -> T {
+    fn for_current_half<T>(&self, [first, second]: [T; 2]) -> T {
         if self.queue.now().since(Tick::ZERO) < self.time / 2 {
             first
         } else {
@@ -99,7 +99,7 @@ impl Experiment {
         }
     }
 
-    fn draw_way(&mut self, setup: &Setup) -> Duration {
+    fn draw_network_delay(&mut self, setup: &Setup) -> Duration {
         setup.round_trip / 2 + up_to(&mut self.network, setup.jitter)
     }
 
@@ -166,11 +166,11 @@ impl Experiment {
     /// Sends the messages of a partition for which the broker has permits.
     fn send(&mut self, at: usize, index: usize, setup: &Setup) {
         let now = self.queue.now();
-        let bytes = self.present(setup.message_bytes);
+        let bytes = self.for_current_half(setup.message_bytes);
         let on_line = Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX)
             / u32::try_from(setup.bytes_per_s).unwrap_or(u32::MAX);
         loop {
-            let way = self.draw_way(setup);
+            let way = self.draw_network_delay(setup);
             let consumer = self.consumers.get_mut(at);
             let partition = consumer.and_then(|consumer| consumer.partitions.get_mut(index));
             let Some(partition) = partition.filter(|partition| partition.permits > 0) else {
@@ -201,7 +201,7 @@ impl Experiment {
         let now = self.queue.now();
         let consumer = self.consumers.get_mut(at);
         if consumer.is_some_and(|consumer| consumer.take(now)) {
-            let work = self.present(setup.work);
+            let work = self.for_current_half(setup.work);
             self.queue.schedule(work, (at, Event::Free));
         }
     }
@@ -210,7 +210,7 @@ impl Experiment {
     fn send_grants(&mut self, at: usize, setup: &Setup) {
         let granted = self.consumers.get(at).map(Consumer::take_grants);
         for (partition, permits) in granted.into_iter().flatten() {
-            let way = self.draw_way(setup);
+            let way = self.draw_network_delay(setup);
             let granted = Event::Granted { partition, permits };
             self.queue.schedule(way, (at, granted));
         }

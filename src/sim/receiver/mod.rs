@@ -31,7 +31,7 @@ mod tests {
 
     const TIME: Duration = Duration::from_secs(20);
 
-    fn play(setup: Setup) -> Outcome {
+    fn simulate(setup: Setup) -> Outcome {
         run(&[setup], None, 1, TIME).remove(0)
     }
 
@@ -42,8 +42,8 @@ mod tests {
             rate_per_s: Some(3_000),
             ..Setup::default()
         };
-        let outcome = play(setup);
-        assert_eq!(outcome, play(setup));
+        let outcome = simulate(setup);
+        assert_eq!(outcome, simulate(setup));
         assert_ne!(outcome, run(&[setup], None, 2, TIME).remove(0));
     }
 
@@ -56,7 +56,7 @@ mod tests {
                 rate_per_s: Some(rate),
                 ..Setup::default()
             };
-            let outcome = play(setup);
+            let outcome = simulate(setup);
             assert!(outcome.size >= last, "{rate}: {outcome:?}");
             assert!(outcome.size < 10_000, "{rate}: {outcome:?}");
             assert!(outcome.items_max <= outcome.size, "{rate}: {outcome:?}");
@@ -79,7 +79,7 @@ mod tests {
             pause_max: Duration::ZERO,
             ..Setup::default()
         };
-        let outcome = play(steady);
+        let outcome = simulate(steady);
         assert_eq!(outcome.size, 2);
         assert!(
             (outcome.rate_per_s - 2.0 / 0.005).abs() < 20.0,
@@ -89,7 +89,7 @@ mod tests {
             size: (128, 1_000_000),
             ..steady
         };
-        assert!(play(larger).rate_per_s > 9_800.0);
+        assert!(simulate(larger).rate_per_s > 9_800.0);
     }
 
     #[test]

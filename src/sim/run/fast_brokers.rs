@@ -59,7 +59,7 @@ impl FastBrokers {
     }
 
     /// Draws how long one handover takes.
-    fn draw_hand_over(&mut self) -> Duration {
+    fn draw_handover_time(&mut self) -> Duration {
         self.rng.between(Span {
             min: self.hand_over / 2,
             max: self.hand_over * 3 / 2,
@@ -91,7 +91,7 @@ impl FastBrokers {
         self.observe(loads);
         let at_once = Config::default().overrides_max.max(1);
         for (index, bundle) in bundles.iter().enumerate() {
-            let takes = self.draw_hand_over();
+            let takes = self.draw_handover_time();
             if index % at_once == at_once - 1 {
                 loads.pass(self, self.now + takes)?;
                 loads.report(self);
@@ -218,7 +218,7 @@ impl Brokers for FastBrokers {
         for Transfer { bundle, to, .. } in due {
             let to = to.or_else(|| self.choose(&bundle));
             self.table.release(&bundle, to.as_ref());
-            let takes = self.draw_hand_over();
+            let takes = self.draw_handover_time();
             let pause = self.prepare(takes);
             self.unavailable += pause + self.reconnect;
             self.moving.insert((self.now + takes, bundle), to);

@@ -143,7 +143,7 @@ impl RealBrokers {
     ) -> Result<Ending, Error> {
         self.settle()?;
         let horizon = self.compact()?;
-        self.read_on()?;
+        self.read_new_entries()?;
         let mut newcomer = Reader::new(Arc::clone(self.cluster.log()) as _);
         read_to_end(&mut newcomer)?;
         Ok(Ending {
@@ -227,7 +227,7 @@ impl RealBrokers {
     /// Compacts the log up to its end in the leader's name; gives the horizon, if there is a
     /// leader.
     fn compact(&mut self) -> Result<Option<Position>, Error> {
-        self.read_on()?;
+        self.read_new_entries()?;
         let Some(leader) = self.cluster.members().leader() else {
             return Ok(None);
         };
@@ -239,7 +239,7 @@ impl RealBrokers {
 
     /// Compacts the log once in each run, in the middle of the first transfer: the hardest moment
     /// for a reader of the snapshot.
-    fn compact_in_the_middle(&mut self) -> Result<(), Error> {
+    fn compact_during_transfer(&mut self) -> Result<(), Error> {
         if self.compacted.is_some() {
             return Ok(());
         }
@@ -265,7 +265,7 @@ impl RealBrokers {
     }
 
     /// Reads the whole history up to its end, and counts the rejected entries.
-    fn read_on(&mut self) -> Result<(), Error> {
+    fn read_new_entries(&mut self) -> Result<(), Error> {
         for reason in read_to_end(&mut self.whole)? {
             *self.rejected.entry(reason).or_default() += 1;
         }
@@ -417,7 +417,7 @@ impl Brokers for RealBrokers {
         }
         let asked: Vec<Ticket> = self.moving.keys().copied().collect();
         if self.hooks.is_empty() {
-            self.compact_in_the_middle()?;
+            self.compact_during_transfer()?;
             self.wait(|cluster| {
                 asked
                     .iter()

@@ -299,7 +299,7 @@ impl<B: Brokers> RoundLoop<B> {
 
     fn start_broker(&mut self, broker: &BrokerId) {
         // One that comes in a recorded history runs already.
-        self.balancer.members.arrive(self.round_began, broker);
+        self.balancer.members.on_arrival(self.round_began, broker);
         if self.brokers.start(broker) {
             self.loads.reporter.join(self.brokers.now(), broker);
         }
@@ -308,7 +308,7 @@ impl<B: Brokers> RoundLoop<B> {
     fn close_broker(&mut self, broker: &BrokerId) -> Result<(), B::Error> {
         self.loads.reporter.leave(broker);
         let members = &mut self.balancer.members;
-        members.leave(self.round_began, broker, Exit::Orderly);
+        members.leave(self.round_began, broker, Exit::Graceful);
         // A deploy waits until the new brokers are ready.
         self.brokers.settle()?;
         self.brokers.close(broker, &mut self.loads)

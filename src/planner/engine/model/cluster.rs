@@ -99,7 +99,7 @@ impl<'a> Model<'a> {
     /// Counts room as used. `room` turns the points of a background's bursts into those to keep.
     pub(in crate::planner) fn reserve(&mut self, room: impl Fn(f64) -> f64) {
         for gauge in self.nodes.iter_mut().flat_map(|node| &mut node.gauges) {
-            gauge.reserve = room(gauge.swell * gauge.slope) / gauge.slope;
+            gauge.reserve = room(gauge.burst_height * gauge.slope) / gauge.slope;
             gauge.usage += gauge.reserve;
             gauge.fixed += gauge.reserve;
             gauge.surplus -= gauge.reserve;
@@ -218,9 +218,7 @@ impl<'a> Model<'a> {
                 0.0
             }
         };
-        (0..self.dimensions.len())
-            .map(level_in)
-            .fold(0.0, f64::max)
+        (0..self.dimensions.len()).map(level_in).fold(0.0, f64::max)
     }
 
     /// Returns the reported points of each broker in each dimension.
@@ -362,7 +360,7 @@ impl<'a> Model<'a> {
 
 /// Returns the score of a broker as reported.
 fn score(report: &Report<'_>, dimensions: &[Dimension]) -> Score {
-    let mut score = Score::of(0.0);
+    let mut score = Score::from_points(0.0);
     for dimension in dimensions {
         match dimension
             .usage(report)

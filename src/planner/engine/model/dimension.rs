@@ -201,7 +201,7 @@ impl Dimension {
     ) -> Option<f64> {
         sound(match self.rates {
             Some(Rates([.., each])) if each > 0.0 => each,
-            Some(rates) => rates.of(traffic?, 1),
+            Some(rates) => rates.usage_for(traffic?, 1),
             None => *self.metric(report)?.bundles.get(bundle)?,
         })
     }
@@ -237,7 +237,7 @@ impl Rates {
             .iter()
             .zip(&traffics)
             .filter_map(|((report, usage), traffic)| {
-                let work = shape.of(traffic, report.load.bundles.len());
+                let work = shape.usage_for(traffic, report.load.bundles.len());
                 (work > 0.0).then(|| (usage / work, work))
             });
         let mut costs: Vec<_> = costs.collect();
@@ -251,7 +251,7 @@ impl Rates {
         Self(shape.0.map(|rate| rate * median.map_or(0.0, |cost| cost.0)))
     }
 
-    fn of(self, traffic: &Traffic, bundles: usize) -> f64 {
+    fn usage_for(self, traffic: &Traffic, bundles: usize) -> f64 {
         let Self([message, byte_in, byte_out, bundle]) = self;
         message * traffic.messages()
             + byte_in * traffic.throughput_in

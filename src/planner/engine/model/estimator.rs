@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A bundle takes along at most this many times its inferred amount.
-pub(super) const CAUTION_MAX: f64 = 2.0;
+pub(super) const INFERENCE_FACTOR_MAX: f64 = 2.0;
 
 /// The lasting load of all bundles and brokers. The history of a bundle moves with it.
 #[derive(Clone, Debug, Default)]
@@ -36,8 +36,8 @@ struct Sums {
     samples: f64,
     levels: f64,
     /// The same two without bundles that are in a burst.
-    calm_samples: f64,
-    calm_levels: f64,
+    steady_samples: f64,
+    steady_levels: f64,
     /// The highest level.
     biggest: f64,
 }
@@ -88,24 +88,24 @@ impl Estimator {
             track.observe(report, dimensions, smoothing);
         }
         self.departed = departed;
-        let tides: Vec<_> = (0..dimensions.len())
-            .map(|index| self.tide(index))
+        let trends: Vec<_> = (0..dimensions.len())
+            .map(|index| self.common_trend(index))
             .collect();
         let tracks = self.tracks.values().zip(reports);
         tracks
-            .map(|(track, report)| track.node(report, dimensions, &tides))
+            .map(|(track, report)| track.node(report, dimensions, &trends))
             .collect()
     }
 
     /// Returns the factor by which all levels lag behind a cluster that rises or falls as one.
-    fn tide(&self, dimension: usize) -> f64 {
+    fn common_trend(&self, dimension: usize) -> f64 {
         let sums = || {
             self.tracks
                 .values()
                 .filter_map(|track| track.sums.get(dimension))
         };
-        let samples: f64 = sums().map(|sum| sum.calm_samples).sum();
-        let levels: f64 = sums().map(|sum| sum.calm_levels).sum();
+        let samples: f64 = sums().map(|sum| sum.steady_samples).sum();
+        let levels: f64 = sums().map(|sum| sum.steady_levels).sum();
         if levels > 0.0 { samples / levels } else { 1.0 }
     }
 }
@@ -204,17 +204,17 @@ impl Track {
         &'a self,
         report: &Report<'a>,
         dimensions: &[Dimension],
-        tides: &[f64],
+        trends: &[f64],
     ) -> Node<'a> {
         let own = self.backgrounds.iter().zip(&self.sums);
-        let gauges = dimensions.iter().zip(tides).zip(own);
-        let gauges = gauges.map(|((dimension, tide), (background, sums))| {
-            let bundles = sums.levels * tide;
+        let gauges = dimensions.iter().zip(trends).zip(own);
+        let gauges = gauges.map(|((dimension, common_trend), (background, sums))| {
+            let bundles = sums.levels * common_trend;
             let lasting = bundles + background.value();
             // What looks like background may be bundles that cost more than others. To assume so
             // moves too little at worst, which the next round mends. One that bursts is not.
-            let most = if dimension.is_inferred() && background.swell() == 0.0 {
-                CAUTION_MAX
+            let most = if dimension.is_inferred() && background.burst_height() == 0.0 {
+                INFERENCE_FACTOR_MAX
             } else {
                 1.0
             };
@@ -229,11 +229,11 @@ impl Track {
                 usage: lasting,
                 surplus: dimension.usage(report).unwrap_or(lasting) - lasting,
                 fixed: lasting - bundles * caution,
-                factor: tide * caution,
-                burst: (sums.samples - sums.calm_samples) - (sums.levels - sums.calm_levels),
-                swell: background.swell(),
+                factor: common_trend * caution,
+                burst: (sums.samples - sums.steady_samples) - (sums.levels - sums.steady_levels),
+                burst_height: background.burst_height(),
                 reserve: 0.0,
-                biggest: sums.biggest * tide,
+                biggest: sums.biggest * common_trend,
             }
         });
         Node {
@@ -254,8 +254,8 @@ impl Sums {
             self.biggest = value;
         }
         if !level.is_held() {
-            self.calm_samples += sample;
-            self.calm_levels += value;
+            self.steady_samples += sample;
+            self.steady_levels += value;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The part of a broker's report that moves with one bundle.
 
 use super::dimension::{Dimension, Report};
-use super::estimator::CAUTION_MAX;
+use super::estimator::INFERENCE_FACTOR_MAX;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{
     BrokerLoad, BundleLoad, ClusterLoad, Profile, Profiles, ResourceKind, Traffic, Weights,
@@ -143,7 +143,7 @@ fn factor(dimension: &Dimension, report: &Report<'_>) -> f64 {
     let bundles: f64 = report.load.bundles.iter().filter_map(amount).sum();
     let usage = dimension.usage(report);
     let usage = usage.filter(|_| dimension.is_inferred() && bundles > 0.0);
-    usage.map_or(1.0, |usage| (usage / bundles).min(CAUTION_MAX))
+    usage.map_or(1.0, |usage| (usage / bundles).min(INFERENCE_FACTOR_MAX))
 }
 
 fn change_traffic(total: &mut Traffic, by: &Traffic, sign: f64) {

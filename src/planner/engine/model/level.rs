@@ -7,13 +7,13 @@ const JUMP_FACTOR: f64 = 1.6;
 const JUMP_POINTS: f64 = 9.0;
 
 /// So many calm rounds make up for one round of a burst.
-const CALM_ROUNDS: u16 = 4;
+const STEADY_ROUNDS: u16 = 4;
 
 /// After so many bursts without enough calm rounds between them, bursts count as load.
 const BURSTS_MAX: u16 = 3;
 
 /// The share of a remembered burst that is left after a calm round.
-const BURST_FADING: f64 = 0.998;
+const BURST_DECAY: f64 = 0.998;
 
 /// How samples become a level.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ pub(super) struct Level {
     /// For how many rounds in a row samples were far from the value.
     jumped: u16,
     /// Grows in bursts, and falls in calm rounds.
-    unrest: u16,
+    volatility: u16,
 }
 
 /// What a broker uses beside its bundles: other programs, and the error of inferred amounts.
@@ -52,7 +52,7 @@ impl Default for Level {
         Self {
             value: f32::NAN,
             jumped: 0,
-            unrest: 0,
+            volatility: 0,
         }
     }
 }
@@ -85,12 +85,12 @@ impl Level {
 
     fn jump(&mut self, sample: f64, smoothing: Smoothing) {
         let rounds = smoothing.burst_rounds;
-        let restless = rounds.saturating_mul(CALM_ROUNDS * BURSTS_MAX);
-        self.unrest = self
-            .unrest
-            .saturating_add(CALM_ROUNDS)
+        let restless = rounds.saturating_mul(STEADY_ROUNDS * BURSTS_MAX);
+        self.volatility = self
+            .volatility
+            .saturating_add(STEADY_ROUNDS)
             .min(restless.saturating_mul(2));
-        if self.value.is_nan() || self.unrest >= restless {
+        if self.value.is_nan() || self.volatility >= restless {
             self.follow(sample, smoothing);
         } else if self.jumped < rounds {
             self.jumped += 1;
@@ -107,7 +107,7 @@ impl Level {
         };
         self.value = (sample + (self.value() - sample) * history) as f32;
         self.jumped = 0;
-        self.unrest = self.unrest.saturating_sub(1);
+        self.volatility = self.volatility.saturating_sub(1);
     }
 }
 
@@ -117,7 +117,7 @@ impl Background {
     }
 
     /// Returns the usual height of its bursts. A much higher one counts at once.
-    pub(super) fn swell(&self) -> f64 {
+    pub(super) fn burst_height(&self) -> f64 {
         if self.bursts < self.burst / 2.0 {
             self.burst
         } else {
@@ -141,14 +141,15 @@ impl Background {
             };
             return;
         }
-        let is_calm = self.level.unrest < smoothing.burst_rounds.saturating_mul(CALM_ROUNDS * 2);
-        if rise * slope < -JUMP_POINTS && is_calm {
+        let is_steady =
+            self.level.volatility < smoothing.burst_rounds.saturating_mul(STEADY_ROUNDS * 2);
+        if rise * slope < -JUMP_POINTS && is_steady {
             // A fall counts at once. Else a broker would go on giving after its load has left.
             self.level.value = f32::NAN;
         }
         self.level.follow(sample, smoothing);
         self.bursts = match std::mem::take(&mut self.burst) {
-            0.0 => self.bursts * BURST_FADING,
+            0.0 => self.bursts * BURST_DECAY,
             burst if self.bursts < burst / 2.0 => burst,
             burst => f64::midpoint(self.bursts, burst),
         };

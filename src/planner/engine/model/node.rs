@@ -33,7 +33,7 @@ pub(in crate::planner) struct Gauge {
     /// Turns the level of a bundle into the amount that it takes along.
     pub(super) factor: f64,
     /// The height of the bursts of its background.
-    pub(in crate::planner) swell: f64,
+    pub(in crate::planner) burst_height: f64,
     /// The part of the usage that is room for them.
     pub(in crate::planner) reserve: f64,
     /// The amount of its biggest bundle.
@@ -83,7 +83,7 @@ impl<'a> Node<'a> {
     }
 
     /// Whether it keeps headroom for the bursts of other programs.
-    pub(in crate::planner) fn keeps_room(&self) -> bool {
+    pub(in crate::planner) fn has_headroom_reserve(&self) -> bool {
         self.gauges.iter().any(|gauge| gauge.reserve > 0.0)
     }
 

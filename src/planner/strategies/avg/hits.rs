@@ -93,7 +93,7 @@ impl HitCounter {
     }
 
     /// Returns the counts that decide about a pair: over the low and over the high threshold.
-    pub(super) fn of(&self, pair: &Pair<'_>, config: &Config) -> (Hits, Hits) {
+    pub(super) fn for_pair(&self, pair: &Pair<'_>, config: &Config) -> (Hits, Hits) {
         let own = |broker: &BrokerId| self.counts.get(broker).copied().unwrap_or_default();
         let hot = own(pair.hot);
         // In safe mode the colder broker has none.

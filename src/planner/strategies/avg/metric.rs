@@ -76,7 +76,7 @@ impl MetricLoad {
             let Some(points) = verdict.score.as_ref().map(|score| score.points) else {
                 continue;
             };
-            verdict.score = Some(Score::of(points));
+            verdict.score = Some(Score::from_points(points));
             let scores = [(self.name.clone(), points)];
             findings.scores.insert(broker.clone(), scores.into());
             if let Some(

@@ -92,7 +92,7 @@ struct RankedBroker<'a> {
 }
 
 /// The verdict about a pair, with the chosen bundles or the rule that stopped it.
-type Judged<'a> = (PairVerdict, Result<Chosen<'a>, StopReason>);
+type PairResult<'a> = (PairVerdict, Result<Chosen<'a>, StopReason>);
 
 impl AvgShedder {
     /// Returns the counts for the next round, by broker; a broker that is not listed has none.
@@ -120,8 +120,8 @@ impl AvgShedder {
     }
 
     /// Decides about one pair.
-    fn judge<'a>(&mut self, pair: &Pair<'a>, draft: &mut Draft<'a>) -> Judged<'a> {
-        let (low, high) = self.hits.of(pair, &self.config);
+    fn judge<'a>(&mut self, pair: &Pair<'a>, draft: &mut Draft<'a>) -> PairResult<'a> {
+        let (low, high) = self.hits.for_pair(pair, &self.config);
         let verdict = PairVerdict {
             hot: pair.hot.clone(),
             cold: pair.cold.clone(),
@@ -185,7 +185,7 @@ impl AvgShedder {
         &self,
         draft: Draft<'a>,
         ranking: &[RankedBroker<'a>],
-        judged: &mut [Judged<'a>],
+        judged: &mut [PairResult<'a>],
     ) -> Draft<'a> {
         let mut chosen: Vec<_> = judged.iter_mut().flat_map(|(_, choice)| choice).collect();
         if chosen.iter().all(|choice| choice.barred.is_empty()) {
@@ -240,7 +240,7 @@ impl AvgShedder {
     }
 
     /// Restarts the counts of all brokers of a changed plan.
-    pub(crate) fn spend_hits(&mut self, plan: &Plan) {
+    pub(crate) fn reset_hits(&mut self, plan: &Plan) {
         for planned in &plan.moves {
             self.hits.forget(&planned.from);
             self.hits.forget(&planned.to);

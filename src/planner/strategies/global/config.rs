@@ -38,6 +38,6 @@ impl Config {
     /// [`Error::OutOfRange`] for the first number that is negative or not finite.
     pub fn check(&self) -> Result<(), Error> {
         self.avg.check()?;
-        Error::unless_usable([("tolerance_points", self.tolerance_points)])
+        Error::check_non_negative([("tolerance_points", self.tolerance_points)])
     }
 }

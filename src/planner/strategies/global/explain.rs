@@ -15,7 +15,7 @@ impl<'a> SearchState<'a> {
             let item = self.item(made.candidate)?;
             let (from, to) = self.endpoints(made.candidate)?;
             let after = AfterMove::new(&made.from, &made.to, &item.movable.load_share);
-            Some(after.of(&item.movable, (from.id, to.id), Scores::worst))
+            Some(after.to_move(&item.movable, (from.id, to.id), Scores::worst))
         })
     }
 
@@ -57,7 +57,7 @@ impl<'a> SearchState<'a> {
                 item,
                 to: index,
             };
-            let Some(item) = self.item(candidate).copied().filter(|item| !item.gone) else {
+            let Some(item) = self.item(candidate).copied().filter(|item| !item.is_moved) else {
                 continue;
             };
             let rule = match stop_reason {

@@ -99,7 +99,7 @@ impl Shedder for GlobalPlanner {
         let mut plan = self.avg.decide(load, constraints);
         if plan.pairs.iter().any(PairVerdict::is_due) {
             self.search(load, constraints, &mut plan);
-            self.avg.spend_hits(&plan);
+            self.avg.reset_hits(&plan);
         }
         self.avg.await_reports(&plan);
         plan

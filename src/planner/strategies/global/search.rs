@@ -162,7 +162,7 @@ impl<'a> SearchState<'a> {
         let (hot, cold) = (self.score(from), self.score(to));
         let top = self.top();
         let items = &self.sources.get(&from)?.items;
-        let stands = |item: &usize| items.get(*item).is_some_and(|item| !item.gone);
+        let stands = |item: &usize| items.get(*item).is_some_and(|item| !item.is_moved);
         // Biggest first: items before the middle are bigger than `size`, the nearest one last.
         let around = |size: f64| {
             let middle = items.partition_point(|item| item.size > size);
@@ -223,7 +223,7 @@ impl<'a> SearchState<'a> {
             return alternatives;
         };
         let lighter = source.items.iter().enumerate().skip(candidate.item + 1);
-        let lighter = lighter.filter(|(_, item)| item.weight < weight && !item.gone);
+        let lighter = lighter.filter(|(_, item)| item.weight < weight && !item.is_moved);
         alternatives.extend(
             lighter
                 .take(ITEMS_TRIED)

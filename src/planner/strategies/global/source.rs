@@ -15,7 +15,7 @@ pub(super) struct Item<'a> {
     /// Its share of the cluster's traffic, averaged over messages and bytes.
     pub(super) weight: f64,
     /// Whether it moves.
-    pub(super) gone: bool,
+    pub(super) is_moved: bool,
 }
 
 /// The bundles that a broker may give, biggest first, names deciding ties; and those that it must
@@ -52,7 +52,7 @@ impl<'a> SourceBundles<'a> {
                         },
                         size: reported.points_of(&load_share),
                         weight: weight(&load.short_term, cluster),
-                        gone: false,
+                        is_moved: false,
                     });
                 }
                 Some(rule) => kept.push((bundle.clone(), rule)),

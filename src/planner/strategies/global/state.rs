@@ -125,7 +125,7 @@ impl<'a> SearchState<'a> {
         self.steps_left = self.steps_left.saturating_sub(1);
         match (self.item(candidate).copied(), self.endpoints(candidate)) {
             (Some(item), Some((from, to))) => {
-                !item.gone && self.guard.check(&item.movable, &from, &to).is_ok()
+                !item.is_moved && self.guard.check(&item.movable, &from, &to).is_ok()
             }
             _ => false,
         }
@@ -162,10 +162,10 @@ impl<'a> SearchState<'a> {
         self.outcome.moved += item.weight;
     }
 
-    fn mark(&mut self, candidate: SearchMove, gone: bool) {
+    fn mark(&mut self, candidate: SearchMove, is_moved: bool) {
         let source = self.sources.get_mut(&candidate.from);
         if let Some(item) = source.and_then(|source| source.items.get_mut(candidate.item)) {
-            item.gone = gone;
+            item.is_moved = is_moved;
         }
     }
 

@@ -97,7 +97,7 @@ impl Config {
     /// [`Error::OutOfRange`] for the first number that is negative or not finite, for a history
     /// of 1 or more, and for a skew of 0.
     pub fn check(&self) -> Result<(), Error> {
-        Error::unless_usable([
+        Error::check_non_negative([
             ("trigger_points", self.trigger_points),
             ("tolerance_points", self.tolerance_points),
             ("history_ratio", self.history_ratio),
@@ -105,8 +105,8 @@ impl Config {
             ("preference_points", self.preference_points),
             ("limit_points", self.limit_points),
         ])?;
-        Error::unless_usable(self.weights.settings())?;
-        Error::unless_usable(
+        Error::check_non_negative(self.weights.settings())?;
+        Error::check_non_negative(
             self.metric_weights
                 .values()
                 .map(|weight| ("metric_weights", *weight)),

@@ -35,14 +35,19 @@ impl Round<'_> {
         self.yielded.iter().filter(is_skewed).cloned().collect()
     }
 
-    /// Returns the plan. `calm` is why load moved nothing, if so.
-    pub(super) fn finish(mut self, calm: Option<&StopReason>) -> Plan {
+    /// Returns the plan. `reason_to_wait` is why load moved nothing, if so.
+    pub(super) fn finish(mut self, reason_to_wait: Option<&StopReason>) -> Plan {
         let sources: Vec<_> = self.model.steps.iter().map(|step| step.from).collect();
         for (from, trigger) in sources.into_iter().zip(std::mem::take(&mut self.triggers)) {
             self.model.verdict(from).triggered.get_or_insert(trigger);
         }
         let nodes = self.model.coldest_first();
-        let reasons = nodes.map(|node| (node, calm.cloned().or_else(|| self.stop_reason(node))));
+        let reasons = nodes.map(|node| {
+            (
+                node,
+                reason_to_wait.cloned().or_else(|| self.stop_reason(node)),
+            )
+        });
         for (node, reason) in reasons.collect::<Vec<_>>() {
             let gives = self.model.verdict(node).triggered.is_some();
             let explains = self.config.explain_bundles;
@@ -62,8 +67,8 @@ impl Round<'_> {
 
     /// Returns why a broker gives no more; `None` if that is up to its bundles.
     fn stop_reason(&self, node: usize) -> Option<StopReason> {
-        let (points, level) = (self.score(node), self.aim.level);
-        if !self.aim.is_hot(self.model.node(node)) {
+        let (points, level) = (self.score(node), self.targets.level);
+        if !self.targets.is_hot(self.model.node(node)) {
             Some(StopReason::NearLevel { points, level })
         } else if self.model.is_full() {
             Some(StopReason::BudgetSpent {
@@ -105,7 +110,7 @@ impl Round<'_> {
 
     /// Sums up why the bundles of a hot broker stay.
     fn obstacle(&self, node: usize, kept: &[(BundleId, KeepReason)]) -> StopReason {
-        let (points, level) = (self.score(node), self.aim.level);
+        let (points, level) = (self.score(node), self.targets.level);
         let metric = self.model.name(self.model.node(node).fullest());
         let told = kept.iter().find_map(|(_, rule)| match rule {
             KeepReason::NoLegalDestination { .. } => Some(StopReason::NoLegalDestination),

@@ -47,7 +47,7 @@ impl Forecast {
     /// Moves a bundle.
     pub fn shift(&mut self, bundle: &BundleId, (from, to): (&BrokerId, &BrokerId)) {
         let amounts = self.0.reported(bundle).to_vec();
-        self.0.book(bundle, from, &amounts, -1);
-        self.0.book(bundle, to, &amounts, 1);
+        self.0.adjust_load(bundle, from, &amounts, -1);
+        self.0.adjust_load(bundle, to, &amounts, 1);
     }
 }

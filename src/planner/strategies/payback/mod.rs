@@ -1,8 +1,7 @@
 //! The payback strategy: balances lasting load in any metric, by moves that repay their cost.
 
-mod aim;
-mod calm;
 mod config;
+mod distribute;
 mod explain;
 mod forecast;
 mod headroom;
@@ -13,8 +12,9 @@ mod price;
 mod repair;
 mod round;
 mod search;
-mod share;
 mod surge;
+mod targets;
+mod wait;
 
 pub use config::Config;
 pub use forecast::Forecast;
@@ -95,12 +95,12 @@ impl Shedder for PaybackPlanner {
             && load.brokers.values().any(|report| !report.age.is_zero());
         let pause = (restarts && round.can_wait()).then_some(StopReason::RollingRestart);
         let pause = pause.or(is_blind.then_some(StopReason::Unsettled));
-        let calm = round.calm(context).or(pause.clone());
-        if calm.is_none() {
+        let reason_to_wait = round.reason_to_wait(context).or(pause.clone());
+        if reason_to_wait.is_none() {
             round.even_out();
         }
         if pause.is_none() {
-            round.share_surge();
+            round.distribute_surge();
         }
         self.findings = Findings {
             scores,
@@ -108,7 +108,7 @@ impl Shedder for PaybackPlanner {
             misplaced: round.misplaced(),
             yielded: round.yielded(),
         };
-        let plan = round.finish(calm.as_ref());
+        let plan = round.finish(reason_to_wait.as_ref());
         self.observer.await_reports(plan)
     }
 

@@ -20,7 +20,7 @@ pub(super) struct ByPlaces {
     dimensions: Vec<String>,
     brokers: BTreeMap<BrokerId, Broker>,
     /// Its order is never visible.
-    bundles: IdMap<BundleId, Known>,
+    bundles: IdMap<BundleId, KnownBundle>,
     /// The amounts of the average bundle.
     average: Vec<f64>,
     /// The broker of each bundle, if it follows the table, which is more current than any report.
@@ -38,7 +38,7 @@ struct Broker {
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct KnownBundle {
     amounts: Vec<f64>,
     reports_left: u8,
 }
@@ -161,7 +161,13 @@ impl ByPlaces {
     }
 
     /// Adds a bundle to a broker with 1, or takes it away with -1.
-    pub(super) fn book(&mut self, bundle: &BundleId, broker: &BrokerId, amounts: &[f64], sign: i8) {
+    pub(super) fn adjust_load(
+        &mut self,
+        bundle: &BundleId,
+        broker: &BrokerId,
+        amounts: &[f64],
+        sign: i8,
+    ) {
         let broker = self.brokers.entry(broker.clone()).or_default();
         broker.count(bundle.namespace(), sign.into());
         for ((usage, _), amount) in broker.gauges.iter_mut().zip(amounts) {
@@ -222,11 +228,11 @@ impl ByPlaces {
     fn shift(&mut self, bundle: &BundleId, from: Option<&BrokerId>, to: Option<&BrokerId>) {
         if let Some(from) = from {
             let amounts = self.reported(bundle).to_vec();
-            self.book(bundle, from, &amounts, -1);
+            self.adjust_load(bundle, from, &amounts, -1);
         }
         if let Some(to) = to {
             let amounts = self.expected(bundle).to_vec();
-            self.book(bundle, to, &amounts, 1);
+            self.adjust_load(bundle, to, &amounts, 1);
         }
     }
 

@@ -18,20 +18,25 @@ impl<'a> Round<'a> {
     pub(super) fn repair(&mut self) {
         let namespaces = self.config.places.keys();
         for namespace in namespaces.clone() {
-            self.mend(namespace, |layout, node| !layout.admits(node), "require");
-            while self.mend(namespace, Layout::is_crowded, "spread") {}
+            self.fix_violations(namespace, |layout, node| !layout.admits(node), "require");
+            while self.fix_violations(namespace, Layout::is_crowded, "spread") {}
         }
-        self.keep_room();
+        self.reserve_headroom();
         for namespace in namespaces {
-            self.attract(namespace);
+            self.move_to_preferred(namespace);
         }
     }
 
     /// Moves bundles from the brokers that break a rule, at any price. Returns whether any moved.
-    fn mend(&mut self, namespace: &Namespace, breaks: Filter<'a>, rule: &'static str) -> bool {
+    fn fix_violations(
+        &mut self,
+        namespace: &Namespace,
+        breaks: Filter<'a>,
+        rule: &'static str,
+    ) -> bool {
         let before = self.model.steps.len();
         for (from, item) in self.items_on(namespace, breaks) {
-            if self.is_over() || !self.is(namespace, breaks, from) {
+            if self.is_exhausted() || !self.is(namespace, breaks, from) {
                 continue;
             }
             let mut destinations = self.nodes(namespace, Layout::is_sparse, usize::MAX);
@@ -79,12 +84,12 @@ impl<'a> Round<'a> {
     }
 
     /// Moves bundles to preferred brokers, as far as that repays its cost.
-    fn attract(&mut self, namespace: &Namespace) {
+    fn move_to_preferred(&mut self, namespace: &Namespace) {
         let is_wanted: Filter<'a> = |layout, node| layout.prefers(node) && layout.admits(node);
         let mut destinations = self.nodes(namespace, is_wanted, PREFERRED_TRIED);
         for (from, item) in self.items_on(namespace, |layout, node| !layout.prefers(node)) {
             let mut steps = destinations.iter().map(|&to| Step { item, from, to });
-            if !self.is_over()
+            if !self.is_exhausted()
                 && let Some(step) = steps.find(|step| self.check(step).is_ok())
             {
                 let trigger = Trigger::Misplaced {
@@ -98,7 +103,7 @@ impl<'a> Round<'a> {
     }
 
     /// Moves load that may lie anywhere off the brokers that must take over from each other.
-    fn keep_room(&mut self) {
+    fn reserve_headroom(&mut self) {
         let (model, config) = (&self.model, self.config);
         let pools = Pool::required(model, &self.layouts);
         if pools.is_empty() || !Pool::whole(model).has_room(model, config) {
@@ -120,15 +125,15 @@ impl<'a> Round<'a> {
         }
         for ((inside, mut outside), ceiling) in tight {
             for from in inside {
-                self.lower(from, ceiling, &mut outside);
+                self.shed_to_ceiling(from, ceiling, &mut outside);
             }
         }
     }
 
     /// Lets a node give to others until it is below a ceiling, the lightest bundles first.
-    fn lower(&mut self, from: usize, ceiling: f64, others: &mut [usize]) {
+    fn shed_to_ceiling(&mut self, from: usize, ceiling: f64, others: &mut [usize]) {
         for &item in self.model.movable(from).iter() {
-            if self.score(from) <= ceiling || self.is_over() {
+            if self.score(from) <= ceiling || self.is_exhausted() {
                 return;
             }
             others.sort_by(|a, b| self.score(*a).total_cmp(&self.score(*b)));

@@ -1,11 +1,11 @@
 //! One round of the payback strategy: the rules for a move, and the moves so far.
 
-use super::aim::Aim;
 use super::config::Config;
 use super::headroom::Pool;
 use super::layout::Layout;
 use super::price::Prices;
 use super::surge::{Peaks, Surge};
+use super::targets::Targets;
 use crate::ids::Namespace;
 use crate::planner::engine::model::{Model, Step};
 use crate::planner::{Context, DenyReason, KeepReason, Trigger};
@@ -24,10 +24,10 @@ pub(super) struct Round<'a> {
     pub(super) layouts: BTreeMap<&'a Namespace, Layout<'a>>,
     /// The pools that keep room, each with its [ceiling](Pool::ceiling).
     pub(super) ceilings: Vec<(Pool, f64)>,
-    pub(super) aim: Aim,
+    pub(super) targets: Targets,
     pub(super) checks_left: u64,
     /// How many moves were checked against the rules.
-    pub(super) permits_asked: u64,
+    pub(super) permit_checks: u64,
     /// Why each move so far is made.
     pub(super) triggers: Vec<Trigger>,
     /// The reported number of bundles of each namespace, for the nodes that were asked about.
@@ -52,9 +52,9 @@ impl<'a> Round<'a> {
             layouts: Layout::all(&config.places, &model),
             ceilings: Vec::new(),
             peaks: surge.peaks(&model),
-            aim: Aim::take(&mut model, config),
+            targets: Targets::reserve(&mut model, config),
             checks_left: CHECKS_MAX,
-            permits_asked: 0,
+            permit_checks: 0,
             triggers: Vec::new(),
             namespaces: BTreeMap::new(),
             moved: BTreeMap::new(),
@@ -68,7 +68,7 @@ impl<'a> Round<'a> {
     }
 
     /// Whether the plan is full, or the search has used its steps.
-    pub(super) const fn is_over(&self) -> bool {
+    pub(super) const fn is_exhausted(&self) -> bool {
         self.model.is_full() || self.checks_left == 0
     }
 
@@ -117,10 +117,10 @@ impl<'a> Round<'a> {
     /// Returns the score above which a spread yields. In a cluster that is full as a
     /// whole, that is where a broker stands out from the rest.
     pub(super) fn spread_limit(&self) -> f64 {
-        if self.aim.level < self.config.limit_points - self.config.tolerance_points {
+        if self.targets.level < self.config.limit_points - self.config.tolerance_points {
             self.config.limit_points
         } else {
-            self.aim.level + self.config.trigger_points
+            self.targets.level + self.config.trigger_points
         }
     }
 
@@ -150,7 +150,7 @@ impl<'a> Round<'a> {
     /// Checks that a move is allowed, whatever it earns.
     pub(super) fn permit(&mut self, step: &Step<'a>) -> Result<(), KeepReason> {
         self.checks_left = self.checks_left.saturating_sub(1);
-        self.permits_asked += 1;
+        self.permit_checks += 1;
         self.model.permit(step)?;
         let (from, to) = (self.model.node(step.from), self.model.node(step.to));
         let layout = self.layouts.get(step.item.bundle.namespace());

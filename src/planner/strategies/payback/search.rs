@@ -34,13 +34,13 @@ impl<'a> Round<'a> {
     pub(super) fn even_out(&mut self) {
         self.checks_left = CHECKS_MAX;
         let mut stuck = BTreeSet::new();
-        while !self.is_over() {
+        while !self.is_exhausted() {
             let hottest = self
                 .model
                 .coldest_first()
                 .rfind(|node| !stuck.contains(node));
             let Some(from) = hottest else { return };
-            let trigger = self.model.hotter(from, self.aim.level);
+            let trigger = self.model.hotter(from, self.targets.level);
             if let Some(step) = self.find(from) {
                 self.make(step, trigger);
             } else if !self.exchange(from, &trigger) {
@@ -51,10 +51,10 @@ impl<'a> Round<'a> {
 
     /// Returns the nodes that one should shed to, coldest first: one of the two misses the aim.
     pub(super) fn colder(&self, from: usize) -> impl Iterator<Item = usize> {
-        let (points, is_hot) = (self.score(from), self.aim.is_hot(self.model.node(from)));
+        let (points, is_hot) = (self.score(from), self.targets.is_hot(self.model.node(from)));
         self.model.coldest_first().take_while(move |to| {
             self.score(*to) < points - self.config.tolerance_points / 2.0
-                && (is_hot || self.aim.is_cold(self.model.node(*to)))
+                && (is_hot || self.targets.is_cold(self.model.node(*to)))
         })
     }
 
@@ -66,20 +66,20 @@ impl<'a> Round<'a> {
         if let Some(step) = self.fit(from, coldest) {
             return Some(step);
         }
-        let mut in_vain = 0;
+        let mut fruitless = 0;
         for to in self.colder(from).collect::<Vec<_>>() {
-            if self.checks_left <= until || in_vain == DESTINATIONS_TRIED {
+            if self.checks_left <= until || fruitless == DESTINATIONS_TRIED {
                 break;
             }
             if to == coldest || self.model.node(to).moves_left == 0 {
                 continue;
             }
-            let asked = self.permits_asked;
+            let asked = self.permit_checks;
             if let Some(step) = self.fit(from, to) {
                 return Some(step);
             }
             // Where only a rule stood in the way, a hotter broker may still do.
-            in_vain += usize::from(asked == self.permits_asked);
+            fruitless += usize::from(asked == self.permit_checks);
         }
         None
     }
@@ -109,7 +109,7 @@ impl<'a> Round<'a> {
                 return false;
             }
             resort.get_or_insert(*step);
-            !self.gathers(step)
+            !self.worsens_surge(step)
         });
         let mut best = best.or(resort.filter(|_| is_far))?;
         for step in closest.take(CHEAPER_TRIED) {
@@ -117,13 +117,13 @@ impl<'a> Round<'a> {
                 best = step;
             }
         }
-        Some(self.spreading(best, &items))
+        Some(self.best_for_spread(best, &items))
     }
 
     /// Among the bundles that are as heavy as the chosen one, prefers the namespace in which the
     /// source is furthest ahead of the destination. Of many, it examines an even sample, which is
     /// another one for each move.
-    fn spreading(&mut self, chosen: Step<'a>, items: &[Item<'a>]) -> Step<'a> {
+    fn best_for_spread(&mut self, chosen: Step<'a>, items: &[Item<'a>]) -> Step<'a> {
         let points = chosen.item.points;
         let first = items.partition_point(|item| item.points < points * (1.0 - EQUAL_RATIO));
         let end = items.partition_point(|item| item.points <= points * (1.0 + EQUAL_RATIO));
@@ -136,7 +136,7 @@ impl<'a> Round<'a> {
                 && self.lead(&step) > self.lead(&best)
                 && self.price(&step) <= self.price(&chosen)
                 && self.bonus(&step) >= self.bonus(&chosen)
-                && !self.gathers(&step)
+                && !self.worsens_surge(&step)
                 && self.check(&step).is_ok()
             {
                 best = step;
@@ -158,14 +158,14 @@ impl<'a> Round<'a> {
         };
         let ratio = slope(to) / slope(from);
         let (hot, cold) = (self.score(from), self.score(to));
-        let to_level = (hot - self.aim.level).min((self.aim.level - cold) / ratio);
+        let to_level = (hot - self.targets.level).min((self.targets.level - cold) / ratio);
         // Small bundles swing less, and let a broker adjust its room.
-        let most = if self.model.node(to).keeps_room() {
+        let most = if self.model.node(to).has_headroom_reserve() {
             SMALL_POINTS / ratio
         } else {
             f64::INFINITY
         };
-        (to_level - self.aim.below / 4.0)
+        (to_level - self.targets.below / 4.0)
             .min(most)
             .max(WANTED_POINTS_MIN)
             .min((hot - cold) / (1.0 + ratio))
@@ -175,7 +175,7 @@ impl<'a> Round<'a> {
     /// for it. Keeps these moves if all their brokers end clearly below where the source was.
     fn exchange(&mut self, from: usize, trigger: &Trigger) -> bool {
         let (hot, margin) = (self.score(from), self.config.trigger_points / 2.0);
-        if hot <= self.aim.level + margin {
+        if hot <= self.targets.level + margin {
             return false;
         }
         let items = self.model.movable(from);
@@ -203,7 +203,7 @@ impl<'a> Round<'a> {
             }
             let bonus = self.bonus(&step).min(0.0);
             self.make(step, trigger.clone());
-            while !self.is_over()
+            while !self.is_exhausted()
                 && let Some(step) = self.find(to)
             {
                 self.make(step, Trigger::InReturn { to: owner.clone() });

@@ -18,7 +18,7 @@ struct Averages {
 
 impl ThresholdShedder {
     pub(super) fn decide_safely(&mut self, rebalancer: &mut Rebalancer<'_>) {
-        let averages = self.take_in(rebalancer);
+        let averages = self.record_loads(rebalancer);
         let participants = rebalancer.hottest_first();
         for participant in &participants {
             self.relieve(rebalancer, participant, averages);
@@ -29,7 +29,7 @@ impl ThresholdShedder {
     }
 
     /// Records the load of all brokers, including those that cannot shed in this round.
-    fn take_in(&mut self, rebalancer: &mut Rebalancer<'_>) -> Averages {
+    fn record_loads(&mut self, rebalancer: &mut Rebalancer<'_>) -> Averages {
         let draft = &mut rebalancer.draft;
         let mut points = BTreeMap::new();
         for (broker, _) in draft.brokers() {

@@ -143,8 +143,10 @@ impl TransferShedder {
             return Some(Skip::NotForLong);
         }
         let mut skip = Skip::NotForLong;
-        while let (true, Some(why)) = (ranking.goes_on(&self.config), ranking.uneven(&self.config))
-        {
+        while let (true, Some(why)) = (
+            ranking.has_next_source(&self.config),
+            ranking.uneven(&self.config),
+        ) {
             let (Some(top), Some(bottom)) = (ranking.take_top(), ranking.peek_bottom()) else {
                 break;
             };

@@ -46,7 +46,7 @@ impl<'a> Ranking<'a> {
             served: 0,
             count,
             squares,
-            statistics: Statistics::of_sums(sum, squares, count),
+            statistics: Statistics::from_sums(sum, squares, count),
             brokers,
         })
     }
@@ -56,7 +56,7 @@ impl<'a> Ranking<'a> {
     }
 
     /// Whether one more broker may give.
-    pub(super) fn goes_on(&self, config: &Config) -> bool {
+    pub(super) fn has_next_source(&self, config: &Config) -> bool {
         self.served < config.brokers_max && self.bottom + 1 < self.top
     }
 

@@ -11,7 +11,7 @@ const DIFFERENCE_POINTS_MIN: f64 = 1.0;
 
 impl TransferShedder {
     pub(super) fn decide_safely(&mut self, rebalancer: &mut Rebalancer<'_>) {
-        rebalancer.exclude(|participant| self.unfit(participant));
+        rebalancer.exclude(|participant| self.rejection_reason(participant));
         for participant in rebalancer.participants().to_vec() {
             let broker = participant.broker.id;
             rebalancer.draft.stop(broker, StopReason::NotItsTurn);
@@ -22,7 +22,7 @@ impl TransferShedder {
     }
 
     /// Returns why a report is invalid.
-    fn unfit(&self, participant: &Participant<'_>) -> Option<StopReason> {
+    fn rejection_reason(&self, participant: &Participant<'_>) -> Option<StopReason> {
         let reported = participant.broker.load;
         let (age, age_max) = (reported.age, self.config.report_age_max);
         if age > age_max {
@@ -78,5 +78,5 @@ impl TransferShedder {
 /// Returns how even the projected loads are.
 fn statistics(rebalancer: &Rebalancer<'_>) -> Statistics {
     let participants = rebalancer.participants().iter();
-    Statistics::of_all(participants.map(|participant| participant.broker.score() / 100.0))
+    Statistics::from_loads(participants.map(|participant| participant.broker.score() / 100.0))
 }

@@ -24,7 +24,7 @@ pub(super) struct Extreme {
 
 impl Statistics {
     /// Computes the statistics in exact arithmetic, independent of the order of the loads.
-    pub(super) fn of_all(loads: impl Iterator<Item = f64> + Clone) -> Self {
+    pub(super) fn from_loads(loads: impl Iterator<Item = f64> + Clone) -> Self {
         let average = score::average(loads.clone());
         let squares = loads.map(|load| (load - average) * (load - average));
         let deviation = score::average(squares).sqrt();
@@ -32,7 +32,7 @@ impl Statistics {
     }
 
     /// Computes the statistics like the reference.
-    pub(super) fn of_sums(sum: f64, squares: f64, count: f64) -> Self {
+    pub(super) fn from_sums(sum: f64, squares: f64, count: f64) -> Self {
         let average = sum / count;
         let deviation = (squares / count - average * average).sqrt();
         Self { average, deviation }

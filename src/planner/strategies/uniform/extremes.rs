@@ -7,7 +7,7 @@ use crate::planner::{BrokerLoad, Measure};
 /// more.
 const LEAST_START: f64 = i32::MAX as f64;
 /// Traffic this close to zero counts as one.
-const NEARLY_NOTHING: f64 = 1e-6;
+const NEAR_ZERO: f64 = 1e-6;
 
 /// The most and the least traffic of all brokers; ties are broken by name.
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +21,7 @@ pub(super) struct Extremes<'a> {
 }
 
 impl<'a> Extremes<'a> {
-    pub(super) fn of(
+    pub(super) fn new(
         brokers: impl Iterator<Item = (&'a BrokerId, &'a BrokerLoad)>,
         measure: Measure,
     ) -> Self {
@@ -41,7 +41,7 @@ impl<'a> Extremes<'a> {
                 extremes.least = traffic;
             }
         }
-        if extremes.least.abs() <= NEARLY_NOTHING {
+        if extremes.least.abs() <= NEAR_ZERO {
             extremes.least = 1.0;
         }
         extremes

@@ -39,8 +39,8 @@ two_modes!(UniformShedder as Uniform, _ => Weights::default());
 
 impl UniformShedder {
     fn decide_like_reference(&self, draft: &mut Draft<'_>) {
-        let messages = Extremes::of(draft.brokers(), Measure::Messages);
-        let bytes = Extremes::of(draft.brokers(), Measure::Bytes);
+        let messages = Extremes::new(draft.brokers(), Measure::Messages);
+        let bytes = Extremes::new(draft.brokers(), Measure::Bytes);
         let uneven = self.uneven(messages, bytes);
         for (broker, _) in draft.brokers() {
             let stopped = match uneven.and_then(|uneven| Some((uneven.measure, uneven.busiest?))) {

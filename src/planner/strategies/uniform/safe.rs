@@ -18,7 +18,7 @@ struct Spread<'a> {
 
 impl<'a> Spread<'a> {
     /// Returns `None` if no broker takes part.
-    fn of(participants: &[Participant<'a>], measure: Measure) -> Option<Self> {
+    fn new(participants: &[Participant<'a>], measure: Measure) -> Option<Self> {
         let traffic = |participant: &Participant<'_>| measure.of(&participant.traffic);
         let more = |a: Participant<'a>, b: &Participant<'a>| {
             if traffic(b) > traffic(&a) { *b } else { a }
@@ -54,7 +54,7 @@ impl<'a> Spread<'a> {
 impl UniformShedder {
     pub(super) fn decide_safely(&self, rebalancer: &mut Rebalancer<'_>) {
         let participants = rebalancer.participants().to_vec();
-        let spread = |measure| Spread::of(&participants, measure);
+        let spread = |measure| Spread::new(&participants, measure);
         let (Some(messages), Some(bytes)) = (spread(Measure::Messages), spread(Measure::Bytes))
         else {
             return;

@@ -14,7 +14,7 @@ const RESERVE_RATIO: f64 = 0.45;
 const SLACK_RATIO: f64 = 0.1;
 
 /// A bundle that stands so many triggers above the level keeps the cluster uneven in any case.
-const HOPELESS_RATIO: f64 = 1.6;
+const UNFIXABLE_RATIO: f64 = 1.6;
 
 /// A tight cluster is evened out from this share of the trigger on.
 pub(super) const EARLY_RATIO: f64 = 0.8;
@@ -24,7 +24,7 @@ pub(super) const EARLY_RATIO: f64 = 0.8;
 /// A cluster is *tight* if bursts or a big bundle use up most of the allowed spread. Then it pays
 /// to act earlier and to fill the coldest broker more exactly.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Aim {
+pub(super) struct Targets {
     /// The score of the brokers in a cluster that is as even as its biggest bundles allow.
     pub(super) level: f64,
     /// The round acts if two brokers differ by more points.
@@ -35,9 +35,9 @@ pub(super) struct Aim {
     pub(super) below: f64,
 }
 
-impl Aim {
+impl Targets {
     /// Keeps room on the brokers where other programs burst, and returns the aim with that room.
-    pub(super) fn take(model: &mut Model<'_>, config: &Config) -> Self {
+    pub(super) fn reserve(model: &mut Model<'_>, config: &Config) -> Self {
         let nodes = model.coldest_first().map(|index| model.node(index));
         let biggest = nodes
             .flat_map(|node| &node.gauges)
@@ -45,11 +45,11 @@ impl Aim {
         let excess = (biggest.fold(0.0, f64::max) * SWING - level(model)).max(0.0);
         // Room below the level and a bundle above it add up to the spread of calm rounds.
         let room = (config.trigger_points - excess).max(0.0);
-        model.reserve(|swell| (swell * RESERVE_RATIO).min(room));
+        model.reserve(|burst_height| (burst_height * RESERVE_RATIO).min(room));
         let level = level(model);
         let slack = (level * SLACK_RATIO).min(config.tolerance_points);
-        let is_tight = model.nodes.iter().any(Node::keeps_room)
-            || excess > slack && excess < config.trigger_points * HOPELESS_RATIO;
+        let is_tight = model.nodes.iter().any(Node::has_headroom_reserve)
+            || excess > slack && excess < config.trigger_points * UNFIXABLE_RATIO;
         let close = slack.min(config.tolerance_points / 4.0);
         Self {
             level,
@@ -61,7 +61,7 @@ impl Aim {
 
     /// Whether a broker should shed.
     pub(super) fn is_hot(&self, node: &Node<'_>) -> bool {
-        let slack = if node.keeps_room() {
+        let slack = if node.has_headroom_reserve() {
             self.below
         } else {
             self.above

@@ -1,7 +1,7 @@
 //! Moves that share out the bundles of a surge.
 
-use super::aim::EARLY_RATIO;
 use super::round::{CHECKS_MAX, Round};
+use super::targets::EARLY_RATIO;
 use crate::planner::Trigger;
 use crate::planner::engine::model::Step;
 
@@ -10,17 +10,17 @@ const ENDS_TRIED: usize = 8;
 
 impl<'a> Round<'a> {
     /// Moves bundles that burst together apart, as far as the lasting load stays even.
-    pub(super) fn share_surge(&mut self) {
+    pub(super) fn distribute_surge(&mut self) {
         self.checks_left = CHECKS_MAX;
         let mut apart = self.config.trigger_points * EARLY_RATIO;
-        while let Some((step, points)) = self.find_share(apart) {
+        while let Some((step, points)) = self.find_surge_move(apart) {
             self.make(step, Trigger::BurstsTogether { points });
             apart = self.config.trigger_points / 2.0;
         }
     }
 
     /// Whether a move makes the cluster less even in a surge.
-    pub(super) fn gathers(&self, step: &Step<'a>) -> bool {
+    pub(super) fn worsens_surge(&self, step: &Step<'a>) -> bool {
         self.surge_gain(step).is_some_and(|gain| gain < 0.0)
     }
 
@@ -35,8 +35,8 @@ impl<'a> Round<'a> {
 
     /// Finds a move between brokers that are so many points apart in a surge. Returns it with the
     /// points of its source there.
-    fn find_share(&mut self, apart: f64) -> Option<(Step<'a>, f64)> {
-        let peaks = self.peaks.as_ref().filter(|_| !self.is_over())?;
+    fn find_surge_move(&mut self, apart: f64) -> Option<(Step<'a>, f64)> {
+        let peaks = self.peaks.as_ref().filter(|_| !self.is_exhausted())?;
         let nodes = self.model.coldest_first();
         let mut nodes: Vec<_> = nodes
             .map(|node| (peaks.points(&self.model, node, 0.0), node))
@@ -51,7 +51,7 @@ impl<'a> Round<'a> {
             {
                 let items = self.model.movable(from);
                 let mut steps = items.iter().rev().map(|&item| Step { item, from, to });
-                if let Some(step) = steps.find(|step| self.shares(step, hot - cold)) {
+                if let Some(step) = steps.find(|step| self.improves_surge(step, hot - cold)) {
                     return Some((step, hot));
                 }
             }
@@ -60,7 +60,7 @@ impl<'a> Round<'a> {
     }
 
     /// Whether a move is allowed, repays its cost in a surge, and does no harm between surges.
-    fn shares(&mut self, step: &Step<'a>, apart: f64) -> bool {
+    fn improves_surge(&mut self, step: &Step<'a>, apart: f64) -> bool {
         self.checks_left = self.checks_left.saturating_sub(1);
         self.surge_gain(step).is_some_and(|gain| {
             let (source, destination) = self.model.after(step);

@@ -12,14 +12,14 @@ const RESTART_LIMIT_RATIO: f64 = 0.8;
 
 impl<'a> Round<'a> {
     /// Returns why load moves nothing in this round, if so.
-    pub(super) fn calm(&self, context: &Context) -> Option<StopReason> {
+    pub(super) fn reason_to_wait(&self, context: &Context) -> Option<StopReason> {
         let (difference, lasting) = (self.spread(Node::present), self.spread(Node::steady));
-        let threshold = self.aim.trigger;
+        let threshold = self.targets.trigger;
         let is_new = context
             .observed
             .is_some_and(|observed| observed < self.config.burst_time);
         // The reports would show a lack of room only in the next burst.
-        let lacks_room = self.model.nodes.iter().any(Node::keeps_room)
+        let lacks_room = self.model.nodes.iter().any(Node::has_headroom_reserve)
             && self.spread(Node::score) > self.config.tolerance_points;
         if difference <= threshold && !lacks_room {
             Some(StopReason::BelowThreshold {
@@ -39,17 +39,17 @@ impl<'a> Round<'a> {
     /// Whether all brokers can carry their load until a rolling restart is over.
     pub(super) fn can_wait(&self) -> bool {
         let limit = self.config.limit_points * RESTART_LIMIT_RATIO;
-        self.givers().all(|node| node.score() <= limit)
+        self.sources().all(|node| node.score() <= limit)
     }
 
     /// Returns the hottest score of the brokers that can give, minus the coldest of all.
     fn spread(&self, score_of: fn(&Node<'a>) -> f64) -> f64 {
         let coldest = self.active().map(score_of).reduce(f64::min).unwrap_or(0.0);
-        self.givers().map(score_of).fold(coldest, f64::max) - coldest
+        self.sources().map(score_of).fold(coldest, f64::max) - coldest
     }
 
     /// Returns the nodes except those with a single bundle that would be as hot anywhere else.
-    fn givers(&self) -> impl Iterator<Item = &Node<'a>> {
+    fn sources(&self) -> impl Iterator<Item = &Node<'a>> {
         self.active().filter(|node| {
             let slope =
                 |other: &Node<'a>| other.gauges.get(node.fullest()).map(|gauge| gauge.slope);

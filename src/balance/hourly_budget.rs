@@ -10,9 +10,9 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// The moves that began within an hour, oldest first, each with its source and destination.
 #[derive(Debug, Default)]
-pub(super) struct Spending(VecDeque<(Tick, BrokerId, Option<BrokerId>)>);
+pub(super) struct HourlyBudget(VecDeque<(Tick, BrokerId, Option<BrokerId>)>);
 
-impl Spending {
+impl HourlyBudget {
     pub(super) fn note(&mut self, now: Tick, from: &BrokerId, to: Option<&BrokerId>) {
         self.0.push_back((now, from.clone(), to.cloned()));
     }
