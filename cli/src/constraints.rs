@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::load::read_text;
-use crate::written::{SyntaxError, parse};
+use crate::toml_input::{SyntaxError, parse};
 use deedbook::ids::{BrokerId, BundleId, Namespace};
 use deedbook::planner::{Allowed, ClusterLoad, Constraints};
 use deedbook::sim::scenario::Scenario;

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long to wait for a log on a server.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 enum Engine {
     Etcd,
@@ -28,7 +28,7 @@ enum Engine {
 }
 
 impl Engine {
-    fn of(address: &Path) -> Result<Self, Error> {
+    fn from_address(address: &Path) -> Result<Self, Error> {
         match address.to_str().and_then(scheme).unwrap_or_default() {
             "etcd" | "etcds" => Ok(Self::Etcd),
             "postgres" | "postgresql" => Ok(Self::Postgres),
@@ -56,7 +56,7 @@ pub(crate) fn require_directory(path: &Path) -> Result<(), Error> {
     if !is_address(path) {
         return Ok(());
     }
-    Engine::of(path)?;
+    Engine::from_address(path)?;
     let address = path.to_owned();
     Err(Error::OnlyFiles { address })
 }
@@ -86,7 +86,7 @@ pub(crate) fn without_password(argument: OsString) -> Result<OsString, Error> {
         return Ok(argument);
     }
     if scheme(value).is_some() {
-        Engine::of(Path::new(value))?;
+        Engine::from_address(Path::new(value))?;
     }
     Err(Error::MalformedAddress)
 }
@@ -116,7 +116,7 @@ fn may_hold_password(text: &str) -> bool {
 
 /// The log at an address; none if the path is a directory.
 pub(crate) fn open(place: &Path) -> Result<Option<Arc<dyn EventLog>>, Error> {
-    let open = || match Engine::of(place)? {
+    let open = || match Engine::from_address(place)? {
         Engine::Etcd => etcd::open(place),
         Engine::Postgres => postgres::open(place),
     };
@@ -125,7 +125,7 @@ pub(crate) fn open(place: &Path) -> Result<Option<Arc<dyn EventLog>>, Error> {
 
 /// The cluster at an address, for reading; none if the path is a directory.
 pub(crate) fn inspect(place: &Path) -> Result<Option<Inspected>, Error> {
-    let inspect = || match Engine::of(place)? {
+    let inspect = || match Engine::from_address(place)? {
         Engine::Etcd => etcd::join(place).map(Inspected::on_other_engine),
         Engine::Postgres => postgres::inspect(place),
     };
@@ -145,7 +145,7 @@ pub(crate) const fn is_unavailable(error: &Error) -> bool {
 
 /// The cluster at an address, to take part in it; none if the path is a directory.
 pub(crate) fn join(place: &Path) -> Result<Option<Cluster>, Error> {
-    let join = || match Engine::of(place)? {
+    let join = || match Engine::from_address(place)? {
         Engine::Etcd => etcd::join(place),
         Engine::Postgres => postgres::join(place),
     };
@@ -154,7 +154,7 @@ pub(crate) fn join(place: &Path) -> Result<Option<Cluster>, Error> {
 
 /// Creates a log at an address, for this process alone, with positions above `after`.
 pub(crate) fn create(address: &Path, after: Position) -> Result<Arc<dyn MemberLog>, Error> {
-    match Engine::of(address)? {
+    match Engine::from_address(address)? {
         Engine::Etcd => etcd::create(address, after),
         Engine::Postgres => postgres::create(address, after),
     }
@@ -182,7 +182,7 @@ mod etcd {
 
 #[cfg(feature = "etcd")]
 mod etcd {
-    use super::{Arc, Cluster, Duration, Error, EventLog, MemberLog, PATIENCE, Path, Position};
+    use super::{Arc, Cluster, Duration, Error, EventLog, MemberLog, Path, Position, TIMEOUT};
     use deedbook::log::TailItem;
     use deedbook_etcd::{Address, EtcdCluster, Options, Tls};
     use std::env::var;
@@ -203,7 +203,7 @@ mod etcd {
         let options = Options::default().begin_after(after);
         let cluster = connect(address, options.session_ttl(SESSION_TTL))?;
         let log = cluster.log();
-        let first = log.tail(Position::ZERO)?.next(PATIENCE)?;
+        let first = log.tail(Position::ZERO)?.next(TIMEOUT)?;
         let is_new = matches!(first, Some(TailItem::CaughtUp { next }) if next > after);
         if !is_new || log.snapshot()?.is_some() {
             let address = address.to_owned();

@@ -14,7 +14,7 @@ use rand_chacha::rand_core::{Rng, SeedableRng};
 use std::collections::HashMap;
 
 /// The greatest number of bundles with which a namespace is created.
-const BUNDLES_A_NAMESPACE: u64 = 1_000;
+const BUNDLES_PER_NAMESPACE: u64 = 1_000;
 
 /// One in this many changes of an owned bundle splits it.
 const ONE_SPLITS_IN: u64 = 64;
@@ -89,7 +89,7 @@ impl History {
             bundles: Vec::new(),
             picked: 0,
             is_led: false,
-            namespaces_left: shape.bundles.div_ceil(BUNDLES_A_NAMESPACE),
+            namespaces_left: shape.bundles.div_ceil(BUNDLES_PER_NAMESPACE),
             changes_left: shape.changes,
             accepted: 0,
             rejected: 0,
@@ -187,8 +187,8 @@ impl History {
 
     fn create_namespace(&mut self) -> Entry {
         let created = u64::try_from(self.bundles.len()).unwrap_or(0);
-        let parts = (self.shape.bundles - created).min(BUNDLES_A_NAMESPACE);
-        let number = created / BUNDLES_A_NAMESPACE;
+        let parts = (self.shape.bundles - created).min(BUNDLES_PER_NAMESPACE);
+        let number = created / BUNDLES_PER_NAMESPACE;
         let namespace = Namespace::new(format!("tenant-{:02}/space-{number:05}", number % 100))
             .expect("a valid name");
         let body = Body::CreateNamespace {
@@ -213,7 +213,7 @@ impl History {
         // Only the leader removes.
         let epoch = change.next.is_none().then_some(self.epoch);
         if self.below(100) < usize::from(self.shape.invalid_percent) {
-            return self.spoil(author, epoch, change, &row);
+            return self.make_invalid(author, epoch, change, &row);
         }
         self.entry(author, epoch, Body::Changes(vec![change]))
     }
@@ -285,7 +285,7 @@ impl History {
     }
 
     /// Makes a change invalid, in one of the ways in which commands fail.
-    fn spoil(
+    fn make_invalid(
         &mut self,
         author: usize,
         epoch: Option<Epoch>,

@@ -20,6 +20,7 @@ mod measures;
 mod messages;
 mod moment;
 mod printer;
+mod progress;
 #[doc(hidden)]
 pub mod readers;
 mod reference;
@@ -27,10 +28,9 @@ mod scenario;
 mod setting_keys;
 mod text;
 mod trials;
-mod watch;
 mod web;
 
-mod written;
+mod toml_input;
 
 pub use commands::import::{LINE_BYTES_MAX, LISTED_MAX};
 pub use error::Error;
@@ -44,7 +44,7 @@ use printer::Printer;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
-use text::{harmless, one_line};
+use text::{escape_controls, one_line};
 
 /// The exit status of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,7 +129,7 @@ fn answer(
             text = text.replace(part, &one_line(part));
         }
     }
-    let text = harmless(&text);
+    let text = escape_controls(&text);
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             let _ = write!(out, "{text}");

@@ -1,6 +1,6 @@
 //! Prints the output of a command, as text for people or as one JSON object.
 
-use crate::text::harmless;
+use crate::text::escape_controls;
 use crate::{Error, Status};
 use serde::{Serialize, Serializer};
 use std::cell::RefCell;
@@ -46,7 +46,7 @@ impl Printer<'_> {
         } else {
             let text = output.to_string();
             let end = if text.ends_with('\n') { "" } else { "\n" };
-            write!(out, "{}{end}", harmless(&text))
+            write!(out, "{}{end}", escape_controls(&text))
         };
         written.and_then(|()| out.flush()).map_err(Error::Write)
     }
@@ -73,7 +73,7 @@ impl Printer<'_> {
     /// Prints one of many outputs that come over time: its text, or one line of JSON.
     pub(crate) fn print_line<T: Serialize + Display>(&mut self, output: &T) -> Result<(), Error> {
         if !self.is_json {
-            return self.print_raw(&harmless(&output.to_string()));
+            return self.print_raw(&escape_controls(&output.to_string()));
         }
         let line = serde_json::to_string(&Versioned::new(output)).map_err(io::Error::from);
         self.print_raw(&(line.map_err(Error::Write)? + "\n"))
@@ -101,7 +101,7 @@ impl Printer<'_> {
             let list = Items(RefCell::new(items));
             write_json(&mut out, &BTreeMap::from([(key, list)]))
         } else {
-            items.try_for_each(|item| out.write_all(harmless(&item.to_string()).as_bytes()))
+            items.try_for_each(|item| out.write_all(escape_controls(&item.to_string()).as_bytes()))
         };
         written.and_then(|()| out.flush()).map_err(Error::Write)?;
         failure.map_or(Ok(()), Err)

@@ -89,7 +89,7 @@ fn wrap(text: &str, width: Option<usize>) -> Vec<String> {
 }
 
 /// Escapes the characters that control a terminal, except line feeds and tabs.
-pub(crate) fn harmless(text: &str) -> Cow<'_, str> {
+pub(crate) fn escape_controls(text: &str) -> Cow<'_, str> {
     escaped(text, |c| c != '\n' && controls(c))
 }
 
@@ -238,8 +238,11 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        assert_eq!(harmless("a\n\tb"), "a\n\tb");
-        assert_eq!(harmless("\u{1b}[2Ja\u{9b}b\r"), "\\u{1b}[2Ja\\u{9b}b\\r");
+        assert_eq!(escape_controls("a\n\tb"), "a\n\tb");
+        assert_eq!(
+            escape_controls("\u{1b}[2Ja\u{9b}b\r"),
+            "\\u{1b}[2Ja\\u{9b}b\\r"
+        );
     }
 
     #[test]

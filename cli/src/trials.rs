@@ -60,7 +60,7 @@ impl Variant {
 
 /// Plays all runs, on all CPUs, until Ctrl-C. Returns what `keep` takes from each run that
 /// began, in order. `prepare` sees each run before its first round.
-pub(crate) fn play_all<T: Send>(
+pub(crate) fn run_all<T: Send>(
     (scenario, reference): (&Scenario, Reference),
     variants: &[Variant],
     runs: &[Run],
@@ -75,7 +75,7 @@ pub(crate) fn play_all<T: Send>(
             let Some(variant) = variants.get(run.variant) else {
                 continue;
             };
-            let (played, end) = play((scenario, reference), variant, run.seed, bar, prepare)?;
+            let (played, end) = run_one((scenario, reference), variant, run.seed, bar, prepare)?;
             done.extend(keep(played, end).map(|kept| (*run, kept)));
             if end == End::Cut {
                 break;
@@ -99,7 +99,7 @@ pub(crate) fn play_all<T: Send>(
 }
 
 /// Plays one run.
-fn play(
+fn run_one(
     (scenario, reference): (&Scenario, Reference),
     variant: &Variant,
     seed: u64,
@@ -127,5 +127,5 @@ fn play(
 
 /// A progress bar over this many rounds.
 pub(crate) fn progress(rounds: u64) -> ProgressBar {
-    crate::watch::progress("{percent} % {wide_bar} {eta} left", rounds)
+    crate::progress::progress("{percent} % {wide_bar} {eta} left", rounds)
 }

@@ -20,7 +20,7 @@ pub(super) fn is_probe(offer: &Offer) -> bool {
 }
 
 /// A record in words.
-pub(super) fn record_in_words(record: &Record) -> String {
+pub(super) fn describe_record(record: &Record) -> String {
     match (record.destination().map(Destination::of), record.holder()) {
         (None | Some(Destination::Broker(_)), _) => record.to_string(),
         (Some(to), Some(source)) => format!("Releasing from {source} -> {to}"),
@@ -39,7 +39,7 @@ pub(super) fn in_words(offer: &Offer) -> String {
 
 /// The record of a bundle in words, and its offer if it has one.
 pub(super) fn record_with_offer(table: &Table, bundle: &BundleId, row: &Row) -> String {
-    let record = record_in_words(&row.record);
+    let record = describe_record(&row.record);
     match offer_of(table, bundle) {
         Some(offer) => format!("{record}; {}", in_words(&offer)),
         None => record,
@@ -51,7 +51,7 @@ pub(super) fn record_with_offer(table: &Table, bundle: &BundleId, row: &Row) -> 
 pub(super) enum Step {
     Offered(Offer),
     /// An offer was withdrawn, or a split was given up.
-    CalledOff,
+    Cancelled,
     Merged {
         into: BundleId,
     },
@@ -83,17 +83,21 @@ impl StepReader {
 
     /// The step that a change is, by the table right after it.
     pub(super) fn read(&mut self, change: &RowChange, table: &Table) -> Option<Step> {
-        Step::of(self.transition(change, None, table), &change.bundle, table)
+        Step::from_transition(self.transition(change, None, table), &change.bundle, table)
     }
 }
 
 impl Step {
-    pub(super) fn of(transition: Transition<'_>, bundle: &BundleId, table: &Table) -> Option<Self> {
+    pub(super) fn from_transition(
+        transition: Transition<'_>,
+        bundle: &BundleId,
+        table: &Table,
+    ) -> Option<Self> {
         match transition {
             Transition::Offered { .. }
             | Transition::MergeOffered { .. }
             | Transition::ProbeSent => offer_of(table, bundle).map(Self::Offered),
-            Transition::Withdrawn | Transition::SplitCancelled => Some(Self::CalledOff),
+            Transition::Withdrawn | Transition::SplitCancelled => Some(Self::Cancelled),
             Transition::ProbeAnswered => Some(Self::ProbeEnded),
             Transition::Merged { into } => Some(Self::Merged { into: into.clone() }),
             _ => None,
@@ -111,7 +115,7 @@ impl Step {
             Self::Offered(offer) if is_probe(offer) => "probed",
             Self::ProbeEnded => "probe_ended",
             Self::Offered(_) => "offered",
-            Self::CalledOff => "called_off",
+            Self::Cancelled => "called_off",
             Self::Merged { .. } => "merged",
         }
     }
@@ -123,7 +127,7 @@ impl fmt::Display for Step {
         match self {
             Self::Offered(offer) => write!(f, "is {}", in_words(offer)),
             Self::ProbeEnded => f.write_str("is no longer probed"),
-            Self::CalledOff => f.write_str("is unchanged: the change was cancelled"),
+            Self::Cancelled => f.write_str("is unchanged: the change was cancelled"),
             Self::Merged { into } => write!(f, "was merged into {into}"),
         }
     }

@@ -99,7 +99,7 @@ struct Bench {
 }
 
 impl Bench {
-    fn play(&self, setups: &[Setup], limit: Option<&MemoryLimit>) -> Vec<Outcome> {
+    fn simulate(&self, setups: &[Setup], limit: Option<&MemoryLimit>) -> Vec<Outcome> {
         let time = Duration::from_secs(self.seconds.into());
         receiver::run(setups, limit, self.seed, time)
     }
@@ -111,13 +111,13 @@ impl Bench {
         setups: &[Setup],
         limit: Option<&MemoryLimit>,
     ) -> Vec<Run> {
-        let own = self.play(setups, limit);
+        let own = self.simulate(setups, limit);
         let fixed = setups.iter().flat_map(|setup| {
             let fixed = Setup {
                 size: (SIZE_MAX, SIZE_MAX),
                 ..*setup
             };
-            self.play(&[fixed], None)
+            self.simulate(&[fixed], None)
         });
         let both = setups.iter().zip(own.into_iter().zip(fixed));
         let runs = both.map(|(setup, (own, fixed))| Run {
@@ -303,7 +303,7 @@ impl fmt::Display for Output {
         ];
         let known = |published: &Published| sizes(published.size, &published.partition_sizes);
         for (heading, offered, runs) in groups {
-            Grid::of(runs)
+            Grid::new(runs)
                 .number("partitions", |run| run.partitions)
                 .number(offered, Run::title)
                 .number("size", |run| sizes(run.own.size, &run.own.partition_sizes))

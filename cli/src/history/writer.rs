@@ -15,11 +15,11 @@ use std::sync::Arc;
 /// How many appends may be pending at once.
 const IN_FLIGHT_MAX: usize = 4_096;
 
-/// How many entries are written between two calls of `go_on`.
-const ENTRIES_A_LOOK: u64 = 8_192;
+/// How many entries are written between two calls of `should_continue`.
+const ENTRIES_PER_CHECK: u64 = 8_192;
 
 /// Writes brokers and a whole history into a log that has no other writer. It stops early if
-/// `go_on`, called with the number of entries left, returns false.
+/// `should_continue`, called with the number of entries left, returns false.
 ///
 /// # Errors
 ///
@@ -27,7 +27,7 @@ const ENTRIES_A_LOOK: u64 = 8_192;
 pub fn write_log(
     log: &FileLog,
     shape: Shape,
-    mut go_on: impl FnMut(u64) -> bool,
+    mut should_continue: impl FnMut(u64) -> bool,
 ) -> Result<History, Error> {
     let mut writer = Appender::new(log);
     let (brokers, epoch) = writer.members(shape.brokers)?;
@@ -35,7 +35,7 @@ pub fn write_log(
     while let Some(entry) = history.next(writer.next)? {
         writer.entry(entry)?;
         let left = history.left();
-        if left.is_multiple_of(ENTRIES_A_LOOK) && !go_on(left) {
+        if left.is_multiple_of(ENTRIES_PER_CHECK) && !should_continue(left) {
             break;
         }
     }

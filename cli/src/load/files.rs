@@ -27,7 +27,7 @@ pub(super) struct Listing {
 }
 
 impl Kind {
-    pub(super) fn of(path: &Path) -> Self {
+    pub(super) fn from_path(path: &Path) -> Self {
         let name = path.file_name().unwrap_or_default();
         let name = name.to_string_lossy().to_lowercase();
         let name = name.strip_suffix(".gz").unwrap_or(&name);
@@ -71,7 +71,11 @@ pub(crate) fn moments(folder: &Path) -> Result<(Vec<PathBuf>, Option<String>), E
         return Ok((vec![folder.to_owned()], None));
     }
     let Listing { files, folders } = Listing::new(folder)?;
-    if folders.is_empty() || files.iter().any(|file| Kind::of(file) == Kind::Report) {
+    if folders.is_empty()
+        || files
+            .iter()
+            .any(|file| Kind::from_path(file) == Kind::Report)
+    {
         return Ok((vec![folder.to_owned()], None));
     }
     let skipped = files.first().map(|file| {
@@ -167,7 +171,7 @@ mod tests {
             ("broker-1.json.bak", Kind::Backup),
             ("broker-1.json~", Kind::Backup),
         ] {
-            assert_eq!(Kind::of(Path::new(name)), kind, "{name}");
+            assert_eq!(Kind::from_path(Path::new(name)), kind, "{name}");
         }
     }
 }

@@ -158,7 +158,7 @@ impl Collector {
             {
                 continue;
             }
-            match Kind::of(&file) {
+            match Kind::from_path(&file) {
                 Kind::Report => {
                     self.add_file(&file)?;
                     is_read = true;

@@ -42,7 +42,7 @@ pub(crate) struct Grid<'a, T> {
 }
 
 impl<'a, T: Clone> Grid<'a, T> {
-    pub(crate) fn of(items: impl IntoIterator<Item = T>) -> Self {
+    pub(crate) fn new(items: impl IntoIterator<Item = T>) -> Self {
         let items = Vec::from_iter(items);
         Self {
             columns: Vec::new(),

@@ -68,7 +68,7 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
         .filter(|broker| broker.role == Role::Dead);
     problems.extend(dead.map(|broker| dead_broker(overview, broker)));
     if has_destination {
-        problems.extend(neglected(overview));
+        problems.extend(without_server(overview));
     }
     problems.extend(unserved(overview));
     let is_stuck = |in_flight: &&InFlight| {
@@ -93,13 +93,11 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
         problem("avoided", text, advice)
     }));
     problems.extend(failed_hooks(overview));
-    problems.extend(overview.hooks.complaints.iter().map(|(broker, complaint)| {
-        let text = format!("{broker} reports: {}.", complaint.trim_end_matches('.'));
-        problem(
-            "broker_problem",
-            text,
-            format!("Check the logs of {broker}."),
-        )
+    let faults = overview.hooks.self_reported_faults.iter();
+    problems.extend(faults.map(|(broker, fault)| {
+        let text = format!("{broker} reports: {}.", fault.trim_end_matches('.'));
+        let advice = format!("Check the logs of {broker}.");
+        problem("broker_problem", text, advice)
     }));
     problems.extend(no_report(overview));
     problems.extend(hot(overview));
@@ -128,7 +126,7 @@ fn dead_broker(overview: &Overview, broker: &Broker) -> Problem {
 }
 
 /// Namespaces that no broker takes, and partitions of jobs that do not run.
-fn neglected(overview: &Overview) -> impl Iterator<Item = Problem> {
+fn without_server(overview: &Overview) -> impl Iterator<Item = Problem> {
     let name = |namespaces: &BTreeSet<Namespace>| match (namespaces.first()?, namespaces.len()) {
         (first, 1) => Some(first.to_string()),
         (first, many) => Some(format!("{first} and {}", count(many - 1, "other"))),

@@ -1,11 +1,11 @@
 //! `deedbook cluster ADDRESS balance`: balances a cluster by reported load, or by count.
 
-use super::change::{Given, Outcome, Wanted, add_hooks, transfer, unload};
+use super::change::{Outcome, PlannedMove, SubmittedCommand, add_hooks, transfer, unload};
 use super::guest::Guest;
+use super::history::ClusterHistory;
 use super::load::LiveCluster;
-use super::story::Story;
 use super::top::pause;
-use crate::commands::plan::live::Deciding;
+use crate::commands::plan::live::StrategyChoice;
 use crate::printer::Printer;
 use crate::text::count;
 use crate::{Error, Status};
@@ -36,7 +36,7 @@ pub(super) enum Balance {
     Now(Box<Now>),
     /// Show what would move, without moving anything
     #[command(override_usage = "deedbook cluster <ADDRESS> balance dry-run [OPTIONS]")]
-    DryRun(Box<Deciding>),
+    DryRun(Box<StrategyChoice>),
 }
 
 #[derive(Debug, Args)]
@@ -48,12 +48,12 @@ pub(super) struct Now {
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     within: Duration,
     #[command(flatten)]
-    deciding: Deciding,
+    deciding: StrategyChoice,
 }
 
 #[derive(Debug, Serialize)]
 struct Output {
-    moves: Vec<Wanted>,
+    moves: Vec<PlannedMove>,
     /// What became of the moves; empty for a dry run.
     changes: Vec<Outcome>,
     #[serde(skip)]
@@ -79,8 +79,8 @@ impl Balance {
                 let mut limits = Config::default();
                 limits.moves_at_once_max = now.moves_at_once.get();
                 let mut balancer = Balancer::new(found.settings.build()?, limits);
-                balancer.begin(cluster.story.table(), &found.plan);
-                changes = now.carry_out(&guest, cluster.story, balancer, &moves)?;
+                balancer.begin(cluster.history.table(), &found.plan);
+                changes = now.execute_moves(&guest, cluster.history, balancer, &moves)?;
             }
         }
         let all = changes.iter().all(|one| one.done);
@@ -133,8 +133,8 @@ impl fmt::Display for SwitchOutput {
     }
 }
 
-fn wanted(plan: &Plan) -> Vec<Wanted> {
-    let wanted = plan.departures().map(|(bundle, from, to)| Wanted {
+fn wanted(plan: &Plan) -> Vec<PlannedMove> {
+    let wanted = plan.departures().map(|(bundle, from, to)| PlannedMove {
         bundle: bundle.clone(),
         from: from.clone(),
         to: to.cloned(),
@@ -144,36 +144,36 @@ fn wanted(plan: &Plan) -> Vec<Wanted> {
 
 impl Now {
     /// Makes the moves as the leader would, and returns the outcome of each.
-    fn carry_out(
+    fn execute_moves(
         &self,
         guest: &Guest,
-        mut story: Story,
+        mut history: ClusterHistory,
         mut balancer: Balancer,
-        moves: &[Wanted],
+        moves: &[PlannedMove],
     ) -> Result<Vec<Outcome>, Error> {
         let began = BootClock.now();
-        let (mut given, mut ended, mut last_end) = (Vec::new(), BTreeMap::new(), began);
+        let (mut submitted, mut ended, mut last_end) = (Vec::new(), BTreeMap::new(), began);
         let may_start = |last_end| BootClock.now().since(last_end) < self.within;
-        while !given.is_empty() || balancer.planned() > 0 && may_start(last_end) {
-            story.refresh()?;
-            story.show_to(&mut balancer);
+        while !submitted.is_empty() || balancer.planned() > 0 && may_start(last_end) {
+            history.refresh()?;
+            history.show_to(&mut balancer);
             for due in balancer.due() {
                 match self.ask(guest, &due) {
-                    Some(asked) => given.push((due.bundle, asked)),
+                    Some(asked) => submitted.push((due.bundle, asked)),
                     None => _ = balancer.end(&due.bundle),
                 }
             }
             pause(POLL_INTERVAL);
-            for (bundle, asked) in given.extract_if(.., |(_, command)| command.has_ended()) {
+            for (bundle, asked) in submitted.extract_if(.., |(_, command)| command.has_ended()) {
                 if balancer.end(&bundle).is_some() {
                     ended.insert(bundle, asked.wait(guest));
                     last_end = BootClock.now();
                 }
             }
         }
-        let outcome = |planned: &Wanted| {
+        let outcome = |planned: &PlannedMove| {
             let ended = ended.remove(&planned.bundle);
-            ended.unwrap_or_else(|| Outcome::not_started(planned, &obstacle(&story, planned)))
+            ended.unwrap_or_else(|| Outcome::not_started(planned, &obstacle(&history, planned)))
         };
         let mut outcomes: Vec<_> = moves.iter().map(outcome).collect();
         add_hooks(guest, &mut outcomes, began);
@@ -181,7 +181,7 @@ impl Now {
     }
 
     /// `None` if the bundle no longer exists.
-    fn ask(&self, guest: &Guest, due: &Transfer) -> Option<Given> {
+    fn ask(&self, guest: &Guest, due: &Transfer) -> Option<SubmittedCommand> {
         let mut row = guest.channel.row(&due.bundle)?;
         row.version = due.expected;
         Some(match &due.to {
@@ -192,13 +192,13 @@ impl Now {
 }
 
 /// Why a move was not started.
-fn obstacle(story: &Story, wanted: &Wanted) -> String {
-    let row = story.table().get(&wanted.bundle);
+fn obstacle(history: &ClusterHistory, wanted: &PlannedMove) -> String {
+    let row = history.table().get(&wanted.bundle);
     let holder = row.and_then(|row| row.record.holder());
     let avoided = wanted
         .to
         .as_ref()
-        .and_then(|to| story.avoided().remove_entry(to));
+        .and_then(|to| history.avoided().remove_entry(to));
     match avoided {
         Some((to, avoided)) => format!("{to} is avoided, because {}", avoided.fault),
         None if holder.is_some_and(|holder| holder.broker == wanted.from) => {
@@ -221,7 +221,7 @@ impl fmt::Display for Output {
             return self.changes.iter().try_for_each(|one| write!(f, "{one}"));
         }
         writeln!(f, "{} would move:", count(self.moves.len(), "bundle"))?;
-        for Wanted { bundle, from, to } in &self.moves {
+        for PlannedMove { bundle, from, to } in &self.moves {
             match to {
                 Some(to) => writeln!(f, "  {bundle} from {from} to {to}")?,
                 None => writeln!(f, "  {bundle} away from {from}")?,

@@ -4,7 +4,7 @@ use super::guest::Guest;
 use super::health::Hooks;
 use super::subject::{self, Subject};
 use super::top::pause;
-use crate::commands::offers::record_in_words;
+use crate::commands::offers::describe_record;
 use crate::moment::length;
 use crate::printer::Printer;
 use crate::text::joined;
@@ -99,7 +99,7 @@ fn key(text: &str) -> Result<u32, &'static str> {
 
 /// A bundle that should move.
 #[derive(Debug, Serialize)]
-pub(super) struct Wanted {
+pub(super) struct PlannedMove {
     pub(super) bundle: BundleId,
     pub(super) from: BrokerId,
     /// `None` if the next lookup assigns it.
@@ -128,7 +128,7 @@ pub(super) struct Outcome {
 }
 
 /// A command that was given.
-pub(super) struct Given {
+pub(super) struct SubmittedCommand {
     bundle: BundleId,
     from: Option<BrokerId>,
     to: Option<BrokerId>,
@@ -164,7 +164,7 @@ pub(super) fn transfer(
     row: &Row,
     to: &BrokerId,
     within: Duration,
-) -> Given {
+) -> SubmittedCommand {
     let command = guest
         .channel
         .on(bundle)
@@ -175,7 +175,7 @@ pub(super) fn transfer(
         _ => command.transfer(to.clone()),
     };
     let done = format!("{to} has it");
-    Given::new(bundle, row, Some(to.clone()), done, answer)
+    SubmittedCommand::new(bundle, row, Some(to.clone()), done, answer)
 }
 
 impl Unload {
@@ -193,11 +193,16 @@ impl Unload {
 }
 
 /// Takes a bundle from its owner.
-pub(super) fn unload(guest: &Guest, bundle: &BundleId, row: &Row, within: Duration) -> Given {
+pub(super) fn unload(
+    guest: &Guest,
+    bundle: &BundleId,
+    row: &Row,
+    within: Duration,
+) -> SubmittedCommand {
     let command = guest.channel.on(bundle).expecting(row.version);
     let answer = command.within(within).unload();
     let done = "it is free until the next lookup assigns it".to_owned();
-    Given::new(bundle, row, None, done, answer)
+    SubmittedCommand::new(bundle, row, None, done, answer)
 }
 
 impl Split {
@@ -207,7 +212,7 @@ impl Split {
             let command = guest.channel.on(bundle).expecting(row.version);
             let answer = command.within(self.bundles.within).split(cuts);
             let done = format!("it became {parts}");
-            Given::new(bundle, row, None, done, answer)
+            SubmittedCommand::new(bundle, row, None, done, answer)
         };
         self.bundles
             .run(guest, printer, |bundle| self.cuts(bundle), ask)
@@ -235,7 +240,7 @@ impl Merge {
             let merged = bundle.min(&neighbour).merged_with(bundle.max(&neighbour));
             let done =
                 merged.map(|both| format!("with {} it became {}", neighbour.range(), both.range()));
-            Given::new(bundle, row, None, done.unwrap_or_default(), answer)
+            SubmittedCommand::new(bundle, row, None, done.unwrap_or_default(), answer)
         };
         let bundles = Bundles {
             bundles: vec![self.bundle.clone()],
@@ -272,7 +277,7 @@ impl Bundles {
     ) -> Result<Status, Error> {
         let ask = |bundle: &BundleId, row: &Row, ()| {
             let answer = give(guest.channel.on(bundle).within(self.within));
-            Given::new(bundle, row, to.cloned(), done.to_owned(), answer)
+            SubmittedCommand::new(bundle, row, to.cloned(), done.to_owned(), answer)
         };
         self.run(guest, printer, |_| Ok(()), ask)
     }
@@ -284,7 +289,7 @@ impl Bundles {
         guest: &Guest,
         printer: &mut Printer<'_>,
         prepare: impl Fn(&BundleId) -> Result<T, Error>,
-        ask: impl Fn(&BundleId, &Row, T) -> Given,
+        ask: impl Fn(&BundleId, &Row, T) -> SubmittedCommand,
     ) -> Result<Status, Error> {
         let subjects = self.bundles.iter();
         let mut bundles = guest.channel.read(|table| {
@@ -297,16 +302,16 @@ impl Bundles {
         // If one cannot be prepared, nothing is changed.
         let prepared = bundles.iter().map(&prepare);
         let prepared: Vec<T> = prepared.collect::<Result<_, _>>()?;
-        let given = bundles
+        let submitted = bundles
             .iter()
             .zip(prepared)
             .filter_map(|(bundle, prepared)| {
                 let row = guest.channel.row(bundle)?;
                 Some(ask(bundle, &row, prepared))
             });
-        let given: Vec<Given> = given.collect();
+        let submitted: Vec<SubmittedCommand> = submitted.collect();
         let began = BootClock.now();
-        let mut changes: Vec<Outcome> = given.into_iter().map(|one| one.wait(guest)).collect();
+        let mut changes: Vec<Outcome> = submitted.into_iter().map(|one| one.wait(guest)).collect();
         add_hooks(guest, &mut changes, began);
         let all = changes.iter().all(|one| one.done);
         printer.verdict(&Outcomes { changes }, all)
@@ -326,7 +331,7 @@ pub(super) fn add_hooks(guest: &Guest, outcomes: &mut [Outcome], began: Tick) {
 
 impl Outcome {
     /// The outcome of a move for which no command was given.
-    pub(super) fn not_started(wanted: &Wanted, why: &str) -> Self {
+    pub(super) fn not_started(wanted: &PlannedMove, why: &str) -> Self {
         Self {
             bundle: wanted.bundle.clone(),
             from: Some(wanted.from.clone()),
@@ -362,7 +367,7 @@ impl Outcome {
     }
 }
 
-impl Given {
+impl SubmittedCommand {
     fn new(
         bundle: &BundleId,
         row: &Row,
@@ -447,7 +452,7 @@ fn is_stuck(error: &CommandError) -> bool {
 /// Why a command did not succeed, and what to do.
 pub(super) fn explain(error: &CommandError) -> String {
     let now = |row: &Option<Row>| match row {
-        Some(row) => format!("It is now {}", record_in_words(&row.record)),
+        Some(row) => format!("It is now {}", describe_record(&row.record)),
         None => "It no longer exists".to_owned(),
     };
     match error {

@@ -74,7 +74,7 @@ impl Drain {
         let interrupted = interrupt::flag();
         let before = self.held(guest).len();
         let failure = match self.check(guest)? {
-            Some(refusal) if !takes_part(guest, &self.broker) => Some(self.stuck(guest, &refusal)),
+            Some(refusal) if !is_eligible(guest, &self.broker) => Some(self.stuck(guest, &refusal)),
             Some(refusal) => Some(format!("{} is not drained: {refusal}.", self.broker)),
             None if interrupted.is_set() => return Err(Error::Interrupted),
             None => self.drain(guest, printer.err)?,
@@ -190,7 +190,7 @@ impl Drain {
 }
 
 /// Whether a broker is a member that is not being drained.
-fn takes_part(guest: &Guest, broker: &BrokerId) -> bool {
+fn is_eligible(guest: &Guest, broker: &BrokerId) -> bool {
     let members = guest.channel.members();
     let mut sessions = members.sessions().values();
     sessions.any(|member| member.broker == *broker && !member.draining)
@@ -206,7 +206,7 @@ impl Undrain {
     pub(super) fn run(&self, guest: &Guest, printer: &mut Printer<'_>) -> Result<Status, Error> {
         guest.check_broker(&self.broker)?;
         let broker = &self.broker;
-        let (done, text) = if takes_part(guest, broker) {
+        let (done, text) = if is_eligible(guest, broker) {
             (true, format!("{broker} is not drained."))
         } else if self.send_signal(guest)? {
             (true, format!("{broker} is eligible for bundles again."))
@@ -232,11 +232,11 @@ impl Undrain {
         channel.ensure_namespace(&signal, None).wait_result()?;
         let began = BootClock.now();
         let is_over = || interrupted.is_set() || BootClock.now().since(began) >= self.within;
-        while !takes_part(guest, &self.broker) && !is_over() {
+        while !is_eligible(guest, &self.broker) && !is_over() {
             pause(PAUSE / 10);
         }
         channel.delete_namespace(&signal).wait_result()?;
-        match takes_part(guest, &self.broker) {
+        match is_eligible(guest, &self.broker) {
             false if interrupted.is_set() => Err(Error::Interrupted),
             done => Ok(done),
         }

@@ -1,8 +1,8 @@
 //! A change of the cluster, as one line.
 
 use super::members::guest;
-use super::why::Why;
-use crate::commands::offers::{Step, record_in_words};
+use super::reason::Reason;
+use crate::commands::offers::{Step, describe_record};
 use crate::moment::{as_stamp, clock};
 use crate::text::count;
 use deedbook::clock::UnixTime;
@@ -29,7 +29,7 @@ pub(super) struct Event {
     subject: String,
     /// What happened to it, in words.
     text: String,
-    why: Option<Why>,
+    why: Option<Reason>,
 }
 
 impl Event {
@@ -55,7 +55,7 @@ impl Event {
         change: &RowChange,
         transition: Transition<'_>,
         step: Option<&Step>,
-        why: Option<Why>,
+        why: Option<Reason>,
     ) -> Option<Self> {
         if let Some(step) = step {
             let event = Self::new(at, step.name(), &change.bundle, step);
@@ -69,7 +69,7 @@ impl Event {
             Record::Free => ("free", "is free".to_owned()),
             Record::Assigning { destination } => match Destination::of(destination) {
                 Destination::Broker(to) => ("assigning", format!("is assigned to {to}")),
-                _ => ("assigning", format!("is {}", record_in_words(&row.record))),
+                _ => ("assigning", format!("is {}", describe_record(&row.record))),
             },
             Record::Owned { owner } => {
                 let text = format!("is owned by {}, fence {}", owner.broker, row.fence);
@@ -156,6 +156,6 @@ impl fmt::Display for Event {
             .time
             .map_or_else(|| format!("@{}", self.position), clock);
         write!(f, "{time}  {} {}", self.subject, self.text)?;
-        super::why::write_reason(f, self.why.as_ref())
+        super::reason::write_reason(f, self.why.as_ref())
     }
 }

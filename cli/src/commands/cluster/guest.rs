@@ -4,7 +4,7 @@ use super::connection;
 use super::health::Hooks;
 use super::members::{guest, guest_name};
 use crate::Error;
-use crate::engine::PATIENCE;
+use crate::engine::TIMEOUT;
 use deedbook::channel::{Channel, Cluster};
 use deedbook::clock::BootClock;
 use deedbook::ids::BrokerId;
@@ -39,7 +39,7 @@ impl Guest {
         let as_guest = Cluster::on(log, Arc::new(registry), Arc::new(BootClock));
         let channel = Channel::join(as_guest, name.clone()).start()?;
         let guest = Self { channel, cluster };
-        if guest.channel.wait_ready(PATIENCE) {
+        if guest.channel.wait_ready(TIMEOUT) {
             return Ok(guest);
         }
         let status = guest.channel.status();
@@ -56,7 +56,8 @@ impl Guest {
     /// What the brokers report about their hooks right now.
     pub(super) fn hooks(&self) -> Hooks {
         let reports = connection::health(&self.cluster, &self.channel.members());
-        self.channel.read(|table| Hooks::of(reports, table))
+        self.channel
+            .read(|table| Hooks::from_reports(reports, table))
     }
 
     /// Checks that a broker is alive.

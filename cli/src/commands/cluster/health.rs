@@ -24,7 +24,7 @@ pub(super) struct Hooks {
     pub(super) unlisted: BTreeMap<BrokerId, usize>,
     /// What brokers report as wrong with themselves.
     #[serde(skip)]
-    pub(super) complaints: Vec<(BrokerId, String)>,
+    pub(super) self_reported_faults: Vec<(BrokerId, String)>,
 }
 
 /// A bundle that is assigned or owned, but not served.
@@ -55,7 +55,7 @@ pub(super) struct Failed {
 
 impl Hooks {
     /// Merges the reports. Several brokers may have tried the same bundle.
-    pub(super) fn of(reports: BTreeMap<BrokerId, Health>, table: &Table) -> Self {
+    pub(super) fn from_reports(reports: BTreeMap<BrokerId, Health>, table: &Table) -> Self {
         let mut hooks = Self::default();
         let mut bundles: BTreeMap<BundleId, Unserved> = BTreeMap::new();
         for (reporter, health) in reports {
@@ -63,10 +63,10 @@ impl Hooks {
             if unlisted > 0 {
                 hooks.unlisted.insert(reporter.clone(), unlisted);
             }
-            let complaints = health.problems.into_iter();
+            let self_reported_faults = health.problems.into_iter();
             hooks
-                .complaints
-                .extend(complaints.map(|text| (reporter.clone(), text)));
+                .self_reported_faults
+                .extend(self_reported_faults.map(|text| (reporter.clone(), text)));
             for one in health.unserved {
                 // The log is newer than any report.
                 let Some(record) = table.get(&one.bundle).map(|row| &row.record) else {

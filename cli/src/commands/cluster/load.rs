@@ -1,8 +1,8 @@
 //! The load of a running cluster, as its leader sees it.
 
 use super::connection::Connection;
+use super::history::ClusterHistory;
 use super::members::guest;
-use super::story::Story;
 use crate::Error;
 use crate::engine::is_address;
 use crate::text::warn;
@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The input of a plan.
-pub(crate) struct Seen {
+pub(crate) struct PlanInput {
     pub(crate) load: ClusterLoad,
     pub(crate) context: Context,
     /// The strategies to plan with.
@@ -31,7 +31,7 @@ pub(crate) struct Seen {
 /// What a running cluster has published.
 pub(crate) struct LiveCluster {
     address: PathBuf,
-    pub(super) story: Story,
+    pub(super) history: ClusterHistory,
     members: Members,
     /// The live brokers that may get bundles.
     brokers: Vec<BrokerId>,
@@ -55,10 +55,10 @@ impl LiveCluster {
     pub(super) fn read(address: &Path, err: &mut dyn Write) -> Result<Self, Error> {
         let connection = Connection::open(address)?;
         let members = connection.members()?.unwrap_or_default();
-        let mut story = Story::new(Arc::clone(&connection.history));
-        story.know_members(&members);
-        story.catch_up()?;
-        let members = apply_undrains(members, story.table());
+        let mut history = ClusterHistory::new(Arc::clone(&connection.history));
+        history.set_members(&members);
+        history.catch_up()?;
+        let members = apply_undrains(members, history.table());
         let (reports, profiles) = (connection.loads(), connection.profiles());
         let leader = members.leader_holder().map(|(_, leader)| leader.broker);
         let health =
@@ -74,7 +74,7 @@ impl LiveCluster {
         Ok(Self {
             address: address.to_owned(),
             brokers: staying.map(|member| member.broker.clone()).collect(),
-            story,
+            history,
             members,
             reports,
             profiles,
@@ -95,7 +95,7 @@ impl LiveCluster {
 
     /// The reports of the brokers that may get bundles, with each bundle in flight at its
     /// destination.
-    pub(crate) fn view(&self, strategies: Vec<Settings>) -> Result<Seen, Error> {
+    pub(crate) fn view(&self, strategies: Vec<Settings>) -> Result<PlanInput, Error> {
         // Strategies that are compared share one view, which must have the reports if one needs
         // them.
         let by_load = strategies
@@ -104,10 +104,15 @@ impl LiveCluster {
         let viewer = by_load.cloned();
         let viewer = viewer.unwrap_or(Strategy::Count.settings(Mode::Safe));
         let mut balancer = Balancer::new(viewer.build()?, Config::default());
-        self.story.show_to(&mut balancer);
+        self.history.show_to(&mut balancer);
         let mut leader = LeaderBalancer::new(balancer, Schedule::default());
         let reports = (self.reports.clone(), self.profiles.clone());
-        let view = leader.view_of(BootClock.now(), self.story.table(), &self.brokers, reports);
+        let view = leader.view_of(
+            BootClock.now(),
+            self.history.table(),
+            &self.brokers,
+            reports,
+        );
         let mut load = view.load;
         if load.brokers.is_empty() {
             let address = self.address.clone();
@@ -126,7 +131,7 @@ impl LiveCluster {
         let mut context = Context::default();
         context.profiles.clone_from(&leader.context().profiles);
         context.avoided.clone_from(&leader.context().avoided);
-        Ok(Seen {
+        Ok(PlanInput {
             load,
             context,
             strategies,
@@ -159,7 +164,7 @@ impl LiveCluster {
             let host = broker.as_str().rsplit_once(':').map(|(host, _)| host);
             reserved.contains(broker.as_str()) || host.is_some_and(|host| reserved.contains(host))
         };
-        for namespace in self.story.table().facts().namespaces.keys() {
+        for namespace in self.history.table().facts().namespaces.keys() {
             let mut serving = self.serving(namespace);
             if serving.len() < self.brokers.len() && !given.allowed.contains_key(namespace) {
                 serving.retain(|broker| !is_reserved(broker));

@@ -16,11 +16,11 @@ const GUEST: &str = "operator:";
 pub(super) struct LogMembers {
     logged: Members,
     /// Sessions that are over, and where that was written.
-    over: BTreeMap<SessionToken, Position>,
-    /// Sessions that began to drain. `told` ignores that if their beginning was compacted.
+    ended_sessions: BTreeMap<SessionToken, Position>,
+    /// Sessions that began to drain. `from_records` ignores that if their beginning was compacted.
     leaving: BTreeSet<SessionToken>,
     /// Earlier sessions than this one are over.
-    over_below: SessionToken,
+    ended_below: SessionToken,
     /// The last leader that wrote something, or was elected.
     leader: Option<(Epoch, Holder)>,
 }
@@ -28,15 +28,16 @@ pub(super) struct LogMembers {
 impl LogMembers {
     pub(super) fn read_member(&mut self, position: Position, member: &Member) {
         match member {
-            Member::Opened => self.over_below = SessionToken::at(position),
+            Member::Opened => self.ended_below = SessionToken::at(position),
             Member::Joined { broker } => {
                 let earlier = self.logged.session_of(broker);
-                self.over.extend(earlier.map(|earlier| (earlier, position)));
+                self.ended_sessions
+                    .extend(earlier.map(|earlier| (earlier, position)));
             }
             Member::Draining { session } => _ = self.leaving.insert(*session),
             Member::Left { session } => {
                 self.leaving.remove(session);
-                self.over.insert(*session, position);
+                self.ended_sessions.insert(*session, position);
             }
             _ => {}
         }
@@ -53,7 +54,7 @@ impl LogMembers {
     }
 
     /// Uses the registry's leader unless the log names one.
-    pub(super) fn know_leader(&mut self, members: &Members) {
+    pub(super) fn set_fallback_leader(&mut self, members: &Members) {
         if self.leader.is_none() {
             self.leader = members.leader_holder();
         }
@@ -80,11 +81,11 @@ impl LogMembers {
 
     /// Where a session ended, if that was read.
     pub(super) fn ended(&self, session: SessionToken) -> Option<Position> {
-        self.over.get(&session).copied()
+        self.ended_sessions.get(&session).copied()
     }
 
     /// The broker that a record is about.
-    pub(super) fn concerned(&self, member: &Member, table: &Table) -> Option<BrokerId> {
+    pub(super) fn affected_broker(&self, member: &Member, table: &Table) -> Option<BrokerId> {
         let session = match member {
             Member::Opened => return None,
             Member::Joined { broker } => return Some(broker.clone()),
@@ -113,7 +114,7 @@ impl LogMembers {
         let authors = authors.map(|(broker, session)| Holder::new(broker.clone(), *session));
         let mut sessions: BTreeMap<_, _> = self.logged.sessions().clone();
         for Holder { broker, session } in holders.chain(authors) {
-            if session >= self.over_below && !self.over.contains_key(&session) {
+            if session >= self.ended_below && !self.ended_sessions.contains_key(&session) {
                 let draining = self.leaving.contains(&session);
                 let info = MemberInfo { broker, draining };
                 sessions.entry(session).or_insert(info);

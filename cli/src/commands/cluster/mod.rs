@@ -8,6 +8,7 @@ mod drain;
 mod event;
 mod guest;
 mod health;
+mod history;
 mod load;
 mod members;
 mod moves;
@@ -16,18 +17,17 @@ mod outage;
 mod overview;
 mod owned_since;
 mod page;
+mod reason;
 mod status;
-mod story;
 mod subject;
 mod top;
 mod watch;
 mod who;
-mod why;
 
 use crate::printer::Printer;
 use crate::{Error, Status, interrupt};
 use clap::{Args, Subcommand};
-pub(crate) use load::{LiveCluster, Seen};
+pub(crate) use load::{LiveCluster, PlanInput};
 
 use connection::Connection;
 use guest::Guest;

@@ -1,6 +1,6 @@
 //! Moves of bundles, put together from their steps.
 
-use super::why::Why;
+use super::reason::Reason;
 use deedbook::ids::{BrokerId, BundleId, Position};
 use deedbook::state::State;
 use deedbook::table::{Destination, RowChange, Transition};
@@ -27,7 +27,7 @@ pub(super) struct Move {
     pub(super) to: Option<BrokerId>,
     pub(super) began: Position,
     pub(super) ended: Position,
-    pub(super) why: Option<Why>,
+    pub(super) why: Option<Reason>,
 }
 
 /// A change of a bundle that has begun.
@@ -35,7 +35,7 @@ pub(super) struct Move {
 pub(super) struct StartedMove {
     pub(super) from: Option<BrokerId>,
     pub(super) at: Position,
-    pub(super) why: Option<Why>,
+    pub(super) why: Option<Reason>,
 }
 
 /// The changes in flight, and the last ones that have ended.
@@ -67,7 +67,7 @@ impl Moves {
         position: Position,
         change: &RowChange,
         transition: Transition<'_>,
-        why: Option<Why>,
+        why: Option<Reason>,
     ) {
         let Some(before) = change.before.as_ref().map(|row| &row.record) else {
             return;

@@ -3,9 +3,9 @@
 use super::advice::judge;
 use super::connection::Connection;
 use super::health::Hooks;
+use super::history::ClusterHistory;
 use super::outage::Outage;
 use super::overview::Overview;
-use super::story::Story;
 use crate::Error;
 use crate::engine::is_unavailable;
 use deedbook::balance::Reported;
@@ -19,7 +19,7 @@ const LOADS_KEPT: u64 = 10;
 /// Looks at a cluster again and again.
 pub(super) struct Observer {
     pub(super) connection: Connection,
-    story: Story,
+    history: ClusterHistory,
     loads: Vec<Reported>,
     /// When the loads were collected.
     collected: UnixTime,
@@ -28,21 +28,21 @@ pub(super) struct Observer {
 impl Observer {
     /// Reads the log to its end.
     pub(super) fn start(connection: Connection) -> Result<Self, Error> {
-        let mut story = Story::new(Arc::clone(&connection.history));
+        let mut history = ClusterHistory::new(Arc::clone(&connection.history));
         if let Some(members) = connection.members()? {
-            story.know_members(&members);
+            history.set_members(&members);
         }
-        story.catch_up()?;
+        history.catch_up()?;
         Ok(Self {
             loads: connection.loads(),
             collected: UnixTime::now(),
             connection,
-            story,
+            history,
         })
     }
 
-    pub(super) fn story(&self) -> &Story {
-        &self.story
+    pub(super) fn history(&self) -> &ClusterHistory {
+        &self.history
     }
 
     /// What to show in place of a state that cannot be read.
@@ -51,34 +51,34 @@ impl Observer {
     }
 
     /// Looks at the present state.
-    pub(super) fn look(&mut self) -> Result<Overview, Error> {
+    pub(super) fn refresh_state(&mut self) -> Result<Overview, Error> {
         let members = self.connection.members()?;
         if let Some(members) = &members {
-            self.story.know_members(members);
+            self.history.set_members(members);
         }
-        if let Err(error) = self.story.refresh() {
+        if let Err(error) = self.history.refresh() {
             if is_unavailable(&error) {
                 return Err(error);
             }
             // It may have fallen behind what the log retains.
-            let mut story = Story::new(Arc::clone(&self.connection.log));
-            story.catch_up()?;
-            self.story = story;
+            let mut history = ClusterHistory::new(Arc::clone(&self.connection.log));
+            history.catch_up()?;
+            self.history = history;
         }
         let now = UnixTime::now();
         if now.since(self.collected).as_secs() >= LOADS_KEPT {
             (self.loads, self.collected) = (self.connection.loads(), now);
         }
-        let story = &mut self.story;
-        let members = members.map(|members| apply_undrains(members, story.table()));
+        let history = &mut self.history;
+        let members = members.map(|members| apply_undrains(members, history.table()));
         let health = members
             .as_ref()
             .map(|members| self.connection.health(members));
-        let hooks = Hooks::of(health.unwrap_or_default(), story.table());
+        let hooks = Hooks::from_reports(health.unwrap_or_default(), history.table());
         if let Some(members) = &members {
-            story.members.know_leader(members);
+            history.members.set_fallback_leader(members);
         }
-        let seen = Overview::of(&self.connection, story, members, &self.loads, hooks)?;
+        let seen = Overview::new(&self.connection, history, members, &self.loads, hooks)?;
         Ok(judge(seen))
     }
 }

@@ -2,10 +2,10 @@
 
 use super::connection::Connection;
 use super::health::Hooks;
+use super::history::ClusterHistory;
 use super::members::guest;
 use super::moves::{Move, Outcome};
-use super::story::Story;
-use super::why::Why;
+use super::reason::Reason;
 use crate::Error;
 use crate::commands::offers::is_probe;
 use crate::moment::as_stamp;
@@ -155,7 +155,7 @@ pub(super) struct Start {
     since: Option<UnixTime>,
     /// How long ago that is, in seconds.
     pub(super) seconds: Option<u64>,
-    pub(super) why: Option<Why>,
+    pub(super) why: Option<Reason>,
     pub(super) position: u64,
 }
 
@@ -184,28 +184,28 @@ pub(super) struct Moved {
     pub(super) time: Option<UnixTime>,
     /// How long it took, in seconds.
     pub(super) seconds: Option<u64>,
-    pub(super) why: Option<Why>,
+    pub(super) why: Option<Reason>,
     pub(super) position: u64,
 }
 
 impl Overview {
     /// The present state, without a verdict. The caller has read the log to its end. `listed` are
     /// the members by the registry, if there is one.
-    pub(super) fn of(
+    pub(super) fn new(
         connection: &Connection,
-        story: &Story,
+        history: &ClusterHistory,
         listed: Option<Members>,
         loads: &[Reported],
         hooks: Hooks,
     ) -> Result<Self, Error> {
         let now = UnixTime::now();
-        let table = story.table();
+        let table = history.table();
         let is_abandoned = connection.is_abandoned()?;
         let members = match &listed {
             Some(members) => members.clone(),
             // A process that is killed writes no end of its sessions.
             None if is_abandoned => Members::default(),
-            None => story.members.by_log(table),
+            None => history.members.by_log(table),
         };
         let leader = members.leader_holder().map(|(_, leader)| leader.broker);
         let is_bundle = |(bundle, row): &(&BundleId, &Row)| {
@@ -218,7 +218,7 @@ impl Overview {
             .filter_map(|info| guest(&info.broker))
             .collect();
         let (unwanted, idle_partitions) = match &listed {
-            Some(listed) => neglected(bundles(), listed),
+            Some(listed) => without_server(bundles(), listed),
             // Only a registry knows what each broker serves.
             None => Default::default(),
         };
@@ -232,7 +232,7 @@ impl Overview {
             address: connection.address.display().to_string(),
             time: Some(now),
             brokers: brokers(
-                story,
+                history,
                 &members,
                 listed.as_ref(),
                 (loads, &connection.profiles()),
@@ -248,16 +248,16 @@ impl Overview {
                 .collect(),
             balancing: !is_balancing_off(table),
             rules: table.facts().rules_version,
-            offers: offers(story, now),
-            in_flight: in_flight(story, now),
+            offers: offers(history, now),
+            in_flight: in_flight(history, now),
             hooks,
             probed: table.offers().filter(|(_, offer)| is_probe(offer)).count(),
-            moves: (story.moves.newest().take(MOVES_SHOWN))
-                .map(|one| Moved::of(one, story))
+            moves: (history.moves.newest().take(MOVES_SHOWN))
+                .map(|one| Moved::new(one, history))
                 .collect(),
             position: table.next().previous().get(),
-            avoided: story.avoided(),
-            history_from: story.times.first(),
+            avoided: history.avoided(),
+            history_from: history.times.first(),
         })
     }
 }
@@ -268,7 +268,7 @@ fn is_suspended(row: &Row) -> bool {
 }
 
 /// The namespaces that have unheld bundles and no live broker, and the other free job partitions.
-fn neglected<'a>(
+fn without_server<'a>(
     bundles: impl Iterator<Item = (&'a BundleId, &'a Row)>,
     members: &Members,
 ) -> (BTreeSet<Namespace>, BTreeSet<Namespace>) {
@@ -290,19 +290,19 @@ fn neglected<'a>(
 
 /// The live brokers, then those that are gone and still have bundles.
 fn brokers(
-    story: &Story,
+    history: &ClusterHistory,
     members: &Members,
     listed: Option<&Members>,
     (loads, profiles): (&[Reported], &Profiles),
     hooks: &Hooks,
 ) -> Vec<Broker> {
-    let table = story.table();
+    let table = history.table();
     let loads: BTreeMap<_, _> = loads
         .iter()
         .map(|report| (&report.broker, &report.load))
         .collect();
     let leader = members.leader().map(|leader| leader.session);
-    let since = |session: SessionToken| story.times.at(Position::new(session.get()));
+    let since = |session: SessionToken| history.times.at(Position::new(session.get()));
     let brokers = members.sessions().iter();
     let alive = brokers
         .filter(|(_, info)| guest(&info.broker).is_none() && !members.is_guest(&info.broker));
@@ -334,7 +334,7 @@ fn brokers(
         broker: holder.broker.clone(),
         role: Role::Dead,
         session: holder.session.get(),
-        since: (story.members.ended(holder.session)).and_then(|at| story.times.at(at)),
+        since: (history.members.ended(holder.session)).and_then(|at| history.times.at(at)),
         bundles: table.held_by(holder).count(),
         unserved: table.held_by(holder).count(),
         rules: None,
@@ -372,12 +372,12 @@ impl Load {
 }
 
 impl Start {
-    fn of(bundle: &BundleId, position: Position, story: &Story, now: UnixTime) -> Self {
-        let since = story.times.at(position);
+    fn new(bundle: &BundleId, position: Position, history: &ClusterHistory, now: UnixTime) -> Self {
+        let since = history.times.at(position);
         Self {
             since,
             seconds: since.map(|since| now.since(since).as_secs()),
-            why: story
+            why: history
                 .moves
                 .begun(bundle)
                 .and_then(|started| started.why.clone()),
@@ -387,9 +387,9 @@ impl Start {
 }
 
 /// What is being prepared, the longest first.
-fn offers(story: &Story, now: UnixTime) -> Vec<Offered> {
+fn offers(history: &ClusterHistory, now: UnixTime) -> Vec<Offered> {
     let describe = |(bundle, offer): (&BundleId, &Offer)| {
-        let row = story.table().get(bundle)?;
+        let row = history.table().get(bundle)?;
 
         Some(Offered {
             bundle: bundle.clone(),
@@ -400,27 +400,30 @@ fn offers(story: &Story, now: UnixTime) -> Vec<Offered> {
                 _ => None,
             },
             text: offer.to_string(),
-            start: Start::of(bundle, row.version, story, now),
+            start: Start::new(bundle, row.version, history, now),
         })
     };
-    let offers = story.table().offers().filter(|(_, offer)| !is_probe(offer));
+    let offers = history
+        .table()
+        .offers()
+        .filter(|(_, offer)| !is_probe(offer));
     let mut offers: Vec<_> = offers.filter_map(describe).collect();
     offers.sort_by_key(|offer| offer.start.position);
     offers
 }
 
 /// What is in flight, the longest first.
-fn in_flight(story: &Story, now: UnixTime) -> Vec<InFlight> {
-    let mut rows: Vec<_> = story.table().in_flight().collect();
+fn in_flight(history: &ClusterHistory, now: UnixTime) -> Vec<InFlight> {
+    let mut rows: Vec<_> = history.table().in_flight().collect();
     rows.retain(|(_, row)| !is_suspended(row));
     let began = |(bundle, row): &(&BundleId, &Row)| {
-        let begun = story.moves.begun(bundle);
+        let begun = history.moves.begun(bundle);
         begun.map_or(row.version, |begun| begun.at)
     };
     rows.sort_by_key(|row| (began(row), row.0.clone()));
     let describe = |(bundle, row): (&BundleId, &Row)| {
-        let begun = story.moves.begun(bundle);
-        let next = story
+        let begun = history.moves.begun(bundle);
+        let next = history
             .table()
             .destination(bundle)
             .and_then(Destination::broker);
@@ -435,15 +438,15 @@ fn in_flight(story: &Story, now: UnixTime) -> Vec<InFlight> {
             },
             from: holder.or_else(|| begun.and_then(|begun| begun.from.clone())),
             to: next.cloned(),
-            start: Start::of(bundle, began(&(bundle, row)), story, now),
+            start: Start::new(bundle, began(&(bundle, row)), history, now),
         }
     };
     rows.into_iter().map(describe).collect()
 }
 
 impl Moved {
-    fn of(one: &Move, story: &Story) -> Self {
-        let (began, ended) = (story.times.at(one.began), story.times.at(one.ended));
+    fn new(one: &Move, history: &ClusterHistory) -> Self {
+        let (began, ended) = (history.times.at(one.began), history.times.at(one.ended));
         let took = ended.zip(began).map(|(ended, began)| ended.since(began));
         Self {
             bundle: one.bundle.clone(),

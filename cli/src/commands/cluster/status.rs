@@ -6,7 +6,7 @@ use super::health::Failed;
 use super::observer::Observer;
 use super::outage::Outage;
 use super::overview::{Broker, InFlight, Load, Moved, Overview, Problem, Role, Start};
-use super::why::write_reason;
+use super::reason::write_reason;
 use crate::engine::is_address;
 use crate::moment::{clock, length};
 use crate::printer::Printer;
@@ -26,7 +26,7 @@ const MOVES_SHOWN: usize = 10;
 
 /// Prints the state. The exit status is 1 if something is wrong, and 2 if the state is unknown.
 pub(super) fn run(address: &Path, printer: &mut Printer<'_>) -> Result<Exit, Error> {
-    match Connection::open(address).and_then(|opened| Observer::start(opened)?.look()) {
+    match Connection::open(address).and_then(|opened| Observer::start(opened)?.refresh_state()) {
         Ok(overview) => printer.verdict(&overview, overview.problems.is_empty()),
         Err(error) => {
             // An alert on `problems` must fire then too.
@@ -71,7 +71,7 @@ impl Display for Overview {
             };
             writeln!(f, "\n{which} suspended until `resume`.")?;
         }
-        writeln!(f, "\n{}", self.rules_in_words())?;
+        writeln!(f, "\n{}", self.describe_protocol_version())?;
         self.write_hooks(f)?;
         self.write_offers(f)?;
         self.write_in_flight(f)?;
@@ -89,7 +89,7 @@ impl Display for Overview {
 
 impl Overview {
     /// The version of the rules, and which brokers keep it from being raised.
-    pub(super) fn rules_in_words(&self) -> String {
+    pub(super) fn describe_protocol_version(&self) -> String {
         let text = format!("The cluster uses protocol version {}.", self.rules);
         let is_behind =
             |broker: &&Broker| self.rules < RULES_VERSION && broker.rules == Some(self.rules);
@@ -221,7 +221,7 @@ impl Moved {
 pub(super) fn brokers(brokers: &[Broker]) -> Grid<'_, &Broker> {
     let load =
         |shown: fn(&Load) -> String| move |row: &Broker| or_dash(row.load.as_ref().map(shown));
-    let table = Grid::of(brokers)
+    let table = Grid::new(brokers)
         .name("broker", |row| &row.broker)
         .text("state", role)
         .number("bundles", |row| row.bundles)

@@ -3,7 +3,7 @@
 use super::observer::Observer;
 use crate::interrupt;
 use crate::printer::Printer;
-use crate::text::harmless;
+use crate::text::escape_controls;
 use crate::{Error, Status};
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal};
@@ -31,7 +31,7 @@ pub(super) fn run(mut observer: Observer, printer: &mut Printer<'_>) -> Result<S
     let mut show = || {
         let mut failure = None;
         while !interrupted.is_set() {
-            match observer.look() {
+            match observer.refresh_state() {
                 Ok(overview) if is_screen => {
                     failure = None;
                     printer.print_raw(&screen(&overview.to_string()))?;
@@ -73,7 +73,7 @@ fn screen(text: &str) -> String {
     let (width, height) = size.map_or((80, 24), |(Width(width), Height(height))| {
         (usize::from(width), usize::from(height))
     });
-    fit(&harmless(text), width, height)
+    fit(&escape_controls(text), width, height)
 }
 
 fn fit(text: &str, width: usize, height: usize) -> String {

@@ -1,7 +1,7 @@
 //! `deedbook cluster ADDRESS watch`: the changes of a cluster as they come.
 
 use super::connection::Connection;
-use super::story::Story;
+use super::history::ClusterHistory;
 use super::top::pause;
 use crate::engine::is_unavailable;
 use crate::interrupt;
@@ -31,17 +31,17 @@ impl Watch {
         printer: &mut Printer<'_>,
     ) -> Result<Status, Error> {
         let interrupted = interrupt::flag();
-        let mut story = Story::new(Arc::clone(&connection.history));
+        let mut history = ClusterHistory::new(Arc::clone(&connection.history));
         if let Some(members) = connection.members()? {
-            story.members.know_leader(&members);
+            history.members.set_fallback_leader(&members);
         }
-        story.catch_up_with(|event| match self.since {
+        history.catch_up_with(|event| match self.since {
             Some(Moment(since)) if event.time >= Some(since) => printer.print_line(&event),
             _ => Ok(()),
         })?;
         let mut is_reachable = true;
         while !interrupted.is_set() {
-            match story.next(PAUSE) {
+            match history.next(PAUSE) {
                 Err(error) if is_unavailable(&error) => {
                     if std::mem::take(&mut is_reachable) {
                         let cause = error.to_string();

@@ -6,8 +6,8 @@ use super::observer::Observer;
 use super::overview::{Overview, Role};
 use super::owned_since::OwnedSince;
 use super::subject::Subject;
-use crate::commands::offers::{is_probe, offer_of, record_in_words};
-use crate::engine::PATIENCE;
+use crate::commands::offers::{describe_record, is_probe, offer_of};
+use crate::engine::TIMEOUT;
 use crate::moment::{Moment, as_stamp, clock};
 use crate::printer::Printer;
 use crate::text::{Grid, or_dash};
@@ -83,10 +83,10 @@ impl Who {
             Some(Moment(at)) => self.answer_then(&connection, at)?,
             None => {
                 let mut observer = Observer::start(connection)?;
-                let overview = observer.look()?;
-                let story = observer.story();
-                let (times, owned_since) = (&story.times, &story.owned_since);
-                self.answer(story.table(), times, owned_since, None, Some(&overview))?
+                let overview = observer.refresh_state()?;
+                let history = observer.history();
+                let (times, owned_since) = (&history.times, &history.owned_since);
+                self.answer(history.table(), times, owned_since, None, Some(&overview))?
             }
         };
         printer.print(&answer)?;
@@ -161,7 +161,7 @@ fn read_until(connection: &Connection, at: UnixTime) -> Result<(Table, Times, Ow
     // Whether a snapshot is all that the log has about bundles.
     let mut is_compacted = false;
     loop {
-        match feed.wait(PATIENCE)?.ok_or(Error::Silent)? {
+        match feed.wait(TIMEOUT)?.ok_or(Error::Silent)? {
             FeedItem::Jump(snapshot) => (table, is_compacted) = (*snapshot, true),
             FeedItem::Tail(TailItem::CaughtUp { .. })
                 if is_compacted && times.first().is_none() =>
@@ -212,7 +212,7 @@ impl Ownership {
         if let Some(unserved) = self.unserved.as_ref().filter(|_| !self.dead) {
             return format!(
                 "{bundle} has been {unserved}. It is {} {since}.",
-                record_in_words(&self.record)
+                describe_record(&self.record)
             );
         }
         match &self.record {
@@ -236,12 +236,12 @@ impl Ownership {
             }
             Record::Free => format!("No broker {verb} {bundle}. It is free {since}."),
             Record::Assigning { .. } if self.next.is_none() => {
-                let state = record_in_words(&self.record);
+                let state = describe_record(&self.record);
                 format!("No broker {verb} {bundle}. It is {state} {since}.")
             }
             record => format!(
                 "{bundle} is in flight {since}: {}.",
-                record_in_words(record)
+                describe_record(record)
             ),
         }
     }
@@ -268,11 +268,11 @@ impl fmt::Display for Answer {
             };
             format!(
                 "{}{condition}{}",
-                record_in_words(&row.record),
+                describe_record(&row.record),
                 row.offer_suffix()
             )
         };
-        let table = Grid::of(&self.bundles)
+        let table = Grid::new(&self.bundles)
             .name("bundle", |row| &row.bundle)
             .text("record", record)
             .text("since", |row| row.since(self.history_from))

@@ -44,7 +44,7 @@ pub(super) struct History {
     /// Whether a bundle had a second event, so that any compacted part is over.
     is_past_compacted: bool,
     /// Whether a bundle starts at rest before that.
-    has_resting: bool,
+    has_settled_start: bool,
     /// The first bundle that starts above version 1.
     first: Option<Start>,
     /// The first that does so after any compacted part.
@@ -90,7 +90,7 @@ impl History {
         let Some(record) = event.observed.as_ref().map(|observed| &observed.record) else {
             return;
         };
-        self.has_resting |= !self.is_past_compacted && !record.state.is_in_flight();
+        self.has_settled_start |= !self.is_past_compacted && !record.state.is_in_flight();
         if record.version <= 1 {
             return;
         }
@@ -150,7 +150,7 @@ impl History {
             _ if self.stored.is_some() => None,
             Some(true) => None,
             // The compacted part has at least the owner of the load topics, which is at rest.
-            None if self.has_resting => self.late.as_ref(),
+            None if self.has_settled_start => self.late.as_ref(),
             _ => self.first.as_ref(),
         }?;
         Some(format!(

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::io::{self, BufRead, BufReader, Read};
 
 /// An archive may expand to this size at any ratio, in bytes.
-const UNPACKED_FREELY: u64 = 16 << 20;
+const UNPACKED_BYTES_ALLOWED: u64 = 16 << 20;
 
 /// Beyond that, the most bytes that one byte may expand to. Real events stay far below.
 const RATIO_MAX: u64 = 250;
@@ -55,7 +55,7 @@ pub(super) fn unpacked(reader: impl Read, packed: &Cell<u64>) -> impl BufRead {
 
 impl<R: Read> Read for Unpacked<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.unpacked > UNPACKED_FREELY.max(self.packed.get().saturating_mul(RATIO_MAX)) {
+        if self.unpacked > UNPACKED_BYTES_ALLOWED.max(self.packed.get().saturating_mul(RATIO_MAX)) {
             return Err(io::Error::other(format!(
                 "it expands to more than {RATIO_MAX} times its size; if that is expected, \
                  decompress it first"

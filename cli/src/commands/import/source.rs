@@ -54,7 +54,8 @@ pub(super) fn read_file(path: &Path, replay: &mut Replay, stop: &Flag) -> Result
     if about.is_dir() {
         return Err(unreadable(io::ErrorKind::IsADirectory.into()));
     }
-    source.bar = crate::watch::progress("{bytes} of {total_bytes} {wide_bar} {msg}", about.len());
+    source.bar =
+        crate::progress::progress("{bytes} of {total_bytes} {wide_bar} {msg}", about.len());
     let text = BufReader::with_capacity(1 << 16, source.bar.wrap_read(file));
     let outcome = source.read(text).map_err(unreadable);
     source.bar.finish_and_clear();

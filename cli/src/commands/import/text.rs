@@ -150,7 +150,7 @@ impl Output<'_> {
         if shown.is_empty() && left == 0 {
             return Ok(());
         }
-        write!(f, "\n{heading}\n{}", columns(Grid::of(shown)))?;
+        write!(f, "\n{heading}\n{}", columns(Grid::new(shown)))?;
         if left > 0 {
             writeln!(f, "  and {left} more")?;
         }

@@ -95,7 +95,7 @@ impl At {
 impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.rows.is_empty() {
-            let table = Grid::of(&self.rows)
+            let table = Grid::new(&self.rows)
                 .text("bundle", |row| &row.bundle)
                 .text("record", |row| &row.record)
                 .number("since", |row| row.version)

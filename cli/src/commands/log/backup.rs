@@ -3,8 +3,8 @@
 use super::{Folder, positions};
 use crate::folder::NewFolder;
 use crate::printer::Printer;
+use crate::progress::Tracker;
 use crate::text::{self, count, one_line};
-use crate::watch::Watch;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::log::file::{Copied, Copying, Identity};
@@ -64,9 +64,9 @@ fn copy(
     let source = folder.storage()?;
     let new = NewFolder::create(target)?;
     let mut copying = Copying::begin(source, new.storage()?, identity)?;
-    let watch = Watch::bytes(copying.bytes());
+    let tracker = Tracker::bytes(copying.bytes());
     let copied = loop {
-        watch.at(copying.bytes_done())?;
+        tracker.at(copying.bytes_done())?;
         if let Some(copied) = copying.step()? {
             break copied;
         }

@@ -2,8 +2,8 @@
 
 use super::{Source, torn};
 use crate::printer::Printer;
+use crate::progress::Tracker;
 use crate::text::{count, one_line};
-use crate::watch::Watch;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::BootClock;
@@ -92,11 +92,11 @@ fn lead_and_compact(log: FileLog) -> Result<Report, Error> {
 /// Compacts the log. If it stops before the snapshot is published, the log is unchanged.
 fn compact(log: Arc<FileLog>, epoch: Epoch) -> Result<Report, Error> {
     let horizon = log.snapshot()?.map_or(0, |newest| newest.horizon().get());
-    let watch = Watch::records(log.end().get().saturating_sub(horizon));
+    let tracker = Tracker::records(log.end().get().saturating_sub(horizon));
     let mut attempt = Attempt::new(log, epoch, End::CaughtUp, Config::default());
     loop {
         match attempt.step(Duration::ZERO)? {
-            Progress::Replaying | Progress::Writing => watch.at(attempt.report().entries_read)?,
+            Progress::Replaying | Progress::Writing => tracker.at(attempt.report().entries_read)?,
             Progress::Publishing | Progress::Trimming => {}
             Progress::Done(report) => return Ok(report),
         }

@@ -3,10 +3,10 @@
 use super::replay::oldest;
 use super::{Folder, before, file_name};
 use crate::commands::offers::{Step, StepReader};
-use crate::engine::PATIENCE;
+use crate::engine::TIMEOUT;
 use crate::moment::{as_stamp, clock};
 use crate::printer::Printer;
-use crate::watch::Watch;
+use crate::progress::Tracker;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::UnixTime;
@@ -66,7 +66,7 @@ impl Steps {
         while let Some(reader) = &mut self.0
             && reader.table().next().get() <= record.position
         {
-            match reader.wait(PATIENCE) {
+            match reader.wait(TIMEOUT) {
                 Ok(Some(ReaderEvent::Applied { applied, .. }))
                     if applied.position.get() == record.position =>
                 {
@@ -111,12 +111,12 @@ impl Dump {
             log.map(|log| Reader::new(Arc::new(log))),
             StepReader::default(),
         );
-        let watch = Watch::printed_records(stat.end.get());
+        let tracker = Tracker::printed_records(stat.end.get());
         let records = inspect::records_from(storage, from)?
             .take(self.max.unwrap_or(usize::MAX))
             .map(|record| {
                 let record = record?;
-                watch.at(record.position.get())?;
+                tracker.at(record.position.get())?;
                 Ok(steps.explain(Record::stored(&record)))
             });
         printer.print_list("records", records)?;
@@ -145,7 +145,7 @@ impl Dump {
             self.from.is_none().then(|| Reader::new(Arc::clone(log))),
             StepReader::default(),
         );
-        let mut next = || match tail.next(PATIENCE)?.ok_or(Error::Silent)? {
+        let mut next = || match tail.next(TIMEOUT)?.ok_or(Error::Silent)? {
             TailItem::Payload { position, payload } => {
                 Ok(Some(steps.explain(Record::new(position, &payload))))
             }

@@ -2,8 +2,8 @@
 
 use crate::history::{Shape, write_log};
 use crate::printer::Printer;
+use crate::progress::Tracker;
 use crate::text::count;
-use crate::watch::Watch;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::log::file::{Durability, FileLog};
@@ -61,11 +61,11 @@ impl Generate {
         crate::folder::check_unused(&self.dir)?;
         let log = FileLog::builder(&self.dir).durability(Durability::Never);
         let log = log.open()?;
-        let watch = Watch::records(self.changes);
+        let tracker = Tracker::records(self.changes);
         let history = write_log(&log, self.shape(), |left| {
-            watch.at(self.changes.saturating_sub(left)).is_ok()
+            tracker.at(self.changes.saturating_sub(left)).is_ok()
         })?;
-        drop(watch);
+        drop(tracker);
         log.close();
         let left = history.left();
         if left > 0 {

@@ -2,7 +2,7 @@
 
 use super::replay::{oldest, replay_each};
 use super::{Source, dump};
-use crate::commands::offers::{StepReader, record_in_words, record_with_offer};
+use crate::commands::offers::{StepReader, describe_record, record_with_offer};
 use crate::moment::as_stamp;
 use crate::printer::Printer;
 use crate::text::count;
@@ -116,7 +116,7 @@ impl History {
             Some(change) => match &change.next {
                 Some(next) => format!(
                     "{}, if unchanged since {}",
-                    record_in_words(next),
+                    describe_record(next),
                     change.expected
                 ),
                 None => format!("to be removed, if unchanged since {}", change.expected),
@@ -157,7 +157,7 @@ impl History {
 }
 
 fn record(row: &Row) -> String {
-    record_in_words(&row.record)
+    describe_record(&row.record)
 }
 
 impl fmt::Display for Output {

@@ -4,8 +4,8 @@ use super::Folder;
 use super::verify::verify;
 use crate::folder::{NewFolder, beside, rename, sync_parent};
 use crate::printer::Printer;
+use crate::progress::Tracker;
 use crate::text::{count, one_line};
-use crate::watch::Watch;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::ids::Position;
@@ -135,13 +135,13 @@ fn read_all(mut salvage: repair::Salvage, end: Position) -> Result<Salvaged, Err
         table = Table::load(Snapshot::open(source)?)?;
     }
     let snapshot = table.next();
-    let watch = Watch::records(end.get());
+    let tracker = Tracker::records(end.get());
     let mut records = 0;
     let damage = loop {
         match salvage.read() {
             Ok(None) => break None,
             Ok(Some((position, payload))) => {
-                watch.at(position.get())?;
+                tracker.at(position.get())?;
                 records += 1;
                 match payload {
                     Payload::Entry(entry) => _ = table.apply(position, &entry)?,

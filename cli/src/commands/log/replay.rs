@@ -1,8 +1,8 @@
 //! Reads a log into a table, to its end or to a position.
 
 use crate::Error;
-use crate::engine::PATIENCE;
-use crate::watch::Watch;
+use crate::engine::TIMEOUT;
+use crate::progress::Tracker;
 use deedbook::ids::Position;
 use deedbook::log::EventLog;
 use deedbook::log::file::{ReadOnlyFileLog, inspect};
@@ -22,13 +22,13 @@ pub(super) struct Replay {
 
 /// Reads the records before `end`, or all of them.
 pub(super) fn replay_all(log: Arc<dyn EventLog>, end: Option<Position>) -> Result<Replay, Error> {
-    let watch = Watch::records(end.unwrap_or_default().get());
+    let tracker = Tracker::records(end.unwrap_or_default().get());
     let end = end.unwrap_or(Position::new(u64::MAX));
     let mut table = Table::default();
     let (mut from, mut snapshot_rows) = (table.next(), 0);
     let mut feed = Feed::new(log, from);
     while table.next() < end {
-        match feed.replay(&mut table, end, PATIENCE)? {
+        match feed.replay(&mut table, end, TIMEOUT)? {
             table::Replay::Jumped => {
                 (from, snapshot_rows) = (table.next(), table.row_count() as u64);
             }
@@ -36,7 +36,7 @@ pub(super) fn replay_all(log: Arc<dyn EventLog>, end: Option<Position>) -> Resul
             table::Replay::Nothing => return Err(Error::Silent),
             table::Replay::CaughtUp => break,
         }
-        watch.at(table.next().get())?;
+        tracker.at(table.next().get())?;
     }
     Ok(Replay {
         table,
@@ -52,12 +52,12 @@ pub(super) fn replay_each(
     end: Option<Position>,
     mut each: impl FnMut(&ReaderEvent, &Table),
 ) -> Result<Reader, Error> {
-    let watch = Watch::records(end.unwrap_or_default().get());
+    let tracker = Tracker::records(end.unwrap_or_default().get());
     let mut reader = Reader::new(log);
     while end.is_none_or(|end| reader.table().next() < end) {
-        let event = reader.wait(PATIENCE)?.ok_or(Error::Silent)?;
+        let event = reader.wait(TIMEOUT)?.ok_or(Error::Silent)?;
         each(&event, reader.table());
-        watch.at(reader.table().next().get())?;
+        tracker.at(reader.table().next().get())?;
         if matches!(event, ReaderEvent::CaughtUp { .. }) {
             break;
         }

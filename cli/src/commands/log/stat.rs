@@ -2,7 +2,7 @@
 
 use super::replay::{Replay, replay_all};
 use super::{Source, TORN_END, file_name, positions, torn};
-use crate::commands::offers::record_in_words;
+use crate::commands::offers::describe_record;
 use crate::printer::Printer;
 use crate::text::{self, Grid, count};
 use crate::{Error, Status};
@@ -172,7 +172,7 @@ fn oldest_in_flight(table: &Table) -> Option<InFlight> {
     let (bundle, row) = table.in_flight().min_by_key(|(_, row)| row.version)?;
     Some(InFlight {
         bundle: bundle.to_string(),
-        record: record_in_words(&row.record),
+        record: describe_record(&row.record),
         since: row.version.get(),
         records_ago: table.next().get() - row.version.get() - 1,
     })
@@ -181,7 +181,7 @@ fn oldest_in_flight(table: &Table) -> Option<InFlight> {
 impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(files) = &self.files {
-            let table = Grid::of(files.segments.iter().chain(&files.snapshots))
+            let table = Grid::new(files.segments.iter().chain(&files.snapshots))
                 .text("file", |row| &row.file)
                 .number("position", |row| row.position)
                 .number("size", |row| text::bytes(row.bytes));

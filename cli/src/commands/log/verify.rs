@@ -4,8 +4,8 @@ use super::replay::replay_all;
 use super::{Folder, TORN_END, file_name, torn};
 use crate::engine::is_unavailable;
 use crate::printer::Printer;
+use crate::progress::Tracker;
 use crate::text::{Grid, count, one_line, or_dash};
-use crate::watch::Watch;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::ids::Position;
@@ -121,9 +121,9 @@ const fn is_damage(flaw: &table::Error) -> bool {
 /// Reads every byte of every file.
 pub(super) fn verify(storage: &dyn Storage, path: &Path) -> Result<inspect::Report, Error> {
     let mut verification = inspect::Verification::begin(storage)?;
-    let watch = Watch::bytes(verification.bytes());
+    let tracker = Tracker::bytes(verification.bytes());
     while verification.step()? {
-        watch.at(verification.bytes_done())?;
+        tracker.at(verification.bytes_done())?;
     }
     let report = verification.finish();
     if report.log.is_none() && report.segments.is_empty() && report.flaw.is_none() {
@@ -177,7 +177,7 @@ impl fmt::Display for Output {
         if self.segments.is_empty() && self.snapshots.is_empty() {
             return self.write_verdict(f, "the log on the server");
         }
-        let segments = Grid::of(&self.segments)
+        let segments = Grid::new(&self.segments)
             .text("segment", |row| &row.file)
             .number("first", |row| row.first)
             .number("end", |row| row.end)
@@ -185,7 +185,7 @@ impl fmt::Display for Output {
             .text("", |row| fine(&row.flaw));
         writeln!(f, "{segments}")?;
         if !self.snapshots.is_empty() {
-            let snapshots = Grid::of(&self.snapshots)
+            let snapshots = Grid::new(&self.snapshots)
                 .number("snapshot", |row| row.horizon)
                 .number("epoch", |row| or_dash(row.epoch))
                 .number("blocks", |row| row.blocks)

@@ -172,7 +172,7 @@ impl Display for Compared {
             or_dash(after.map(|after| percent(after / self.imbalance_before)))
         };
         let share = |share| or_dash(self.has_traffic.then(|| percent(share)));
-        let mut table = Grid::of(&self.compared)
+        let mut table = Grid::new(&self.compared)
             .text("strategy", |row| row.strategy)
             .number("highest after", |row| points(row.hottest_after))
             .number("moves", |row| row.moves + row.unloads)
@@ -194,7 +194,7 @@ impl Display for Compared {
             )?;
         }
         let stopped = self.compared.iter();
-        Grid::of(stopped.filter_map(|row| Some((row.strategy, row.stopped.as_ref()?))))
+        Grid::new(stopped.filter_map(|row| Some((row.strategy, row.stopped.as_ref()?))))
             .text("strategy", |(strategy, _)| strategy)
             .name("broker", |(_, stop)| &stop.broker)
             .text("reason", |(_, stop)| &stop.text)

@@ -11,7 +11,7 @@ use std::fmt::{self, Formatter};
 /// The pairs that the avg strategy compared.
 pub(super) fn pairs(f: &mut Formatter<'_>, pairs: &[PairVerdict]) -> fmt::Result {
     let hits = |count, needed| format!("{count} of {needed}");
-    Grid::of(pairs)
+    Grid::new(pairs)
         .name("hot", |pair| &pair.hot)
         .name("cold", |pair| &pair.cold)
         .number("difference", |pair| points(Some(pair.difference)))
@@ -46,7 +46,7 @@ pub(super) fn search(f: &mut Formatter<'_>, search: Option<&SearchVerdict>) -> f
 
 /// The brokers that stand out, for strategies that look at one broker at a time.
 pub(super) fn triggered(f: &mut Formatter<'_>, brokers: &[BrokerOutput]) -> fmt::Result {
-    Grid::of(brokers.iter().filter(|row| row.triggered.is_some()))
+    Grid::new(brokers.iter().filter(|row| row.triggered.is_some()))
         .name("broker", |row| &row.broker)
         .text("reason", |row| or_dash(row.triggered.as_ref()))
         .number("sheds", |row| or_dash(row.amount.as_ref().map(amount)))
@@ -55,7 +55,7 @@ pub(super) fn triggered(f: &mut Formatter<'_>, brokers: &[BrokerOutput]) -> fmt:
 
 /// The rule that stopped each broker.
 pub(super) fn stopped(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::Result {
-    Grid::of(brokers.iter().filter(|row| row.stopped.is_some()))
+    Grid::new(brokers.iter().filter(|row| row.stopped.is_some()))
         .name("broker", |row| &row.broker)
         .text("reason", |row| or_dash(row.stopped.as_ref()))
         .section(f, "Nothing moves away from")

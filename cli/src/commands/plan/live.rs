@@ -11,7 +11,7 @@ use std::io::Write;
 /// Which strategy decides, and by which rules.
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
-pub(crate) struct Deciding {
+pub(crate) struct StrategyChoice {
     /// Strategy: avg, threshold, overload, uniform, transfer, global, payback, greedy or count
     /// [default: the leader's; without one avg, or count if no broker reports its load]
     #[arg(long, value_name = "NAME")]
@@ -24,7 +24,7 @@ pub(crate) struct Deciding {
     constraint_flags: ConstraintFlags,
 }
 
-impl Deciding {
+impl StrategyChoice {
     /// What the strategy would do if the load stayed as it is, and where the bundles of drained
     /// brokers would go.
     pub(crate) fn plan(

@@ -138,7 +138,7 @@ impl Measurement {
 impl Display for Measured {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let whole = |number: f64| rate(number).replace(".0", "");
-        let table = Grid::of(&self.measured)
+        let table = Grid::new(&self.measured)
             .text("strategy", |row| row.strategy)
             .number("rounds", |row| row.rounds)
             .number("moves", |row| whole((row.moves + row.unloads) as f64))

@@ -1,6 +1,5 @@
 //! `deedbook plan`: which bundles should move, and why the others stay.
 
-mod alike;
 mod commands;
 mod compared;
 mod coverage;
@@ -9,21 +8,22 @@ mod drained;
 mod expected;
 mod explained;
 mod flags;
+mod kept;
 pub(crate) mod live;
 mod measured;
 mod memory;
+mod merge_reasons;
 mod names;
 mod notes;
 mod output;
 mod profiles;
 mod splits;
-mod stays;
 mod text;
 mod verdict;
 
 pub(super) use flags::number;
 
-use super::cluster::{LiveCluster, Seen};
+use super::cluster::{LiveCluster, PlanInput};
 use crate::broker_conf::{BrokerConf, BrokerConfFlag};
 use crate::engine::is_address;
 use crate::load::read_reports;
@@ -200,7 +200,7 @@ impl Plan {
         &self,
         strategies: Vec<Settings>,
         err: &mut dyn Write,
-    ) -> Result<(Seen, Vec<Note>, Source), Error> {
+    ) -> Result<(PlanInput, Vec<Note>, Source), Error> {
         let others = [
             self.broker_conf.path(),
             self.constraint_flags.path(),
@@ -218,7 +218,7 @@ impl Plan {
             Source::Reports
         };
         let (load, notes) = cluster?;
-        let seen = Seen {
+        let seen = PlanInput {
             load,
             context: Context::default(),
             strategies,

@@ -16,7 +16,7 @@ pub(super) fn notes(f: &mut Formatter<'_>, notes: &[Note], details: Details) -> 
         }
     }
     let shown = details.shown(rows.len());
-    Grid::of(rows.iter().take(shown))
+    Grid::new(rows.iter().take(shown))
         .text("broker", |(brokers, _)| first_of(brokers, 2))
         .text("what was ignored or repaired", |(_, text)| text)
         .section(f, "Notes on the reports")?;

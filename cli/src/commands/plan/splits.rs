@@ -50,7 +50,7 @@ pub(super) fn reasons<'a, R: Display>(
     heading: &'a str,
     staying: &'a [Staying<R>],
 ) -> Grid<'a, &'a Staying<R>> {
-    Grid::of(staying)
+    Grid::new(staying)
         .name("bundle", |row| &row.bundle)
         .text(heading, |row| &row.reason)
 }
@@ -105,7 +105,7 @@ fn serialize_keys<S: Serializer>(cuts: &[u32], serializer: S) -> Result<S::Ok, S
 impl Display for Splits {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let rounds = count(self.rounds, "round");
-        Grid::of(&self.planned)
+        Grid::new(&self.planned)
             .name("bundle", |split| &split.bundle)
             .name("owner", |split| &split.broker)
             .text("at", |split| keys(&split.cuts).join(", "))

@@ -1,10 +1,10 @@
 //! The output of `plan` as text for people.
 
 use super::details;
+use super::kept::stays;
 use super::notes::notes;
 use super::output::{BrokerOutput, Output};
 use super::splits::reasons;
-use super::stays::stays;
 use crate::text::{Grid, bytes_per_second, count, or_dash, paragraph, points, rate};
 use deedbook::planner::{Move, StopReason, Strategy, Unload};
 use std::fmt::{self, Display, Formatter};
@@ -112,7 +112,7 @@ impl Output {
 }
 
 pub(super) fn moves(moves: &[Move]) -> Grid<'_, &Move> {
-    let table = Grid::of(moves)
+    let table = Grid::new(moves)
         .name("bundle", |planned| &planned.bundle)
         .name("from", |planned| &planned.from)
         .name("to", |planned| &planned.to);
@@ -122,7 +122,7 @@ pub(super) fn moves(moves: &[Move]) -> Grid<'_, &Move> {
 }
 
 pub(super) fn unloads(unloads: &[Unload]) -> Grid<'_, &Unload> {
-    let table = Grid::of(unloads)
+    let table = Grid::new(unloads)
         .name("bundle", |planned| &planned.bundle)
         .name("from", |planned| &planned.from);
     with_traffic(table, unloads, |planned| {
@@ -131,7 +131,7 @@ pub(super) fn unloads(unloads: &[Unload]) -> Grid<'_, &Unload> {
 }
 
 fn scores(brokers: &[BrokerOutput]) -> Grid<'_, &BrokerOutput> {
-    let table = Grid::of(brokers)
+    let table = Grid::new(brokers)
         .name("broker", |row| &row.broker)
         .number("score", |row| points(row.score))
         .text("resource", |row| or_dash(row.resource.as_ref()))

@@ -119,7 +119,7 @@ impl Flags {
             if let Some(Kinds(kinds)) = &self.faults {
                 chaos = chaos.with_faults(kinds.clone());
             }
-            match self.play(&chaos, printer)? {
+            match self.run_seed(&chaos, printer)? {
                 Ok(report) => output.add(&report),
                 Err(failure) => {
                     output.broken = Some(Broken::new(&chaos, *failure, printer.err));
@@ -144,7 +144,7 @@ impl Flags {
     }
 
     /// Plays one seed. With `--trace`, prints its events.
-    fn play(
+    fn run_seed(
         &self,
         chaos: &Chaos,
         printer: &mut Printer<'_>,

@@ -16,7 +16,7 @@ use crate::scenario::{self, Loaded};
 use crate::text::{Details, count};
 use crate::{Error, Status};
 use clap::Args;
-use compare::{Asked, Compare};
+use compare::{Compare, CompareInput};
 use deedbook::ids::Position;
 use deedbook::log::file::{Durability, FileLog};
 use deedbook::planner::Shedder;
@@ -107,7 +107,7 @@ impl Simulate {
         scenario.seed = self.seed.unwrap_or(scenario.seed);
         scenario.rounds.max = self.rounds.unwrap_or(scenario.rounds.max);
         if self.seeds.is_some() || self.compare.is_wanted() {
-            let asked = Asked {
+            let asked = CompareInput {
                 path,
                 seeds: self.seeds.unwrap_or(compare::SEEDS),
                 rounds: self.rounds,
@@ -116,11 +116,11 @@ impl Simulate {
             return self.compare.run(&asked, loaded, printer);
         }
         loaded.warn(printer.err);
-        self.play(path, loaded, printer)
+        self.run_scenario(path, loaded, printer)
     }
 
     /// Plays the scenario once, with real brokers.
-    fn play(
+    fn run_scenario(
         &self,
         path: &Path,
         loaded: Loaded,
@@ -150,13 +150,13 @@ impl Simulate {
             .log
             .clone()
             .unwrap_or_else(|| temporary.path().join("log"));
-        let mut play = self.start(scenario, shedder, &folder)?;
-        output.play(&mut play, loaded.moments)?;
+        let mut run = self.start(scenario, shedder, &folder)?;
+        output.record_rounds(&mut run, loaded.moments)?;
         output.verdict = output.in_words();
         if output.interrupted {
             return printer.interrupted(&output, &count(output.rounds.len(), "round"));
         }
-        let ending = play.finish()?;
+        let ending = run.finish()?;
         let log = self
             .engine
             .as_ref()
@@ -172,16 +172,16 @@ impl Simulate {
 impl Output {
     /// Plays the rounds. Ctrl-C stops after the current one. A recorded load that begins at one of
     /// the moments counts as an event of the next round.
-    fn play(
+    fn record_rounds(
         &mut self,
-        play: &mut ClusterRun,
+        run: &mut ClusterRun,
         moments: Vec<(Duration, String)>,
     ) -> Result<(), Error> {
         let mut moments = moments.into_iter().peekable();
         let stop = interrupt::flag();
         let style = "round {pos} of at most {len} {wide_bar} {msg}, {eta} left";
-        let bar = crate::watch::progress(style, play.rounds_max().into());
-        while let Some(round) = play.next_round()? {
+        let bar = crate::progress::progress(style, run.rounds_max().into());
+        while let Some(round) = run.next_round()? {
             bar.inc(1);
             bar.set_message(count(round.moves.len(), "move"));
             let made = round.moves.iter().filter(|made| is_done(&made.answer));
@@ -199,7 +199,7 @@ impl Output {
             }
         }
         bar.finish_and_clear();
-        self.measures = Figure::all(play.history());
+        self.measures = Figure::all(run.history());
         Ok(())
     }
 }

@@ -70,7 +70,7 @@ impl Output {
 
     fn show_measures(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_shown = |figure: &&Figure| self.details.wanted || is_in_summary(figure.name);
-        Grid::of(self.measures.iter().filter(is_shown))
+        Grid::new(self.measures.iter().filter(is_shown))
             .text("measure", |row| label(&row.measure))
             .number("of all rounds", |row| shown(row.value))
             .section(f, "Measures")?;
@@ -84,7 +84,7 @@ impl Output {
 
     fn show_rounds(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let moves = |round: &RoundOutput| round.moves.iter().filter(|made| made.done).count();
-        Grid::of(&self.rounds)
+        Grid::new(&self.rounds)
             .number("round", |row| row.round)
             .number("time", |row| time(row.at_s))
             .number("hottest", |row| points(extremes(&row.brokers).unzip().0))
@@ -110,13 +110,13 @@ impl Output {
                 .or_insert((0, reason))
                 .0 += 1;
         }
-        Grid::of(sheddings)
+        Grid::new(sheddings)
             .number("round", |((round, _), _)| round)
             .name("broker", |((_, broker), _)| broker)
             .number("bundles", |(_, (bundles, _))| bundles)
             .text("because", |(_, (_, reason))| reason)
             .section(f, "Sheddings")?;
-        Grid::of(moves)
+        Grid::new(moves)
             .number("round", |(round, _)| round)
             .name("bundle", |(_, made)| &made.bundle)
             .name("from", |(_, made)| &made.from)
@@ -128,7 +128,7 @@ impl Output {
 
     fn show_splits(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rounds = self.rounds.iter();
-        Grid::of(rounds.flat_map(|round| repeat(round.round).zip(&round.splits)))
+        Grid::new(rounds.flat_map(|round| repeat(round.round).zip(&round.splits)))
             .number("round", |(round, _)| round)
             .name("bundle", |(_, made)| &made.bundle)
             .name("owner", |(_, made)| &made.broker)
@@ -142,7 +142,7 @@ impl Output {
         let start: &[BrokerOutput] = self.rounds.first().map_or(&[], |round| &round.brokers);
         let first = |last: &BrokerOutput| start.iter().find(|row| row.broker == last.broker);
         let bundles_at_first = |last| or_dash(first(last).map(|row| row.bundles));
-        Grid::of(&end.brokers)
+        Grid::new(&end.brokers)
             .name("broker", |row| &row.broker)
             .number("at first", |row| {
                 points(first(row).and_then(|first| first.score))

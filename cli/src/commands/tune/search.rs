@@ -6,7 +6,7 @@ use crate::broker_conf::default_placement;
 use crate::change::{part, set};
 use crate::judge::Outcome;
 use crate::scenario::Loaded;
-use crate::trials::{End, Run, Variant, play_all, progress};
+use crate::trials::{End, Run, Variant, progress, run_all};
 use deedbook::planner::{Mode, Settings};
 use deedbook::sim::FastRun;
 use indicatif::ProgressBar;
@@ -182,7 +182,7 @@ impl<'a> Search<'a> {
     }
 
     fn evaluate_batch(&self, choices: &[Choice], seeds: &[u64]) -> Result<Vec<Candidate>, Error> {
-        let outcomes = self.play(choices, seeds)?;
+        let outcomes = self.run_choices(choices, seeds)?;
         let runs = self.loaded.len() * seeds.len();
         let candidates = choices.iter().cloned().zip(outcomes);
         let candidates = candidates.filter(|(_, outcomes)| outcomes.len() == runs);
@@ -204,7 +204,7 @@ impl<'a> Search<'a> {
     }
 
     /// The outcomes of each choice, in order of scenarios and seeds.
-    fn play(&self, choices: &[Choice], seeds: &[u64]) -> Result<Vec<Vec<Outcome>>, Error> {
+    fn run_choices(&self, choices: &[Choice], seeds: &[u64]) -> Result<Vec<Vec<Outcome>>, Error> {
         let mut outcomes_by_choice = vec![Vec::new(); choices.len()];
         let settings = choices.iter().map(|choice| self.settings(choice));
         let settings: Vec<Settings> = settings.collect::<Result<_, _>>()?;
@@ -225,8 +225,8 @@ impl<'a> Search<'a> {
             let variants: Vec<Variant> = variants.collect();
             let outcome =
                 |run: FastRun, end| (end == End::Whole).then(|| Outcome::new(&run.finish()));
-            let played = (&scenario, loaded.reference);
-            let outcomes = play_all(played, &variants, &runs, &self.bar, |run| run, outcome)?;
+            let executed = (&scenario, loaded.reference);
+            let outcomes = run_all(executed, &variants, &runs, &self.bar, |run| run, outcome)?;
             for (run, outcome) in outcomes {
                 if let Some(outcomes) = outcomes_by_choice.get_mut(run.variant) {
                     outcomes.push(outcome);
@@ -239,7 +239,9 @@ impl<'a> Search<'a> {
     /// The outcomes of the same runs with the current settings and with a choice.
     pub(super) fn check(&self, choice: &Choice, seeds: &[u64]) -> Result<[Vec<Outcome>; 2], Error> {
         let current = vec![None; self.parameters.len()];
-        let mut outcomes = self.play(&[current, choice.clone()], seeds)?.into_iter();
+        let mut outcomes = self
+            .run_choices(&[current, choice.clone()], seeds)?
+            .into_iter();
         Ok([(); 2].map(|()| outcomes.next().unwrap_or_default()))
     }
 

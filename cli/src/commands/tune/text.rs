@@ -63,7 +63,7 @@ impl Output {
         let measures = &self.held_back.measures;
         let headings = Vec::from_iter(measures.iter().map(|checked| label(&checked.measure)));
         let rows = if self.best.is_empty() { 1 } else { 2 };
-        let rows = Grid::of(["current", "best"].into_iter().take(rows));
+        let rows = Grid::new(["current", "best"].into_iter().take(rows));
         let mut table = rows.name("settings", |name| name);
         for (heading, checked) in headings.iter().zip(measures) {
             let value = |name| {
@@ -91,7 +91,7 @@ impl Output {
 
     /// The settings that no others beat in both evenness and moved traffic.
     fn show_curve(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Grid::of(&self.curve)
+        Grid::new(&self.curve)
             .text("", |point| match (point.is_best, point.is_now) {
                 (true, true) => "best, current",
                 (true, _) => "best",

@@ -57,7 +57,7 @@ pub(super) enum Condition {
 }
 
 impl KeySpace {
-    pub(super) fn of(table: &Table, overview: &Overview) -> Self {
+    pub(super) fn new(table: &Table, overview: &Overview) -> Self {
         let dead = overview
             .brokers
             .iter()

@@ -9,7 +9,7 @@ use super::observer::Observer;
 use super::overview::Overview;
 use crate::interrupt;
 use crate::printer::Printer;
-use crate::text::harmless;
+use crate::text::escape_controls;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::{BootClock, Clock, Tick};
@@ -44,12 +44,12 @@ pub(super) struct Page {
 struct Site {
     observer: Observer,
     /// The last state, and when it was seen.
-    seen: Option<(Tick, Seen)>,
+    seen: Option<(Tick, PageState)>,
 }
 
 /// The state of the cluster, with its picture.
 #[derive(Clone, Debug)]
-struct Seen {
+struct PageState {
     overview: Overview,
     keys: KeySpace,
 }
@@ -99,7 +99,7 @@ impl Site {
         // A name must not change the direction of the text around it. JSON has its own escapes.
         let content = match kind {
             "application/json" => content,
-            _ => harmless(&content).into_owned(),
+            _ => escape_controls(&content).into_owned(),
         };
         let mut response = Response::from_string(content).with_status_code(code);
         for (name, value) in [
@@ -118,12 +118,16 @@ impl Site {
 
     fn find(&mut self, url: &str) -> Answer {
         match url {
-            "/" => (200, "text/html", render::page(self.look().as_ref())),
-            "/state" => match self.look() {
+            "/" => (
+                200,
+                "text/html",
+                render::page(self.refresh_state().as_ref()),
+            ),
+            "/state" => match self.refresh_state() {
                 Ok(seen) => (200, "text/html", render::state(&seen).into_string()),
                 Err(error) => (503, "text/plain", error),
             },
-            "/status.json" => match self.look() {
+            "/status.json" => match self.refresh_state() {
                 Ok(seen) => {
                     let json = serde_json::to_string_pretty(&seen.overview);
                     (200, "application/json", json.unwrap_or_default())
@@ -137,17 +141,17 @@ impl Site {
     }
 
     /// The state, not older than a second; or why it is unknown.
-    fn look(&mut self) -> Result<Seen, String> {
+    fn refresh_state(&mut self) -> Result<PageState, String> {
         let now = BootClock.now();
         if let Some((at, seen)) = &self.seen
             && now.since(*at) < KEPT
         {
             return Ok(seen.clone());
         }
-        let overview = self.observer.look();
+        let overview = self.observer.refresh_state();
         let overview = overview.map_err(|error| self.observer.outage(&error).in_words())?;
-        let keys = KeySpace::of(self.observer.story().table(), &overview);
-        let seen = Seen { overview, keys };
+        let keys = KeySpace::new(self.observer.history().table(), &overview);
+        let seen = PageState { overview, keys };
         self.seen = Some((now, seen.clone()));
         Ok(seen)
     }

@@ -1,11 +1,11 @@
 //! The HTML of the page. Names are text in it, whatever they contain.
 
-use super::Seen;
+use super::PageState;
 use super::picture::picture;
 use crate::commands::cluster::health::Unserved;
 use crate::commands::cluster::overview::{InFlight, Moved, Offered};
+use crate::commands::cluster::reason::Reason;
 use crate::commands::cluster::status::{self, seconds};
-use crate::commands::cluster::why::Why;
 use crate::moment::clock;
 use crate::text::{Grid, or_dash};
 use crate::web;
@@ -17,7 +17,7 @@ pub(super) const STYLE: [&str; 2] = [web::STYLE, include_str!("page.css")];
 pub(super) const SCRIPT: &str = include_str!("page.js");
 
 /// The whole page, with the state or the reason why it is unknown.
-pub(super) fn page(seen: Result<&Seen, &String>) -> String {
+pub(super) fn page(seen: Result<&PageState, &String>) -> String {
     let head = html! {
         link rel="stylesheet" href="page.css";
         script type="module" src="page.js" {}
@@ -32,7 +32,7 @@ pub(super) fn page(seen: Result<&Seen, &String>) -> String {
 }
 
 /// The part that changes.
-pub(super) fn state(Seen { overview, keys }: &Seen) -> Markup {
+pub(super) fn state(PageState { overview, keys }: &PageState) -> Markup {
     let (problems, hooks) = (&overview.problems, &overview.hooks);
     html! {
         header {
@@ -50,7 +50,7 @@ pub(super) fn state(Seen { overview, keys }: &Seen) -> Markup {
             @if !overview.balancing { p { "Balancing is off." } }
             @if overview.free > 0 { p { (status::free(overview.free)) } }
             @for failed in overview.earlier_failures() { p { (failed) } }
-            p { (overview.rules_in_words()) }
+            p { (overview.describe_protocol_version()) }
         }
         @if !hooks.unserved.is_empty() {
             section { h2 { "Not served" } (unserved(&hooks.unserved)) }
@@ -72,7 +72,7 @@ pub(super) fn state(Seen { overview, keys }: &Seen) -> Markup {
 }
 
 fn unserved(all: &[Unserved]) -> Markup {
-    Grid::of(all.iter().take(30))
+    Grid::new(all.iter().take(30))
         .name("bundle", |row| &row.bundle)
         .name("broker", |row| &row.broker)
         .text("for", |row| seconds(Some(row.seconds)))
@@ -85,7 +85,7 @@ fn unserved(all: &[Unserved]) -> Markup {
 }
 
 fn offers(all: &[Offered]) -> Markup {
-    Grid::of(all)
+    Grid::new(all)
         .name("bundle", |row| &row.bundle)
         .name("owner", |row| or_dash(row.from.as_ref()))
         .text("change", |row| &row.text)
@@ -95,7 +95,7 @@ fn offers(all: &[Offered]) -> Markup {
 }
 
 fn in_flight(all: &[InFlight]) -> Markup {
-    Grid::of(all)
+    Grid::new(all)
         .name("bundle", |row| &row.bundle)
         .text("state", |row| &row.state)
         .name("from", |row| or_dash(row.from.as_ref()))
@@ -107,7 +107,7 @@ fn in_flight(all: &[InFlight]) -> Markup {
 
 fn moves(all: &[Moved]) -> Markup {
     let position = |row: &Moved| format!("position {}", row.position);
-    Grid::of(all.iter().take(30))
+    Grid::new(all.iter().take(30))
         .name("bundle", |row| &row.bundle)
         .text("at", |row| row.time.map_or_else(|| position(row), clock))
         .name("from", |row| or_dash(row.from.as_ref()))
@@ -116,6 +116,6 @@ fn moves(all: &[Moved]) -> Markup {
         .html()
 }
 
-fn reason(why: Option<&Why>) -> String {
+fn reason(why: Option<&Reason>) -> String {
     why.map_or_else(String::new, |why| why.text.clone())
 }

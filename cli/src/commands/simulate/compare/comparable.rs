@@ -19,7 +19,7 @@ pub(super) struct Comparable {
 }
 
 impl Comparable {
-    /// Selects from `played`, which is in order of seeds, the complete runs of seeds that all
+    /// Selects from `executed`, which is in order of seeds, the complete runs of seeds that all
     /// variants have. If no run is complete, selects the rounds that the runs of the first seed
     /// have in common.
     ///
@@ -28,15 +28,15 @@ impl Comparable {
     /// [`Error::Interrupted`] if nothing can be compared.
     pub(super) fn new(
         variants: &[Variant],
-        played: Vec<(Run, (History, End))>,
+        executed: Vec<(Run, (History, End))>,
     ) -> Result<Self, Error> {
-        let first = played.first().map_or(0, |(run, _)| run.seed);
+        let first = executed.first().map_or(0, |(run, _)| run.seed);
         let ended = |(_, (_, end)): &&(Run, (History, End))| *end == End::Whole;
-        let mut whole: Vec<Run> = played.iter().filter(ended).map(|(run, _)| *run).collect();
+        let mut whole: Vec<Run> = executed.iter().filter(ended).map(|(run, _)| *run).collect();
         let mut notes = Vec::new();
         let mut rounds = usize::MAX;
         if !whole.iter().any(|run| run.seed == first) {
-            let begun = played.iter().filter(|(run, _)| run.seed == first);
+            let begun = executed.iter().filter(|(run, _)| run.seed == first);
             let begun: Vec<_> = begun
                 .map(|(run, (history, _))| (*run, history.moments.len()))
                 .collect();
@@ -59,7 +59,7 @@ impl Comparable {
         seeds.dedup();
         seeds.retain(|&seed| kept.iter().all(|&variant| has(seed, variant)));
         let wanted = |(run, _): &(Run, _)| seeds.contains(&run.seed) && has(run.seed, run.variant);
-        let histories = played.into_iter().filter(wanted);
+        let histories = executed.into_iter().filter(wanted);
         let histories = histories.map(|(run, (mut history, _))| {
             history.truncate(rounds);
             (run, history)
@@ -100,7 +100,7 @@ mod tests {
             .collect()
     }
 
-    fn played(seed: u64, variant: usize, rounds: u32, end: End) -> (Run, (History, End)) {
+    fn executed(seed: u64, variant: usize, rounds: u32, end: End) -> (Run, (History, End)) {
         let moment = |round| Moment {
             round,
             at: Duration::ZERO,
@@ -124,10 +124,10 @@ mod tests {
     #[test]
     fn only_seeds_of_all_variants_are_compared() {
         let runs = vec![
-            played(7, 0, 9, End::Whole),
-            played(7, 1, 9, End::Whole),
-            played(8, 0, 9, End::Whole),
-            played(8, 1, 4, End::Cut),
+            executed(7, 0, 9, End::Whole),
+            executed(7, 1, 9, End::Whole),
+            executed(8, 0, 9, End::Whole),
+            executed(8, 1, 4, End::Cut),
         ];
         let kept = Comparable::new(&variants(), runs).unwrap();
         assert_eq!(kept.seeds, [7]);
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn incomplete_runs_are_compared_up_to_the_shortest() {
-        let runs = vec![played(7, 0, 5, End::Cut), played(7, 1, 3, End::Cut)];
+        let runs = vec![executed(7, 0, 5, End::Cut), executed(7, 1, 3, End::Cut)];
         let kept = Comparable::new(&variants(), runs).unwrap();
         assert_eq!(lengths(&kept), [(7, 0, 3), (7, 1, 3)]);
         assert!(kept.notes[0].contains("first 3 rounds"), "{:?}", kept.notes);
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn variant_that_was_not_played_is_omitted_and_named() {
-        let runs = vec![played(7, 0, 9, End::Whole), played(7, 1, 3, End::Cut)];
+        let runs = vec![executed(7, 0, 9, End::Whole), executed(7, 1, 3, End::Cut)];
         let kept = Comparable::new(&variants(), runs).unwrap();
         assert_eq!((kept.variants.len(), kept.seeds.len()), (1, 1));
         assert_eq!(kept.notes, ["global did not run and is omitted"]);

@@ -51,7 +51,7 @@ impl IdealRow {
 /// The medians of each row.
 pub(super) fn table(rows: &[IdealRow]) -> Grid<'_, &IdealRow> {
     let median = |range: &Range| shown(range.median);
-    Grid::of(rows)
+    Grid::new(rows)
         .name("", |row| &row.name)
         .number("spread (points)", |row| median(&row.spread))
         .number("lost (points)", |row| median(&row.lost))

@@ -3,9 +3,9 @@
 mod comparable;
 mod data;
 mod ideal;
-mod merits;
 mod output;
 mod page;
+mod performance;
 mod report;
 mod verdict;
 
@@ -13,7 +13,7 @@ use crate::broker_conf::BrokerConf;
 use crate::printer::Printer;
 use crate::scenario::{Loaded, is_open};
 use crate::text::{Details, count, joined};
-use crate::trials::{End, Run, Variant, play_all, progress};
+use crate::trials::{End, Run, Variant, progress, run_all};
 use crate::{Error, Status};
 use clap::Args;
 use comparable::Comparable;
@@ -50,7 +50,7 @@ pub(super) const SEEDS: u64 = 5;
 
 /// The scenario and the runs to compare.
 #[derive(Debug)]
-pub(super) struct Asked<'a> {
+pub(super) struct CompareInput<'a> {
     pub(super) path: &'a Path,
     /// The number of seeds.
     pub(super) seeds: u64,
@@ -70,7 +70,7 @@ impl Compare {
 
     pub(super) fn run(
         &self,
-        asked: &Asked<'_>,
+        asked: &CompareInput<'_>,
         loaded: Loaded,
         printer: &mut Printer<'_>,
     ) -> Result<Status, Error> {
@@ -86,7 +86,7 @@ impl Compare {
         let runs: Vec<Run> = runs.collect();
         let bar = progress(u64::from(loaded.scenario.rounds.max) * runs.len() as u64);
         let keep = |run: FastRun, end| Some((run.ideal(), (run.finish(), end)));
-        let played = play_all(
+        let executed = run_all(
             (&loaded.scenario, loaded.reference),
             &variants,
             &runs,
@@ -94,19 +94,19 @@ impl Compare {
             FastRun::measuring_ideal,
             keep,
         )?;
-        let played = played
+        let executed = executed
             .into_iter()
             .map(|(run, (ideal, history))| ((run, ideal), (run, history)));
-        let (ideals, played): (BTreeMap<_, _>, Vec<_>) = played.unzip();
+        let (ideals, executed): (BTreeMap<_, _>, Vec<_>) = executed.unzip();
         bar.finish_and_clear();
-        let ended = played.iter().filter(|(_, (_, end))| *end == End::Whole);
+        let ended = executed.iter().filter(|(_, (_, end))| *end == End::Whole);
         let (ended, wanted) = (ended.count(), runs.len());
         let comparable =
-            Comparable::new(&variants, played)?.aligned(loaded.scenario.rounds.interval);
+            Comparable::new(&variants, executed)?.aligned(loaded.scenario.rounds.interval);
         let output = Compared {
             command: self.command(asked, first, loaded.conf()),
             interrupted: ended < wanted,
-            ideal: beside_ideal(&variants, &comparable, ideals),
+            ideal: ideal_rows(&variants, &comparable, ideals),
             ..self.compared(asked, &loaded, &variants, &comparable)
         };
         if let Some(report) = &self.report {
@@ -128,7 +128,7 @@ impl Compare {
     /// The output without the command that repeats it.
     fn compared(
         &self,
-        asked: &Asked<'_>,
+        asked: &CompareInput<'_>,
         loaded: &Loaded,
         variants: &[Variant],
         comparable: &Comparable,
@@ -205,7 +205,7 @@ impl Compare {
     }
 
     /// The command that repeats the comparison, quoted for a shell.
-    fn command(&self, asked: &Asked<'_>, seed: u64, conf: Option<&BrokerConf>) -> String {
+    fn command(&self, asked: &CompareInput<'_>, seed: u64, conf: Option<&BrokerConf>) -> String {
         let quoted = |path: &Path| {
             let path = path.display().to_string();
             // Quoting fails only for a zero byte, which no path has.
@@ -239,7 +239,7 @@ impl Compare {
 }
 
 /// The row of the ideal, as the runs of the first variant have it, and a row for each variant.
-fn beside_ideal(
+fn ideal_rows(
     variants: &[Variant],
     comparable: &Comparable,
     mut ideals: BTreeMap<Run, Ideal>,

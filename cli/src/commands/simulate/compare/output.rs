@@ -1,7 +1,7 @@
 //! The output of a comparison: every measure of every variant, over all seeds.
 
 use super::ideal::{self, IdealRow};
-use super::merits::Merits;
+use super::performance::Performance;
 use crate::commands::simulate::figures::{headline, over_time, write_plot};
 use crate::measures::{MOVED_OFTEN, Range, is_in_summary, label, moved_often, shown};
 use crate::text::{Details, Grid, Notes, Plot, one_line, paragraph, time};
@@ -57,7 +57,7 @@ pub(super) struct VariantOutput {
     runs: usize,
     pub(super) measures: Vec<Figure>,
     #[serde(skip)]
-    pub(super) standing: Merits,
+    pub(super) standing: Performance,
 }
 
 /// One measure over all seeds.
@@ -87,7 +87,7 @@ impl VariantOutput {
             placement: variant.placement.map(|kind| kind.to_string()),
             runs: histories.len(),
             measures: measures.iter().enumerate().map(figure).collect(),
-            standing: Merits::new(histories),
+            standing: Performance::new(histories),
         }
     }
 }
@@ -159,7 +159,7 @@ impl Compared {
     /// A row for each strategy.
     fn show_summary(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let headings = Vec::from_iter(self.measures.iter().map(label));
-        let mut table = Grid::of(&self.variants).name("strategy", |row| &row.name);
+        let mut table = Grid::new(&self.variants).name("strategy", |row| &row.name);
         for (index, (measure, heading)) in self.measures.iter().zip(&headings).enumerate() {
             if self.is_shown(measure) {
                 let median = |row: &VariantOutput| row.measures.get(index)?.all.median;
@@ -172,7 +172,7 @@ impl Compared {
     /// A row for each measure.
     fn show_all(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table =
-            Grid::of(self.measures.iter().enumerate()).name("", |(_, measure)| label(measure));
+            Grid::new(self.measures.iter().enumerate()).name("", |(_, measure)| label(measure));
         for variant in &self.variants {
             table = table.number(&variant.name, |(index, _)| {
                 match variant.measures.get(index).map(|figure| figure.all.cell()) {

@@ -1,7 +1,7 @@
 //! Which strategy does best, in a sentence or two.
 
-use super::merits::Merits;
 use super::output::VariantOutput;
+use super::performance::Performance;
 use crate::judge::Gain;
 use crate::measures::shown;
 
@@ -12,7 +12,7 @@ pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
     let Some((first, leader)) = order.first().copied() else {
         return (String::new(), None);
     };
-    let order = order.into_iter().map(|(_, merits)| merits);
+    let order = order.into_iter().map(|(_, performance)| performance);
     let (beaten, level): (Vec<_>, Vec<_>) = order
         .partition(|other| Gain::new(&other.standing.costs, &leader.standing.costs).is_clear());
     let [spread, moved] = figures(&level);
@@ -32,7 +32,10 @@ pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
             moves(&moved)
         )
     });
-    let names: Vec<&str> = level.iter().map(|merits| merits.name.as_str()).collect();
+    let names: Vec<&str> = level
+        .iter()
+        .map(|performance| performance.name.as_str())
+        .collect();
     match names.as_slice() {
         [only] if beaten.is_empty() => (format!("With {only} {result}."), None),
         [best] => (format!("{best} does best: {result}.{next}"), Some(first)),
@@ -47,7 +50,10 @@ pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
 
 /// How far apart the brokers are with these strategies, and how much traffic moves.
 fn figures(variants: &[&VariantOutput]) -> [String; 2] {
-    let getters: [fn(&Merits) -> Option<f64>; 2] = [|merits| merits.spread, |merits| merits.moved];
+    let getters: [fn(&Performance) -> Option<f64>; 2] = [
+        |performance| performance.spread,
+        |performance| performance.moved,
+    ];
     getters.map(|getter| {
         let values = || {
             variants
@@ -77,7 +83,7 @@ mod tests {
             ..Variant::new(Strategy::Avg.settings(Mode::Safe), None)
         };
         let mut output = VariantOutput::new(&variant, &[], &[]);
-        output.standing = Merits {
+        output.standing = Performance {
             costs: costs.to_vec(),
             spread: Some(costs[0] * 2.0),
             moved: Some(moved),

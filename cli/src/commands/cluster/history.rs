@@ -4,10 +4,10 @@ use super::event::Event;
 use super::members::LogMembers;
 use super::moves::Moves;
 use super::owned_since::OwnedSince;
-use super::why::Why;
+use super::reason::Reason;
 use crate::Error;
 use crate::commands::offers::{Step, StepReader};
-use crate::engine::PATIENCE;
+use crate::engine::TIMEOUT;
 use deedbook::balance::Balancer;
 use deedbook::clock::{Tick, UnixTime};
 use deedbook::ids::{BrokerId, Position};
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// The state and the moves that were read from the log so far.
 #[derive(Debug)]
-pub(super) struct Story {
+pub(super) struct ClusterHistory {
     reader: Reader,
     steps: StepReader,
     pub(super) times: Times,
@@ -35,7 +35,7 @@ pub(super) struct Story {
     is_live: bool,
 }
 
-impl Story {
+impl ClusterHistory {
     /// Begins with all that the log retains.
     pub(super) fn new(log: Arc<dyn EventLog>) -> Self {
         Self {
@@ -55,7 +55,7 @@ impl Story {
     }
 
     /// Sets the members whose handovers are tracked from here on.
-    pub(super) fn know_members(&mut self, members: &Members) {
+    pub(super) fn set_members(&mut self, members: &Members) {
         let now = tick(UnixTime::now());
         self.handovers.on_members(now, members, self.reader.table());
     }
@@ -81,7 +81,7 @@ impl Story {
         mut each: impl FnMut(Event) -> Result<(), Error>,
     ) -> Result<(), Error> {
         loop {
-            match self.reader.wait(PATIENCE)?.ok_or(Error::Silent)? {
+            match self.reader.wait(TIMEOUT)?.ok_or(Error::Silent)? {
                 ReaderEvent::CaughtUp { .. } => {
                     self.is_live = true;
                     return Ok(());
@@ -119,7 +119,7 @@ impl Story {
                 if self.is_live {
                     self.times.note(position, UnixTime::now());
                 }
-                let broker = self.members.concerned(&member, self.reader.table());
+                let broker = self.members.affected_broker(&member, self.reader.table());
                 self.members.read_member(position, &member);
                 let event = Event::from_member(self.when(position), &member, broker);
                 event.into_iter().collect()
@@ -156,9 +156,9 @@ impl Story {
                 .on_change(now, author, change, self.reader.table());
             let table = self.reader.table();
             let transition = self.steps.transition(change, author, table);
-            let step = Step::of(transition, &change.bundle, table);
+            let step = Step::from_transition(transition, &change.bundle, table);
             self.owned_since.read(change);
-            let why = Why::of(entry, change, transition, &self.members, table);
+            let why = Reason::from_entry(entry, change, transition, &self.members, table);
             if !step.as_ref().is_some_and(Step::is_probe_step) {
                 self.moves
                     .read(applied.position, change, transition, why.clone());

@@ -6,7 +6,7 @@ use deedbook::sim::measures::{History, Measure, Moment};
 
 /// How a strategy did over all seeds.
 #[derive(Debug)]
-pub(super) struct Merits {
+pub(super) struct Performance {
     /// What each run costs, in order of the seeds.
     pub(super) costs: Vec<f64>,
     /// The median spread of the scores, on average over the rounds.
@@ -17,7 +17,7 @@ pub(super) struct Merits {
     pub(super) spreads: Vec<Option<f64>>,
 }
 
-impl Merits {
+impl Performance {
     pub(super) fn new(histories: &[&History]) -> Self {
         let value = |name| {
             let measure = Measure::named(name)?;

@@ -12,12 +12,12 @@ pub(crate) fn progress(style: &str, length: u64) -> ProgressBar {
 }
 
 /// A progress bar that also watches for Ctrl-C.
-pub(crate) struct Watch {
+pub(crate) struct Tracker {
     bar: ProgressBar,
     interrupted: &'static Flag,
 }
 
-impl Watch {
+impl Tracker {
     /// Counts records, by their positions.
     pub(crate) fn records(end: u64) -> Self {
         Self::new(
@@ -28,11 +28,11 @@ impl Watch {
 
     /// Counts records that are printed. It is hidden if standard output is a terminal.
     pub(crate) fn printed_records(end: u64) -> Self {
-        let watch = Self::records(end);
+        let tracker = Self::records(end);
         if io::stdout().is_terminal() {
-            watch.bar.set_draw_target(ProgressDrawTarget::hidden());
+            tracker.bar.set_draw_target(ProgressDrawTarget::hidden());
         }
-        watch
+        tracker
     }
 
     /// Counts bytes.
@@ -61,7 +61,7 @@ impl Watch {
     }
 }
 
-impl Drop for Watch {
+impl Drop for Tracker {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
     }

@@ -8,7 +8,7 @@ use std::fmt;
 
 /// Why a bundle changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Why {
+pub(super) struct Reason {
     /// The reason by a stable name.
     pub(super) rule: &'static str,
     /// The reason in words.
@@ -16,16 +16,16 @@ pub(super) struct Why {
 }
 
 /// Ends a line with the reason, if there is one.
-pub(super) fn write_reason(f: &mut fmt::Formatter<'_>, why: Option<&Why>) -> fmt::Result {
+pub(super) fn write_reason(f: &mut fmt::Formatter<'_>, why: Option<&Reason>) -> fmt::Result {
     match why {
         Some(why) => writeln!(f, ", as {}", why.text),
         None => writeln!(f),
     }
 }
 
-impl Why {
+impl Reason {
     /// The reason that an entry gives by who wrote it; none for the later steps of a change.
-    pub(super) fn of(
+    pub(super) fn from_entry(
         entry: &Entry,
         change: &RowChange,
         transition: Transition<'_>,

@@ -1,6 +1,6 @@
 //! What stays, and why: grouped by the rule.
 
-use super::alike::merged;
+use super::merge_reasons::merged;
 use super::notes::first_of;
 use super::output::BrokerOutput;
 use super::splits::Staying;
@@ -52,7 +52,7 @@ pub(super) fn stays(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::Re
             add((true, rule.rule()), broker, broker.bundles, text);
         }
     }
-    Grid::of(&groups)
+    Grid::new(&groups)
         .text("on", |group| first_of(&group.brokers, NAMES_MAX))
         .number("bundles", |group| group.bundles)
         .text("why", Group::why)
