@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_report_waits_for_the_send_in_flight() {
+    fn publish_queues_only_the_newest_report_during_a_send() {
         let server = Arc::new(Server::default());
         let store = RemoteLoads::new(Arc::clone(&server), Arc::new(ManualClock::default()));
         let publish = |name| store.publish_report(&"a:1".parse().unwrap(), report(name));
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_arrives_once_and_outlasts_an_outage() {
+    fn report_is_decoded_once_and_survives_an_outage() {
         let (server, clock) = (Arc::new(Server::default()), ManualClock::default());
         let store = RemoteLoads::new(Arc::clone(&server), Arc::new(clock.clone()));
         let collect = |answer| {

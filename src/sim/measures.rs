@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn measures_are_what_they_say() {
+    fn measures_match_hand_computed_values() {
         let mut history = history(
             &[&[80.0, 20.0], &[60.0, 40.0], &[50.0, 40.0], &[45.0, -1.0]],
             &[1, 2, 2, 3],
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn each_round_can_be_measured_alone() {
+    fn measures_apply_to_single_rounds() {
         let mut history = history(
             &[&[80.0, 20.0], &[60.0, 40.0], &[50.0, 40.0]],
             &[1, 2, 2, 3],

@@ -39,7 +39,7 @@ fn shedding_rounds(mode: Mode, differences: &[f64]) -> Vec<usize> {
 /// share: first three bundles of 8 points from `b` to `d`, then as many of 9 points from `a` as
 /// make both better off.
 #[test]
-fn a_bundle_that_the_partner_may_not_have_goes_to_another_broker() {
+fn bundle_barred_from_the_partner_goes_to_another_broker() {
     let mut load = cluster_with_bundles(&[("a", 90.0), ("b", 80.0), ("c", 10.0), ("d", 20.0)]);
     let own = Namespace::new("t/own").unwrap();
     let broker_load = load.brokers.get_mut(&broker("a")).unwrap();
@@ -77,7 +77,7 @@ fn a_bundle_that_the_partner_may_not_have_goes_to_another_broker() {
 /// A difference of at least the low threshold must last eight rounds in a row, one of at least the
 /// high threshold two.
 #[test]
-fn hits_must_come_in_a_row() {
+fn hits_must_be_consecutive() {
     let series = |parts: &[(f64, usize)]| -> Vec<f64> {
         parts
             .iter()
@@ -115,7 +115,7 @@ fn hits_must_come_in_a_row() {
 
 /// 90 and 10: half of the difference moves in round 2, and then both stay even.
 #[test]
-fn a_lopsided_pair_is_even_after_two_rounds_and_stays_so() {
+fn uneven_pair_is_balanced_in_two_rounds_and_stays_balanced() {
     for mode in [Mode::Safe, Mode::Reference] {
         let mut load = cluster_with_bundles(&[("a", 90.0), ("b", 10.0)]);
         let mut shedder = shedder(mode);
@@ -161,7 +161,7 @@ fn two_hot_brokers_shed_to_two_cool_ones() {
 
 /// 20, 35, 50: the middle one has no partner, and the other two are 30 apart.
 #[test]
-fn the_broker_in_the_middle_takes_no_part() {
+fn median_broker_is_not_paired() {
     let load = cluster_with_bundles(&[("a", 20.0), ("b", 35.0), ("c", 50.0)]);
     for mode in [Mode::Safe, Mode::Reference] {
         let mut shedder = shedder(mode);
@@ -181,7 +181,7 @@ fn the_broker_in_the_middle_takes_no_part() {
 /// 20, 50, 30 for seven rounds, then the last two swap: the reference sheds from `c` in its first
 /// hot round, with the hits of its partner.
 #[test]
-fn no_broker_sheds_for_the_hits_of_its_partner() {
+fn hits_of_a_partner_do_not_trigger_shedding() {
     let before = cluster_with_bundles(&[("a", 20.0), ("b", 50.0), ("c", 30.0)]);
     let after = cluster_with_bundles(&[("a", 20.0), ("b", 30.0), ("c", 50.0)]);
     for (mode, rounds_after) in [(Mode::Reference, 1), (Mode::Safe, 8)] {
@@ -201,7 +201,7 @@ fn no_broker_sheds_for_the_hits_of_its_partner() {
 }
 
 #[test]
-fn a_broker_that_left_starts_again() {
+fn hits_are_reset_when_a_broker_leaves() {
     let both = cluster_with_bundles(&[("a", 20.0), ("b", 50.0)]);
     let alone = cluster_with_bundles(&[("a", 20.0)]);
     let mut shedder = shedder(Mode::Safe);
@@ -219,7 +219,7 @@ fn a_broker_that_left_starts_again() {
 /// In the reference, a broker that left keeps its hits, unless a round without large differences
 /// came between. In the safe mode it always starts again.
 #[test]
-fn the_reference_keeps_hits_of_brokers_that_left() {
+fn reference_mode_keeps_hits_of_departed_brokers() {
     let both = cluster_with_bundles(&[("a", 20.0), ("b", 50.0)]);
     let others = cluster_with_bundles(&[("a", 20.0), ("c", 50.0)]);
     let quiet = cluster_with_bundles(&[("a", 20.0), ("c", 20.0)]);
@@ -240,7 +240,7 @@ fn the_reference_keeps_hits_of_brokers_that_left() {
 /// One broker at 90 and nine around 30 that change places in every round; then five around 60
 /// against five around 30. Partners change all the time, and that must not delay the moves.
 #[test]
-fn noise_among_partners_does_not_delay_moves() {
+fn changing_partners_do_not_delay_moves() {
     for (hot, hot_points) in [(1, 60.0), (5, 60.0)] {
         let mut shedder = shedder(Mode::Safe);
         let mut first = None;
@@ -266,7 +266,7 @@ fn noise_among_partners_does_not_delay_moves() {
 /// Nine idle brokers, and one with a single bundle of 10 MB/s: moving it would only move the
 /// problem.
 #[test]
-fn one_big_bundle_stays() {
+fn single_large_bundle_stays() {
     for ratio in [0.5, 1.0] {
         let mut load = cluster(&[]);
         for index in 0..10 {
@@ -320,7 +320,7 @@ fn one_big_bundle_stays() {
 /// If the whole difference may move, the reference moves a single bundle back and forth; the safe
 /// mode does not.
 #[test]
-fn a_single_bundle_does_not_move_back_and_forth() {
+fn single_bundle_does_not_oscillate() {
     let mut load = cluster(&[("a", 60.0), ("b", 0.0)]);
     let hot = load.brokers.get_mut(&broker("a")).unwrap();
     hot.bundles
@@ -339,7 +339,7 @@ fn a_single_bundle_does_not_move_back_and_forth() {
 
 /// Two brokers 600 msg/s apart: the minimum blocks each round, and the plan says so.
 #[test]
-fn the_rule_that_blocks_is_named() {
+fn plan_names_the_blocking_rule() {
     let mut load = cluster(&[("a", 70.0), ("b", 20.0)]);
     load.brokers.get_mut(&broker("a")).unwrap().traffic = messages(1000.0);
     load.brokers.get_mut(&broker("b")).unwrap().traffic = messages(400.0);
@@ -364,7 +364,7 @@ fn the_rule_that_blocks_is_named() {
 }
 
 #[test]
-fn a_broker_without_a_usable_report_takes_no_part() {
+fn broker_with_an_invalid_report_is_excluded() {
     let mut load = cluster_with_bundles(&[("a", 90.0), ("b", 10.0), ("c", 0.0)]);
     let lost = load.brokers.get_mut(&broker("c")).unwrap();
     lost.cpu = Some(Resource::new(f64::NAN, 100.0));
@@ -380,7 +380,7 @@ fn a_broker_without_a_usable_report_takes_no_part() {
 
 /// Bundles that must stay do, and have a reason.
 #[test]
-fn bundles_that_must_stay_say_why() {
+fn kept_bundles_have_a_reason() {
     let mut load = cluster_with_bundles(&[("a", 90.0), ("b", 10.0), ("c", 0.0)]);
     load.recently_moved.insert(bundle(0));
     let hot = load.brokers.get_mut(&broker("a")).unwrap();
@@ -408,7 +408,7 @@ fn bundles_that_must_stay_say_why() {
 /// Two brokers list the same bundle, so its owner is unknown: it moves at most once, and not to a
 /// broker that lists it already.
 #[test]
-fn a_bundle_that_two_brokers_list_moves_once_at_most() {
+fn bundle_listed_by_two_brokers_moves_at_most_once() {
     for mode in [Mode::Safe, Mode::Reference] {
         let mut load = cluster_with_bundles(&[("a", 90.0), ("b", 88.0), ("c", 10.0), ("d", 12.0)]);
         let shared: Vec<_> = load.brokers[&broker("a")]
@@ -443,7 +443,7 @@ fn a_bundle_that_two_brokers_list_moves_once_at_most() {
 
 /// A destination gets no more bundles until its report shows the first ones.
 #[test]
-fn one_destination_is_not_flooded_before_it_reports() {
+fn destination_gets_no_more_bundles_before_its_next_report() {
     let config = Config {
         high_hits: 1,
         ..Config::default()
@@ -468,7 +468,7 @@ fn one_destination_is_not_flooded_before_it_reports() {
 }
 
 #[test]
-fn huge_numbers_move_nothing_by_accident() {
+fn huge_values_cause_no_moves() {
     let mut load = cluster_with_bundles(&[("a", 90.0), ("b", 10.0)]);
     for (usage, limit) in [
         (1e300, 1.0),

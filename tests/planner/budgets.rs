@@ -25,7 +25,7 @@ fn moves(strategy: Strategy, change: impl FnOnce(&mut Scenario)) -> Vec<Moved> {
 }
 
 #[test]
-fn budgets_come_back_after_an_hour() {
+fn budgets_are_replenished_after_an_hour() {
     for strategy in [Strategy::Avg, Strategy::Payback] {
         let of_all = moves(strategy, |scenario| scenario.balance.moves_per_hour_max = 5);
         let of_broker = moves(strategy, |scenario| {
@@ -40,7 +40,7 @@ fn budgets_come_back_after_an_hour() {
 
 /// No gain earns five minutes and more within five.
 #[test]
-fn slow_hand_overs_raise_the_price_of_the_next_ones() {
+fn slow_handovers_raise_the_cost_of_later_moves() {
     let with = |seconds| {
         moves(Strategy::Payback, |scenario| {
             scenario.balance.moves_per_round_max = 2;

@@ -49,9 +49,9 @@ fn counts(load: &ClusterLoad) -> Vec<usize> {
 /// The fewest moves are made if the fullest brokers keep the bundles that do not divide evenly.
 #[test]
 fn one_plan_evens_the_counts_with_the_fewest_moves() {
-    for_each_seed("one_plan_evens_the_counts_with_the_fewest_moves", |dice| {
-        let brokers = 1 + below(dice, 12);
-        let draw = |_| (0..3).map(|_| below(dice, 15) as u32).collect();
+    for_each_seed("one_plan_evens_the_counts_with_the_fewest_moves", |rng| {
+        let brokers = 1 + below(rng, 12);
+        let draw = |_| (0..3).map(|_| below(rng, 15) as u32).collect();
         let mut load = cluster(&(0..brokers).map(draw).collect::<Vec<_>>());
         let mut before = counts(&load);
         before.sort_unstable_by(|a, b| b.cmp(a));
@@ -70,7 +70,7 @@ fn one_plan_evens_the_counts_with_the_fewest_moves() {
 }
 
 #[test]
-fn a_new_broker_gets_its_share_of_each_namespace() {
+fn new_broker_gets_its_share_of_each_namespace() {
     let load = cluster(&[vec![8, 8, 16], vec![8, 8, 16], vec![8, 8, 16], vec![]]);
     let plan = shedder().plan(&load, &Constraints::default());
     let moved = |name| {
@@ -84,7 +84,7 @@ fn a_new_broker_gets_its_share_of_each_namespace() {
 
 /// Each broker sheds one bundle, and looks only at some of its namespaces for it.
 #[test]
-fn a_new_broker_gets_its_share_of_each_of_many_namespaces() {
+fn new_broker_gets_its_share_of_each_of_many_namespaces() {
     let mut counts = vec![vec![1; 61]; 60];
     counts.push(Vec::new());
     let plan = shedder().plan(&cluster(&counts), &Constraints::default());
@@ -94,7 +94,7 @@ fn a_new_broker_gets_its_share_of_each_of_many_namespaces() {
 }
 
 #[test]
-fn a_broker_whose_bundles_must_stay_holds_up_no_others() {
+fn broker_with_pinned_bundles_does_not_block_others() {
     let mut load = cluster(&[vec![20, 0], vec![0, 10], vec![]]);
     let mut constraints = Constraints::default();
     constraints.excluded_namespaces.insert(namespace("t/0"));
@@ -125,7 +125,7 @@ fn placement_fills_the_emptiest_broker_and_spreads_each_namespace() {
 
 /// A plan that looks at every namespace for every move would take minutes.
 #[test]
-fn namespaces_of_one_bundle_each_are_evened_out_by_their_total() {
+fn single_bundle_namespaces_are_balanced_by_total_count() {
     const EACH: usize = 8_000;
     let own =
         |broker: usize| Vec::from_iter((0..3 * EACH).map(|name| u32::from(name % 3 == broker)));
@@ -137,7 +137,7 @@ fn namespaces_of_one_bundle_each_are_evened_out_by_their_total() {
 
 /// The reports of dead brokers stay in the store for minutes.
 #[test]
-fn a_takeover_stays_within_topics_max_while_reports_list_the_former_owner() {
+fn takeover_stays_within_topics_max_while_reports_list_the_former_owner() {
     let mut load = cluster(&[vec![3], vec![3]]);
     let one_topic = BundleLoad {
         topics: 1,

@@ -119,14 +119,14 @@ fn only_to(constraints: &Constraints, to: Option<&str>, barred: Option<DenyReaso
 }
 
 #[test]
-fn without_constraints_every_strategy_moves() {
+fn every_strategy_moves_without_constraints() {
     for (settings, plan) in plans(&cluster_of_three(), &Constraints::default()) {
         assert!(!given(&plan).is_empty(), "{settings:?}");
     }
 }
 
 #[test]
-fn drained_brokers_neither_give_nor_receive() {
+fn drained_brokers_neither_shed_nor_receive() {
     let drained = |names: &[&str]| Constraints {
         drained: names.iter().map(|name| broker(name)).collect(),
         ..Constraints::default()
@@ -197,7 +197,7 @@ fn secondary_brokers_are_used_only_while_primaries_are_too_few() {
 }
 
 #[test]
-fn nothing_goes_to_an_older_version() {
+fn older_versions_receive_no_bundles() {
     let versions = |versions: &[(&str, &str)]| {
         let versions = versions.iter();
         Constraints {
@@ -223,7 +223,7 @@ fn nothing_goes_to_an_older_version() {
 }
 
 #[test]
-fn no_broker_gets_more_topics_than_it_may_have() {
+fn topic_limit_is_respected() {
     let limit = |max| Constraints {
         topics_max: Some(max),
         ..Constraints::default()
@@ -245,7 +245,7 @@ fn no_broker_gets_more_topics_than_it_may_have() {
 }
 
 #[test]
-fn a_namespace_avoids_others_of_its_group_but_not_itself() {
+fn anti_affinity_separates_namespaces_but_not_their_own_bundles() {
     let group = |names: &[&str]| Constraints {
         anti_affinity: [(
             "g".to_owned(),
@@ -318,7 +318,7 @@ fn pinned_excluded_and_recently_moved_bundles_stay() {
 
 /// Thirty brokers are colder than the hot one, and only the one in the middle may have bundles.
 #[test]
-fn the_only_allowed_destination_is_found() {
+fn only_allowed_destination_is_found() {
     let mut load = cluster_of_three();
     load.brokers.retain(|name, _| name.as_str() == "hot");
     for index in 0..30_u32 {

@@ -66,7 +66,7 @@ fn history_scoring_unloads_too_much() {
 /// The avg strategy on that cluster: after two rounds over the high threshold it moves half of the
 /// difference, and nothing afterwards.
 #[test]
-fn the_avg_strategy_sheds_once() {
+fn avg_strategy_sheds_once() {
     for mode in BOTH {
         let mut load = cluster(&[&[1.0; 90], &[1.0; 10]]);
         let config = avg::Config {
@@ -88,7 +88,7 @@ fn the_avg_strategy_sheds_once() {
 /// 10, 50 and 70; the last broker has no bundle, only the load of other processes. The average is
 /// 43.3, so no broker with bundles is far enough above it.
 #[test]
-fn on_unequal_machines_threshold_shedding_stands_still() {
+fn threshold_strategy_moves_nothing_on_unequal_machines() {
     let mut load = cluster(&[&[1.0; 10], &[1.0; 50]]);
     let busy_elsewhere = BrokerLoad {
         cpu: Some(Resource::new(70.0, 100.0)),
@@ -116,7 +116,7 @@ fn on_unequal_machines_threshold_shedding_stands_still() {
 
 /// (50 - 30) / 30 is 66 %, more than 50 %.
 #[test]
-fn fifty_thousand_messages_are_uneven_with_thirty_thousand() {
+fn uniform_strategy_sheds_at_50000_against_30000_messages() {
     for mode in BOTH {
         for (thousands, uneven) in [(50, true), (45, false)] {
             let bundles = |count| std::iter::repeat_n(messages(1000.0), count);
@@ -139,7 +139,7 @@ fn fifty_thousand_messages_are_uneven_with_thirty_thousand() {
 
 /// 450 / 100 is 4.5, more than 4.
 #[test]
-fn four_hundred_and_fifty_megabytes_are_uneven_with_one_hundred() {
+fn uniform_strategy_sheds_at_450_against_100_megabytes() {
     for mode in BOTH {
         for (megabytes, uneven) in [(450, true), (400, false)] {
             let mut load = cluster(&[&vec![1.0; megabytes], &[1.0; 100]]);
@@ -164,7 +164,7 @@ fn four_hundred_and_fifty_megabytes_are_uneven_with_one_hundred() {
 /// If all brokers are above the limit, all shed, to each other; if none is, a new broker stays
 /// empty. The safe mode moves nothing in the first case. In the second it follows the strategy.
 #[test]
-fn overload_shedding_knows_nothing_but_its_limit() {
+fn overload_strategy_considers_only_its_limit() {
     let all = cluster(&[&[1.0; 90], &[1.0; 90], &[1.0; 90]]);
     let none = cluster(&[&[1.0; 80], &[1.0; 80], &[]]);
     for mode in BOTH {

@@ -17,12 +17,12 @@ fn explains_bundles(strategy: Strategy) -> bool {
 /// rule that keeps it.
 #[test]
 fn every_broker_and_every_bundle_is_explained() {
-    for_each_seed("every_broker_and_every_bundle_is_explained", |dice| {
-        let mut load = cluster(dice, 2..21);
+    for_each_seed("every_broker_and_every_bundle_is_explained", |rng| {
+        let mut load = cluster(rng, 2..21);
         settle(&mut load, Measure::Messages);
         for strategy in every_strategy() {
-            let constraints = constraints(dice, &load);
-            let mut shedder = eager(strategy, dice).build().unwrap();
+            let constraints = constraints(rng, &load);
+            let mut shedder = eager(strategy, rng).build().unwrap();
             let plan = shedder.plan(&load, &constraints);
             for (name, of) in &load.brokers {
                 let gives = plan.brokers[name].stopped.is_none();
@@ -55,12 +55,12 @@ fn briefly(settings: &Settings) -> Settings {
 /// reasons of the brokers are the same.
 #[test]
 fn explaining_bundles_changes_no_decision() {
-    for_each_seed("explaining_bundles_changes_no_decision", |dice| {
-        let mut load = cluster(dice, 2..21);
+    for_each_seed("explaining_bundles_changes_no_decision", |rng| {
+        let mut load = cluster(rng, 2..21);
         settle(&mut load, Measure::Messages);
         for strategy in every_strategy().filter(|strategy| explains_bundles(*strategy)) {
-            let constraints = constraints(dice, &load);
-            for settings in [eager(strategy, dice), strategy.settings(Mode::Reference)] {
+            let constraints = constraints(rng, &load);
+            for settings in [eager(strategy, rng), strategy.settings(Mode::Reference)] {
                 let mut brief = briefly(&settings).build().unwrap();
                 let mut full = settings.build().unwrap();
                 for _ in 0..9 {
@@ -77,12 +77,12 @@ fn explaining_bundles_changes_no_decision() {
 
 /// The expected effect of a plan is no better than the real one, whatever the load follows.
 #[test]
-fn no_plan_promises_too_much() {
-    for_each_seed("no_plan_promises_too_much", |dice| {
-        let follows = follows(dice);
-        let mut load = cluster(dice, 2..21);
+fn expected_effect_is_no_better_than_the_real_one() {
+    for_each_seed("expected_effect_is_no_better_than_the_real_one", |rng| {
+        let follows = follows(rng);
+        let mut load = cluster(rng, 2..21);
         settle(&mut load, follows);
-        let all = Vec::from_iter(every_strategy().map(|strategy| eager(strategy, dice)));
+        let all = Vec::from_iter(every_strategy().map(|strategy| eager(strategy, rng)));
         for found in compare(&load, &Constraints::default(), all).unwrap() {
             let strategy = found.settings.strategy();
             let before = potential(&load);

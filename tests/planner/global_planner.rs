@@ -44,7 +44,7 @@ proptest! {
     /// With any limit of moves: after the plan, the imbalance is no higher than after as many moves
     /// of the avg strategy, and if all brokers are within the tolerance, no more traffic moves.
     #[test]
-    fn never_worse_than_the_avg_strategy(
+    fn global_plan_is_never_worse_than_avg(
         mut load in closed_cluster(2..51),
         moves_max in prop_oneof![Just(1_usize), Just(4), Just(1000)],
         follows in follows(),
@@ -61,7 +61,7 @@ proptest! {
     /// A longer search leaves less load above the tolerance or, if that is equal, moves less
     /// traffic; without any step, the plan is that of the avg strategy.
     #[test]
-    fn a_longer_search_gives_a_better_plan(mut load in closed_cluster(2..21)) {
+    fn longer_search_gives_a_better_plan(mut load in closed_cluster(2..21)) {
         settle(&mut load, Measure::Messages);
         let plans = [0, 10, 100, 1000, 10_000, 100_000].map(|steps_max| {
             planned(Config { steps_max, avg: eager(), ..Config::default() }, &load)
@@ -115,7 +115,7 @@ struct Comparison {
 /// with no hotter broker than weighted moves that move as much, and must not move more than they do
 /// for its result.
 #[test]
-fn better_than_weighted_moves() {
+fn global_plan_beats_weighted_moves() {
     let mut runner = TestRunner::deterministic();
     let mut all = Vec::new();
     for index in 0..CLUSTERS {

@@ -22,8 +22,8 @@ const BY_LOAD: [PlacementKind; 4] = [
 ];
 
 /// Returns a cluster in which no two brokers have the same load.
-fn made_up(dice: &mut ChaCha8Rng) -> ClusterLoad {
-    let mut load = cluster(dice, 3..21);
+fn distinct_cluster(rng: &mut ChaCha8Rng) -> ClusterLoad {
+    let mut load = cluster(rng, 3..21);
     settle(&mut load, Measure::Messages);
     report(&mut load);
     load
@@ -70,9 +70,9 @@ fn reversed(load: &ClusterLoad) -> ClusterLoad {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_places() {
-    for_each_seed("the_same_seed_gives_the_same_places", |dice| {
-        let load = made_up(dice);
+fn equal_seeds_give_equal_placements() {
+    for_each_seed("equal_seeds_give_equal_placements", |rng| {
+        let load = distinct_cluster(rng);
         let brokers = named(&load);
         for kind in PlacementKind::ALL {
             for mode in [Mode::Safe, Mode::Reference] {
@@ -87,9 +87,9 @@ fn the_same_seed_gives_the_same_places() {
 /// The least loaded broker gets a bundle, whatever its name; random choices are among the same
 /// brokers.
 #[test]
-fn names_do_not_matter() {
-    for_each_seed("names_do_not_matter", |dice| {
-        let load = made_up(dice);
+fn placement_is_independent_of_names() {
+    for_each_seed("placement_is_independent_of_names", |rng| {
+        let load = distinct_cluster(rng);
         let (brokers, other) = (named(&load), reversed(&load));
         let rename = |name: &BrokerId| {
             let at = brokers.iter().position(|one| one == name).unwrap();
@@ -125,9 +125,9 @@ fn names_do_not_matter() {
 
 /// Four times the traffic on brokers four times as big is the same load.
 #[test]
-fn units_do_not_matter() {
-    for_each_seed("units_do_not_matter", |dice| {
-        let load = made_up(dice);
+fn placement_is_independent_of_units() {
+    for_each_seed("placement_is_independent_of_units", |rng| {
+        let load = distinct_cluster(rng);
         let mut bigger = load.clone();
         for broker_load in bigger.brokers.values_mut() {
             let four_times = |traffic| {
@@ -161,9 +161,9 @@ fn units_do_not_matter() {
 /// A broker that does not get the next bundle could be missing, or have more load, without any
 /// difference.
 #[test]
-fn brokers_that_are_not_chosen_do_not_matter() {
-    for_each_seed("brokers_that_are_not_chosen_do_not_matter", |dice| {
-        let load = made_up(dice);
+fn placement_is_independent_of_unchosen_brokers() {
+    for_each_seed("placement_is_independent_of_unchosen_brokers", |rng| {
+        let load = distinct_cluster(rng);
         let brokers = named(&load);
         let next = bundle(90_000);
         for kind in PlacementKind::ALL {
@@ -172,7 +172,7 @@ fn brokers_that_are_not_chosen_do_not_matter() {
                 .iter()
                 .filter(|one| Some(*one) != chosen.as_ref())
                 .collect();
-            let other = others[below(dice, others.len())];
+            let other = others[below(rng, others.len())];
             let without: Vec<_> = brokers
                 .iter()
                 .filter(|one| *one != other)
@@ -196,9 +196,9 @@ fn brokers_that_are_not_chosen_do_not_matter() {
 
 /// Of two copies of a cluster, the same broker or its copy is chosen, and both in turn.
 #[test]
-fn two_of_the_same_cluster_share() {
-    for_each_seed("two_of_the_same_cluster_share", |dice| {
-        let load = made_up(dice);
+fn placement_alternates_between_copies_of_a_cluster() {
+    for_each_seed("placement_alternates_between_copies_of_a_cluster", |rng| {
+        let load = distinct_cluster(rng);
         let mut both = load.clone();
         for (name, broker_load) in &load.brokers {
             let twin = BrokerId::new(format!("{name}-twin")).unwrap();

@@ -66,21 +66,21 @@ fn pools(percents: &[f64], difference: f64) -> [Vec<BrokerId>; 2] {
 }
 
 #[test]
-fn pool_of_10_30_80_at_10_is_two_and_one_in_single_precision() {
+fn pool_of_10_30_80_loses_a_broker_in_single_precision() {
     let [exact, reference] = pools(&[10.0, 30.0, 80.0], 10.0);
     assert_eq!(exact, [broker(0), broker(1)]);
     assert_eq!(reference, [broker(0)]);
 }
 
 #[test]
-fn pool_of_40_40_40_40_69_70_at_10_is_none_so_all() {
+fn pool_has_all_brokers_if_none_is_far_below_average() {
     let [exact, reference] = pools(&[40.0, 40.0, 40.0, 40.0, 69.0, 70.0], 10.0);
     assert_eq!(exact.len(), 6);
     assert_eq!(reference.len(), 6);
 }
 
 #[test]
-fn pool_of_10_60_70_80_80_at_0_is_two_and_one_in_single_precision() {
+fn pool_of_10_60_70_80_80_loses_a_broker_in_single_precision() {
     let [exact, reference] = pools(&[10.0, 60.0, 70.0, 80.0, 80.0], 0.0);
     assert_eq!(exact, [broker(0), broker(1)]);
     assert_eq!(reference, [broker(0)]);
@@ -147,7 +147,7 @@ fn only_candidates_are_chosen() {
 
 /// A broker that restarts has no history, and one that has left leaves none.
 #[test]
-fn a_restarted_broker_scores_what_it_reports() {
+fn restarted_broker_has_no_usage_history() {
     let (hot, brokers) = cluster(&[50.0, 60.0, 90.0]);
     let (mut cold, _) = cluster(&[50.0, 60.0, 5.0]);
     cold.brokers.get_mut(&brokers[2]).unwrap().bundles.clear();
@@ -178,7 +178,7 @@ fn a_restarted_broker_scores_what_it_reports() {
 
 /// A broker at its limit gets no infinite score.
 #[test]
-fn at_the_limit_the_rate_alone_decides() {
+fn broker_at_the_limit_is_ranked_by_its_rate() {
     let (mut load, brokers) = cluster(&[85.0, 10.0]);
     for id in &brokers {
         load.brokers.get_mut(id).unwrap().long_term = Some(messages(100.0));
@@ -193,7 +193,7 @@ fn at_the_limit_the_rate_alone_decides() {
 
 /// A placed bundle counts once, until a report shows it or its broker leaves.
 #[test]
-fn a_placed_bundle_counts_once_and_leaves_with_its_broker() {
+fn placed_bundle_counts_once_and_leaves_with_its_broker() {
     let (mut load, brokers) = cluster(&[10.0]);
     load.brokers.get_mut(&brokers[0]).unwrap().long_term = Some(messages(50.0));
     let mut placement = LeastLongTermMessageRate::new(1);
@@ -269,7 +269,7 @@ fn usage_is_smoothed_with_each_report() {
 /// The known load of a bundle counts on its new broker, once: a second placement gives the same
 /// answer, and a report with the bundle replaces it.
 #[test]
-fn a_placed_bundle_counts_with_its_load() {
+fn placed_bundle_counts_with_its_load() {
     let (mut load, brokers) = by_messages(&[100.0, 150.0]);
     let known = BundleLoad {
         long_term: Some(messages(30.0)),
@@ -302,7 +302,7 @@ fn a_placed_bundle_counts_with_its_load() {
 /// Loads of 80, 10, 10 and no report between: the two brokers with little load get the same number
 /// of bundles.
 #[test]
-fn between_reports_the_least_loaded_take_turns() {
+fn least_loaded_brokers_alternate_between_reports() {
     let (load, brokers) = cluster(&[80.0, 10.0, 10.0]);
     let mut safe = LeastLoaded::by_usage(config(10.0)).unwrap();
     safe.observe(&load);
@@ -333,7 +333,7 @@ fn reported_usage_decides_and_brokers_without_it_come_last() {
 }
 
 #[test]
-fn turns_go_by_name_and_include_new_brokers_at_once() {
+fn round_robin_follows_names_and_includes_new_brokers() {
     let all: Vec<_> = (1..5).map(broker).collect();
     let mut turns = InTurn::new();
     let mut next = |candidates: &[BrokerId]| turns.place(&bundle(0), candidates);
@@ -346,7 +346,7 @@ fn turns_go_by_name_and_include_new_brokers_at_once() {
 }
 
 #[test]
-fn clones_of_a_shared_placement_are_the_same_one() {
+fn shared_placement_clones_share_state() {
     let (load, brokers) = cluster(&[90.0, 10.0]);
     let usage = LeastLoaded::by_usage(UsageConfig::default()).unwrap();
     let mut feeding = Shared::new(Box::new(usage));

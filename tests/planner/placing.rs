@@ -136,7 +136,7 @@ fn constraints_hold_for_every_placement() {
 /// `b` and `c` have 100 topics each, and room for one bundle with ten more. A bundle without room
 /// stays, does not count as reached, and the plan says why.
 #[test]
-fn a_bundle_that_no_broker_may_have_stays_with_a_reason() {
+fn bundle_barred_from_every_broker_stays_with_a_reason() {
     for (topics_max, room) in [(110, 2), (109, 0)] {
         let constraints = Constraints {
             topics_max: Some(topics_max),
@@ -167,7 +167,7 @@ fn a_bundle_that_no_broker_may_have_stays_with_a_reason() {
 /// If placement may use no broker that the strategy counted on, nothing leaves, and the plan says
 /// so.
 #[test]
-fn a_broker_without_allowed_destinations_gets_a_reason() {
+fn broker_without_allowed_destinations_gets_a_reason() {
     let load = cluster(&[("a", 100.0 * MB, 100.0), ("b", 10.0 * MB, 100.0)]);
     let mut shedder = by_bytes(Mode::Reference).build().unwrap();
     let mut plan = shedder.plan(&load, &Constraints::default());
@@ -239,7 +239,7 @@ fn last_move(rounds: &[Round]) -> u32 {
 /// Shed by bytes, placed by messages: the reference still moves in its last rounds, and leaves more
 /// than 1.1 times the bytes; the safe mode places by the measure that it sheds by, and stops.
 #[test]
-fn only_the_safe_mode_stops_if_bundles_are_shed_by_bytes_and_placed_by_messages() {
+fn shedding_by_bytes_and_placing_by_messages_converges_only_in_safe_mode() {
     let by_messages = PlacementKind::LeastLongTermMessageRate;
     let (rounds, ratio) = play(
         by_bytes(Mode::Reference),

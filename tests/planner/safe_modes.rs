@@ -56,17 +56,17 @@ fn imbalance(strategy: Strategy, load: &ClusterLoad) -> Option<f64> {
 #[test]
 fn plans_converge() {
     let moved_by = RefCell::new(BTreeMap::<Strategy, usize>::new());
-    for_each_seed("plans_converge", |dice| {
-        let follows = follows(dice);
-        let mut start = cluster(dice, 2..51);
+    for_each_seed("plans_converge", |rng| {
+        let follows = follows(rng);
+        let mut start = cluster(rng, 2..51);
         settle(&mut start, follows);
-        let constraints = match below(dice, 2) {
+        let constraints = match below(rng, 2) {
             0 => Constraints::default(),
-            _ => constraints(dice, &start),
+            _ => constraints(rng, &start),
         };
         for strategy in every_strategy() {
             let mut load = start.clone();
-            let mut shedder = eager(strategy, dice).build().unwrap();
+            let mut shedder = eager(strategy, rng).build().unwrap();
             let (mut quiet, mut rounds) = (0, 0);
             while quiet < 40 {
                 rounds += 1;
@@ -101,20 +101,20 @@ fn plans_converge() {
 
 /// Every move of a plan keeps to random constraints.
 #[test]
-fn every_plan_keeps_to_the_constraints() {
-    for_each_seed("every_plan_keeps_to_the_constraints", |dice| {
-        let mut load = cluster(dice, 2..21);
+fn plans_respect_constraints() {
+    for_each_seed("plans_respect_constraints", |rng| {
+        let mut load = cluster(rng, 2..21);
         settle(&mut load, Measure::Messages);
         for strategy in every_strategy() {
-            let settings = eager(strategy, dice);
-            let constraints = constraints(dice, &load);
+            let settings = eager(strategy, rng);
+            let constraints = constraints(rng, &load);
             let mut load = load.clone();
             let bundles = load
                 .brokers
                 .values()
                 .flat_map(|broker_load| broker_load.bundles.keys());
             load.recently_moved = bundles
-                .filter(|_| dice.next_u32().is_multiple_of(8))
+                .filter(|_| rng.next_u32().is_multiple_of(8))
                 .cloned()
                 .collect();
             let plan = plan(&settings, &load, &constraints);
@@ -144,15 +144,15 @@ fn every_plan_keeps_to_the_constraints() {
 /// Under any constraints and any limit of moves, the global planner leaves no more imbalance than
 /// the same number of moves of the avg strategy.
 #[test]
-fn the_global_planner_is_never_worse_than_avg_under_constraints() {
+fn global_planner_is_never_worse_than_avg_under_constraints() {
     for_each_seed(
-        "the_global_planner_is_never_worse_than_avg_under_constraints",
-        |dice| {
-            let follows = follows(dice);
-            let mut load = cluster(dice, 2..31);
+        "global_planner_is_never_worse_than_avg_under_constraints",
+        |rng| {
+            let follows = follows(rng);
+            let mut load = cluster(rng, 2..31);
             settle(&mut load, follows);
-            let constraints = constraints(dice, &load);
-            let Settings::Global(config) = eager(Strategy::Global, dice) else {
+            let constraints = constraints(rng, &load);
+            let Settings::Global(config) = eager(Strategy::Global, rng) else {
                 panic!("another strategy");
             };
             let mut of_avg = plan(&Settings::Avg(config.avg.clone()), &load, &constraints);
@@ -277,12 +277,12 @@ fn renamed(load: &ClusterLoad, rename: impl Fn(&str) -> String) -> ClusterLoad {
 /// The order of brokers and bundles, and their names, only decide between equals; these clusters
 /// have none.
 #[test]
-fn order_and_names_do_not_matter() {
-    for_each_seed("order_and_names_do_not_matter", |dice| {
-        let mut load = cluster(dice, 2..21);
+fn plans_are_independent_of_order_and_names() {
+    for_each_seed("plans_are_independent_of_order_and_names", |rng| {
+        let mut load = cluster(rng, 2..21);
         settle(&mut load, Measure::Messages);
         for strategy in every_strategy() {
-            let settings = eager(strategy, dice);
+            let settings = eager(strategy, rng);
             let none = Constraints::default();
             let first = plan(&settings, &load, &none);
             let same = renamed(&load, str::to_owned);
@@ -321,9 +321,9 @@ fn four_times(traffic: Traffic) -> Traffic {
 /// Four times the load on brokers four times as big is the same load, and so is the same load in
 /// other units.
 #[test]
-fn units_do_not_matter() {
-    for_each_seed("units_do_not_matter", |dice| {
-        let mut load = cluster(dice, 2..21);
+fn plans_are_independent_of_units() {
+    for_each_seed("plans_are_independent_of_units", |rng| {
+        let mut load = cluster(rng, 2..21);
         settle(&mut load, Measure::Bytes);
         let mut scaled = load.clone();
         let mut bigger = load.clone();
@@ -347,7 +347,7 @@ fn units_do_not_matter() {
             }
         }
         for strategy in every_strategy() {
-            let settings = eager(strategy, dice);
+            let settings = eager(strategy, rng);
             let none = Constraints::default();
             let plans = [&load, &scaled, &bigger].map(|load| plan(&settings, load, &none));
             let [first, second, third] = plans.map(|plan| moves(&plan, str::to_owned));
@@ -372,16 +372,16 @@ fn is_due(name: &BrokerId, verdict: &BrokerVerdict, plan: &Plan) -> bool {
 /// Two copies of a cluster are as even as one: the same brokers are triggered in both. If the
 /// number of giving brokers is limited, either some broker is triggered in both or none in either.
 #[test]
-fn two_of_the_same_cluster_are_as_even_as_one() {
-    for_each_seed("two_of_the_same_cluster_are_as_even_as_one", |dice| {
-        let mut load = cluster(dice, 2..21);
+fn duplicated_cluster_triggers_the_same_brokers() {
+    for_each_seed("duplicated_cluster_triggers_the_same_brokers", |rng| {
+        let mut load = cluster(rng, 2..21);
         settle(&mut load, Measure::Messages);
         let twin = |name: &str| format!("twin-{name}");
         let mut both = renamed(&load, twin);
         both.brokers.extend(load.brokers.clone());
         // The others have no trigger apart from their moves.
         for strategy in Strategy::ALL {
-            let settings = eager(strategy, dice);
+            let settings = eager(strategy, rng);
             let none = Constraints::default();
             let due = |load: &ClusterLoad| {
                 let plan = plan(&settings, load, &none);
@@ -408,7 +408,7 @@ fn two_of_the_same_cluster_are_as_even_as_one() {
 
 /// Unusable numbers move no bundle of their broker, and cause no failure.
 #[test]
-fn unusable_numbers_decide_nothing() {
+fn invalid_values_cause_no_moves() {
     let senseless = [
         f64::NAN,
         f64::INFINITY,
@@ -417,13 +417,13 @@ fn unusable_numbers_decide_nothing() {
         1e308,
         -0.0,
     ];
-    for_each_seed("unusable_numbers_decide_nothing", |dice| {
-        let mut load = cluster(dice, 2..9);
+    for_each_seed("invalid_values_cause_no_moves", |rng| {
+        let mut load = cluster(rng, 2..9);
         settle(&mut load, Measure::Messages);
         for broker_load in load.brokers.values_mut() {
-            let mut pick = || senseless[dice.next_u32() as usize % senseless.len()];
+            let mut pick = || senseless[rng.next_u32() as usize % senseless.len()];
             let (number, other) = (pick(), pick());
-            match dice.next_u32() % 6 {
+            match rng.next_u32() % 6 {
                 0 => broker_load.traffic.message_rate_in = number,
                 1 => broker_load.cpu.as_mut().unwrap().usage = number,
                 2 => broker_load.cpu.as_mut().unwrap().limit = 0.0,
@@ -446,7 +446,7 @@ fn unusable_numbers_decide_nothing() {
             }
         }
         for strategy in every_strategy() {
-            let plan = plan(&eager(strategy, dice), &load, &Constraints::default());
+            let plan = plan(&eager(strategy, rng), &load, &Constraints::default());
             assert_eq!(plan.brokers.len(), load.brokers.len(), "{strategy}");
             for one in &plan.moves {
                 let (from, to) = (&load.brokers[&one.from], &load.brokers[&one.to]);
@@ -468,13 +468,13 @@ fn unusable_numbers_decide_nothing() {
 }
 
 #[test]
-fn no_broker_and_a_single_one_move_nothing() {
-    for_each_seed("no_broker_and_a_single_one_move_nothing", |dice| {
+fn clusters_of_zero_or_one_broker_move_nothing() {
+    for_each_seed("clusters_of_zero_or_one_broker_move_nothing", |rng| {
         for brokers in [0..1, 1..2] {
-            let mut load = cluster(dice, brokers);
+            let mut load = cluster(rng, brokers);
             settle(&mut load, Measure::Messages);
             for strategy in every_strategy() {
-                let plan = plan(&eager(strategy, dice), &load, &Constraints::default());
+                let plan = plan(&eager(strategy, rng), &load, &Constraints::default());
                 assert!(plan.moves.is_empty(), "{strategy}");
                 let silent = |stopped: &Option<StopReason>| stopped.is_none();
                 let mut stopped = plan.brokers.values().map(|verdict| &verdict.stopped);
@@ -486,7 +486,7 @@ fn no_broker_and_a_single_one_move_nothing() {
 
 /// A broker that leaves and comes back starts without history.
 #[test]
-fn a_broker_that_left_is_forgotten() {
+fn departed_broker_returns_without_history() {
     for strategy in every_strategy() {
         let mut shedder = strategy.settings(Mode::Safe).build().unwrap();
         let mut fresh = strategy.settings(Mode::Safe).build().unwrap();

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// History alone moves nothing; the reason changes once the broker is near the average again.
 #[test]
-fn history_alone_sheds_nothing_and_says_so() {
+fn history_alone_sheds_nothing_and_is_named_as_the_reason() {
     let mut load = cluster(&[&[10.0; 9], &[10.0]]);
     let mut shedder = ThresholdShedder::new(threshold::Config::default()).unwrap();
     // 40 above the average: 35 must leave to get 5 below the threshold of 10, which takes four
@@ -38,7 +38,7 @@ fn history_alone_sheds_nothing_and_says_so() {
 
 /// A new leader sheds from a hot broker in its first round.
 #[test]
-fn a_new_leader_uses_the_current_load() {
+fn new_leader_uses_the_current_load() {
     // As after a rolling upgrade: two brokers are hot, the last one is empty, and the leader is
     // new.
     let load = cluster(&[&[10.0; 9], &[10.0; 9], &[]]);
@@ -51,7 +51,7 @@ fn a_new_leader_uses_the_current_load() {
 /// The most loaded broker gives if another one is far below the average, but not if that is below
 /// zero.
 #[test]
-fn an_idle_broker_is_filled_with_the_lower_boundary() {
+fn idle_broker_is_filled_with_the_lower_boundary() {
     // Ten brokers of eighty points and one of none: no broker is 10 above the average of 72.7.
     let busy: &[f64] = &[4.0; 20];
     let load = cluster(&[
@@ -108,7 +108,7 @@ fn an_idle_broker_is_filled_with_the_lower_boundary() {
 
 /// The reason gives the wanted amount and the minimum.
 #[test]
-fn the_reason_gives_the_amount_and_the_minimum() {
+fn reason_gives_the_amount_and_the_minimum() {
     // 40 of 90 points are above the average, 35 of them are wanted: of 90 MB/s that is 35 MB/s.
     let load = cluster(&[&[10.0; 9], &[10.0]]);
     let config = threshold::Config {
@@ -121,7 +121,7 @@ fn the_reason_gives_the_amount_and_the_minimum() {
 }
 
 #[test]
-fn no_broker_sheds_if_none_has_room() {
+fn brokers_do_not_shed_if_none_has_capacity() {
     // Ninety points and more on all brokers: each move would overload another one.
     let load = cluster(&[&[1.0; 95], &[1.0; 91], &[1.0; 90]]);
     let mut shedder = OverloadShedder::new(overload::Config::default()).unwrap();
@@ -133,7 +133,7 @@ fn no_broker_sheds_if_none_has_room() {
 }
 
 #[test]
-fn a_load_at_the_limit_sheds_and_one_below_does_not() {
+fn shedding_starts_exactly_at_the_limit() {
     for (points, gives) in [(85.0, true), (84.999_999, false)] {
         let load = cluster(&[&[5.0, points - 5.0], &[]]);
         let mut shedder = OverloadShedder::new(overload::Config::default()).unwrap();
@@ -143,7 +143,7 @@ fn a_load_at_the_limit_sheds_and_one_below_does_not() {
 }
 
 #[test]
-fn a_single_bundle_moves_only_if_that_is_a_gain() {
+fn single_bundle_moves_only_if_that_is_a_gain() {
     for (limit, gives) in [(100.0, false), (400.0, true)] {
         let mut load = cluster(&[&[90.0], &[]]);
         let idle = load.brokers.get_mut(&broker("b")).unwrap();
@@ -169,7 +169,7 @@ fn a_single_bundle_moves_only_if_that_is_a_gain() {
 
 /// Each measure has its own busiest and idlest broker.
 #[test]
-fn the_busiest_is_found_by_one_measure_at_a_time() {
+fn busiest_broker_is_determined_per_measure() {
     // Messages and MB per second. By messages the third broker is the busiest and the fourth the
     // idlest; by bytes the fourth and the fifth.
     let five = [
@@ -209,7 +209,7 @@ fn the_busiest_is_found_by_one_measure_at_a_time() {
 
 /// Only messages decide.
 #[test]
-fn a_measure_that_is_switched_off_decides_nothing() {
+fn disabled_measure_is_ignored() {
     let three = [(10.0, 20.0), (30.0, 10.0), (10.0, 40.0)];
     let load = with_traffic(three.iter().map(|(thousands, megabytes)| {
         let one = Traffic {
@@ -296,7 +296,7 @@ fn bundles_shed_by_bytes_are_placed_by_bytes() {
 }
 
 #[test]
-fn the_transfer_strategy_waits_and_ignores_unusable_reports() {
+fn transfer_strategy_waits_and_ignores_unusable_reports() {
     let mut load = cluster(&[&[10.0; 9], &[10.0], &[10.0], &[10.0; 8]]);
     let mut shedder = TransferShedder::new(transfer::Config::default()).unwrap();
     for round in 1..=3 {

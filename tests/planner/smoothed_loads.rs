@@ -45,7 +45,7 @@ fn near(a: f64, b: f64) -> bool {
 }
 
 #[test]
-fn the_first_load_is_taken_as_it_is_and_the_next_ones_are_smoothed() {
+fn smoothing_starts_from_the_first_load() {
     let (config, mut load) = reported(0.5);
     let none = Constraints::default();
     let mut smoother = Smoother::new(config).unwrap();
@@ -60,7 +60,7 @@ fn the_first_load_is_taken_as_it_is_and_the_next_ones_are_smoothed() {
 }
 
 #[test]
-fn a_clone_keeps_the_history_and_a_new_smoother_has_none() {
+fn clone_keeps_the_history_and_a_new_smoother_has_none() {
     let (config, load) = reported(0.5);
     let none = Constraints::default();
     let mut smoother = Smoother::new(config).unwrap();
@@ -104,7 +104,7 @@ fn reported_of(rates: &[(&str, f64)], constraints: &Constraints) -> Vec<String> 
 }
 
 #[test]
-fn the_busiest_bundles_are_reported_the_least_busy_first() {
+fn top_bundles_are_reported_in_ascending_order() {
     let rates = [("t/a", 1e5), ("t/b", 500.0), ("t/c", 1e4), ("t/d", 0.0)];
     let top = reported_of(&rates, &Constraints::default());
     assert_eq!(top, ["t/b", "t/c", "t/a"]);
@@ -129,7 +129,7 @@ fn bundles_of_restricted_or_grouped_namespaces_are_left_out() {
 
 /// Bundles that no plan may move are left out, too.
 #[test]
-fn bundles_that_stay_are_left_out() {
+fn immovable_bundles_are_omitted() {
     let mut load = BrokerLoad::default();
     for (index, namespace) in (0..).zip(["t/n", "t/out", "pulsar/system", "pulsar/a:1"]) {
         let name = format!("{namespace}/{index:#010x}_{:#010x}", index + 1);
@@ -148,11 +148,11 @@ fn bundles_that_stay_are_left_out() {
 /// Any number of bundles whose loads are a few steps apart, and any number of them to report: the
 /// result is that of sorting them all. Names decide between equal steps.
 #[test]
-fn the_busiest_bundles_are_those_of_a_whole_sort() {
-    for_each_seed("the_busiest_bundles_are_those_of_a_whole_sort", |dice| {
+fn top_bundles_match_a_full_sort() {
+    for_each_seed("top_bundles_match_a_full_sort", |rng| {
         let mut broker = BrokerLoad::default();
-        for index in 0..1 + below(dice, 1000) {
-            let mut some = |step: usize, steps: usize| below(dice, step * steps) as f64;
+        for index in 0..1 + below(rng, 1000) {
+            let mut some = |step: usize, steps: usize| below(rng, step * steps) as f64;
             let short_term = Traffic {
                 throughput_in: some(100_000, 3),
                 throughput_out: 75e6 - some(100_000, 3),
@@ -169,7 +169,7 @@ fn the_busiest_bundles_are_those_of_a_whole_sort() {
             broker.bundles.insert(bundle, Some(load));
         }
         let config = SmootherConfig {
-            top_bundles_max: below(dice, 120),
+            top_bundles_max: below(rng, 120),
             ..SmootherConfig::default()
         };
         let smoothed = Smoother::new(config)
@@ -196,7 +196,7 @@ fn the_busiest_bundles_are_those_of_a_whole_sort() {
 
 /// The broker reports although the load of no bundle is known, and the plan says so.
 #[test]
-fn a_broker_without_known_bundles_reports_that() {
+fn broker_without_bundle_loads_still_reports() {
     let mut cluster = load::cluster(&[("a", 90.0), ("b", 5.0)]);
     for broker_load in cluster.brokers.values_mut() {
         broker_load.bundles.insert(bundle(0), None);

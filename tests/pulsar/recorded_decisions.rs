@@ -4,7 +4,7 @@
 
 use crate::sample;
 use crate::vectors;
-use crate::vectors::cluster::{Cluster, Shown};
+use crate::vectors::cluster::{Cluster, RoundInput};
 use crate::vectors::summary::Summary;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -262,7 +262,7 @@ fn sticky_placement_must_repeat_the_earlier_choice() {
 fn round_replaces_brokers_and_patches_bundles() {
     let mut cluster = Cluster::default();
     let mut show = |round: Value| {
-        cluster.show(Shown::deserialize(round).unwrap());
+        cluster.show(RoundInput::deserialize(round).unwrap());
         let brokers = cluster.brokers.iter();
         let owned: Vec<_> = brokers
             .map(|(name, broker)| format!("{name} {:?}", broker.bundles))
@@ -303,11 +303,14 @@ fn flagged_list_must_still_be_descending() {
     ];
     let rates = rates.map(|(name, rates)| (name.to_owned(), rates));
     cluster.bundles.extend(rates);
-    let falls = |names: [&str; 3]| cluster.falls(&names.map(str::to_owned));
-    assert!(falls(["big", "small", "tiny"]), "by messages");
-    assert!(falls(["tiny", "big", "small"]), "by bytes");
-    assert!(falls(["tiny", "small", "big"]), "two that tie by bytes");
-    assert!(!falls(["small", "big", "tiny"]));
+    let is_descending = |names: [&str; 3]| cluster.is_descending(&names.map(str::to_owned));
+    assert!(is_descending(["big", "small", "tiny"]), "by messages");
+    assert!(is_descending(["tiny", "big", "small"]), "by bytes");
+    assert!(
+        is_descending(["tiny", "small", "big"]),
+        "two that tie by bytes"
+    );
+    assert!(!is_descending(["small", "big", "tiny"]));
 }
 
 /// The standard output, standard error and exit status of the command.

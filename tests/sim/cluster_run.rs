@@ -73,7 +73,7 @@ fn points(load: &ClusterLoad, name: &str) -> f64 {
 }
 
 #[test]
-fn an_idle_broker_is_filled_by_one_shedding_and_all_is_quiet_ever_after() {
+fn idle_broker_is_filled_in_one_round_and_nothing_moves_afterwards() {
     let (rounds, ending) = run(Scenario::new(&hot_and_idle()));
     let shedding: Vec<u32> = rounds
         .iter()
@@ -103,7 +103,7 @@ fn an_idle_broker_is_filled_by_one_shedding_and_all_is_quiet_ever_after() {
 }
 
 #[test]
-fn a_lost_broker_leaves_its_bundles_to_the_other_and_is_filled_when_it_returns() {
+fn lost_broker_fails_over_and_is_refilled_on_return() {
     let mut scenario = Scenario::new(&hot_and_idle());
     for (round, what) in [
         (4, EventKind::Lose(broker("idle"))),
@@ -130,7 +130,7 @@ fn a_lost_broker_leaves_its_bundles_to_the_other_and_is_filled_when_it_returns()
 /// A namespace of one bundle that is too big for any other broker: nothing can move. It is split
 /// until no bundle is too big, and then its parts can move.
 #[test]
-fn a_bundle_that_is_too_big_to_move_is_split_and_then_moves() {
+fn oversized_bundle_is_split_and_its_parts_move() {
     let mut load = hot_and_idle();
     let whole = BundleId::new("acme/orders".parse().unwrap(), KeyRange::FULL);
     let hot = load.brokers.get_mut(&broker("hot")).unwrap();

@@ -88,7 +88,7 @@ fn deploy(mut scenario: Scenario, strategy: Strategy, steps: &Value) -> (u32, u3
 /// In the quick deploy, reports are several steps old. In the others, rounds see the new brokers
 /// empty, and in the slow ones the pause ends between the steps.
 #[test]
-fn a_deploy_moves_each_bundle_about_once_and_overloads_no_broker() {
+fn deploy_moves_each_bundle_about_once_and_overloads_no_broker() {
     // Brokers, seconds between rounds, and the steps.
     let deploys = [
         (8, 10, json!({ "round": 8 })),
@@ -120,7 +120,7 @@ fn a_deploy_moves_each_bundle_about_once_and_overloads_no_broker() {
 
 /// `app-1` restarts before round 2, which overloads the others.
 #[test]
-fn no_round_plans_during_the_pause_after_a_departure() {
+fn planning_pauses_after_a_departure() {
     let first_move = |pause: Option<u64>| {
         let mut scenario = scenario(3, None, 8);
         scenario.reporting.interval = Duration::ZERO;
@@ -139,7 +139,7 @@ fn no_round_plans_during_the_pause_after_a_departure() {
 
 /// The recording has `c` from the second minute on, without bundles.
 #[test]
-fn a_broker_that_joins_in_a_recording_is_new_to_the_balancer() {
+fn broker_that_joins_in_a_recording_is_new_to_the_balancer() {
     let described = scenario(2, None, 1);
     let report = |(broker, bundles): (&BrokerId, &BTreeSet<_>)| {
         let report = described
@@ -160,7 +160,7 @@ fn a_broker_that_joins_in_a_recording_is_new_to_the_balancer() {
 }
 
 #[test]
-fn a_broker_in_a_crash_loop_gets_no_bundles_after_its_second_crash() {
+fn broker_in_a_crash_loop_gets_no_bundles_after_its_second_crash() {
     for strategy in Strategy::all().chain([Strategy::Count]) {
         let mut scenario = scenario(8, None, 22);
         scenario.placement = Some((PlacementKind::LeastResourceUsage, Mode::Safe));
@@ -174,7 +174,7 @@ fn a_broker_in_a_crash_loop_gets_no_bundles_after_its_second_crash() {
 }
 
 #[test]
-fn a_second_deploy_is_refused_because_its_names_are_taken() {
+fn second_deploy_is_refused_because_its_names_are_taken() {
     let (mut scenario, deploy) = (
         scenario(8, None, 1),
         from_value(json!({ "round": 1 })).unwrap(),

@@ -106,7 +106,7 @@ fn measured(name: &str, history: &History) -> f64 {
 /// The strategies include the reference mode of transfer, which uses the smoothed values of
 /// brokers.
 #[test]
-fn a_fast_run_decides_like_the_whole_cluster_and_is_measured_like_it() {
+fn fast_run_matches_the_cluster_run_in_moves_and_measures() {
     let scenario = scenario(60_000.0);
     let transfer = Strategy::Transfer.settings(Mode::Reference);
     let strategies = Strategy::all().chain([Strategy::Count]);
@@ -133,7 +133,7 @@ fn a_fast_run_decides_like_the_whole_cluster_and_is_measured_like_it() {
 /// A handover takes 100 to 300 ms, and some more between whole brokers, which send messages.
 /// Clients that take five seconds to reconnect add these to each move.
 #[test]
-fn bundles_that_move_are_unavailable_until_their_clients_are_back() {
+fn moved_bundles_are_unavailable_until_clients_reconnect() {
     let mut scenario = scenario(60_000.0);
     for run in [fast_run, cluster_run] {
         scenario.reconnect = Duration::ZERO;
@@ -154,7 +154,7 @@ fn bundles_that_move_are_unavailable_until_their_clients_are_back() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_history_and_another_one_another() {
+fn history_is_determined_by_the_seed() {
     let mut scenario = scenario(60_000.0);
     let first = fast_run(&scenario, safe(Strategy::Avg));
     assert_eq!(first, fast_run(&scenario, safe(Strategy::Avg)));
@@ -184,7 +184,7 @@ fn old_reports_delay_a_decision_by_a_round() {
 }
 
 #[test]
-fn the_bundles_of_a_lost_broker_have_no_owner_for_a_while() {
+fn bundles_of_a_lost_broker_are_unavailable_until_takeover() {
     let mut scenario = scenario(60_000.0);
     scenario.events = vec![Event {
         round: 2,
@@ -209,7 +209,7 @@ fn the_bundles_of_a_lost_broker_have_no_owner_for_a_while() {
 
 /// Of a handover of 8 s, opening the bundle takes half. Both a plan and a drain prepare.
 #[test]
-fn prepared_hand_overs_halve_the_time_without_an_owner() {
+fn prepared_handovers_halve_the_unavailability() {
     let drain = Event {
         round: 1,
         what: EventKind::Drain("a".parse().unwrap()),
@@ -232,7 +232,7 @@ fn prepared_hand_overs_halve_the_time_without_an_owner() {
 
 /// Only `b` may take the 40 hot bundles of `a`. It has 10 others.
 #[test]
-fn both_runs_place_by_the_places_of_the_strategy() {
+fn both_runs_follow_the_placement_rules_of_the_strategy() {
     let mut scenario = scenario(60_000.0);
     scenario.load.set_label("b".parse().unwrap(), "disk", "ssd");
     scenario.rounds.max = 1;

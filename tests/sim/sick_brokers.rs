@@ -9,7 +9,7 @@ use deedbook::sim::scenario::Scenario;
 /// Two brokers with 24 bundles each get a healthy and a sick one. The sick one recovers in round
 /// 70, and is probed at the latest when as much time has passed again.
 #[test]
-fn the_others_are_balanced_and_the_broker_is_used_again_once_it_works() {
+fn faulty_broker_is_avoided_until_it_recovers() {
     use AvoidReason::{AcquireFails, AcquireHangs, PrepareFails, PrepareHangs};
     for fault in [PrepareFails, PrepareHangs, AcquireFails, AcquireHangs] {
         for strategy in [Strategy::Count, Strategy::Avg, Strategy::Payback] {
@@ -55,7 +55,7 @@ fn ideal_after_scale_out(constrain: impl FnOnce(&mut Scenario)) -> f64 {
 
 /// Two brokers stand at 90 points when a third one joins.
 #[test]
-fn the_ideal_respects_constraints() {
+fn ideal_respects_constraints() {
     assert_eq!(ideal_after_scale_out(|_| ()), 0.0);
     let only_old = |scenario: &mut Scenario| {
         let allowed = scenario

@@ -70,7 +70,7 @@ fn preparing_for(mut scenario: Scenario, rounds: u32) -> Scenario {
 
 /// A case for each seed: the size of the cluster, the prepare time, the age of reports, and when
 /// the leader changes. `SLOW_MOVES_SEEDS=100` tries more.
-fn comes_to_rest_with_few_more_moves(strategy: Strategy) {
+fn converges_with_few_extra_moves(strategy: Strategy) {
     let seeds = std::env::var("SLOW_MOVES_SEEDS").map_or(3, |text| text.parse().unwrap());
     // With 6, a prepare of 30 rounds lasts 30 minutes, and its broker is taken for hung.
     let stretch = std::env::var("SLOW_MOVES_STRETCH").map_or(1, |text| text.parse().unwrap());
@@ -104,7 +104,7 @@ macro_rules! for_each_strategy {
     ($($name:ident: $strategy:ident),+) => {
         $(#[test]
         fn $name() {
-            comes_to_rest_with_few_more_moves(Strategy::$strategy);
+            converges_with_few_extra_moves(Strategy::$strategy);
         })+
     };
 }
@@ -124,7 +124,7 @@ for_each_strategy!(
 /// Two brokers with 15 bundles each give ten to a third. Five may be in flight, so they arrive in
 /// two batches, however often the commands time out and the leader changes.
 #[test]
-fn the_limit_of_concurrent_moves_outlives_timeouts_and_leaders() {
+fn concurrent_move_limit_survives_timeouts_and_leader_changes() {
     let mut scenario = preparing_for(scale_out(2, 1, 15), 20);
     scenario.balance.moves_at_once_max = 5;
     scenario.change_leader(12);

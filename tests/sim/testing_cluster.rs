@@ -103,13 +103,13 @@ impl OwnershipHandler for Files {
 
 struct Scene {
     cluster: SimulatedCluster,
-    told: Receiver<Report>,
+    reports: Receiver<Report>,
 }
 
 impl Scene {
     /// Brokers with the behaviour of their hooks, and a namespace of one free bundle.
     fn new(brokers: &[(&'static str, Behaviour)]) -> Self {
-        let (tell, told) = mpsc::channel();
+        let (tell, reports) = mpsc::channel();
         let mut builder = SimulatedCluster::builder(3);
         for &(name, behaviour) in brokers {
             let (tell, failed) = (tell.clone(), Arc::new(AtomicBool::new(false)));
@@ -131,7 +131,7 @@ impl Scene {
         cluster.command(&first, create).unwrap().unwrap();
         // All others read it in the log.
         cluster.advance(seconds(1)).unwrap();
-        Self { cluster, told }
+        Self { cluster, reports }
     }
 
     fn ask(&mut self, name: &str, action: Action) {
@@ -146,14 +146,15 @@ impl Scene {
         self
     }
 
-    fn told(&self) -> Vec<(String, Call, Fence)> {
-        let told = self.told.try_iter();
-        told.map(|(name, call, fence, _)| (name, call, fence))
+    fn reports(&self) -> Vec<(String, Call, Fence)> {
+        let reports = self.reports.try_iter();
+        reports
+            .map(|(name, call, fence, _)| (name, call, fence))
             .collect()
     }
 
     fn calls(&self) -> Vec<(String, Call)> {
-        self.told()
+        self.reports()
             .into_iter()
             .map(|(name, call, _)| (name, call))
             .collect()
@@ -195,7 +196,7 @@ fn call(name: &str, call: Call) -> (String, Call) {
 }
 
 #[test]
-fn each_ownership_is_one_acquire_and_one_release() {
+fn ownership_calls_acquire_and_release_once() {
     let complete = Behaviour::Complete;
     let mut scene = Scene::new(&[("a", complete), ("b", complete)]).own("a");
     let moved = scene.cluster.command(&broker("b"), request(transfer("b")));
@@ -230,11 +231,11 @@ fn each_ownership_is_one_acquire_and_one_release() {
 
 /// A bundle is served only once its acquire hook has completed.
 #[test]
-fn a_broker_waits_for_a_slow_hook() {
+fn broker_waits_for_a_slow_hook() {
     let mut scene = Scene::new(&[("a", Behaviour::Keep), ("b", Behaviour::Complete)]);
     scene.ask("b", assign("a"));
     scene.cluster.advance(seconds(20)).unwrap();
-    let (name, call, fence, done) = scene.told.try_recv().unwrap();
+    let (name, call, fence, done) = scene.reports.try_recv().unwrap();
     assert_eq!((name.as_str(), call), ("a", Call::Acquire));
     assert!(!matches!(scene.mine("a"), Some(Mine::Yes { .. })));
     done.unwrap().done();
@@ -245,11 +246,11 @@ fn a_broker_waits_for_a_slow_hook() {
 
 /// A hook that never completes ends the broker's session, so that another broker can serve.
 #[test]
-fn a_hook_that_never_completes_gives_the_bundle_to_another() {
+fn hung_hook_moves_the_bundle_to_another_broker() {
     let mut scene = Scene::new(&[("a", Behaviour::Keep), ("b", Behaviour::Complete)]);
     scene.ask("b", assign("a"));
     scene.until_mine("b");
-    let calls = scene.told();
+    let calls = scene.reports();
     let acquired = calls
         .iter()
         .filter(|(name, call, _)| name == "a" && *call == Call::Acquire);
@@ -279,7 +280,7 @@ fn after_one_bad_hook(behaviour: Behaviour, which: Call) -> Vec<(String, Call)> 
 
 /// A broker gives up a bundle that it cannot acquire. There is nothing to release then.
 #[test]
-fn a_failing_acquire_gives_the_bundle_up() {
+fn failed_acquire_gives_up_the_bundle() {
     for behaviour in [
         Behaviour::FailOnce(Call::Acquire),
         Behaviour::PanicOnce(Call::Acquire),
@@ -297,7 +298,7 @@ fn a_failing_acquire_gives_the_bundle_up() {
 
 /// A release that fails counts as done: the next owner does not wait.
 #[test]
-fn a_failing_release_does_not_delay_the_next_owner() {
+fn failing_release_does_not_delay_the_next_owner() {
     for behaviour in [
         Behaviour::FailOnce(Call::Release),
         Behaviour::PanicOnce(Call::Release),
@@ -314,7 +315,7 @@ fn a_failing_release_does_not_delay_the_next_owner() {
 
 /// A split that fails is tried again with the same children.
 #[test]
-fn a_failing_split_is_tried_again() {
+fn failed_split_is_retried() {
     for behaviour in [
         Behaviour::FailOnce(Call::Split),
         Behaviour::PanicOnce(Call::Split),
@@ -337,7 +338,7 @@ fn a_failing_split_is_tried_again() {
 }
 
 #[test]
-fn a_killed_process_is_replaced_and_its_next_one_begins_anew() {
+fn killed_process_fails_over_and_restarts_empty() {
     let complete = Behaviour::Complete;
     let mut scene = Scene::new(&[("a", complete), ("b", complete)]).own("a");
     scene.cluster.crash(&broker("a"));
@@ -350,25 +351,25 @@ fn a_killed_process_is_replaced_and_its_next_one_begins_anew() {
         .unwrap()
         .unwrap();
     scene.until_mine("a");
-    let told = scene.told();
-    let fences: Vec<Fence> = told
+    let reports = scene.reports();
+    let fences: Vec<Fence> = reports
         .iter()
         .filter(|(_, call, _)| *call == Call::Acquire)
         .map(|(_, _, fence)| *fence)
         .collect();
-    assert_eq!(fences.len(), 3, "{told:?}");
+    assert_eq!(fences.len(), 3, "{reports:?}");
     assert!(fences.is_sorted_by(|one, next| one < next), "{fences:?}");
 }
 
 #[test]
-fn a_process_that_starts_again_at_once_takes_its_bundle_back_with_a_new_fence() {
+fn restarted_process_reclaims_its_bundle_with_a_new_fence() {
     let complete = Behaviour::Complete;
     let mut scene = Scene::new(&[("a", complete)]).own("a");
-    let before = scene.told();
+    let before = scene.reports();
     scene.cluster.restart(&broker("a"));
     let restarted = scene.cluster.now();
     scene.until_mine("a");
-    let after = scene.told();
+    let after = scene.reports();
     assert_eq!(after.len(), 1, "{after:?}");
     assert!(after[0].2 > before[0].2, "{after:?}");
     // The old process may still serve, so the new one waits as any other broker would.
@@ -377,7 +378,7 @@ fn a_process_that_starts_again_at_once_takes_its_bundle_back_with_a_new_fence() 
 
 /// Two processes of one name: the cluster checks after each event that they never both serve.
 #[test]
-fn a_zombie_of_the_same_name_never_serves_beside_its_successor() {
+fn zombie_never_serves_together_with_its_successor() {
     let complete = Behaviour::Complete;
     let mut scene = Scene::new(&[("a", complete), ("b", complete)]).own("a");
     scene.cluster.replace(&broker("a"), seconds(60));
@@ -387,7 +388,7 @@ fn a_zombie_of_the_same_name_never_serves_beside_its_successor() {
 }
 
 #[test]
-fn a_broker_without_the_registry_is_uncertain_and_so_is_one_that_stood_still() {
+fn ownership_is_uncertain_after_a_registry_partition_or_a_pause() {
     let complete = Behaviour::Complete;
     for fault in [SimulatedCluster::cut_registry, SimulatedCluster::pause] {
         let mut scene = Scene::new(&[("a", complete), ("b", complete)]).own("a");
@@ -409,7 +410,7 @@ fn a_broker_without_the_registry_is_uncertain_and_so_is_one_that_stood_still() {
 /// It goes on serving, as no broker takes over from a live one. A command to it ends in time
 /// without a known outcome.
 #[test]
-fn a_broker_without_the_log_keeps_its_bundles_and_leaves_commands_open() {
+fn log_partition_keeps_bundles_served_and_outcomes_unknown() {
     let complete = Behaviour::Complete;
     let mut scene = Scene::new(&[("a", complete), ("b", complete)]).own("a");
     scene.cluster.cut_log(&broker("a"), seconds(200));
@@ -428,7 +429,7 @@ fn a_broker_without_the_log_keeps_its_bundles_and_leaves_commands_open() {
 
 /// After its machine has slept, a broker is uncertain at once, whatever the registry says.
 #[test]
-fn after_a_jump_of_its_clock_a_broker_is_not_certain() {
+fn ownership_is_uncertain_after_a_clock_jump() {
     let complete = Behaviour::Complete;
     let mut scene = Scene::new(&[("a", complete), ("b", complete)]).own("a");
     assert!(matches!(scene.mine("a"), Some(Mine::Yes { .. })));
@@ -440,7 +441,7 @@ fn after_a_jump_of_its_clock_a_broker_is_not_certain() {
 }
 
 #[test]
-fn a_closing_broker_hands_over_and_impossible_commands_are_refused() {
+fn closing_broker_hands_over_and_impossible_commands_are_refused() {
     let complete = Behaviour::Complete;
     let mut scene = Scene::new(&[("a", complete), ("b", complete)]).own("a");
     let refused = scene
@@ -467,7 +468,7 @@ fn a_closing_broker_hands_over_and_impossible_commands_are_refused() {
 
 /// The same seed and the same calls give the same run. Another seed gives another run.
 #[test]
-fn a_run_depends_on_its_seed_alone() {
+fn run_is_determined_by_its_seed() {
     let run = |seed: u64| {
         let mut builder = SimulatedCluster::builder(seed).faults(Faults::default());
         for name in ["a", "b", "c"] {

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_lines_are_no_samples() {
+    fn malformed_lines_are_rejected() {
         for line in [
             "up{a=\"x\"}",
             "up{a=\"x\" b=\"y\"} 1",

@@ -38,7 +38,7 @@ fn deedbook(args: &str) -> Command {
 }
 
 /// Whether a progress bar has shown at least 1 %.
-fn is_under_way(shown: &str) -> bool {
+fn has_progress(shown: &str) -> bool {
     // What follows the last percent sign may be cut anywhere.
     let mut percents = shown.rsplit(" % ").skip(1).filter_map(|part| {
         let digits = part.rsplit(|char: char| !char.is_ascii_digit()).next()?;
@@ -105,7 +105,7 @@ fn interrupted_simulation_keeps_finished_rounds() {
 fn interrupted_search_keeps_tried_settings() {
     // The bar rounds to 1 % after 40 settings, which is more than the first batch of 32.
     let args = "tune scenarios/six-brokers.toml --tries 8000 --seeds 1";
-    let (_, found) = interrupted(args, is_under_way);
+    let (_, found) = interrupted(args, has_progress);
     assert!(found["tried"].as_u64() > Some(0));
     assert_eq!(found["held_back"]["runs"], 0, "the check was not run");
 }

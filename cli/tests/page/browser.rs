@@ -12,7 +12,7 @@ use tungstenite::stream::MaybeTlsStream;
 use tungstenite::{Message, WebSocket, connect};
 
 /// How long the browser may take for one answer.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// One page of a browser, spoken to by its DevTools protocol.
 pub(crate) struct Browser {
@@ -51,7 +51,7 @@ impl Browser {
         std::thread::spawn(move || said.for_each(drop));
         let (socket, _) = connect(address.unwrap()).unwrap();
         if let MaybeTlsStream::Plain(stream) = socket.get_ref() {
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         }
         let mut browser = Self {
             process,
@@ -150,7 +150,7 @@ impl Drop for Browser {
 }
 
 /// The page complained of nothing, and asked for nothing outside of `own`.
-pub(crate) fn check_manners(events: &[Value], own: &str) {
+pub(crate) fn assert_no_errors_or_foreign_requests(events: &[Value], own: &str) {
     let is_fault = |event: &&Value| {
         event["method"] == "Runtime.exceptionThrown"
             || event["params"]["type"] == "error"

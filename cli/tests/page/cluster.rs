@@ -1,6 +1,6 @@
 //! The live page of a cluster follows it, and shows names as text.
 
-use crate::browser::{Browser, check_manners};
+use crate::browser::{Browser, assert_no_errors_or_foreign_requests};
 use deedbook::channel::{Channel, Cluster};
 use serde_json::json;
 use std::io::{BufRead, BufReader};
@@ -74,7 +74,7 @@ fn page_of_a_cluster_follows_it() {
     let wide = browser.see("document.documentElement.scrollWidth");
     assert!(wide.as_u64() <= Some(390), "{wide} wide");
     browser.take_picture("cluster-phone");
-    check_manners(&browser.events, url);
+    assert_no_errors_or_foreign_requests(&browser.events, url);
 
     // Without the command the page says so, and keeps what it has.
     command.kill().unwrap();

@@ -1,6 +1,6 @@
 //! The page of a comparison shows its plots, and tells why something moved.
 
-use crate::browser::{Browser, check_manners};
+use crate::browser::{Browser, assert_no_errors_or_foreign_requests};
 use serde_json::json;
 use snapbox::cmd::Command as Deedbook;
 use std::path::Path;
@@ -67,14 +67,14 @@ fn page_shows_what_moved_and_why() {
     let scenario = browser.see("document.querySelector('details code').textContent");
     assert!(scenario.as_str().unwrap().contains("[[events]]"));
 
-    the_events_are_named(&mut browser);
-    the_strips_are_explained(&mut browser);
-    look_at_all_sizes(&mut browser);
-    the_winner_is_in_sight(&mut browser);
-    check_manners(&browser.events, "file:");
+    assert_events_are_named(&mut browser);
+    assert_strips_are_explained(&mut browser);
+    assert_fits_all_sizes(&mut browser);
+    assert_winner_is_visible(&mut browser);
+    assert_no_errors_or_foreign_requests(&browser.events, "file:");
 }
 
-fn the_strips_are_explained(browser: &mut Browser) {
+fn assert_strips_are_explained(browser: &mut Browser) {
     let drawn = "(() => { const texts = []; \
         CanvasRenderingContext2D.prototype.fillText = text => texts.push(text); \
         dispatchEvent(new Event('resize')); return texts.map(text => text.split(': ')[0]); })()";
@@ -89,7 +89,7 @@ fn the_strips_are_explained(browser: &mut Browser) {
     browser.open(page.as_str().unwrap());
 }
 
-fn the_events_are_named(browser: &mut Browser) {
+fn assert_events_are_named(browser: &mut Browser) {
     let events = browser.see("document.querySelector('ol.events').textContent");
     let events = events.as_str().unwrap();
     assert!(events.contains("broker-3:8080 dies"), "{events}");
@@ -103,7 +103,7 @@ fn the_events_are_named(browser: &mut Browser) {
 }
 
 /// On a phone, too: its column comes first.
-fn the_winner_is_in_sight(browser: &mut Browser) {
+fn assert_winner_is_visible(browser: &mut Browser) {
     let edges = "[...document.querySelectorAll('section > .scroll td.winner')]\
         .map(cell => cell.getBoundingClientRect().right)";
     let edges = browser.see(edges);
@@ -114,7 +114,7 @@ fn the_winner_is_in_sight(browser: &mut Browser) {
 }
 
 /// Light and dark, wide and as narrow as a phone: nothing sticks out.
-fn look_at_all_sizes(browser: &mut Browser) {
+fn assert_fits_all_sizes(browser: &mut Browser) {
     let mut papers = Vec::new();
     for (name, width, scheme) in [
         ("light", 1200, "light"),

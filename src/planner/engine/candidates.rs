@@ -81,7 +81,7 @@ mod tests {
     use crate::ids::{KeyRange, Namespace};
 
     #[test]
-    fn sizes_that_are_close_or_negative_are_sorted_exactly() {
+    fn sort_is_exact_for_close_or_negative_sizes() {
         let sizes = [1.0, -2.0, 1.0_f64.next_up(), 0.0, 1.0, -1.0, f64::INFINITY];
         let sorted = biggest_first(&[0, 1, 2, 3, 4, 5, 6], |index: &usize| sizes[*index]);
         assert_eq!(sorted, [6, 2, 0, 4, 3, 5, 1]);
@@ -89,7 +89,7 @@ mod tests {
 
     /// Bundles that fit come in the same order, whether or not the others are returned too.
     #[test]
-    fn they_come_in_the_same_order_however_many_are_asked_for() {
+    fn candidate_order_is_independent_of_the_size_limit() {
         let namespace = Namespace::new("t/n").unwrap();
         let mut broker = BrokerLoad::default();
         for at in 0..1000 {

@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heartbeats_and_the_systems_own_topics_stay() {
+    fn heartbeat_and_system_namespaces_are_kept() {
         let keep = |namespace: &str| {
             let bundle = format!("{namespace}/0x00000000_0xffffffff")
                 .parse()

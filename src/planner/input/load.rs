@@ -185,7 +185,7 @@ mod tests {
 
     /// A limit of zero, or a value that is no usable number.
     #[test]
-    fn a_report_without_sense_has_no_ratio() {
+    fn invalid_usage_has_no_ratio() {
         for (usage, limit) in [
             (f64::NAN, 1.0),
             (1.0, f64::NAN),
@@ -207,7 +207,7 @@ mod tests {
 
     /// Percents are computed from usage and limit on each call, never read from the text.
     #[test]
-    fn what_a_report_leaves_out_is_missing_and_what_it_adds_is_ignored() {
+    fn report_parsing_allows_missing_and_unknown_fields() {
         let text = r#"{"cpu": {"usage": 50.0, "limit": 200.0}, "memory": null, "spare": 1}"#;
         let load: BrokerLoad = serde_json::from_str(text).unwrap();
         assert_eq!(load.cpu.and_then(Resource::ratio), Some(0.25));

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn direct_memory_does_not_count_by_default() {
+    fn direct_memory_is_ignored_by_default() {
         let mut load = BrokerLoad {
             direct_memory: Some(Resource::new(90.0, 100.0)),
             ..BrokerLoad::default()
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reference_rounds_and_the_safe_mode_does_not() {
+    fn score_is_rounded_only_in_reference_mode() {
         let mut load = BrokerLoad::default();
         for (usage, rounded) in [
             (30.0, 30.000_001_907_348_633),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fullest_resource_counts_and_heap_memory_does_not() {
+    fn score_is_the_fullest_resource_except_heap_memory() {
         let load = BrokerLoad {
             cpu: Some(Resource::new(100.0, 400.0)),
             memory: Some(Resource::new(99.0, 100.0)),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn who_reports_nothing_usable_has_no_score_in_safe_mode_and_zero_in_the_reference() {
+    fn invalid_report_scores_none_in_safe_mode_and_zero_in_reference_mode() {
         let load = BrokerLoad {
             cpu: Some(Resource::new(50.0, 0.0)),
             ..BrokerLoad::default()

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn traffic_with_a_bad_number_is_not_sound() {
+    fn traffic_with_an_invalid_rate_is_unsound() {
         assert!(Traffic::default().is_sound());
         for bad in [f64::NAN, f64::INFINITY, -1.0] {
             let traffic = Traffic {

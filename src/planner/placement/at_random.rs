@@ -46,7 +46,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn one_seed_one_placement_another_seed_another_and_each_of_them_even() {
+    fn random_placement_is_even_and_depends_on_the_seed() {
         let brokers: Vec<_> = ["a", "b", "c"].map(|n| BrokerId::new(n).unwrap()).into();
         let namespace = Namespace::new("t/n").unwrap();
         let bundles: Vec<_> = (0..300)

@@ -59,7 +59,7 @@ mod tests {
     use crate::ids::BrokerId;
 
     #[test]
-    fn each_kind_is_found_by_its_name_and_places_on_a_candidate() {
+    fn placement_kinds_parse_by_name_and_choose_a_candidate() {
         let brokers = ["a", "b"].map(|name| BrokerId::new(name).unwrap());
         let bundle = "t/n/0x00000000_0xffffffff".parse().unwrap();
         for kind in PlacementKind::ALL {

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_strategy_is_found_by_its_name_and_built_from_its_settings() {
+    fn strategies_parse_by_name_and_build_from_settings() {
         for strategy in Strategy::all().chain([Strategy::Count]) {
             assert_eq!(strategy.to_string().parse(), Ok(strategy));
             for mode in [Mode::Safe, Mode::Reference] {

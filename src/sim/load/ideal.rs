@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn simple_cases_are_exact() {
+    fn bound_is_exact_in_simple_cases() {
         assert_eq!(on_equal_brokers(3, &[10.0; 6]), 0.0);
         assert_eq!(on_equal_brokers(3, &[10.0; 7]), 10.0);
         assert_eq!(on_equal_brokers(3, &[90.0, 10.0, 10.0, 10.0, 10.0]), 70.0);
@@ -279,7 +279,7 @@ mod tests {
 
     /// Tries all assignments of seven bundles to three unequal brokers.
     #[test]
-    fn no_assignment_beats_it() {
+    fn bound_holds_for_every_assignment() {
         for seed in 0..60 {
             let draw = |what, stream, shape: fn(f64) -> f64| {
                 let one = |resource| shape(KeyedRng::new(seed).unit(what, stream, resource));

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_random_cluster_has_the_wanted_size_and_spread() {
+    fn random_cluster_has_the_requested_size_and_spread() {
         let random = RandomLoad {
             brokers: 10,
             bundles: 1234,

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tide_is_highest_at_its_peak_and_lowest_half_a_day_later() {
+    fn daily_shape_is_highest_at_its_peak_and_lowest_12_hours_later() {
         let shape = Shape {
             daily: Some(Daily::default()),
             ..Shape::default()
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ramp_begins_ends_and_stays() {
+    fn ramp_is_constant_before_its_start_and_after_its_end() {
         let ramp = Ramp {
             from: HOUR,
             to: HOUR * 3,
@@ -226,7 +226,7 @@ mod tests {
     /// One spike of three minutes in each hour, for each bundle at its own time unless they go
     /// together.
     #[test]
-    fn spikes_come_once_a_stretch_and_together_if_so_wanted() {
+    fn spikes_occur_once_per_period_and_can_be_correlated() {
         let spikes = Spikes {
             every: HOUR,
             lasting: Duration::from_secs(180),
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn wandering_stays_within_its_bounds_and_makes_no_leaps() {
+    fn wander_is_bounded_and_continuous() {
         let shape = Shape {
             wander: Some(Wander {
                 percent: 20.0,

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_load_weighs_more_on_a_weak_machine_and_beside_other_programs() {
+    fn usage_is_higher_on_a_weak_or_shared_machine() {
         let described = SyntheticCluster {
             brokers: vec![
                 broker("a", 8, None),
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_tail_a_fifth_of_the_bundles_bears_most() {
+    fn heavy_tail_puts_most_load_on_a_fifth_of_the_bundles() {
         let described = SyntheticCluster {
             brokers: vec![broker("a", 8, None)],
             namespaces: vec![namespace(10_000, Some(1.16))],
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_by_name() {
+    fn invalid_description_is_refused_with_the_name() {
         let refused = |change: fn(&mut SyntheticNamespace)| {
             let mut namespace = namespace(3, None);
             change(&mut namespace);

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reports_come_back_under_their_own_ownership() {
+    fn model_reproduces_the_reports_under_the_reported_ownership() {
         let model = LoadModel::from_reports(&reports());
         let table = table("busy");
         assert_eq!(model.at(&table, |_| true, Duration::ZERO), reports());
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_uses_less_than_an_idle_one_still_pays_for_what_it_gets() {
+    fn broker_below_idle_usage_still_has_a_cost_per_message() {
         let mut reports = reports();
         let cool = BrokerLoad {
             cpu: Some(Resource::new(5.0, 100.0)),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn health_checks_do_not_set_the_price_of_a_message() {
+    fn message_cost_is_not_inferred_from_health_checks() {
         let mut reports = reports();
         let idle = reports.brokers.get_mut(&broker("idle")).unwrap();
         idle.traffic = traffic(0.05);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_messages_do_not_set_the_price_of_a_message_either() {
+    fn message_cost_is_not_inferred_from_a_few_messages() {
         let table = table("idle");
         for (usage, messages) in [(20.0, 8.0), (20.0, 40.0), (0.0, 0.05)] {
             let mut reports = reports();
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_bears_its_share_of_the_keys() {
+    fn child_load_is_proportional_to_its_key_range() {
         let model = LoadModel::from_reports(&reports());
         let quarter = bundle("0x00000000_0x20000000");
         let bears = model.bundle(&quarter, Duration::ZERO);

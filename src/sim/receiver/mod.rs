@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_gives_the_same_run() {
+    fn equal_seeds_give_equal_runs() {
         let setup = Setup {
             parts: 3,
             rate_per_s: Some(3_000),
@@ -70,7 +70,7 @@ mod tests {
     /// comes, the queue never fills, and the round trip limits the rate: one queue of messages for
     /// each. Such a consumer needs a larger smallest size.
     #[test]
-    fn a_queue_that_never_fills_does_not_grow() {
+    fn queue_that_never_fills_does_not_grow() {
         let steady = Setup {
             rate_per_s: Some(10_000),
             jitter: Duration::ZERO,
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_memory_limit_keeps_sizes_down_and_no_queue_starves() {
+    fn memory_limit_bounds_sizes_without_starvation() {
         let small = Setup {
             rate_per_s: Some(5_000),
             ..Setup::default()

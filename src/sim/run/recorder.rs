@@ -203,7 +203,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     #[test]
-    fn a_move_is_undone_if_the_bundle_is_back_soon() {
+    fn move_counts_as_undone_if_the_bundle_returns_soon() {
         let bundle: BundleId = "t/n/0x00000000_0xffffffff".parse().unwrap();
         let [a, b, c] = ["a", "b", "c"].map(|name| BrokerId::new(name).unwrap());
         let mut departures = Departures {

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_sees_the_true_load_or_the_last_report() {
+    fn round_sees_the_true_load_or_the_last_report() {
         assert_eq!(
             known(Reporting::default()),
             [0.0, 60.0, 120.0, 180.0, 240.0, 300.0]

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_is_cut_where_its_bundles_meet_and_gaps_are_filled() {
+    fn namespace_is_cut_at_bundle_boundaries_and_gaps_are_filled() {
         let scenario = scenario(&["t/n/0x00000010_0x00000020", "t/n/0x00000020_0xffffffff"]);
         let namespaces = scenario.namespaces().unwrap();
         let cuts = namespaces[&Namespace::new("t/n").unwrap()]
@@ -300,13 +300,13 @@ mod tests {
     }
 
     #[test]
-    fn bundles_that_overlap_are_refused() {
+    fn overlapping_bundles_are_refused() {
         let scenario = scenario(&["t/n/0x00000000_0x00000020", "t/n/0x00000010_0xffffffff"]);
         assert!(matches!(scenario.check(), Err(Error::Overlap { .. })));
     }
 
     #[test]
-    fn an_event_needs_a_known_broker() {
+    fn event_for_an_unknown_broker_is_refused() {
         let mut scenario = scenario(&["t/n/0x00000000_0xffffffff"]);
         let broker: BrokerId = "unknown".parse().unwrap();
         scenario.events.push(Event {

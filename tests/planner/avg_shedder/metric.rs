@@ -35,7 +35,7 @@ fn moved(plan: &Plan) -> Vec<u32> {
 
 /// Half of the difference is 20, but the share of `b` is 13.3.
 #[test]
-fn metric_moves_at_most_the_share_of_the_colder_broker_and_no_rates_are_invented() {
+fn metric_plan_moves_at_most_a_fair_share_and_shows_no_rates() {
     let busy = connections(0, &[9.0, 8.0, 8.0, 7.0, 4.0, 4.0]);
     let plan = plan_by_metric(
         Config::default(),
@@ -88,7 +88,7 @@ fn metric_is_balanced_by_the_limits_of_the_brokers_whatever_the_resource_weights
 }
 
 #[test]
-fn metric_that_a_broker_with_bundles_lacks_excludes_it() {
+fn owner_without_the_metric_is_excluded() {
     let mut silent = LoadReport::new();
     silent.load.bundles.insert(bundle(9), None);
     let plan = plan_by_metric(Config::default(), [connections(0, &[5.0; 4]), silent]);
@@ -99,7 +99,7 @@ fn metric_that_a_broker_with_bundles_lacks_excludes_it() {
 }
 
 #[test]
-fn metric_is_ignored_in_reference_mode_and_beside_usage_with_traffic() {
+fn metric_is_ignored_in_reference_mode_or_with_usage_and_traffic() {
     let reference = Config {
         mode: Mode::Reference,
         ..Config::default()

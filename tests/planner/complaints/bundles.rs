@@ -58,7 +58,7 @@ fn kept(plan: &Plan, name: &str, bundle: &BundleId) -> Option<&'static str> {
 /// A bundle that only its owner may have is not unloaded, because it would come back: no strategy
 /// does that in either mode, and each says why.
 #[test]
-fn a_bundle_without_another_broker_is_not_unloaded() {
+fn bundle_without_an_allowed_destination_is_not_unloaded() {
     let load = reported(cluster(&[&[10.0; 9], &[10.0], &[]]));
     let namespace = Namespace::new("t/n").unwrap();
     let only = |name: &str| Allowed {
@@ -87,7 +87,7 @@ fn a_bundle_without_another_broker_is_not_unloaded() {
 
 /// While there are too few primaries, the secondary may have the bundle, and no other broker.
 #[test]
-fn isolation_binds_the_destination() {
+fn isolation_restricts_the_destination() {
     let load = reported(cluster(&[&[10.0; 9], &[10.0; 5], &[]]));
     let allowed = Allowed {
         primary: BTreeSet::from([broker("a")]),
@@ -112,7 +112,7 @@ fn isolation_binds_the_destination() {
 /// 100 MB/s at 100 %: 20 MB/s should leave. The reference takes the bundle of 60, the biggest one,
 /// whatever the load of the destination; the safe mode takes those of 20 or less.
 #[test]
-fn the_reference_takes_the_biggest_bundle() {
+fn reference_mode_sheds_the_largest_bundle() {
     let load = cluster(&[&[60.0, 20.0, 10.0, 10.0], &[5.0]]);
     let reference = plan(&mut overload(Mode::Reference), &load);
     let moved: Vec<_> = reference
@@ -130,7 +130,7 @@ fn the_reference_takes_the_biggest_bundle() {
 /// In the reference, one huge bundle moves back and forth as long as it is hot. In the safe mode it
 /// stays, because its destination would be as hot.
 #[test]
-fn the_reference_moves_a_huge_bundle_back_and_forth() {
+fn reference_mode_oscillates_a_huge_bundle() {
     for mode in BOTH {
         let mut load = cluster(&[&[90.0, 1.0], &[1.0, 1.0]]);
         let mut shedder = overload(mode);
@@ -155,7 +155,7 @@ fn the_reference_moves_a_huge_bundle_back_and_forth() {
 
 /// If all brokers are overloaded, all shed, for no gain.
 #[test]
-fn if_all_are_overloaded_all_shed_for_nothing() {
+fn reference_mode_sheds_when_all_brokers_are_overloaded() {
     let load = cluster(&[&[1.0; 95], &[1.0; 91]]);
     let reference = plan(&mut overload(Mode::Reference), &load);
     assert_eq!(sources(&reference), ["a", "b"]);
@@ -164,7 +164,7 @@ fn if_all_are_overloaded_all_shed_for_nothing() {
 
 /// A load exactly at the limit is too much; single precision keeps this limit exactly.
 #[test]
-fn a_load_at_the_limit_is_too_much() {
+fn load_at_the_limit_is_an_overload() {
     let load = cluster(&[&[1.0; 75], &[]]);
     for mode in BOTH {
         for (limit_points, gives) in [(75.0, true), (75.001, false)] {
@@ -181,7 +181,7 @@ fn a_load_at_the_limit_is_too_much() {
 
 /// At exactly 85 % a twentieth moves, but never a single bundle or one that moved recently.
 #[test]
-fn at_the_limit_single_and_recently_moved_bundles_stay() {
+fn single_and_recently_moved_bundles_stay_at_the_limit() {
     for mode in BOTH {
         let load = cluster(&[&[1.0; 85], &[]]);
         let at = plan(&mut overload(mode), &load);
@@ -198,7 +198,7 @@ fn at_the_limit_single_and_recently_moved_bundles_stay() {
 
 /// A heartbeat bundle cannot move, so it is not chosen, and the plan names the missing amount.
 #[test]
-fn heartbeats_are_no_candidates() {
+fn heartbeat_bundles_are_not_candidates() {
     let mut load = cluster(&[&[80.0, 5.0, 5.0], &[]]);
     let heartbeat: BundleId = "pulsar/a:8080/0x00000000_0xffffffff".parse().unwrap();
     let hot = load.brokers.get_mut(&broker("a")).unwrap();
@@ -216,7 +216,7 @@ fn heartbeats_are_no_candidates() {
 
 /// If two brokers report the same bundle, its owner is unknown: it moves at most once.
 #[test]
-fn a_bundle_that_two_brokers_report_moves_once_at_most() {
+fn bundle_reported_by_two_brokers_moves_at_most_once() {
     let mut load = cluster(&[&[30.0; 3], &[30.0; 3], &[]]);
     let twice = bundle_load(bytes(30e6));
     let other = load.brokers.get_mut(&broker("b")).unwrap();
@@ -233,7 +233,7 @@ fn a_bundle_that_two_brokers_report_moves_once_at_most() {
 
 /// The reference says that a single bundle stays, and moves it if all bundles may move.
 #[test]
-fn the_reference_moves_a_single_bundle_and_says_that_it_stays() {
+fn reference_mode_moves_a_sole_bundle_that_it_reports_as_kept() {
     let load = cluster(&[&[60.0], &[]]);
     for (mode, moves) in [(Mode::Reference, 1), (Mode::Safe, 0)] {
         let config = avg::Config {

@@ -25,7 +25,7 @@ fn shedder(config: Config) -> ThresholdShedder {
 /// the 90, and the reference sheds for ten more rounds. The safe mode sheds nothing, and says that
 /// only the history is too high.
 #[test]
-fn history_sheds_again_after_balance_is_reached() {
+fn history_causes_shedding_after_balance_in_reference_mode() {
     let (uneven, even) = (
         cluster(&[&[10.0; 9], &[10.0]]),
         cluster(&[&[10.0; 5], &[10.0; 5]]),
@@ -69,7 +69,7 @@ fn history_sheds_again_after_balance_is_reached() {
 
 /// A leader without history uses the current load, and acts in its first round.
 #[test]
-fn a_new_leader_starts_with_the_current_load() {
+fn new_leader_starts_with_the_current_load() {
     let load = cluster(&[&[10.0; 9], &[10.0; 9], &[]]);
     for mode in BOTH {
         let plan = plan(&mut shedder(config(mode)), &load);
@@ -94,7 +94,7 @@ fn ten_and_an_idle_one(tens: usize) -> ClusterLoad {
 /// Ten brokers of 80 points and one of none: 80 is less than 10 above the average of 72.7. With the
 /// lower boundary one of the busy brokers gives, unless that is too little.
 #[test]
-fn an_idle_broker_is_not_filled() {
+fn idle_broker_is_filled_only_with_the_lower_boundary() {
     for mode in BOTH {
         let lower_boundary = |lower_boundary, throughput_min| Config {
             lower_boundary,
@@ -120,7 +120,7 @@ fn an_idle_broker_is_not_filled() {
 
 /// Brokers with a single bundle are skipped.
 #[test]
-fn single_bundles_are_skipped() {
+fn brokers_with_one_bundle_are_skipped() {
     let mut brokers: Vec<&[f64]> = vec![&[80.0]; 10];
     brokers[3] = &[4.0; 20];
     brokers.push(&[]);
@@ -137,7 +137,7 @@ fn single_bundles_are_skipped() {
 /// 10 and 0 points: the average minus the threshold is below zero, so no broker is below it. Both
 /// modes agree: near zero a move gains nothing.
 #[test]
-fn the_lower_boundary_is_below_zero() {
+fn negative_lower_boundary_moves_nothing() {
     for mode in BOTH {
         let lower_boundary = Config {
             lower_boundary: true,
@@ -153,7 +153,7 @@ fn the_lower_boundary_is_below_zero() {
 /// % of the bytes: three of ten bundles, which leaves 42 points. The safe mode gives 25 of 60
 /// points: five of ten bundles, which leaves 30.
 #[test]
-fn points_count_as_a_share_of_bytes() {
+fn excess_points_convert_to_a_share_of_bytes() {
     let load = cluster(&[&[6.0; 10], &[20.0], &[10.0]]);
     for (mode, bundles, wanted) in [(Mode::Reference, 3, 15e6), (Mode::Safe, 5, 30e6)] {
         let plan = plan(&mut shedder(config(mode)), &load);
@@ -168,7 +168,7 @@ fn points_count_as_a_share_of_bytes() {
 
 /// A load exactly at the threshold counts as above it.
 #[test]
-fn a_load_at_the_threshold_is_above_it() {
+fn load_at_the_threshold_triggers_shedding() {
     // Numbers that single precision keeps exactly: 75, 50 and 25.
     let at = cluster(&[&[25.0; 3], &[25.0; 2], &[25.0]]);
     for mode in BOTH {
@@ -186,7 +186,7 @@ fn a_load_at_the_threshold_is_above_it() {
 
 /// A broker that leaves and comes back has no history.
 #[test]
-fn a_broker_that_left_leaves_no_history() {
+fn history_is_dropped_when_a_broker_leaves() {
     let all = cluster(&[&[1.0; 50], &[1.0; 50], &[1.0; 90]]);
     let without = cluster(&[&[1.0; 50], &[1.0; 50]]);
     let back = cluster(&[&[1.0; 50], &[1.0; 50], &[1.0; 5]]);
@@ -203,7 +203,7 @@ fn a_broker_that_left_leaves_no_history() {
 
 /// The second pass, for the lower boundary, takes in the same report again.
 #[test]
-fn the_lower_boundary_counts_a_report_twice() {
+fn lower_boundary_pass_counts_a_report_twice() {
     for (mode, expected) in [(Mode::Reference, 80.0 * 0.81), (Mode::Safe, 80.0 * 0.9)] {
         let lower_boundary = Config {
             lower_boundary: true,
@@ -219,7 +219,7 @@ fn the_lower_boundary_counts_a_report_twice() {
 
 /// The idle broker and the one that gives to it change places at most once.
 #[test]
-fn the_idle_broker_does_not_become_the_hot_one() {
+fn idle_broker_does_not_become_the_hot_one() {
     let mut load = cluster(&[&[1.0; 80], &[1.0; 80], &[1.0; 80], &[]]);
     let lower_boundary = Config {
         lower_boundary: true,

@@ -49,7 +49,7 @@ fn tenths(brokers: &[(f64, f64)]) -> ClusterLoad {
 /// The busiest broker by messages and the busiest by bytes are independent, whatever the order of
 /// the brokers: all 120 orders of five.
 #[test]
-fn two_measures_are_not_mixed() {
+fn messages_and_bytes_are_compared_separately() {
     let five = [
         (50e3, 50e6),
         (60e3, 60e6),
@@ -85,7 +85,7 @@ fn two_measures_are_not_mixed() {
 
 /// A measure that is switched off decides nothing, and no broker is paired with itself.
 #[test]
-fn a_measure_that_is_switched_off_decides_nothing() {
+fn disabled_measure_is_ignored() {
     let three = [(10e3, 20e6), (30e3, 10e6), (10e3, 40e6)];
     for mode in BOTH {
         for order in orders(&three) {
@@ -108,7 +108,7 @@ fn a_measure_that_is_switched_off_decides_nothing() {
 
 /// Any difference from an idle broker without bundles is large; a fifth of it moves.
 #[test]
-fn an_idle_broker_gets_a_fifth_of_the_difference() {
+fn idle_broker_gets_a_fifth_of_the_difference() {
     for mode in BOTH {
         let load = with_traffic(
             [vec![bytes(5e6); 100], Vec::new()]
@@ -138,7 +138,7 @@ fn small_amounts_stay() {
 
 /// In the reference, bundles without traffic leave with the big one, for no gain.
 #[test]
-fn the_reference_moves_bundles_without_traffic() {
+fn reference_mode_moves_bundles_without_traffic() {
     let mut bundles = vec![messages(0.0); 4];
     bundles.push(messages(3000.0));
     bundles.push(messages(12_048.0));
@@ -160,7 +160,7 @@ fn the_reference_moves_bundles_without_traffic() {
 
 /// A difference whose share is exactly the minimum is worth a move; one less is not.
 #[test]
-fn exactly_the_minimum_is_worth_a_move() {
+fn amount_equal_to_the_minimum_moves() {
     for mode in BOTH {
         for (rate, said) in [(6000.0, "gives"), (5995.0, "too_little")] {
             let mut load = tenths(&[(rate, 0.0), (1000.0, 0.0)]);
@@ -174,7 +174,7 @@ fn exactly_the_minimum_is_worth_a_move() {
 /// Traffic near zero counts as one message in the reference, so that a trifle is not infinitely
 /// more. In the safe mode it is, and the minimum keeps the trifle.
 #[test]
-fn nearly_nothing_counts_as_one_message_in_the_reference() {
+fn reference_mode_counts_near_zero_traffic_as_one_message() {
     let load = tenths(&[(1.4, 0.0), (1e-7, 0.0)]);
     for (mode, said) in [(Mode::Reference, "even_enough"), (Mode::Safe, "too_little")] {
         let plan = plan(&mut shedder(config(mode)), &load);
@@ -185,7 +185,7 @@ fn nearly_nothing_counts_as_one_message_in_the_reference() {
 /// With the lowest thresholds still nothing moves: the reason has both numbers of the blocking
 /// rule, and all other brokers learn which one is the busiest.
 #[test]
-fn each_broker_has_the_rule_that_stopped_it() {
+fn each_broker_has_a_stop_reason() {
     let load = tenths(&[(2500.0, 0.0), (1000.0, 0.0)]);
     for mode in BOTH {
         let config = Config {
@@ -210,7 +210,7 @@ fn each_broker_has_the_rule_that_stopped_it() {
 /// The reference chooses bundles by bytes and leaves the destination to another rule, which places
 /// by messages; the safe mode decides both by bytes.
 #[test]
-fn the_safe_mode_sheds_and_places_by_one_measure() {
+fn safe_mode_sheds_and_places_by_one_measure() {
     let load = tenths(&[(100.0, 100e6), (10_000.0, 10e6), (50.0, 40e6)]);
     for mode in BOTH {
         let config = Config {
@@ -228,7 +228,7 @@ fn the_safe_mode_sheds_and_places_by_one_measure() {
 /// Messages are compared by percent, bytes by a factor; a difference exactly at the threshold moves
 /// nothing.
 #[test]
-fn one_threshold_is_a_percentage_and_the_other_a_factor() {
+fn thresholds_are_a_percentage_for_messages_and_a_factor_for_bytes() {
     let cases = [
         ((150e3, 0.0), (100e3, 0.0), false),
         ((151e3, 0.0), (100e3, 0.0), true),
@@ -247,7 +247,7 @@ fn one_threshold_is_a_percentage_and_the_other_a_factor() {
 /// 9 GB/s and 1 MB/s, then 9 and 5 GB/s. The reference keeps what it wants in 32 bits, and
 /// looks for the least below 2^31: of two that bear more it takes 2^31 for one of them.
 #[test]
-fn the_reference_keeps_amounts_in_32_bits() {
+fn reference_mode_keeps_amounts_in_32_bits() {
     for mode in BOTH {
         let config = Config {
             bytes_factor: 1.5,

@@ -22,7 +22,7 @@ fn all() -> Vec<BrokerId> {
 /// reference still uses it; if it has left, the reference chooses any broker at random, even the
 /// source. In the safe mode the least loaded other broker gets the bundle.
 #[test]
-fn a_planned_bundle_does_not_return_to_its_source() {
+fn planned_bundle_does_not_return_to_its_source() {
     for mode in BOTH {
         let mut got_back = 0;
         for seed in 0..100 {
@@ -46,7 +46,7 @@ fn a_planned_bundle_does_not_return_to_its_source() {
 /// 80, 10 and 10 points and no plan. The reference chooses at random, so a third goes to the loaded
 /// broker; in the safe mode it gets nothing before the others have reached its load.
 #[test]
-fn without_a_plan_the_reference_places_at_random() {
+fn reference_mode_places_unplanned_bundles_at_random() {
     for mode in BOTH {
         let mut placement = avg(mode, 1);
         placement.adopt(&plan([80.0, 10.0, 10.0], false));
@@ -58,7 +58,7 @@ fn without_a_plan_the_reference_places_at_random() {
 
 /// Ten lookups before the bundle has arrived give the same answer.
 #[test]
-fn each_look_up_returns_the_planned_destination() {
+fn repeated_lookups_return_the_planned_destination() {
     for mode in BOTH {
         let mut placement = avg(mode, 1);
         placement.adopt(&plan([20.0, 70.0, 30.0], true));
@@ -71,7 +71,7 @@ fn each_look_up_returns_the_planned_destination() {
 /// A bundle of 100 messages per second was placed on `a` and is reported: it counts once. 200 are
 /// less than the 250 of `b`; counted twice they would be more.
 #[test]
-fn a_reported_bundle_is_not_counted_again() {
+fn reported_bundle_is_not_counted_again() {
     let report = |on_a: f64, has: bool| {
         let mut load = ClusterLoad::default();
         for (name, rate) in [("a", on_a), ("b", 250.0)] {

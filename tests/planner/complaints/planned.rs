@@ -42,7 +42,7 @@ pub(super) fn plan(scores: &[(&str, f64)], moved: Option<u32>) -> Plan {
 /// changes nothing. If the destination is skipped, the least loaded other broker gets the bundle,
 /// never the source.
 #[test]
-fn a_planned_destination_holds_and_the_source_never_gets_the_bundle_back() {
+fn planned_bundle_goes_to_its_destination_and_not_its_source() {
     let all = brokers(&["a", "b", "c"]);
     let mut placement = ByPlan::new();
     placement.adopt(&plan(&[("a", 20.0), ("b", 25.0), ("c", 30.0)], Some(1)));
@@ -87,7 +87,7 @@ fn reported(owner: Option<&str>) -> ClusterLoad {
 
 /// A destination holds while the bundle is on its way, until it arrives or the destination leaves.
 #[test]
-fn a_planned_destination_holds_until_it_owns_the_bundle() {
+fn planned_destination_is_kept_until_the_bundle_arrives() {
     let scores = [("a", 50.0), ("b", 20.0), ("c", 30.0)];
     let all = brokers(&["a", "b", "c"]);
     let mut placement = ByPlan::new();
@@ -109,7 +109,7 @@ fn a_planned_destination_holds_until_it_owns_the_bundle() {
 /// A move fails after the source has released the bundle: the source takes it back, or another
 /// broker gets it. The planned destination then ends soon.
 #[test]
-fn a_failed_move_is_forgotten_soon() {
+fn destination_of_a_failed_move_expires() {
     let scores = [("a", 50.0), ("b", 30.0), ("c", 20.0)];
     let all = brokers(&["a", "b", "c"]);
     let mut on_its_way = ByPlan::new();
@@ -128,7 +128,7 @@ fn a_failed_move_is_forgotten_soon() {
 }
 
 #[test]
-fn a_plan_is_forgotten_after_two_more() {
+fn planned_destination_expires_after_two_plans() {
     let scores = [("a", 50.0), ("b", 20.0), ("c", 30.0)];
     let all = brokers(&["a", "b", "c"]);
     let mut placement = ByPlan::new();
@@ -143,7 +143,7 @@ fn a_plan_is_forgotten_after_two_more() {
 /// at all: the loaded broker gets a bundle only after the others have reached its load, and the
 /// numbers differ by one.
 #[test]
-fn without_a_plan_the_load_decides() {
+fn unplanned_bundles_are_placed_by_load() {
     let all = brokers(&["a", "b", "c"]);
     for reported in [true, false] {
         let mut points = [80.0, 10.0, 10.0];
@@ -173,7 +173,7 @@ fn without_a_plan_the_load_decides() {
 }
 
 #[test]
-fn without_any_report_bundles_spread_by_count() {
+fn bundles_are_placed_by_count_without_reports() {
     let all = brokers(&["a", "b", "c"]);
     let mut placement = ByPlan::new();
     let mut counts = BTreeMap::new();

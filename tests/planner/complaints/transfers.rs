@@ -51,7 +51,7 @@ fn trigger(brokers: &[(f64, f64)], mode: Mode) -> (String, f64) {
 /// Five brokers of 50 and one of none deviate by only 18.6 points, but the last one is underloaded;
 /// one hot broker among 99 hardly changes the deviation, but it is overloaded.
 #[test]
-fn one_idle_or_hot_broker_is_seen_although_the_deviation_is_small() {
+fn idle_or_hot_broker_is_detected_despite_a_small_deviation() {
     let mut idle = vec![(50.0, 50e6); 5];
     idle.push((0.0, 0.0));
     // More than 85, and more than 25 above the average of 10.85; the others are equal.
@@ -69,7 +69,7 @@ fn one_idle_or_hot_broker_is_seen_although_the_deviation_is_small() {
 
 /// An idle broker still has a few bytes from health checks. It is idle by bytes as well as by load.
 #[test]
-fn a_broker_with_nearly_no_bytes_is_underloaded() {
+fn broker_with_nearly_no_bytes_is_underloaded() {
     let cases: [&[(f64, f64)]; 2] = [
         &[(12.0, 12e6), (2.0, 2e6), (1.0, 1e6), (1.0, 1e6)],
         &[(20.0, 10e6), (20.0, 10e6), (19.0, 40.0)],
@@ -89,7 +89,7 @@ fn a_broker_with_nearly_no_bytes_is_underloaded() {
 /// a second earlier. Until then the reference does nothing; in the safe mode the other brokers go
 /// on.
 #[test]
-fn a_broker_cools_down_until_a_report_is_the_delay_newer() {
+fn cool_down_lasts_until_a_report_after_the_delay() {
     for mode in BOTH {
         for (seconds, cools) in [(179, true), (180, false)] {
             let mut load = reporting(&[(80.0, 80e6), (70.0, 70e6), (1.0, 1e6)], 10);
@@ -106,7 +106,7 @@ fn a_broker_cools_down_until_a_report_is_the_delay_newer() {
 /// Unreported bundles cannot move. With one reported bundle, the reference says that the broker has
 /// a single one; with ten it moves some. The safe mode considers all bundles.
 #[test]
-fn short_reports_of_bundles_hide_the_load() {
+fn truncated_bundle_reports_hide_load_in_reference_mode() {
     let brokers = [(80.0, 80e6), (10.0, 10e6)];
     for (top, said) in [(1, "sole_reported_bundle"), (10, "gives")] {
         let load = reporting(&brokers, top);
@@ -120,7 +120,7 @@ fn short_reports_of_bundles_hide_the_load() {
 /// Of several reasons why a round moved nothing, the plan gives the missing report of bundles, not
 /// the reason of the last broker.
 #[test]
-fn a_missing_report_of_bundles_is_the_reason() {
+fn missing_bundle_report_is_the_skip_reason() {
     let mut load = reporting(&[(1.0, 1e6), (90.0, 90e6), (95.0, 95e6)], 1);
     let hottest = load.brokers.values_mut().next_back().unwrap();
     hottest.smoothed.as_mut().unwrap().top_bundles = None;
@@ -164,7 +164,7 @@ fn swapped_bundles_count_in_debug_mode_only() {
 /// A bundle that was too big to return once is not considered again, although it would fit later:
 /// the 30 stay.
 #[test]
-fn bundles_in_return_are_considered_once() {
+fn swap_candidates_are_considered_once() {
     let mut load = cluster(&[&[62.0, 15.0], &[60.0, 30.0, 10.0]]);
     for (broker_load, usage) in load.brokers.values_mut().zip([0.0, 1.0]) {
         broker_load.smoothed = Some(Smoothed {
@@ -183,7 +183,7 @@ fn bundles_in_return_are_considered_once() {
 /// With traffic but a load of zero, half of the difference is not a number, and no amount is more
 /// than that: the reference gives all bundles but the last. The safe mode gives nothing.
 #[test]
-fn a_load_of_zero_with_traffic_gives_nothing_in_the_safe_mode() {
+fn zero_load_with_traffic_sheds_nothing_in_safe_mode() {
     let load = reporting(&[(0.0, 0.0), (0.0, 80e6)], 10);
     let reference = plan(&mut shedder(Mode::Reference), &load);
     assert_eq!(leave(&reference, "b"), 9);

@@ -14,7 +14,7 @@ fn moves(counts: &[usize]) -> usize {
 
 /// The mean is 100 in each case.
 #[test]
-fn it_goes_by_its_bands_and_moves_a_hundredth() {
+fn greedy_follows_its_bands_and_moves_one_percent() {
     assert_eq!(moves(&[114, 86]), 0, "none is above the upper band");
     assert_eq!(moves(&[120, 80]), 2);
     assert_eq!(
@@ -26,7 +26,7 @@ fn it_goes_by_its_bands_and_moves_a_hundredth() {
 }
 
 #[test]
-fn it_takes_the_bundle_that_gains_most() {
+fn greedy_moves_the_bundle_with_the_highest_gain() {
     let mut service = Service::new(&[("a", &[5.0, 30.0, 45.0]), ("b", &[20.0])]);
     service.round(&mut GreedyShedder::default());
     assert_eq!(service.sums(), [50.0; 2]);

@@ -15,19 +15,19 @@ fn first_move(sizes: impl IntoIterator<Item = f64>) -> Option<usize> {
 }
 
 #[test]
-fn a_jump_counts_in_its_fifth_round() {
+fn load_jump_counts_in_its_fifth_round() {
     let hourly = (0..600).map(|round| if round % 60 < 4 { 55.0 } else { 5.0 });
     assert_eq!(first_move(hourly), None);
     assert_eq!(first_move([55.0; 9]), Some(4));
 }
 
 #[test]
-fn bursts_that_keep_coming_count_as_load() {
+fn recurring_bursts_count_as_load() {
     assert!(first_move([55.0, 5.0].repeat(30)).is_some());
 }
 
 #[test]
-fn an_emptied_broker_waits_for_the_next_restart_and_a_new_one_does_not() {
+fn emptied_broker_waits_for_the_next_restart_and_a_new_one_does_not() {
     let mut service = Service::new(&[("a", &[5.0; 6]), ("b", &[5.0; 6])]);
     let mut planner = planner(|config| config.restart_rounds = 2);
     service.round(&mut planner);
@@ -46,7 +46,7 @@ fn an_emptied_broker_waits_for_the_next_restart_and_a_new_one_does_not() {
 
 /// Another program takes 24 points of `a` in the tenth round.
 #[test]
-fn room_is_kept_for_about_half_of_the_bursts_of_other_programs() {
+fn headroom_covers_about_half_of_a_background_burst() {
     let mut service = Service::new(&[("a", &[1.0; 40]), ("b", &[1.0; 40])]);
     let mut planner = planner(|_| ());
     for round in 1..=12 {
@@ -65,7 +65,7 @@ fn room_is_kept_for_about_half_of_the_bursts_of_other_programs() {
 }
 
 #[test]
-fn where_rounds_are_five_minutes_apart_a_jump_counts_in_its_second() {
+fn load_jump_counts_in_the_second_of_five_minute_rounds() {
     let mut service = Service::new(&[("a", &[5.0; 8]), ("b", &[5.0; 8])]);
     let mut planner = planner(|_| ());
     let moves = [5.0, 55.0, 55.0].map(|size| {
@@ -78,7 +78,7 @@ fn where_rounds_are_five_minutes_apart_a_jump_counts_in_its_second() {
 }
 
 #[test]
-fn a_new_leader_watches_a_moderate_difference_and_acts_on_a_severe_one() {
+fn new_leader_acts_at_once_only_on_a_severe_difference() {
     for (bundles, seconds, expected) in [(6, 239, "no_history"), (6, 240, "gives"), (9, 0, "gives")]
     {
         let mut service = Service::new(&[("a", &vec![5.0; bundles]), ("b", &[])]);
@@ -93,7 +93,7 @@ fn a_new_leader_watches_a_moderate_difference_and_acts_on_a_severe_one() {
 
 /// The bundles of `c` bring `a` to 60 or to 90 points.
 #[test]
-fn a_rolling_restart_is_left_alone_unless_a_broker_is_nearly_full() {
+fn rolling_restart_pauses_moves_unless_a_broker_is_nearly_full() {
     for (size, expected) in [(5.0, "rolling_restart"), (7.5, "gives")] {
         let sizes = &[size; 6];
         let mut service = Service::new(&[("a", sizes), ("b", sizes), ("c", sizes)]);
@@ -108,7 +108,7 @@ fn a_rolling_restart_is_left_alone_unless_a_broker_is_nearly_full() {
 /// Bundles of 2 points in all rise to 42 in every tenth round. Four of them are shared out after
 /// their second burst. A single one stays, although `b` is colder.
 #[test]
-fn bundles_that_keep_bursting_together_are_shared_out() {
+fn bundles_that_burst_together_are_distributed() {
     for (count, shared, rounds) in [(4, [2, 2], vec![19]), (1, [1, 0], vec![])] {
         let service = Service::new(&[("a", &[5.0; 8]), ("b", &[4.5; 8])]);
         let mut service = service.with("a", "t/bursts", &vec![0.0; count]);
@@ -128,7 +128,7 @@ fn bundles_that_keep_bursting_together_are_shared_out() {
 /// The level is 60, or 20 beside a bundle that fills its broker. Moves end within 5 points of the
 /// first, and within a tenth of the second.
 #[test]
-fn it_moves_no_more_than_the_tolerance_asks_for() {
+fn moves_stop_within_the_tolerance() {
     let mut service = Service::new(&[("a", &[0.75; 100]), ("b", &[0.75; 60])]);
     service.round(&mut planner(|_| ()));
     assert_eq!(service.sums(), [64.5, 55.5]);

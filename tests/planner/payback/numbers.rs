@@ -5,7 +5,7 @@ use crate::support::broker;
 use deedbook::planner::{LoadReport, Resource, Shedder};
 
 #[test]
-fn one_number_without_a_limit_is_enough() {
+fn metric_without_a_limit_is_balanced() {
     let mut service = Service::new(&[("a", &[7.0, 4.0, 3.0]), ("b", &[])]);
     let reports = service.reports(|_, mut report| {
         report.profile.metrics.get_mut("sessions").unwrap().limit = None;
@@ -18,7 +18,7 @@ fn one_number_without_a_limit_is_enough() {
 }
 
 #[test]
-fn no_number_balances_by_count() {
+fn reports_without_metrics_are_balanced_by_count() {
     let mut service = Service::new(&[("a", &[1.0; 9]), ("b", &[]), ("c", &[])]);
     let reports = service.reports(|_, report| report.load.into());
     let plan = service.round_by(&mut planner(|_| ()), &reports);
@@ -26,7 +26,7 @@ fn no_number_balances_by_count() {
 }
 
 #[test]
-fn a_bigger_machine_gets_more() {
+fn larger_machine_gets_more_load() {
     let mut service = Service::new(&[("a", &[10.0; 8]), ("b", &[])]);
     let reports = service
         .reports(|name, report| report.limit("sessions", if name == "b" { 300.0 } else { 100.0 }));
@@ -36,7 +36,7 @@ fn a_bigger_machine_gets_more() {
 
 /// Sessions are even. The queue time, which no bundle reports, is 80 against 40 points.
 #[test]
-fn the_fullest_number_counts_by_its_weight_beside_the_five() {
+fn score_is_the_fullest_weighted_metric_or_resource() {
     for (weight, moves) in [(1.0, true), (0.25, false)] {
         let mut service = Service::new(&[("a", &[3.0; 10]), ("b", &[3.0; 10])]);
         let reports = service.reports(|name, mut report| {
@@ -61,7 +61,7 @@ fn the_fullest_number_counts_by_its_weight_beside_the_five() {
 }
 
 #[test]
-fn a_broker_that_reports_no_metrics_is_not_taken_for_empty() {
+fn broker_without_metrics_is_not_treated_as_empty() {
     let mut service = Service::new(&[("a", &[10.0; 8]), ("old", &[10.0; 8])]);
     let reports = service.reports(|name, mut report| {
         report.load.cpu = Some(Resource::new(5.0, 100.0));
@@ -76,7 +76,7 @@ fn a_broker_that_reports_no_metrics_is_not_taken_for_empty() {
 }
 
 #[test]
-fn numbers_without_sense_do_not_count() {
+fn invalid_metrics_are_ignored() {
     for bad in [f64::NAN, f64::INFINITY, -1.0, f64::MAX] {
         let mut service = Service::new(&[("a", &[bad, 30.0, 30.0]), ("b", &[])]);
         let reports =
@@ -88,7 +88,7 @@ fn numbers_without_sense_do_not_count() {
 
 /// Either big bundle alone would make the other broker hotter than their owner is.
 #[test]
-fn a_broker_makes_room_for_a_big_bundle_unless_the_budget_is_too_small() {
+fn broker_makes_room_for_a_big_bundle_unless_the_budget_is_too_small() {
     for (moves_max, sums) in [(3, [60.0, 60.0]), (1, [80.0, 40.0])] {
         let mut service = Service::new(&[("a", &[40.0; 2]), ("b", &[10.0; 4])]);
         service.round(&mut planner(|config| config.moves_max = moves_max));

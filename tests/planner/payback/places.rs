@@ -11,7 +11,7 @@ fn placing(places: Places) -> PaybackPlanner {
 }
 
 #[test]
-fn a_namespace_keeps_to_its_zones_however_uneven_that_is() {
+fn required_zones_override_load() {
     let mut service = Service::new(&[("a1", &[]), ("a2", &[])]).with("b1", "t/p", &[10.0; 8]);
     let mut planner = placing(Places::default().require("zone", ["a"]));
     let plans = [(); 9].map(|()| service.round(&mut planner));
@@ -24,7 +24,7 @@ fn a_namespace_keeps_to_its_zones_however_uneven_that_is() {
 }
 
 #[test]
-fn a_namespace_is_spread_and_other_load_makes_up_for_it() {
+fn spread_namespace_is_offset_by_other_load() {
     let service = Service::new(&[("b1", &[5.0; 6]), ("c1", &[5.0; 6])]);
     let mut service = service.with("a1", "t/p", &[5.0; 6]);
     service.round(&mut placing(Places::default().spread("zone")));
@@ -35,7 +35,7 @@ fn a_namespace_is_spread_and_other_load_makes_up_for_it() {
 }
 
 #[test]
-fn a_preferred_zone_may_be_twenty_points_hotter() {
+fn preferred_zone_may_be_twenty_points_hotter() {
     let mut service = Service::new(&[("a1", &[])]).with("b1", "t/p", &[5.0; 12]);
     let mut planner = placing(Places::default().prefer("zone", ["a"]));
     for _ in 0..3 {
@@ -46,7 +46,7 @@ fn a_preferred_zone_may_be_twenty_points_hotter() {
 
 /// Of 120 sessions, two brokers have 60 each, and one has all.
 #[test]
-fn it_says_whether_there_is_room_for_a_loss() {
+fn findings_report_failover_headroom() {
     let mut service = Service::new(&[("a1", &[40.0]), ("a2", &[40.0]), ("b1", &[40.0])]);
     let mut planner = planner(|config| config.survive.push("zone".into()));
     service.round(&mut planner);
@@ -59,7 +59,7 @@ fn it_says_whether_there_is_room_for_a_loss() {
 
 /// All stand at 70. Each broker of zone `a` must be able to take 40 from the other.
 #[test]
-fn room_is_made_and_kept_where_few_may_take_over() {
+fn headroom_is_reserved_in_restricted_pools() {
     let (some, all) = (&[5.0; 6], &[5.0; 14]);
     let service = Service::new(&[("a1", some), ("a2", some), ("b1", all), ("b2", all)]);
     let mut service = service
@@ -74,7 +74,7 @@ fn room_is_made_and_kept_where_few_may_take_over() {
 }
 
 #[test]
-fn placement_keeps_to_the_same_places_and_loads() {
+fn placement_follows_the_same_rules_and_loads_as_plans() {
     let service = Service::new(&[("a1", &[1.0; 30]), ("a2", &[1.0; 20]), ("b1", &[1.0; 10])]);
     let (load, context) = service.reports(|_, report| report);
     let brokers = ["a1", "a2", "b1"].map(broker);
@@ -105,7 +105,7 @@ fn placement_keeps_to_the_same_places_and_loads() {
 
 /// Zone `b` has one broker left. Half of the 240 sessions would be too many for it.
 #[test]
-fn a_spread_yields_at_the_limit_of_a_broker_unless_it_is_strict() {
+fn spread_yields_at_the_limit_of_a_broker_unless_it_is_strict() {
     let after_rounds = |strict, on: &str| {
         let service = Service::new(&[("a1", &[]), ("a2", &[]), ("a3", &[]), ("b1", &[])]);
         let mut service = service.with(on, "t/p", &[5.0; 48]);
@@ -126,7 +126,7 @@ fn a_spread_yields_at_the_limit_of_a_broker_unless_it_is_strict() {
 
 /// Bundles are 10 points each, and the broker of zone `b` stands at 80.
 #[test]
-fn placement_fills_no_broker_past_its_limit_for_a_spread() {
+fn placement_does_not_overload_a_broker_for_a_spread() {
     let service = Service::new(&[("a1", &[]), ("a2", &[]), ("b1", &[10.0; 8])]);
     let (load, context) = service.reports(|_, report| report);
     let mut placement = placing(Places::default().spread("zone"))
@@ -145,7 +145,7 @@ fn placement_fills_no_broker_past_its_limit_for_a_spread() {
 }
 
 #[test]
-fn among_equal_bundles_each_namespace_is_spread() {
+fn choice_among_equal_bundles_spreads_each_namespace() {
     let namespaces = ["t/a", "t/b", "t/c"];
     let service = Service::new(&[("b1", &[])]);
     let fill = |service: Service, name| service.with("a1", name, &[2.0; 12]);

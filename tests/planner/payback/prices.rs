@@ -8,7 +8,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// A move gains 20 points, so it earns a minute in five.
 #[test]
-fn a_move_must_earn_its_price_in_time() {
+fn move_must_repay_its_cost_in_time() {
     for (minutes, moves) in [(4, 0), (6, 1)] {
         let mut service = Service::new(&[("a", &[20.0; 2]), ("b", &[])]);
         let mut reports = service.reports(|_, report| report);
@@ -30,7 +30,7 @@ fn a_move_must_earn_its_price_in_time() {
 }
 
 #[test]
-fn the_cheap_bundle_moves_and_one_that_moved_rests() {
+fn cheaper_bundle_moves_and_then_cools_down() {
     for (cheap, rests) in [(0, 1), (1, 2), (2, 0)] {
         let [cheap, rests, dear] =
             [cheap, rests, 3 - cheap - rests].map(|at| bundle_of("t/n", at, at + 1));
@@ -43,7 +43,7 @@ fn the_cheap_bundle_moves_and_one_that_moved_rests() {
 }
 
 #[test]
-fn a_plan_keeps_to_the_budgets() {
+fn plan_respects_the_budgets() {
     let mut service = Service::new(&[("a", &[10.0; 9]), ("b", &[]), ("c", &[])]);
     let mut reports = service.reports(|_, report| report);
     reports.1.budget.moves = 4;

@@ -18,9 +18,9 @@ fn until_quiet(mut round: impl FnMut() -> usize) {
 }
 
 #[test]
-fn inferred_loads_come_to_rest() {
-    for_each_seed("inferred_loads_come_to_rest", |dice| {
-        let (follows, mut load) = (follows(dice), cluster(dice, 2..21));
+fn plans_converge_with_inferred_loads() {
+    for_each_seed("plans_converge_with_inferred_loads", |rng| {
+        let (follows, mut load) = (follows(rng), cluster(rng, 2..21));
         settle(&mut load, follows);
         let mut planner = planner(|_| ());
         until_quiet(|| {
@@ -32,12 +32,12 @@ fn inferred_loads_come_to_rest() {
 }
 
 #[test]
-fn all_places_together_come_to_rest_and_hold() {
-    for_each_seed("all_places_together_come_to_rest_and_hold", |dice| {
+fn plans_converge_under_combined_placement_rules() {
+    for_each_seed("plans_converge_under_combined_placement_rules", |rng| {
         let mut service = Service::new(&[]);
         for name in ["a1", "a2", "b1", "b2", "c1", "c2"] {
             for namespace in ["t/n", "t/kept", "t/spread", "t/near"] {
-                let sizes = (0..below(dice, 12)).map(|_| 30.0 / (1 + below(dice, 40)) as f64);
+                let sizes = (0..below(rng, 12)).map(|_| 30.0 / (1 + below(rng, 40)) as f64);
                 service = service.with(name, namespace, &sizes.collect::<Vec<_>>());
             }
         }

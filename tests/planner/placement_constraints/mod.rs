@@ -91,7 +91,7 @@ fn only_on(
 }
 
 #[test]
-fn a_drained_broker_gets_nothing() {
+fn drained_broker_gets_nothing() {
     let load = cluster(&[("a", &[]), ("b", &[])]);
     let mut constraints = Constraints::default();
     constraints.drained.insert(broker("a"));
@@ -111,7 +111,7 @@ fn a_drained_broker_gets_nothing() {
 /// A pinned or excluded bundle stays on its broker, but without an owner it must be placed. The
 /// heartbeat namespace of a broker goes only to that broker.
 #[test]
-fn pinned_and_excluded_bundles_are_placed_and_heartbeats_at_home() {
+fn pinned_and_excluded_bundles_are_placed_and_heartbeats_go_to_their_broker() {
     let load = cluster(&[("a:1", &[]), ("b:1", &[])]);
     let constraints = Constraints {
         pinned: [bundle("t/n", 1)].into(),
@@ -134,7 +134,7 @@ fn pinned_and_excluded_bundles_are_placed_and_heartbeats_at_home() {
 /// The secondary broker is used only while there are too few primaries, and no other broker ever; a
 /// primary of one namespace takes no bundles of others.
 #[test]
-fn isolation_binds_placement() {
+fn isolation_restricts_placement() {
     let load = cluster(&[("a", &[]), ("b", &[]), ("c", &[])]);
     let allow = |primaries_min| {
         let allowed = Allowed {
@@ -161,7 +161,7 @@ fn isolation_binds_placement() {
 /// Namespace ns-0 is on b0, ns-1 on b1, ns-2 on b2, all of one group: a second bundle of ns-2
 /// belongs on b2, since its own namespace does not count. Bundles placed since the report count.
 #[test]
-fn a_namespace_does_not_avoid_itself() {
+fn anti_affinity_ignores_the_own_namespace() {
     let only = |name: &str| [bundle(name, 0)];
     let load = cluster(&[
         ("b0", &only("t/ns-0")),
@@ -231,7 +231,7 @@ fn a_namespace_does_not_avoid_itself() {
 
 /// A broker reaches the most topics allowed, and no more; bundles placed since the report count.
 #[test]
-fn a_full_broker_gets_no_more_topics() {
+fn full_broker_gets_no_more_topics() {
     let only = |index| [bundle("t/n", index)];
     let load = cluster(&[("a", &only(0)), ("b", &[])]);
     let constraints = |topics_max| Constraints {
@@ -280,7 +280,7 @@ fn a_full_broker_gets_no_more_topics() {
 /// A bundle takes its topics along: it leaves room on its old broker, and counts once on the new
 /// one after that one has reported it.
 #[test]
-fn a_bundle_placed_on_another_broker_makes_room() {
+fn moved_bundle_frees_topic_capacity() {
     let load = cluster(&[("a", &[]), ("b", &[])]);
     let constraints = Constraints {
         topics_max: Some(1),
@@ -309,7 +309,7 @@ fn a_bundle_placed_on_another_broker_makes_room() {
 
 /// A planned destination also holds under constraints.
 #[test]
-fn a_plan_reaches_the_inner_placement() {
+fn plan_reaches_the_inner_placement() {
     let load = cluster(&[("a", &[bundle("t/n", 1)]), ("b", &[]), ("c", &[])]);
     for mode in [Mode::Safe, Mode::Reference] {
         for to in ["b", "c"] {
@@ -337,7 +337,7 @@ fn a_plan_reaches_the_inner_placement() {
 
 /// The newest version gets the bundle; a broker of unknown version comes last.
 #[test]
-fn the_newest_version_gets_the_bundle() {
+fn newest_version_gets_the_bundle() {
     let load = cluster(&[("a", &[]), ("b", &[]), ("c", &[])]);
     let mut constraints = Constraints::default();
     for (name, version) in [("a", "3.0.1"), ("b", "3.0.2-rc.1")] {

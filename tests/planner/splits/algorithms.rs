@@ -8,7 +8,7 @@ use deedbook::planner::split::{
 };
 
 #[test]
-fn a_range_is_cut_in_the_middle() {
+fn range_is_cut_in_the_middle() {
     for (lower, upper, middle) in [
         (10, u32::MAX, 0x8000_0004),
         (0, u32::MAX, 0x7fff_ffff),
@@ -23,7 +23,7 @@ fn a_range_is_cut_in_the_middle() {
 }
 
 #[test]
-fn a_cut_leaves_as_many_topics_on_both_sides() {
+fn topic_count_cut_halves_the_topics() {
     let topics = ["a", "b", "c"].map(key_of);
     assert_eq!(topics, [3_904_355_907, 1_908_338_681, 112_844_655]);
     let cuts = cut_by_topic_count(whole_range(), &topics);
@@ -32,7 +32,7 @@ fn a_cut_leaves_as_many_topics_on_both_sides() {
 
 /// Partitions of twelve topics, and one topic that is busier: every part stays within the limits.
 #[test]
-fn by_traffic_no_part_exceeds_a_limit() {
+fn traffic_cuts_keep_each_part_within_the_limits() {
     let topic = |name: String, rate| TopicLoad {
         key: key_of(&format!("persistent://test-tenant1/test-namespace1/{name}")),
         traffic: Traffic {
@@ -64,7 +64,7 @@ fn by_traffic_no_part_exceeds_a_limit() {
 }
 
 #[test]
-fn algorithms_are_found_by_their_names() {
+fn algorithms_parse_by_name() {
     let parse = |name: &str| serde_json::from_value::<SplitAlgorithm>(name.into()).ok();
     for (name, algorithm) in [
         ("range_equally_divide", SplitAlgorithm::RangeEquallyDivide),

@@ -84,7 +84,7 @@ fn several_cuts_make_parts_that_cover_the_bundle() {
 
 /// A bundle with one topic, with one key for all topics, or with a range of one key.
 #[test]
-fn a_bundle_without_a_possible_cut_is_not_split() {
+fn bundle_without_a_possible_cut_is_not_split() {
     let config = Config::default;
     let none = |plan: SplitPlan, whole| {
         assert!(plan.splits.is_empty(), "{plan:?}");
@@ -108,7 +108,7 @@ fn a_bundle_without_a_possible_cut_is_not_split() {
 
 /// The report is older than the split.
 #[test]
-fn a_report_about_a_bundle_that_is_being_split_decides_nothing() {
+fn report_of_a_splitting_bundle_is_ignored() {
     let parent = bundle("t/n/0x00000000_0xffffffff");
     let child = bundle("t/n/0x7fffffff_0xffffffff");
     let mut strategy = SplitStrategy::new(Config::default()).unwrap();
@@ -139,7 +139,7 @@ fn a_report_about_a_bundle_that_is_being_split_decides_nothing() {
 }
 
 #[test]
-fn hits_are_in_a_row_and_the_first_limit_exceeded_is_the_reason() {
+fn split_needs_consecutive_hits_and_names_the_first_exceeded_limit() {
     let name = bundle("t/n/0x00000000_0xffffffff");
     let mut strategy = SplitStrategy::new(Config::default()).unwrap();
     let mut plan =
@@ -188,7 +188,7 @@ fn hits_are_in_a_row_and_the_first_limit_exceeded_is_the_reason() {
 /// The bundle that exceeds its limit by the largest factor comes first, however narrow it is; a
 /// round makes only as many splits as allowed, and only one of two overlapping bundles is split.
 #[test]
-fn the_most_urgent_come_first() {
+fn splits_are_ordered_by_excess() {
     let [wide, narrow, other] = [
         "t/n/0x00000000_0x80000000",
         "t/n/0x80000000_0x90000000",
@@ -228,7 +228,7 @@ fn the_most_urgent_come_first() {
 
 /// A bundle that two brokers report counts as one bundle of its namespace.
 #[test]
-fn a_bundle_that_is_reported_twice_counts_once() {
+fn bundle_that_is_reported_twice_counts_once() {
     let name = bundle("t/n/0x00000000_0x10000000");
     let calm = bundle("t/n/0x10000000_0x20000000");
     let quiet = BundleLoad::default();
@@ -264,7 +264,7 @@ fn topics_of_one_key_stay_together() {
 }
 
 #[test]
-fn by_traffic_keys_stay_together_and_idle_topics_do_not_count() {
+fn traffic_cuts_keep_keys_together_and_ignore_idle_topics() {
     let limits = PartLimits {
         messages: 100.0,
         bytes: MIB,
@@ -297,7 +297,7 @@ fn by_traffic_keys_stay_together_and_idle_topics_do_not_count() {
 /// A request carries the version of the row in the table; there is none for a broker that is no
 /// longer the owner.
 #[test]
-fn a_split_is_asked_for_with_the_version_of_its_row() {
+fn split_request_carries_the_row_version() {
     let book = Book::with_owner();
     let parent = lower();
     let mut load = cluster(&[(parent.clone(), hot(9))]);
@@ -363,7 +363,7 @@ fn unreported_bundles_count_for_the_namespace() {
 
 /// Each bundle is cut at the given positions inside it; a bundle without any stays whole.
 #[test]
-fn given_positions_cut_the_bundles_around_them() {
+fn configured_positions_cut_the_bundles_that_contain_them() {
     let lower = bundle("t/n/0x00000000_0x80000000");
     let upper = bundle("t/n/0x80000000_0xffffffff");
     let load = cluster(&[(lower.clone(), hot(9)), (upper.clone(), hot(9))]);
@@ -384,7 +384,7 @@ fn given_positions_cut_the_bundles_around_them() {
 /// For a split by hand, the bundle need not be too big: only its owner, its topics and the number
 /// of bundles of its namespace matter.
 #[test]
-fn a_bundle_can_be_cut_on_request() {
+fn bundle_can_be_cut_on_request() {
     let book = Book::with_owner();
     let parent = lower();
     let cut = |config, topics: &[TopicLoad], table| {

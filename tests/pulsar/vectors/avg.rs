@@ -1,12 +1,12 @@
 //! The avg strategy: rounds of shedding, and placement requests.
 
-use super::Wrong;
-use super::cluster::{Cluster, Shown};
+use super::InvalidLine;
+use super::cluster::{Cluster, RoundInput};
 use super::decision::Shed;
 use super::line::{Compare, Differences, Line, Player};
 use super::names::{Names, brokers};
 use super::summary::Agreement;
-use super::weights::WeightKnobs;
+use super::weights::WeightSettings;
 use deedbook::planner::avg::{AvgShedder, Config};
 use deedbook::planner::{Constraints, Mode, Placement, Plan, Shedder, Sticky};
 use serde::Deserialize;
@@ -21,8 +21,8 @@ pub(super) fn fits(line: &Line) -> bool {
 }
 
 /// Judges all rounds of a scenario.
-pub(super) fn judge(line: &Line) -> Result<Vec<Agreement>, Wrong> {
-    let knobs = Knobs::deserialize(&line.config)?;
+pub(super) fn judge(line: &Line) -> Result<Vec<Agreement>, InvalidLine> {
+    let knobs = RecordedSettings::deserialize(&line.config)?;
     line.judge(Scene {
         avg: Avg::new(&knobs)?,
         cluster: Cluster::default(),
@@ -72,10 +72,10 @@ enum RecordedChoice {
 }
 
 impl Player for Scene {
-    fn play(&mut self, round: &Value) -> Result<impl Compare, Wrong> {
+    fn play(&mut self, round: &Value) -> Result<impl Compare, InvalidLine> {
         if round.get("select").is_none() {
             self.choices.push(None);
-            self.cluster.show(Shown::deserialize(round)?);
+            self.cluster.show(RoundInput::deserialize(round)?);
             let shed = self.avg.shed(&self.cluster)?;
             return Ok(Decided::Shed(Box::new(shed)));
         }
@@ -91,7 +91,7 @@ impl Player for Scene {
 }
 
 impl Compare for Decided<'_> {
-    fn compare(&self, recorded: &Value) -> Result<Differences, Wrong> {
+    fn compare(&self, recorded: &Value) -> Result<Differences, InvalidLine> {
         match self {
             Self::Shed(shed) => shed.compare(recorded),
             Self::Choice(choice) => choice.compare(recorded),
@@ -100,7 +100,7 @@ impl Compare for Decided<'_> {
 }
 
 impl Compare for Choice<'_> {
-    fn compare(&self, recorded: &Value) -> Result<Differences, Wrong> {
+    fn compare(&self, recorded: &Value) -> Result<Differences, InvalidLine> {
         let recorded = RecordedChoice::deserialize(recorded)?;
         let Question { select, candidates } = &self.question;
         // Whatever was decided before, it is one of the candidates.
@@ -132,7 +132,7 @@ impl Compare for Choice<'_> {
 /// releases 3 and 4.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct Knobs {
+pub(crate) struct RecordedSettings {
     #[serde(rename = "loadBalancerAvgShedderLowThreshold")]
     pub(crate) low_threshold: f64,
     #[serde(rename = "loadBalancerAvgShedderHighThreshold")]
@@ -149,10 +149,10 @@ pub(crate) struct Knobs {
     #[serde(rename = "minUnloadMessageThroughput")]
     pub(crate) min_unload_throughput: f64,
     #[serde(flatten)]
-    pub(crate) weights: WeightKnobs,
+    pub(crate) weights: WeightSettings,
 }
 
-impl Default for Knobs {
+impl Default for RecordedSettings {
     fn default() -> Self {
         Self {
             low_threshold: 15.0,
@@ -162,12 +162,12 @@ impl Default for Knobs {
             max_unload_ratio: 0.2,
             min_unload_messages: 1000.0,
             min_unload_throughput: 1_048_576.0,
-            weights: WeightKnobs::default(),
+            weights: WeightSettings::default(),
         }
     }
 }
 
-impl Knobs {
+impl RecordedSettings {
     fn config(&self) -> Config {
         // Differences and counts are never negative, so a bound below zero is as good as zero.
         let count = |bound: i32| u32::try_from(bound).unwrap_or(0);
@@ -195,7 +195,7 @@ pub(crate) struct Avg {
 }
 
 impl Avg {
-    pub(crate) fn new(knobs: &Knobs) -> Result<Self, Wrong> {
+    pub(crate) fn new(knobs: &RecordedSettings) -> Result<Self, InvalidLine> {
         Ok(Self {
             shedder: AvgShedder::new(knobs.config())?,
             placement: Sticky::new(SEED),
@@ -204,16 +204,16 @@ impl Avg {
     }
 
     /// One round of shedding, which placement follows.
-    pub(crate) fn shed(&mut self, cluster: &Cluster) -> Result<Shed, Wrong> {
+    pub(crate) fn shed(&mut self, cluster: &Cluster) -> Result<Shed, InvalidLine> {
         let load = self.names.load(cluster)?;
         let plan = self.shedder.plan(&load, &Constraints::default());
         self.placement.adopt(&plan);
         let mut shed = self.decision(&plan)?;
-        shed.look_at_order(cluster);
+        shed.check_order(cluster);
         Ok(shed)
     }
 
-    fn decision(&self, plan: &Plan) -> Result<Shed, Wrong> {
+    fn decision(&self, plan: &Plan) -> Result<Shed, InvalidLine> {
         let mut shed = Shed::default();
         for planned in &plan.moves {
             let bundle = self.names.name(&planned.bundle)?;
@@ -244,7 +244,7 @@ impl Avg {
         &mut self,
         bundle: &str,
         candidates: &[String],
-    ) -> Result<Option<String>, Wrong> {
+    ) -> Result<Option<String>, InvalidLine> {
         let bundle = self.names.bundle(bundle)?;
         let brokers = brokers(candidates)?;
         let chosen = self.placement.place(&bundle, &brokers);

@@ -32,7 +32,7 @@ pub(crate) struct Broker {
 
 /// The input of a round: all brokers, changed bundle data, and bundles in their grace period.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(crate) struct Shown {
+pub(crate) struct RoundInput {
     pub(crate) brokers: BTreeMap<String, Broker>,
     /// None: its data is gone.
     #[serde(default)]
@@ -54,7 +54,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Applies the input of a round. Brokers that it does not list have left.
-    pub(crate) fn show(&mut self, shown: Shown) {
+    pub(crate) fn show(&mut self, shown: RoundInput) {
         for (bundle, rates) in shown.bundles {
             match rates {
                 Some(rates) => self.bundles.insert(bundle, rates),
@@ -70,7 +70,7 @@ impl Cluster {
     }
 
     /// Whether bundles are sorted by descending messages or bytes.
-    pub(crate) fn falls(&self, bundles: &[String]) -> bool {
+    pub(crate) fn is_descending(&self, bundles: &[String]) -> bool {
         let rates = bundles.iter().filter_map(|name| self.bundles.get(name));
         let messages = rates.clone().map(|rates| rates[0] + rates[1]);
         let bytes = rates.map(|rates| rates[2] + rates[3]);

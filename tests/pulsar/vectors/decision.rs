@@ -1,6 +1,6 @@
 //! The decisions of one round, and how two of them differ.
 
-use super::Wrong;
+use super::InvalidLine;
 use super::cluster::Cluster;
 use super::line::{Compare, Differences};
 use serde::Deserialize;
@@ -50,16 +50,16 @@ struct RecordedShed {
 
 impl Shed {
     /// Checks that every list is sorted by descending load.
-    pub(crate) fn look_at_order(&mut self, cluster: &Cluster) {
+    pub(crate) fn check_order(&mut self, cluster: &Cluster) {
         let mut lists = self.unload.iter();
-        let out = lists.find(|(_, list)| !cluster.falls(list));
+        let out = lists.find(|(_, list)| !cluster.is_descending(list));
         self.out_of_order =
             out.map(|(broker, _)| format!("unload of {broker} is not biggest first"));
     }
 }
 
 impl Compare for Shed {
-    fn compare(&self, recorded: &Value) -> Result<Differences, Wrong> {
+    fn compare(&self, recorded: &Value) -> Result<Differences, InvalidLine> {
         let recorded = RecordedShed::deserialize(recorded)?;
         let scores = first("score", &self.scores, recorded.scores.as_ref(), near);
         let usage = first("usage", &self.usage, recorded.usage.as_ref(), near);

@@ -1,6 +1,6 @@
 //! One scenario: a line of a file.
 
-use super::Wrong;
+use super::InvalidLine;
 use super::summary::Agreement;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -19,7 +19,7 @@ const OTHER_OUTCOME: &str = "another outcome of those recorded for other orders 
 const DIVERGED: &str = "after a round whose outcome hangs on the order of hash maps";
 
 /// Some possible outcomes were not recorded.
-const STRANGER: &str = "an outcome of many that ties allow, of which only some are recorded";
+const UNRECORDED: &str = "an outcome of many that ties allow, of which only some are recorded";
 
 /// A recorded scenario; rounds count from 0. The types of its settings, rounds and decisions depend
 /// on the strategy.
@@ -78,13 +78,13 @@ pub(crate) struct Differences {
 /// One of our strategies, which replays the rounds of a scenario.
 pub(crate) trait Player {
     /// Decides one round. The result can be compared with any recorded decision.
-    fn play(&mut self, round: &Value) -> Result<impl Compare, Wrong>;
+    fn play(&mut self, round: &Value) -> Result<impl Compare, InvalidLine>;
 }
 
 /// Our decision in a round.
 pub(crate) trait Compare {
     /// How it differs from a recorded one.
-    fn compare(&self, recorded: &Value) -> Result<Differences, Wrong>;
+    fn compare(&self, recorded: &Value) -> Result<Differences, InvalidLine>;
 }
 
 impl Line {
@@ -106,7 +106,7 @@ impl Line {
     }
 
     /// Compares all rounds, with one instance of the strategy.
-    pub(crate) fn judge(&self, mut player: impl Player) -> Result<Vec<Agreement>, Wrong> {
+    pub(crate) fn judge(&self, mut player: impl Player) -> Result<Vec<Agreement>, InvalidLine> {
         let mut agreements = Vec::with_capacity(self.rounds.len());
         for (index, (round, recorded)) in self.rounds.iter().zip(&self.expected).enumerate() {
             let agreement = player
@@ -123,7 +123,7 @@ impl Line {
         round: usize,
         ours: &impl Compare,
         recorded: &Value,
-    ) -> Result<Agreement, Wrong> {
+    ) -> Result<Agreement, InvalidLine> {
         let found = ours.compare(recorded)?;
         if let Some(difference) = found.figures {
             return Ok(Agreement::Different(difference));
@@ -145,7 +145,7 @@ impl Line {
             return Ok(match (self.is_listed(ours)?, found.out_of_order) {
                 (true, None) => Agreement::Alternative(OTHER_OUTCOME),
                 (true, Some(difference)) => Agreement::Different(difference),
-                (false, _) => self.judge_stranger(difference),
+                (false, _) => self.judge_unrecorded(difference),
             });
         }
         let note = self.note_on_floats(round, ours)?;
@@ -153,7 +153,7 @@ impl Line {
     }
 
     /// Whether one of the alternatives is ours.
-    fn is_listed(&self, ours: &impl Compare) -> Result<bool, Wrong> {
+    fn is_listed(&self, ours: &impl Compare) -> Result<bool, InvalidLine> {
         for alternative in &self.alternatives {
             if ours.compare(alternative)?.decision.is_none() {
                 return Ok(true);
@@ -163,16 +163,20 @@ impl Line {
     }
 
     /// Judges a decision that is none of the alternatives.
-    fn judge_stranger(&self, difference: String) -> Agreement {
+    fn judge_unrecorded(&self, difference: String) -> Agreement {
         let seen = self.alternatives_seen;
         if seen > self.alternatives.len() || seen >= MANY_ALTERNATIVES {
-            return Agreement::NotComparable(STRANGER);
+            return Agreement::NotComparable(UNRECORDED);
         }
         Agreement::Different(format!("{difference}, nor any of {seen} alternatives"))
     }
 
     /// A remark to append if double precision explains a difference.
-    fn note_on_floats(&self, round: usize, ours: &impl Compare) -> Result<&'static str, Wrong> {
+    fn note_on_floats(
+        &self,
+        round: usize,
+        ours: &impl Compare,
+    ) -> Result<&'static str, InvalidLine> {
         if let (Some(from), Some(other)) = (self.float_sensitive_from, &self.float_alternative)
             && from == round
             && ours.compare(other)?.decision.is_none()
@@ -183,7 +187,7 @@ impl Line {
     }
 
     /// Reads a line; there must be a decision for each round.
-    pub(crate) fn parse(text: &str) -> Result<Self, Wrong> {
+    pub(crate) fn parse(text: &str) -> Result<Self, InvalidLine> {
         let line: Self = serde_json::from_str(text)?;
         let (rounds, decisions) = (line.rounds.len(), line.expected.len());
         if rounds != decisions {

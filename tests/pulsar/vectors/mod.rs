@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use summary::{Agreement, Summary};
 
 /// Why a line is invalid.
-pub(crate) type Wrong = Box<dyn std::error::Error>;
+pub(crate) type InvalidLine = Box<dyn std::error::Error>;
 
 /// Why a file cannot be judged.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ pub(crate) enum Failure {
     Malformed {
         path: PathBuf,
         line: usize,
-        wrong: Wrong,
+        wrong: InvalidLine,
     },
     #[error("{path}: no scenarios of a known form ({known})", path = path.display(), known = known())]
     UnknownForm { path: PathBuf },
@@ -53,13 +53,13 @@ struct Form {
     /// Whether a scenario is of this kind.
     fits: fn(&Line) -> bool,
     /// Judges each round of a scenario.
-    judge: fn(&Line) -> Result<Vec<Agreement>, Wrong>,
+    judge: fn(&Line) -> Result<Vec<Agreement>, InvalidLine>,
 }
 
 const fn form(
     prefix: &'static str,
     fits: fn(&Line) -> bool,
-    judge: fn(&Line) -> Result<Vec<Agreement>, Wrong>,
+    judge: fn(&Line) -> Result<Vec<Agreement>, InvalidLine>,
 ) -> Form {
     Form {
         prefix,

@@ -1,6 +1,6 @@
 //! Converts the load of a recording to the library's types.
 
-use super::Wrong;
+use super::InvalidLine;
 use super::cluster::{Broker, Cluster, Pair, Rates};
 use deedbook::ids::{BrokerId, BundleId, KeyRange, Namespace};
 use deedbook::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource, Traffic};
@@ -18,7 +18,7 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    pub(crate) fn bundle(&mut self, name: &str) -> Result<BundleId, Wrong> {
+    pub(crate) fn bundle(&mut self, name: &str) -> Result<BundleId, InvalidLine> {
         if let Some(bundle) = self.bundles.get(name) {
             return Ok(bundle.clone());
         }
@@ -34,12 +34,12 @@ impl Names {
         Ok(bundle)
     }
 
-    pub(crate) fn name(&self, bundle: &BundleId) -> Result<&String, Wrong> {
+    pub(crate) fn name(&self, bundle: &BundleId) -> Result<&String, InvalidLine> {
         let name = self.names.get(bundle);
         Ok(name.ok_or_else(|| format!("{bundle} moves, and nobody owns it"))?)
     }
 
-    pub(crate) fn load(&mut self, cluster: &Cluster) -> Result<ClusterLoad, Wrong> {
+    pub(crate) fn load(&mut self, cluster: &Cluster) -> Result<ClusterLoad, InvalidLine> {
         let mut load = ClusterLoad::default();
         for (name, broker) in &cluster.brokers {
             let mut reported = broker_load(broker);
@@ -61,7 +61,7 @@ impl Names {
 }
 
 /// The names of some brokers, in order.
-pub(crate) fn brokers(names: &[String]) -> Result<Vec<BrokerId>, Wrong> {
+pub(crate) fn brokers(names: &[String]) -> Result<Vec<BrokerId>, InvalidLine> {
     let brokers: Result<Vec<_>, _> = names.iter().map(BrokerId::new).collect();
     let mut brokers = brokers?;
     brokers.sort();

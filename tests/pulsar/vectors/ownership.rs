@@ -1,7 +1,7 @@
 //! Compares the ownership rules with recorded conflicts and transition tables.
 
 use super::summary::{Agreement, Summary};
-use super::{Failure, Wrong};
+use super::{Failure, InvalidLine};
 use deedbook::pulsar::rules::{
     BrokerTerms, PIP_192, PIP_192_FIRST_DRAFT, PIP_192_SECOND_DRAFT, PULSAR_METADATA_STORE,
     PULSAR_SYSTEM_TOPIC, PulsarRecord, Rules, Violation, state_named,
@@ -71,7 +71,7 @@ enum Outcome {
 }
 
 /// Judges one row of a file of conflicts.
-pub(crate) fn judge_conflict(text: &str) -> Result<Agreement, Wrong> {
+pub(crate) fn judge_conflict(text: &str) -> Result<Agreement, InvalidLine> {
     let row: Value = serde_json::from_str(text)?;
     let table = row.get(0).and_then(Value::as_str).unwrap_or_default();
     let (ours, recorded) = match table {
@@ -106,7 +106,7 @@ type VersionRow = (
 );
 
 /// Brokers are not recorded in these rows: they were chosen to be legal.
-fn by_versions(row: VersionRow) -> Result<(Outcome, Value), Wrong> {
+fn by_versions(row: VersionRow) -> Result<(Outcome, Value), InvalidLine> {
     let (_, storage, from, version, to, next, _, forced, checked, recorded) = row;
     let named = |name: &str| Some(name.to_owned());
     let chosen = match (from.as_deref(), to.as_deref()) {
@@ -158,7 +158,7 @@ type BrokerRow = (
 );
 
 /// These rows have no versions: each new record has the next one.
-fn by_brokers(row: BrokerRow) -> Result<(Outcome, Value), Wrong> {
+fn by_brokers(row: BrokerRow) -> Result<(Outcome, Value), InvalidLine> {
     let (_, storage, from, dst, src, to, next_dst, next_src, recorded) = row;
     let rules = storage_rules(&storage)?;
     let kept = from
@@ -183,7 +183,7 @@ type OlderBrokerRow = (
     Value,
 );
 
-fn by_older_brokers(row: OlderBrokerRow) -> Result<(Outcome, Value), Wrong> {
+fn by_older_brokers(row: OlderBrokerRow) -> Result<(Outcome, Value), InvalidLine> {
     let (_, from, dst, src, to, next_dst, next_src, recorded) = row;
     let kept = from
         .map(|from| record(&from, (dst, src), 0, false))
@@ -213,7 +213,7 @@ fn record(
     (destination, source): (Name, Name),
     version: i64,
     forced: bool,
-) -> Result<PulsarRecord, Wrong> {
+) -> Result<PulsarRecord, InvalidLine> {
     Ok(PulsarRecord {
         state: state_of(state)?,
         destination: destination.map(String::into_boxed_str),
@@ -223,11 +223,11 @@ fn record(
     })
 }
 
-fn state_of(name: &str) -> Result<State, Wrong> {
+fn state_of(name: &str) -> Result<State, InvalidLine> {
     state_named(name).ok_or_else(|| format!("a state that is not known: {name:?}").into())
 }
 
-fn storage_rules(storage: &str) -> Result<&'static Rules, Wrong> {
+fn storage_rules(storage: &str) -> Result<&'static Rules, InvalidLine> {
     match storage {
         "system_topic" | "log" => Ok(&PULSAR_SYSTEM_TOPIC),
         "metadata_store" | "metadata" => Ok(&PULSAR_METADATA_STORE),
@@ -255,7 +255,7 @@ struct Older {
 }
 
 /// Judges a file of tables: each cell counts.
-pub(crate) fn judge_states(text: &str) -> Result<Summary, Wrong> {
+pub(crate) fn judge_states(text: &str) -> Result<Summary, InvalidLine> {
     let states: States = serde_json::from_str(text)?;
     let mut cells = Cells::default();
     let missing = state_of(&states.state_of_missing_data)?;
@@ -278,7 +278,7 @@ pub(crate) fn judge_states(text: &str) -> Result<Summary, Wrong> {
     cells.states("active", State::is_active, &states.active)?;
     for (form, recorded) in &states.constructor_accepts {
         let mut parts = form.split('|');
-        let mut part = |key: &str| -> Result<String, Wrong> {
+        let mut part = |key: &str| -> Result<String, InvalidLine> {
             let part = parts.next().and_then(|part| part.strip_prefix(key));
             Ok(part
                 .ok_or_else(|| format!("no {key:?} in {form:?}"))?
@@ -305,7 +305,7 @@ impl Cells {
         self.0.add(cell, vec![agreement]);
     }
 
-    fn transitions(&mut self, rules: &Rules, table: &Transitions) -> Result<(), Wrong> {
+    fn transitions(&mut self, rules: &Rules, table: &Transitions) -> Result<(), InvalidLine> {
         for (from, row) in table {
             for (to, &recorded) in row {
                 let ours = rules.find(state_of(from)?, state_of(to)?).is_some();
@@ -321,7 +321,7 @@ impl Cells {
         what: &str,
         is: fn(State) -> bool,
         recorded: &BTreeMap<String, bool>,
-    ) -> Result<(), Wrong> {
+    ) -> Result<(), InvalidLine> {
         for (state, &recorded) in recorded {
             self.judge(&format!("{state}: {what}"), is(state_of(state)?), recorded);
         }

@@ -1,13 +1,13 @@
 //! Placement by load, and round robin.
 
-use super::Wrong;
-use super::cluster::{Broker, Cluster, Shown};
+use super::InvalidLine;
+use super::cluster::{Broker, Cluster, RoundInput};
 use super::decision::{Figures, first, near};
 use super::line::{Compare, Differences, Line, Player};
 use super::names::{Names, brokers};
 use super::summary::Agreement;
-use super::unload::OverloadKnobs;
-use super::weights::WeightKnobs;
+use super::unload::OverloadSettings;
+use super::weights::WeightSettings;
 use deedbook::ids::BrokerId;
 use deedbook::planner::{
     BrokerLoad, ClusterLoad, LeastLongTermMessageRate, LeastReportedUsage, LeastResourceUsage,
@@ -25,27 +25,27 @@ const BUNDLE: &str = "u0";
 /// The settings of placement by usage, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct UsageKnobs {
+pub(crate) struct UsageSettings {
     #[serde(rename = "loadBalancerAverageResourceUsageDifferenceThresholdPercentage")]
     pub(crate) difference: f64,
     /// A ratio, despite its name.
     #[serde(rename = "loadBalancerHistoryResourcePercentage")]
     pub(crate) history: f64,
     #[serde(flatten)]
-    pub(crate) weights: WeightKnobs,
+    pub(crate) weights: WeightSettings,
 }
 
-impl Default for UsageKnobs {
+impl Default for UsageSettings {
     fn default() -> Self {
         Self {
             difference: 10.0,
             history: 0.9,
-            weights: WeightKnobs::default(),
+            weights: WeightSettings::default(),
         }
     }
 }
 
-impl UsageKnobs {
+impl UsageSettings {
     pub(crate) fn config(&self) -> UsageConfig {
         UsageConfig {
             difference_points: self.difference,
@@ -82,7 +82,7 @@ struct RecordedBest {
 }
 
 impl Compare for Best {
-    fn compare(&self, recorded: &Value) -> Result<Differences, Wrong> {
+    fn compare(&self, recorded: &Value) -> Result<Differences, InvalidLine> {
         let recorded = RecordedBest::deserialize(recorded)?;
         let agrees = self.best == recorded.best;
         let difference = || format!("best is {:?}, recorded {:?}", self.best, recorded.best);
@@ -122,9 +122,9 @@ pub(super) fn fits_turns(line: &Line) -> bool {
     line.decides("pick") && line.shows("candidates") && !line.shows("select")
 }
 
-pub(super) fn judge_long_term(line: &Line) -> Result<Vec<Agreement>, Wrong> {
-    let limit = OverloadKnobs::deserialize(&line.config)?.limit;
-    let weights = WeightKnobs::deserialize(&line.config)?.into();
+pub(super) fn judge_long_term(line: &Line) -> Result<Vec<Agreement>, InvalidLine> {
+    let limit = OverloadSettings::deserialize(&line.config)?.limit;
+    let weights = WeightSettings::deserialize(&line.config)?.into();
     line.judge(LongTerm {
         placement: LeastLongTermMessageRate::with_limit(SEED, limit, weights),
         cluster: Cluster::default(),
@@ -132,15 +132,15 @@ pub(super) fn judge_long_term(line: &Line) -> Result<Vec<Agreement>, Wrong> {
     })
 }
 
-pub(super) fn judge_usage(line: &Line) -> Result<Vec<Agreement>, Wrong> {
-    line.judge(Usage::new(&UsageKnobs::deserialize(&line.config)?)?)
+pub(super) fn judge_usage(line: &Line) -> Result<Vec<Agreement>, InvalidLine> {
+    line.judge(Usage::new(&UsageSettings::deserialize(&line.config)?)?)
 }
 
-pub(super) fn judge_reported(line: &Line) -> Result<Vec<Agreement>, Wrong> {
-    line.judge(Reported::new(&UsageKnobs::deserialize(&line.config)?)?)
+pub(super) fn judge_reported(line: &Line) -> Result<Vec<Agreement>, InvalidLine> {
+    line.judge(Reported::new(&UsageSettings::deserialize(&line.config)?)?)
 }
 
-pub(super) fn judge_turns(line: &Line) -> Result<Vec<Agreement>, Wrong> {
+pub(super) fn judge_turns(line: &Line) -> Result<Vec<Agreement>, InvalidLine> {
     line.judge(Turns::after(line.initial_count)?)
 }
 
@@ -151,9 +151,9 @@ struct LongTerm {
 }
 
 impl Player for LongTerm {
-    fn play(&mut self, round: &Value) -> Result<impl Compare, Wrong> {
+    fn play(&mut self, round: &Value) -> Result<impl Compare, InvalidLine> {
         let candidates = brokers(&Question::deserialize(round)?.candidates)?;
-        self.cluster.show(Shown::deserialize(round)?);
+        self.cluster.show(RoundInput::deserialize(round)?);
         self.placement.observe(&self.names.load(&self.cluster)?);
         Ok(best(&self.placement.best(&candidates), &BTreeMap::new()))
     }
@@ -168,7 +168,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    pub(crate) fn new(knobs: &UsageKnobs) -> Result<Self, Wrong> {
+    pub(crate) fn new(knobs: &UsageSettings) -> Result<Self, InvalidLine> {
         Ok(Self {
             placement: LeastResourceUsage::new(SEED, knobs.config())?,
             cluster: Cluster::default(),
@@ -177,7 +177,7 @@ impl Usage {
         })
     }
 
-    fn observe(&mut self) -> Result<(), Wrong> {
+    fn observe(&mut self) -> Result<(), InvalidLine> {
         let cluster = Cluster {
             brokers: self.listed.clone(),
             ..self.cluster.clone()
@@ -188,13 +188,13 @@ impl Usage {
 }
 
 impl Player for Usage {
-    fn play(&mut self, round: &Value) -> Result<impl Compare, Wrong> {
+    fn play(&mut self, round: &Value) -> Result<impl Compare, InvalidLine> {
         let question = Question::deserialize(round)?;
         if let Some(active) = &question.active {
             self.listed.retain(|broker, _| active.contains(broker));
             self.observe()?;
         }
-        self.cluster.show(Shown::deserialize(round)?);
+        self.cluster.show(RoundInput::deserialize(round)?);
         self.listed.extend(self.cluster.brokers.clone());
         self.observe()?;
         let chosen = self.placement.best(&brokers(&question.candidates)?);
@@ -208,7 +208,7 @@ pub(crate) struct Reported {
 }
 
 impl Reported {
-    pub(crate) fn new(knobs: &UsageKnobs) -> Result<Self, Wrong> {
+    pub(crate) fn new(knobs: &UsageSettings) -> Result<Self, InvalidLine> {
         let placement = LeastReportedUsage::new(SEED, knobs.config())?;
         Ok(Self { placement })
     }
@@ -218,7 +218,7 @@ impl Reported {
         &mut self,
         loads: &BTreeMap<String, Option<f64>>,
         candidates: &[String],
-    ) -> Result<Vec<BrokerId>, Wrong> {
+    ) -> Result<Vec<BrokerId>, InvalidLine> {
         let mut load = ClusterLoad::default();
         for (broker, usage) in loads {
             let smoothed = usage.map(|usage| Smoothed {
@@ -237,7 +237,7 @@ impl Reported {
 }
 
 impl Player for Reported {
-    fn play(&mut self, round: &Value) -> Result<impl Compare, Wrong> {
+    fn play(&mut self, round: &Value) -> Result<impl Compare, InvalidLine> {
         let question = Question::deserialize(round)?;
         let chosen = self.best(&question.loads, &question.candidates)?;
         Ok(best(&chosen, &BTreeMap::new()))
@@ -251,7 +251,7 @@ pub(crate) struct Turns {
 }
 
 impl Turns {
-    pub(crate) fn after(turns: u32) -> Result<Self, Wrong> {
+    pub(crate) fn after(turns: u32) -> Result<Self, InvalidLine> {
         Ok(Self {
             placement: RoundRobin::after(turns),
             names: Names::default(),
@@ -259,7 +259,7 @@ impl Turns {
     }
 
     /// The next of these candidates in round-robin order.
-    pub(crate) fn next(&mut self, candidates: &[String]) -> Result<Option<String>, Wrong> {
+    pub(crate) fn next(&mut self, candidates: &[String]) -> Result<Option<String>, InvalidLine> {
         let candidates: Result<Vec<_>, _> = candidates.iter().map(BrokerId::new).collect();
         let chosen = self
             .placement
@@ -276,14 +276,14 @@ struct RecordedPick {
 }
 
 impl Player for Turns {
-    fn play(&mut self, round: &Value) -> Result<impl Compare, Wrong> {
+    fn play(&mut self, round: &Value) -> Result<impl Compare, InvalidLine> {
         self.next(&Question::deserialize(round)?.candidates)
             .map(Pick)
     }
 }
 
 impl Compare for Pick {
-    fn compare(&self, recorded: &Value) -> Result<Differences, Wrong> {
+    fn compare(&self, recorded: &Value) -> Result<Differences, InvalidLine> {
         let RecordedPick { pick } = RecordedPick::deserialize(recorded)?;
         let difference = || format!("it goes to {:?}, recorded {pick:?}", self.0);
         Ok(Differences {

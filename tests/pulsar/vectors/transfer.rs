@@ -1,6 +1,6 @@
 //! The transfer strategy.
 
-use super::Wrong;
+use super::InvalidLine;
 use super::decision::near;
 use super::line::{Compare, Differences, Line, Player};
 use super::names::{Names, traffic};
@@ -18,7 +18,7 @@ use std::time::Duration;
 /// The settings of the transfer strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct Knobs {
+pub(crate) struct RecordedSettings {
     #[serde(rename = "loadBalancerBrokerLoadTargetStd")]
     pub(crate) target_std: f64,
     #[serde(rename = "loadBalancerSheddingConditionHitCountThreshold")]
@@ -38,7 +38,7 @@ pub(crate) struct Knobs {
     pub(crate) debug: bool,
 }
 
-impl Default for Knobs {
+impl Default for RecordedSettings {
     fn default() -> Self {
         Self {
             target_std: 0.25,
@@ -53,7 +53,7 @@ impl Default for Knobs {
     }
 }
 
-impl Knobs {
+impl RecordedSettings {
     pub(crate) fn config(&self) -> Config {
         Config {
             mode: Mode::Reference,
@@ -88,7 +88,7 @@ pub(crate) struct Broker {
 
 /// The complete input of a round.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(crate) struct Shown {
+pub(crate) struct RoundInput {
     pub(crate) brokers: BTreeMap<String, Broker>,
     #[serde(default)]
     pub(crate) recent: Vec<String>,
@@ -128,8 +128,8 @@ pub(super) fn fits(line: &Line) -> bool {
 }
 
 /// Judges all rounds of a scenario.
-pub(super) fn judge(line: &Line) -> Result<Vec<Agreement>, Wrong> {
-    line.judge(Scene::new(&Knobs::deserialize(&line.config)?)?)
+pub(super) fn judge(line: &Line) -> Result<Vec<Agreement>, InvalidLine> {
+    line.judge(Scene::new(&RecordedSettings::deserialize(&line.config)?)?)
 }
 
 /// The strategy in reference mode.
@@ -140,7 +140,7 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
-    pub(crate) fn new(knobs: &Knobs) -> Result<Self, Wrong> {
+    pub(crate) fn new(knobs: &RecordedSettings) -> Result<Self, InvalidLine> {
         Ok(Self {
             shedder: TransferShedder::new(knobs.config())?,
             names: Names::default(),
@@ -148,7 +148,7 @@ impl Scene {
     }
 
     /// One round.
-    pub(crate) fn decide(&mut self, shown: &Shown) -> Result<Decided, Wrong> {
+    pub(crate) fn decide(&mut self, shown: &RoundInput) -> Result<Decided, InvalidLine> {
         let load = self.load(shown)?;
         let plan = self.shedder.plan(&load, &Constraints::default());
         let verdicts = plan.brokers.iter();
@@ -168,7 +168,7 @@ impl Scene {
         })
     }
 
-    fn decisions(&self, plan: &Plan) -> Result<BTreeSet<Decision>, Wrong> {
+    fn decisions(&self, plan: &Plan) -> Result<BTreeSet<Decision>, InvalidLine> {
         let mut decisions = BTreeSet::new();
         let moves = plan.moves.iter();
         let moves = moves.map(|moved| (&moved.bundle, &moved.from, Some(&moved.to)));
@@ -182,7 +182,7 @@ impl Scene {
         Ok(decisions)
     }
 
-    fn load(&mut self, shown: &Shown) -> Result<ClusterLoad, Wrong> {
+    fn load(&mut self, shown: &RoundInput) -> Result<ClusterLoad, InvalidLine> {
         let mut load = ClusterLoad::default();
         for (name, broker) in &shown.brokers {
             let mut reported = BrokerLoad {
@@ -217,13 +217,13 @@ impl Scene {
 }
 
 impl Player for Scene {
-    fn play(&mut self, round: &Value) -> Result<impl Compare, Wrong> {
-        self.decide(&Shown::deserialize(round)?)
+    fn play(&mut self, round: &Value) -> Result<impl Compare, InvalidLine> {
+        self.decide(&RoundInput::deserialize(round)?)
     }
 }
 
 impl Compare for Decided {
-    fn compare(&self, recorded: &Value) -> Result<Differences, Wrong> {
+    fn compare(&self, recorded: &Value) -> Result<Differences, InvalidLine> {
         let recorded = Recorded::deserialize(recorded)?;
         let statistics = [
             (

@@ -1,12 +1,12 @@
 //! The strategies that only unload: threshold, overload and uniform.
 
-use super::Wrong;
-use super::cluster::{Cluster, Shown};
+use super::InvalidLine;
+use super::cluster::{Cluster, RoundInput};
 use super::decision::Shed;
 use super::line::{Compare, Line, Player};
 use super::names::Names;
 use super::summary::Agreement;
-use super::weights::WeightKnobs;
+use super::weights::WeightSettings;
 use deedbook::planner::{
     Constraints, Mode, Settings, Shedder, Weights, overload, threshold, uniform,
 };
@@ -25,7 +25,7 @@ const EQUAL: Weights = Weights {
 /// The settings of the threshold strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct ThresholdKnobs {
+pub(crate) struct ThresholdSettings {
     #[serde(rename = "loadBalancerBrokerThresholdShedderPercentage")]
     pub(crate) threshold: f64,
     /// A ratio, despite its name.
@@ -37,23 +37,23 @@ pub(crate) struct ThresholdKnobs {
     #[serde(rename = "lowerBoundarySheddingEnabled")]
     pub(crate) lower_boundary: bool,
     #[serde(flatten)]
-    pub(crate) weights: WeightKnobs,
+    pub(crate) weights: WeightSettings,
 }
 
-impl Default for ThresholdKnobs {
+impl Default for ThresholdSettings {
     fn default() -> Self {
         Self {
             threshold: 10.0,
             history: 0.9,
             min_throughput: 10.0,
             lower_boundary: false,
-            weights: WeightKnobs::default(),
+            weights: WeightSettings::default(),
         }
     }
 }
 
-impl From<ThresholdKnobs> for Settings {
-    fn from(knobs: ThresholdKnobs) -> Self {
+impl From<ThresholdSettings> for Settings {
+    fn from(knobs: ThresholdSettings) -> Self {
         Self::Threshold(threshold::Config {
             mode: Mode::Reference,
             threshold_points: knobs.threshold,
@@ -69,19 +69,19 @@ impl From<ThresholdKnobs> for Settings {
 /// The settings of the overload strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct OverloadKnobs {
+pub(crate) struct OverloadSettings {
     #[serde(rename = "loadBalancerBrokerOverloadedThresholdPercentage")]
     pub(crate) limit: f64,
 }
 
-impl Default for OverloadKnobs {
+impl Default for OverloadSettings {
     fn default() -> Self {
         Self { limit: 85.0 }
     }
 }
 
-impl From<OverloadKnobs> for Settings {
-    fn from(knobs: OverloadKnobs) -> Self {
+impl From<OverloadSettings> for Settings {
+    fn from(knobs: OverloadSettings) -> Self {
         Self::Overload(overload::Config {
             mode: Mode::Reference,
             limit_points: knobs.limit,
@@ -95,7 +95,7 @@ impl From<OverloadKnobs> for Settings {
 /// The settings of the uniform strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct UniformKnobs {
+pub(crate) struct UniformSettings {
     /// Percent.
     #[serde(rename = "loadBalancerMsgRateDifferenceShedderThreshold")]
     pub(crate) rate_difference: f64,
@@ -113,7 +113,7 @@ pub(crate) struct UniformKnobs {
     pub(crate) max_bundles: i64,
 }
 
-impl Default for UniformKnobs {
+impl Default for UniformSettings {
     fn default() -> Self {
         Self {
             rate_difference: 50.0,
@@ -126,8 +126,8 @@ impl Default for UniformKnobs {
     }
 }
 
-impl From<UniformKnobs> for Settings {
-    fn from(knobs: UniformKnobs) -> Self {
+impl From<UniformSettings> for Settings {
+    fn from(knobs: UniformSettings) -> Self {
         let no_limit = knobs.max_bundles == -1;
         let bundles_max = usize::try_from(knobs.max_bundles).unwrap_or(0);
         // Anything that is not above zero switches a rule off.
@@ -159,16 +159,16 @@ pub(super) fn fits_uniform(line: &Line) -> bool {
     line.has_setting("loadBalancerMsgRateDifferenceShedderThreshold")
 }
 
-pub(super) fn judge_threshold(line: &Line) -> Result<Vec<Agreement>, Wrong> {
-    line.judge(Scene::new(ThresholdKnobs::deserialize(&line.config)?)?)
+pub(super) fn judge_threshold(line: &Line) -> Result<Vec<Agreement>, InvalidLine> {
+    line.judge(Scene::new(ThresholdSettings::deserialize(&line.config)?)?)
 }
 
-pub(super) fn judge_overload(line: &Line) -> Result<Vec<Agreement>, Wrong> {
-    line.judge(Scene::new(OverloadKnobs::deserialize(&line.config)?)?)
+pub(super) fn judge_overload(line: &Line) -> Result<Vec<Agreement>, InvalidLine> {
+    line.judge(Scene::new(OverloadSettings::deserialize(&line.config)?)?)
 }
 
-pub(super) fn judge_uniform(line: &Line) -> Result<Vec<Agreement>, Wrong> {
-    line.judge(Scene::new(UniformKnobs::deserialize(&line.config)?)?)
+pub(super) fn judge_uniform(line: &Line) -> Result<Vec<Agreement>, InvalidLine> {
+    line.judge(Scene::new(UniformSettings::deserialize(&line.config)?)?)
 }
 
 /// A strategy in reference mode, and the state of its cluster.
@@ -180,7 +180,7 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
-    pub(crate) fn new(knobs: impl Into<Settings>) -> Result<Self, Wrong> {
+    pub(crate) fn new(knobs: impl Into<Settings>) -> Result<Self, InvalidLine> {
         Ok(Self {
             shedder: knobs.into().build()?,
             cluster: Cluster::default(),
@@ -189,7 +189,7 @@ impl Scene {
     }
 
     /// One round of shedding.
-    pub(crate) fn shed(&mut self, shown: Shown) -> Result<Shed, Wrong> {
+    pub(crate) fn shed(&mut self, shown: RoundInput) -> Result<Shed, InvalidLine> {
         self.cluster.show(shown);
         let load = self.names.load(&self.cluster)?;
         let plan = self.shedder.plan(&load, &Constraints::default());
@@ -204,13 +204,13 @@ impl Scene {
                 shed.usage.insert(broker.to_string(), points / 100.0);
             }
         }
-        shed.look_at_order(&self.cluster);
+        shed.check_order(&self.cluster);
         Ok(shed)
     }
 }
 
 impl Player for Scene {
-    fn play(&mut self, round: &Value) -> Result<impl Compare, Wrong> {
-        self.shed(Shown::deserialize(round)?)
+    fn play(&mut self, round: &Value) -> Result<impl Compare, InvalidLine> {
+        self.shed(RoundInput::deserialize(round)?)
     }
 }

@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct WeightKnobs {
+pub(crate) struct WeightSettings {
     #[serde(rename = "loadBalancerCPUResourceWeight")]
     cpu: f64,
     #[serde(rename = "loadBalancerDirectMemoryResourceWeight")]
@@ -19,7 +19,7 @@ pub(crate) struct WeightKnobs {
     bandwidth_out: f64,
 }
 
-impl Default for WeightKnobs {
+impl Default for WeightSettings {
     fn default() -> Self {
         let Weights {
             cpu,
@@ -36,8 +36,8 @@ impl Default for WeightKnobs {
     }
 }
 
-impl From<WeightKnobs> for Weights {
-    fn from(knobs: WeightKnobs) -> Self {
+impl From<WeightSettings> for Weights {
+    fn from(knobs: WeightSettings) -> Self {
         Self {
             cpu: knobs.cpu,
             direct_memory: knobs.direct_memory,

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_screen_has_as_many_lines_as_fit() {
+    fn screen_is_truncated_to_the_terminal() {
         let shown = fit("one\n\nthree is long\nfour", 8, 4);
         let lines: Vec<_> = shown.split("\r\n").collect();
         assert_eq!(lines.len(), 4, "{shown:?}");

@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_those_of_the_library() {
+    fn flag_defaults_match_the_library() {
         let plan = parse("folder");
         assert_eq!(plan.strategy_flags.avg_config(), Config::default());
         assert_eq!(
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn each_flag_sets_what_it_says() {
+    fn each_flag_sets_its_setting() {
         let plan = parse(
             "folder --mode reference --low-threshold 1 --high-threshold 2 \
             --low-hits 3 --high-hits 4 --max-unload-ratio 0.5 --min-message-rate 6 \
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn any_setting_of_any_strategy_can_be_set() {
+    fn set_flag_changes_any_setting_of_any_strategy() {
         for strategy in Strategy::ALL {
             let settings = strategy.settings(Mode::Safe);
             let value = serde_json::to_value(&settings).unwrap();

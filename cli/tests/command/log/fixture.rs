@@ -133,7 +133,7 @@ impl Fixture {
 
     /// Writes positions 6 to 11: a gets the lower bundle, b asks too late and is to get it next.
     /// The upper bundle is assigned to b, and a fails to take it.
-    pub(crate) fn quarrel(&mut self) {
+    pub(crate) fn write_conflicts(&mut self) {
         assert_eq!(self.change('b', LOWER, 5, self.assigning('a')), 6);
         self.change('a', LOWER, 6, self.owned('a'));
         self.change('b', LOWER, 5, self.assigning('b'));

@@ -8,7 +8,7 @@ const READING: [&str; 4] = ["stat", "dump", "digest", "verify"];
 #[test]
 fn open_log_can_be_read_but_not_written() {
     let mut fixture = Fixture::new();
-    fixture.quarrel();
+    fixture.write_conflicts();
     for command in READING {
         json(&["log", command, &fixture.dir()], 0);
     }

@@ -18,7 +18,7 @@ fn has_documented_keys(command: &str, found: &Value) {
 #[test]
 fn history_shows_accepted_changes_and_the_reasons_for_rejected_ones() {
     let mut fixture = Fixture::new();
-    fixture.quarrel();
+    fixture.write_conflicts();
     let found = json(&["log", "history", &fixture.dir(), LOWER], 0);
     assert_eq!(
         (&found["from"], &found["at_first"]),
@@ -72,7 +72,7 @@ fn history_shows_accepted_changes_and_the_reasons_for_rejected_ones() {
 #[test]
 fn stat_counts_records_and_names_the_oldest_bundle_in_flight() {
     let mut fixture = Fixture::new();
-    fixture.quarrel();
+    fixture.write_conflicts();
     let found = json(&["log", "stat", &fixture.dir()], 0);
     let number = |key: &str| found[key].as_u64().unwrap();
     assert_eq!(
@@ -137,7 +137,7 @@ fn at_shows_ownership_at_every_known_position() {
 #[test]
 fn dump_begins_at_a_position_and_has_a_line_for_each_record() {
     let mut fixture = Fixture::new();
-    fixture.quarrel();
+    fixture.write_conflicts();
     let text = deedbook().args(["log", "dump", &fixture.dir(), "--from", "10"]);
     let expected = "      10 changes          a:1#2 t/n/0x00000000_0x80000000 @7: Releasing from \
                     a:1#2 -> b:1\n      11 changes          a:1#2 t/n/0x80000000_0xffffffff @9: \

@@ -54,7 +54,7 @@ fn invalid_addresses_are_explained_without_their_password() {
 }
 
 #[test]
-fn a_wrong_password_is_reported_and_never_printed() {
+fn wrong_password_is_reported_and_never_printed() {
     let server = Postgres::start();
     let message = refusal(&server.url().replace(PASSWORD, "hunter2"));
     assert!(
@@ -79,7 +79,7 @@ fn a_wrong_password_is_reported_and_never_printed() {
 }
 
 #[test]
-fn the_longest_timeout_is_no_timeout() {
+fn maximum_timeout_means_no_timeout() {
     let server = Postgres::start();
     append(&server.connect(options().timeout(Duration::MAX)), 1).unwrap();
 }
@@ -87,7 +87,7 @@ fn the_longest_timeout_is_no_timeout() {
 /// The application's statements have no timeout, so only the kernel ends one whose server is gone.
 #[test]
 #[cfg(target_os = "linux")]
-fn a_silent_connection_is_probed_within_seconds() {
+fn silent_connection_is_probed_within_seconds() {
     let server = Postgres::start();
     let _cluster = server.connect(options());
     let remote = format!("0100007F:{:04X}", server.port);
@@ -103,7 +103,7 @@ fn a_silent_connection_is_probed_within_seconds() {
 }
 
 #[test]
-fn names_and_load_reports_are_data() {
+fn names_and_load_reports_are_not_executed_as_sql() {
     let server = Postgres::start();
     server.set("standard_conforming_strings", "off");
     let (writer, reader) = (server.connect(options()), server.connect(options()));
@@ -131,7 +131,7 @@ fn names_and_load_reports_are_data() {
 }
 
 #[test]
-fn brokers_that_start_together_create_one_schema_for_each_cluster() {
+fn concurrent_starts_create_one_schema_per_cluster() {
     let server = Postgres::start();
     let missing = PostgresCluster::connect(&server.url(), options().existing());
     assert!(matches!(missing.wait_result(), Err(Error::NoLog { .. })));
@@ -149,7 +149,7 @@ fn brokers_that_start_together_create_one_schema_for_each_cluster() {
 }
 
 #[test]
-fn a_printed_schema_serves_a_role_that_only_has_access_to_rows() {
+fn printed_schema_works_for_a_role_with_only_row_privileges() {
     let server = Postgres::start();
     server.script(&server.url().parse::<Address>().unwrap().schema_sql());
     server.admin(&format!(
@@ -165,7 +165,7 @@ fn a_printed_schema_serves_a_role_that_only_has_access_to_rows() {
 }
 
 #[test]
-fn a_new_connection_uses_the_current_password_of_the_function_or_the_file() {
+fn new_connection_uses_the_current_password_from_a_callback_or_file() {
     let server = Postgres::start();
     let (file, url) = (server.path("pgpass"), server.url().replace(PASSWORD, ""));
     assert!(refusal(&format!("{url}?passfile={}", file.display())).contains("PGPASSWORD"));
@@ -193,7 +193,7 @@ fn a_new_connection_uses_the_current_password_of_the_function_or_the_file() {
 }
 
 #[test]
-fn a_broker_can_wait_for_its_server_but_not_for_a_wrong_password() {
+fn connect_waits_for_the_server_but_fails_on_a_wrong_password() {
     let server = Postgres::start();
     server.stop();
     let patient = options().startup_timeout(Duration::MAX);
@@ -207,7 +207,7 @@ fn a_broker_can_wait_for_its_server_but_not_for_a_wrong_password() {
 }
 
 #[test]
-fn the_schema_public_is_used_only_if_the_tables_were_put_there_on_purpose() {
+fn public_schema_is_used_only_if_chosen_explicitly() {
     let server = Postgres::start();
     let url = format!("{}?schema=public&pgbouncer=true", server.url());
     assert!(refusal(&url).contains("schema=public"));
@@ -217,7 +217,7 @@ fn the_schema_public_is_used_only_if_the_tables_were_put_there_on_purpose() {
 }
 
 #[test]
-fn a_unix_socket_ignores_sslmode() {
+fn unix_socket_ignores_sslmode() {
     let server = Postgres::start();
     let directory = server.path("").display().to_string();
     server.write("data/pg_hba.conf", b"local all all trust\n");

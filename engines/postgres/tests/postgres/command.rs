@@ -27,7 +27,7 @@ pub(crate) fn succeeds(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn an_operator_inspects_and_steers_a_cluster() {
+fn operator_inspects_and_steers_a_cluster() {
     let server = Postgres::start();
     let url = server.url();
     assert!(run(&["cluster", &url]).1.contains("holds no log"));
@@ -74,7 +74,7 @@ fn pasted_addresses_work_and_never_show_their_password() {
 /// With `ARGUMENTS` set, this test program is the command.
 #[test]
 #[ignore = "started by the other tests"]
-fn be_the_command() {
+fn command_process() {
     if let Ok(arguments) = std::env::var("ARGUMENTS") {
         let arguments = ["deedbook"].into_iter().chain(arguments.split(' '));
         deedbook_cli::run(arguments, &mut std::io::stdout(), &mut std::io::stdout());
@@ -82,14 +82,14 @@ fn be_the_command() {
 }
 
 #[test]
-fn watch_takes_the_variables_and_files_of_psql_and_outlasts_a_restart() {
+fn watch_uses_psql_settings_and_survives_a_restart() {
     let server = Postgres::start();
     let registry = server.connect(options()).registry();
     server.write(".pgpass", format!("*:*:*:app:{PASSWORD}\n").as_bytes());
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args([
         "--exact",
-        "command::be_the_command",
+        "command::command_process",
         "--ignored",
         "--nocapture",
     ]);
@@ -151,7 +151,7 @@ fn fences_keep_growing_across_copies() {
 }
 
 #[test]
-fn a_copy_of_a_restored_schema_continues_above_the_fences_that_were_lost() {
+fn copy_of_a_restored_schema_continues_above_the_fences_that_were_lost() {
     let (original, restored) = (Postgres::start(), Postgres::start());
     let brokers = Brokers::start(&original.url(), LONG);
     let dump = original.dump();
@@ -169,7 +169,7 @@ fn a_copy_of_a_restored_schema_continues_above_the_fences_that_were_lost() {
 }
 
 #[test]
-fn a_mistyped_address_is_an_error_that_does_not_show_its_password() {
+fn mistyped_address_is_an_error_that_does_not_show_its_password() {
     let directory = tempfile::tempdir().unwrap();
     let files = directory.path().join("log").display().to_string();
     succeeds(&["log", "generate", &files, "--changes", "10"]);
@@ -206,7 +206,7 @@ fn a_mistyped_address_is_an_error_that_does_not_show_its_password() {
 }
 
 #[test]
-fn an_existing_directory_is_not_taken_for_an_address() {
+fn existing_directory_is_not_treated_as_an_address() {
     let directory = tempfile::tempdir().unwrap();
     let files = directory.path().join("logs of service=orders");
     let plain = directory.path().join("log");
@@ -216,7 +216,7 @@ fn an_existing_directory_is_not_taken_for_an_address() {
 }
 
 #[test]
-fn an_unknown_scheme_is_an_error_and_creates_nothing() {
+fn unknown_scheme_is_an_error_and_creates_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let files = directory.path().join("log").display().to_string();
     succeeds(&["log", "generate", &files, "--changes", "10"]);

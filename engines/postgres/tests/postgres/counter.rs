@@ -22,7 +22,7 @@ const NAMES: [&str; 3] = ["/apples", "/pears", "/plums"];
 /// With `BROKER` set, this test program is the example.
 #[test]
 #[ignore = "started by the other tests"]
-fn be_the_service() {
+fn service_process() {
     if std::env::var_os("BROKER").is_some() {
         service::main().unwrap();
     }
@@ -133,7 +133,7 @@ impl World {
         );
         command.args([
             "--exact",
-            "counter::be_the_service",
+            "counter::service_process",
             "--ignored",
             "--nocapture",
         ]);
@@ -281,14 +281,14 @@ impl World {
 }
 
 #[test]
-fn no_increment_is_lost_or_duplicated() {
+fn guarded_increments_are_neither_lost_nor_duplicated() {
     let mut world = World::start(Postgres::start(), 3);
     world.suffer();
     assert_eq!(world.violations(), [""; 0]);
 }
 
 #[test]
-fn without_the_guard_increments_are_lost_or_duplicated() {
+fn unguarded_increments_are_lost_or_duplicated() {
     let world = World::start(Postgres::start(), 3);
     world.server.admin(
         "create or replace function deedbook.guard(namespace text, first_key bigint,

@@ -71,7 +71,7 @@ impl Owner {
 }
 
 #[test]
-fn a_commit_in_doubt_is_over_before_the_next_transaction_begins() {
+fn indeterminate_commit_ends_before_the_next_transaction() {
     let server = Postgres::start();
     // As with a stalled disk, the commit cannot be cancelled.
     server.script(
@@ -135,7 +135,7 @@ fn assert_revoked(server: &Postgres, lose: impl FnOnce()) {
 }
 
 #[test]
-fn the_guard_rejects_a_fence_from_before_a_crash() {
+fn guard_rejects_a_fence_from_before_a_crash() {
     let server = Postgres::start();
     assert_revoked(&server, || {
         server.crash();
@@ -144,7 +144,7 @@ fn the_guard_rejects_a_fence_from_before_a_crash() {
 }
 
 #[test]
-fn the_guard_rejects_a_replaced_fence_after_a_restore_even_if_failovers_are_lossless() {
+fn guard_rejects_a_replaced_fence_after_a_restore_even_if_failovers_are_lossless() {
     let server = Postgres::start();
     assert_revoked(&server, || {
         server.admin("select deedbook.declare_lossless()");
@@ -156,7 +156,7 @@ fn the_guard_rejects_a_replaced_fence_after_a_restore_even_if_failovers_are_loss
 }
 
 #[test]
-fn a_claim_that_was_acknowledged_and_lost_cannot_be_repeated() {
+fn acknowledged_claim_cannot_be_repeated_after_its_loss() {
     let server = Postgres::start();
     server.connect(options());
     let dump = server.dump();
@@ -178,7 +178,7 @@ fn a_claim_that_was_acknowledged_and_lost_cannot_be_repeated() {
 }
 
 #[test]
-fn the_guard_notices_a_restore_of_rows_or_a_copied_database_at_every_isolation_level() {
+fn guard_notices_a_restore_of_rows_or_a_copied_database_at_every_isolation_level() {
     for level in ["read committed", "repeatable read"] {
         let server = Postgres::start();
         server.set("default_transaction_isolation", level);
@@ -206,7 +206,7 @@ fn the_guard_notices_a_restore_of_rows_or_a_copied_database_at_every_isolation_l
 }
 
 #[test]
-fn the_guard_rejects_a_fence_from_before_a_declared_loss() {
+fn guard_rejects_a_fence_from_before_a_declared_loss() {
     let server = Postgres::start();
     assert_revoked(&server, || {
         server.admin("select deedbook.declare_lossless()");
@@ -215,7 +215,7 @@ fn the_guard_rejects_a_fence_from_before_a_declared_loss() {
 }
 
 #[test]
-fn a_claim_survives_a_clean_restart_and_a_crash_that_is_declared_lossless() {
+fn claim_survives_a_clean_restart_and_a_crash_that_is_declared_lossless() {
     let server = Postgres::start();
     let owner = Owner::start(&server.url(), options());
     server.stop();

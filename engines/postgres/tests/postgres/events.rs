@@ -26,7 +26,7 @@ fn with_short_limit(what: &str, mut attempt: impl FnMut(Duration) -> Option<()>)
 }
 
 #[test]
-fn a_broker_sends_heartbeats_while_another_call_to_the_registry_waits() {
+fn heartbeats_continue_while_another_registry_call_waits() {
     let server = Postgres::start();
     let heartbeats = || server.admin("select sum(beat) from deedbook.heartbeats");
     with_short_limit("one call waits through a heartbeat", |limit| {
@@ -115,7 +115,7 @@ fn sessions_that_die_together_end_in_one_commit_although_calls_keep_failing() {
 }
 
 #[test]
-fn a_call_that_times_out_does_not_stay_at_the_server() {
+fn timed_out_call_is_cancelled_on_the_server() {
     let server = Postgres::start();
     server.connect(options());
     let _migration = server.hold("lock deedbook.records");
@@ -136,7 +136,7 @@ fn a_call_that_times_out_does_not_stay_at_the_server() {
 }
 
 #[test]
-fn a_claim_that_times_out_does_not_keep_waiting_for_a_standby() {
+fn timed_out_claim_stops_waiting_for_a_standby() {
     let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
     server.connect(options());
     server.set("synchronous_standby_names", "absent");
@@ -190,7 +190,7 @@ fn abandoned_statements_are_cancelled_and_never_exceed_the_pool() {
 }
 
 #[test]
-fn the_first_write_on_a_read_only_server_retires_every_connection() {
+fn first_write_on_a_read_only_server_retires_every_connection() {
     let server = Postgres::start();
     server.script("create table data (value int)");
     let owner = Owner::start(&server.url(), options().connections(3));
@@ -219,7 +219,7 @@ fn the_first_write_on_a_read_only_server_retires_every_connection() {
 }
 
 #[test]
-fn an_engine_with_its_own_address_works_while_the_pooler_is_exhausted() {
+fn engine_with_its_own_address_works_while_the_pooler_is_exhausted() {
     let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
     let (_pooler, pooled) = server.pooler();
     let direct = options().engine_address(server.url().parse().unwrap());
@@ -247,7 +247,7 @@ fn an_engine_with_its_own_address_works_while_the_pooler_is_exhausted() {
 }
 
 #[test]
-fn a_restart_does_not_make_the_leader_compact_the_log() {
+fn restart_does_not_make_the_leader_compact_the_log() {
     let server = Postgres::start();
     let mut eager = Policy::default();
     eager.interval_min = Duration::ZERO;

@@ -28,7 +28,7 @@ pub(crate) fn append(cluster: &PostgresCluster, counter: u64) -> AppendResult {
 }
 
 #[test]
-fn a_clean_restart_and_dropped_connections_change_no_owner() {
+fn clean_restart_and_dropped_connections_change_no_owner() {
     let server = Postgres::start();
     let brokers = Brokers::start(&server.url(), LONG);
     let sessions = || {
@@ -48,7 +48,7 @@ fn a_clean_restart_and_dropped_connections_change_no_owner() {
 }
 
 #[test]
-fn a_crash_loses_nothing_that_was_acknowledged() {
+fn crash_loses_no_acknowledged_append() {
     let server = Postgres::start();
     // The engine must override this.
     server.set("synchronous_commit", "off");
@@ -63,7 +63,7 @@ fn a_crash_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn a_read_only_or_full_server_is_named_and_outlasted() {
+fn read_only_or_full_server_is_reported_and_survived() {
     let server = Postgres::start();
     let brokers = Brokers::start(&server.url(), Duration::from_secs(3));
     let cluster = server.connect(options());
@@ -125,7 +125,7 @@ fn throttle(server: u16, budget: Arc<AtomicUsize>) -> u16 {
 }
 
 #[test]
-fn a_client_that_is_paused_in_the_middle_of_a_call_blocks_nobody() {
+fn client_paused_during_a_call_does_not_block_others() {
     let server = Postgres::start();
     let budget = Arc::new(AtomicUsize::new(usize::MAX));
     let url = url(&[throttle(server.port, Arc::clone(&budget))]);
@@ -147,7 +147,7 @@ fn a_client_that_is_paused_in_the_middle_of_a_call_blocks_nobody() {
 }
 
 #[test]
-fn a_silent_host_hides_no_other_one() {
+fn unresponsive_host_does_not_hide_other_hosts() {
     let server = Postgres::start();
     // The kernel accepts its connections, and nothing ever answers.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -169,7 +169,7 @@ fn a_silent_host_hides_no_other_one() {
 }
 
 #[test]
-fn a_call_without_an_answer_is_unknown_and_its_retry_is_recognised() {
+fn unanswered_call_is_indeterminate_and_its_retry_is_recognised() {
     let server = Postgres::start();
     let cluster = server.connect(options());
     // The commit waits for a standby that does not exist, after it is durable here.
@@ -212,7 +212,7 @@ fn readers_stop_at_damage_and_at_another_log() {
 }
 
 #[test]
-fn the_lease_of_a_replaced_session_runs_out() {
+fn lease_of_a_replaced_session_expires() {
     let server = Postgres::start();
     let ttl = Duration::from_secs(6);
     let (registry, began) = (
@@ -230,7 +230,7 @@ fn the_lease_of_a_replaced_session_runs_out() {
 }
 
 #[test]
-fn an_idle_broker_sends_at_most_ten_queries_a_second() {
+fn idle_broker_sends_at_most_ten_queries_a_second() {
     let server = Postgres::start();
     let _brokers = Brokers::start(&server.url(), Duration::from_secs(10));
     server.set("log_statement", "all");

@@ -114,7 +114,7 @@ impl FencedStorage for Design {
 }
 
 #[test]
-fn the_documented_sql_passes_the_suite_at_every_isolation_level_and_through_the_pooler() {
+fn documented_sql_passes_the_suite_at_every_isolation_level_and_through_the_pooler() {
     let server = Postgres::start();
     let (_pooler, pooled) = server.pooler();
     for level in ["read committed", "repeatable read", "serializable"] {
@@ -129,7 +129,7 @@ fn the_documented_sql_passes_the_suite_at_every_isolation_level_and_through_the_
 }
 
 #[test]
-fn the_suite_fails_an_owner_that_reads_on_after_an_unknown_commit() {
+fn suite_fails_an_owner_that_keeps_reading_after_an_unknown_commit() {
     let server = Postgres::start();
     // On a busy machine the read may be slower than the slow commit.
     until("the suite fails", || {
@@ -142,7 +142,7 @@ fn the_suite_fails_an_owner_that_reads_on_after_an_unknown_commit() {
 }
 
 #[test]
-fn the_suite_fails_the_three_designs_that_look_right() {
+fn suite_fails_three_plausible_but_unsafe_designs() {
     let server = Postgres::start();
     let fail_if = |rows| format!("select 1 / (1 - sign(count(*)))::int from {rows};");
     let newer = "bundles where namespace = :namespace and fence > :fence";
@@ -175,7 +175,7 @@ fn the_suite_fails_the_three_designs_that_look_right() {
 }
 
 #[test]
-fn a_snapshot_from_before_the_claim_does_not_pass_the_guard() {
+fn snapshot_from_before_the_claim_does_not_pass_the_guard() {
     let server = Postgres::start();
     let design = Design::documented(&server, &server.url());
     let bundle = "a/b/0x00000000_0xffffffff".parse().unwrap();
@@ -205,7 +205,7 @@ pub(crate) fn serve(namespace: &str) -> (Channel, Served) {
 }
 
 #[test]
-fn only_a_committed_transaction_of_the_owner_counts() {
+fn write_needs_a_committed_transaction_of_the_owner() {
     let server = Postgres::start();
     server.script("create table data (value int primary key)");
     let (broker, served) = serve("o'neil/$$--\\");
@@ -250,7 +250,7 @@ fn only_a_committed_transaction_of_the_owner_counts() {
 }
 
 #[test]
-fn a_paused_owner_is_terminated_and_its_successor_proceeds() {
+fn paused_owner_is_terminated_and_its_successor_proceeds() {
     let server = Postgres::start();
     let (_pooler, pooled) = server.pooler();
     server.script("create table data (value int)");
@@ -279,7 +279,7 @@ fn a_paused_owner_is_terminated_and_its_successor_proceeds() {
 }
 
 #[test]
-fn a_transaction_left_open_on_a_pooled_connection_does_not_swallow_the_next_write() {
+fn open_transaction_on_a_pooled_connection_does_not_lose_the_next_write() {
     let server = Postgres::start();
     server.script("create table data as select 0 as value");
     Runtime::new().unwrap().block_on(async {
@@ -326,7 +326,7 @@ fn claims_wait_for_each_other_longer_than_the_timeout() {
 }
 
 #[test]
-fn a_claim_with_invalid_arguments_terminates_nobody() {
+fn invalid_claim_terminates_no_session() {
     let server = Postgres::start();
     let design = Design::documented(&server, &server.url());
     let (owner, other) = (design.connection(), design.connection());
@@ -365,7 +365,7 @@ fn waiting_for_a_connection_of_a_full_pool_times_out() {
 }
 
 #[test]
-fn a_client_paused_before_the_commit_of_its_claim_does_not_block_the_namespace() {
+fn client_paused_before_the_commit_of_its_claim_does_not_block_the_namespace() {
     let server = Postgres::start();
     let design = Design::documented(&server, &server.url());
     let (paused, other) = (design.connection(), design.connection());
@@ -378,7 +378,7 @@ fn a_client_paused_before_the_commit_of_its_claim_does_not_block_the_namespace()
 }
 
 #[test]
-fn a_claim_terminates_a_paused_owner_after_set_role() {
+fn claim_terminates_a_paused_owner_after_set_role() {
     let server = Postgres::start();
     server.admin(&format!(
         "create role member login password '{PASSWORD}' in role app;

@@ -24,7 +24,7 @@ fn member(url: &str, number: u64) -> (PostgresCluster, SessionToken) {
 }
 
 #[test]
-fn an_idle_broker_reads_a_write_before_its_next_poll_is_due_also_after_a_reconnect() {
+fn idle_broker_reads_a_write_before_its_next_poll_is_due_also_after_a_reconnect() {
     let server = Postgres::start();
     let ((reader, session), (writer, _)) = (member(&server.url(), 1), member(&server.url(), 2));
     let mut tail = reader.log().tail(Position::ZERO).unwrap();
@@ -50,7 +50,7 @@ fn an_idle_broker_reads_a_write_before_its_next_poll_is_due_also_after_a_reconne
 }
 
 #[test]
-fn a_pooler_is_left_with_no_listening_connection() {
+fn pooler_keeps_no_listening_connection() {
     let server = Postgres::start();
     let (_pooler, pooled) = server.pooler();
     let _member = member(&pooled, 1);

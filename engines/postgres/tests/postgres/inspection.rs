@@ -87,7 +87,7 @@ fn status_reports_dead_brokers_a_recovery_and_an_unreachable_server() {
 }
 
 #[test]
-fn verify_tells_a_refusal_from_damage() {
+fn verify_distinguishes_a_refusal_from_damage() {
     let server = Postgres::start();
     let files = server.path("files").display().to_string();
     succeeds(&["log", "generate", &files, "--changes", "10"]);

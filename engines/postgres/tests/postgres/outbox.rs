@@ -22,7 +22,7 @@ const LAST_ID: &str = "select last_value from outbox_id_seq";
 /// With `WORKER` set, this test program is the example.
 #[test]
 #[ignore = "started by the other tests"]
-fn be_the_worker() {
+fn worker_process() {
     if env::var_os("WORKER").is_some() {
         worker::main().unwrap();
     }
@@ -32,7 +32,7 @@ fn start_worker(server: &Postgres, name: &str, partitions: u32) -> Process {
     let mut command = Command::new(env::current_exe().unwrap());
     command.args([
         "--exact",
-        "outbox::be_the_worker",
+        "outbox::worker_process",
         "--ignored",
         "--nocapture",
     ]);
@@ -179,7 +179,7 @@ fn outbox_events_are_delivered_exactly_once_through_deploys_and_faults() {
 /// nothing of jobs, and of the namespaces that a member serves.
 #[test]
 #[ignore = "needs a program of an earlier release"]
-fn a_worker_runs_beside_brokers_of_an_earlier_release() {
+fn worker_runs_with_brokers_of_an_earlier_release() {
     let Some(program) = env::var_os("EARLIER_COUNTER") else {
         return;
     };

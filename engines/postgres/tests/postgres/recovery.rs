@@ -71,7 +71,7 @@ fn brokers_survive_the_restore_of_a_dump_into_the_running_server() {
 
 /// Servers that were set up alike assign the same database OID and the same transaction IDs.
 #[test]
-fn the_restore_of_a_dump_into_an_identical_server_ends_all_sessions() {
+fn restore_of_a_dump_into_an_identical_server_ends_all_sessions() {
     let (original, replacement) = (Postgres::start(), Postgres::start());
     let registry = original.connect(options().session_ttl(LONG)).registry();
     let session = registry.register(&broker(1)).unwrap();
@@ -99,7 +99,7 @@ fn brokers_survive_the_restore_of_a_cold_copy() {
 
 /// A broker that is cut off knows nothing of the loss, and serves until its lease is over.
 #[test]
-fn after_a_loss_nobody_registers_while_a_lease_may_last() {
+fn registration_waits_for_old_leases_after_data_loss() {
     let server = Postgres::start();
     let long = server.connect(options().session_ttl(Duration::from_secs(3_600)));
     let session = long.registry().register(&broker(1)).unwrap();
@@ -119,7 +119,7 @@ fn after_a_loss_nobody_registers_while_a_lease_may_last() {
 
 /// It may have read entries that were lost, so it must not pass the snapshot that replaces them.
 #[test]
-fn a_reader_that_resumes_where_it_caught_up_during_a_recovery_is_sent_to_the_snapshot() {
+fn reader_resuming_from_a_recovery_is_sent_to_the_snapshot() {
     let server = Postgres::start();
     let cluster = server.connect(options().session_ttl(Duration::from_secs(1)));
     server.crash();
@@ -134,7 +134,7 @@ fn a_reader_that_resumes_where_it_caught_up_during_a_recovery_is_sent_to_the_sna
 }
 
 #[test]
-fn a_standby_is_not_read() {
+fn standby_is_not_read() {
     let (primary, standby) = (Postgres::start(), Postgres::without_data());
     primary.connect(options());
     primary.back_up_to(&standby);

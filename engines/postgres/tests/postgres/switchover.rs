@@ -44,7 +44,7 @@ pub(crate) fn relay(server: u16, is_silent: &Arc<AtomicBool>) -> u16 {
 }
 
 #[test]
-fn a_lossless_failover_from_a_silent_primary_keeps_sessions_and_claims_and_ends_stuck_calls() {
+fn lossless_failover_from_a_silent_primary_keeps_sessions_and_claims_and_ends_stuck_calls() {
     let (primary, is_silent) = (Postgres::start(), Arc::default());
     primary.script("create table data (value int)");
     primary.connect(options());
@@ -85,7 +85,7 @@ fn a_lossless_failover_from_a_silent_primary_keeps_sessions_and_claims_and_ends_
 }
 
 #[test]
-fn a_standby_does_not_pass_the_guard() {
+fn standby_does_not_pass_the_guard() {
     let primary = Postgres::start();
     let owner = Owner::start(&primary.url(), options());
     let standby = primary.synchronous_standby();

@@ -7,7 +7,7 @@ use deedbook_postgres::PostgresCluster;
 use std::process::Command;
 
 #[test]
-fn tls_verifies_what_sslmode_asks_for() {
+fn tls_verification_follows_sslmode() {
     let server = Postgres::start();
     let url = |parameters: &str| format!("{}?{parameters}", server.url());
     assert!(refusal(&url("sslmode=require")).contains("server does not support TLS"));
@@ -120,7 +120,7 @@ fn is_encrypted(server: &Postgres, url: &str) -> bool {
 }
 
 #[test]
-fn a_certificate_of_version_1_is_verified_by_its_authority_its_name_and_its_dates() {
+fn certificate_of_version_1_is_verified_by_its_authority_its_name_and_its_dates() {
     let server = Postgres::start();
     self_sign(&server, "root", "authority");
     self_sign(&server, "impostor", "authority");
@@ -157,7 +157,7 @@ fn a_certificate_of_version_1_is_verified_by_its_authority_its_name_and_its_date
 }
 
 #[test]
-fn a_self_signed_certificate_is_its_own_authority_and_can_be_replaced() {
+fn self_signed_certificate_is_its_own_authority_and_can_be_replaced() {
     let server = Postgres::start();
     self_sign(&server, "own", "db.test");
     serve(&server, "own", "");

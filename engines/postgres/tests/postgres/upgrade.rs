@@ -22,19 +22,19 @@ fn version(server: &Postgres) -> String {
 }
 
 #[test]
-fn a_dump_of_schema_version_1_opens_with_and_without_an_upgrade() {
+fn dump_of_schema_version_1_opens_with_and_without_an_upgrade() {
     assert_eq!(opens(VERSION_1, options().existing()), "1");
     assert_eq!(opens(VERSION_1, options()), "3");
 }
 
 #[test]
-fn a_dump_of_schema_version_2_opens_with_and_without_an_upgrade() {
+fn dump_of_schema_version_2_opens_with_and_without_an_upgrade() {
     assert_eq!(opens(VERSION_2, options().existing()), "2");
     assert_eq!(opens(VERSION_2, options()), "3");
 }
 
 #[test]
-fn a_dump_of_schema_version_3_opens() {
+fn dump_of_schema_version_3_opens() {
     assert_eq!(opens(include_str!("../golden/v3.sql"), options()), "3");
     assert_eq!(opens(VERSION_3_DRAFT, options()), "3");
 }
@@ -51,7 +51,7 @@ fn create_empty(server: &Postgres, dump: &str) {
 }
 
 #[test]
-fn an_upgraded_schema_equals_a_new_one() {
+fn upgraded_schema_equals_a_new_one() {
     let definition = |dump: Option<&str>| {
         let server = Postgres::start();
         dump.inspect(|dump| server.script(dump));
@@ -67,7 +67,7 @@ fn an_upgraded_schema_equals_a_new_one() {
 }
 
 #[test]
-fn an_upgrade_keeps_claims_and_admits_brokers_of_version_2() {
+fn upgrade_keeps_claims_and_admits_brokers_of_version_2() {
     for dump in [VERSION_2, VERSION_3_DRAFT] {
         let server = Postgres::start();
         create_empty(&server, dump);
@@ -80,7 +80,7 @@ fn an_upgrade_keeps_claims_and_admits_brokers_of_version_2() {
 }
 
 #[test]
-fn a_later_schema_that_admits_this_release_is_used_as_it_is() {
+fn compatible_newer_schema_is_used_unchanged() {
     let server = Postgres::start();
     server.connect(options());
     server.admin("update deedbook.head set revision = 4");
@@ -89,7 +89,7 @@ fn a_later_schema_that_admits_this_release_is_used_as_it_is() {
 }
 
 #[test]
-fn an_upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
+fn upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
     let server = Postgres::start();
     create_empty(&server, VERSION_2);
     server.admin(&format!(
@@ -129,7 +129,7 @@ fn an_upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
 /// Build the example `counter` of an earlier release, and name it in `EARLIER_COUNTER`.
 #[test]
 #[ignore = "needs a program of an earlier release"]
-fn an_upgrade_under_load_keeps_the_sessions_of_an_earlier_release() {
+fn upgrade_under_load_keeps_the_sessions_of_an_earlier_release() {
     let Some(program) = std::env::var_os("EARLIER_COUNTER") else {
         return println!("EARLIER_COUNTER is not set");
     };

@@ -118,7 +118,7 @@ mod tests {
     use crate::planner::Resource;
 
     #[test]
-    fn without_weights_usage_stays_in_single_precision_to_the_end() {
+    fn unweighted_usage_is_computed_in_single_precision() {
         for (percent, unweighted, weighted) in [
             (90.0, 0.899_999_976_158_142_1, 0.9),
             (85.0, 0.850_000_023_841_857_9, 0.85),

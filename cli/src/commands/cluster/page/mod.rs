@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_this_machine_are_answered() {
+    fn host_check_accepts_only_local_names() {
         for host in [
             "localhost",
             "localhost:1",

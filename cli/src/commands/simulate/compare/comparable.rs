@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn variant_that_was_not_played_is_omitted_and_named() {
+    fn variant_that_did_not_run_is_omitted_and_named() {
         let runs = vec![executed(7, 0, 9, End::Whole), executed(7, 1, 3, End::Cut)];
         let kept = Comparable::new(&variants(), runs).unwrap();
         assert_eq!((kept.variants.len(), kept.seeds.len()), (1, 1));
