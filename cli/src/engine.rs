@@ -143,7 +143,7 @@ pub(crate) const fn is_unavailable(error: &Error) -> bool {
     )
 }
 
-/// The cluster at an address, to take part in it; none if the path is a directory.
+/// The cluster at an address, opened for joining; none if the path is a directory.
 pub(crate) fn join(place: &Path) -> Result<Option<Cluster>, Error> {
     let join = || match Engine::from_address(place)? {
         Engine::Etcd => etcd::join(place),

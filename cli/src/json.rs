@@ -9,8 +9,8 @@ use serde_json::error::Category;
 /// The greatest number of characters to quote.
 const QUOTE_MAX: usize = 40;
 
-/// Says what is wrong with a text, and in which line. The parser's own message would name types and
-/// tokens.
+/// Describes what is wrong with a text, and in which line. The parser's own message would name
+/// types and tokens.
 pub(crate) fn explain(error: &serde_json::Error, text: &str) -> String {
     let reason = reason(error, text);
     match error.line() {
@@ -63,7 +63,7 @@ fn mismatch(error: &serde_json::Error) -> String {
     )
 }
 
-/// The message of a parser, of JSON or another format, in the words of people.
+/// The message of a parser, of JSON or another format, without the parser's terms.
 pub(crate) fn in_words(text: &str) -> String {
     let parts = text.strip_prefix("invalid type: ");
     let parts = parts.or_else(|| text.strip_prefix("invalid value: "));

@@ -6,7 +6,7 @@ use deedbook::sim::measures::{History, Measure};
 /// The price of moving all traffic once, in points of the standard deviation.
 pub(crate) const MOVE_PRICE: f64 = 1.0;
 
-/// A gain of less makes no difference to people, in points.
+/// The smallest gain that matters in practice, in points.
 const GAIN_MIN: f64 = 0.5;
 
 /// The result of one run.

@@ -15,7 +15,7 @@ use std::borrow::Cow;
 /// How many bytes a line of a hexadecimal dump has at most.
 const DUMPED_BYTES: usize = 16;
 
-/// The most bytes that are kept of a dump. A longer one is cut, and so is not valid JSON.
+/// The maximum size of a dump, in bytes. A longer one is cut, and so is not valid JSON.
 const DUMP_BYTES_MAX: usize = 4 << 20;
 
 /// A message.

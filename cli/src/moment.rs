@@ -1,4 +1,4 @@
-//! Times of day as people read and type them.
+//! Parses and formats times of day.
 
 use deedbook::clock::UnixTime;
 use jiff::civil::{DateTime, Time};

@@ -322,7 +322,7 @@ impl VariantForm {
     }
 }
 
-/// Whether a path leads to load reports: a directory, or a file that is no TOML.
+/// Whether a path leads to load reports: a directory, or a file that is not TOML.
 fn has_reports(path: &Path) -> bool {
     let is_named_toml = path
         .extension()

@@ -21,7 +21,8 @@ impl fmt::Display for SyntaxError {
 /// The largest TOML file, in bytes.
 const BYTES_MAX: usize = 4 << 20;
 
-/// The most characters that may start a table or an array. Each of these takes about 1 KiB.
+/// The maximum number of characters that may start a table or an array. Each of these takes about 1
+/// KiB.
 const OPENINGS_MAX: usize = 300_000;
 
 /// Reads a value.

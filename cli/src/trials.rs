@@ -58,7 +58,7 @@ impl Variant {
     }
 }
 
-/// Plays all runs, on all CPUs, until Ctrl-C. Returns what `keep` takes from each run that
+/// Executes all runs, on all CPUs, until Ctrl-C. Returns what `keep` takes from each run that
 /// began, in order. `prepare` sees each run before its first round.
 pub(crate) fn run_all<T: Send>(
     (scenario, reference): (&Scenario, Reference),
@@ -98,7 +98,7 @@ pub(crate) fn run_all<T: Send>(
     Ok(done)
 }
 
-/// Plays one run.
+/// Executes one run.
 fn run_one(
     (scenario, reference): (&Scenario, Reference),
     variant: &Variant,

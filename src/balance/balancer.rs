@@ -34,7 +34,7 @@ pub struct Balancer {
     fresh: Box<dyn Shedder>,
     placement: Option<Constrained>,
     config: Config,
-    /// That of the strategy, or else that of the configuration.
+    /// The strategy's cool-down, or else the configured one.
     cool_down: Duration,
     queue: VecDeque<Transfer>,
     /// Whether the next plan adds to the queue instead of replacing it.
@@ -47,7 +47,7 @@ pub struct Balancer {
     in_table: BTreeMap<BundleId, InFlight>,
     /// The stalled offers whose withdrawal has no answer yet.
     withdrawing: BTreeSet<BundleId>,
-    /// The bundles that fail at one broker after the other. They count for none.
+    /// The bundles that fail on every broker in turn. Their load counts for no broker.
     retried: BTreeSet<BundleId>,
     /// The bundles that were being assigned in the last round, and for how many rounds.
     assigning: BTreeMap<BundleId, u32>,
@@ -55,21 +55,21 @@ pub struct Balancer {
     pub(crate) members: MemberHistory,
     /// As in [`Schedule`](super::Schedule).
     pub(crate) roll_out_pause: Duration,
-    /// Since when it pauses because brokers leave.
+    /// When the current pause for departing brokers began.
     pub(super) paused_since: Option<Tick>,
-    /// When the first limit of this round on a new broker ends.
+    /// When the earliest of this round's limits on new brokers ends.
     pub(super) surge_ends: Option<Tick>,
     /// The brokers that get no bundles in this round, because they are new or keep crashing.
     on_hold: BTreeSet<BrokerId>,
     projection: Projection,
-    /// As reported; the context has them projected.
+    /// The profiles as reported. The context holds their projection.
     profiles: Profiles,
     findings: Option<Findings>,
     /// The last move of each bundle, until it has cooled down.
     moved: BTreeMap<BundleId, Departure>,
     context: Context,
     hourly_budget: HourlyBudget,
-    /// The latest time that a caller has told.
+    /// The latest time that a caller has passed in.
     now: Tick,
     /// When the first round that the strategy remembers began.
     first_round: Option<Tick>,
@@ -170,7 +170,7 @@ impl Balancer {
         self.context.avoided = avoided;
     }
 
-    /// Whether planned moves wait for moves whose end no answer will announce.
+    /// Whether planned moves wait for moves whose end shows only in the table.
     pub(super) fn waits_for_table(&self) -> bool {
         !self.queue.is_empty() && !self.in_table.is_empty()
     }
@@ -333,7 +333,7 @@ impl Balancer {
                 to: to.cloned(),
             })
         });
-        // The new moves go first: they answer the present load.
+        // The new moves go first, because they respond to the current load.
         let kept = std::mem::take(&mut self.queue).into_iter();
         let kept = kept.filter(|transfer| self.keeps_queue && transfer.is_current(table));
         let mut seen = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! What the leader's balancer asks of the protocol.
+//! The commands that the leader's balancer sends to the protocol.
 
 use super::splitter::SplitOrder;
 use super::transfer::Transfer;

@@ -1,4 +1,4 @@
-//! Load reports that are made of the number of bundles.
+//! Synthetic load reports, derived from bundle counts.
 
 use super::load_store::Reported;
 use crate::clock::Tick;
@@ -30,7 +30,7 @@ pub(super) fn count(now: Tick, table: &Table, brokers: &[BrokerId]) -> Vec<Repor
     reports
 }
 
-/// The bundles that these brokers hold, without any number.
+/// The bundles that these brokers hold, without load values.
 pub(super) fn list(now: Tick, table: &Table, brokers: &[BrokerId]) -> Vec<Reported> {
     let mut loads: BTreeMap<&BrokerId, BrokerLoad> = BTreeMap::new();
     for holder in table.holders() {

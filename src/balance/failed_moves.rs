@@ -95,8 +95,8 @@ impl FailedMoves {
         }
     }
 
-    /// Judges the failures since the last round. The namespace is to blame if the broker holds
-    /// bundles, but none of that namespace.
+    /// Classifies the failures since the last round. A failure is attributed to the namespace if
+    /// the broker holds bundles, but none of that namespace.
     pub(super) fn begin_round(&mut self, table: &Table) {
         self.round += 1;
         let (round, mut pairs) = (self.round, BTreeSet::new());

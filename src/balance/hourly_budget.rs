@@ -17,7 +17,7 @@ impl HourlyBudget {
         self.0.push_back((now, from.clone(), to.cloned()));
     }
 
-    /// Returns what is left of the budget of an hour.
+    /// Returns the remaining hourly budget.
     pub(super) fn left(&mut self, now: Tick, mut budget: Budget) -> Budget {
         self.0.retain(|(at, ..)| now.since(*at) < HOUR);
         for (_, from, to) in &self.0 {

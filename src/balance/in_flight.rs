@@ -15,7 +15,7 @@ pub(super) struct InFlight {
     /// `None` for an assignment.
     pub(super) from: Option<BrokerId>,
     pub(super) to: BrokerId,
-    /// Whether plans count on it. They do not if its destination is taken for broken.
+    /// Whether plans count on it. They do not if its destination is presumed broken.
     pub(super) is_expected: bool,
     /// The version of its row, if it is an offer to a broker that answers none.
     pub(super) stalled: Option<Position>,

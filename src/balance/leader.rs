@@ -33,7 +33,7 @@ use view::destinations;
 /// are filled by one plan.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// How often the leader looks for changes that no answer announces.
+/// How often the leader polls for changes that no response reports.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a round reads of the cluster.
@@ -85,7 +85,7 @@ pub struct LeaderBalancer {
     splitter: Option<Splitter>,
     merger: Option<Merger>,
     schedule: Schedule,
-    /// The brokers that could take bundles when it last looked, and when that was.
+    /// The eligible brokers at the last poll, and the time of that poll.
     tracked: Option<(Vec<BrokerId>, Tick)>,
     /// When it last saw these brokers change.
     changed_at: Tick,
@@ -327,7 +327,7 @@ impl LeaderBalancer {
         self.balancer.begin(table, &plan);
         self.balancer.drop_planned_moves_of(&splits);
         self.next = now.after(self.schedule.interval);
-        // Other strategies count rounds, so theirs keep the interval.
+        // Other strategies count rounds, so their rounds keep the interval.
         if let Some(end) = self.balancer.surge_ends
             && self.shedder().ignores_load()
         {

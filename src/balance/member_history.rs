@@ -1,4 +1,5 @@
-//! Who joined and left recently. Tells a deploy from a scale-out, and both from a crash loop.
+//! Who joined and left recently. Distinguishes a deploy from a scale-out, and both from a crash
+//! loop.
 
 use super::prefer_stable::UnstableBrokers;
 use crate::clock::Tick;
@@ -8,7 +9,7 @@ use crate::protocol::Protocol;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// From this many failures in a row on, a broker is in a crash loop.
+/// After this many consecutive failures, a broker is in a crash loop.
 const CRASH_LOOP_FAILURES: u32 = 2;
 
 /// A session that lasts this long ends a series of failures.
@@ -36,7 +37,7 @@ pub(crate) enum Exit {
 #[derive(Debug, Default)]
 pub(crate) struct MemberHistory {
     brokers: BTreeMap<BrokerId, Sessions>,
-    /// This broker's session and the members at the last look.
+    /// This broker's session and the members at the last update.
     seen: Option<(SessionToken, BTreeMap<SessionToken, MemberInfo>)>,
     /// The last broker that joined a cluster with bundles, outside a crash loop.
     last_arrival: Option<(BrokerId, Tick)>,
@@ -61,7 +62,7 @@ struct Sessions {
 struct Departure {
     broker: BrokerId,
     at: Tick,
-    /// The time since another broker had joined, if it left in order.
+    /// The time since another broker had joined, if it left gracefully.
     after_arrival: Option<Duration>,
     /// The time since the departure before it, if a broker joined between the two.
     after_restart: Option<Duration>,
@@ -181,7 +182,7 @@ impl MemberHistory {
             if before.get(session).is_some_and(|known| !known.draining) {
                 continue;
             }
-            // At the first look, it has just joined only if it has no bundles yet.
+            // At the first update, it has just joined only if it has no bundles yet.
             let has_just_joined = !before.is_empty()
                 || *session == own.session && table.held_by(&own).next().is_none();
             if has_just_joined && table.holders().next().is_some() {
@@ -214,7 +215,7 @@ impl MemberHistory {
         }
     }
 
-    /// A broker is a member, and nothing is known about how it came.
+    /// A broker is a member, and nothing is known about how it joined.
     pub(crate) fn join(&mut self, now: Tick, broker: &BrokerId) {
         let sessions = self.brokers.entry(broker.clone()).or_default();
         if !sessions.is_present {
@@ -222,7 +223,7 @@ impl MemberHistory {
         }
     }
 
-    /// A session ends. An orderly end is a failure too if the same broker was the last to leave, as
+    /// A session ends. A graceful end is a failure too if the same broker was the last to leave, as
     /// when a supervisor keeps stopping it.
     pub(crate) fn leave(&mut self, now: Tick, broker: &BrokerId, exit: Exit) {
         let is_repeated = self

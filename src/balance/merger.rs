@@ -1,4 +1,4 @@
-//! Finds neighbours that have long been small, to be merged.
+//! Finds adjacent bundles that have been small for long enough to be merged.
 
 use super::counted_load::has_numbers;
 use super::owned;
@@ -76,7 +76,7 @@ pub enum MergeStep {
     Merge(Merge),
 }
 
-/// Watches which bundles stay small.
+/// Tracks which bundles stay small.
 #[derive(Debug)]
 pub(super) struct Merger {
     config: MergeConfig,
@@ -106,7 +106,7 @@ impl Reports {
         })
     }
 
-    /// Counts a move for its destination. Returns false, and counts nothing, if there is no room.
+    /// Reserves capacity for a move at its destination. Returns `false` if there is not enough.
     fn try_reserve(&mut self, bundle: &BundleId, from: &BrokerId, to: &BrokerId) -> bool {
         let Some(forecast) = &mut self.forecast else {
             return true;
@@ -139,7 +139,7 @@ impl Merger {
         }
     }
 
-    /// Forgets what it has seen.
+    /// Clears its history.
     pub(super) fn reset(&mut self) {
         self.small.clear();
         self.due.clear();
@@ -150,7 +150,8 @@ impl Merger {
         self.due.clear();
     }
 
-    /// Takes out the steps of the last round. A move that is not admitted waits for the next one.
+    /// Returns and removes the steps of the last round. A move that is not admitted waits for the
+    /// next one.
     pub(super) fn due(&mut self, mut admit: impl FnMut(&Transfer) -> bool) -> Vec<MergeStep> {
         let mut due = std::mem::take(&mut self.due);
         due.retain(|step| {

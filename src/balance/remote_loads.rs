@@ -136,7 +136,7 @@ mod tests {
     use crate::pending::{self, Completer};
     use std::time::Duration;
 
-    /// A server whose writes end when the test says so.
+    /// A server whose writes the test completes.
     #[derive(Debug, Default)]
     struct Server {
         sends: Mutex<Vec<(Vec<LoadReport>, Completer<()>)>>,

@@ -1,7 +1,7 @@
 //! Plans which bundles should move, be split, or be placed on which broker, and says why.
 //!
 //! Pure: load goes in, a plan comes out. The planner knows no logs, sessions or time. The same
-//! input and the same seed give the same plan, whatever the order of the input. Above it stand the
+//! input and the same seed give the same plan, whatever the order of the input. Above it are the
 //! protocol, which places bundles that have no chosen broker, and the balancer, which carries plans
 //! out.
 

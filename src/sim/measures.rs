@@ -232,7 +232,7 @@ impl History {
         self.moments.iter().filter_map(Moment::spread)
     }
 
-    /// In how many rounds bundles moved, from one round on and before another.
+    /// In how many rounds bundles moved, within a range of rounds.
     fn sheddings(&self, from: u32, before: u32) -> usize {
         let moves = self.moves.iter().map(|moved| moved.round);
         let mut rounds: Vec<u32> = moves

@@ -1,4 +1,4 @@
-//! The balancer keeps every strategy to the budgets of an hour, and measures handovers.
+//! The balancer enforces the hourly budgets for every strategy, and measures handovers.
 
 use crate::support::load::{bundle_load, cluster, messages};
 use crate::support::{broker, bundle};
@@ -38,7 +38,7 @@ fn budgets_are_replenished_after_an_hour() {
     }
 }
 
-/// No gain earns five minutes and more within five.
+/// No gain repays a cost of five minutes or more within five minutes.
 #[test]
 fn slow_handovers_raise_the_cost_of_later_moves() {
     let with = |seconds| {

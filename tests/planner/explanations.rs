@@ -1,5 +1,5 @@
-//! Goal: a plan explains everything, and does not promise too much. Method: every strategy on
-//! clusters made up from seeds.
+//! Goal: a plan explains everything, and does not overstate its effect. Method: every strategy on
+//! clusters generated from seeds.
 //!
 //! `DEEDBOOK_SEEDS=100..200 cargo test --test planner explanations` runs other seeds.
 
@@ -13,8 +13,8 @@ fn explains_bundles(strategy: Strategy) -> bool {
     !matches!(strategy, Strategy::Greedy | Strategy::Count)
 }
 
-/// Each broker gives a bundle or has a reason, and each bundle of a giving broker moves or has the
-/// rule that keeps it.
+/// Each broker sheds a bundle or has a reason, and each bundle of a shedding broker moves or has
+/// the rule that keeps it.
 #[test]
 fn every_broker_and_every_bundle_is_explained() {
     for_each_seed("every_broker_and_every_bundle_is_explained", |rng| {

@@ -1,6 +1,6 @@
-//! Goal: the global planner keeps its own promises, beside those of every strategy: never worse
-//! than the avg strategy, better with a longer search, and better than weighted moves. Method:
-//! random clusters whose load follows the moves, judged by the next reports.
+//! Goal: the global planner keeps its own guarantees, in addition to those of every strategy: never
+//! worse than the avg strategy, better with a longer search, and better than weighted moves.
+//! Method: random clusters whose load follows the moves, judged by the next reports.
 
 use crate::support::load::*;
 use crate::support::weighted_moves;
@@ -90,7 +90,7 @@ proptest! {
 /// The number of clusters.
 const CLUSTERS: u32 = 60;
 
-/// A state on the way of a plan: the score of the hottest broker, and the share of the load that
+/// An intermediate state of a plan: the score of the hottest broker, and the share of the load that
 /// has moved.
 type Reached = (f64, f64);
 
@@ -158,7 +158,7 @@ fn global_plan_beats_weighted_moves() {
     }
 }
 
-/// Returns a cluster whose brokers have processors only.
+/// Returns a cluster whose brokers report only CPU usage.
 fn one_resource(mut load: ClusterLoad) -> ClusterLoad {
     for broker in load.brokers.values_mut() {
         (broker.bandwidth_in, broker.bandwidth_out) = (None, None);

@@ -1,5 +1,5 @@
 //! What the planner decides: shedding, placement, constraints and splits, by cases worked out by
-//! hand and by clusters made up from seeds.
+//! hand and by clusters generated from seeds.
 #![cfg(test)]
 
 mod avg_shedder;

@@ -1,6 +1,6 @@
 //! Goal: placement depends only on loads, not on names, units, or brokers that are no destination.
-//! Method: clusters made up from seeds, with two placements each that differ in something that must
-//! not matter.
+//! Method: clusters generated from seeds, with two placements each that differ in something that
+//! must not matter.
 //!
 //! `DEEDBOOK_SEEDS=100..200 cargo test --test planner placement_properties` runs other seeds.
 

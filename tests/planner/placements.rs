@@ -26,7 +26,7 @@ fn messages(rate: f64) -> Traffic {
     }
 }
 
-/// A broker with this usage of its processor, and one bundle.
+/// A broker with this CPU usage, and one bundle.
 fn busy(percent: f64, index: usize) -> BrokerLoad {
     let own = bundle(u32::try_from(1000 + index).unwrap());
     BrokerLoad {
@@ -211,7 +211,7 @@ fn placed_bundle_counts_once_and_leaves_with_its_broker() {
     assert!(placement.expected(&brokers[0]).abs() < 1e-9);
 }
 
-/// Messages per second of the brokers `b0`, `b1` ..., each with a processor at 10 %.
+/// Messages per second of the brokers `b0`, `b1` ..., each at 10 % CPU.
 fn by_messages(rates: &[f64]) -> (ClusterLoad, Vec<BrokerId>) {
     let (mut load, brokers) = cluster(&vec![10.0; rates.len()]);
     for (id, rate) in brokers.iter().zip(rates) {

@@ -20,8 +20,8 @@ use std::time::Duration;
 
 const MB: f64 = 1e6;
 
-/// Brokers with their bytes and messages per second, shared evenly by ten bundles; 120 MB are a
-/// full processor.
+/// Brokers with their bytes and messages per second, shared evenly by ten bundles; 120 MB are 100 %
+/// CPU.
 fn cluster(brokers: &[(&str, f64, f64)]) -> ClusterLoad {
     let mut load = ClusterLoad::default();
     for (space, &(name, bytes, messages)) in brokers.iter().enumerate() {
@@ -112,7 +112,7 @@ fn every_unloaded_bundle_goes_to_another_broker() {
             let before = before.brokers[&moving.to].score.as_ref().unwrap().points;
             assert!(moving.to_score_after > before, "{what}");
         }
-        // Each bundle has a tenth of the 100 MB: 100 / 120 of a processor.
+        // Each bundle has a tenth of the 100 MB: 100 / 120 of a CPU.
         let last = plan.moves.last().unwrap().from_score_after;
         let left = 10.0 - plan.moves.len() as f64;
         assert!((last - left * 10.0 / 1.2).abs() < 1e-6, "{what}: {last}");

@@ -22,7 +22,7 @@ fn plan(settings: &Settings, load: &ClusterLoad, constraints: &Constraints) -> P
     settings.clone().build().unwrap().plan(load, constraints)
 }
 
-/// Checks that each broker gives at most the wanted amount, and that one without moves has a
+/// Checks that each broker sheds at most the wanted amount, and that one without moves has a
 /// reason.
 fn assert_measured(plan: &Plan, case: &str) {
     let amounts = plan.brokers.values().filter_map(|verdict| verdict.amount);
@@ -99,7 +99,7 @@ fn plans_converge() {
     }
 }
 
-/// Every move of a plan keeps to random constraints.
+/// Every move of a plan respects random constraints.
 #[test]
 fn plans_respect_constraints() {
     for_each_seed("plans_respect_constraints", |rng| {
@@ -357,7 +357,7 @@ fn plans_are_independent_of_units() {
     });
 }
 
-/// Whether a broker was triggered, with or without a move. Being the most loaded of all is no
+/// Whether a broker was triggered, with or without a move. Being the most loaded of all is not a
 /// trigger.
 fn is_due(name: &BrokerId, verdict: &BrokerVerdict, plan: &Plan) -> bool {
     let mut pairs = plan.pairs.iter().filter(|pair| pair.hot == *name);
@@ -370,7 +370,8 @@ fn is_due(name: &BrokerId, verdict: &BrokerVerdict, plan: &Plan) -> bool {
 }
 
 /// Two copies of a cluster are as even as one: the same brokers are triggered in both. If the
-/// number of giving brokers is limited, either some broker is triggered in both or none in either.
+/// number of shedding brokers is limited, either some broker is triggered in both or none in
+/// either.
 #[test]
 fn duplicated_cluster_triggers_the_same_brokers() {
     for_each_seed("duplicated_cluster_triggers_the_same_brokers", |rng| {

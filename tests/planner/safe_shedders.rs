@@ -48,7 +48,7 @@ fn new_leader_uses_the_current_load() {
     assert!(plan.moves.iter().all(|one| one.to == broker("c")));
 }
 
-/// The most loaded broker gives if another one is far below the average, but not if that is below
+/// The most loaded broker sheds if another one is far below the average, but not if that is below
 /// zero.
 #[test]
 fn idle_broker_is_filled_with_the_lower_boundary() {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// Async hooks that tell which bundles they open.
+/// Async hooks that report which bundles they open.
 struct Opening(Sender<BundleId>);
 
 impl AsyncHandler for Opening {
@@ -118,7 +118,7 @@ fn jobs_run_through_a_pause_a_rescale_a_crash_and_a_full_restart() {
     assert_eq!(writers(&mut cluster, &outbox), ["new"; 3]);
     cluster.crash(&name("new"));
     assert_eq!(writers(&mut cluster, &outbox), ["old"; 2]);
-    // Nothing runs the third partition, which is no fault of the cluster.
+    // Nothing runs the third partition, which is not a fault of the cluster.
     cluster.quiesce().unwrap();
     cluster.close(&name("old"), Duration::from_secs(10));
     cluster.crash(&name("game"));

@@ -1,5 +1,5 @@
 //! A fast run decides like a run on the whole cluster, and both are measured alike: in scenarios
-//! that leave nothing to chance they make the same moves in the same rounds.
+//! without random choices they make the same moves in the same rounds.
 
 use deedbook::ids::LogId;
 use deedbook::log::MemoryLog;
@@ -118,7 +118,7 @@ fn fast_run_matches_the_cluster_run_in_moves_and_measures() {
         assert_eq!(moves(&fast), moves(&whole), "{strategy}");
         assert_eq!(fast.events, whole.events);
         for measure in MEASURES {
-            // The time of a handover is drawn by chance, and whole brokers write more entries.
+            // The time of a handover is random, and real brokers write more entries.
             if ["unavailable", "entries", "compactions"].contains(&measure.name) {
                 continue;
             }
@@ -130,8 +130,8 @@ fn fast_run_matches_the_cluster_run_in_moves_and_measures() {
     }
 }
 
-/// A handover takes 100 to 300 ms, and some more between whole brokers, which send messages.
-/// Clients that take five seconds to reconnect add these to each move.
+/// A handover takes 100 to 300 ms, and some more between real brokers, which send messages. Clients
+/// that take five seconds to reconnect add these to each move.
 #[test]
 fn moved_bundles_are_unavailable_until_clients_reconnect() {
     let mut scenario = scenario(60_000.0);

@@ -74,7 +74,7 @@ impl Scene {
         Self { cluster, calls }
     }
 
-    /// Gives a command, and lets five seconds pass.
+    /// Sends a command, and advances five seconds.
     fn ask(&mut self, bundle: &BundleId, action: Action) {
         let request = Request::Bundle {
             bundle: bundle.clone(),

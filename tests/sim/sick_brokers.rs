@@ -1,4 +1,4 @@
-//! Balancing beside a broker whose hooks fail or hang, and the ideal under constraints.
+//! Balancing with a broker whose hooks fail or hang, and the ideal under constraints.
 
 use crate::slow_moves::{run, scale_out};
 use deedbook::planner::{AvoidReason, Mode, Strategy};
@@ -53,7 +53,7 @@ fn ideal_after_scale_out(constrain: impl FnOnce(&mut Scenario)) -> f64 {
     run.ideal().spreads.last().unwrap().round()
 }
 
-/// Two brokers stand at 90 points when a third one joins.
+/// Two brokers are at 90 points when a third one joins.
 #[test]
 fn ideal_respects_constraints() {
     assert_eq!(ideal_after_scale_out(|_| ()), 0.0);

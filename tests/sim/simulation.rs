@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many events there are with faults, unless `DEEDBOOK_STEPS` says otherwise.
+/// How many events there are with faults, unless `DEEDBOOK_STEPS` is set.
 const STEPS: u64 = 3_000;
 
 /// Runs these seeds; panics with the trace of the first that fails.
@@ -94,7 +94,7 @@ fn equal_seeds_give_equal_traces() {
     assert!(first.1.lines().count() > 3_000, "there were events");
 }
 
-/// The log lies in files with small segments, so that many are begun and trimmed.
+/// The log is stored in files with small segments, so that many are begun and trimmed.
 #[test]
 fn cluster_on_files_passes_and_is_deterministic() {
     let hashes = [3, 3].map(|seed| {

@@ -72,7 +72,7 @@ fn preparing_for(mut scenario: Scenario, rounds: u32) -> Scenario {
 /// the leader changes. `SLOW_MOVES_SEEDS=100` tries more.
 fn converges_with_few_extra_moves(strategy: Strategy) {
     let seeds = std::env::var("SLOW_MOVES_SEEDS").map_or(3, |text| text.parse().unwrap());
-    // With 6, a prepare of 30 rounds lasts 30 minutes, and its broker is taken for hung.
+    // With 6, a prepare of 30 rounds lasts 30 minutes, and its broker is presumed hung.
     let stretch = std::env::var("SLOW_MOVES_STRETCH").map_or(1, |text| text.parse().unwrap());
     for seed in 0..seeds {
         let mut rng = ChaCha8Rng::seed_from_u64(seed * 100 + strategy as u64);

@@ -407,8 +407,8 @@ fn ownership_is_uncertain_after_a_registry_partition_or_a_pause() {
     }
 }
 
-/// It goes on serving, as no broker takes over from a live one. A command to it ends in time
-/// without a known outcome.
+/// It keeps serving, as no broker takes over from a live one. A command to it ends in time without
+/// a known outcome.
 #[test]
 fn log_partition_keeps_bundles_served_and_outcomes_unknown() {
     let complete = Behaviour::Complete;
@@ -427,7 +427,7 @@ fn log_partition_keeps_bundles_served_and_outcomes_unknown() {
     scene.cluster.quiesce().unwrap();
 }
 
-/// After its machine has slept, a broker is uncertain at once, whatever the registry says.
+/// After its machine has slept, a broker is uncertain at once, whatever the registry reports.
 #[test]
 fn ownership_is_uncertain_after_a_clock_jump() {
     let complete = Behaviour::Complete;

@@ -30,7 +30,7 @@ use std::time::Duration;
 /// Key prefixes that identify a broker's settings even if no key is about load.
 const BROKER_KEY_PREFIXES: [&str; 2] = ["PULSAR_MEM", "managedLedger"];
 
-/// The most warnings about one file.
+/// The maximum number of warnings about one file.
 const WARNINGS_MAX: usize = 100;
 
 /// The file with the settings of the brokers.
@@ -120,7 +120,7 @@ impl BrokerConf {
         self.class("loadManagerClassName") == Some("ExtensibleLoadManagerImpl")
     }
 
-    /// The strategy that the brokers shed by. Without a key it is that of Apache Pulsar 5.
+    /// The brokers' shedding strategy. Without a key it is that of Apache Pulsar 5.
     pub(crate) fn strategy(&self) -> Result<Strategy, Error> {
         let named = self.class("loadBalancerLoadSheddingStrategy");
         if self.is_extensible() {
@@ -228,7 +228,7 @@ impl BrokerConf {
             return Some(default_placement(Strategy::Transfer));
         }
         Some(match named {
-            // Beside another shedder, Pulsar 5 falls back to that shedder's usual placement.
+            // With another shedder, Pulsar 5 falls back to that shedder's usual placement.
             "AvgShedder" => default_placement(self.strategy().ok()?),
             "LeastLongTermMessageRate" => PlacementKind::LeastLongTermMessageRate,
             "LeastResourceUsageWithWeight" => PlacementKind::LeastResourceUsage,
@@ -371,7 +371,7 @@ pub(crate) const fn pulsar_class(strategy: Strategy) -> Option<&'static str> {
     })
 }
 
-/// The placement that Apache Pulsar uses beside a strategy unless another is configured.
+/// The placement that Apache Pulsar uses with a strategy unless another is configured.
 pub(crate) const fn default_placement(strategy: Strategy) -> PlacementKind {
     match strategy {
         Strategy::Avg => PlacementKind::Avg,
@@ -423,7 +423,7 @@ mod tests {
         }
     }
 
-    /// Every key of every strategy changes its setting, and comes back from it.
+    /// Every key of every strategy changes its setting, and converts back to the same value.
     #[test]
     fn each_key_changes_its_setting() {
         for strategy in Strategy::ALL {

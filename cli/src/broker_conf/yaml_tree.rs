@@ -4,7 +4,7 @@ use crate::json::{DEPTH_MAX, too_deep};
 use saphyr_parser::{Event, Parser};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most that aliases and merge keys may expand to, in bytes.
+/// The maximum expansion of aliases and merge keys, in bytes.
 const EXPANDED_BYTES_MAX: usize = 16 << 20;
 
 /// What one node costs at least, in bytes.

@@ -46,11 +46,11 @@ pub(super) fn record_with_offer(table: &Table, bundle: &BundleId, row: &Row) -> 
     }
 }
 
-/// A change that only version 2 of the rules allows.
+/// A change that only protocol version 2 allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Offered(Offer),
-    /// An offer was withdrawn, or a split was given up.
+    /// An offer was withdrawn, or a split was cancelled.
     Cancelled,
     Merged {
         into: BundleId,

@@ -15,7 +15,7 @@ const SIZE_MAX: usize = 1_000_000;
 /// How many messages a second are offered.
 const RATES: [u32; 5] = [1, 10, 100, 1_000, 10_000];
 
-/// What runs at a rate are called.
+/// The name of the runs at a fixed rate.
 const RATE: &str = "rate";
 
 /// Apache Pulsar's published results for one queue at those rates.
@@ -53,7 +53,7 @@ struct Run {
     /// Messages a second; none if there are always more than are taken.
     offered_per_s: Option<u32>,
     message_bytes: [usize; 2],
-    /// The queue that finds its size.
+    /// The auto-scaled queue.
     own: Side,
     /// One that has the largest size from the beginning, and no limit.
     fixed: Side,

@@ -9,7 +9,7 @@ use std::fmt;
 /// The deepest nesting of JSON and YAML.
 pub(crate) const DEPTH_MAX: usize = 64;
 
-/// The most values in one file or event, and the most objects among them.
+/// The maximum number of values in one file or event, and of objects among them.
 const VALUES_MAX: usize = 3_000_000;
 const OBJECTS_MAX: usize = 300_000;
 

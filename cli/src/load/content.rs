@@ -138,8 +138,8 @@ fn add_messages(messages: Vec<Message>, topics: &mut LoadTopics) -> Result<(), S
 }
 
 /// The topics of a file with one recording, or two after each other, each with the index of its
-/// last message that has content. Only this tells the topic of an empty message. Returns nothing if
-/// the topics are interleaved.
+/// last message that has content. Only this identifies the topic of an empty message. Returns
+/// nothing if the topics are interleaved.
 fn recorded_topics(messages: &[Message]) -> Vec<(LoadTopic, usize)> {
     let mut recorded: Vec<(LoadTopic, usize)> = Vec::new();
     for (index, Message { content, .. }) in messages.iter().enumerate() {
@@ -250,7 +250,7 @@ fn text_of(bytes: &[u8]) -> Cow<'_, str> {
     Cow::Owned(text.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// The JSON values of a text; none if it is no JSON. JSON5 allows what people and Python write:
+/// The JSON values of a text; `None` if it is not JSON. JSON5 allows what people and Python write:
 /// `NaN`, comments, and commas at the end of a list.
 ///
 /// # Errors

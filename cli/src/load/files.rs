@@ -15,7 +15,7 @@ pub(super) enum Kind {
     Report,
     /// It may be a load report.
     Unknown,
-    /// It is a backup copy, which must not count beside the original.
+    /// It is a backup copy, which must not count in addition to the original.
     Backup,
 }
 

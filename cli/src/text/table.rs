@@ -220,7 +220,7 @@ fn render(
     text
 }
 
-/// Says which columns are missing.
+/// Names the omitted columns.
 fn omitted(columns: &[Column<'_>], shown: &[usize]) -> String {
     let missing = columns.iter().enumerate();
     let missing = missing.filter(|(at, _)| !shown.contains(at));

@@ -18,7 +18,7 @@ const SHEDDING: &str = "loadBalancerLoadSheddingStrategy=org.apache.pulsar.broke
 
 #[test]
 fn file_sets_strategy_and_thresholds() {
-    // The hotter broker stands 20 points above the average.
+    // The hotter broker is 20 points above the average.
     let cluster = cluster(&[(60.0, &[9e5, 9e5, 9e5]), (20.0, &[9e5])]);
     let folder = cluster.path().to_str().unwrap();
     for (threshold, is_hot) in [(15, true), (25, false)] {

@@ -1,4 +1,4 @@
-//! `deedbook cluster` on the folder of a log: what it says of brokers, moves and times.
+//! `deedbook cluster` on the folder of a log: its output about brokers, moves and times.
 
 mod offers;
 
@@ -56,7 +56,7 @@ impl Day {
         Holder::new(broker, SessionToken::at(session))
     }
 
-    /// Writes an entry, so many seconds after two o'clock.
+    /// Writes an entry, this many seconds after two o'clock.
     fn write(&mut self, after: u64, author: &Holder, epoch: Option<Epoch>, body: Body) -> Position {
         let time = UnixTime::new(TWO + after);
         self.counter = Entry::next_counter(self.counter, Some(time));
@@ -141,7 +141,7 @@ fn release(day: &mut Day, b: &Holder) {
         source: b.clone(),
         destination: None,
     };
-    // It took the bundle with the entry after the promise, whose position is the fence.
+    // It took the bundle with the entry after the assignment, whose position is the fence.
     let version = Position::new(13);
     day.change(700, b, None, LOWER, (version, next));
 }

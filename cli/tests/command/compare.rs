@@ -278,7 +278,7 @@ fn page_never_replaces_its_scenario() {
     assert_eq!(std::fs::read(&scenario).unwrap(), text);
 }
 
-/// Load reports, notes and everything else that is no page stay as they are.
+/// Load reports, notes and everything else that is not a page stay as they are.
 #[test]
 fn page_replaces_only_a_page() {
     let folder = tempfile::tempdir().unwrap();

@@ -55,7 +55,7 @@ fn each_bundle_goes_where_the_score_stays_lowest() {
     assert_eq!(commands(path(&cluster), &DRAIN), expected);
 }
 
-/// Twice the processors are filled half as fast: 35, 45 and 50 points against 63, 53 and 43.
+/// Twice the CPUs fill half as fast: 35, 45 and 50 points against 63, 53 and 43.
 #[test]
 fn larger_machine_takes_more() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0, 1000.0]), (20.0, &[]), (33.0, &[])]);
@@ -155,7 +155,7 @@ fn broker_that_may_be_down_causes_only_a_warning() {
     }
 }
 
-/// What a drained broker gives counts in comparisons and explanations as well.
+/// The moves from a drained broker count in comparisons and explanations as well.
 #[test]
 fn drained_broker_is_compared_and_explained() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0, 1000.0]), (20.0, &[]), (33.0, &[])]);

@@ -233,8 +233,8 @@ fn unusable_arguments_are_an_error_of_one_line() {
         .stderr_eq("error: cannot write README.md: File exists (os error 17)\n");
 }
 
-/// Bytes that are no text, a last line without its end, and a line that is too long are counted and
-/// skipped.
+/// Bytes that are not text, a last line without its end, and a line that is too long are counted
+/// and skipped.
 #[test]
 fn any_bytes_are_read_line_by_line() {
     let owned = r#"{"key": "a/b/0x00000000_0xffffffff", "value": {"state": "Free"}}"#;

@@ -218,7 +218,7 @@ fn decimal_comma_is_reported_before_the_plan() {
     assert_eq!(warnings, expected);
 }
 
-/// Without its processors a hot broker looks cool.
+/// Without its CPU usage a hot broker looks cool.
 #[test]
 fn unknown_cpu_usage_is_a_warning() {
     let [hot, idle] = reports();

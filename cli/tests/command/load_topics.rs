@@ -114,7 +114,7 @@ fn cluster_is_simulated_and_tuned_from_its_topics() {
         .current_dir(folder.path())
         .args(["tune", "load.txt"])
         .args(flags);
-    // It depends on chance whether better settings are found.
+    // The random search may or may not find better settings.
     let output = run.assert().get_output().clone();
     assert!(output.status.code().unwrap() < 2, "{output:?}");
 }

@@ -1,4 +1,4 @@
-//! The command `deedbook`, run like by a user.
+//! The command `deedbook`, run as a user would.
 #![cfg(test)]
 
 mod admin_commands;

@@ -67,8 +67,8 @@ fn labels_and_costs_for_unknown_names_are_refused() {
     }
 }
 
-/// One of three brokers has all 90 points of sessions, the others 10 points of processors. Only
-/// `payback` sees that, and is even from the second round on.
+/// One of three brokers has all 90 points of sessions, the others 10 points of CPU. Only `payback`
+/// sees that, and is even from the second round on.
 #[test]
 fn scenario_has_metrics() {
     let flags =

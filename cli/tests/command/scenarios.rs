@@ -32,7 +32,7 @@ messages_per_core = 1_000
 absent = true
 "#;
 
-/// Plays the text as a scenario.
+/// Runs the text as a scenario.
 fn play(folder: &TempDir, text: &str) -> Value {
     let path = folder.path().join("scenario.toml");
     fs::write(&path, text).unwrap();

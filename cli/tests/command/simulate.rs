@@ -248,7 +248,7 @@ fn invalid_scenario_is_an_error_of_one_line() {
         let text = refused(&write(&format!("[shedder]\n{shedder}\n")));
         assert!(text.contains(expected), "{text}");
     }
-    // With a placement it is played.
+    // With a placement it runs.
     let reports = root().join("scenarios/reports/scale-out");
     let placed = format!(
         "reports = \"{}\"\nplacement = \"least-resource-usage\"\n[shedder]\n\

@@ -21,7 +21,7 @@ fn pair_is_named_with_its_scores() {
     assert_eq!(verdict(&cluster, &[]), expected);
     let shown = text(&["plan", cluster.path().to_str().unwrap()]);
     assert!(shown.starts_with(&format!("{expected}\n\n")), "{shown}");
-    // A weighted score is no percentage of the processors.
+    // A weighted score is not a CPU percentage.
     let half = ["--cpu-weight", "0.5", "--high-threshold", "30"];
     let expected = "broker-1:8080 is at 45 points (cpu), broker-2:8080 at 5 points: 1 bundle \
                     moves, then 25 points and 25 points.";

@@ -14,13 +14,13 @@ use tungstenite::{Message, WebSocket, connect};
 /// How long the browser may take for one answer.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// One page of a browser, spoken to by its DevTools protocol.
+/// One page of a browser, controlled through the DevTools protocol.
 pub(crate) struct Browser {
     process: Child,
     socket: WebSocket<MaybeTlsStream<TcpStream>>,
     session: Value,
     next: u64,
-    /// What it told without being asked.
+    /// The events that it sent unprompted.
     pub(crate) events: Vec<Value>,
     _profile: TempDir,
 }
@@ -47,7 +47,7 @@ impl Browser {
         let said = BufReader::new(process.stderr.take().unwrap()).lines();
         let mut said = said.map(Result::unwrap_or_default);
         let address = said.find_map(|line| Some(line.split_once("listening on ")?.1.to_owned()));
-        // It goes on talking, and must not find the pipe closed.
+        // It keeps writing, so the pipe must stay open.
         std::thread::spawn(move || said.for_each(drop));
         let (socket, _) = connect(address.unwrap()).unwrap();
         if let MaybeTlsStream::Plain(stream) = socket.get_ref() {
@@ -110,7 +110,7 @@ impl Browser {
         }
     }
 
-    /// What an expression comes to once the page has been drawn.
+    /// Evaluates an expression after the page has been drawn.
     pub(crate) fn see(&mut self, expression: &str) -> Value {
         let drawn = "new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))";
         let expression = format!("{drawn}.then(() => ({expression}))");
@@ -121,7 +121,7 @@ impl Browser {
         found["result"]["value"].take()
     }
 
-    /// Looks as a device of this width does that wants these colours.
+    /// Emulates a device with this width and colour scheme.
     pub(crate) fn look(&mut self, width: u32, scheme: &str) {
         let size =
             json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": width < 600 });
@@ -149,7 +149,7 @@ impl Drop for Browser {
     }
 }
 
-/// The page complained of nothing, and asked for nothing outside of `own`.
+/// The page logged no error, and requested nothing outside of `own`.
 pub(crate) fn assert_no_errors_or_foreign_requests(events: &[Value], own: &str) {
     let is_fault = |event: &&Value| {
         event["method"] == "Runtime.exceptionThrown"

@@ -1,4 +1,4 @@
-//! The page of a comparison shows its plots, and tells why something moved.
+//! The page of a comparison shows its plots, and explains why something moved.
 
 use crate::browser::{Browser, assert_no_errors_or_foreign_requests};
 use serde_json::json;
@@ -113,7 +113,7 @@ fn assert_winner_is_visible(browser: &mut Browser) {
     assert!(in_sight, "{edges:?}");
 }
 
-/// Light and dark, wide and as narrow as a phone: nothing sticks out.
+/// Light and dark, wide and as narrow as a phone: nothing overflows.
 fn assert_fits_all_sizes(browser: &mut Browser) {
     let mut papers = Vec::new();
     for (name, width, scheme) in [

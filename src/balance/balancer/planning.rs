@@ -48,7 +48,7 @@ impl Balancer {
         self.complete(planned, corrected, constraints)
     }
 
-    /// Takes over the plan of a [`Planner`], and what its strategy has learned.
+    /// Adopts the plan of a [`Planner`], and its strategy's new state.
     pub(in crate::balance) fn adopt(
         &mut self,
         planner: Planner,

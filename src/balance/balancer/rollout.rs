@@ -1,4 +1,4 @@
-//! Holds balancing back while brokers are replaced, and for brokers that keep crashing.
+//! Delays balancing while brokers are replaced, and for brokers that keep crashing.
 
 use super::Balancer;
 use crate::clock::Tick;
@@ -6,19 +6,19 @@ use crate::ids::BrokerId;
 use crate::planner::ClusterLoad;
 use crate::protocol::Protocol;
 
-/// For how many pauses in a row brokers that leave may stop balancing.
+/// The maximum number of consecutive pauses for departing brokers.
 const PAUSES_MAX: u32 = 30;
 
 /// The surge of a deploy gets at most one in this many bundles before an old broker leaves. These
 /// moves are extra, unless they happen to come from that broker.
 const SURGE_FILL_DIVISOR: usize = 10;
 
-/// This many bundles are too few to keep a new broker waiting for them.
+/// A new broker may always get this many bundles without waiting.
 const SURGE_FILL_MIN: usize = 10;
 
 impl Balancer {
-    /// Returns until when no round begins, because brokers leave. Balancing by count takes the
-    /// whole pause only in a rolling restart or a deploy; otherwise it waits until `settled`.
+    /// Returns the end of the pause for departing brokers. Balancing by count takes the whole pause
+    /// only in a rolling restart or a deploy; otherwise it waits until `settled`.
     ///
     /// A `protocol` sees every departure, but does not know whose it is. So the history decides
     /// while a broker is in a crash loop, whose departures do not count.
@@ -49,7 +49,8 @@ impl Balancer {
     }
 
     /// Limits the moves to brokers that may be the surge of a deploy, and to those in a crash loop.
-    /// One that has what it may have is left out of the round, unless that is a whole share.
+    /// A broker that has reached its limit is left out of the round, unless the limit is a full
+    /// share.
     pub(super) fn limit_destinations(&mut self, now: Tick, load: &ClusterLoad) {
         self.members.update(now);
         self.on_hold.clear();
@@ -83,7 +84,7 @@ impl Balancer {
         (now < end).then_some(end)
     }
 
-    /// How many bundles each of the `new` brokers may have for now. `None` if they are no surge:
+    /// How many bundles each of the `new` brokers may have for now. `None` if they are not a surge:
     /// they replace a broker that has left, or add more than half to the cluster.
     fn surge_fill(&self, now: Tick, bundles: usize, new: usize, all: usize) -> Option<usize> {
         if new == 0 || new * 2 > all - new {

@@ -93,7 +93,7 @@ impl Balancer {
         }
     }
 
-    /// A broker that is taken for hung may be no slower than the others, and then a plan without it
+    /// A broker that is presumed hung may be no slower than the others, and then a plan without it
     /// is wrong. So only one move runs until some prepare has succeeded.
     fn limit_to_trial(&mut self) {
         let mut avoided = self.context.avoided.values();
@@ -133,8 +133,8 @@ impl Balancer {
         slots
     }
 
-    /// Chooses one stalled offer for each move to a working broker that only such offers hold up,
-    /// the newest first. Their destinations may only be slow, so each keeps its oldest offer unless
+    /// Chooses one stalled offer for each move to a working broker that only such offers block, the
+    /// newest first. Their destinations may only be slow, so each keeps its oldest offer unless
     /// nothing else can move.
     fn withdrawals(&self, slots: &Slots) -> Vec<Transfer> {
         let stalled = self.in_table.iter();

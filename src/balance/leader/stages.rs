@@ -1,5 +1,5 @@
 //! The stages of a round. Planning takes time, in which the cluster changes and other threads may
-//! use the balancer, so it stands apart, and its result is checked before any move starts.
+//! use the balancer, so it is a separate stage, and its result is checked before any move starts.
 
 use super::{LeaderBalancer, RoundInput, SETTLE_TIME};
 use crate::balance::balancer::Planner;

@@ -1,4 +1,4 @@
-//! Selects the reports that a round plans by.
+//! Selects the reports that a round uses.
 
 use super::LeaderBalancer;
 use crate::balance::counted_load::{count, has_numbers, list};

@@ -10,7 +10,7 @@ pub(crate) struct Candidate<'a> {
     pub(crate) bundle: &'a BundleId,
     pub(crate) load: &'a BundleLoad,
     pub(crate) traffic: f64,
-    /// Whether all its traffic is usable. Found out while the report is read in order.
+    /// Whether all its rates are valid. This is computed while the report is read sequentially.
     pub(crate) is_sound: bool,
 }
 
@@ -49,8 +49,8 @@ impl<'a> Candidates<'a> {
         }
     }
 
-    /// Returns the biggest bundle not returned yet; ties are broken by name. Skips bundles with
-    /// more traffic than `most` for good, unless the plan explains single bundles.
+    /// Returns the biggest bundle not returned yet; ties are broken by name. Permanently skips
+    /// bundles with more traffic than `most`, unless the plan explains single bundles.
     pub(crate) fn next(&mut self, most: f64) -> Option<Candidate<'a>> {
         self.sorted.find(|one| self.all || one.traffic <= most)
     }

@@ -9,9 +9,9 @@ pub(crate) struct Demand {
     pub(crate) measure: Measure,
     /// Less than this is not worth a move, per second.
     pub(crate) minimum: f64,
-    /// The most that it gives, per second.
+    /// The maximum traffic that it sheds, per second.
     pub(crate) amount: f64,
-    /// It stops once it has given this much, per second.
+    /// It stops once it has shed this much, per second.
     pub(crate) enough: f64,
     /// The maximum number of bundles that it sheds.
     pub(crate) bundles_max: usize,
@@ -43,7 +43,7 @@ impl Demand {
         }
     }
 
-    /// Returns the most traffic of a further bundle, per second; negative infinity if no more is
+    /// Returns the maximum traffic of one more bundle, per second; negative infinity if no more is
     /// wanted.
     pub(crate) fn room(&self, given: &Amount, count: usize) -> f64 {
         if given.reached >= self.enough || count >= self.bundles_max {

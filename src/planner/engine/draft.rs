@@ -143,7 +143,7 @@ impl<'a> Draft<'a> {
         self.plan.moves.is_empty() && self.plan.unloads.is_empty()
     }
 
-    /// Goes through a broker's bundles, biggest first, and takes each one for which `keep` returns
+    /// Iterates over a broker's bundles, biggest first, and takes each one for which `keep` returns
     /// no reason. Never takes from a broker with a single bundle.
     pub(crate) fn shed(
         &mut self,

@@ -23,7 +23,7 @@ pub(crate) struct Guard<'a> {
     moving: IdMap<&'a BundleId, ()>,
 }
 
-/// A broker that may give or receive bundles.
+/// A broker that may shed or receive bundles.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BrokerState<'a> {
     pub(crate) id: &'a BrokerId,
@@ -89,7 +89,7 @@ impl AfterMove {
             && imbalance(hot_after, cold_after).improves_on(imbalance(hot, cold))
     }
 
-    /// Returns the move with this result; `shown` picks the forecast of the scores.
+    /// Builds the move with this result; `shown` picks the forecast of the scores.
     pub(crate) fn to_move(
         &self,
         movable: &MovableBundle<'_>,

@@ -1,7 +1,7 @@
 //! Projects the scores of brokers after bundles have moved between them.
 //!
 //! A bundle takes along the share of a resource that it has of its broker's traffic. Bandwidth in
-//! and out follow bytes in and out. Cpu and direct memory follow messages in one forecast and bytes
+//! and out follow bytes in and out. CPU and direct memory follow messages in one forecast and bytes
 //! in the other: what they really follow is unknown, so a move must be an improvement in both. A
 //! bundle needs as much at its destination as at its source, in the unit of the limits.
 
@@ -25,7 +25,7 @@ pub(crate) struct Projection {
     points: Lanes,
     /// The reported usage, in the unit of the limits; 0 if unknown.
     usage: Lanes,
-    /// The weighted percents that one unit makes on this broker; 0 if unknown.
+    /// The weighted percents per unit on this broker; 0 if unknown.
     points_per_unit: Lanes,
     traffic: Traffic,
 }

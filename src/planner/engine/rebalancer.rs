@@ -1,6 +1,6 @@
-//! Lets loaded brokers give bundles to brokers with room, in one round of a safe mode.
+//! Moves bundles from loaded brokers to brokers with spare capacity, in one round of a safe mode.
 //!
-//! The strategy decides which broker gives how much. The rebalancer finds a destination for each
+//! The strategy decides which broker sheds how much. The rebalancer finds a destination for each
 //! bundle before any leaves, by the rules of the [guard](crate::planner::engine::guard). It
 //! considers each bundle of a shedding broker once.
 
@@ -18,11 +18,11 @@ use crate::planner::{
 };
 use std::collections::BTreeSet;
 
-/// The most destinations tried that may have a bundle but would not gain by it.
+/// The maximum number of allowed destinations tried that would not improve the balance.
 const DESTINATIONS_TRIED: usize = 8;
 
-/// The most destinations considered for the bundles of one broker, and for those of all brokers.
-/// Only reached where few brokers may have a bundle although most would gain by it.
+/// The maximum number of destinations considered for the bundles of one broker, and for those of
+/// all brokers. Only reached where few brokers may have a bundle although most would gain by it.
 const CHECKS_MAX: u32 = 20_000;
 const CHECKS_MAX_OF_ALL: u32 = 4_000_000;
 
@@ -162,7 +162,7 @@ impl<'a> Rebalancer<'a> {
         participants
     }
 
-    /// Lets a triggered broker give, if its demand is worth a move. Returns the traffic given, per
+    /// Sheds from a triggered broker, if its demand is worth a move. Returns the traffic shed, per
     /// second.
     pub(crate) fn relieve(
         &mut self,
@@ -184,9 +184,9 @@ impl<'a> Rebalancer<'a> {
         self.give(participant, demand)
     }
 
-    /// Lets a broker give bundles, the biggest one that fits first. Each goes to the first
+    /// Sheds a broker's bundles, the biggest one that fits first. Each goes to the first
     /// destination that may have it, if both brokers are better off. Records why the other bundles
-    /// stay. Returns the traffic given, per second.
+    /// stay. Returns the traffic shed, per second.
     fn give(&mut self, participant: &Participant<'a>, demand: Demand) -> f64 {
         let mut kept_bundles =
             KeptBundles::new(self.draft.explained, participant.broker.load.bundles.len());
@@ -279,7 +279,8 @@ impl<'a> Rebalancer<'a> {
         };
         match self.first_destination(from, movable, limit_points, listed.iter()) {
             Err(KeepReason::WouldNotGain) => {
-                // If another broker would gain but may not have it, that reason tells more.
+                // If another broker would gain but may not have it, that reason is more
+                // informative.
                 let coldest = self.order.first().copied();
                 self.first_destination(from, movable, limit_points, coldest.iter())
             }

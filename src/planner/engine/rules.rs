@@ -1,11 +1,11 @@
-//! Prepares constraints for many questions: planning and placement both use them.
+//! Indexes constraints for the many queries of planning and placement.
 
 use crate::ids::{BrokerId, Namespace};
 use crate::planner::input::constraints::heartbeat_of;
 use crate::planner::{BrokerLoad, Constraints, DenyReason, Version};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Constraints, indexed for questions about many bundles and brokers.
+/// Constraints, indexed for queries about many bundles and brokers.
 #[derive(Clone, Debug)]
 pub(crate) struct Rules<'a> {
     constraints: &'a Constraints,

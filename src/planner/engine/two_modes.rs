@@ -48,7 +48,7 @@ macro_rules! with_settings {
 
 /// Generates everything that strategies with two modes have in common, [`Shedder`] included.
 ///
-/// The strategy itself provides `decide_safely`, which lets brokers give, and
+/// The strategy itself provides `decide_safely`, which plans moves with destinations, and
 /// `decide_like_reference`, which sheds without destinations. The second argument gives the weights
 /// of the scores.
 ///

@@ -24,9 +24,9 @@ pub struct Avoided {
 pub(crate) enum Stall {
     /// It may only be slower than the others. Plans still count on its offers.
     Recent,
-    /// It is taken for hung.
+    /// It is presumed hung.
     Long,
-    /// It is taken for hung, but no prepare has succeeded yet: all brokers may be this slow.
+    /// It is presumed hung, but no prepare has succeeded yet: all brokers may be this slow.
     Unmeasured,
 }
 

@@ -1,4 +1,5 @@
-//! What a broker reports beside the five resources: its own numbers, its labels, and move costs.
+//! What a broker reports in addition to the five resources: its metrics, its labels, and move
+//! costs.
 
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::BrokerLoad;

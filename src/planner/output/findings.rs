@@ -1,4 +1,4 @@
-//! What a strategy found out about the cluster, beside its plan.
+//! A strategy's findings about the cluster, in addition to its plan.
 
 use crate::ids::{BrokerId, Namespace};
 use serde::Serialize;

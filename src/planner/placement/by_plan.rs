@@ -77,7 +77,7 @@ impl Placement for ByPlan {
     }
 
     /// Forgets the destinations of bundles that have arrived or that another broker got, and keeps
-    /// those of bundles on their way.
+    /// those of bundles in flight.
     fn observe(&mut self, load: &ClusterLoad) {
         if self.planned.is_empty() {
             return;
@@ -105,7 +105,7 @@ impl Placement for ByPlan {
         });
     }
 
-    /// Takes over the scores and destinations of a plan, even if it moves nothing.
+    /// Adopts the scores and destinations of a plan, even if it moves nothing.
     fn adopt(&mut self, plan: &Plan) {
         self.planned.retain(|_, planned| {
             planned.plans_left = planned.plans_left.saturating_sub(1);

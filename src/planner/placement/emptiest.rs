@@ -24,11 +24,11 @@ pub(crate) struct Emptiest {
     measured: Option<Measured>,
 }
 
-/// What the reports say. It stays valid when bundles move, as the reports themselves do not.
+/// Weights derived from the reports. Unlike the reports, they stay valid when bundles move.
 #[derive(Debug, Default)]
 struct Measured {
     weights: IdMap<BundleId, usize>,
-    /// For brokers that the same traffic loads more than the others: how much more, in percent.
+    /// The extra cost of traffic on brokers where it is above average, in percent.
     costs: IdMap<BrokerId, usize>,
 }
 

@@ -40,7 +40,7 @@ impl Placement for Sticky {
         Some(chosen)
     }
 
-    /// Takes over the destinations of a plan.
+    /// Adopts the destinations of a plan.
     fn adopt(&mut self, plan: &Plan) {
         let bound = |planned: &crate::planner::Move| (planned.bundle.clone(), planned.to.clone());
         self.planned.extend(plan.moves.iter().map(bound));

@@ -53,7 +53,7 @@ type Movable<'a> = BTreeMap<&'a Namespace, Vec<&'a BundleId>>;
 struct Leads<'a> {
     first: &'a Namespace,
     last: Option<&'a Namespace>,
-    /// By how far the source is ahead in them.
+    /// Ordered by the source's lead over the destination.
     heap: BinaryHeap<(i64, Reverse<&'a Namespace>)>,
 }
 

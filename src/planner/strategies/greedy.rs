@@ -180,6 +180,6 @@ fn best_move<'a>(model: &mut Model<'a>, from: usize, to: usize) -> Option<Step<'
         a.0.total_cmp(&b.0)
             .then(a.1.item.bundle.cmp(b.1.item.bundle))
     })?;
-    // Rounding alone is no gain.
+    // Rounding alone is not a gain.
     (squares < (hot.hypot(cold) * (1.0 - 1e-6)).powi(2)).then_some(best)
 }

@@ -122,7 +122,7 @@ impl ModularLeader {
         }))
     }
 
-    /// Takes over the settings that Pulsar's strategies share with the leader and its placement.
+    /// Adopts the settings that Pulsar's strategies share with the leader and its placement.
     fn with(mut self, settings: &Settings) -> (Self, UsageConfig) {
         let mut usage = UsageConfig::default();
         match settings {
@@ -292,7 +292,7 @@ impl<'a> Review<'a> {
             return find(&placement.place(&unload.bundle, &names)?);
         }
         planned.and_then(find).or_else(|| {
-            // Pulsar draws one of the others. The bundle's name stands in for its random number.
+            // Pulsar draws one of the others. The bundle's name replaces its random number.
             let others = candidates.iter().filter(|broker| ***broker != unload.from);
             let others = Vec::from_iter(others.copied());
             let drawn = key_of(&unload.bundle.to_string()) as usize % others.len().max(1);

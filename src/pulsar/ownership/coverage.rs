@@ -37,8 +37,8 @@ impl Coverage {
     }
 }
 
-/// Drops the free bundles that share keys with a bundle in use, or with a newer free one. The rows
-/// of one namespace come and go in order of their ranges.
+/// Drops the free bundles that share keys with a bundle in use, or with a newer free one. The input
+/// and the result are the rows of one namespace, in order of their ranges.
 pub(super) fn without_stale_free_bundles<'a>(
     rows: impl Iterator<Item = (KeyRange, &'a AuditRow)>,
 ) -> Vec<(KeyRange, &'a AuditRow)> {

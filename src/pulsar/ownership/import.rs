@@ -165,7 +165,7 @@ fn by_width<'a>(audit: &'a Audit, namespace: &Namespace) -> Vec<(KeyRange, &'a A
     rows
 }
 
-/// The record that a bundle should get; none if the new log should not have it.
+/// The record that a bundle should get; `None` if the new log should not have it.
 fn target_of(
     namespace: &Namespace,
     range: KeyRange,
@@ -197,7 +197,7 @@ fn create(namespace: &Namespace, target: &BTreeMap<KeyRange, Record>, table: &Ta
     }
 }
 
-/// The next change toward the target, and the broker that must sign it; none for any.
+/// The next change toward the target, and its required author; `None` if any broker may write it.
 fn next_change_toward(
     bundle: BundleId,
     target: &Record,

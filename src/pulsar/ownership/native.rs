@@ -115,7 +115,8 @@ fn removal(kept: Option<&AuditRow>, bundle: &BundleId) -> Result<(), Dropped> {
     }
 }
 
-/// Checks the first record of a bundle: any state will do, but no other bundle may hold its keys.
+/// Checks the first record of a bundle: any state is allowed, but no other bundle may hold its
+/// keys.
 ///
 /// A bundle is created with its namespace, which these logs do not record, or by a split.
 fn creation(event: &Event, around: &BTreeMap<KeyRange, AuditRow>) -> Result<(), Dropped> {
@@ -150,7 +151,7 @@ fn check_version(kept: &PulsarRecord, next: &PulsarRecord) -> Result<(), Violati
     }
 }
 
-/// The broker that the transition needs as author; if any will do, one that the records name.
+/// The broker that the transition needs as author; if any is allowed, one that the records name.
 fn author(by: By, before: &Record, after: &Record) -> Option<Holder> {
     let holder = || before.holder().cloned();
     let destination = |record: &Record| {

@@ -1,4 +1,4 @@
-//! Why a text is no usable load report.
+//! Why a text is not a usable load report.
 
 use crate::ids;
 

@@ -15,7 +15,7 @@ pub const REPORT_BUNDLES_MAX: usize = 100_000;
 /// How many unknown fields are kept by name.
 const UNKNOWN_MAX: usize = 20;
 
-/// Fields that say nothing about load, or repeat other fields.
+/// Fields that are unrelated to load, or repeat other fields.
 const UNUSED: [&str; 24] = [
     "advertisedListeners",
     "brokerId",
@@ -43,7 +43,7 @@ const UNUSED: [&str; 24] = [
     "underLoaded",
 ];
 
-/// Prefixes of the estimates that the older form has beside the measured load.
+/// Prefixes of the estimates that the older form has in addition to the measured load.
 const UNUSED_PREFIXES: [&str; 2] = ["allocated", "preAllocated"];
 
 /// The fields of a report.

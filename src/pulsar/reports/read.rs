@@ -171,7 +171,7 @@ impl Checker {
                 let found = *value;
                 (Issue::Negative { field, found }, None)
             }
-            // A zero with a minus sign is a zero.
+            // Negative zero is zero.
             Number::Plain(value) => return Some(value + 0.0),
             Number::Text(value) => (Issue::NumberAsText { field }, Some(value + 0.0)),
             Number::Missing => (Issue::Missing { field }, None),

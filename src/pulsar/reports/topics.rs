@@ -240,7 +240,7 @@ impl PublishedLoad {
         let published = names.len();
         let total = rate([&raw.rate_in, &raw.rate_out]);
         let is_covered = bundle_rate(bundles.as_ref()) + IDLE_RATE_MAX >= total * COVERED_SHARE_MIN;
-        // A list with room for more that has the broker's traffic lacks only idle bundles.
+        // A list that is not full and covers the broker's traffic lacks only idle bundles.
         let is_whole = published < BUSIEST && is_covered;
         let issue = match bundles {
             None if count > 0 => Some(Issue::BundlesUnknown { count }),

@@ -1,4 +1,4 @@
-//! What a scenario says of the application: its metrics, labels and move costs.
+//! The application's part of a scenario: its metrics, labels and move costs.
 
 use super::metric::SyntheticMetric;
 use super::model::LoadModel;

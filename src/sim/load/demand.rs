@@ -10,14 +10,13 @@ use std::ops::Add;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Demand {
     pub(super) load: BundleLoad,
-    /// The processor time of one message, compared with others. In reports all messages cost the
-    /// same.
+    /// The CPU time of one message, compared with others. In reports all messages cost the same.
     pub(super) work_per_message: f64,
     /// Its load compared with the average bundle of its namespace.
     pub(super) share: f64,
     /// The namespace whose shape its load follows; `None` if its load stays the same.
     pub(super) group: Option<usize>,
-    /// Its number, so that each bundle draws its own chances.
+    /// Its number, which selects its random stream.
     pub(super) number: u64,
 }
 
@@ -25,7 +24,7 @@ pub(super) struct Demand {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct ServedLoad {
     pub(super) load: BundleLoad,
-    /// The work for processors: messages, each weighted by its cost.
+    /// The CPU work: messages, each weighted by its cost.
     pub(super) work: f64,
 }
 

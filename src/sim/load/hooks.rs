@@ -1,4 +1,4 @@
-//! What a scenario says about the hooks of its brokers.
+//! The behaviour of the hooks in a scenario.
 
 use crate::ids::BrokerId;
 use crate::planner::AvoidReason;

@@ -217,7 +217,7 @@ fn hottest_lower_bound(lines: &[Line], mut sizes: Vec<f64>) -> f64 {
     hosts.reduce(f64::min).map_or(0.0, |host| host.max(level))
 }
 
-/// The `k` biggest bundles lie on `k` brokers at most, so the rest must lift all others. And some
+/// The `k` biggest bundles are on `k` brokers at most, so the rest must lift all others. And some
 /// broker has no more than its share of the count. Searches up to `above`.
 fn coldest_upper_bound(lines: &[Line], mut sizes: Vec<f64>, above: f64) -> f64 {
     sizes.sort_by(|a, b| b.total_cmp(a));

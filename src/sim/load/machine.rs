@@ -29,16 +29,16 @@ pub(super) struct Machine {
     pub(super) bandwidth_out: Option<Line>,
     /// Traffic that the reports do not assign to a bundle. It stays on this broker.
     pub(super) own: Traffic,
-    /// The processor use of other programs on the machine, in the unit of the limit.
+    /// The CPU usage of other programs on the machine, in the unit of the limit.
     pub(super) foreign: f64,
     /// How that use changes.
     pub(super) foreign_shape: Shape,
-    /// Its number, so that each machine draws its own chances.
+    /// Its number, which selects its random stream.
     pub(super) number: u64,
 }
 
 /// A broker with less than this share of the busiest one's traffic counts as idle. It serves little
-/// more than its own health checks, and nearly all that it uses it would use without them.
+/// more than its own health checks, so its usage is nearly all base load.
 const IDLE_SHARE: f64 = 0.01;
 
 /// The use of one resource as a line: `idle` plus `cost` for each unit of traffic.
@@ -66,9 +66,9 @@ impl Machine {
     /// The machines of a cluster's load reports.
     ///
     /// The use of an idle broker, as a share of the limit, is the least of the brokers with hardly
-    /// any traffic, or zero if all have more. The less a broker serves, the less its use tells
-    /// about the cost of a message: its own cost counts as much as its traffic is of the busiest
-    /// one's, and the rest is that of all brokers, by least squares.
+    /// any traffic, or zero if all have more. The less a broker serves, the less its usage reveals
+    /// about the cost of a message. So its own cost is weighted by its traffic relative to the
+    /// busiest broker, and the rest of the weight goes to a least-squares fit over all brokers.
     pub(super) fn all_from(reports: &ClusterLoad) -> BTreeMap<BrokerId, Self> {
         let cpu = lines(reports, |load| load.cpu, Traffic::messages);
         let direct_memory = lines(reports, |load| load.direct_memory, Traffic::bytes);
@@ -113,7 +113,7 @@ impl Machine {
         }
     }
 
-    /// The processor use of other programs.
+    /// The CPU usage of other programs.
     fn foreign_at(&self, at: Duration, rng: KeyedRng) -> f64 {
         let streams = Streams {
             one: u64::MAX - self.number,
@@ -183,7 +183,8 @@ fn lines(reports: &ClusterLoad, part: Part, driver: Driver) -> BTreeMap<BrokerId
         } else {
             cost(&resource, traffic)
         };
-        // The reports tell no cost for an idle broker, or for one that uses less than an idle one.
+        // The reports reveal no cost for an idle broker, or for one that uses less than an idle
+        // one.
         let cost = if own > 0.0 {
             common + (own - common) * traffic / busiest
         } else {

@@ -1,4 +1,4 @@
-//! A number of the application, which simulated brokers report beside their resources.
+//! A metric of the application, which simulated brokers report in addition to their resources.
 
 use crate::ids::{BundleId, KeyRange, Namespace};
 use crate::planner::{BrokerLoad, BundleLoad, Metric};
@@ -26,7 +26,7 @@ impl SyntheticMetric {
             && amounts.all(|amount| amount.is_finite() && *amount >= 0.0)
     }
 
-    /// The points that one unit makes.
+    /// The points per unit.
     pub(super) fn slope(&self) -> f64 {
         100.0 / self.limit
     }

@@ -1,7 +1,7 @@
 //! The load of a cluster: a function of time, of the seed and of ownership.
 //!
 //! A model that is built from load reports returns their numbers for the ownership in them, and
-//! tells what the same traffic would use under any other ownership. The use of a resource is that
+//! predicts the usage of the same traffic under any other ownership. The use of a resource is that
 //! of an idle broker plus a cost for each message or byte. Each broker has its own cost, so a weak
 //! machine stays weak. A model that is built from a description changes over time as described.
 //!

@@ -32,7 +32,7 @@ pub struct LoadModel {
     /// Whether the next owner of a bundle opens it while the current one serves.
     pub(in crate::sim) prepares: bool,
     pub(in crate::sim) hooks: Vec<SyntheticHooks>,
-    /// `None` for that of a channel with the strategy.
+    /// `None` for the default of a channel with the strategy.
     pub(in crate::sim) roll_out_pause: Option<Duration>,
     /// The rounds before which another leader takes over.
     pub(in crate::sim) leader_changes: BTreeSet<u32>,

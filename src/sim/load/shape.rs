@@ -88,7 +88,7 @@ impl Default for Daily {
     }
 }
 
-/// Whose chance is drawn: that of one bundle, or the common one of its group.
+/// The random streams to choose from: that of one bundle, and the shared one of its group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Streams {
     pub(super) one: u64,
@@ -169,7 +169,7 @@ impl Ramp {
     }
 }
 
-/// The number of the period that a moment lies in, and the seconds since its beginning.
+/// The index of the period that contains a time, and the seconds since its start.
 fn period_and_offset(at: Duration, every: Duration) -> (u64, f64) {
     let every = every.max(SHORTEST);
     let period = at.as_nanos() / every.as_nanos();
@@ -262,7 +262,7 @@ mod tests {
             .map(|at| shape.factor(at, KeyedRng::new(3), ONE))
             .collect();
         assert!(factors.iter().all(|factor| (0.8..=1.2).contains(factor)));
-        // The steepest of the curve is one and a half times the way in an hour.
+        // The curve's maximum slope is 1.5 times its full range per hour.
         let leap = |pair: &[f64]| (pair[1] - pair[0]).abs();
         assert!(factors.windows(2).map(leap).fold(0.0, f64::max) <= 0.4 * 1.5 / 60.0);
         let (least, most) = factors

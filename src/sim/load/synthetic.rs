@@ -157,7 +157,7 @@ impl SyntheticCluster {
     }
 }
 
-/// The names of equal things. Their order by name is that of their numbers.
+/// Numbered names, padded so that they sort numerically.
 fn names(name: &str, count: u32) -> impl Iterator<Item = String> + '_ {
     let width = count.to_string().len();
     (1..=count).map(move |number| name.replace("{n}", &format!("{number:0width$}")))
@@ -165,7 +165,7 @@ fn names(name: &str, count: u32) -> impl Iterator<Item = String> + '_ {
 
 impl SyntheticBroker {
     fn machine(&self, number: u64) -> Machine {
-        // Load reports count processors in percent of one core.
+        // Load reports measure CPU in percent of one core.
         let limit = f64::from(self.cores) * 100.0;
         let network = self.network_gigabits.map(|gigabits| Line {
             idle: 0.0,
@@ -235,7 +235,7 @@ impl SyntheticNamespace {
             ..BundleLoad::default()
         };
         Demand {
-            // Machines count processors in percent of one core.
+            // Machines measure CPU in percent of one core.
             work_per_message: 100.0 / self.messages_per_core,
             group: Some(group),
             ..Demand::new(load)

@@ -1,4 +1,4 @@
-//! A consumer with its queues, and the broker before them.
+//! A consumer with its queues, and the broker that feeds them.
 
 use super::setup::{Outcome, Setup};
 use crate::clock::Tick;
@@ -15,7 +15,7 @@ pub(super) struct Message {
     pub(super) bytes: usize,
 }
 
-/// A consumer with its queues, and the broker before them.
+/// A consumer with its queues, and the broker that feeds them.
 pub(super) struct Consumer {
     pub(super) setup: Setup,
     pub(super) partitions: Vec<Partition>,
@@ -41,9 +41,9 @@ pub(super) struct Partition {
     granted: Arc<AtomicUsize>,
     /// The permits that the broker has.
     pub(super) permits: usize,
-    /// When each message came that the broker has not sent.
+    /// The arrival times of the messages that the broker has not sent.
     pub(super) waiting: VecDeque<Tick>,
-    /// When the broker's line is free again.
+    /// When the broker's connection is free again.
     pub(super) free_at: Tick,
     /// When the last message arrives at the consumer.
     pub(super) last_arrival: Tick,
@@ -123,7 +123,7 @@ impl Consumer {
         }
     }
 
-    /// Takes the next message, if there is one and the consumer is free; says whether it did.
+    /// Takes the next message, if there is one and the consumer is free. Returns whether it did.
     pub(super) fn take(&mut self, now: Tick) -> bool {
         self.fill_top();
         if self.is_busy || self.is_paused {

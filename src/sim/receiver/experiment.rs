@@ -31,13 +31,14 @@ enum Event {
     Resumed,
 }
 
-/// The consumers, and the events to come.
+/// The consumers and the scheduled events.
 pub(super) struct Experiment {
     consumers: Vec<Consumer>,
     /// Events, each with the index of its consumer.
     queue: EventQueue<(usize, Event)>,
     time: Duration,
-    /// Each kind of chance has dice of its own, so that two queues meet the same chances.
+    /// Each source of randomness has its own generator, so that two queues see the same random
+    /// input.
     production: Rng,
     network: Rng,
     pauses: Rng,
@@ -90,7 +91,7 @@ impl Experiment {
             .collect()
     }
 
-    /// The one of two values that holds in the present half of the time.
+    /// Selects the value for the current half of the run.
     fn for_current_half<T>(&self, [first, second]: [T; 2]) -> T {
         if self.queue.now().since(Tick::ZERO) < self.time / 2 {
             first
@@ -103,8 +104,8 @@ impl Experiment {
         setup.round_trip / 2 + up_to(&mut self.network, setup.jitter)
     }
 
-    /// Schedules the next message of a partition. The time until then is drawn evenly between zero
-    /// and twice the average.
+    /// Schedules the next message of a partition. The time until then is drawn uniformly between
+    /// zero and twice the average.
     fn produce_next(&mut self, at: usize, partition: usize, setup: &Setup) {
         let Some(rate) = setup.rate_per_s else { return };
         let partitions = u32::try_from(setup.parts.max(1)).unwrap_or(1);

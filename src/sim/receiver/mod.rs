@@ -1,9 +1,9 @@
 //! An experiment with receiver queues in virtual time: how large they become, and what that does
 //! for throughput and memory.
 //!
-//! The queues are the product's own. A broker that sends what it has permits for, the network, and
-//! a consumer that takes one message after the other and sometimes pauses, as programs do, are
-//! simulated. `deedbook simulate --queue` runs it.
+//! The queues are the real ones. The rest is simulated: a broker that sends while it has permits,
+//! the network, and a consumer that takes one message at a time and sometimes pauses. `deedbook
+//! simulate --queue` runs it.
 
 mod consumer;
 mod experiment;

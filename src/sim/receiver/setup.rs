@@ -1,4 +1,4 @@
-//! What goes into the experiment, and what comes out.
+//! The input and the result of the experiment.
 
 use std::time::Duration;
 

@@ -50,16 +50,16 @@ pub(super) trait Brokers {
         let _ = round;
     }
 
-    /// Whether a broker runs that takes commands.
+    /// Whether any running broker accepts commands.
     fn accept_commands(&self) -> bool;
 
     /// For how long bundles were unavailable since the last call, added up over all bundles.
     fn take_unavailable(&mut self) -> Duration;
 
-    /// Lets time pass up to a moment, if that is still to come.
+    /// Advances to a time, unless it has passed.
     fn advance(&mut self, until: Duration) -> Result<(), Self::Error>;
 
-    /// Lets time pass until every command has ended and every bundle has found its place.
+    /// Advances time until every command has ended and no bundle is in flight.
     fn settle(&mut self) -> Result<(), Self::Error>;
 
     /// Creates a namespace that is cut into bundles.
@@ -80,7 +80,7 @@ pub(super) trait Brokers {
     /// Kills a broker.
     fn crash(&mut self, broker: &BrokerId, loads: &mut Loads) -> Result<(), Self::Error>;
 
-    /// Lets a broker hand over its bundles and leave.
+    /// Closes a broker gracefully, with a handover of its bundles.
     fn close(&mut self, broker: &BrokerId, loads: &mut Loads) -> Result<(), Self::Error>;
 
     /// Finds a broker for each of these free bundles.
@@ -94,11 +94,12 @@ pub(super) trait Brokers {
         loads: &mut Loads,
     ) -> Result<Vec<(BundleId, Answer)>, Self::Error>;
 
-    /// Splits bundles, and says how each split ended.
+    /// Splits bundles, and returns the outcome of each split.
     fn split(&mut self, due: Vec<SplitOrder>) -> Result<Vec<(BundleId, Answer)>, Self::Error>;
 }
 
-/// The placement of a channel with this strategy and the scenario's placement; `None` for chance.
+/// The placement of a channel with this strategy and the scenario's placement; `None` for random
+/// placement.
 pub(super) fn placement(
     scenario: &Scenario,
     shedder: &dyn Shedder,
@@ -121,14 +122,15 @@ impl Loads {
         known
     }
 
-    /// Sends the reports that are due. Those that came due during a wait tell of its end.
+    /// Sends the reports that are due. Those that became due during a wait describe the load at its
+    /// end.
     pub(super) fn report(&mut self, brokers: &impl Brokers) {
         let model = &self.model;
         self.reporter
             .send(brokers.now(), |broker| load(model, brokers, broker));
     }
 
-    /// Lets time pass, in which brokers report.
+    /// Advances time while brokers report.
     pub(super) fn pass<B: Brokers>(
         &mut self,
         brokers: &mut B,

@@ -21,7 +21,7 @@ struct Counts<K> {
 }
 
 impl Counting {
-    /// Notes the plans of a round in which nothing changed.
+    /// Records the plans of a round in which nothing changed.
     pub(super) fn observe(&mut self, plan: &Plan, splits: &SplitPlan) {
         let brokers = plan
             .brokers

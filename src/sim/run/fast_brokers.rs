@@ -23,7 +23,7 @@ pub(super) struct FastBrokers {
     now: Duration,
     /// About how long a handover takes.
     hand_over: Duration,
-    /// Whether its second half comes first where it is planned, while the owner still serves.
+    /// Whether a planned handover runs its second half first, while the owner still serves.
     prepares: bool,
     /// How long the clients of a bundle take to reconnect.
     reconnect: Duration,
@@ -66,7 +66,7 @@ impl FastBrokers {
         })
     }
 
-    /// Shows placement the table, and the reports that have arrived.
+    /// Passes the table and the delivered reports to the placement.
     fn observe(&mut self, loads: &mut Loads) {
         for (bundle, row) in self.table.table().rows() {
             let holder = row.record.holder().map(|holder| &holder.broker);
@@ -105,7 +105,7 @@ impl FastBrokers {
         Ok(())
     }
 
-    /// Prepares a planned handover, if brokers do that. Gives its time without an owner.
+    /// Prepares a planned handover, if brokers do that. Returns its time without an owner.
     fn prepare(&mut self, takes: Duration) -> Duration {
         if !self.prepares {
             return takes;

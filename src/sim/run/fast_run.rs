@@ -1,4 +1,4 @@
-//! A run on a table alone: a thousand brokers live through a day in minutes.
+//! A run on a table alone: a day of a thousand brokers takes minutes.
 
 use super::fast_brokers::FastBrokers;
 use super::real_brokers::{self, RealBrokers};

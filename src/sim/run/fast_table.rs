@@ -54,7 +54,7 @@ impl FastTable {
         self.elect();
     }
 
-    /// Removes a broker; gives the bundles that it served.
+    /// Removes a broker, and returns the bundles that it served.
     pub(super) fn leave(&mut self, broker: &BrokerId) -> BTreeSet<BundleId> {
         self.next_position();
         self.members.remove(broker);
@@ -102,7 +102,7 @@ impl FastTable {
         self.entries += 1;
     }
 
-    /// Begins a move: the owner serves the bundle no longer.
+    /// Begins a move: the owner stops serving the bundle.
     pub(super) fn release(&mut self, bundle: &BundleId, to: Option<&BrokerId>) {
         let Some(source) = self.holder(bundle) else {
             return;

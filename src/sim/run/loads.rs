@@ -1,4 +1,4 @@
-//! The load of a scenario: what brokers bear, and what the leader has heard of it.
+//! The load of a scenario: the true load, and the reports that the leader has received.
 
 use super::reporter::Reporter;
 use crate::planner::{ClusterLoad, Placement};
@@ -26,7 +26,7 @@ impl Loads {
         }
     }
 
-    /// Shows a placement these reports, with their profiles.
+    /// Passes these reports and their profiles to a placement.
     pub(super) fn show(&self, known: &ClusterLoad, placement: &mut dyn Placement) {
         placement.observe_profiles(&self.model.profiles(known));
         placement.observe(known);

@@ -10,7 +10,7 @@ pub(super) struct Outage {
     /// How long the clients of a bundle take to reconnect.
     reconnect: Duration,
     updated_at: Tick,
-    /// How many bundles have an owner, or are on their way to one, and are not served.
+    /// How many bundles have an owner or are being assigned, and are not served.
     missing: usize,
     /// How many of the missing ones were missing at the beginning, and do not count.
     missing_before: usize,
@@ -18,7 +18,7 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    /// Begins to count now.
+    /// Starts counting now.
     pub(super) fn new(cluster: &SimulatedCluster, reconnect: Duration) -> Self {
         let mut outage = Self {
             reconnect,
@@ -32,7 +32,7 @@ impl Outage {
         outage
     }
 
-    /// Adds the time since the last update, and counts anew.
+    /// Adds the time since the last update, and recounts the unserved bundles.
     pub(super) fn update(&mut self, cluster: &SimulatedCluster) {
         let passed = cluster.now().since(self.updated_at);
         self.time += passed * count(self.missing - self.missing_before);

@@ -87,7 +87,7 @@ impl RealBrokers {
         make_log: impl FnOnce(Arc<dyn Clock>) -> Arc<dyn MemberLog> + 'static,
     ) -> Result<Self, Error> {
         let delays = Delays {
-            // Two hooks make a handover.
+            // A handover consists of two hooks.
             hook: Span {
                 min: scenario.hand_over / 4,
                 max: scenario.hand_over * 3 / 4,
@@ -179,7 +179,7 @@ impl RealBrokers {
         });
     }
 
-    /// Lets time pass until `done` holds, but no longer than `limit`; says whether it holds.
+    /// Advances time until `done` holds or `limit` elapses. Returns whether it holds.
     fn run(
         &mut self,
         limit: Duration,
@@ -187,7 +187,8 @@ impl RealBrokers {
     ) -> Result<bool, Error> {
         let until = self.cluster.now().after(limit);
         let (mut is_done, mut has_stopped) = (false, true);
-        // It also stops when a hook has ended, so that the cluster takes the result in at once.
+        // It also stops when a hook has ended, so that the cluster processes the result
+        // immediately.
         while has_stopped && !is_done {
             let left = until.since(self.cluster.now());
             has_stopped = self.cluster.advance_until(left, |cluster| {
@@ -224,7 +225,7 @@ impl RealBrokers {
         })
     }
 
-    /// Compacts the log up to its end in the leader's name; gives the horizon, if there is a
+    /// Compacts the log up to its end on behalf of the leader. Returns the horizon, if there is a
     /// leader.
     fn compact(&mut self) -> Result<Option<Position>, Error> {
         self.read_new_entries()?;
@@ -457,7 +458,7 @@ fn answer(outcome: &Outcome) -> Answer {
     }
 }
 
-/// Reads all entries that are there; gives the reasons for which entries were rejected.
+/// Reads all available entries, and returns the reasons of the rejected ones.
 fn read_to_end(reader: &mut Reader) -> Result<Vec<&'static str>, table::Error> {
     let mut rejected = Vec::new();
     while let Some(event) = reader.poll()? {

@@ -17,14 +17,14 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(super) struct Recorder {
     history: History,
-    /// The present round, with its cost so far.
+    /// The current round, with its cost so far.
     round: Moment,
     /// How many entries the log had when the round began.
     entries: u64,
     departures: Departures,
-    /// Why each planned move is made, until it has been.
+    /// The reason of each planned move that has not ended.
     causes: BTreeMap<BundleId, String>,
-    /// By these the compaction policy decides.
+    /// The input of the compaction policy.
     compaction: Counters,
 }
 
@@ -100,7 +100,7 @@ impl Recorder {
         self.history.events.push((self.round.round, what));
     }
 
-    /// Records the true scores that this round's plan meets.
+    /// Records the true scores at the time of this round's plan.
     pub(super) fn scores_before(&mut self, before: ClusterScores) {
         self.round.standings = before.brokers;
     }
@@ -179,7 +179,7 @@ impl Recorder {
     }
 }
 
-/// Remembers which brokers gave which bundles away, to find the moves that were undone.
+/// Remembers which brokers shed which bundles, to find the moves that were undone.
 #[derive(Clone, Debug)]
 struct Departures {
     /// A bundle that comes back later than this does not undo a move.
@@ -188,7 +188,7 @@ struct Departures {
 }
 
 impl Departures {
-    /// Notes a move; says whether it undoes an earlier one.
+    /// Records a move, and returns whether it undoes an earlier one.
     fn note(&mut self, at: Duration, bundle: &BundleId, from: &BrokerId, to: &BrokerId) -> bool {
         self.left.insert((bundle.clone(), from.clone()), at);
         let left = self.left.remove(&(bundle.clone(), to.clone()));

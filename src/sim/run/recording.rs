@@ -1,4 +1,4 @@
-//! Follows the brokers and bundles that come and go in a recorded history.
+//! Follows the brokers and bundles that appear and disappear in a recorded history.
 //!
 //! Moves between brokers that stay are not followed: making those is the job of the strategy.
 
@@ -17,8 +17,8 @@ use std::time::Duration;
 /// The owner of each bundle at one moment of a recording.
 struct Recorded<'a>(BTreeMap<&'a BundleId, &'a BrokerId>);
 
-/// Applies what has changed in the recording since `previous`. Returns the events of the brokers
-/// that have come, which run already, and of those that are to leave, which are empty.
+/// Applies what has changed in the recording since `previous`. Returns events for the brokers that
+/// joined, which are already running, and for those about to leave, which are already empty.
 pub(super) fn follow<B: Brokers>(
     scenario: &Scenario,
     previous: Duration,

@@ -1,4 +1,4 @@
-//! The load reports of brokers: what the leader hears of the load, and when.
+//! The load reports of brokers: what the leader receives, and when.
 
 use crate::ids::BrokerId;
 use crate::planner::{BrokerLoad, ClusterLoad, Constraints, Resource, Smoother};
@@ -14,10 +14,10 @@ pub(super) struct Reporter {
     rng: KeyedRng,
     /// When each broker reports next.
     next: BTreeSet<(Duration, BrokerId)>,
-    /// Reports on their way, by when they arrive.
+    /// The reports in flight, by arrival time.
     in_flight: BTreeMap<(Duration, BrokerId), Sent>,
     arrived: BTreeMap<BrokerId, Sent>,
-    /// Bundles that these keep in place are left out of smoothed values.
+    /// Bundles that these constraints keep in place are omitted from smoothed values.
     constraints: Constraints,
     smoothers: BTreeMap<BrokerId, Smoother>,
 }
@@ -176,7 +176,7 @@ impl Reporter {
     }
 }
 
-/// A number for the broker, so that each broker draws its own chances.
+/// A number for the broker, which selects its random stream.
 fn number(broker: &BrokerId) -> u64 {
     crate::ids::key_of(broker.as_str()).into()
 }
@@ -197,7 +197,7 @@ mod tests {
         "a".parse().unwrap()
     }
 
-    /// Reports the time in seconds as the use of its processor.
+    /// Reports the time in seconds as its CPU usage.
     fn clock(now: Duration) -> BrokerLoad {
         BrokerLoad {
             cpu: Some(Resource::new(now.as_secs_f64(), 1000.0)),

@@ -231,7 +231,7 @@ impl<B: Brokers> RoundLoop<B> {
         })
     }
 
-    /// Applies the events that are due before this round, and lets the cluster get over them.
+    /// Applies the events that are due before this round, and waits for the cluster to settle.
     fn apply_events(&mut self) -> Result<Vec<EventKind>, B::Error> {
         self.brokers.begin_round(self.round);
         if self.scenario.load.leader_changes.contains(&self.round) {
@@ -298,7 +298,7 @@ impl<B: Brokers> RoundLoop<B> {
     }
 
     fn start_broker(&mut self, broker: &BrokerId) {
-        // One that comes in a recorded history runs already.
+        // A broker that joins in a recorded history is already running.
         self.balancer.members.on_arrival(self.round_began, broker);
         if self.brokers.start(broker) {
             self.loads.reporter.join(self.brokers.now(), broker);

@@ -1,4 +1,4 @@
-//! Hooks that are as slow or as faulty as a scenario says.
+//! Hooks with the delays and faults that a scenario describes.
 
 use crate::channel::{Completion, OwnershipHandler};
 use crate::clock::Tick;
@@ -61,7 +61,7 @@ impl ScriptedHooks {
         }
     }
 
-    /// Ends the calls whose time has come. One that hangs continues when its fault is over. Returns
+    /// Ends the calls that are due. One that hangs continues when its fault is over. Returns
     /// whether any ended.
     pub(super) fn advance(&mut self, now: Tick) -> bool {
         let new = std::mem::take(&mut *self.new.lock());

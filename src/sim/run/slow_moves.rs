@@ -9,10 +9,11 @@ use crate::state::{Offer, Record};
 use crate::table::Table;
 use std::time::Duration;
 
-/// How often the leader looks at its moves.
+/// How often the leader polls its moves.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Makes moves without waiting for them, and finds out how those ended whose command timed out.
+/// Makes moves without waiting for them, and determines the outcome of those whose command timed
+/// out.
 #[derive(Debug, Default)]
 pub(super) struct SlowMoves {
     timed_out: Vec<Transfer>,

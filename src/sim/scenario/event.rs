@@ -65,7 +65,7 @@ pub struct NewTopic {
     pub bytes_per_message: f64,
 }
 
-/// An event as a scenario file has it: exactly one of the keys after `round` says what happens.
+/// An event as a scenario file has it: exactly one of the keys after `round` is set.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Form {

@@ -201,7 +201,7 @@ fn history_is_dropped_when_a_broker_leaves() {
     }
 }
 
-/// The second pass, for the lower boundary, takes in the same report again.
+/// The second pass, for the lower boundary, records the same report again.
 #[test]
 fn lower_boundary_pass_counts_a_report_twice() {
     for (mode, expected) in [(Mode::Reference, 80.0 * 0.81), (Mode::Safe, 80.0 * 0.9)] {

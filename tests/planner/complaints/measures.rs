@@ -171,8 +171,8 @@ fn amount_equal_to_the_minimum_moves() {
     }
 }
 
-/// Traffic near zero counts as one message in the reference, so that a trifle is not infinitely
-/// more. In the safe mode it is, and the minimum keeps the trifle.
+/// Traffic near zero counts as one message in the reference, so that a tiny rate is not infinitely
+/// larger. Safe mode uses the exact value, and its minimum prevents the move.
 #[test]
 fn reference_mode_counts_near_zero_traffic_as_one_message() {
     let load = tenths(&[(1.4, 0.0), (1e-7, 0.0)]);
@@ -244,8 +244,8 @@ fn thresholds_are_a_percentage_for_messages_and_a_factor_for_bytes() {
     }
 }
 
-/// 9 GB/s and 1 MB/s, then 9 and 5 GB/s. The reference keeps what it wants in 32 bits, and
-/// looks for the least below 2^31: of two that bear more it takes 2^31 for one of them.
+/// 9 GB/s and 1 MB/s, then 9 and 5 GB/s. The reference keeps what it wants in 32 bits, and looks
+/// for the least below 2^31: if both brokers have more, it uses 2^31 for one of them.
 #[test]
 fn reference_mode_keeps_amounts_in_32_bits() {
     for mode in BOTH {

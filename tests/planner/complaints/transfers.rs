@@ -86,8 +86,8 @@ fn broker_with_nearly_no_bytes_is_underloaded() {
 }
 
 /// A broker has cooled down once its report is the delay newer than the last move away from it, not
-/// a second earlier. Until then the reference does nothing; in the safe mode the other brokers go
-/// on.
+/// a second earlier. Until then the reference does nothing; in the safe mode the other brokers
+/// continue.
 #[test]
 fn cool_down_lasts_until_a_report_after_the_delay() {
     for mode in BOTH {

@@ -1,9 +1,9 @@
-//! The opponent keeps to its published numbers.
+//! The greedy strategy follows its published parameters.
 
 use super::service::Service;
 use deedbook::planner::greedy::GreedyShedder;
 
-/// Returns the moves of a round for brokers with so many equal bundles.
+/// Returns the moves of a round for brokers with these numbers of equal bundles.
 fn moves(counts: &[usize]) -> usize {
     let mut service = Service::new(&[]);
     for (index, count) in counts.iter().enumerate() {

@@ -105,7 +105,7 @@ fn rolling_restart_pauses_moves_unless_a_broker_is_nearly_full() {
     }
 }
 
-/// Bundles of 2 points in all rise to 42 in every tenth round. Four of them are shared out after
+/// Bundles of 2 points in all rise to 42 in every tenth round. Four of them are distributed after
 /// their second burst. A single one stays, although `b` is colder.
 #[test]
 fn bundles_that_burst_together_are_distributed() {

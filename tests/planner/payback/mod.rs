@@ -1,5 +1,5 @@
-//! Goal: the payback strategy goes by the application's numbers, by prices and by places. Method:
-//! small services whose reports follow the moves, with results worked out by hand.
+//! Goal: the payback strategy follows the application's metrics, move costs and placement rules.
+//! Method: small services whose reports follow the moves, with results worked out by hand.
 
 mod greedy;
 mod lasting;

@@ -1,4 +1,4 @@
-//! Load in the application's own numbers.
+//! Load in the application's own metrics.
 
 use super::service::{Service, planner, rule};
 use crate::support::broker;

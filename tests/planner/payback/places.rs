@@ -1,11 +1,11 @@
-//! Labels, and room for failures.
+//! Placement rules by label, and headroom for failures.
 
 use super::service::{Service, planner, rule};
 use crate::support::{broker, bundle_of, namespace};
 use deedbook::planner::payback::{PaybackPlanner, Places};
 use deedbook::planner::{AtRandom, Placement, Shedder};
 
-/// A planner that has places for the namespace `t/p`.
+/// A planner with placement rules for the namespace `t/p`.
 fn placing(places: Places) -> PaybackPlanner {
     planner(|config| config.places = [(namespace("t/p"), places)].into())
 }
@@ -57,7 +57,7 @@ fn findings_report_failover_headroom() {
     assert_eq!(found, [("a1", Some(60.0), true), ("a", Some(120.0), false)]);
 }
 
-/// All stand at 70. Each broker of zone `a` must be able to take 40 from the other.
+/// All are at 70 points. Each broker of zone `a` must be able to take 40 from the other.
 #[test]
 fn headroom_is_reserved_in_restricted_pools() {
     let (some, all) = (&[5.0; 6], &[5.0; 14]);
@@ -124,7 +124,7 @@ fn spread_yields_at_the_limit_of_a_broker_unless_it_is_strict() {
     assert_eq!(after_rounds(true, "a1"), (120.0, Vec::new()));
 }
 
-/// Bundles are 10 points each, and the broker of zone `b` stands at 80.
+/// Bundles are 10 points each, and the broker of zone `b` is at 80.
 #[test]
 fn placement_does_not_overload_a_broker_for_a_spread() {
     let service = Service::new(&[("a1", &[]), ("a2", &[]), ("b1", &[10.0; 8])]);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// A move gains 20 points, so it earns a minute in five.
+/// A move gains 20 points, so it repays a cost of one minute in five minutes.
 #[test]
 fn move_must_repay_its_cost_in_time() {
     for (minutes, moves) in [(4, 0), (6, 1)] {

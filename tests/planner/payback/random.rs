@@ -1,4 +1,4 @@
-//! Plans come to rest on clusters that are made up from seeds (I12).
+//! Plans converge on clusters generated from seeds (I12).
 
 use super::service::{Service, planner};
 use crate::support::load::{carry_out, settle};
@@ -7,7 +7,7 @@ use crate::support::namespace;
 use deedbook::planner::payback::Places;
 use deedbook::planner::{Constraints, Shedder};
 
-/// Runs rounds, each of which says how many bundles it moved, until twenty in a row move none.
+/// Runs rounds, each of which returns how many bundles it moved, until twenty in a row move none.
 fn until_quiet(mut round: impl FnMut() -> usize) {
     let mut quiet = 0;
     let rests = (0..300).any(|_| {

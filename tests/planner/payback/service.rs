@@ -1,4 +1,4 @@
-//! A service that reports one number, and carries out plans.
+//! A service that reports one metric, and carries out plans.
 
 use crate::support::{broker, bundle_of};
 use deedbook::ids::{BrokerId, BundleId};
@@ -6,8 +6,8 @@ use deedbook::planner::payback::{Config, PaybackPlanner};
 use deedbook::planner::{ClusterLoad, Constraints, Context, LoadReport, Plan, Shedder, StopReason};
 use std::collections::BTreeMap;
 
-/// Each broker can bear 100 sessions, so a session is a point. The first letter of its name is its
-/// zone.
+/// Each broker has a capacity of 100 sessions, so a session is a point. The first letter of its
+/// name is its zone.
 #[derive(Clone, Debug)]
 pub(super) struct Service {
     pub(super) brokers: BTreeMap<BrokerId, BTreeMap<BundleId, f64>>,

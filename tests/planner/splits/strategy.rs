@@ -330,7 +330,7 @@ fn split_request_carries_the_row_version() {
         }
         other => panic!("{other:?}"),
     }
-    // The split is under way: another round does not request it again.
+    // The split is in progress: another round does not request it again.
     let plan = splitter.round(&book.table, load.clone(), Topics::new());
     assert_eq!(plan.whole[&parent], NoSplitReason::Splitting);
     assert!(splitter.due().is_empty());

@@ -6,7 +6,7 @@ use super::world::{Action, World};
 use std::collections::{HashSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 
-/// A scope with more states is too large, or the protocol never comes to rest in it.
+/// A scope with more states is too large, or the protocol never becomes quiescent in it.
 const STATES_MAX: usize = 1_000_000;
 
 /// Returns the number of states, or the first violation with the actions that lead to it.

@@ -80,7 +80,7 @@ impl World {
             members: brokers.member_lists.add(Members::default()),
             processes: vec![Process::default(); scope.brokers],
             operations: Vec::new(),
-            // A crash to come keeps the log for the restart.
+            // A pending crash keeps the log for the restart.
             faults: scope.faults,
         };
         world.operations = scope.operations.clone();
@@ -322,7 +322,7 @@ impl World {
         self.now = self.now.max(next);
         for (_, broker) in timers.into_iter().filter(|(at, _)| *at == next) {
             self.deliver(brokers, broker, Event::Wake)?;
-            // A periodic list brings no news, and its order would only multiply the states.
+            // A periodic member list changes nothing, and its order would only multiply the states.
             while matches!(self.processes[broker].calls[..], [Call::Members(_)]) {
                 self.call(brokers, broker)?;
             }

@@ -17,10 +17,10 @@ const PREPARED_SPLIT_MAX: u64 = 3600;
 /// For how long a failed hook is a problem, in seconds. After that it is only listed.
 pub(super) const FAILURE_RECENT: u64 = 60;
 
-/// From this percentage of its fullest resource on, a broker is too hot.
+/// A broker is overloaded at this percentage of its fullest resource.
 const HOT: f64 = 90.0;
 
-/// Judges a state: what is wrong, and the verdict.
+/// Adds the problems and the verdict to a state.
 pub(super) fn judge(mut overview: Overview) -> Overview {
     overview.problems = find_problems(&overview);
     overview.verdict = summarize(&overview);
@@ -125,7 +125,7 @@ fn dead_broker(overview: &Overview, broker: &Broker) -> Problem {
     problem("dead_broker", text, advice)
 }
 
-/// Namespaces that no broker takes, and partitions of jobs that do not run.
+/// Namespaces that no broker accepts, and partitions of jobs that do not run.
 fn without_server(overview: &Overview) -> impl Iterator<Item = Problem> {
     let name = |namespaces: &BTreeSet<Namespace>| match (namespaces.first()?, namespaces.len()) {
         (first, 1) => Some(first.to_string()),

@@ -22,7 +22,7 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 use std::time::Duration;
 
-/// How often to look for moves that have ended.
+/// How often to poll for moves that have ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Subcommand)]
@@ -54,7 +54,7 @@ pub(super) struct Now {
 #[derive(Debug, Serialize)]
 struct Output {
     moves: Vec<PlannedMove>,
-    /// What became of the moves; empty for a dry run.
+    /// The outcomes of the moves; empty for a dry run.
     changes: Vec<Outcome>,
     #[serde(skip)]
     address: String,
@@ -106,7 +106,7 @@ struct SwitchOutput {
     balancing: Switched,
 }
 
-/// Gives the signal to all leaders, or takes it back.
+/// Sets or clears the signal that all leaders obey.
 fn switch(guest: &Guest, to: Switched, printer: &mut Printer<'_>) -> Result<Status, Error> {
     let signal = signals::balancing_off();
     let is_off = guest.channel.read(signals::is_balancing_off);

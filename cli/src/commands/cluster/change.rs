@@ -106,19 +106,19 @@ pub(super) struct PlannedMove {
     pub(super) to: Option<BrokerId>,
 }
 
-/// What became of the commands.
+/// The outcomes of the commands.
 #[derive(Debug, Serialize)]
 struct Outcomes {
     changes: Vec<Outcome>,
 }
 
-/// What became of one command.
+/// The outcome of one command.
 #[derive(Debug, Serialize)]
 pub(super) struct Outcome {
     bundle: BundleId,
     from: Option<BrokerId>,
     to: Option<BrokerId>,
-    /// Whether it is as it was asked for.
+    /// Whether the requested state was reached.
     pub(super) done: bool,
     /// What happened, in words.
     text: String,
@@ -127,12 +127,12 @@ pub(super) struct Outcome {
     seconds: f64,
 }
 
-/// A command that was given.
+/// A submitted command.
 pub(super) struct SubmittedCommand {
     bundle: BundleId,
     from: Option<BrokerId>,
     to: Option<BrokerId>,
-    /// The fence of the bundle before.
+    /// The bundle's fence before the command.
     fence: Fence,
     /// The message to print if it succeeds.
     done: String,
@@ -266,7 +266,7 @@ impl Bundles {
         })
     }
 
-    /// Gives each bundle a command that holds however its row changes meanwhile.
+    /// Submits a command for each bundle that applies to any version of its row.
     fn intervene(
         &self,
         guest: &Guest,
@@ -282,8 +282,8 @@ impl Bundles {
         self.run(guest, printer, |_| Ok(()), ask)
     }
 
-    /// Prepares a command for each bundle, gives all, waits for them, and prints what became of
-    /// them. The exit status is 1 if something is not as it was asked for.
+    /// Prepares a command for each bundle, submits all, waits for them, and prints their outcomes.
+    /// The exit status is 1 if any did not succeed.
     fn run<T>(
         &self,
         guest: &Guest,
@@ -318,7 +318,7 @@ impl Bundles {
     }
 }
 
-/// Adds what the brokers report about the hooks of commands that were given since `began`.
+/// Adds what the brokers report about the hooks of commands that were submitted since `began`.
 pub(super) fn add_hooks(guest: &Guest, outcomes: &mut [Outcome], began: Tick) {
     if outcomes.iter().any(|outcome| !outcome.done) {
         pause(REPORT_DELAY);
@@ -330,7 +330,7 @@ pub(super) fn add_hooks(guest: &Guest, outcomes: &mut [Outcome], began: Tick) {
 }
 
 impl Outcome {
-    /// The outcome of a move for which no command was given.
+    /// The outcome of a move for which no command was submitted.
     pub(super) fn not_started(wanted: &PlannedMove, why: &str) -> Self {
         Self {
             bundle: wanted.bundle.clone(),

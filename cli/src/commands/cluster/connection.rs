@@ -1,4 +1,4 @@
-//! The cluster to look at: on a server, or the directory of a log that one process writes.
+//! The cluster to inspect: on a server, or the directory of a log that one process writes.
 
 use crate::Error;
 use crate::engine::{self, Inspected};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A connection that reads, and is no member.
+/// A read-only connection, without a session.
 pub(super) struct Connection {
     pub(super) address: PathBuf,
     pub(super) log: Arc<dyn EventLog>,
@@ -93,7 +93,7 @@ pub(super) fn health(cluster: &Cluster, members: &Members) -> BTreeMap<BrokerId,
     Health::of_members(&cluster.loads().profiles(), members)
 }
 
-/// The cluster at an address, to take part in it.
+/// The cluster at an address, opened for joining.
 pub(super) fn join(address: &Path) -> Result<Cluster, Error> {
     let cluster = engine::join(address)?;
     cluster.ok_or_else(|| Error::OnlyLook {

@@ -61,7 +61,7 @@ struct Output {
     broker: BrokerId,
     /// Whether it is empty.
     empty: bool,
-    /// How many bundles it has given away.
+    /// How many bundles it has handed over.
     given: usize,
     /// The bundles that it still has.
     left: Vec<BundleId>,
@@ -221,7 +221,7 @@ impl Undrain {
         printer.verdict(&UndrainOutput { broker, done, text }, done)
     }
 
-    /// Signals the broker that its drain is over, and waits until it takes part.
+    /// Signals the broker that its drain is over, and waits until it is eligible for bundles.
     fn send_signal(&self, guest: &Guest) -> Result<bool, Error> {
         let Some(signal) = signals::end_of_drain(&self.broker) else {
             return Ok(false);

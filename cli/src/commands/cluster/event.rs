@@ -49,7 +49,7 @@ impl Event {
         }
     }
 
-    /// A changed row; none if the event of another row or of the namespace says it already.
+    /// A changed row; none if the event of another row or of the namespace already covers it.
     pub(super) fn from_row(
         at: At,
         change: &RowChange,

@@ -1,4 +1,4 @@
-//! Takes part in a cluster as one who never owns anything, to give commands.
+//! Joins a cluster as a guest, which sends commands and never owns bundles.
 
 use super::connection;
 use super::health::Hooks;
@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs, process};
 
-/// How many guests one user can be at the same time. The names of all authors stay in the log, so
-/// they are used again.
+/// The maximum number of concurrent sessions per user. Author names stay in the log, so guest names
+/// are reused.
 const NUMBERS: u32 = 64;
 
 /// How long to wait for the end of the session.

@@ -22,7 +22,7 @@ pub(super) struct Hooks {
     /// How many more unserved bundles each broker has than its report lists.
     #[serde(skip)]
     pub(super) unlisted: BTreeMap<BrokerId, usize>,
-    /// What brokers report as wrong with themselves.
+    /// The faults that brokers report about themselves.
     #[serde(skip)]
     pub(super) self_reported_faults: Vec<(BrokerId, String)>,
 }

@@ -29,9 +29,9 @@ pub(super) struct ClusterHistory {
     pub(super) members: LogMembers,
     pub(super) moves: Moves,
     pub(super) owned_since: OwnedSince,
-    /// Judges brokers as the brokers themselves do, but by the default timeouts.
+    /// Tracks broker health as the brokers do, but with the default timeouts.
     handovers: Handovers,
-    /// Whether the end was reached once: what comes after is being written now.
+    /// Whether the reader has caught up, so that further records are live.
     is_live: bool,
 }
 
@@ -65,7 +65,7 @@ impl ClusterHistory {
         self.handovers.avoided(tick(UnixTime::now()))
     }
 
-    /// Shows a balancer the moves in flight and the avoided brokers.
+    /// Passes the moves in flight and the avoided brokers to a balancer.
     pub(super) fn show_to(&self, balancer: &mut Balancer) {
         balancer.track(self.table(), self.avoided(), self.handovers.retried());
     }

@@ -8,18 +8,18 @@ use deedbook::state::Entry;
 use deedbook::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What names of guests begin with.
+/// The prefix of guest names.
 const GUEST: &str = "operator:";
 
 /// The fold of the membership records that were read, and the authors of entries.
 #[derive(Debug, Default)]
 pub(super) struct LogMembers {
     logged: Members,
-    /// Sessions that are over, and where that was written.
+    /// The ended sessions, with the position of their end.
     ended_sessions: BTreeMap<SessionToken, Position>,
     /// Sessions that began to drain. `from_records` ignores that if their beginning was compacted.
     leaving: BTreeSet<SessionToken>,
-    /// Earlier sessions than this one are over.
+    /// All sessions before this one have ended.
     ended_below: SessionToken,
     /// The last leader that wrote something, or was elected.
     leader: Option<(Epoch, Holder)>,

@@ -1,4 +1,4 @@
-//! `deedbook cluster`: looks at a running cluster, and steers it.
+//! `deedbook cluster`: inspects and controls a running cluster.
 
 mod advice;
 mod balance;
@@ -101,7 +101,7 @@ impl Cluster {
             ClusterCommand::Split(command) => command.run(&Guest::join(address)?, printer),
             ClusterCommand::Merge(command) => command.run(&Guest::join(address)?, printer),
             ClusterCommand::Drain(command) => {
-                // From here on, Ctrl-C ends the wait, and the guest leaves in order.
+                // From here on, Ctrl-C ends the wait, and the guest leaves gracefully.
                 interrupt::flag();
                 command.run(&Guest::join(address)?, printer)
             }

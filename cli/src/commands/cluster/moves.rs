@@ -1,4 +1,4 @@
-//! Moves of bundles, put together from their steps.
+//! Moves of bundles, reconstructed from their steps.
 
 use super::reason::Reason;
 use deedbook::ids::{BrokerId, BundleId, Position};
@@ -6,7 +6,7 @@ use deedbook::state::State;
 use deedbook::table::{Destination, RowChange, Transition};
 use std::collections::{HashMap, VecDeque};
 
-/// The most moves to keep.
+/// The maximum number of moves to keep.
 const KEPT: usize = 1_000;
 
 /// What happened to a bundle in the end.
@@ -81,7 +81,7 @@ impl Moves {
         // A later reason, such as the death of the owner, replaces that of the first step.
         begun.why = why.or(begun.why);
         if before.state() == State::Owned {
-            // The time of an offer is no time in flight.
+            // The duration of an offer does not count as time in flight.
             begun.at = position;
         }
         let (outcome, to) = match transition {

@@ -1,4 +1,4 @@
-//! Looks at a cluster again and again.
+//! Polls the state of a cluster.
 
 use super::advice::judge;
 use super::connection::Connection;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// How old the collected loads may be, in seconds. Brokers report once a minute.
 const LOADS_KEPT: u64 = 10;
 
-/// Looks at a cluster again and again.
+/// Polls the state of a cluster.
 pub(super) struct Observer {
     pub(super) connection: Connection,
     history: ClusterHistory,
@@ -50,7 +50,7 @@ impl Observer {
         Outage::new(&self.connection.address, error)
     }
 
-    /// Looks at the present state.
+    /// Reads the current state.
     pub(super) fn refresh_state(&mut self) -> Result<Overview, Error> {
         let members = self.connection.members()?;
         if let Some(members) = &members {

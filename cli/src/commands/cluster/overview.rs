@@ -37,7 +37,7 @@ pub(super) struct Overview {
     pub(super) time: Option<UnixTime>,
     pub(super) leader: Option<BrokerId>,
     pub(super) brokers: Vec<Broker>,
-    /// Users who take part with a command.
+    /// The users who are running a command.
     pub(super) operators: Vec<String>,
     pub(super) namespaces: usize,
     pub(super) bundles: usize,
@@ -46,7 +46,7 @@ pub(super) struct Overview {
     pub(super) suspended: Vec<BundleId>,
     /// Whether operators let leaders balance.
     pub(super) balancing: bool,
-    /// The version of the rules that the log follows.
+    /// The log's protocol version.
     pub(super) rules: u32,
     /// The transfers and merges that are being prepared, the longest first.
     pub(super) offers: Vec<Offered>,
@@ -60,7 +60,7 @@ pub(super) struct Overview {
     pub(super) moves: Vec<Moved>,
     /// The last position that was read.
     pub(super) position: u64,
-    /// Since when the log tells of changes.
+    /// The time of the earliest retained change.
     #[serde(serialize_with = "as_stamp")]
     pub(super) history_from: Option<UnixTime>,
     /// Whether this is a log in files that no process has open.
@@ -69,10 +69,10 @@ pub(super) struct Overview {
     /// Whether the database may have lost commits, and no broker has rejoined since.
     #[serde(skip)]
     pub(super) is_recovering: bool,
-    /// The namespaces with bundles that nobody holds, and that no live broker would take.
+    /// The namespaces with bundles without a holder that no live broker would accept.
     #[serde(skip)]
     pub(super) unwanted: BTreeSet<Namespace>,
-    /// The other partitions of jobs that nobody runs.
+    /// The other partitions of jobs that are not running.
     #[serde(skip)]
     pub(super) idle_partitions: BTreeSet<Namespace>,
     /// The brokers that get no bundles because their hooks fail or hang.
@@ -115,7 +115,7 @@ pub(super) struct Broker {
     pub(super) bundles: usize,
     /// How many bundles it should serve and does not.
     pub(super) unserved: usize,
-    /// The newest rules that it announces; none if no registry says.
+    /// The protocol version that it announces; `None` without a registry.
     pub(super) rules: Option<u32>,
     /// What it reports; none if it reports nothing.
     pub(super) load: Option<Load>,
@@ -189,7 +189,7 @@ pub(super) struct Moved {
 }
 
 impl Overview {
-    /// The present state, without a verdict. The caller has read the log to its end. `listed` are
+    /// The current state, without a verdict. The caller has read the log to its end. `listed` are
     /// the members by the registry, if there is one.
     pub(super) fn new(
         connection: &Connection,

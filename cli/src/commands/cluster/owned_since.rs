@@ -5,7 +5,7 @@ use deedbook::state::{Row, State};
 use deedbook::table::RowChange;
 use std::collections::HashMap;
 
-/// Where ownerships began whose rows have changed since.
+/// The start positions of ownerships whose rows have changed since.
 #[derive(Debug, Default)]
 pub(super) struct OwnedSince(HashMap<BundleId, (Fence, Position)>);
 

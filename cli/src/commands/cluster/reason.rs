@@ -24,7 +24,7 @@ pub(super) fn write_reason(f: &mut fmt::Formatter<'_>, why: Option<&Reason>) -> 
 }
 
 impl Reason {
-    /// The reason that an entry gives by who wrote it; none for the later steps of a change.
+    /// The reason that follows from an entry's author; none for the later steps of a change.
     pub(super) fn from_entry(
         entry: &Entry,
         change: &RowChange,
@@ -52,7 +52,7 @@ impl Reason {
             Transition::PassedOn { from, to: Some(_) } => {
                 because("passed_on", format!("{from} passed it on"))
             }
-            // The destination says that it is ready. The offer gave the reason.
+            // The destination confirms that it is ready. The reason is that of the offer.
             Transition::Releasing {
                 to: Some(Destination::Broker(to)),
                 ..

@@ -88,7 +88,7 @@ impl Display for Overview {
 }
 
 impl Overview {
-    /// The version of the rules, and which brokers keep it from being raised.
+    /// The protocol version, and which brokers keep it from being raised.
     pub(super) fn describe_protocol_version(&self) -> String {
         let text = format!("The cluster uses protocol version {}.", self.rules);
         let is_behind =
@@ -150,7 +150,7 @@ impl Overview {
         write_rest(f, self.in_flight.len())
     }
 
-    /// The last moves. Those with the same brokers and the same reason stand in one line.
+    /// The last moves. Those with the same brokers and the same reason share one line.
     fn write_moves(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.moves.is_empty() {
             return writeln!(f, "\nThe log retains no earlier moves.");
@@ -188,7 +188,7 @@ fn write_start(f: &mut Formatter<'_>, start: &Start) -> fmt::Result {
     write_reason(f, start.why.as_ref())
 }
 
-/// Says how many of all were not listed.
+/// Writes how many were omitted.
 fn write_rest(f: &mut Formatter<'_>, all: usize) -> fmt::Result {
     match all.saturating_sub(IN_FLIGHT_SHOWN) {
         0 => Ok(()),

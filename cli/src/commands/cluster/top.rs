@@ -10,10 +10,10 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 use terminal_size::{Height, Width, terminal_size_of};
 
-/// How often to look.
+/// The refresh interval.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often to look for Ctrl-C.
+/// How often to check for Ctrl-C.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Enters a second screen without a cursor, and leaves it again.

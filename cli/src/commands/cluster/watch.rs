@@ -13,7 +13,7 @@ use clap::Args;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often to look for Ctrl-C.
+/// How often to check for Ctrl-C.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Print changes as they happen, one per line, until Ctrl-C

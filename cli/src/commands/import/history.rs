@@ -1,8 +1,8 @@
 //! Decides whether an export of the ownership topic is known to be partial.
 //!
 //! A complete export starts with the compacted part, which has one record for each bundle, of any
-//! version. After that part a new bundle starts at version 1. The events alone seldom tell whether
-//! the compacted part was read, so the recipe says it.
+//! version. After that part a new bundle starts at version 1. The events alone seldom show whether
+//! the compacted part was read, so the recipe records it.
 
 use deedbook::ids::BundleId;
 use deedbook::pulsar::ownership::Event;
@@ -13,7 +13,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 const READ_COMPACTED: &str = "A reader with readCompacted sees the whole topic, such as that of \
                               Pulsar's Python client with is_read_compacted=True";
 
-/// A line in which the recipe says what it has read.
+/// A line in which the recipe records what it has read.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "export", rename_all = "lowercase")]
 pub(super) enum Marker {
@@ -43,7 +43,7 @@ pub(super) struct History {
     seen: HashSet<u64>,
     /// Whether a bundle had a second event, so that any compacted part is over.
     is_past_compacted: bool,
-    /// Whether a bundle starts at rest before that.
+    /// Whether a bundle starts in a settled state before that.
     has_settled_start: bool,
     /// The first bundle that starts above version 1.
     first: Option<Start>,
@@ -149,7 +149,8 @@ impl History {
         } = match self.read_compacted {
             _ if self.stored.is_some() => None,
             Some(true) => None,
-            // The compacted part has at least the owner of the load topics, which is at rest.
+            // The compacted part has at least the owner of the load topics, which is in a settled
+            // state.
             None if self.has_settled_start => self.late.as_ref(),
             _ => self.first.as_ref(),
         }?;

@@ -7,7 +7,7 @@ use std::io::{self, BufRead, BufReader, Read};
 /// An archive may expand to this size at any ratio, in bytes.
 const UNPACKED_BYTES_ALLOWED: u64 = 16 << 20;
 
-/// Beyond that, the most bytes that one byte may expand to. Real events stay far below.
+/// Beyond that, the maximum expansion ratio. Real events stay far below.
 const RATIO_MAX: u64 = 250;
 
 /// Counts the bytes that were read, and fails once they exceed a limit. The count can be read and

@@ -45,7 +45,7 @@ pub(super) struct BrokerOutput<'a> {
     pub(super) broker: &'a str,
     /// Bundles that it serves, or still holds.
     pub(super) holds: u64,
-    /// Bundles that it is to own next.
+    /// Bundles that are being assigned to it.
     pub(super) to_come: u64,
 }
 

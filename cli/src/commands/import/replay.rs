@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, HashSet};
 /// The greatest length of a list of events; more are only counted.
 pub const LISTED_MAX: usize = 100_000;
 
-/// The most memory that the bundles of all replays may take, by estimate, in bytes.
+/// The maximum memory that the bundles of all replays may take, by estimate, in bytes.
 pub(super) const KEPT_BYTES_MAX: usize = 512 << 20;
 
-/// The most characters of a reason in a list. A reason may quote its input.
+/// The maximum length of a reason in a list. A reason may quote its input.
 const REASON_CHARS_MAX: usize = 300;
 
 /// The first entries of a list, and how many more there are.
@@ -24,7 +24,7 @@ pub(super) struct Listed<T> {
     pub(super) left: u64,
 }
 
-/// A line that is no event.
+/// A line that is not an event.
 #[derive(Debug, Serialize)]
 pub(super) struct Unreadable {
     pub(super) line: u64,
@@ -153,7 +153,7 @@ impl Replay {
         self.audit.rules() != RuleSet::PulsarMetadataStore
     }
 
-    /// Says how many bundles end with another owner than under the brokers' rules, if any do.
+    /// Describes how many bundles end with another owner than under the brokers' rules, if any do.
     pub(super) fn wrong_owners(&self) -> Option<String> {
         let differences = self.audit.differences(self.pulsar_audit.as_ref()?);
         let wrong = differences.filter(|(_, here, there)| {
@@ -179,7 +179,7 @@ impl Replay {
         !self.interrupted && self.events == 0 && self.unreadable.count() == 0
     }
 
-    /// Counts a line that is no event.
+    /// Counts a line that is not an event.
     pub(super) fn reject_line(&mut self, text: String) {
         let line = self.lines;
         self.unreadable.push(|| Unreadable {

@@ -24,11 +24,11 @@ const LINES_PER_CHECK: u64 = 1024;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Why a printed message is no event.
+/// Why a printed message is not an event.
 const NO_KEY: &str = "it has no key, which names the bundle; `pulsar-client consume` prints keys, \
                       `pulsar-admin topics peek-messages` does not";
 
-/// What reading an event gives.
+/// The result of reading an event.
 type ReadEvent = Result<(Event, Vec<Note>), ReadError<serde_json::Error>>;
 
 /// Where events come from, and who can stop it.
@@ -216,7 +216,7 @@ impl Source<'_> {
             Err(ReadError::Format(error)) => match serde_json::from_slice(line) {
                 Ok(Bounded(value)) => return self.take_any(value, line),
                 Err(_) if is_comment(line) => return,
-                // People leave a comma too many.
+                // Hand-edited files often have a trailing comma.
                 Err(_) => match Budget::default().json5(&String::from_utf8_lossy(line)) {
                     Ok(Some(value)) => return self.take_any(value, line),
                     Ok(None) => Err(ReadError::Format(error)),
@@ -243,7 +243,7 @@ impl Source<'_> {
         self.take(event, content.as_bytes());
     }
 
-    /// Takes an event, or a line in which the recipe says what it has read.
+    /// Processes an event, or a marker line of the recipe.
     fn take_any(&mut self, value: Value, text: &[u8]) {
         match value.get("export").map(|_| Marker::deserialize(&value)) {
             Some(Ok(marker)) => self.replay.history.mark(&marker),

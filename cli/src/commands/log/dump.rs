@@ -56,8 +56,8 @@ struct Record {
     says: Vec<String>,
 }
 
-/// Applies the log beside the dump, since only a table tells an offer from an assignment. It ends
-/// at its first error: a dump shows all that can be read.
+/// Replays the log during the dump, because only a table distinguishes an offer from an assignment.
+/// It ends at its first error: a dump shows all that can be read.
 struct Steps(Option<Reader>, StepReader);
 
 impl Steps {
@@ -105,7 +105,7 @@ impl Dump {
             });
         }
         let open = || oldest(&FileLog::open_read_only(&self.folder.dir).ok()?, &stat).ok();
-        // With --from, what lies before is not read.
+        // With --from, earlier records are not read.
         let log = self.from.is_none().then(open).flatten();
         let mut steps = Steps(
             log.map(|log| Reader::new(Arc::new(log))),

@@ -42,7 +42,7 @@ struct Output {
     rejected: u64,
     /// The obsolete percentage of the records that a new broker reads.
     dead_percent: f64,
-    /// The version of the rules that the log follows.
+    /// The log's protocol version.
     rules: u32,
     /// How many transfers and merges are being prepared.
     offers: usize,

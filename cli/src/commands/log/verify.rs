@@ -31,7 +31,7 @@ struct Output {
     log: Option<String>,
     segments: Vec<Segment>,
     snapshots: Vec<Snapshot>,
-    /// A torn write at the end, truncated when a broker opens the log. This is no damage.
+    /// A torn write at the end, truncated when a broker opens the log. This is not damage.
     torn_end: Option<String>,
     /// The damage of the log as a whole.
     flaw: Option<String>,

@@ -38,7 +38,7 @@ struct Comparison {
     imbalance_after: Option<f64>,
     /// If nothing moves: what stopped the broker with the highest score.
     stopped: Option<Stop>,
-    /// The namespaces that break a rule of their places after the plan.
+    /// The namespaces that violate a placement rule after the plan.
     misplaced: Vec<Namespace>,
 }
 

@@ -24,7 +24,7 @@ pub(super) enum Source {
     LoadTopics,
 }
 
-/// Says how far a plan in mode reference is what Pulsar would do, if its strategy has shed.
+/// Describes how closely a plan in reference mode matches Pulsar, if its strategy has shed.
 pub(super) fn accuracy(result: &DryRunResult, source: Source) -> Option<&'static str> {
     let plan = &result.plan;
     let mut verdicts = plan.brokers.values();

@@ -61,7 +61,7 @@ pub(super) fn stopped(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::
         .section(f, "Nothing moves away from")
 }
 
-/// The bundles that stay on a broker that should give.
+/// The bundles that stay on a broker that should shed.
 pub(super) fn kept(f: &mut Formatter<'_>, broker: &BrokerOutput) -> fmt::Result {
     reasons("reason", &broker.kept).section(f, &format!("What stays on {}", broker.broker))
 }

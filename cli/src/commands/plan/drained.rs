@@ -27,20 +27,20 @@ struct Leaving<'a> {
     from: &'a BrokerId,
     load: Traffic,
     needs: Needs,
-    /// The points that it makes on its broker.
+    /// Its contribution to its broker's score, in points.
     points: f64,
 }
 
 /// The expected load of each broker.
 enum Expected<'a> {
     ByResources(BTreeMap<&'a BrokerId, ExpectedLoad>),
-    /// With metrics and places, for the strategy that knows them.
+    /// With metrics and placement rules, for the strategy that knows them.
     ByProfiles(Box<Forecast>),
 }
 
 impl Drained {
-    /// Gives the bundles away, the heaviest first, each to the broker that then has the lowest
-    /// score. The moves of the plan count as done.
+    /// Assigns the bundles, the heaviest first, each to the broker that then has the lowest score.
+    /// The moves of the plan count as done.
     pub(super) fn new(input: Input<'_>, result: &DryRunResult) -> Self {
         let (load, constraints) = (input.load, input.constraints);
         let mut drained = Self::default();
@@ -109,7 +109,7 @@ impl Drained {
         result
     }
 
-    /// The expected score of a broker that gives or gets a bundle; none if it is unknown.
+    /// The expected score of a broker that sheds or receives a bundle; none if it is unknown.
     pub(super) fn score_after(&self, broker: &BrokerId) -> Option<f64> {
         last_score(broker, &self.moves).filter(|score| score.is_finite())
     }

@@ -1,4 +1,4 @@
-//! The expected load of brokers while bundles move, by the resources that make a score.
+//! The expected load of brokers while bundles move, by the resources that are scored.
 
 use deedbook::planner::{
     BrokerLoad, BundleLoad, ClusterLoad, Resource, Settings, Traffic, Weights,
@@ -17,7 +17,7 @@ pub(super) struct Needs(ByResource);
 pub(super) struct ExpectedLoad {
     /// In the units of the limits.
     used: ByResource,
-    /// The points that one unit makes; 0 if the limit is unknown.
+    /// The points per unit; 0 if the limit is unknown.
     points_per_unit: ByResource,
     bundles: usize,
 }
@@ -35,7 +35,7 @@ pub(super) fn weights(settings: &Settings) -> Weights {
 }
 
 impl Needs {
-    /// Cpu and memory follow messages or bytes, whichever is more. A bundle without a known load
+    /// CPU and memory follow messages or bytes, whichever is more. A bundle without a known load
     /// counts as an average one.
     pub(super) fn new(bundle: Option<&BundleLoad>, broker: &BrokerLoad) -> Self {
         let average = 1.0 / broker.bundles.len().max(1) as f64;
@@ -95,7 +95,7 @@ impl ExpectedLoad {
         }
     }
 
-    /// The points that a bundle makes on this broker.
+    /// A bundle's contribution to this broker's score, in points.
     pub(super) fn points(&self, Needs(needs): Needs) -> f64 {
         let points = combine(needs, self.points_per_unit, |needs, points| needs * points);
         points.into_iter().fold(0.0, f64::max)
@@ -116,7 +116,7 @@ impl ExpectedLoad {
     }
 }
 
-/// The resources that make a score, as far as their reports are usable.
+/// The resources that are scored, as far as their reports are usable.
 fn resources(broker: &BrokerLoad) -> [Option<Resource>; 4] {
     let (cpu, memory) = (broker.cpu, broker.direct_memory);
     let all = [cpu, memory, broker.bandwidth_in, broker.bandwidth_out];

@@ -43,7 +43,7 @@ impl FromStr for SubjectName {
             // The name of a broker has no slash.
             None if text.contains('/') => match text.parse() {
                 Ok(bundle) => Named::Subject(Subject::Bundle(bundle)),
-                // A mistyped range is no topic.
+                // A mistyped range is not a topic.
                 Err(error) if text.contains("/0x") => return Err(error),
                 Err(error) => {
                     Named::Topic(format!("persistent://{text}").parse().map_err(|_| error)?)

@@ -29,7 +29,7 @@ pub(super) struct Output {
     pub(super) findings: Option<Findings>,
     pub(super) splits: Splits,
     pub(super) notes: Vec<Note>,
-    /// How far the plan is what Pulsar would do.
+    /// How closely the plan matches Pulsar's decisions.
     #[serde(skip)]
     pub(super) accuracy: Option<&'static str>,
     /// Whether scores are percentages of resources.
@@ -96,7 +96,7 @@ impl Output {
         }
     }
 
-    /// Adds the findings, and names the metric of each score that no resource has made.
+    /// Adds the findings, and names the metric of each score that does not come from a resource.
     pub(super) fn with_findings(mut self, findings: Option<Findings>) -> Self {
         for broker in self
             .brokers

@@ -75,8 +75,8 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Measures the plans of all strategies alike, by the metrics and by the weights and places of
-/// `payback`. Returns each result with the namespaces that it leaves misplaced.
+/// Measures the plans of all strategies alike, by the metrics and by the weights and placement
+/// rules of `payback`. Returns each result with the namespaces that it leaves misplaced.
 pub(super) fn measure(
     input: Input<'_>,
     results: Vec<DryRunResult>,

@@ -158,7 +158,7 @@ fn score_of(broker: &BrokerOutput, unit: &str) -> String {
 fn rounded(score: Option<f64>, unit: &str) -> String {
     score.map_or_else(
         || "an unknown score".to_owned(),
-        // A sum with zero loses the sign of a zero.
+        // Adding zero turns negative zero into zero.
         |score| format!("{:.0} {unit}", score.round() + 0.0),
     )
 }

@@ -56,7 +56,7 @@ fn parse_kinds(text: &str) -> Result<Kinds, String> {
 struct Output {
     /// The first seed.
     seed: u64,
-    /// How many seeds were played.
+    /// How many seeds were run.
     seeds: u64,
     /// During how many events each of them had faults.
     steps: u64,
@@ -143,7 +143,7 @@ impl Flags {
         })
     }
 
-    /// Plays one seed. With `--trace`, prints its events.
+    /// Runs one seed. With `--trace`, prints its events.
     fn run_seed(
         &self,
         chaos: &Chaos,

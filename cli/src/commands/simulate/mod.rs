@@ -1,4 +1,4 @@
-//! `deedbook simulate`: plays a scenario in virtual time, with real brokers on a real log.
+//! `deedbook simulate`: runs a scenario in virtual time, with real brokers on a real log.
 
 mod chaos;
 mod compare;
@@ -119,7 +119,7 @@ impl Simulate {
         self.run_scenario(path, loaded, printer)
     }
 
-    /// Plays the scenario once, with real brokers.
+    /// Runs the scenario once, with real brokers.
     fn run_scenario(
         &self,
         path: &Path,
@@ -170,7 +170,7 @@ impl Simulate {
 }
 
 impl Output {
-    /// Plays the rounds. Ctrl-C stops after the current one. A recorded load that begins at one of
+    /// Runs the rounds. Ctrl-C stops after the current one. A recorded load that begins at one of
     /// the moments counts as an event of the next round.
     fn record_rounds(
         &mut self,

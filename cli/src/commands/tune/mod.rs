@@ -71,7 +71,7 @@ impl Tune {
         Ok(loaded)
     }
 
-    /// Says what the scenarios leave out. The brokers' settings are the same in all of them.
+    /// Warns of what the scenarios omit. The brokers' settings are the same in all of them.
     fn warn(&self, loaded: &[Loaded], err: &mut dyn Write) {
         if let Some(conf) = loaded.first().and_then(Loaded::conf) {
             conf.warn(err);

@@ -166,8 +166,7 @@ impl<'a> Search<'a> {
         Ok(best)
     }
 
-    /// Plays every choice on all scenarios with all seeds. Returns those that were played to the
-    /// end.
+    /// Runs every choice on all scenarios with all seeds. Returns those that completed.
     fn evaluate(&self, choices: Vec<Choice>, seeds: &[u64]) -> Result<Vec<Candidate>, Error> {
         let mut candidates = Vec::new();
         for some in choices.chunks(BATCH_MAX) {

@@ -55,7 +55,7 @@ impl fmt::Display for Output {
 }
 
 impl Output {
-    /// Both settings on seeds by which nothing was chosen.
+    /// Both settings on the held-back seeds.
     fn show_check(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.held_back.runs == 0 {
             return writeln!(f, "\nStopped before the validation on held-back seeds.");

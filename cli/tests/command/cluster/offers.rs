@@ -1,4 +1,4 @@
-//! What `deedbook cluster` and `deedbook log` say of offers, merges and the rules.
+//! The output of `deedbook cluster` and `deedbook log` for offers, merges and protocol versions.
 
 use super::{Day, LOWER, UPPER, afternoon, cluster, text};
 use crate::keys::{documented, keys};
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 const LOWER_TAKEN: Position = Position::new(13);
 const UPPER_TAKEN: Position = Position::new(10);
 
-/// After the afternoon the rules are raised.
+/// After the afternoon the protocol version is raised.
 fn raised() -> (Day, Holder, Holder) {
     let (mut day, a, b, epoch) = afternoon();
     day.write(400, &a, Some(epoch), Body::RaiseRules { version: 2 });

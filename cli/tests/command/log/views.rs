@@ -143,7 +143,7 @@ fn dump_begins_at_a_position_and_has_a_line_for_each_record() {
                     a:1#2 -> b:1\n      11 changes          a:1#2 t/n/0x80000000_0xffffffff @9: \
                     Owned by b:1#3\n";
     text.assert().code(0).stderr_eq("").stdout_eq(expected);
-    // The next position has no record yet, which is no error.
+    // The next position has no record yet, which is not an error.
     let next = deedbook().args(["log", "dump", &fixture.dir(), "--from", "12"]);
     next.assert().code(0).stdout_eq("");
     let beyond = refused(&["log", "dump", &fixture.dir(), "--from", "13"]);

@@ -1,4 +1,4 @@
-//! A cluster on which a strategy makes moves and takes them back.
+//! A cluster model on which a strategy makes and undoes moves.
 
 use super::dimension::{Dimension, Report};
 use super::node::{Gauge, Item, Node};
@@ -83,7 +83,7 @@ impl<'a> Model<'a> {
         model
     }
 
-    /// Lets a broker neither give nor get.
+    /// Excludes a broker from shedding and receiving.
     pub(in crate::planner) fn hold(&mut self, broker: &BrokerId, reason: StopReason) {
         if let Ok(index) = self
             .nodes
@@ -96,7 +96,7 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// Counts room as used. `room` turns the points of a background's bursts into those to keep.
+    /// Reserves headroom. `room` maps the height of background bursts to the points to reserve.
     pub(in crate::planner) fn reserve(&mut self, room: impl Fn(f64) -> f64) {
         for gauge in self.nodes.iter_mut().flat_map(|node| &mut node.gauges) {
             gauge.reserve = room(gauge.burst_height * gauge.slope) / gauge.slope;
@@ -140,7 +140,7 @@ impl<'a> Model<'a> {
         Rc::clone(self.movable.entry(index).or_insert(Rc::new(items)))
     }
 
-    /// Takes the bundle of a move off the movable ones of its source, or puts it back.
+    /// Removes the bundle of a move from its source's movable bundles, or restores it.
     fn update_movable(&mut self, step: &Step<'a>) {
         let is_moving = self.is_moving(&step.item);
         let Some(items) = self.movable.get_mut(&step.from) else {
@@ -232,7 +232,7 @@ impl<'a> Model<'a> {
         self.nodes.iter().map(points_of).collect()
     }
 
-    /// Returns why a node above the level gives.
+    /// Returns the trigger of a node above the level.
     pub(in crate::planner) fn hotter(&self, index: usize, level: f64) -> Trigger {
         let node = self.node(index);
         let (metric, points) = (self.name(node.fullest()), node.score());
@@ -314,7 +314,7 @@ impl<'a> Model<'a> {
         });
     }
 
-    /// Takes the last move back, and returns it.
+    /// Undoes the last move, and returns it.
     pub(in crate::planner) fn undo(&mut self) -> Option<Step<'a>> {
         let step = self.steps.pop()?;
         self.plan.moves.pop();
@@ -332,7 +332,7 @@ impl<'a> Model<'a> {
         self.plan.brokers.entry(broker).or_default()
     }
 
-    /// Books a move on both nodes: forward with 1, backward with -1.
+    /// Applies a move to both nodes: forward with 1, backward with -1.
     fn shift(&mut self, step: &Step<'a>, direction: i8) {
         let amounts: Vec<_> = self.node(step.from).amounts(&step.item).collect();
         for (index, sign) in [(step.from, -direction), (step.to, direction)] {

@@ -7,13 +7,13 @@ use crate::planner::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most metrics that count, the first by name.
+/// The maximum number of metrics. The first ones by name are used.
 const METRICS_MAX: usize = 32;
 
 /// The points of the average broker in a dimension without limits.
 const AVERAGE_POINTS: f64 = 50.0;
 
-/// A greater number makes no sense. Sums of smaller ones stay finite in single precision.
+/// Larger values are invalid. Sums of smaller ones stay finite in single precision.
 const AMOUNT_MAX: f64 = 1e30;
 
 /// The report of one broker.
@@ -62,7 +62,7 @@ impl<'a> Report<'a> {
         self.profile?.labels.get(key).map(String::as_str)
     }
 
-    /// Whether it says enough to take part. A broker that owns bundles and reports none of the
+    /// Whether it has enough data to be used. A broker that owns bundles and reports none of the
     /// metrics of the others would seem empty.
     pub(in crate::planner) fn is_usable(&self, dimensions: &[Dimension]) -> bool {
         let is_known = |dimension: &Dimension| dimension.usage(self).is_some();
@@ -186,7 +186,7 @@ impl Dimension {
         }
     }
 
-    /// Returns the points that one unit makes on a broker.
+    /// Returns a broker's points per unit.
     pub(in crate::planner) fn slope(&self, report: &Report<'_>) -> f64 {
         self.weight * 100.0 / self.limit_of(report).unwrap_or(self.limit)
     }
@@ -242,7 +242,7 @@ impl Rates {
             });
         let mut costs: Vec<_> = costs.collect();
         costs.sort_by(|a, b| a.0.total_cmp(&b.0));
-        // Weighted by work: a nearly idle broker tells little about the cost of a message.
+        // Weighted by work: a nearly idle broker reveals little about the cost of a message.
         let mut half = costs.iter().map(|cost| cost.1).sum::<f64>() / 2.0;
         let median = costs.iter().find(|(_, work)| {
             half -= work;

@@ -1,4 +1,4 @@
-//! Remembers the reports of earlier rounds, and says which load will last.
+//! Remembers the reports of earlier rounds, and estimates the sustained load.
 
 use super::dimension::{Dimension, Report};
 use super::level::{Background, Level, Smoothing};
@@ -15,7 +15,7 @@ pub(super) const INFERENCE_FACTOR_MAX: f64 = 2.0;
 pub(super) struct Estimator {
     dimensions: Vec<String>,
     tracks: BTreeMap<BrokerId, Track>,
-    /// Those of the round before: the next owner may report a bundle later than the last one.
+    /// Those of the previous round: the next owner may report a bundle later than the last one.
     departed: Departed,
 }
 
@@ -211,8 +211,9 @@ impl Track {
         let gauges = gauges.map(|((dimension, common_trend), (background, sums))| {
             let bundles = sums.levels * common_trend;
             let lasting = bundles + background.value();
-            // What looks like background may be bundles that cost more than others. To assume so
-            // moves too little at worst, which the next round mends. One that bursts is not.
+            // What looks like background may be bundles that cost more than others. At worst this
+            // assumption moves too little, which the next round corrects. It does not apply to a
+            // background that bursts.
             let most = if dimension.is_inferred() && background.burst_height() == 0.0 {
                 INFERENCE_FACTOR_MAX
             } else {

@@ -134,8 +134,8 @@ impl Footprint {
     }
 }
 
-/// Scales inferred amounts so that they add up to the broker's usage, as far as the estimator
-/// does: what exceeds that is taken for the load of other programs.
+/// Scales inferred amounts so that they add up to the broker's usage, as far as the estimator does:
+/// the remainder is treated as the load of other programs.
 fn factor(dimension: &Dimension, report: &Report<'_>) -> f64 {
     let amount = |(bundle, load): (_, &Option<BundleLoad>)| {
         dimension.amount(report, bundle, load.as_ref().map(|load| &load.short_term))

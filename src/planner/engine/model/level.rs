@@ -1,18 +1,18 @@
-//! Tells lasting load from bursts, in a series of samples.
+//! Separates sustained load from bursts in a series of samples.
 
 /// A bundle whose amount changes by more than this factor has jumped.
 const JUMP_FACTOR: f64 = 1.6;
 
-/// A background that changes by more than so many points has jumped.
+/// A background that changes by more than this many points has jumped.
 const JUMP_POINTS: f64 = 9.0;
 
-/// So many calm rounds make up for one round of a burst.
+/// This many steady rounds offset one round of a burst.
 const STEADY_ROUNDS: u16 = 4;
 
-/// After so many bursts without enough calm rounds between them, bursts count as load.
+/// After this many bursts without enough steady rounds between them, bursts count as load.
 const BURSTS_MAX: u16 = 3;
 
-/// The share of a remembered burst that is left after a calm round.
+/// The share of a remembered burst that is left after a steady round.
 const BURST_DECAY: f64 = 0.998;
 
 /// How samples become a level.
@@ -33,17 +33,17 @@ pub(super) struct Level {
     value: f32,
     /// For how many rounds in a row samples were far from the value.
     jumped: u16,
-    /// Grows in bursts, and falls in calm rounds.
+    /// Grows in bursts, and falls in steady rounds.
     volatility: u16,
 }
 
-/// What a broker uses beside its bundles: other programs, and the error of inferred amounts.
+/// A broker's usage apart from its bundles: other programs, and the error of inferred amounts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Background {
     level: Level,
-    /// The height of the burst that continues.
+    /// The height of the current burst.
     burst: f64,
-    /// The usual height of the bursts that are over.
+    /// The typical height of past bursts.
     bursts: f64,
 }
 
@@ -75,7 +75,7 @@ impl Level {
     #[inline]
     pub(super) fn observe(&mut self, sample: f64, smoothing: Smoothing) {
         let value = f64::from(self.value);
-        // The first sample is no jump: comparisons with its missing value fail.
+        // The first sample is not a jump: comparisons with its missing value fail.
         if sample > value * JUMP_FACTOR || sample * JUMP_FACTOR < value {
             self.jump(sample, smoothing);
         } else {
@@ -125,7 +125,7 @@ impl Background {
         }
     }
 
-    /// Records a sample of a broker on which one unit makes `slope` points.
+    /// Records a sample of a broker with `slope` points per unit.
     pub(super) fn observe(&mut self, sample: f64, slope: f64, smoothing: Smoothing) {
         let smoothing = Smoothing {
             burst_rounds: smoothing.background_rounds,
@@ -144,7 +144,8 @@ impl Background {
         let is_steady =
             self.level.volatility < smoothing.burst_rounds.saturating_mul(STEADY_ROUNDS * 2);
         if rise * slope < -JUMP_POINTS && is_steady {
-            // A fall counts at once. Else a broker would go on giving after its load has left.
+            // A decrease counts immediately. Otherwise a broker would keep shedding after its load
+            // has left.
             self.level.value = f32::NAN;
         }
         self.level.follow(sample, smoothing);

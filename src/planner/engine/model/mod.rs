@@ -1,7 +1,7 @@
 //! A cluster in any number of dimensions, for strategies that use more than five resources.
 //!
-//! Reports become [`Dimension`]s, the [`Observer`] says which load will last, and a strategy tries
-//! moves on the resulting [`Model`].
+//! Reports become [`Dimension`]s, the [`Observer`] estimates the sustained load, and a strategy
+//! tries moves on the resulting [`Model`].
 
 mod cluster;
 mod dimension;

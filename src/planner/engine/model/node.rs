@@ -20,7 +20,7 @@ pub(in crate::planner) struct Node<'a> {
 /// A broker in one dimension. Amounts are in the unit of the limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::planner) struct Gauge {
-    /// The points that one unit makes.
+    /// The points per unit.
     pub(in crate::planner) slope: f64,
     /// The usage that is expected to last.
     pub(in crate::planner) usage: f64,
@@ -34,7 +34,7 @@ pub(in crate::planner) struct Gauge {
     pub(super) factor: f64,
     /// The height of the bursts of its background.
     pub(in crate::planner) burst_height: f64,
-    /// The part of the usage that is room for them.
+    /// The part of the usage that is reserved for them.
     pub(in crate::planner) reserve: f64,
     /// The amount of its biggest bundle.
     pub(in crate::planner) biggest: f64,
@@ -56,13 +56,13 @@ impl<'a> Node<'a> {
         self.score_with(std::iter::repeat(0.0))
     }
 
-    /// Returns the score with these amounts more.
+    /// Returns the score with these amounts added.
     pub(in crate::planner) fn score_with(&self, more: impl Iterator<Item = f64>) -> f64 {
         let gauges = self.gauges.iter().zip(more);
         highest(gauges.map(|(gauge, more)| (gauge.usage + more) * gauge.slope))
     }
 
-    /// Returns the score by the last report alone, with these amounts more.
+    /// Returns the score by the last report alone, with these amounts added.
     pub(in crate::planner) fn present_with(&self, more: impl Iterator<Item = f64>) -> f64 {
         self.score_with(
             self.gauges

@@ -1,4 +1,4 @@
-//! Makes the model of each round from its reports and from those before.
+//! Builds the model of each round from current and earlier reports.
 
 use super::cluster::Model;
 use super::dimension::{Dimension, Report};

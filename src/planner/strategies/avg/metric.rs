@@ -1,6 +1,6 @@
 //! Balancing by a metric of the application, where the reports lack resource usage or traffic.
 //!
-//! The metric stands in for both: it scores the brokers, and it sizes the bundles.
+//! The metric replaces both: it scores the brokers, and it sizes the bundles.
 
 use super::config::Config;
 use crate::planner::engine::model::{Dimension, Report};
@@ -63,7 +63,7 @@ impl MetricLoad {
         })
     }
 
-    /// Removes the stand-ins from a plan, so that it shows no rates that nobody has reported.
+    /// Removes the substitute values from a plan, so that it shows no unreported rates.
     pub(super) fn restore(&self, plan: &mut Plan, reported: &ClusterLoad) -> Findings {
         for planned in &mut plan.moves {
             let owner = reported.brokers.get(&planned.from);

@@ -101,7 +101,7 @@ impl AvgShedder {
         self.hits.counts()
     }
 
-    /// A metric stands in for CPU usage, and counts in full.
+    /// A metric replaces CPU usage, and counts in full.
     fn weights(&self) -> Weights {
         match self.level {
             Some(_) => Weights::default(),

@@ -19,7 +19,7 @@ impl<'a> SearchState<'a> {
         })
     }
 
-    /// Returns why a broker gives no more than it does.
+    /// Returns why a broker does not shed more.
     pub(super) fn stop_reason(&self, index: usize) -> StopReason {
         let Config {
             moves_max,

@@ -100,7 +100,7 @@ impl<'a> SearchState<'a> {
                     best = (self.outcome, self.made.len());
                 }
             } else if std::mem::take(&mut moved_since) {
-                // After other moves, a broker that could not give may have new destinations.
+                // After other moves, a broker that could not shed may have new destinations.
                 stuck.clear();
             } else {
                 break;

@@ -10,7 +10,7 @@ use crate::planner::{BrokerLoad, KeepReason, Traffic};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Item<'a> {
     pub(super) movable: MovableBundle<'a>,
-    /// The points that it makes of its broker's score.
+    /// Its contribution to its broker's score, in points.
     pub(super) size: f64,
     /// Its share of the cluster's traffic, averaged over messages and bytes.
     pub(super) weight: f64,
@@ -18,8 +18,7 @@ pub(super) struct Item<'a> {
     pub(super) is_moved: bool,
 }
 
-/// The bundles that a broker may give, biggest first, names deciding ties; and those that it must
-/// keep.
+/// The bundles that a broker may shed, biggest first and then by name; and those that it must keep.
 #[derive(Debug)]
 pub(super) struct SourceBundles<'a> {
     pub(super) items: Vec<Item<'a>>,

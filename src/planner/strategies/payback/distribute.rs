@@ -1,11 +1,11 @@
-//! Moves that share out the bundles of a surge.
+//! Moves that distribute the bundles of a surge.
 
 use super::round::{CHECKS_MAX, Round};
 use super::targets::EARLY_RATIO;
 use crate::planner::Trigger;
 use crate::planner::engine::model::Step;
 
-/// So many of the hottest and of the coldest brokers in a surge are tried for a move.
+/// How many of the hottest and of the coldest brokers in a surge are tried for a move.
 const ENDS_TRIED: usize = 8;
 
 impl<'a> Round<'a> {
@@ -33,7 +33,7 @@ impl<'a> Round<'a> {
         Some(peaks.gain(&self.model, step))
     }
 
-    /// Finds a move between brokers that are so many points apart in a surge. Returns it with the
+    /// Finds a move between brokers that are this many points apart in a surge. Returns it with the
     /// points of its source there.
     fn find_surge_move(&mut self, apart: f64) -> Option<(Step<'a>, f64)> {
         let peaks = self.peaks.as_ref().filter(|_| !self.is_exhausted())?;

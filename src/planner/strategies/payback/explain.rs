@@ -35,7 +35,7 @@ impl Round<'_> {
         self.yielded.iter().filter(is_skewed).cloned().collect()
     }
 
-    /// Returns the plan. `reason_to_wait` is why load moved nothing, if so.
+    /// Returns the plan. `reason_to_wait` is set if the round did not balance load.
     pub(super) fn finish(mut self, reason_to_wait: Option<&StopReason>) -> Plan {
         let sources: Vec<_> = self.model.steps.iter().map(|step| step.from).collect();
         for (from, trigger) in sources.into_iter().zip(std::mem::take(&mut self.triggers)) {
@@ -65,7 +65,7 @@ impl Round<'_> {
         self.model.plan
     }
 
-    /// Returns why a broker gives no more; `None` if that is up to its bundles.
+    /// Returns why a broker sheds no more; `None` if the reasons of its bundles explain it.
     fn stop_reason(&self, node: usize) -> Option<StopReason> {
         let (points, level) = (self.score(node), self.targets.level);
         if !self.targets.is_hot(self.model.node(node)) {

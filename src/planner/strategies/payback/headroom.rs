@@ -21,7 +21,7 @@ struct Total {
     brokers: usize,
     usage: f64,
     bound: f64,
-    /// The units that make one point.
+    /// The units per point.
     capacity: f64,
 }
 
@@ -119,7 +119,7 @@ impl<'a> Pool {
         })
     }
 
-    /// Returns the points up to which its brokers may hold load that could lie elsewhere; `None` if
+    /// Returns the points up to which its brokers may hold load that could run elsewhere; `None` if
     /// it would not survive even without such load.
     pub(super) fn ceiling(&self, model: &Model<'a>, config: &Config) -> Option<f64> {
         let mut losses = config

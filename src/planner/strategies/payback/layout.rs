@@ -1,4 +1,4 @@
-//! How the bundles of one namespace lie, compared with its places.
+//! Where the bundles of one namespace are, compared with its placement rules.
 
 use super::places::{Places, selects};
 use crate::ids::Namespace;
@@ -6,20 +6,20 @@ use crate::planner::DenyReason;
 use crate::planner::engine::model::{Item, Model, Node};
 use std::collections::BTreeMap;
 
-/// The bundles of a namespace that has places, after the moves so far.
+/// The bundles of a namespace that has placement rules, after the moves so far.
 #[derive(Debug)]
 pub(super) struct Layout<'a> {
     pub(super) places: &'a Places,
     /// Its bundles, each with the node that reported it.
     pub(super) items: Vec<(usize, Item<'a>)>,
-    /// How many lie in each [domain](Places::domain).
+    /// How many are in each [domain](Places::domain).
     counts: BTreeMap<&'a str, usize>,
-    /// How many lie on brokers that may not have them.
+    /// How many are on brokers that may not have them.
     outside: usize,
 }
 
 impl<'a> Layout<'a> {
-    /// Returns the layout of each namespace that has places.
+    /// Returns the layout of each namespace that has placement rules.
     pub(super) fn all(
         places: &'a BTreeMap<Namespace, Places>,
         model: &Model<'a>,
@@ -57,7 +57,7 @@ impl<'a> Layout<'a> {
         all
     }
 
-    /// Whether a bundle lies where it may not, or the bundles are spread too unevenly.
+    /// Whether a bundle is on a forbidden broker, or the bundles are spread too unevenly.
     pub(super) fn is_broken(&self) -> bool {
         self.outside > 0 || self.is_skewed()
     }

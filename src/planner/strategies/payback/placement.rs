@@ -1,4 +1,4 @@
-//! Places bundles without an owner by the same loads and places as the plans.
+//! Places bundles without an owner by the same loads and placement rules as the plans.
 
 use super::config::Config;
 use super::places::{Places, selects};
@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 /// For how many rounds of reports a bundle is remembered that no broker reports.
 const REPORTS_KEPT: u8 = 3;
 
-/// Leaves the candidates that the places of a namespace allow. Of these another placement chooses,
-/// or else the one that is the coldest with the bundle.
+/// Filters the candidates by a namespace's placement rules. An inner placement chooses among the
+/// rest; without one, the broker with the lowest resulting score wins.
 #[derive(Debug)]
 pub(super) struct ByPlaces {
     config: Config,
@@ -78,7 +78,7 @@ impl ByPlaces {
         }
     }
 
-    /// Returns the most points that `pick` makes of a broker's usage and a bundle's amount.
+    /// Returns the highest points that `pick` computes from a broker's usage and a bundle's amount.
     pub(super) fn highest(
         &self,
         broker: &BrokerId,
@@ -103,7 +103,7 @@ impl ByPlaces {
         broken.map(|(namespace, _)| namespace.clone()).collect()
     }
 
-    /// Returns how many bundles of a namespace lie in each [domain](Places::domain).
+    /// Returns how many bundles of a namespace are in each [domain](Places::domain).
     fn counts(
         &self,
         namespace: &Namespace,
@@ -160,7 +160,7 @@ impl ByPlaces {
         }
     }
 
-    /// Adds a bundle to a broker with 1, or takes it away with -1.
+    /// Adds a bundle's load to a broker with 1, or removes it with -1.
     pub(super) fn adjust_load(
         &mut self,
         bundle: &BundleId,
@@ -175,7 +175,7 @@ impl ByPlaces {
         }
     }
 
-    /// Returns the points of a broker with these amounts more; `None` without a valid report.
+    /// Returns the points of a broker with these amounts added; `None` without a valid report.
     fn points_with(&self, broker: &BrokerId, amounts: &[f64]) -> Option<f64> {
         let gauges = self.brokers.get(broker)?.gauges.iter().zip(amounts);
         let points = gauges.map(|((usage, slope), more)| (usage + more) * slope);

@@ -1,4 +1,4 @@
-//! What a move costs, and whether it earns that in time.
+//! The cost of a move, and whether it is repaid in time.
 
 use super::config::Config;
 use crate::ids::{BundleId, Namespace};
@@ -50,8 +50,7 @@ impl<'a> Prices<'a> {
         seconds.unwrap_or(0.0).max(self.config.move_seconds_min)
     }
 
-    /// Checks that a gain in points earns a price in time. Each point earns a hundredth of a second
-    /// in each second.
+    /// Checks that a gain in points repays a cost in time. Each point repays 10 ms per second.
     pub(super) fn check(&self, seconds: f64, gain: f64) -> Result<(), KeepReason> {
         let payback = self.config.payback.as_secs_f64();
         if gain.is_nan() || gain < GAIN_MIN {

@@ -1,4 +1,4 @@
-//! Moves that places and headroom ask for, however even the load is.
+//! Moves that placement rules and headroom require, even if the load is balanced.
 
 use super::headroom::Pool;
 use super::layout::Layout;
@@ -14,7 +14,7 @@ type Filter<'a> = fn(&Layout<'a>, &Node<'a>) -> bool;
 const PREFERRED_TRIED: usize = 4;
 
 impl<'a> Round<'a> {
-    /// Makes the moves that the rules ask for, the strictest rule first.
+    /// Makes the moves that the rules require, the strictest rule first.
     pub(super) fn repair(&mut self) {
         let namespaces = self.config.places.keys();
         for namespace in namespaces.clone() {
@@ -102,7 +102,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Moves load that may lie anywhere off the brokers that must take over from each other.
+    /// Moves unrestricted load off the brokers that must take over from each other.
     fn reserve_headroom(&mut self) {
         let (model, config) = (&self.model, self.config);
         let pools = Pool::required(model, &self.layouts);
@@ -130,7 +130,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Lets a node give to others until it is below a ceiling, the lightest bundles first.
+    /// Sheds from a node until it is below a ceiling, the lightest bundles first.
     fn shed_to_ceiling(&mut self, from: usize, ceiling: f64, others: &mut [usize]) {
         for &item in self.model.movable(from).iter() {
             if self.score(from) <= ceiling || self.is_exhausted() {

@@ -11,7 +11,7 @@ use crate::planner::engine::model::{Model, Step};
 use crate::planner::{Context, DenyReason, KeepReason, Trigger};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of moves that each part of a round looks at.
+/// The maximum number of moves that each phase of a round examines.
 pub(super) const CHECKS_MAX: u64 = 500_000;
 
 /// A plan under construction.
@@ -22,7 +22,7 @@ pub(super) struct Round<'a> {
     pub(super) prices: Prices<'a>,
     pub(super) peaks: Option<Peaks<'a>>,
     pub(super) layouts: BTreeMap<&'a Namespace, Layout<'a>>,
-    /// The pools that keep room, each with its [ceiling](Pool::ceiling).
+    /// The pools that reserve headroom, each with its [ceiling](Pool::ceiling).
     pub(super) ceilings: Vec<(Pool, f64)>,
     pub(super) targets: Targets,
     pub(super) checks_left: u64,
@@ -103,12 +103,13 @@ impl<'a> Round<'a> {
         let (hot_after, cold_after) = self.model.after(step);
         let bonus = self.bonus(step);
         let relieves = from.amounts(&step.item).nth(from.fullest()) > Some(0.0);
-        // No bundle goes into a burst, however short.
+        // No bundle moves to a broker in a burst, however short the burst is.
         let heats = to.present_with(from.amounts(&step.item)) >= hot.max(from.present()) + bonus;
         if heats || !relieves && bonus <= 0.0 {
             return Err(KeepReason::WouldNotGain);
         }
-        // Both are the same between equal machines. The second spares a small one being emptied.
+        // Both are the same between equal machines. The second keeps a small machine from being
+        // emptied.
         let gain = (hot - cold_after).min(f64::midpoint(hot - cold_after, hot_after - cold));
         self.prices.check(self.price(step), gain + bonus)?;
         self.permit(step)
@@ -147,7 +148,7 @@ impl<'a> Round<'a> {
         *self.moved.entry((step.to, namespace)).or_default() += sign;
     }
 
-    /// Checks that a move is allowed, whatever it earns.
+    /// Checks that a move is allowed, whatever its gain.
     pub(super) fn permit(&mut self, step: &Step<'a>) -> Result<(), KeepReason> {
         self.checks_left = self.checks_left.saturating_sub(1);
         self.permit_checks += 1;
@@ -190,7 +191,7 @@ impl<'a> Round<'a> {
         self.model.make(step);
     }
 
-    /// Takes back all but the first `keep` moves.
+    /// Undoes all but the first `keep` moves.
     pub(super) fn undo(&mut self, keep: usize) {
         self.triggers.truncate(keep);
         while self.model.steps.len() > keep

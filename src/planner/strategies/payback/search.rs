@@ -5,22 +5,23 @@ use crate::planner::Trigger;
 use crate::planner::engine::model::{Item, Step};
 use std::collections::BTreeSet;
 
-/// The most looks for one move, so that a broker whose bundles must stay leaves some to others.
+/// The maximum number of checks for one move, so that a broker with immovable bundles cannot use
+/// them all.
 const CHECKS_OF_MOVE_MAX: u64 = 20_000;
 
 /// The search for a move ends after this many brokers to which no bundle would repay its cost.
 const DESTINATIONS_TRIED: usize = 12;
 
-/// Of the coldest brokers, so many are asked to make room for a big bundle.
+/// How many of the coldest brokers are tried as the host of a big bundle.
 const HOSTS_TRIED: usize = 8;
 
 /// A bundle of fewer points is taken only if no bigger one fits.
 const WANTED_POINTS_MIN: f64 = 1.25;
 
-/// A broker that keeps room prefers bundles of at most so many points.
+/// A broker that reserves headroom prefers bundles of at most this many points.
 const SMALL_POINTS: f64 = 5.0;
 
-/// So many more bundles are looked at for a cheaper one.
+/// How many more bundles to examine for a cheaper move.
 const CHEAPER_TRIED: usize = 16;
 
 /// Bundles whose points differ by no more than this share are equal choices.
@@ -30,7 +31,7 @@ const EQUAL_RATIO: f64 = 1e-4;
 const EQUAL_TRIED: usize = 64;
 
 impl<'a> Round<'a> {
-    /// Lets the hottest broker that can give do so, until none can.
+    /// Repeatedly sheds from the hottest broker that can shed, until none can.
     pub(super) fn even_out(&mut self) {
         self.checks_left = CHECKS_MAX;
         let mut stuck = BTreeSet::new();
@@ -49,7 +50,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Returns the nodes that one should shed to, coldest first: one of the two misses the aim.
+    /// Returns the nodes that one should shed to, coldest first: one of the two misses its target.
     pub(super) fn colder(&self, from: usize) -> impl Iterator<Item = usize> {
         let (points, is_hot) = (self.score(from), self.targets.is_hot(self.model.node(from)));
         self.model.coldest_first().take_while(move |to| {
@@ -78,7 +79,7 @@ impl<'a> Round<'a> {
             if let Some(step) = self.fit(from, to) {
                 return Some(step);
             }
-            // Where only a rule stood in the way, a hotter broker may still do.
+            // If only a rule prevented the move, a hotter broker may still qualify.
             fruitless += usize::from(asked == self.permit_checks);
         }
         None
@@ -101,7 +102,7 @@ impl<'a> Round<'a> {
                 .or_else(|| lighter.next())?;
             Some(Step { item, from, to })
         });
-        // A move that gathers a surge is the last resort of brokers that are far apart.
+        // A move that concentrates a surge is the last resort for brokers that are far apart.
         let is_far = self.score(from) - self.score(to) > self.config.tolerance_points;
         let mut resort = None;
         let best = closest.find(|step| {
@@ -159,7 +160,7 @@ impl<'a> Round<'a> {
         let ratio = slope(to) / slope(from);
         let (hot, cold) = (self.score(from), self.score(to));
         let to_level = (hot - self.targets.level).min((self.targets.level - cold) / ratio);
-        // Small bundles swing less, and let a broker adjust its room.
+        // Small bundles swing less, and let a broker adjust its headroom.
         let most = if self.model.node(to).has_headroom_reserve() {
             SMALL_POINTS / ratio
         } else {
@@ -171,8 +172,8 @@ impl<'a> Round<'a> {
             .min((hot - cold) / (1.0 + ratio))
     }
 
-    /// Moves a bundle that is too big for every other broker to one that gives smaller ones away
-    /// for it. Keeps these moves if all their brokers end clearly below where the source was.
+    /// Moves a bundle that is too big for every other broker to one that sheds smaller ones in
+    /// exchange. Keeps these moves if all their brokers end clearly below where the source was.
     fn exchange(&mut self, from: usize, trigger: &Trigger) -> bool {
         let (hot, margin) = (self.score(from), self.config.trigger_points / 2.0);
         if hot <= self.targets.level + margin {

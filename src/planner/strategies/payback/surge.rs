@@ -1,12 +1,12 @@
-//! Bundles that burst together, again and again.
+//! Bundles that repeatedly burst together.
 
 use crate::ids::{BundleId, IdMap};
 use crate::planner::engine::model::{Item, Model, Node, Step};
 
-/// A burst that lifts no broker by so many points is not remembered.
+/// A burst that lifts no broker by this many points is not remembered.
 const POINTS_MIN: f64 = 6.0;
 
-/// A burst is forgotten after so many rounds without it.
+/// A burst is forgotten after this many rounds without it.
 const ROUNDS_KEPT: u32 = 240;
 
 /// The last big burst of bundles.
@@ -19,11 +19,11 @@ pub(super) struct Surge {
     /// The greatest sum of these in one round.
     total: f64,
     rounds_ago: u32,
-    /// Whether mostly the same bundles made an earlier one.
+    /// Whether an earlier burst had mostly the same bundles.
     has_returned: bool,
 }
 
-/// What a surge that returns would do to the brokers, after the moves so far.
+/// The effect of a recurring surge on the brokers, after the moves so far.
 #[derive(Debug)]
 pub(super) struct Peaks<'a> {
     surge: &'a Surge,
@@ -74,7 +74,7 @@ impl Surge {
         }
         self.metric = metric;
         self.total = self.total.max(total);
-        // Reports are of different moments, so one round may show only a part of it.
+        // Reports have different timestamps, so one round may show only a part of it.
         self.rises.extend(
             rises
                 .into_iter()
@@ -82,7 +82,7 @@ impl Surge {
         );
     }
 
-    /// Returns what it would do to a cluster; `None` unless it has returned.
+    /// Returns its effect on a cluster; `None` unless it has recurred.
     pub(super) fn peaks(&self, model: &Model<'_>) -> Option<Peaks<'_>> {
         let dimension = model
             .dimension(&self.metric)
@@ -105,7 +105,7 @@ impl Peaks<'_> {
         self.surge.rises.get(item.bundle).copied().unwrap_or(0.0)
     }
 
-    /// Returns the points of a node in the surge, with this amount more.
+    /// Returns the points of a node in the surge, with this amount added.
     pub(super) fn points(&self, model: &Model<'_>, node: usize, more: f64) -> f64 {
         let gauge = model.node(node).gauges.get(self.dimension);
         let both = gauge.zip(self.rises.get(node));

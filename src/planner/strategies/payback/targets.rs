@@ -1,4 +1,4 @@
-//! Where the brokers should stand, and how exactly.
+//! The target score of the brokers, and its tolerances.
 
 use super::config::Config;
 use crate::planner::engine::model::{Model, Node};
@@ -6,14 +6,15 @@ use crate::planner::engine::model::{Model, Node};
 /// The biggest bundle is expected to reach this multiple of its lasting load periodically.
 const SWING: f64 = 1.15;
 
-/// The share of a burst of other programs for which a broker keeps room. With half, it would be as
-/// far below the others between bursts as above them in one; but calm rounds are more frequent.
+/// The share of a background burst for which a broker reserves headroom. With half, it would be as
+/// far below the others between bursts as above them in one; but steady rounds are more frequent.
 const RESERVE_RATIO: f64 = 0.45;
 
 /// A broker within this share of the level needs no move: loads vary by as much.
 const SLACK_RATIO: f64 = 0.1;
 
-/// A bundle that stands so many triggers above the level keeps the cluster uneven in any case.
+/// A bundle that exceeds the level by this multiple of the trigger keeps the cluster uneven in any
+/// case.
 const UNFIXABLE_RATIO: f64 = 1.6;
 
 /// A tight cluster is evened out from this share of the trigger on.
@@ -29,21 +30,21 @@ pub(super) struct Targets {
     pub(super) level: f64,
     /// The round acts if two brokers differ by more points.
     pub(super) trigger: f64,
-    /// A broker gives if it is more points above the level.
+    /// A broker sheds if it exceeds the level by more points.
     above: f64,
-    /// A broker gets if it is more points below the level.
+    /// A broker receives if it is below the level by more points.
     pub(super) below: f64,
 }
 
 impl Targets {
-    /// Keeps room on the brokers where other programs burst, and returns the aim with that room.
+    /// Reserves headroom on the brokers with background bursts, and returns the resulting targets.
     pub(super) fn reserve(model: &mut Model<'_>, config: &Config) -> Self {
         let nodes = model.coldest_first().map(|index| model.node(index));
         let biggest = nodes
             .flat_map(|node| &node.gauges)
             .map(|gauge| gauge.biggest * gauge.slope);
         let excess = (biggest.fold(0.0, f64::max) * SWING - level(model)).max(0.0);
-        // Room below the level and a bundle above it add up to the spread of calm rounds.
+        // Headroom below the level and a bundle above it add up to the spread of steady rounds.
         let room = (config.trigger_points - excess).max(0.0);
         model.reserve(|burst_height| (burst_height * RESERVE_RATIO).min(room));
         let level = level(model);
@@ -69,7 +70,7 @@ impl Targets {
         node.score() > self.level + slack
     }
 
-    /// Whether a broker should get.
+    /// Whether a broker should receive.
     pub(super) fn is_cold(&self, node: &Node<'_>) -> bool {
         node.score() < self.level - self.below
     }

@@ -1,24 +1,24 @@
-//! When load is no reason to move anything.
+//! Decides when a round waits instead of balancing load.
 
 use super::round::Round;
 use crate::planner::engine::model::Node;
 use crate::planner::{Context, StopReason};
 
-/// A new leader does not wait to see whether so many points of difference last.
+/// A new leader acts immediately on a difference above this many points.
 const SEVERE_POINTS: f64 = 40.0;
 
 /// A rolling restart is left alone while no broker is above this share of its limit.
 const RESTART_LIMIT_RATIO: f64 = 0.8;
 
 impl<'a> Round<'a> {
-    /// Returns why load moves nothing in this round, if so.
+    /// Returns why this round does not balance load, if it does not.
     pub(super) fn reason_to_wait(&self, context: &Context) -> Option<StopReason> {
         let (difference, lasting) = (self.spread(Node::present), self.spread(Node::steady));
         let threshold = self.targets.trigger;
         let is_new = context
             .observed
             .is_some_and(|observed| observed < self.config.burst_time);
-        // The reports would show a lack of room only in the next burst.
+        // The reports would show a lack of headroom only in the next burst.
         let lacks_room = self.model.nodes.iter().any(Node::has_headroom_reserve)
             && self.spread(Node::score) > self.config.tolerance_points;
         if difference <= threshold && !lacks_room {
@@ -42,7 +42,7 @@ impl<'a> Round<'a> {
         self.sources().all(|node| node.score() <= limit)
     }
 
-    /// Returns the hottest score of the brokers that can give, minus the coldest of all.
+    /// Returns the hottest score of the brokers that can shed, minus the coldest of all.
     fn spread(&self, score_of: fn(&Node<'a>) -> f64) -> f64 {
         let coldest = self.active().map(score_of).reduce(f64::min).unwrap_or(0.0);
         self.sources().map(score_of).fold(coldest, f64::max) - coldest

@@ -193,7 +193,7 @@ impl ThresholdShedder {
         self.shed(draft, top, amount);
     }
 
-    /// Sheds so many bytes per second, if that is worth a move.
+    /// Sheds this many bytes per second, if that is worth a move.
     fn shed<'a>(&self, draft: &mut Draft<'a>, broker: (&'a BrokerId, &'a BrokerLoad), amount: f64) {
         let minimum = self.config.throughput_min;
         if amount < minimum {

@@ -48,7 +48,7 @@ impl ThresholdShedder {
         }
     }
 
-    /// Lets one broker give if it is far above the average.
+    /// Sheds from one broker if it is far above the average.
     fn relieve<'a>(
         &self,
         rebalancer: &mut Rebalancer<'a>,
@@ -87,8 +87,7 @@ impl ThresholdShedder {
         rebalancer.draft.stop(participant.broker.id, stopped);
     }
 
-    /// Lets the most loaded broker that was not triggered yet give if another one is far below the
-    /// average.
+    /// Sheds from the most loaded untriggered broker if another one is far below the average.
     fn fill_the_coldest<'a>(
         &self,
         rebalancer: &mut Rebalancer<'a>,

@@ -6,7 +6,7 @@ use crate::ids::{BrokerId, BundleId};
 use crate::planner::engine::draft::{Destination, Draft};
 use crate::planner::{Amount, BundleLoad, KeepReason, Measure, Trigger};
 
-/// After a swap, the giver must have less than this share of its bytes.
+/// After a swap, the source must have less than this share of its bytes.
 const SWAP_SHARE_MAX: f64 = 0.75;
 
 /// Two brokers, and the bundles chosen so far.
@@ -15,7 +15,7 @@ pub(super) struct Exchange<'a, 'c> {
     config: &'c Config,
     top: ReportedBroker<'a>,
     bottom: ReportedBroker<'a>,
-    /// Bytes per second of the giver.
+    /// Bytes per second of the source.
     top_bytes: f64,
     /// Bytes per second of the receiver.
     bottom_bytes: f64,

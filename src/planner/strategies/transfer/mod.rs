@@ -132,7 +132,7 @@ impl TransferShedder {
         self.hits > self.config.rounds_exceeded
     }
 
-    /// Lets one broker after the other give while the cluster is uneven.
+    /// Sheds from one broker at a time while the cluster is uneven.
     fn shed(&mut self, draft: &mut Draft<'_>) -> Option<Skip> {
         let mut ranking = match self.rank(draft) {
             Ok(ranking) => ranking,
@@ -165,7 +165,7 @@ impl TransferShedder {
         None
     }
 
-    /// Lets one broker give to another. Returns the load that moves.
+    /// Sheds from one broker to another. Returns the load that moves.
     fn relieve<'a>(
         &self,
         draft: &mut Draft<'a>,

@@ -55,7 +55,7 @@ impl<'a> Ranking<'a> {
         self.statistics
     }
 
-    /// Whether one more broker may give.
+    /// Whether one more broker may shed.
     pub(super) fn has_next_source(&self, config: &Config) -> bool {
         self.served < config.brokers_max && self.bottom + 1 < self.top
     }

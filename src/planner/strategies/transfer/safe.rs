@@ -33,7 +33,7 @@ impl TransferShedder {
         Some(StopReason::CoolDown { since, delay })
     }
 
-    /// Lets one broker after the other give while the cluster is uneven.
+    /// Sheds from one broker at a time while the cluster is uneven.
     fn even_out(&mut self, rebalancer: &mut Rebalancer<'_>) -> Option<Skip> {
         let mut givers = rebalancer.hottest_first().into_iter().peekable();
         let Some(first) = givers.peek() else {
@@ -61,7 +61,7 @@ impl TransferShedder {
         None
     }
 
-    /// Returns why the next giver should shed.
+    /// Returns why the next source should shed.
     fn uneven(&self, rebalancer: &Rebalancer<'_>, giver: &Participant<'_>) -> Option<Uneven> {
         let extreme = |participant: &Participant<'_>| Extreme {
             usage: participant.broker.score() / 100.0,

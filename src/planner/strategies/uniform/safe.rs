@@ -84,7 +84,7 @@ impl UniformShedder {
         }
     }
 
-    /// Lets the busiest broker give. Returns the traffic given, per second.
+    /// Sheds from the busiest broker. Returns the traffic shed, per second.
     fn relieve<'a>(&self, rebalancer: &mut Rebalancer<'a>, spread: &Spread<'a>) -> f64 {
         let Spread {
             measure,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 const LOWER: &str = "acme/orders/0x00000000_0x80000000";
 const UPPER: &str = "acme/orders/0x80000000_0xffffffff";
 
-/// A report to which nothing needs to be noted.
+/// A report that causes no notes.
 fn plain() -> Value {
     let usage = json!({"usage": 50.0, "limit": 200.0});
     let stats = json!({
@@ -40,14 +40,14 @@ fn read_json(value: &Value) -> Reading {
     read(value).unwrap()
 }
 
-/// A bundle's load to which nothing needs to be noted.
+/// A bundle's load that causes no notes.
 fn stats_with_topics(topics: u64) -> Value {
     let mut stats = plain()["lastStats"][LOWER].clone();
     stats["topics"] = json!(topics);
     stats
 }
 
-/// Why a well-formed text is no usable report.
+/// Why a well-formed text is not a usable report.
 fn read_error(value: &Value) -> Error {
     match read(value) {
         Err(ReadError::Report(error)) => error,
@@ -276,7 +276,8 @@ fn total_below_the_sum_over_the_bundles_does_not_count() {
     let expected =
         "below_sum: msgThroughputIn is 20, less than the sum over the bundles, which counts";
     assert_eq!(notes(&reading), [expected]);
-    // Rounding is no contradiction, and a broker may have traffic beside that of its bundles.
+    // Rounding is not a contradiction, and a broker may have traffic in addition to that of its
+    // bundles.
     for total in [1999.0, 9000.0] {
         let reading = read_json(&with(|r| r["msgThroughputIn"] = json!(total)));
         assert_eq!(reading.report.traffic.throughput_in, total);

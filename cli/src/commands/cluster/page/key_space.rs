@@ -10,7 +10,7 @@ use deedbook::table::{Destination, Table};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most namespaces in the picture.
+/// The maximum number of namespaces in the picture.
 const STRIPS_MAX: usize = 24;
 
 /// Bundles within the same 1/256 of the key space share a segment.

@@ -19,10 +19,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tiny_http::{Header, Method, Request, Response, Server};
 
-/// How often to look for Ctrl-C.
+/// How often to check for Ctrl-C.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How long a state is shown before the cluster is looked at again.
+/// How long a state is shown before the cluster is polled again.
 const KEPT: Duration = Duration::from_millis(900);
 
 /// What a browser may do with the page: load what this server has, and nothing else.
@@ -40,7 +40,7 @@ pub(super) struct Page {
     listen: SocketAddr,
 }
 
-/// What the server has.
+/// The state of the server.
 struct Site {
     observer: Observer,
     /// The last state, and when it was seen.
@@ -157,8 +157,8 @@ impl Site {
     }
 }
 
-/// Whether the browser names this machine. A page from elsewhere could have a name of its own lead
-/// here, and then read the answers.
+/// Whether the browser names this machine. This prevents DNS rebinding, by which a foreign page
+/// could read the responses.
 fn is_for_this_machine(request: &Request) -> bool {
     let mut headers = request.headers().iter();
     let host = headers.find(|header| header.field.equiv("Host"));

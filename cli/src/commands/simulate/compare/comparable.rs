@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The runs that can be compared.
 #[derive(Debug)]
 pub(super) struct Comparable {
-    /// The seeds that every remaining variant was played with.
+    /// The seeds that every remaining variant was run with.
     pub(super) seeds: Vec<u64>,
     /// The indices of the remaining variants, in order.
     pub(super) variants: Vec<usize>,
@@ -72,7 +72,7 @@ impl Comparable {
         })
     }
 
-    /// Makes all runs as long as the longest. A run ends when its cluster is at rest, so a quick
+    /// Makes all runs as long as the longest. A run ends when its cluster has settled, so a quick
     /// strategy would otherwise have fewer good rounds in its averages than a slow one.
     pub(super) fn aligned(mut self, interval: Duration) -> Self {
         let lengths = self

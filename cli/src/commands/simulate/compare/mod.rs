@@ -1,4 +1,4 @@
-//! `deedbook simulate --strategy`: plays a scenario with several strategies and the same seeds.
+//! `deedbook simulate --strategy`: runs a scenario with several strategies and the same seeds.
 
 mod comparable;
 mod data;
@@ -133,7 +133,7 @@ impl Compare {
         variants: &[Variant],
         comparable: &Comparable,
     ) -> Compared {
-        // Who asks for measures wants their ranges, too.
+        // Explicitly chosen measures are shown with their ranges.
         let details = Details {
             wanted: asked.details.wanted || !self.measure.is_empty(),
         };

@@ -27,7 +27,7 @@ pub(super) struct Compared {
     /// What happened, for runs with the first seed.
     pub(super) events: Vec<EventOutput>,
     pub(super) variants: Vec<VariantOutput>,
-    /// The ideal, and then each variant beside it.
+    /// The ideal, and then each variant compared with it.
     pub(super) ideal: Vec<IdealRow>,
     /// The measures in the output.
     #[serde(skip)]

@@ -167,7 +167,7 @@ fn rows(output: &Compared, measures: &[(usize, &Measure)]) -> Markup {
     }
 }
 
-/// The place of the best median; none if another one looks the same.
+/// The index of the best median; none if another one looks the same.
 fn best(medians: &[Option<f64>], better: Better) -> Option<usize> {
     let known = medians.iter().enumerate();
     let known = known.filter_map(|(place, median)| Some((place, (*median)?)));

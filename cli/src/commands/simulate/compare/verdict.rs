@@ -5,7 +5,7 @@ use super::performance::Performance;
 use crate::judge::Gain;
 use crate::measures::shown;
 
-/// The verdict, and the place of the best strategy; none if several do equally well.
+/// The verdict, and the index of the best strategy; none if several do equally well.
 pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
     let mut order: Vec<(usize, &VariantOutput)> = variants.iter().enumerate().collect();
     order.sort_by(|(_, one), (_, other)| one.standing.cost().total_cmp(&other.standing.cost()));
