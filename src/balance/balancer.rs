@@ -120,6 +120,7 @@ impl Balancer {
     /// any bundle is unloaded. The placement sees every load and every plan. Default: none; then
     /// such bundles only leave their owner, and are placed when a client looks them up.
     #[must_use]
+    #[doc(alias = "with_placement")]
     pub fn placing(mut self, placement: Box<dyn Placement>) -> Self {
         self.placement = Some(Constrained::new(placement, Constraints::default()));
         self
@@ -360,6 +361,7 @@ impl Balancer {
     }
 
     /// Replaces the strategy, from the next round on.
+    #[doc(alias = "set_shedder")]
     pub fn decide_by(&mut self, shedder: Box<dyn Shedder>) {
         self.fresh = shedder.boxed_clone();
         self.cool_down = shedder.cool_down().unwrap_or(self.config.cool_down);
@@ -381,6 +383,7 @@ impl Balancer {
     }
 
     /// Returns the requested moves that have not ended.
+    #[doc(alias = "in_flight")]
     pub fn under_way(&self) -> impl Iterator<Item = &Transfer> {
         self.requested.values()
     }

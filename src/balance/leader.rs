@@ -260,6 +260,7 @@ impl LeaderBalancer {
 
     /// Records which bundles have moved, by earlier leaders or manually. They do not move again
     /// until they have cooled down.
+    #[doc(alias = "record_moves")]
     pub fn note_moved(&mut self, recent: &RecentMoves) {
         for (bundle, departure) in recent.moved() {
             self.balancer.note_moved(bundle, departure);
@@ -313,6 +314,7 @@ impl LeaderBalancer {
     /// Plans like the next round, without changing anything. Leaves open destinations open.
     #[doc(hidden)]
     #[must_use]
+    #[doc(alias = "preview")]
     pub fn rehearse(&self, view: &LoadView, constraints: &Constraints) -> Plan {
         self.balancer.planner().plan(&view.load, constraints).0
     }
@@ -397,6 +399,7 @@ impl LeaderBalancer {
     }
 
     /// Returns the requested moves that have not ended.
+    #[doc(alias = "in_flight")]
     pub fn under_way(&self) -> impl Iterator<Item = &Transfer> {
         self.balancer.under_way()
     }

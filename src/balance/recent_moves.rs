@@ -53,6 +53,7 @@ impl RecentMoves {
 
     /// Processes an entry that the table has applied: records the bundles that it takes from their
     /// owners, if the leader wrote it.
+    #[doc(alias = "record")]
     pub fn note(
         &mut self,
         now: Tick,

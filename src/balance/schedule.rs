@@ -20,6 +20,7 @@ pub struct Schedule {
     /// second restart on. For the same time, new brokers that may be the surge of a deploy get only
     /// a tenth of all bundles.
     /// Default: none; 60 s if a strategy is given without a schedule.
+    #[doc(alias = "rollout_pause")]
     pub roll_out_pause: Duration,
 }
 

@@ -157,6 +157,7 @@ impl Splitter {
     }
 
     /// Returns the requested splits that have not ended.
+    #[doc(alias = "in_flight")]
     pub fn under_way(&self) -> impl Iterator<Item = &SplitOrder> {
         self.under_way.values()
     }

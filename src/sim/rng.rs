@@ -39,6 +39,7 @@ impl Rng {
 
 /// A range of durations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "DurationRange")]
 pub struct Span {
     /// The shortest time.
     pub min: Duration,

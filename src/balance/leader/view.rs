@@ -60,6 +60,7 @@ impl LeaderBalancer {
 
     /// The first step of [`run`](Self::run): selects fresh reports of brokers that may own bundles.
     /// Other brokers are excluded, so that no bundle moves to a missing broker.
+    #[doc(alias = "load_view")]
     pub fn look(
         &mut self,
         now: Tick,

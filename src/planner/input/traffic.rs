@@ -33,6 +33,7 @@ impl Traffic {
 
     /// Whether all numbers are finite and none is negative.
     #[must_use]
+    #[doc(alias = "is_valid")]
     pub fn is_sound(&self) -> bool {
         let sound = |number: f64| number.is_finite() && number >= 0.0;
         sound(self.message_rate_in)

@@ -6,6 +6,7 @@ use crate::ids::{BrokerId, BundleId};
 /// Spreads bundles evenly by a hash of bundle and broker: the broker with the highest hash gets the
 /// bundle. So a broker that joins or leaves moves no bundle between the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[doc(alias = "RandomPlacement")]
 pub struct AtRandom {
     seed: u64,
 }

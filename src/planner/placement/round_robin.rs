@@ -63,6 +63,7 @@ impl Placement for RoundRobin {
 /// Returns one candidate after the other by name, whatever their load. Continues after the last
 /// chosen name, so it notices new and missing brokers at once.
 #[derive(Clone, Debug, Default)]
+#[doc(alias = "SafeRoundRobin")]
 pub struct InTurn {
     last: Option<BrokerId>,
 }

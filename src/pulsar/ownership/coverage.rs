@@ -32,6 +32,7 @@ pub struct Overlap {
 impl Coverage {
     /// Whether every key belongs to exactly one bundle.
     #[must_use]
+    #[doc(alias = "is_complete")]
     pub fn is_whole(&self) -> bool {
         self.overlaps.is_empty() && self.gaps.is_empty()
     }

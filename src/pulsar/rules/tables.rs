@@ -42,6 +42,7 @@ pub struct Transition {
 
 /// What must hold for the brokers of a new record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[doc(alias = "Condition")]
 pub enum Term {
     /// It names no destination.
     NoDestination,

@@ -80,6 +80,7 @@ impl Rules {
     /// # Errors
     ///
     /// The [`Violation`] for which brokers drop it.
+    #[doc(alias = "validate")]
     pub fn judge(
         &self,
         kept: Option<&PulsarRecord>,

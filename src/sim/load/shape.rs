@@ -71,6 +71,7 @@ pub struct Spikes {
 /// Random ups and downs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[doc(alias = "RandomWalk")]
 pub struct Wander {
     /// The largest deviation up and down, in percent.
     pub percent: f64,

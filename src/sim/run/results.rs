@@ -46,6 +46,7 @@ pub struct Round {
 
 /// How a scenario ended.
 #[derive(Clone, Debug)]
+#[doc(alias = "FinalState")]
 pub struct Ending {
     /// The load that would be reported at the end.
     pub load: ClusterLoad,

@@ -37,6 +37,7 @@ pub struct Scenario {
     pub reporting: Reporting,
     /// About how long a bundle that moves is unavailable: half of the time for the release, half
     /// for the takeover. Default: 200 ms.
+    #[doc(alias = "handover")]
     pub hand_over: Duration,
     /// How long the clients of a bundle that moved take to reconnect. Default: 0.
     pub reconnect: Duration,
@@ -138,6 +139,7 @@ impl Scenario {
     /// Lets the next owner of a bundle prepare while the current one serves, as in protocol
     /// version 2. Of a planned [`hand_over`](Self::hand_over), clients then miss only the release.
     /// Call it after replacing the [`load`](Self::load), which holds this setting.
+    #[doc(alias = "prepare_handovers")]
     pub const fn prepare_hand_overs(&mut self) {
         self.load.prepares = true;
     }

@@ -95,6 +95,7 @@ impl Scenario {
 
     /// Sets the [`roll_out_pause`](crate::balance::Schedule::roll_out_pause). Default: 60 s, and
     /// none in reference mode. Call it after replacing the [`load`](Self::load).
+    #[doc(alias = "set_rollout_pause")]
     pub const fn set_roll_out_pause(&mut self, pause: Duration) {
         self.load.roll_out_pause = Some(pause);
     }

@@ -59,6 +59,7 @@ pub struct Hits {
 impl Hits {
     /// Whether there were enough rounds.
     #[must_use]
+    #[doc(alias = "is_reached")]
     pub const fn suffice(self) -> bool {
         self.count >= self.needed
     }

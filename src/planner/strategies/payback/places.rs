@@ -23,6 +23,7 @@ pub type Selector = BTreeMap<String, BTreeSet<String>>;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 #[must_use]
+#[doc(alias = "PlacementRules")]
 pub struct Places {
     /// The only brokers that may have them. Default: all.
     pub require: Selector,
