@@ -90,7 +90,7 @@ impl AfterMove {
     }
 
     /// Builds the move with this result; `shown` picks the forecast of the scores.
-    pub(crate) fn to_move(
+    pub(crate) fn build_move(
         &self,
         movable: &MovableBundle<'_>,
         (from, to): (&BrokerId, &BrokerId),

@@ -362,7 +362,7 @@ impl<'a> Rebalancer<'a> {
             return;
         };
         self.draft.guard.record_move(movable, from_id, to_id);
-        let planned = after.to_move(movable, (from_id, to_id), Scores::worst);
+        let planned = after.build_move(movable, (from_id, to_id), Scores::worst);
         self.draft.plan.moves.push(planned);
         let traffic = movable.load.short_term;
         for (index, projection, sign) in [(from, after.source, -1.0), (to, after.destination, 1.0)]

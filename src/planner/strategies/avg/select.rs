@@ -146,7 +146,7 @@ impl<'a> Selection<'_, 'a> {
         let (hot, cold) = (self.hot.id, self.cold.id);
         // Copying a name waits for all earlier writes. The guard writes to distant memory, so it
         // comes last.
-        let planned = after.to_move(movable, (hot, cold), by(self.wanted.measure));
+        let planned = after.build_move(movable, (hot, cold), by(self.wanted.measure));
         self.draft.plan.moves.push(planned);
         self.draft.guard.record_move(movable, hot, cold);
         self.hot.projection = after.source;

@@ -15,7 +15,7 @@ impl<'a> SearchState<'a> {
             let item = self.item(made.candidate)?;
             let (from, to) = self.endpoints(made.candidate)?;
             let after = AfterMove::new(&made.from, &made.to, &item.movable.load_share);
-            Some(after.to_move(&item.movable, (from.id, to.id), Scores::worst))
+            Some(after.build_move(&item.movable, (from.id, to.id), Scores::worst))
         })
     }
 
