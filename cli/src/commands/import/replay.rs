@@ -162,7 +162,7 @@ impl Replay {
         });
         let wrong = Some(wrong.count()).filter(|wrong| *wrong > 0)?;
         Some(format!(
-            "the rules native drop events that Pulsar's brokers accept, and end with other owners \
+            "the native rules drop events that Pulsar's brokers accept, and end with other owners \
              for {}; omit --rules to get the brokers' owners",
             count(wrong, "bundle")
         ))
