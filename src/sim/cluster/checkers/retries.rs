@@ -104,9 +104,7 @@ mod tests {
 
     #[test]
     fn exponential_backoff_passes_and_a_fixed_interval_does_not() {
-        let backoff = [0, 1, 3, 7, 15]
-            .into_iter()
-            .chain((31..3_600).step_and_check(30));
+        let backoff = [0, 1, 3, 7, 15].into_iter().chain((31..3_600).step_by(30));
         assert!(allows(Work::FailedHook, backoff.clone()));
         assert!(allows(Work::Change, backoff.flat_map(|at| [at; 4])));
         assert!(!allows(Work::FailedHook, 0..60));
