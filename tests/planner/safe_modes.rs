@@ -22,8 +22,7 @@ fn plan(settings: &Settings, load: &ClusterLoad, constraints: &Constraints) -> P
     settings.clone().build().unwrap().plan(load, constraints)
 }
 
-/// Checks that each broker sheds at most the wanted amount, and that one without moves has a
-/// reason.
+/// Checks that each broker sheds at most the wanted amount, or has a reason to shed nothing.
 fn assert_measured(plan: &Plan, case: &str) {
     let amounts = plan.brokers.values().filter_map(|verdict| verdict.amount);
     let amounts = amounts.chain(plan.pairs.iter().filter_map(|pair| pair.amount));
@@ -109,10 +108,7 @@ fn plans_respect_constraints() {
             let settings = eager(strategy, rng);
             let constraints = constraints(rng, &load);
             let mut load = load.clone();
-            let bundles = load
-                .brokers
-                .values()
-                .flat_map(|broker_load| broker_load.bundles.keys());
+            let bundles = load.brokers.values().flat_map(|load| load.bundles.keys());
             load.recently_moved = bundles
                 .filter(|_| rng.next_u32().is_multiple_of(8))
                 .cloned()
@@ -120,11 +116,8 @@ fn plans_respect_constraints() {
             let plan = plan(&settings, &load, &constraints);
             assert_measured(&plan, strategy.name());
             let mut owned: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-            for (broker, broker_load) in &load.brokers {
-                owned.insert(
-                    broker.clone(),
-                    broker_load.bundles.keys().cloned().collect(),
-                );
+            for (broker, report) in &load.brokers {
+                owned.insert(broker.clone(), report.bundles.keys().cloned().collect());
             }
             for one in &plan.moves {
                 assert!(
@@ -214,7 +207,7 @@ fn broken(
     let load_of = |bundle: &BundleId| {
         load.brokers
             .values()
-            .find_map(|broker_load| broker_load.bundles.get(bundle))
+            .find_map(|report| report.bundles.get(bundle))
             .unwrap()
     };
     let topics = |bundle: &BundleId| load_of(bundle).map_or(0, |bundle_load| bundle_load.topics);
@@ -261,11 +254,11 @@ fn moves(plan: &Plan, rename: impl Fn(&str) -> String) -> BTreeSet<[String; 3]> 
 /// Returns the same cluster with other names.
 fn renamed(load: &ClusterLoad, rename: impl Fn(&str) -> String) -> ClusterLoad {
     let mut again = ClusterLoad::default();
-    for (name, broker_load) in load.brokers.iter().rev() {
-        let mut copy = broker_load.clone();
-        let bundles = broker_load.bundles.iter().rev();
-        let bundles = bundles
-            .map(|(name, bundle_load)| (rename(&name.to_string()).parse().unwrap(), *bundle_load));
+    for (name, report) in load.brokers.iter().rev() {
+        let mut copy = report.clone();
+        let bundles = report.bundles.iter().rev();
+        let bundles =
+            bundles.map(|(name, load)| (rename(&name.to_string()).parse().unwrap(), *load));
         copy.bundles = bundles.collect();
         again
             .brokers
@@ -327,10 +320,10 @@ fn plans_are_independent_of_units() {
         settle(&mut load, Measure::Bytes);
         let mut scaled = load.clone();
         let mut bigger = load.clone();
-        for (name, broker_load) in &mut scaled.brokers {
-            broker_load.traffic = four_times(broker_load.traffic);
+        for (name, report) in &mut scaled.brokers {
+            report.traffic = four_times(report.traffic);
             let bigger = bigger.brokers.get_mut(name).unwrap();
-            bigger.traffic = broker_load.traffic;
+            bigger.traffic = report.traffic;
             let resources = [
                 &mut bigger.cpu,
                 &mut bigger.bandwidth_in,
@@ -340,7 +333,7 @@ fn plans_are_independent_of_units() {
                 resource.usage *= 4.0;
                 resource.limit *= 4.0;
             }
-            for (bundle, load) in &mut broker_load.bundles {
+            for (bundle, load) in &mut report.bundles {
                 let load = load.as_mut().unwrap();
                 load.short_term = four_times(load.short_term);
                 bigger.bundles.insert(bundle.clone(), Some(*load));
@@ -357,8 +350,7 @@ fn plans_are_independent_of_units() {
     });
 }
 
-/// Whether a broker was triggered, with or without a move. Being the most loaded of all is not a
-/// trigger.
+/// Whether a broker was triggered, with or without a move. Being the hottest is not a trigger.
 fn is_due(name: &BrokerId, verdict: &BrokerVerdict, plan: &Plan) -> bool {
     let mut pairs = plan.pairs.iter().filter(|pair| pair.hot == *name);
     let most_loaded = |trigger: &Trigger| matches!(trigger, Trigger::MostLoaded { .. });
@@ -370,8 +362,7 @@ fn is_due(name: &BrokerId, verdict: &BrokerVerdict, plan: &Plan) -> bool {
 }
 
 /// Two copies of a cluster are as even as one: the same brokers are triggered in both. If the
-/// number of shedding brokers is limited, either some broker is triggered in both or none in
-/// either.
+/// number of shedding brokers is limited, some broker is triggered in both or in neither.
 #[test]
 fn duplicated_cluster_triggers_the_same_brokers() {
     for_each_seed("duplicated_cluster_triggers_the_same_brokers", |rng| {
@@ -421,25 +412,22 @@ fn invalid_values_cause_no_moves() {
     for_each_seed("invalid_values_cause_no_moves", |rng| {
         let mut load = cluster(rng, 2..9);
         settle(&mut load, Measure::Messages);
-        for broker_load in load.brokers.values_mut() {
+        for report in load.brokers.values_mut() {
             let mut pick = || senseless[rng.next_u32() as usize % senseless.len()];
             let (number, other) = (pick(), pick());
             match rng.next_u32() % 6 {
-                0 => broker_load.traffic.message_rate_in = number,
-                1 => broker_load.cpu.as_mut().unwrap().usage = number,
-                2 => broker_load.cpu.as_mut().unwrap().limit = 0.0,
+                0 => report.traffic.message_rate_in = number,
+                1 => report.cpu.as_mut().unwrap().usage = number,
+                2 => report.cpu.as_mut().unwrap().limit = 0.0,
                 3 => {
-                    let all = [
-                        &mut broker_load.cpu,
-                        &mut broker_load.bandwidth_in,
-                        &mut broker_load.bandwidth_out,
-                    ];
+                    let cpu = &mut report.cpu;
+                    let all = [cpu, &mut report.bandwidth_in, &mut report.bandwidth_out];
                     for resource in all.into_iter().flatten() {
                         (resource.usage, resource.limit) = (number, other);
                     }
                 }
                 4 => {
-                    for bundle in broker_load.bundles.values_mut().flatten() {
+                    for bundle in report.bundles.values_mut().flatten() {
                         bundle.short_term.throughput_out = number;
                     }
                 }
