@@ -85,16 +85,16 @@ impl Brokers {
 
     /// Gives the whole key space to a broker, once it is a known member.
     fn assign(&self, by: &str, to: &str) {
-        self.retry_until_destination_is_known(|| self.get(by).on(&whole()).assign(broker(to)));
+        self.retry(|| self.get(by).on(&whole()).assign(broker(to)));
     }
 
     /// Moves the whole key space to a broker, once it is a known member.
     fn transfer(&self, by: &str, to: &str) {
-        self.retry_until_destination_is_known(|| self.get(by).on(&whole()).transfer(broker(to)));
+        self.retry(|| self.get(by).on(&whole()).transfer(broker(to)));
     }
 
     /// Retries a command until its destination is a known member.
-    fn retry_until_destination_is_known(&self, submit: impl Fn() -> Pending<CommandResult>) {
+    fn retry(&self, submit: impl Fn() -> Pending<CommandResult>) {
         loop {
             match submit().wait().unwrap() {
                 Err(CommandError::Refused(Refused::NotADestination { .. })) => {}
@@ -111,7 +111,7 @@ impl Brokers {
     }
 
     /// The next call of the broker's hooks.
-    fn next_hook_call(&self, name: &str) -> String {
+    fn next_hook(&self, name: &str) -> String {
         self.channels[name].1.recv_timeout(LIMIT).unwrap()
     }
 }
@@ -160,18 +160,13 @@ fn bundle_is_assigned_transferred_split_and_unloaded() {
         .unwrap()
         .unwrap();
     brokers.assign("a", "b");
-    assert_eq!(brokers.next_hook_call("b"), "acquire 0x00000000_0xffffffff");
+    assert_eq!(brokers.next_hook("b"), "acquire 0x00000000_0xffffffff");
 
     // After a transfer one broker has released the bundle, and the other has acquired it.
     let version = a.row(&whole()).unwrap().version;
-    brokers.retry_until_destination_is_known(|| {
-        a.on(&whole()).expecting(version).transfer(broker("c"))
-    });
-    assert_eq!(
-        brokers.next_hook_call("b"),
-        "release 0x00000000_0xffffffff to c"
-    );
-    assert_eq!(brokers.next_hook_call("c"), "acquire 0x00000000_0xffffffff");
+    brokers.retry(|| a.on(&whole()).expecting(version).transfer(broker("c")));
+    assert_eq!(brokers.next_hook("b"), "release 0x00000000_0xffffffff to c");
+    assert_eq!(brokers.next_hook("c"), "acquire 0x00000000_0xffffffff");
     assert!(!matches!(
         brokers.get("b").is_mine(&whole()),
         Mine::Yes { .. }
@@ -187,11 +182,8 @@ fn bundle_is_assigned_transferred_split_and_unloaded() {
 
     let cuts = Cuts::even(KeyRange::FULL, 2).unwrap();
     a.split(&whole(), cuts).wait().unwrap().unwrap();
-    assert_eq!(
-        brokers.next_hook_call("c"),
-        "split 0x00000000_0xffffffff into 2"
-    );
-    let mut rest: Vec<String> = (0..3).map(|_| brokers.next_hook_call("c")).collect();
+    assert_eq!(brokers.next_hook("c"), "split 0x00000000_0xffffffff into 2");
+    let mut rest: Vec<String> = (0..3).map(|_| brokers.next_hook("c")).collect();
     rest.sort();
     assert_eq!(
         rest,
@@ -282,14 +274,14 @@ fn crashed_broker_is_replaced_and_rejoins() {
         row.fence > fence_of_b,
         "the later owner has the higher fence"
     );
-    assert_eq!(brokers.next_hook_call("a"), "acquire 0x00000000_0xffffffff");
+    assert_eq!(brokers.next_hook("a"), "acquire 0x00000000_0xffffffff");
 
     brokers.add("b");
     brokers.transfer("a", "b");
     let b = brokers.get("b");
     let mine = b.wait_until(&whole(), owned_by("b")).wait_for(LIMIT);
     assert!(mine.is_some());
-    assert_eq!(brokers.next_hook_call("b"), "acquire 0x00000000_0xffffffff");
+    assert_eq!(brokers.next_hook("b"), "acquire 0x00000000_0xffffffff");
 }
 
 #[test]
