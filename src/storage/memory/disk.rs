@@ -58,9 +58,19 @@ struct DirtySector {
 /// An unsynced change of the directory.
 #[derive(Clone, Debug)]
 enum NameChange {
-    Set { name: String, inode: u64 },
-    Rename { from: String, to: String },
-    Remove { name: String },
+    Set {
+        name: String,
+        inode: u64,
+    },
+    /// It moves this file, never an earlier one of the same name whose removal was lost.
+    Rename {
+        from: String,
+        to: String,
+        inode: u64,
+    },
+    Remove {
+        name: String,
+    },
 }
 
 /// The directory and its files. Plain data: the caller checks permissions and injects faults.
@@ -213,9 +223,10 @@ impl NameChange {
     fn apply(&self, names: &mut BTreeMap<String, u64>) {
         match self {
             Self::Set { name, inode } => _ = names.insert(name.clone(), *inode),
-            Self::Rename { from, to } => {
-                if let Some(inode) = names.remove(from) {
-                    names.insert(to.clone(), inode);
+            Self::Rename { from, to, inode } => {
+                if names.get(from) == Some(inode) {
+                    names.remove(from);
+                    names.insert(to.clone(), *inode);
                 }
             }
             Self::Remove { name } => _ = names.remove(name),
@@ -266,8 +277,10 @@ impl Disk {
     }
 
     pub(super) fn rename(&mut self, from: &str, to: &str) {
-        let (from, to) = (from.to_owned(), to.to_owned());
-        self.change_names(NameChange::Rename { from, to });
+        if let Some(inode) = self.find(from) {
+            let (from, to) = (from.to_owned(), to.to_owned());
+            self.change_names(NameChange::Rename { from, to, inode });
+        }
     }
 
     pub(super) fn remove(&mut self, name: &str) {

@@ -208,3 +208,13 @@ fn bit_flip_is_visible_and_durable() {
     assert_eq!(bytes(&storage, "a")[..3], [1, 1 ^ 8, 1]);
     assert_eq!(bytes(&storage.crash(|_| false), "a")[1], 1 ^ 8);
 }
+
+#[test]
+fn rename_never_moves_an_earlier_file_of_the_same_name() {
+    let (storage, _removed) = storage_with_durable_file();
+    storage.remove("a").unwrap();
+    storage.create("a").unwrap().sync().unwrap();
+    storage.rename("a", "b").unwrap();
+    let after = storage.crash(|change| change == Unsynced::Name { name: "b" });
+    assert_eq!(after.list().unwrap(), ["a"]);
+}
