@@ -15,7 +15,7 @@ use crate::sim::cluster::faults::kinds::FaultKind;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::rng::Span;
-use crate::state::State;
+use crate::state::{OFFERS_SINCE, Row, State};
 use std::collections::BTreeSet;
 
 /// How long a bundle may crash its brokers before the other bundles must be served, in session
@@ -208,7 +208,10 @@ impl SimulatedCluster {
             }
         }
         let percent = (100 * served).checked_div(samples).unwrap_or(100);
-        if percent < SERVED_PERCENT_MIN {
+        // Protocol version 1 can neither cancel a split nor count its crashes.
+        let is_exempt = self.table().facts().rules_version < OFFERS_SINCE
+            && Row::state_of(self.table().get(&bundle)) == State::Splitting;
+        if percent < SERVED_PERCENT_MIN && !is_exempt {
             self.record_violation(Err(Violation::CrashLoop { bundle, percent }));
         }
         self.run_result()

@@ -4,7 +4,7 @@
 
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, EntryId, Namespace};
-use crate::protocol::{self, Answer, Ask, Event, Merge, Request, Ticket};
+use crate::protocol::{self, Action, Answer, Ask, Event, Merge, Request, Ticket};
 use crate::state::{Body, Change, Entry, Record, Rejection};
 use crate::table::{Applied, Destination, Table};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,12 +68,14 @@ impl TrackedCommand {
             }
         };
         let target = match request {
-            // This only signals the leader, which appends the deciding entry.
-            Request::Bundle { bundle, .. }
-                if matches!(
-                    table.destination(bundle),
-                    Some(Destination::Unassigned { .. })
-                ) =>
+            // Only a free bundle needs an entry of the command. Others are followed to their owner.
+            Request::Bundle {
+                bundle,
+                action: Action::Assign { .. },
+                ..
+            } if table
+                .get(bundle)
+                .is_some_and(|row| row.record != Record::Free) =>
             {
                 return None;
             }
