@@ -113,17 +113,20 @@ fn bundle_returns_to_the_drained_broker_from_an_acquire_that_retries() {
 
 #[test]
 fn bundle_reaches_a_secondary_when_acquire_retries_on_both_primaries() {
-    let mut config = allowing(&["p", "q"], &["s"]);
-    config.prepare_limit = seconds(300);
-    let mut cluster = async_cluster(seeded(1).config(config), &["p", "q", "s"]);
-    create(&mut cluster, 1);
-    for name in ["p", "q"] {
-        break_hook(&mut cluster, name, HookKind::Acquire, HookFault::retries());
+    for version in 1..=super::VERSION {
+        let mut config = allowing(&["p", "q"], &["s"]);
+        config.prepare_limit = seconds(300);
+        let builder = seeded(1).config(config).rules(version);
+        let mut cluster = async_cluster(builder, &["p", "q", "s"]);
+        create(&mut cluster, 1);
+        for name in ["p", "q"] {
+            break_hook(&mut cluster, name, HookKind::Acquire, HookFault::retries());
+        }
+        let bundle = bundle(0, 1);
+        ask(&mut cluster, "s", &bundle, PLACE);
+        let is_served = is_served_within(&mut cluster, &bundle, 700);
+        assert!(is_served, "{version}: {:?}", hooks(&cluster, &bundle));
     }
-    let bundle = bundle(0, 1);
-    ask(&mut cluster, "s", &bundle, PLACE);
-    let is_served = is_served_within(&mut cluster, &bundle, 3_000);
-    assert!(is_served, "{:?}", hooks(&cluster, &bundle));
 }
 
 #[test]
@@ -462,7 +465,7 @@ fn hung_split_under_version_1_costs_the_session_only_if_it_cannot_be_cancelled()
 }
 
 #[test]
-fn place_is_accepted_as_soon_as_a_new_broker_is_ready() {
+fn place_succeeds_as_soon_as_a_new_broker_is_ready() {
     for seed in 0..30 {
         let mut cluster = cluster_with(seeded(seed), &["old"]);
         create(&mut cluster, 1);
@@ -476,7 +479,6 @@ fn place_is_accepted_as_soon_as_a_new_broker_is_ready() {
         };
         assert!(cluster.advance_until(seconds(10), is_ready).unwrap());
         let answer = change(&mut cluster, "new", &bundle(0, 1), PLACE);
-        assert_ne!(answer.outcome(), "refused", "seed {seed}");
-        assert!(is_served_within(&mut cluster, &bundle(0, 1), 10));
+        assert_eq!(answer.outcome(), "done", "seed {seed}");
     }
 }

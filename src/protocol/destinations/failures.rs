@@ -226,20 +226,21 @@ impl Failures {
         }
     }
 
-    /// Forgets the bundles that have been owned for long enough, unless the log shows that they are
-    /// still being opened, and the brokers that are gone.
+    /// Forgets the brokers that are gone, and the bundles that have been owned for long enough
+    /// unless they may still be opening. `is_opening` is told whether the confirmation was late.
     pub(super) fn expire(
         &mut self,
         now: Tick,
         is_member: impl Fn(&BrokerId) -> bool,
-        is_opening: impl Fn(&BundleId) -> bool,
+        is_opening: impl Fn(&BundleId, bool) -> bool,
     ) {
         self.0.retain(|bundle, failure| {
             // The latest one may be restarting.
             let latest = failure.brokers.pop();
             failure.brokers.retain(&is_member);
             failure.brokers.extend(latest);
-            (failure.confirmation).is_none_or(|last| now < last.settles_at || is_opening(bundle))
+            (failure.confirmation)
+                .is_none_or(|last| now < last.settles_at || is_opening(bundle, last.is_late))
         });
     }
 }

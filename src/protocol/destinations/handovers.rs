@@ -21,7 +21,7 @@ use crate::log::Members;
 use crate::planner::{AvoidReason, Avoided, Stall};
 use crate::protocol::destinations::failures::{Failures, Observed};
 use crate::protocol::io::config::Config;
-use crate::state::{Phase, Record, Row, State, View};
+use crate::state::{OFFERS_SINCE, Phase, Record, Row, State, View};
 use crate::table::{Destination, RowChange, Table, Transition};
 use crashes::CrashedBrokers;
 use health::DestinationHealth;
@@ -152,7 +152,11 @@ impl Handovers {
         self.failures.expire(
             now,
             |broker| members.session_of(broker).is_some(),
-            |bundle| table.destination(bundle).is_some_and(Destination::is_probe),
+            |bundle, is_late| match table.facts().rules_version >= OFFERS_SINCE {
+                true => table.destination(bundle).is_some_and(Destination::is_probe),
+                // The log never shows that the hook has ended.
+                false => is_late,
+            },
         );
         self.crashed.expire(now, &self.config);
         let staying = members.sessions().iter().filter(|(_, info)| !info.draining);

@@ -218,6 +218,8 @@ impl<'a> Cleanup<'a> {
             Destination::Unassigned { crashes } if is_live => {
                 with_jitter(config.crash_backoff(crashes), bundle, crashes)
             }
+            // It may have joined since the member list.
+            Destination::Broker(_) if !view.members.is_current() => config.retry_interval,
             _ => Duration::ZERO,
         };
         if !self.leadership.is_older(view, self.output, row, wait) {

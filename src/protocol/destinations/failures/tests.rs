@@ -100,7 +100,7 @@ fn record_ends_when_the_bundle_is_served_or_no_longer_wanted() {
         scenario.read(Transition::PassedOn { from, to }, from, false);
         scenario.read(end, from, false);
         let later = Tick::ZERO.after(Config::default().in_flight_limit);
-        scenario.failures.expire(later, |_| true, |_| false);
+        scenario.failures.expire(later, |_| true, |_, _| false);
         assert!(scenario.failures.0.is_empty(), "{end:?}");
     }
 }
