@@ -71,10 +71,6 @@ fn preparation_is_activated_unless_cancelled() {
             while Arc::strong_count(&is_warm) > 2 {
                 yield_now().await;
             }
-            // The cancellation is a probe, whose answer would conflict with the next transfer.
-            while b.read(|table| table.offer(&bundle).is_some()) {
-                yield_now().await;
-            }
 
             is_warm.store(true, Ordering::SeqCst);
             b.transfer(&bundle, &second).await??;

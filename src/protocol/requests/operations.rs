@@ -316,9 +316,13 @@ impl Operations {
                 };
                 let owned = row.filter(|row| row.record.state() == State::Owned);
                 let fence = owned.map(|row| row.fence);
+                // The answer to a probe would conflict with the caller's next command.
+                let is_probed = || (view.table.destination(bundle)).is_some_and(|to| to.is_probe());
                 let opened = match goal {
                     Goal::OwnedBy(owner)
-                        if self.is_slow(view, id) || *owner == view.me && view.confirms_first() =>
+                        if self.is_slow(view, id)
+                            || *owner == view.me && view.confirms_first()
+                            || is_probed() =>
                     {
                         vec![bundle.clone()]
                     }
