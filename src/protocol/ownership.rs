@@ -227,8 +227,6 @@ impl Ownership<'_> {
                 }
                 self.reconcile_later(bundle);
             }
-            // Only a member list shows whether a later session began below a snapshot.
-            Addressee::Unknown if !view.is_ready() => self.reconcile_later(bundle),
             // Without a record, confirm before acquiring: only the live session can do that.
             Addressee::Unknown => self.confirm(bundle, row),
         }

@@ -31,6 +31,8 @@ pub(crate) struct Session {
     /// Where the log was read on after the last jump. Below may be sessions of this broker that it
     /// has not read of.
     jumped_to: SessionToken,
+    /// After a jump, the first member list that shows whether a newer session lies below it.
+    doubted_until: Option<u64>,
 }
 
 /// A session as the log names it.
@@ -39,9 +41,6 @@ struct Named {
     token: SessionToken,
     /// The one before, or the latest that it can be.
     before: SessionToken,
-    /// The table has jumped since: a newer session may lie below the snapshot. The first member
-    /// list that says whether there is one.
-    doubted_until: Option<u64>,
 }
 
 /// To which session of this broker a bundle is assigned. An assignment names the broker alone.
@@ -118,25 +117,28 @@ impl Session {
         self.named = Some(Named {
             token,
             before: before.unwrap_or_default().max(self.jumped_to),
-            doubted_until: None,
         });
+        self.doubted_until = None;
     }
 
     /// The table has jumped to a snapshot before `position`; `next_list` is the next member list
     /// that will be asked for.
     pub(crate) const fn on_jump(&mut self, position: Position, next_list: u64) {
         self.jumped_to = SessionToken::new(position.get());
-        if let Some(named) = &mut self.named {
-            named.doubted_until = Some(next_list);
-        }
+        self.doubted_until = Some(next_list);
+    }
+
+    /// Whether only a new member list can show that no newer session has this broker's name.
+    pub(crate) const fn is_doubted(&self) -> bool {
+        self.doubted_until.is_some()
     }
 
     /// A member list has come, asked for as `request`, that has the live session. Whether it ends a
     /// doubt.
     pub(crate) fn on_listed(&mut self, request: u64) -> bool {
-        let named = self.named.as_mut();
-        let ended = named.and_then(|n| n.doubted_until.take_if(|list| request >= *list));
-        ended.is_some()
+        self.doubted_until
+            .take_if(|list| request >= *list)
+            .is_some()
     }
 
     /// To which session an assignment at `position` was made. The log tells of each session where
@@ -147,22 +149,17 @@ impl Session {
             return Addressee::Unknown;
         };
         let assigned = SessionToken::at(position);
-        let Some(named) = self.named.as_ref().filter(|named| named.token >= own) else {
+        let named = self.named.as_ref().filter(|named| named.token >= own);
+        match named {
             // The record of the session lies below a snapshot, and the assignment before it.
-            let is_earlier = assigned < own && own < self.jumped_to;
-            return if is_earlier {
-                Addressee::Earlier
-            } else {
-                Addressee::Unknown
-            };
-        };
-        let is_left = assigned < gone_below && named.before < gone_below;
-        if named.token > own || named.doubted_until.is_some() {
-            Addressee::PerhapsLater
-        } else if assigned > own || is_left {
-            Addressee::This
-        } else {
-            Addressee::Earlier
+            None if assigned < own && own < self.jumped_to => Addressee::Earlier,
+            _ if self.is_doubted() => Addressee::PerhapsLater,
+            None => Addressee::Unknown,
+            Some(named) if named.token > own => Addressee::PerhapsLater,
+            Some(named) if assigned > own || assigned.max(named.before) < gone_below => {
+                Addressee::This
+            }
+            Some(_) => Addressee::Earlier,
         }
     }
 
@@ -204,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_promise_before_a_session_that_was_jumped_over_is_to_an_earlier_one() {
+    fn addressee_after_a_jump_is_doubted_until_the_next_member_list() {
         let mut session = Session::default();
         session.begin(Alive {
             holder: Holder::new("a".parse().unwrap(), SessionToken::new(10)),
@@ -218,9 +215,11 @@ mod tests {
         };
         assert_eq!(addressees(&session), [Addressee::Unknown; 2]);
         session.on_jump(Position::new(20), 1);
-        assert_eq!(
-            addressees(&session),
-            [Addressee::Earlier, Addressee::Unknown]
-        );
+        let doubted = [Addressee::Earlier, Addressee::PerhapsLater];
+        assert_eq!(addressees(&session), doubted);
+        assert!(!session.on_listed(0), "that list may predate the jump");
+        assert!(session.on_listed(1));
+        let listed = [Addressee::Earlier, Addressee::Unknown];
+        assert_eq!(addressees(&session), listed);
     }
 }

@@ -91,6 +91,25 @@ fn undrain_makes_a_broker_a_destination_until_the_next_drain() {
 }
 
 #[test]
+fn broker_that_has_just_started_knows_of_an_earlier_undrain() {
+    for request in [drain("b"), request(&bundle(0, 1), transfer("a"))] {
+        let mut cluster = owned_by(&["a", "b"], &["a"]);
+        done(&mut cluster, drain("a"));
+        undrain(&mut cluster, "a");
+        cluster.advance(seconds(1)).unwrap();
+        // Its first member list arrives before it has read the log.
+        cluster.add_broker(&broker("c"));
+        cluster.slow_tail(&broker("c"), seconds(1));
+        let is_ready = |cluster: &Cluster| cluster.is_ready(&broker("c"));
+        assert!(cluster.advance_until(seconds(30), is_ready).unwrap());
+        let protocol = cluster.protocol(&broker("c")).unwrap();
+        assert!(protocol.is_destination(&broker("a")));
+        let answer = answer(&mut cluster, "c", request);
+        assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
+    }
+}
+
+#[test]
 fn undrain_keeps_the_session_and_cancels_the_remaining_handovers() {
     let builder = Cluster::builder(1).rules(2);
     let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a", "a"]);

@@ -41,7 +41,10 @@ fn seeds_from_0() {
 
 #[test]
 fn seeds_from_45() {
-    check((45..90).chain([1_358, 1_732, 1_846, 2_169, 3_791, 4_749, 75_690]));
+    let once_failed = [
+        1_358, 1_732, 1_846, 2_169, 2_212, 2_500, 3_791, 4_749, 7_009, 75_690,
+    ];
+    check((45..90).chain(once_failed));
 }
 
 /// `DEEDBOOK_SEEDS`: one number, or `from..to`.

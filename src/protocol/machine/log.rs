@@ -162,14 +162,18 @@ impl Machine {
         if !self.view.caught_up {
             self.view.caught_up = true;
             self.view.log.on_round_trip();
+            // A list that arrived earlier lacks the signals of the log.
+            let mut namespaces = self.view.table.facts().namespaces.keys();
+            let has_signals = namespaces.any(|namespace| SessionSignal::parse(namespace).is_some());
+            if has_signals {
+                self.view.members.discard();
+            }
+            if has_signals || self.view.session.is_doubted() {
+                self.membership().list_members_at_once();
+            }
             self.publish_peers();
             self.touch_own();
             self.election().follow();
-            // A list that arrived earlier lacks the signals of the log.
-            let mut namespaces = self.view.table.facts().namespaces.keys();
-            if namespaces.any(|namespace| SessionSignal::parse(namespace).is_some()) {
-                self.membership().list_members_at_once();
-            }
         }
     }
 

@@ -166,6 +166,11 @@ impl MemberList {
         })
     }
 
+    /// Discards the list. The broker is not ready until it has the next one.
+    pub(crate) fn discard(&mut self) {
+        (self.list, self.destinations) = (None, Vec::new());
+    }
+
     /// Records that the log shows a session of this broker.
     pub(crate) fn on_own_join(&mut self, now: Tick) {
         self.restarted_at = std::mem::replace(&mut self.has_joined, true).then_some(now);

@@ -29,7 +29,7 @@ fn run(args: &[&str]) -> (Value, Status) {
 
 fn run_ok(args: &[&str]) -> Value {
     let (found, status) = run(args);
-    assert_eq!(status, Status::Good, "{args:?}: {}", found["end"]);
+    assert_eq!(status, Status::Good, "{args:?}: {found}");
     found
 }
 
