@@ -128,9 +128,15 @@ impl Session {
         self.doubted_until = Some(next_list);
     }
 
-    /// Whether only a new member list can show that no newer session has this broker's name.
-    pub(crate) const fn is_doubted(&self) -> bool {
-        self.doubted_until.is_some()
+    /// The newest session that the log names, unless it is older than the live one.
+    fn named(&self) -> Option<&Named> {
+        let own = self.token()?;
+        self.named.as_ref().filter(|named| named.token >= own)
+    }
+
+    /// Whether the record of the live session, or of a later one, has been read.
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.named().is_some()
     }
 
     /// A member list has come, asked for as `request`, that has the live session. Whether it ends a
@@ -149,11 +155,10 @@ impl Session {
             return Addressee::Unknown;
         };
         let assigned = SessionToken::at(position);
-        let named = self.named.as_ref().filter(|named| named.token >= own);
-        match named {
+        match self.named() {
             // The record of the session lies below a snapshot, and the assignment before it.
             None if assigned < own && own < self.jumped_to => Addressee::Earlier,
-            _ if self.is_doubted() => Addressee::PerhapsLater,
+            _ if self.doubted_until.is_some() => Addressee::PerhapsLater,
             None => Addressee::Unknown,
             Some(named) if named.token > own => Addressee::PerhapsLater,
             Some(named) if assigned > own || assigned.max(named.before) < gone_below => {

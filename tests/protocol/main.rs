@@ -81,6 +81,7 @@ mod signals;
 mod slow_hooks;
 mod split;
 mod splitting;
+mod stale_members;
 mod stalled_offers;
 #[path = "../support/mod.rs"]
 mod support;

@@ -219,7 +219,12 @@ impl<'a> Cleanup<'a> {
                 with_jitter(config.crash_backoff(crashes), bundle, crashes)
             }
             // It may have joined since the member list.
-            Destination::Broker(_) if !view.members.is_current() => config.retry_interval,
+            Destination::Broker(_)
+                if !view.members.is_current() && !view.members.is_newer_than(row.version) =>
+            {
+                (self.output).set(view.now.after(config.retry_interval), Timer::Cleanup);
+                return None;
+            }
             _ => Duration::ZERO,
         };
         if !self.leadership.is_older(view, self.output, row, wait) {

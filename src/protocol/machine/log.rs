@@ -98,7 +98,14 @@ impl Machine {
             }
             Some(Fact::NamespaceCreated(namespace)) => {
                 self.lookups.touch_namespace(namespace);
-                if end_of_drain(&self.view.me).as_ref() == Some(namespace) {
+                // A replay also has the signals to earlier processes.
+                let read_to = SessionToken::at(self.view.table.next());
+                if (self.view.caught_up
+                    || self.view.session.token().is_some_and(|own| own < read_to))
+                    && end_of_drain(&self.view.me).as_ref() == Some(namespace)
+                {
+                    // Its author has seen the mark, even if this broker has not.
+                    self.view.leaving.assume_marked();
                     self.end_drain();
                 }
             }
@@ -111,10 +118,9 @@ impl Machine {
             | Fact::NamespaceEnded(namespace),
         ) = fact
             && SessionSignal::parse(namespace).is_some()
-            && self.view.caught_up
         {
             self.announce_drains();
-            self.membership().list_members_at_once();
+            self.on_members_changed();
             if self.view.leaving.is_standby() {
                 self.touch_own();
             }
@@ -153,6 +159,12 @@ impl Machine {
             }
             _ => {}
         }
+        self.on_members_changed();
+    }
+
+    /// The log shows that the member list is outdated. A replay asks for one list at its end.
+    fn on_members_changed(&mut self) {
+        self.view.members.invalidate();
         if self.view.caught_up {
             self.membership().list_members_at_once();
         }
@@ -162,13 +174,8 @@ impl Machine {
         if !self.view.caught_up {
             self.view.caught_up = true;
             self.view.log.on_round_trip();
-            // A list that arrived earlier lacks the signals of the log.
-            let mut namespaces = self.view.table.facts().namespaces.keys();
-            let has_signals = namespaces.any(|namespace| SessionSignal::parse(namespace).is_some());
-            if has_signals {
-                self.view.members.discard();
-            }
-            if has_signals || self.view.session.is_doubted() {
+            self.view.members.apply_undrains(&self.view.table);
+            if self.view.members.needs_request() {
                 self.membership().list_members_at_once();
             }
             self.publish_peers();
@@ -195,8 +202,8 @@ impl Machine {
         if self.view.caught_up {
             // Only the initial replay is followed by records from below its end.
             self.view.session.last_record = read_to.previous();
-            self.membership().list_members_at_once();
         }
+        self.on_members_changed();
         for change in &changes {
             self.on_change(None, change);
         }

@@ -1,6 +1,6 @@
-//! Commands that name a broker which this one does not know: it may have joined a moment ago, so
-//! they wait for a new member list before they are refused. And commands that come while the leader
-//! is about to raise the protocol version: they wait for that, so that they are prepared.
+//! Commands that name a broker which is not a known destination: it may have joined a moment ago,
+//! so they wait for a new member list before they are refused. And commands that come while the
+//! leader is about to raise the protocol version: they wait for that, so that they are prepared.
 
 use crate::ids::BundleId;
 use crate::protocol::io::Ticket;
@@ -15,20 +15,23 @@ pub(crate) struct AwaitingMembers(BTreeMap<Ticket, Waiting>);
 #[derive(Debug)]
 struct Waiting {
     request: Ask,
-    /// The first member list that was asked for after the command came, if it needs one.
+    /// The first member list that is recent enough, if it needs one.
     listed_from: Option<u64>,
 }
 
 /// Whether a command has to wait.
 pub(crate) fn must_wait(view: &BrokerView, request: &Ask) -> bool {
-    needs_list(view, request) || awaits_rules(view, request)
+    first_list(view, request).is_some() || awaits_rules(view, request)
 }
 
-/// Whether a command names a broker that is not in the member list.
-fn needs_list(view: &BrokerView, request: &Ask) -> bool {
-    let list = view.members.list();
-    let is_unknown = |name| list.is_none_or(|list| list.session_of(name).is_none());
-    request.broker().is_some_and(is_unknown)
+/// The first member list with which the command can be checked, unless this broker has it.
+fn first_list(view: &BrokerView, request: &Ask) -> Option<u64> {
+    let members = &view.members;
+    let broker = (request.broker()).filter(|broker| !members.has_destination(broker))?;
+    match members.list().and_then(|list| list.session_of(broker)) {
+        None => Some(members.next_request()),
+        Some(_) => members.awaited(),
+    }
 }
 
 fn awaits_rules(view: &BrokerView, request: &Ask) -> bool {
@@ -46,13 +49,13 @@ impl AwaitingMembers {
 
     /// Lets a command wait. Returns whether it needs a new member list, which the caller asks for.
     pub(crate) fn wait(&mut self, view: &BrokerView, ticket: Ticket, request: Ask) -> bool {
-        let listed_from = needs_list(view, &request).then(|| view.members.next_request());
+        let listed_from = first_list(view, &request);
         let waiting = Waiting {
             request,
             listed_from,
         };
         self.0.insert(ticket, waiting);
-        listed_from.is_some()
+        listed_from == Some(view.members.next_request())
     }
 
     /// Takes out the commands that have nothing more to wait for.

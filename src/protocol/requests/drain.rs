@@ -45,9 +45,11 @@ pub(crate) fn begin(
     let id = operations.add(subject, true);
     if let Some(drain) = operations.drain_mut(id) {
         drain.given_away.extend(left);
-        // The log does not say which broker a bundle in flight came from.
+        // After its release, the log does not say which broker a bundle came from.
         drain.is_repeated = is_marked(view, session);
-        let in_flight = view.table.in_flight().map(|(bundle, _)| bundle);
+        let in_flight = view.table.in_flight();
+        let in_flight =
+            in_flight.filter_map(|(bundle, row)| row.record.holder().is_none().then_some(bundle));
         let offered = view.table.offers().map(|(bundle, _)| bundle);
         let opening = offered.filter(|bundle| view.is_opening(bundle));
         let unserved = in_flight.chain(opening).filter(|bundle| {

@@ -59,6 +59,11 @@ impl Leaving {
         begins
     }
 
+    /// Another member has seen this broker drained.
+    pub(crate) const fn assume_marked(&mut self) {
+        self.is_drained |= self.is_broker && self.closing.is_none();
+    }
+
     /// Ends the drain; false if there is none.
     pub(crate) fn end_drain(&mut self, session: Option<SessionToken>) -> bool {
         let ends = self.is_drained && self.closing.is_none();

@@ -5,7 +5,9 @@ use crate::ids::{BrokerId, Position};
 use crate::log::Members;
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
+use crate::protocol::signals::apply_undrains;
 use crate::registry::Error;
+use crate::table::Table;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -20,6 +22,8 @@ pub(crate) struct MemberList {
     /// How far the table had read when that request was sent.
     answered_at: Position,
     requests: u64,
+    /// The first request after the last change of members that the log has shown.
+    current_from: u64,
     /// When a list last showed that a broker has begun to leave, still hands over its bundles, or
     /// is gone.
     pub(crate) last_departure: Option<Tick>,
@@ -75,7 +79,12 @@ impl MemberList {
 
     /// Whether the list shows every arrival and departure that was read in the log.
     pub(crate) const fn is_current(&self) -> bool {
-        self.list.is_some() && self.hurried.is_none()
+        self.list.is_some() && self.answered >= self.current_from
+    }
+
+    /// The first request whose list is current, until it is answered.
+    pub(crate) fn awaited(&self) -> Option<u64> {
+        (!self.is_current()).then_some(self.current_from)
     }
 
     /// The newest request that was answered.
@@ -95,6 +104,16 @@ impl MemberList {
         self.read_to.insert(request, read_to);
         output.call(RegistryCall::Members(request));
         request
+    }
+
+    /// Notes that the lists requested so far may be outdated.
+    pub(crate) const fn invalidate(&mut self) {
+        self.current_from = self.next_request();
+    }
+
+    /// Whether lists have been requested, and all of them may be outdated.
+    pub(crate) const fn needs_request(&self) -> bool {
+        self.requests > 0 && self.requests < self.current_from
     }
 
     /// Asks for a list at once, since a member came or went. Until the answer is there, all that
@@ -154,10 +173,7 @@ impl MemberList {
         let mut after = list.sessions().iter();
         let has_arrival = after.any(|(session, info)| !info.draining && is_new(session));
         self.answered_at = read_to;
-        let staying = list.sessions().values().filter(|info| !info.draining);
-        self.destinations = staying.map(|info| info.broker.clone()).collect();
-        self.destinations.sort();
-        self.list = Some(list);
+        self.set(list);
         Some(NewList {
             read_to,
             changed,
@@ -166,9 +182,18 @@ impl MemberList {
         })
     }
 
-    /// Discards the list. The broker is not ready until it has the next one.
-    pub(crate) fn discard(&mut self) {
-        (self.list, self.destinations) = (None, Vec::new());
+    fn set(&mut self, list: Members) {
+        let staying = list.sessions().values().filter(|info| !info.draining);
+        self.destinations = staying.map(|info| info.broker.clone()).collect();
+        self.destinations.sort();
+        self.list = Some(list);
+    }
+
+    /// Corrects a list that arrived before the table had the signals of ended drains.
+    pub(crate) fn apply_undrains(&mut self, table: &Table) {
+        if let Some(list) = self.list.take() {
+            self.set(apply_undrains(list, table));
+        }
     }
 
     /// Records that the log shows a session of this broker.

@@ -9,7 +9,7 @@ use crate::protocol::io::startup::Startup;
 use crate::protocol::session::leaving::Leaving;
 use crate::protocol::session::log_health::LogHealth;
 use crate::protocol::session::members::MemberList;
-use crate::protocol::session::{Addressee, Alive, Session};
+use crate::protocol::session::{Alive, Session};
 use crate::protocol::signals::SessionSignal;
 use crate::state::{OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, View};
 use crate::table::{Destination, Error, Table};
@@ -98,10 +98,11 @@ impl BrokerView {
     }
 
     pub(crate) fn is_ready_at(&self, now: Tick) -> bool {
-        // An older member list may lack this broker, so that placement would not choose it.
+        // An older member list may lack this process, so that placement would not choose it.
         let is_listed = |own: &Alive| {
-            own.listed_from <= self.members.answered()
-                || (self.members.list()).is_some_and(|list| list.session_of(&self.me).is_some())
+            let listed = || self.members.list()?.session_of(&self.me);
+            let is_own = |session| session == own.holder.session || self.session.was_mine(session);
+            own.listed_from <= self.members.answered() || listed().is_some_and(is_own)
         };
         self.is_certain(now)
             && self.session.alive().is_some_and(is_listed)
@@ -112,7 +113,7 @@ impl BrokerView {
     /// Whether this broker confirms assignments before it acquires, because it has not read the
     /// record of its session.
     pub(crate) fn confirms_first(&self) -> bool {
-        self.session.addressee(self.table.next(), self.gone_below) == Addressee::Unknown
+        !self.session.is_recorded()
     }
 
     /// Whether the protocol version of the log has offers and merges.

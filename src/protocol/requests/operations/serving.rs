@@ -170,13 +170,13 @@ impl Wait {
         match (&row.record, view.table.offer(bundle)) {
             (Record::Assigning { .. }, _) => destination != Some(Destination::Suspended),
             (Record::Releasing { .. }, _) => true,
-            _ if holder.is_some() && holder == view.holder() => !bundles.serves(bundle, row.fence),
-            _ if holder.is_some_and(|holder| view.has_ended(holder.session, row.version)) => true,
-            _ if is_moving_on => false,
             (Record::Owned { .. }, _) if destination.is_some_and(Destination::is_probe) => {
                 self.probed = Some(row.fence);
                 true
             }
+            _ if holder.is_some() && holder == view.holder() => !bundles.serves(bundle, row.fence),
+            _ if holder.is_some_and(|holder| view.has_ended(holder.session, row.version)) => true,
+            _ if is_moving_on => false,
             (Record::Owned { .. }, None) if view.has_offers() && self.probed != Some(row.fence) => {
                 if view.is_live(bundle.namespace()) {
                     let destination = Destination::Probe.name();
