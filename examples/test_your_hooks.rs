@@ -22,7 +22,7 @@ impl OwnershipHandler for Topics {
     }
 }
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     let names: [BrokerId; 2] = ["a:8080".parse()?, "b:8080".parse()?];
     let mut config = Config::default();
     config.bundles_on_demand = Some(1);

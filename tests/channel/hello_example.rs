@@ -6,6 +6,8 @@ use std::process::Command;
 // Its `main` is `pub(crate)` for this module.
 #[path = "../../examples/hello.rs"]
 mod hello;
+#[path = "../../examples/test_your_hooks.rs"]
+mod test_your_hooks;
 #[path = "../../examples/tour.rs"]
 mod tour;
 
@@ -55,4 +57,10 @@ fn tour_output_matches_the_readme() {
         readme.contains(&format!("```text\n{printed}```\n")),
         "{printed}"
     );
+}
+
+/// The example asserts its own results.
+#[test]
+fn example_of_hook_tests_passes() {
+    test_your_hooks::main().unwrap();
 }

@@ -6,7 +6,7 @@ use deedbook::clock::BootClock;
 use deedbook::ids::{Epoch, LogId, SessionToken};
 use deedbook::log::{Members, MemoryLog};
 use deedbook::registry::{Error, Registry};
-use deedbook::{BrokerId, Channel, Cluster, Route};
+use deedbook::{BrokerId, Channel, Cluster, Cuts, KeyRange, Route};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
@@ -156,4 +156,27 @@ fn registry_that_drops_metadata_is_reported() {
         [b.status().problems.len(), c.status().problems.len()],
         [0, 0]
     );
+}
+
+#[test]
+fn place_namespace_at_startup_ends_with_the_bundles_of_a_replaced_pod_served() {
+    let (cluster, namespace) = (Cluster::memory(), "acme/jobs".parse().unwrap());
+    let mut old = start(Channel::join(cluster.clone(), name("pod-0")));
+    let cuts = Cuts::even(KeyRange::FULL, 8);
+    old.ensure_namespace(&namespace, cuts)
+        .wait_result()
+        .unwrap();
+    old.place_namespace(&namespace).wait().unwrap();
+    for pod in 1..=8 {
+        // The successor starts during the close, or after it.
+        let closing = old.close(LIMIT);
+        if pod % 2 == 0 {
+            closing.wait().unwrap();
+        }
+        let new = start(Channel::join(cluster.clone(), name(&format!("pod-{pod}"))));
+        let placed = new.place_namespace(&namespace).wait().unwrap();
+        assert!(placed.iter().all(|(_, end)| end.is_ok()), "{placed:?}");
+        until(|| new.served().len() == 8);
+        old = new;
+    }
 }

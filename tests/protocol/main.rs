@@ -37,7 +37,6 @@ mod version_1 {
     mod namespaces;
     mod recovery;
     mod replay;
-    mod roll_out;
     mod scene;
     mod sessions;
     mod signals;

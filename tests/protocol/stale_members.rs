@@ -120,8 +120,10 @@ fn replayed_undrain_does_not_end_a_later_drain() {
 #[test]
 fn restarted_broker_is_not_ready_with_the_mark_of_its_predecessor() {
     for seed in 0..40 {
-        let mut delays = Delays::default();
-        delays.registry = Span::millis(1, 500);
+        let delays = Delays {
+            registry: Span::millis(1, 500),
+            ..Delays::default()
+        };
         let mut cluster = cluster_with(seeded(seed).delays(delays), &["a", "b"]);
         create(&mut cluster, 1);
         done(&mut cluster, "a", drain("b"));

@@ -37,6 +37,7 @@ impl<'a> Requests<'a> {
             Ask::Request(request) => self.begin_request(request)?,
             Ask::Merge(merge) => Some(self.merge(&merge)?),
             Ask::MoveAway { bundle, expected } => {
+                self.row(&bundle, expected)?;
                 let destination = self.destinations.choose_other(self.view, &bundle);
                 let destination = destination.ok_or(Refused::NoDestination)?;
                 Some(self.change_bundle(&bundle, expected, Action::Transfer { destination })?)
