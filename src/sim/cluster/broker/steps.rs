@@ -120,6 +120,12 @@ impl SimulatedCluster {
     /// Takes a step, which may change whether the process serves the `touched` bundles.
     fn step_and_check(&mut self, id: NodeId, mut touched: Vec<BundleId>, event: protocol::Event) {
         let command = TrackedCommand::from_event(&event, self.node(id).protocol.table());
+        if let protocol::Event::Ask { request, .. } = &event
+            && let Some(broker) = request.broker()
+            && self.members().session_of(broker).is_none()
+        {
+            self.registry_rate.on_unknown_broker();
+        }
         let changes_members = matches!(
             event,
             protocol::Event::Registry(_) | protocol::Event::Close { .. }

@@ -20,6 +20,8 @@ const PER_MEMBER_MAX: u64 = 4;
 pub(in crate::sim) struct RegistryRate {
     began: Tick,
     members: u64,
+    /// How many commands have named a broker that is not a member. Each may cause a member list.
+    unknown_brokers: u64,
     requests: BTreeMap<NodeId, u64>,
 }
 
@@ -31,6 +33,10 @@ impl RegistryRate {
     /// A member joined, left or was elected.
     pub(in crate::sim) fn on_member_change(&mut self) {
         self.members += 1;
+    }
+
+    pub(in crate::sim) fn on_unknown_broker(&mut self) {
+        self.unknown_brokers += 1;
     }
 
     /// Checks the window if it has ended, and begins a new one. Late membership changes may cause
@@ -45,7 +51,8 @@ impl RegistryRate {
             return Ok(());
         }
         self.began = now;
-        let max = OWN_MAX + PER_MEMBER_MAX * self.members;
+        let max =
+            OWN_MAX + PER_MEMBER_MAX * self.members + std::mem::take(&mut self.unknown_brokers);
         self.members /= 2;
         let requests = std::mem::take(&mut self.requests);
         let mut flooding = requests.into_iter().filter(|(_, count)| *count > max);
