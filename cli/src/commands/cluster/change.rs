@@ -181,7 +181,9 @@ pub(super) fn transfer(
 impl Unload {
     pub(super) fn run(&self, guest: &Guest, printer: &mut Printer<'_>) -> Result<Status, Error> {
         if self.force {
-            let done = format!("it is free until the next lookup assigns it; {FORCED}");
+            let done = format!(
+                "it is free until the next lookup assigns it, unless it is suspended; {FORCED}"
+            );
             let force = |command: BundleCommand<'_>| command.force_unload();
             return self.bundles.intervene(guest, printer, None, &done, force);
         }
