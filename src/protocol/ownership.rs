@@ -131,7 +131,9 @@ impl Ownership<'_> {
             Want::Serve if self.view.table.is_ending(bundle.namespace()) => {
                 self.pass_on(bundle, row, None)
             }
-            Want::Serve if leaving.hands_over() => self.hand_over(bundle, row),
+            Want::Serve if leaving.hands_over() && !self.has_returned(bundle) => {
+                self.hand_over(bundle, row)
+            }
             // It is handed over in a moment, so the process does not begin to serve it.
             Want::Serve if leaving.is_closing() => {}
             // A split whose holders keep dying is cancelled, so that the bundle can back off.
@@ -302,6 +304,12 @@ impl Ownership<'_> {
     fn is_last_resort(&self, bundle: &BundleId) -> bool {
         let better = || (self.destinations).check_any(self.view, bundle, None, Rank::CannotPrepare);
         self.may_keep(bundle) && (self.has_failed(bundle) || better().is_err())
+    }
+
+    /// Whether this broker has confirmed a failing bundle as its last resort, but not opened it.
+    fn has_returned(&self, bundle: &BundleId) -> bool {
+        let failure = self.destinations.tracker.failures.get(bundle);
+        failure.is_some_and(|failure| failure.attempts > 0) && self.may_keep(bundle)
     }
 
     /// Whether an attempt has failed since the bundle was last served.
