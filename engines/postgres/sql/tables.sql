@@ -146,6 +146,9 @@ if h -> 'revision' is null then
     alter table deedbook.head add column revision integer not null default 3;
     update deedbook.head set version = 2;
 
+    -- Compressing a large entry takes longer than writing it, and `head` is locked meanwhile.
+    alter table deedbook.records alter body set storage external;
+
     -- The guard reads this row in every transaction, and numbers compare faster than text.
     delete from deedbook.continuity where writer is distinct from concat(tableoid, '/', xmin);
     alter table deedbook.continuity drop writer, add relation oid, add writer xid;

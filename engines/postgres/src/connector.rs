@@ -7,6 +7,7 @@ use crate::hints::Hints;
 use crate::options::{Options, PasswordSource};
 use crate::primary::{Primary, SILENCE};
 use crate::{passfile, sql};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::ErrorKind;
@@ -51,6 +52,8 @@ pub(crate) struct Open {
     /// Dropping them closes the socket, even if the server does not answer.
     pub(crate) tasks: JoinSet<()>,
     pub(crate) canceller: Canceller,
+    /// Guards whether the guard is prepared on it. None before its first guarded transaction.
+    pub(crate) has_guard: Mutex<Option<bool>>,
 }
 
 impl Connector {
@@ -209,8 +212,7 @@ impl Connector {
             }
         });
 
-        let name = host.get_application_name().unwrap_or_default();
-        let listen = self.hints.as_ref().map(|hints| hints.listen(name));
+        let listen = self.hints.as_ref().map(|hints| hints.listen(host));
         let first = listen.unwrap_or_default() + IDENTIFY;
         let row = sql::rows(client.simple_query(&first).await.map_err(failed)?).pop();
         let is_read_only = row.as_ref().is_some_and(|row| row.is_true(1));
@@ -239,6 +241,7 @@ impl Connector {
             generation: self.primary.generation(),
             tasks,
             canceller: Canceller { token, host, tls },
+            has_guard: Mutex::default(),
         })
     }
 }

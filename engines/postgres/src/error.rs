@@ -10,6 +10,7 @@ use tokio_postgres::error::{Severity, SqlState};
 /// The SQLSTATE codes that the engine handles. Those of class DB come from its own functions.
 pub(crate) mod code {
     pub(crate) const READ_ONLY: &str = "25006";
+    pub(crate) const NO_STATEMENT: &str = "26000";
     pub(crate) const NO_FUNCTION: &str = "42883";
     pub(crate) const LOCK_TIMEOUT: &str = "55P03";
     pub(crate) const FENCED: &str = "DB001";

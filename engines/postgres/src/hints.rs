@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
+use tokio_postgres::Config;
 
 /// A log that has not changed for this long is quiet. Readers of a busier one poll often enough.
 const QUIET: Duration = Duration::from_millis(40);
@@ -75,14 +76,12 @@ impl Hints {
         })
     }
 
-    /// The statement that makes a new connection listen, unless it leads to a pooler, whose other
-    /// clients would inherit that. Only a direct connection passes its name in the startup message.
-    pub(crate) fn listen(&self, application_name: &str) -> String {
-        let (channel, name) = (&self.channel, sql::text(application_name));
+    /// The statement that makes a new connection listen, unless it leads to a pooler.
+    pub(crate) fn listen(&self, host: &Config) -> String {
+        let (channel, direct) = (&self.channel, sql::if_direct(host));
         format!(
-            "do $$ begin perform from pg_settings where name = 'application_name' \
-             and source = 'client' and setting = left({name}, 63); \
-             if found then listen {channel}; end if; exception when others then null; end $$;"
+            "do $$ begin perform {direct}; if found then listen {channel}; end if; \
+             exception when others then null; end $$;"
         )
     }
 

@@ -18,6 +18,7 @@ mod connector;
 mod conninfo;
 mod error;
 mod expiry;
+mod guard;
 mod hints;
 mod link;
 mod loads;

@@ -1,4 +1,4 @@
-//! A small pool of connections that keep no session state.
+//! A small pool of connections.
 
 use crate::address::Address;
 use crate::connector::{Connector, Open};
@@ -45,7 +45,7 @@ pub(crate) struct Pool {
 /// when it is dropped. A statement that is still running then is cancelled, and an open transaction
 /// is rolled back.
 pub struct Connection {
-    open: Arc<Open>,
+    pub(crate) open: Arc<Open>,
     pool: Arc<Pool>,
     /// False while the state of the connection is unknown.
     is_reusable: bool,

@@ -6,7 +6,7 @@
 use data_encoding::HEXLOWER;
 use std::fmt::Write;
 use std::hash::{BuildHasher, RandomState};
-use tokio_postgres::{SimpleQueryMessage, SimpleQueryRow};
+use tokio_postgres::{Config, SimpleQueryMessage, SimpleQueryRow};
 
 /// A `bigint` for a position, token, epoch or fence. Larger numbers are never issued.
 pub(crate) fn number(value: u64) -> i64 {
@@ -31,6 +31,17 @@ pub(crate) fn text(value: &str) -> String {
         }
     }
     format!("E'{escaped}'")
+}
+
+/// The end of a query that has one row on a direct connection to `host`, and none through a pooler,
+/// whose other clients would inherit session state. Only a direct connection passes its name in the
+/// startup message.
+pub(crate) fn if_direct(host: &Config) -> String {
+    let name = text(host.get_application_name().unwrap_or_default());
+    format!(
+        "from pg_settings where name = 'application_name' and source = 'client' \
+         and setting = left({name}, 63)"
+    )
 }
 
 /// A non-negative `bigint` that no other process picks.

@@ -7,7 +7,7 @@ use crate::error::{Error, code};
 use crate::options::Options;
 use crate::ownerships::Ownerships;
 use crate::pool::{Connection, Pool, ROLL_BACK_IF_OPEN};
-use crate::{schema, sql};
+use crate::{guard, schema, sql};
 use deedbook::channel::Builder;
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError, Served};
 use std::marker::PhantomData;
@@ -196,9 +196,8 @@ impl FencedStore {
         self.ownerships.resolve(bundle, fence, settle).await?;
         let mut connection = self.pool.lend("rollback").await?;
         self.ownerships.resolve(bundle, fence, settle).await?;
-        // In this form the server prepares no column and sends no row.
-        let begin = format!("begin; select where {schema}.guard({arguments}) is null");
-        let begun = connection.send(&begin).await.map_err(fenced(bundle, fence));
+        let begun = guard::begin(&mut connection, schema, &arguments).await;
+        let begun = begun.map_err(fenced(bundle, fence));
         if let Err(Error::Fenced { .. }) = begun {
             served.fence_rejected();
         }

@@ -360,6 +360,19 @@ CREATE FUNCTION deedbook.mark_continuity() RETURNS void
     update "deedbook".lossless set database = "deedbook".database_oid();
     update "deedbook".lossless set writer = concat(tableoid, '/', xmin);
 $$;
+CREATE FUNCTION deedbook.prepare_guard() RETURNS void
+    LANGUAGE plpgsql
+    AS $_$
+begin
+    execute $sql$prepare deedbook_guard(text, bigint, bigint, bigint) as select where case
+        when case when pg_try_advisory_xact_lock_shared("deedbook".gate($1, $2, $4))
+            then exists (select from "deedbook".fences f, "deedbook".continuous_since()
+                where (f.namespace, f.first_key, f.last_key, f.fence) = ($1, $2, $3, $4)
+                and f.xmax = '0') end then false
+        else "deedbook".guard($1, $2, $3, $4) is null end$sql$;
+exception when duplicate_prepared_statement then
+    return;
+end $_$;
 CREATE FUNCTION deedbook.publish(wanted bigint, by_epoch bigint, mine bigint, total bigint, OUT why text, OUT at bigint) RETURNS record
     LANGUAGE plpgsql
     AS $$
@@ -662,6 +675,7 @@ CREATE TABLE deedbook.records (
     counter bigint,
     body bytea
 );
+ALTER TABLE ONLY deedbook.records ALTER COLUMN body SET STORAGE EXTERNAL;
 COPY deedbook.blocks (attempt, number, horizon, body) FROM stdin;
 1279165704186407867	0	9	\\x64656564736e617002000000090000000000000086d24395
 1279165704186407867	1	9	\\x6b2b7e630000030002
@@ -671,7 +685,7 @@ COPY deedbook.blocks (attempt, number, horizon, body) FROM stdin;
 1279165704186407867	5	9	\\x12a242d6000402
 \.
 COPY deedbook.continuity (started, database, relation, writer) FROM stdin;
-2026-12-26 13:14:53.282767+00	17198	17253	55292
+2026-12-26 16:52:55.377067+00	16645	16694	63767
 \.
 COPY deedbook.ended_sessions (token, how, keep_until, beats, ttl_ms) FROM stdin;
 11	closed	2026-12-25 20:22:44.546034+00	\N	\N
@@ -684,13 +698,13 @@ COPY deedbook.head (one, version, log, next, floor, newest_member, leader, epoch
 t	2	73a9a71d-4d4d-4833-8837-cf3e60e27926	15	9	14	\N	\N	9	1279165704186407867	6	1000	f	3
 \.
 COPY deedbook.heartbeats (token, beat, renewed_at) FROM stdin;
-1	2	2026-12-26 10:33:29.696901+00
+1	2	2026-12-26 16:53:07.679746+00
 \.
 COPY deedbook.loads (broker, stamp, report, published_at) FROM stdin;
 a:1	449965754671441979	\\x82a46c6f61648ca3637075c0a66d656d6f7279c0ad6469726563745f6d656d6f7279c0ac62616e6477696474685f696ec0ad62616e6477696474685f6f7574c0a77472616666696384af6d6573736167655f726174655f696ecb0000000000000000b06d6573736167655f726174655f6f7574cb0000000000000000ad7468726f7567687075745f696ecb0000000000000000ae7468726f7567687075745f6f7574cb0000000000000000a96c6f6e675f7465726dc0a762756e646c657380ac707265616c6c6f636174656480a8736d6f6f74686564c0a361676582a47365637300a56e616e6f7300ac73696e63655f756e6c6f6164c0a770726f66696c6583a66c6162656c7381a47a6f6e65a26575a76d65747269637380ac6d6f76655f7365636f6e647380	2026-12-25 20:22:38.55714+00
 \.
 COPY deedbook.lossless (database, writer) FROM stdin;
-17198	17279/55291
+16645	16764/63767
 \.
 COPY deedbook.records ("position", kind, subject, counter, body) FROM stdin;
 9	entry	1	1885580986155013	\\x7d6fa9ff040003613a31010b61636d652f6f72646572730200fc00000080fcffffffff0003623a31000001fd0500e008edb206000000010004010101

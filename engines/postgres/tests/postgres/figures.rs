@@ -10,21 +10,14 @@ use crate::fencing::serve;
 use crate::footprint::{OLD_SNAPSHOT, age};
 use crate::server::{PATIENCE, Postgres, connect, eventually, options, pass, until, url};
 use crate::switchover::relay;
-use crate::upgrade::VERSION_2;
-use deedbook::clock::{BootClock, Clock, Tick};
+use deedbook::clock::{BootClock, Clock};
 use deedbook::testing::conformance::broker;
-use deedbook::{
-    BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, OwnershipHandler, Route,
-};
+use deedbook::{Channel, Cuts, KeyRange, Route};
 use deedbook_postgres::tokio_postgres::{Client, types::Type};
 use deedbook_postgres::{FencedStore, Options};
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
-
-/// How the release with schema version 2 began a guarded transaction.
-const EARLIER_BEGIN: &str = "begin; call earlier.guarded('tenant/space', '0', '4294967295', '1')";
 
 fn median(mut times: Vec<Duration>) -> Duration {
     times.sort();
@@ -37,8 +30,6 @@ fn cost_of_the_guard() {
     let server = Postgres::durable();
     server.script("create table data as select generate_series(1, 1000) id, 0 as value");
     server.script("alter table data add primary key (id)");
-    server.script(&VERSION_2.replace("deedbook", "earlier"));
-    server.admin("select earlier.claim('tenant/space', 0, 4294967295, 1)");
     let (_broker, served) = serve("tenant/space");
     let update = async |client: &Client, id: i32| {
         let sql = "update data set value = value + 1 where id = $1";
@@ -50,104 +41,35 @@ fn cost_of_the_guard() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
+    let (mut plain, mut guarded) = (Vec::new(), Vec::new());
     runtime.unwrap().block_on(async {
-        let store = FencedStore::connect(&server.url(), options()).await;
+        // Both kinds use one server process. With two, the result depends on their cores.
+        let store = FencedStore::connect(&server.url(), options().connections(1)).await;
         let store = store.unwrap();
         store.claim(served.bundle(), served.fence()).await.unwrap();
-        let run = async |client: &Client, begin: &str, id, commit: &str| {
-            client.batch_execute(begin).await.unwrap();
-            update(client, id).await;
-            client.batch_execute(commit).await.unwrap();
-        };
-        let first = store.connection().await.unwrap();
-        let plain = async |id| run(&first, "begin", id, "commit").await;
-        let guarded = async |id| {
-            let transaction = store.begin(&served).await.unwrap();
-            update(&transaction, id).await;
-            transaction.commit().await.unwrap();
-        };
-        let what = "cost of the guard in a one-row update transaction";
-        println!("\n| {what} | {} | |", overhead(&plain, guarded).await);
-        let second = store.connection().await.unwrap();
-        let earlier = async |id| run(&second, EARLIER_BEGIN, id, "savepoint intact; commit").await;
-        println!("schema version 2: {}", overhead(&plain, earlier).await);
-    });
-}
-
-/// How much longer the second transaction takes than the first, in alternating runs.
-async fn overhead(plain: impl AsyncFn(i32), guarded: impl AsyncFn(i32)) -> String {
-    let (mut plain_times, mut guarded_times) = (Vec::new(), Vec::new());
-    for id in (1..=1_000).cycle().take(3_000) {
-        let began = BootClock.now();
-        plain(id).await;
-        let between = BootClock.now();
-        guarded(id).await;
-        plain_times.push(between.since(began));
-        guarded_times.push(BootClock.now().since(between));
-    }
-    let (plain, guarded) = (median(plain_times), median(guarded_times));
-    let percent = 100.0 * (guarded.div_duration_f64(plain) - 1.0);
-    format!("{percent:.0} % of {plain:.2?}")
-}
-
-/// Hooks that record when the newest `acquire` was called.
-#[derive(Clone, Default)]
-struct Stopwatch(Arc<Mutex<Tick>>);
-
-impl OwnershipHandler for Stopwatch {
-    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
-        *self.0.lock() = BootClock.now();
-        done.done();
-    }
-
-    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
-        done.done();
-    }
-}
-
-/// Moves bundles back and forth between two brokers, with pauses of 3 seconds. Prints the time from
-/// a third broker's commands until the last `acquire`.
-fn time_moves(what: &str, count: u32, moved: usize, rounds: u64) {
-    let (server, stopwatch) = (Postgres::durable(), Stopwatch::default());
-    let start = |number| {
-        let builder = Channel::join(server.connect(options()), broker(number));
-        builder.handler(stopwatch.clone()).start().unwrap()
-    };
-    let brokers = [0, 1, 2].map(start);
-    assert!(brokers.iter().all(|channel| channel.wait_ready(PATIENCE)));
-    let whole = BundleId::new("a/b".parse().unwrap(), KeyRange::FULL);
-    let cuts = Cuts::even(KeyRange::FULL, count).unwrap();
-    let created = brokers[0].ensure_namespace(whole.namespace(), Some(cuts.clone()));
-    created.wait_result().unwrap();
-    let bundles = Vec::from_iter(whole.children(&cuts));
-    let assign = |bundle| brokers[0].on(bundle).assign(broker(0));
-    for assigned in Vec::from_iter(bundles.iter().map(assign)) {
-        assigned.wait_result().unwrap();
-    }
-    let time = |round: u64| {
-        pass(Duration::from_millis(3_000 + 13 * round));
-        let (to, began) = (broker((round + 1) % 2), BootClock.now());
-        let transfer = |bundle| brokers[2].transfer(bundle, &to);
-        for transferred in Vec::from_iter(bundles[..moved].iter().map(transfer)) {
-            transferred.wait_result().unwrap();
+        for first in (1..=1_000).step_by(20).cycle().take(300) {
+            let connection = store.connection().await.unwrap();
+            for id in first..first + 10 {
+                let began = BootClock.now();
+                connection.batch_execute("begin").await.unwrap();
+                update(&connection, id).await;
+                connection.batch_execute("commit").await.unwrap();
+                plain.push(BootClock.now().since(began));
+            }
+            drop(connection);
+            for id in first + 10..first + 20 {
+                let began = BootClock.now();
+                let transaction = store.begin(&served).await.unwrap();
+                update(&transaction, id).await;
+                transaction.commit().await.unwrap();
+                guarded.push(BootClock.now().since(began));
+            }
         }
-        stopwatch.0.lock().since(began)
-    };
-    let times = Vec::from_iter((0..rounds).map(time));
-    let (longest, median) = (*times.iter().max().unwrap(), median(times));
-    println!("\n| {what} | {median:.1?} ({longest:.1?}) | |");
-}
-
-#[test]
-#[ignore = "figures"]
-fn move_of_one_bundle_in_a_quiet_cluster() {
-    time_moves("one bundle moved, after 3 s without a change", 100, 1, 9);
-}
-
-#[test]
-#[ignore = "figures"]
-fn move_of_many_bundles() {
-    time_moves("10,000 bundles moved", 10_000, 10_000, 5);
+    });
+    let (plain, guarded) = (median(plain), median(guarded));
+    let percent = 100.0 * (guarded.div_duration_f64(plain) - 1.0);
+    let what = "cost of the guard in a one-row update transaction";
+    println!("\n| {what} | {percent:.0} % of {plain:.2?} | |");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::faults::append;
 use crate::fencing::serve;
 use crate::server::{Postgres, options, pass, until};
 use deedbook::testing::conformance::broker;
+use deedbook_postgres::FencedStore;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -65,8 +66,19 @@ fn the_guard_is_one_statement_in_the_statistics() {
     for served in [&owner.served, &other] {
         drop(owner.runtime.block_on(owner.store.begin(served)).unwrap());
     }
-    let calls = "select calls from pg_stat_statements where query ~* '^(select|call) .*\\.guard'";
+    let calls = "select calls from pg_stat_statements where query ~* '^(prepare|select|call) '
+        and query ~ '\\.guard' order by calls";
     assert_eq!(server.admin(calls), "2");
+    // Through a pooler it is not prepared.
+    let (_pooler, pooled) = server.pooler();
+    let store = owner
+        .runtime
+        .block_on(FencedStore::connect(&pooled, options()));
+    let store = store.unwrap();
+    for served in [&owner.served, &other, &other] {
+        drop(owner.runtime.block_on(store.begin(served)).unwrap());
+    }
+    assert_eq!(server.admin(calls), "2\n3");
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod faults;
 mod fencing;
 mod figures;
 mod footprint;
+mod guard;
 mod hints;
 mod inspection;
 mod outbox;

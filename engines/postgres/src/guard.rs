@@ -1,0 +1,47 @@
+//! Begins guarded transactions.
+//!
+//! On a direct connection the guard is a prepared statement, which saves the server a third of its
+//! cost. Everywhere else it is a call of the function `guard`.
+
+use crate::error::{Error, code};
+use crate::pool::Connection;
+use crate::sql;
+
+/// Begins a transaction and guards it, in one round trip once the connection has been used.
+pub(crate) async fn begin(
+    connection: &mut Connection,
+    schema: &str,
+    arguments: &str,
+) -> Result<(), Error> {
+    let mut begin = "begin";
+    if is_prepared(connection, schema).await? {
+        let execute = format!("begin; execute deedbook_guard({arguments})");
+        match connection.send(&execute).await {
+            // The application has deallocated it, or an earlier schema was restored.
+            Err(error) if matches!(error.code(), Some(code::NO_STATEMENT | code::NO_FUNCTION)) => {
+                *connection.open.has_guard.lock() = Some(false);
+                begin = "rollback; begin";
+            }
+            answer => return answer.map(drop),
+        }
+    }
+    // In this form the server prepares no column and sends no row.
+    let call = format!("{begin}; select where {schema}.guard({arguments}) is null");
+    connection.send(&call).await.map(drop)
+}
+
+/// Tries to prepare the statement when a connection is first used. A standby could not plan it.
+async fn is_prepared(connection: &mut Connection, schema: &str) -> Result<bool, Error> {
+    if let Some(has_guard) = *connection.open.has_guard.lock() {
+        return Ok(has_guard);
+    }
+    let direct = sql::if_direct(&connection.open.canceller.host);
+    let prepare = format!("select {schema}.prepare_guard() {direct} and not pg_is_in_recovery()");
+    let has_guard = match connection.send(&prepare).await {
+        // Schemas before version 3 lack the function.
+        Err(error) if error.has_code(code::NO_FUNCTION) => false,
+        rows => !rows?.is_empty(),
+    };
+    *connection.open.has_guard.lock() = Some(has_guard);
+    Ok(has_guard)
+}

@@ -1,0 +1,84 @@
+//! The prepared guard is as strict as the function, and is used only where it is safe.
+
+use crate::data::Owner;
+use crate::server::{Postgres, options, until};
+use crate::upgrade::VERSION_2;
+use deedbook_postgres::Error;
+
+/// Fails unless this many statements are prepared on the connection.
+fn expect_prepared(count: u32) -> String {
+    format!("select 1 / (count(*) = {count})::int from pg_prepared_statements")
+}
+
+#[test]
+fn a_claim_between_the_snapshot_and_the_lock_of_the_guard_is_noticed() {
+    let server = Postgres::start();
+    let owner = Owner::start(&server.url(), options().connections(1));
+    // Stops the owner's next guard after its snapshot is taken and before it locks its gate.
+    server.script(
+        "alter function deedbook.gate rename to real_gate;
+         create function deedbook.gate(namespace text, first_key bigint, fence bigint)
+         returns bigint language plpgsql as $$ begin
+             if current_user = 'app' then perform pg_advisory_xact_lock_shared(1); end if;
+             return deedbook.real_gate(namespace, first_key, fence);
+         end $$",
+    );
+    owner.run(&expect_prepared(1)).unwrap();
+    let stop = server.hold("select pg_advisory_xact_lock(1)");
+    let (store, served) = (owner.store.clone(), owner.served.clone());
+    let begin = async move { store.begin(&served).await.map(drop) };
+    let begun = owner.runtime.spawn(begin);
+    until("the guard stops", || {
+        server.connections("wait_event = 'advisory'") == 1
+    });
+    server.admin("select deedbook.claim('a/b', 0, 4294967295, 1000)");
+    drop(stop);
+    let begun = owner.runtime.block_on(begun).unwrap();
+    assert!(matches!(begun, Err(Error::Fenced { .. })), "{begun:?}");
+}
+
+#[test]
+fn a_guard_waits_behind_a_claim_that_has_not_yet_replaced_its_fence() {
+    let server = Postgres::start();
+    let owner = Owner::start(&server.url(), options());
+    let gate = format!("deedbook.gate('a/b', 0, {})", owner.served.fence());
+    let _claim = server.hold(&format!("select pg_advisory_xact_lock({gate})"));
+    let (store, served) = (owner.store.clone(), owner.served.clone());
+    let begin = async move { store.begin(&served).await.map(drop) };
+    let begun = owner.runtime.spawn(begin);
+    until("the guard waits", || {
+        assert!(!begun.is_finished());
+        server.connections("wait_event = 'advisory'") == 1
+    });
+}
+
+#[test]
+fn the_guard_is_not_prepared_through_a_pooler() {
+    let server = Postgres::start();
+    let (_pooler, pooled) = server.pooler();
+    let owner = Owner::start(&pooled, options());
+    // The pooler takes its connections in turn, and has at most four.
+    (0..4).for_each(|_| owner.run(&expect_prepared(0)).unwrap());
+}
+
+#[test]
+fn transactions_stay_guarded_when_the_prepared_statement_becomes_unusable() {
+    let remove = "set client_min_messages = error; drop schema deedbook cascade";
+    let earlier = format!("{remove}; {VERSION_2}; select deedbook.resume(0)");
+    for script in [None, Some(earlier)] {
+        let server = Postgres::start();
+        let owner = Owner::start(&server.url(), options().connections(1));
+        let fence = owner.served.fence().get();
+        let claim = |fence| format!("select deedbook.claim('a/b', 0, 4294967295, {fence})");
+        owner.run(&expect_prepared(1)).unwrap();
+        match script {
+            None => owner.run("deallocate all").unwrap(),
+            Some(script) => server.script(&format!("{script}; {}", claim(fence))),
+        }
+        let is_guarded = "select 1 / count(*) from pg_locks where locktype = 'advisory'";
+        (0..2).for_each(|_| owner.run(is_guarded).unwrap());
+        server.admin(&claim(1_000));
+        let stale = owner.runtime.block_on(owner.store.begin(&owner.served));
+        assert!(matches!(stale, Err(Error::Fenced { .. })), "{stale:?}");
+    }
+}
