@@ -53,7 +53,7 @@ fn heartbeats_and_member_lists_do_not_read_the_rows_that_an_old_snapshot_keeps()
 }
 
 #[test]
-fn the_guard_is_one_statement_in_the_statistics() {
+fn guard_is_one_statement_in_the_statistics() {
     let server = Postgres::start();
     server.restart_with("shared_preload_libraries = pg_stat_statements");
     server.admin("create extension pg_stat_statements");
@@ -82,7 +82,7 @@ fn the_guard_is_one_statement_in_the_statistics() {
 }
 
 #[test]
-fn calls_of_the_engine_are_not_compiled() {
+fn engine_calls_are_not_jit_compiled() {
     let server = Postgres::start();
     let cluster = server.connect(options());
     server.admin("alter table deedbook.records add check (current_setting('jit') = 'off')");
@@ -91,7 +91,7 @@ fn calls_of_the_engine_are_not_compiled() {
 }
 
 #[test]
-fn an_idle_broker_and_its_store_keep_at_most_two_connections() {
+fn idle_broker_and_its_store_keep_at_most_two_connections() {
     let server = Postgres::start();
     let Owner { runtime, store, .. } = &Owner::start(&server.url(), options());
     let channel = runtime

@@ -11,7 +11,7 @@ fn expect_prepared(count: u32) -> String {
 }
 
 #[test]
-fn a_claim_between_the_snapshot_and_the_lock_of_the_guard_is_noticed() {
+fn guard_notices_a_claim_between_its_snapshot_and_its_lock() {
     let server = Postgres::start();
     let owner = Owner::start(&server.url(), options().connections(1));
     // Stops the owner's next guard after its snapshot is taken and before it locks its gate.
@@ -38,7 +38,7 @@ fn a_claim_between_the_snapshot_and_the_lock_of_the_guard_is_noticed() {
 }
 
 #[test]
-fn a_guard_waits_behind_a_claim_that_has_not_yet_replaced_its_fence() {
+fn guard_waits_behind_a_claim_that_has_not_yet_replaced_its_fence() {
     let server = Postgres::start();
     let owner = Owner::start(&server.url(), options());
     let gate = format!("deedbook.gate('a/b', 0, {})", owner.served.fence());
@@ -53,7 +53,7 @@ fn a_guard_waits_behind_a_claim_that_has_not_yet_replaced_its_fence() {
 }
 
 #[test]
-fn the_guard_is_not_prepared_through_a_pooler() {
+fn guard_is_not_prepared_through_a_pooler() {
     let server = Postgres::start();
     let (_pooler, pooled) = server.pooler();
     let owner = Owner::start(&pooled, options());
