@@ -1,7 +1,7 @@
 //! Begins guarded transactions.
 //!
-//! On a direct connection the guard is a prepared statement, which saves the server a quarter of its
-//! cost. Everywhere else it is a call of the function `guard`.
+//! On a direct connection the guard is a prepared statement, which saves the server a quarter of
+//! its cost. Everywhere else it is a call of the function `guard`.
 
 use crate::error::{Error, code};
 use crate::pool::Connection;
