@@ -37,11 +37,11 @@ pub(crate) struct Failure {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Confirmation {
+pub(super) struct Confirmation {
     /// When to conclude that the hook has succeeded.
-    settles_at: Tick,
+    pub(super) settles_at: Tick,
     /// Whether it took so long that the hook is probably still running.
-    is_late: bool,
+    pub(super) is_late: bool,
 }
 
 /// A change of a bundle, as the tracker sees it.
@@ -227,12 +227,12 @@ impl Failures {
     }
 
     /// Forgets the brokers that are gone, and the bundles that have been owned for long enough
-    /// unless they may still be opening. `is_opening` is told whether the confirmation was late.
+    /// unless they may still be opening.
     pub(super) fn expire(
         &mut self,
         now: Tick,
         is_member: impl Fn(&BrokerId) -> bool,
-        is_opening: impl Fn(&BundleId, bool) -> bool,
+        is_opening: impl Fn(&BundleId, Confirmation) -> bool,
     ) {
         self.0.retain(|bundle, failure| {
             // The latest one may be restarting.
@@ -240,7 +240,7 @@ impl Failures {
             failure.brokers.retain(&is_member);
             failure.brokers.extend(latest);
             (failure.confirmation)
-                .is_none_or(|last| now < last.settles_at || is_opening(bundle, last.is_late))
+                .is_none_or(|last| now < last.settles_at || is_opening(bundle, last))
         });
     }
 }

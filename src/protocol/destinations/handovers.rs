@@ -149,13 +149,14 @@ impl Handovers {
     /// Takes in the members. A broker starts each session with a clean record, except for its
     /// crashes.
     pub fn on_members(&mut self, now: Tick, members: &Members, table: &Table) {
+        let longest_hook = self.config.prepare_limit.max(self.config.hook_limit);
         self.failures.expire(
             now,
             |broker| members.session_of(broker).is_some(),
-            |bundle, is_late| match table.facts().rules_version >= OFFERS_SINCE {
+            |bundle, last| match table.facts().rules_version >= OFFERS_SINCE {
                 true => table.destination(bundle).is_some_and(Destination::is_probe),
-                // The log never shows that the hook has ended.
-                false => is_late,
+                // The log never shows that the hook has ended. A late one may not have started.
+                false => last.is_late || now < last.settles_at.after(longest_hook),
             },
         );
         self.crashed.expire(now, &self.config);
