@@ -61,7 +61,7 @@ pub fn channel<T>() -> (Completer<T>, Pending<T>) {
 
 /// Creates a result that cannot complete while `lock` is held. A thread that waits for it while
 /// holding the lock panics instead of deadlocking.
-pub(crate) fn channel_behind<T>(lock: LockId) -> (Completer<T>, Pending<T>) {
+pub(crate) fn channel_blocked_by<T>(lock: LockId) -> (Completer<T>, Pending<T>) {
     channel_with(None, Some(lock))
 }
 

@@ -81,7 +81,7 @@ pub use commands::results::{
     CommandError, CommandResult, Completed, LookUpError, LookUpResult, Owner,
 };
 #[cfg(feature = "sim")]
-pub(crate) use commands::results::{command_result, look_up_result};
+pub(crate) use commands::results::{command_result, lookup_result};
 pub use handle::Channel;
 pub use hooks::async_handler::{AsyncHandler, HookError, HookTask, Spawn};
 #[cfg(feature = "sim")]
@@ -91,7 +91,7 @@ pub use hooks::handler::{Completion, Ignore, OwnershipHandler};
 #[cfg(feature = "sim")]
 pub(crate) use hooks::handler::{HookCall, HookReport};
 #[cfg(feature = "sim")]
-pub(crate) use hooks::tasks::polled_once;
+pub(crate) use hooks::tasks::inline_handler;
 #[cfg(feature = "sim")]
 pub(crate) use jobs::{keeper::Keeper, task::Host};
 pub use load::balancing::Balancing;

@@ -50,7 +50,7 @@ impl Namespace {
     }
 
     /// The namespace of a partition of the job with this name.
-    pub(crate) fn of_job(&self, index: u32) -> Result<Self, Error> {
+    pub(crate) fn job_partition(&self, index: u32) -> Result<Self, Error> {
         Self::new(format!("{self}{JOB}{index}{SUFFIX}"))
     }
 

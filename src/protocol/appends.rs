@@ -1,4 +1,4 @@
-//! What this broker appends: it waits in a lane, is sent, is perhaps acknowledged, and is read.
+//! This broker's appends. An entry waits in a lane, is sent, may be acknowledged, and is read back.
 //!
 //! A lane sends its next entry when an earlier one was read. So the log's own pace bounds what is
 //! in flight, and the slower the log is, the more changes share an entry.
@@ -23,9 +23,10 @@ const SHARED_MAX: usize = 4;
 const SINGLE_MAX: usize = 32;
 
 /// The most entries that one broker has in flight.
+#[doc(alias = "ENTRIES_IN_FLIGHT_MAX")]
 pub const ENTRIES_UNDER_WAY_MAX: usize = 3 * SHARED_MAX + SINGLE_MAX;
 
-/// What the live session appends.
+/// The pending appends of the live session.
 #[derive(Debug, Default)]
 pub(crate) struct Appends {
     /// The counter of the session's last entry.
@@ -52,9 +53,9 @@ pub(crate) struct Appends {
 enum Kind {
     /// The leader's work.
     Leader,
-    /// Changes for which keys wait.
+    /// Changes that complete a handover, while keys are unserved.
     Finishing,
-    /// Changes that begin something.
+    /// Changes that start a handover or a split.
     Beginning,
     /// Namespaces and merges.
     Single,
@@ -70,7 +71,7 @@ impl Default for Lanes {
 }
 
 impl Lanes {
-    const fn of(&mut self, kind: Kind) -> &mut Lane {
+    const fn get_mut(&mut self, kind: Kind) -> &mut Lane {
         let [leader, finishing, beginning, single] = &mut self.0;
         match kind {
             Kind::Leader => leader,
@@ -96,21 +97,21 @@ struct InFlight {
     jumped: bool,
 }
 
-/// What became of an entry.
+/// The outcome of an entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Resolution {
-    /// It counts.
+    /// It was accepted.
     Accepted { position: Position },
-    /// It is in the log and does not count.
+    /// It is in the log, but was rejected.
     Rejected(Rejection),
-    /// It lies below a snapshot that the table jumped to. Whether it counted is unknown.
-    Passed,
+    /// It lies below a snapshot that the table jumped to. Whether it was accepted is unknown.
+    Skipped,
     /// It is certainly not in the log.
     Refused(AppendRefused),
 }
 
 impl Appends {
-    /// Forgets all entries in flight, as their session is over. They may still be read.
+    /// Forgets all entries in flight, because their session has ended. They may still be read.
     pub(crate) fn forget(&mut self) {
         *self = Self::default();
     }
@@ -134,8 +135,8 @@ impl Appends {
         self.overridden.contains_key(bundle)
     }
 
-    /// Appends an entry in the name of the live session. The leader's entries are left out if the
-    /// same is in flight.
+    /// Appends an entry in the name of the live session. The leader's entries are skipped if an
+    /// identical one is in flight.
     pub(crate) fn append(&mut self, body: Body, epoch: Option<Epoch>, purpose: Purpose) {
         let (kind, is_in_flight) = match &purpose {
             Purpose::End(name) | Purpose::Signal(name) => (
@@ -228,7 +229,7 @@ impl Appends {
     }
 
     fn push(&mut self, kind: Kind, content: Content, epoch: Option<Epoch>, purpose: Purpose) {
-        self.lanes.of(kind).waiting.push_back(Item {
+        self.lanes.get_mut(kind).waiting.push_back(Item {
             content,
             epoch,
             purpose,
@@ -241,7 +242,7 @@ impl Appends {
             return self.forget();
         };
         for kind in [Kind::Leader, Kind::Finishing, Kind::Beginning, Kind::Single] {
-            while let Some((mut body, epoch, purposes)) = self.lanes.of(kind).next_entry() {
+            while let Some((mut body, epoch, purposes)) = self.lanes.get_mut(kind).next_entry() {
                 self.refresh(view, &mut body);
                 self.counter = Entry::next_counter(self.counter, view.time_of_day());
                 let guard = epoch.map_or(Guard::Session(author.session), Guard::Epoch);
@@ -268,7 +269,7 @@ impl Appends {
                 self.in_flight.insert(id, in_flight);
             }
         }
-        if !self.ended.is_empty() && self.lanes.of(Kind::Single).room == SINGLE_MAX {
+        if !self.ended.is_empty() && self.lanes.get_mut(Kind::Single).room == SINGLE_MAX {
             self.ended.clear();
         }
     }
@@ -278,8 +279,8 @@ impl Appends {
         self.ended.insert(namespace.clone(), position);
     }
 
-    /// Lets a creation or deletion say that its author has read everything, if its namespace has
-    /// certainly not ended since the command was checked. Says whether it did.
+    /// Advances the `applied` position of a creation or deletion, if its namespace has certainly
+    /// not ended since the command was checked. Returns whether it did.
     fn refresh(&self, view: &BrokerView, body: &mut Body) -> bool {
         let (Body::CreateNamespace {
             namespace, applied, ..
@@ -306,8 +307,8 @@ impl Appends {
         }
     }
 
-    /// Takes the answer to an append. Returns what became of the entry, if the answer says so:
-    /// mostly that is known only when the entry is read.
+    /// Handles the response to an append. Returns the outcome if the response determines it;
+    /// usually it is known only once the entry is read.
     pub(crate) fn on_answer(
         &mut self,
         view: &BrokerView,
@@ -320,9 +321,9 @@ impl Appends {
             Ok(appended) => {
                 in_flight.position = Some(appended.position);
                 // The table may have jumped past it: then it will not be read.
-                in_flight.passed(view)
+                in_flight.outcome_if_skipped(view)
             }
-            // Of a refused attempt nothing is in the log, but the one before may have arrived.
+            // A refused attempt wrote nothing, but an earlier one may have arrived.
             Err(AppendError::Refused(refusal))
                 if refusal == AppendRefused::Fenced || !in_flight.in_doubt =>
             {
@@ -337,20 +338,20 @@ impl Appends {
         }
     }
 
-    /// The table has jumped: returns the entries that it jumped past, and what became of them.
+    /// The table has jumped: returns the entries that it skipped, with their outcomes.
     pub(crate) fn on_jump(&mut self, view: &BrokerView) -> Vec<(EntryId, Resolution)> {
         self.jumped = view.table.next().previous();
         let in_flight = self.in_flight.iter_mut();
         in_flight
             .filter_map(|(id, entry)| {
                 entry.jumped = true;
-                Some((*id, entry.passed(view)?))
+                Some((*id, entry.outcome_if_skipped(view)?))
             })
             .collect()
     }
 
-    /// Ends the wait for an entry. Returns what became of its parts, but for those that only failed
-    /// with another one: they are appended again.
+    /// Ends the wait for an entry. Returns the outcomes of its parts. Parts that failed only
+    /// because of another part are appended again instead.
     pub(crate) fn resolve(
         &mut self,
         view: &BrokerView,
@@ -360,12 +361,14 @@ impl Appends {
         let Some(mut in_flight) = self.in_flight.remove(&id) else {
             return Vec::new();
         };
-        let lane = self.lanes.of(in_flight.kind);
+        let lane = self.lanes.get_mut(in_flight.kind);
         lane.room += 1;
         let resolution = match resolution {
             // A log recognises a repeated entry for as long as it has the first one. What was read
-            // is the second attempt; the first may have counted and been compacted away.
-            Resolution::Rejected(_) if in_flight.in_doubt && in_flight.jumped => Resolution::Passed,
+            // is the second attempt; the first may have been accepted and compacted away.
+            Resolution::Rejected(_) if in_flight.in_doubt && in_flight.jumped => {
+                Resolution::Skipped
+            }
             resolution => resolution,
         };
         match resolution {
@@ -380,7 +383,7 @@ impl Appends {
                 let mut body = in_flight.entry.body.clone();
                 if self.refresh(view, &mut body)
                     && let Some(purpose) =
-                        (in_flight.purposes).pop_if(|it| matches!(it, Purpose::Operation(_)))
+                        (in_flight.purposes).pop_if(|last| matches!(last, Purpose::Operation(_)))
                 {
                     self.append(body, None, purpose);
                 }
@@ -403,9 +406,8 @@ impl Appends {
 }
 
 impl InFlight {
-    /// What became of each of its parts. Of a shared entry that did not count, each change is
-    /// judged alone by the table, which has read that entry. Those that would count go back to the
-    /// front of their lane.
+    /// The outcome of each part. If a shared entry was not accepted, each change is checked
+    /// separately against the table. Those that are still valid return to the front of their lane.
     fn into_parts(
         self,
         view: &BrokerView,
@@ -418,14 +420,15 @@ impl InFlight {
             purposes,
             ..
         } = self;
-        if purposes.len() < 2 || !matches!(resolution, Resolution::Rejected(_) | Resolution::Passed)
+        if purposes.len() < 2
+            || !matches!(resolution, Resolution::Rejected(_) | Resolution::Skipped)
         {
             return purposes
                 .into_iter()
                 .map(|purpose| (purpose, resolution.clone()))
                 .collect();
         }
-        let lane = lanes.of(kind);
+        let lane = lanes.get_mut(kind);
         let count = purposes.len();
         let (table, mut rows, mut ended) = (&view.table, Resolved::default(), Vec::new());
         for (change, purpose) in entry.changes().iter().zip(purposes).rev() {
@@ -439,11 +442,11 @@ impl InFlight {
                     epoch: entry.epoch,
                     purpose,
                 }),
-                (Err(_), Resolution::Passed) => ended.push((purpose, Resolution::Passed)),
+                (Err(_), Resolution::Skipped) => ended.push((purpose, Resolution::Skipped)),
                 (Err(rejection), _) => ended.push((purpose, Resolution::Rejected(rejection))),
             }
         }
-        // If most have lost, a large entry is the quickest way to learn that of the next ones.
+        // If most changes conflicted, a large entry finds further conflicts fastest.
         if ended.len() * 2 < count {
             lane.shrink(count);
         } else {
@@ -452,16 +455,17 @@ impl InFlight {
         ended
     }
 
-    /// What became of it, if the table has jumped past it: it counted if a row says so.
-    fn passed(&self, view: &BrokerView) -> Option<Resolution> {
+    /// The outcome of an entry that a snapshot skipped: accepted if a row shows it.
+    fn outcome_if_skipped(&self, view: &BrokerView) -> Option<Resolution> {
         let position = self.position.filter(|at| *at < view.table.next())?;
         // The version of a row is the position of the last entry that changed it.
         let mut changes = self.entry.changes().iter();
-        let counted = changes.any(|c| Row::version_of(view.table.get(&c.bundle)) == position);
+        let counted =
+            changes.any(|change| Row::version_of(view.table.get(&change.bundle)) == position);
         Some(if counted {
             Resolution::Accepted { position }
         } else {
-            Resolution::Passed
+            Resolution::Skipped
         })
     }
 }

@@ -71,12 +71,12 @@ impl Destinations {
         change: &RowChange,
     ) {
         self.follow(view, &change.bundle, change.after.as_ref());
-        // A replay says nothing about how long its handovers took.
+        // A replay does not show how long its handovers took.
         let author = author.filter(|_| view.caught_up);
         (self.tracker).on_change(view.now, author, change, &view.table);
     }
 
-    /// Follows a new member list, and replaces old choices by what the table says.
+    /// Follows a new member list, and replaces old choices with the table's state.
     pub(crate) fn on_members(&mut self, view: &BrokerView) {
         if let Some(members) = view.members.list() {
             self.tracker.on_members(view.now, members, &view.table);
@@ -89,9 +89,9 @@ impl Destinations {
         }
     }
 
-    /// Tells placement which broker has a bundle, or is about to get it.
+    /// Informs placement which broker has a bundle, or is about to get it.
     fn follow(&mut self, view: &BrokerView, bundle: &BundleId, row: Option<&Row>) {
-        let next = row.and_then(|row| Destination::of_row(&view.table, bundle, row)?.broker());
+        let next = row.and_then(|row| Destination::from_row(&view.table, bundle, row)?.broker());
         let is_offer = view.table.offer(bundle).is_some();
         let next = next.filter(|broker| !is_offer || view.is_destination(broker));
         let holder = row.and_then(|row| Some(&row.record.holder()?.broker));
@@ -139,7 +139,8 @@ impl Destinations {
         let failure = self.tracker.failures.get(bundle);
         let unserved = failure.filter(|failure| failure.is_unserved());
         let order = |(rank, broker): (Rank, &BrokerId)| {
-            let failed = failure.and_then(|it| it.brokers.iter().position(|at| at == broker));
+            let failed =
+                failure.and_then(|failure| failure.brokers.iter().position(|at| at == broker));
             let is_newcomer = unserved.is_some_and(|failure| {
                 let list = view.members.list();
                 list.and_then(|list| list.session_of(broker)) >= Some(failure.newcomers_from)
@@ -170,7 +171,7 @@ impl Destinations {
         let record = &view.table.get(bundle)?.record;
         let current = record
             .destination()
-            .or(record.holder().map(|it| &it.broker));
+            .or(record.holder().map(|holder| &holder.broker));
         self.choose(view, bundle, current, Rank::CannotAcquire)
     }
 

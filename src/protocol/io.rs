@@ -27,14 +27,14 @@ pub struct Ticket(pub u64);
 pub enum RegistryAnswer {
     /// To [`Effect::Register`](crate::protocol::Effect::Register).
     Registered {
-        /// When it was asked.
+        /// When the request was sent.
         sent_at: Tick,
         /// The new session.
         result: Result<SessionToken, registry::Error>,
     },
     /// To [`Effect::Renew`](crate::protocol::Effect::Renew).
     Renewed {
-        /// When it was asked.
+        /// When the request was sent.
         sent_at: Tick,
         /// The session.
         session: SessionToken,
@@ -189,5 +189,6 @@ pub enum NotMine {
     /// The `acquire` hook has not finished yet.
     Acquiring,
     /// The bundle is being released.
+    #[doc(alias = "Releasing")]
     LettingGo,
 }

@@ -19,8 +19,8 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct Leadership {
     pub(crate) epoch: Epoch,
-    /// The first member list that was asked for after its first entry was read. It acts from then
-    /// on.
+    /// The first member list requested after its first entry was read. It acts once that list
+    /// arrives.
     pub(crate) acts_from: Option<u64>,
     pub(crate) acts: bool,
     /// How far it had read when it was elected.
@@ -35,13 +35,13 @@ pub(crate) struct Leadership {
     unproven: BTreeSet<Holder>,
     /// Whether the last round had no room for all that is due.
     pub(crate) has_more: bool,
-    /// When the next clean-up round in turn is due.
+    /// When the next periodic cleanup round is due.
     pub(crate) next_round: Tick,
-    /// When a round for the namespaces that are being deleted is due, if one is planned.
+    /// When a round for the namespaces that are being deleted is due, if one is scheduled.
     next_ending: Tick,
     /// The namespaces that are being deleted, and have changed since the last round.
     pub(crate) ending: BTreeSet<Namespace>,
-    /// When a round for an assignment that gets too old is due, if one is planned.
+    /// When a round for an assignment that gets too old is due, if one is scheduled.
     next_aging: Tick,
 }
 
@@ -88,7 +88,7 @@ impl Leadership {
         self.watch_ending(view, output, &change.bundle);
     }
 
-    /// Notes when this leader first sees a row that must not stay as it is.
+    /// Records when this leader first sees a row that is in flight or deleted.
     fn watch_age(&mut self, view: &BrokerView, output: &mut Output, row: &Row) {
         if let Record::Assigning { destination } = &row.record
             && view.members.list().is_some()
@@ -96,7 +96,7 @@ impl Leadership {
         {
             // The broker that assigned the bundle did not know that its destination is gone.
             let later = view.now.after(view.config.retry_interval);
-            let at = if Destination::of(destination).broker().is_none() {
+            let at = if Destination::from_name(destination).broker().is_none() {
                 view.now
             } else {
                 later
@@ -107,8 +107,8 @@ impl Leadership {
         *count += 1;
     }
 
-    /// Plans a round if the bundle's namespace is being deleted: perhaps the next step is possible.
-    /// Many bundles change together, so one round a little later serves all of them.
+    /// Schedules a round if the bundle's namespace is being deleted: perhaps the next step is
+    /// possible. Many bundles change together, so one round a little later serves all of them.
     fn watch_ending(&mut self, view: &BrokerView, output: &mut Output, bundle: &BundleId) {
         if !view.table.is_ending(bundle.namespace()) {
             return;
@@ -128,8 +128,8 @@ impl Leadership {
             .extend(deleted.map(|(namespace, _)| namespace.clone()));
     }
 
-    /// Notes which holders are not in a new member list, of those that the table knew at `read_to`,
-    /// when the list was asked for.
+    /// Records the holders that a new member list lacks. Only those that the table knew at
+    /// `read_to`, when the list was requested, count.
     pub(crate) fn watch_members(
         &mut self,
         view: &BrokerView,
@@ -173,7 +173,7 @@ impl Leadership {
         row.version < self.began_at || age >= Some(view.config.session_ttl / 2)
     }
 
-    /// Whether this leader has seen the row for `limit`. If not, plans a round for when it will
+    /// Whether this leader has seen the row for `limit`. If not, schedules a round for when it will
     /// have.
     pub(crate) fn is_older(
         &mut self,

@@ -1,7 +1,7 @@
 //! The protocol as one state machine: the only place that reaches all of its parts.
 //!
-//! It takes each event to the part that it is about, and says what else follows from it. A part
-//! borrows what it uses, and no more: the constructors at the end of this file say what that is.
+//! It dispatches each event to its part, and triggers the follow-up work. A part borrows only what
+//! it uses: see the constructors at the end of this file.
 
 use crate::clock::{Tick, UnixTime};
 use crate::ids::{BrokerId, BundleId};
@@ -28,8 +28,8 @@ use crate::protocol::requests::Requests;
 use crate::protocol::requests::awaiting_members::AwaitingMembers;
 use crate::protocol::requests::deferred::DeferredAssignments;
 use crate::protocol::requests::drain;
-use crate::protocol::requests::given_away::GivenAway;
 use crate::protocol::requests::operations::Operations;
+use crate::protocol::requests::outgoing::OutgoingBundles;
 use crate::protocol::requests::waiting_lookups::WaitingLookups;
 use crate::protocol::session::leaving::Phase;
 use crate::protocol::session::membership::Membership;
@@ -51,7 +51,7 @@ pub use readers::Protocol;
 /// All decisions of one broker. Drivers call [`step`](Self::step), and nothing else changes it.
 #[derive(Debug)]
 pub(crate) struct Machine {
-    /// What it knows. All parts read this.
+    /// The shared state that all parts read.
     view: BrokerView,
     destinations: Destinations,
     appends: Appends,
@@ -65,8 +65,8 @@ pub(crate) struct Machine {
     deferred: DeferredAssignments,
     /// Only the elected leader has one.
     leadership: Option<Leadership>,
-    /// What it hands over while it closes.
-    given_away: GivenAway,
+    /// The bundles that it hands over while it closes.
+    outgoing: OutgoingBundles,
     output: Output,
 }
 
@@ -91,7 +91,7 @@ impl Machine {
             awaiting_members: AwaitingMembers::default(),
             deferred: DeferredAssignments::default(),
             leadership: None,
-            given_away: GivenAway::default(),
+            outgoing: OutgoingBundles::default(),
             output: Output::default(),
         };
         machine.membership().register();
@@ -171,8 +171,8 @@ impl Machine {
             }
         }
         let session = self.view.session.token().unwrap_or_default();
-        let certain_until = self.view.certain_until().unwrap_or_default();
-        self.publisher.end_step(session, certain_until);
+        let lease_deadline = self.view.lease_deadline().unwrap_or_default();
+        self.publisher.end_step(session, lease_deadline);
     }
 
     /// Reconciles what was touched, until nothing is left: hooks and appends first, then the
@@ -192,7 +192,7 @@ impl Machine {
                 // This broker names itself once it serves, and that depends on its hooks.
                 self.lookups.touch(&bundle);
                 self.operations.touch(&bundle);
-            } else if let Some(bundle) = self.next_in_line() {
+            } else if let Some(bundle) = self.next_waiting() {
                 self.bundles.touch(&bundle);
             } else if let Some(bundle) = self.operations.next_touched() {
                 self.requests().steer(&bundle);
@@ -217,9 +217,9 @@ impl Machine {
     }
 
     /// The next bundle whose hook has waited for a slot that is free now.
-    fn next_in_line(&mut self) -> Option<BundleId> {
-        let next = self.bundles.runs.next_in_line(&self.view);
-        next.or_else(|| self.preparations.next_in_line(&self.view))
+    fn next_waiting(&mut self) -> Option<BundleId> {
+        let next = self.bundles.runs.next_waiting(&self.view);
+        next.or_else(|| self.preparations.next_waiting(&self.view))
     }
 
     /// Marks all that depends on a bundle's row: it is reconciled before the step ends.
@@ -328,7 +328,7 @@ impl Machine {
             Timer::GiveUp(_) => {}
             Timer::Resend(id) => self.appends.resend(id, &mut self.output),
             Timer::Reconcile(bundle) => self.bundles.touch(&bundle),
-            Timer::CloseHurry => self.enter_phase(Phase::Hurrying),
+            Timer::CloseSkipPrepares => self.enter_phase(Phase::SkippingPrepares),
             Timer::CloseReserve => self.enter_phase(Phase::Releasing),
             Timer::CloseEnd => self.close(),
         }
@@ -338,12 +338,12 @@ impl Machine {
         if self.view.leaving.is_closed() {
             self.requests().refuse(ticket, &request, Answer::Closed);
         } else if self.requests().begin(ticket, request, deadline) {
-            self.membership().list_members_at_once();
+            self.membership().list_members_now();
         }
     }
 
-    /// Plans a clean-up round, if this broker leads.
-    fn plan_cleanup(&mut self, wait: Duration) {
+    /// Schedules a cleanup round, if this broker leads.
+    fn schedule_cleanup(&mut self, wait: Duration) {
         if self.leadership.is_some() {
             self.output.set(self.view.now.after(wait), Timer::Cleanup);
         }

@@ -9,11 +9,11 @@
 // # Level-triggered
 //
 // What a broker does about a bundle follows from two things: the bundle's row, and how far the
-// broker's own hooks are. It never follows from how the broker came to know the row, so reading
-// the log late ends like reading it live (invariant I7). Each change only *touches* its bundle. At
-// the end of the step `Machine::reconcile` compares what the rows want with what is done, and
-// closes the gap: it runs hooks, appends the next entry, and answers the requests whose goal is
-// reached. So no code says "now answer": the answer follows from the row.
+// broker's own hooks are. It never follows from how the broker came to know the row, so reading the
+// log late ends like reading it live (invariant I7). Each change only *touches* its bundle. At the
+// end of the step `Machine::reconcile` compares what the rows want with what is done, and closes
+// the gap: it runs hooks, appends the next entry, and answers the requests whose goal is reached.
+// Answers therefore follow from rows, not from events.
 //
 // # A transfer, step by step
 //
@@ -36,7 +36,7 @@
 //
 // # Parts
 //
-// `Machine` takes each event to its part. A part is a struct of borrows: `&mut` for what it
+// `Machine` dispatches each event to its part. A part is a struct of borrows: `&mut` for what it
 // changes, and `&BrokerView` for what all parts read. Each folder imports only those above it.
 //
 // | folder | job |

@@ -49,8 +49,8 @@ enum Want {
     Take,
     /// To serve it.
     Serve,
-    /// To divide it.
-    Divide(Cuts),
+    /// To split it.
+    Split(Cuts),
     /// To release it.
     Release(Option<BrokerId>),
     /// To take over what an older session of this broker holds.
@@ -107,7 +107,7 @@ impl Ownership<'_> {
             Record::Assigning { destination } if destination == me => Want::Take,
             record if record.holder() != Some(session) => Want::Nothing,
             Record::Owned { .. } => Want::Serve,
-            Record::Splitting { cuts, .. } => Want::Divide(cuts.clone()),
+            Record::Splitting { cuts, .. } => Want::Split(cuts.clone()),
             Record::Releasing { destination, .. } => Want::Release(destination.clone()),
             Record::Free | Record::Assigning { .. } | Record::Deleted => Want::Nothing,
         }
@@ -120,7 +120,7 @@ impl Ownership<'_> {
         if self.view.log.is_stalled() {
             return;
         }
-        if matches!(want, Want::Take | Want::Serve | Want::Divide(_))
+        if matches!(want, Want::Take | Want::Serve | Want::Split(_))
             && let Some(backoff) = self.bundles.backoff(bundle, row.fence)
         {
             return self.after_failure(bundle, row, backoff);
@@ -137,7 +137,7 @@ impl Ownership<'_> {
             // It is handed over in a moment, so the process does not begin to serve it.
             Want::Serve if leaving.is_closing() => {}
             // A split whose holders keep dying is cancelled, so that the bundle can back off.
-            Want::Divide(_)
+            Want::Split(_)
                 if self.view.has_offers()
                     && (!self.may_take(bundle) || self.has_failed(bundle)) =>
             {
@@ -146,7 +146,7 @@ impl Ownership<'_> {
             Want::Serve
                 if self.bundles.suspects.contains_key(bundle) && self.mark_opening(bundle, row) => {
             }
-            Want::Serve | Want::Divide(_) => self.acquire(bundle, row, since),
+            Want::Serve | Want::Split(_) => self.acquire(bundle, row, since),
             Want::Release(destination) => self.finish_release(bundle, row, destination),
             Want::TakeOver(session) => self.take_over(bundle, row, session),
         }
@@ -170,7 +170,7 @@ impl Ownership<'_> {
                     self.hand_over(bundle, row);
                 }
             }
-            (Want::Divide(cuts), Some(row)) => self.divide(bundle, row, cuts, stage),
+            (Want::Split(cuts), Some(row)) => self.run_split(bundle, row, cuts, stage),
             _ => self.release(bundle, row, stage),
         }
     }
@@ -180,7 +180,7 @@ impl Ownership<'_> {
             Stage::Stopped { fence } => *fence,
             stage => stage.fence().unwrap_or_default(),
         };
-        if self.bundles.runs.ask_slot(self.view, bundle) {
+        if self.bundles.runs.try_take_slot(self.view, bundle) {
             let hook = Hook::Release {
                 bundle: bundle.clone(),
                 fence,
@@ -240,7 +240,9 @@ impl Ownership<'_> {
         if self.view.leaving.stops_serving() || self.appends.has_step(bundle, row) {
             return;
         }
-        if self.bundles.awaits_release(bundle) || !self.bundles.runs.ask_slot(self.view, bundle) {
+        if self.bundles.awaits_release(bundle)
+            || !self.bundles.runs.try_take_slot(self.view, bundle)
+        {
             self.bundles.delayed.insert(bundle.clone(), (fence, since));
             if !self.confirm_if_due(bundle, row, since) && row.record.holder().is_none() {
                 self.output.set(
@@ -292,7 +294,7 @@ impl Ownership<'_> {
         !self.view.leaving.is_leaving() && !self.view.table.is_ending(bundle.namespace())
     }
 
-    /// Whether this broker may go on trying to serve a bundle that it has.
+    /// Whether this broker may keep trying to serve a bundle that it has.
     fn may_keep(&self, bundle: &BundleId) -> bool {
         let view = self.view;
         (self.may_take(bundle) || view.leaving.is_standby() && view.needs_owner(bundle))
@@ -318,7 +320,7 @@ impl Ownership<'_> {
         failure.is_some_and(|failure| failure.is_unserved())
     }
 
-    /// Says in the log that this broker owns a bundle that was assigned to it.
+    /// Records in the log that this broker owns a bundle that was assigned to it.
     fn confirm(&mut self, bundle: &BundleId, row: &Row) {
         if let Some(owner) = self.view.holder().cloned() {
             self.append_step(bundle, row, Record::Owned { owner });
@@ -337,8 +339,8 @@ impl Ownership<'_> {
 
     /// Takes over a bundle that an older session of this broker holds. The broker waits for nothing
     /// if that session was of this process, which has released the bundle, or if its process is
-    /// certainly gone or silent. Another process of the same name may serve until its lease is over
-    /// everywhere.
+    /// certainly gone or silent. Another process of the same name may serve until its lease has
+    /// expired on every clock.
     fn take_over(&mut self, bundle: &BundleId, row: &Row, session: Holder) {
         let view = self.view;
         if view.leaving.is_closing() {
@@ -348,7 +350,7 @@ impl Ownership<'_> {
             return;
         };
         let is_free_to_take = view.session.was_mine(older.session)
-            || view.startup.replaces_predecessor && view.session.is_of_predecessor(older.session)
+            || view.startup.replaces_predecessor && view.session.is_from_predecessor(older.session)
             || older.session < view.gone_below
             || view
                 .members
@@ -391,7 +393,7 @@ impl Ownership<'_> {
     /// The broker that serves the bundle next, if its row names one other than this.
     fn next_server(&self, row: &Row) -> Option<BrokerId> {
         let holder = row.record.holder().map(|holder| &holder.broker);
-        let next = Destination::of(row.record.destination().or(holder)?).broker();
+        let next = Destination::from_name(row.record.destination().or(holder)?).broker();
         next.filter(|broker| **broker != self.view.me).cloned()
     }
 

@@ -1,13 +1,13 @@
-//! All that is asked of this broker, from the request to its answer.
+//! Commands and lookups, from the request to its answer.
 
 pub(super) mod awaiting_members;
 pub(super) mod commands;
 pub(super) mod deferred;
 pub(super) mod drain;
-pub(super) mod given_away;
 pub(super) mod goal;
 pub(super) mod lookups;
 pub(super) mod operations;
+pub(super) mod outgoing;
 mod steering;
 pub(super) mod waiting_lookups;
 
@@ -26,11 +26,11 @@ use crate::protocol::requests::awaiting_members::{AwaitingMembers, must_wait};
 use crate::protocol::requests::deferred::{DeferredAssignments, Retry};
 use crate::protocol::requests::goal::{Goal, Subject};
 use crate::protocol::requests::operations::Operations;
-use crate::protocol::requests::waiting_lookups::{Question, WaitingLookups};
+use crate::protocol::requests::waiting_lookups::{Lookup, WaitingLookups};
 use crate::protocol::session::view::BrokerView;
 use crate::state::Rejection;
 
-/// Begins requests, and ends those that cannot go on: changes all that waits for an answer.
+/// Starts requests, and fails those that cannot continue.
 pub(crate) struct Requests<'a> {
     pub(crate) view: &'a BrokerView,
     pub(crate) holdings: &'a Holdings,
@@ -45,7 +45,7 @@ pub(crate) struct Requests<'a> {
 }
 
 impl Requests<'_> {
-    /// Begins a request. True if it waits for a new member list, which the caller asks for.
+    /// Begins a request. Returns whether it needs a new member list, which the caller must request.
     pub(crate) fn begin(&mut self, ticket: Ticket, request: Ask, deadline: Option<Tick>) -> bool {
         let view = self.view;
         let waiting = self.operations.waiting() + self.lookups.len() + self.awaiting_members.len();
@@ -56,20 +56,20 @@ impl Requests<'_> {
         if !view.is_ready() {
             self.deferred.add_request(view, &request);
         }
-        let limit = if request.is_look_up() {
+        let limit = if request.is_lookup() {
             view.config.lookup_limit
         } else {
             view.config.command_limit
         };
         let mut needs_list = false;
-        let waits = !request.is_look_up() && view.is_ready() && must_wait(view, &request);
+        let waits = !request.is_lookup() && view.is_ready() && must_wait(view, &request);
         let begun = match request {
             Ask::Request(Request::Owner { bundle }) => {
-                self.begin_lookup(ticket, Question::Owner(bundle));
+                self.begin_lookup(ticket, Lookup::Owner(bundle));
                 Ok(())
             }
             Ask::Request(Request::Locate { namespace, key }) => {
-                self.begin_lookup(ticket, Question::Locate(namespace, key));
+                self.begin_lookup(ticket, Lookup::Locate(namespace, key));
                 Ok(())
             }
             request if waits => {
@@ -93,7 +93,7 @@ impl Requests<'_> {
 
     /// Answers a request that does not begin.
     pub(crate) fn refuse(&mut self, ticket: Ticket, request: &Ask, answer: Answer) {
-        if request.is_look_up() {
+        if request.is_lookup() {
             self.output.answer_lookup(ticket, answer);
         } else {
             self.output.answer_command(ticket, answer);
@@ -117,14 +117,15 @@ impl Requests<'_> {
         }
     }
 
-    /// The entry of an operation has ended. If it counts, the bundle's row says when the operation
-    /// is complete; if not, the operation ends here, and lookups that waited for it go on.
+    /// Handles the outcome of an operation's entry. If it was accepted, the bundle's row shows when
+    /// the operation is complete. Otherwise the operation fails, and lookups that waited for it
+    /// continue.
     pub(crate) fn on_entry(&mut self, id: OperationId, resolution: Resolution) {
         let (view, operations) = (self.view, &mut *self.operations);
         // The holder of a splitting bundle takes this rejected entry as a request to cancel.
         if let (
             Resolution::Rejected(Rejection::WrongAuthor { .. }),
-            Some(Subject::Bundle(_, Goal::Undivided)),
+            Some(Subject::Bundle(_, Goal::SplitCancelled)),
         ) = (&resolution, operations.subject(id))
         {
             operations.on_entry(id, true);
@@ -146,7 +147,7 @@ impl Requests<'_> {
                 let row = row();
                 Answer::Conflict { rejection, row }
             }
-            Resolution::Passed => Answer::Superseded { row: row() },
+            Resolution::Skipped => Answer::Superseded { row: row() },
             Resolution::Refused(refusal) => Answer::Refused(Refused::Log(refusal)),
         };
         if let Some(bundle) = subject.looked_up() {
@@ -158,22 +159,22 @@ impl Requests<'_> {
         self.operations.finish(self.output, id, &answer);
     }
 
-    /// A request has waited long enough: answers with what is known.
+    /// Answers a request that has timed out, with the last known state.
     pub(crate) fn time_out(&mut self, ticket: Ticket) {
         let view = self.view;
         let last_seen = |bundle| view.table.get(&bundle).cloned();
         if let Some(subject) = self.operations.leave(ticket) {
             let answer = match subject {
                 Subject::Drained(broker, _) => Answer::NotEmpty {
-                    left: given_away::left_at(view, &broker),
+                    left: outgoing::bundles_at(view, &broker),
                 },
                 subject => Answer::TimedOut {
                     last_seen: subject.bundle().cloned().and_then(last_seen),
                 },
             };
             self.output.answer_command(ticket, answer);
-        } else if let Some(question) = self.lookups.leave(ticket) {
-            let last_seen = last_seen(question.bundle(view));
+        } else if let Some(lookup) = self.lookups.leave(ticket) {
+            let last_seen = last_seen(lookup.bundle(view));
             let answer = Answer::TimedOut { last_seen };
             self.output.answer_lookup(ticket, answer);
         } else if let Some(bundle) = self.awaiting_members.leave(ticket) {
@@ -183,7 +184,7 @@ impl Requests<'_> {
         }
     }
 
-    /// The session is over: the commands in flight may or may not have happened.
+    /// The session has ended: the commands in flight may or may not have happened.
     pub(crate) fn on_session_lost(&mut self) {
         let view = self.view;
         let last_seen = |bundle| view.table.get(&bundle).cloned();
@@ -198,8 +199,8 @@ impl Requests<'_> {
             let answer = Answer::Unknown { last_seen };
             self.output.answer_command(ticket, answer);
         }
-        for (ticket, question) in self.lookups.drain() {
-            let last_seen = last_seen(question.bundle(view));
+        for (ticket, lookup) in self.lookups.drain() {
+            let last_seen = last_seen(lookup.bundle(view));
             let answer = Answer::Unknown { last_seen };
             self.output.answer_lookup(ticket, answer);
         }

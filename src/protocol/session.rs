@@ -14,22 +14,22 @@ use std::collections::BTreeSet;
 /// The sessions that this process has, had, or is about to have.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    alive: Option<Alive>,
-    /// When to ask for a session again if none has come. Earlier timers are leftovers.
+    alive: Option<LiveSession>,
+    /// When to ask for a session again if none has come. Earlier timers are stale.
     pub(crate) register_at: Tick,
     /// This process's own earlier sessions. It has released what they held, so it takes that over
     /// without waiting.
     past: BTreeSet<SessionToken>,
-    /// The member list that says whether another process has this broker's name.
-    pub(crate) asks_for_name: Option<u64>,
-    /// Whether the log has told of any session. Some registries write nothing there.
+    /// The member list that will show whether another process has this broker's name.
+    pub(crate) name_check: Option<u64>,
+    /// Whether the log has a record of any session. Some registries write nothing there.
     pub(crate) is_in_log: bool,
     /// The position of the last membership record that was read.
     pub(crate) last_record: Position,
-    /// The newest session of this broker that the log tells of.
-    named: Option<Named>,
-    /// Where the log was read on after the last jump. Below may be sessions of this broker that it
-    /// has not read of.
+    /// The newest session of this broker that the log records.
+    named: Option<LoggedSession>,
+    /// Where reading resumed after the last jump. Sessions of this broker before it may have been
+    /// skipped.
     jumped_to: SessionToken,
     /// After a jump, the first member list that shows whether a newer session lies below it.
     doubted_until: Option<u64>,
@@ -37,9 +37,9 @@ pub(crate) struct Session {
 
 /// A session as the log names it.
 #[derive(Debug)]
-struct Named {
+struct LoggedSession {
     token: SessionToken,
-    /// The one before, or the latest that it can be.
+    /// The previous session, or an upper bound for it.
     before: SessionToken,
 }
 
@@ -52,26 +52,26 @@ pub(crate) enum Addressee {
     Earlier,
     /// To a later one, or that is in doubt until the next member list. This one may be over.
     PerhapsLater,
-    /// The log has not told of the live one.
+    /// The live one's record has not been read.
     Unknown,
 }
 
 /// The live session.
 #[derive(Debug)]
-pub(crate) struct Alive {
+pub(crate) struct LiveSession {
     pub(crate) holder: Holder,
     /// When it was reported. Earlier sessions of this broker were over by then.
     pub(crate) since: Tick,
-    /// When to renew it next. Earlier timers are leftovers of sessions before.
+    /// When to renew it next. Earlier timers are left over from previous sessions.
     pub(crate) renew_at: Tick,
     /// When its lease ends, however slow this clock is.
     pub(crate) valid_until: Tick,
-    /// The first member list that was asked for after it began, and so must contain it.
+    /// The first member list requested after it began, and so must contain it.
     pub(crate) listed_from: u64,
 }
 
 impl Session {
-    pub(crate) fn begin(&mut self, alive: Alive) {
+    pub(crate) fn begin(&mut self, alive: LiveSession) {
         self.alive = Some(alive);
     }
 
@@ -83,11 +83,11 @@ impl Session {
         ended.is_some()
     }
 
-    pub(crate) fn alive(&self) -> Option<&Alive> {
+    pub(crate) fn alive(&self) -> Option<&LiveSession> {
         self.alive.as_ref()
     }
 
-    pub(crate) fn alive_mut(&mut self) -> Option<&mut Alive> {
+    pub(crate) fn alive_mut(&mut self) -> Option<&mut LiveSession> {
         self.alive.as_mut()
     }
 
@@ -96,7 +96,7 @@ impl Session {
     }
 
     /// When its lease ends.
-    pub(crate) fn certain_until(&self) -> Option<Tick> {
+    pub(crate) fn lease_deadline(&self) -> Option<Tick> {
         self.alive.as_ref().map(|alive| alive.valid_until)
     }
 
@@ -105,31 +105,31 @@ impl Session {
         self.alive.as_ref().map(|alive| alive.since)
     }
 
-    /// Whether a list asked for as `request` says that the session is over.
-    pub(crate) fn is_over_by(&self, list: &Members, request: u64) -> bool {
+    /// Whether the list that answers `request` shows that the session has ended.
+    pub(crate) fn is_missing_from(&self, list: &Members, request: u64) -> bool {
         let alive = self.alive.as_ref();
         alive.is_some_and(|own| request >= own.listed_from && !list.is_alive(own.holder.session))
     }
 
-    /// The log tells of a session of this broker.
+    /// Records a session of this broker that was read in the log.
     pub(crate) fn on_joined(&mut self, token: SessionToken) {
         let before = self.named.as_ref().map(|named| named.token);
-        self.named = Some(Named {
+        self.named = Some(LoggedSession {
             token,
             before: before.unwrap_or_default().max(self.jumped_to),
         });
         self.doubted_until = None;
     }
 
-    /// The table has jumped to a snapshot before `position`; `next_list` is the next member list
-    /// that will be asked for.
+    /// The table has jumped to a snapshot before `position`; `next_list` is the next member list to
+    /// be requested.
     pub(crate) const fn on_jump(&mut self, position: Position, next_list: u64) {
         self.jumped_to = SessionToken::new(position.get());
         self.doubted_until = Some(next_list);
     }
 
     /// The newest session that the log names, unless it is older than the live one.
-    fn named(&self) -> Option<&Named> {
+    fn named(&self) -> Option<&LoggedSession> {
         let own = self.token()?;
         self.named.as_ref().filter(|named| named.token >= own)
     }
@@ -139,16 +139,16 @@ impl Session {
         self.named().is_some()
     }
 
-    /// A member list has come, asked for as `request`, that has the live session. Whether it ends a
-    /// doubt.
+    /// Handles a member list that answers `request` and has the live session. Returns whether it
+    /// resolves the doubt after a jump.
     pub(crate) fn on_listed(&mut self, request: u64) -> bool {
         self.doubted_until
             .take_if(|list| request >= *list)
             .is_some()
     }
 
-    /// To which session an assignment at `position` was made. The log tells of each session where
-    /// it begins, so an assignment is to the last one before it. Processes before `gone_below` are
+    /// To which session an assignment at `position` was made. The log records the start of each
+    /// session, so an assignment is to the last one before it. Processes before `gone_below` are
     /// gone: the first session after them has their assignments.
     pub(crate) fn addressee(&self, position: Position, gone_below: SessionToken) -> Addressee {
         let Some(own) = self.token() else {
@@ -185,14 +185,15 @@ impl Session {
     }
 
     /// Whether it is a session of an earlier process.
-    pub(crate) fn is_of_predecessor(&self, token: SessionToken) -> bool {
+    pub(crate) fn is_from_predecessor(&self, token: SessionToken) -> bool {
         let first = self.past.first().copied().or(self.token());
         Some(token) < first
     }
 
     /// Whether another process has begun a session under this broker's name since this one lost its
-    /// own. To register would end that one, which would then end this one's, without end. So a
-    /// process that starts takes the name over, and one that lost it waits until it is free again.
+    /// own. Registering would end that session, and the two processes would keep replacing each
+    /// other. So a process that starts takes the name over, and one that lost it waits until it is
+    /// free again.
     pub(crate) fn name_is_taken(&self, me: &BrokerId, list: Option<&Members>) -> bool {
         let present = list.and_then(|list| list.session_of(me));
         let present = present.filter(|present| Some(*present) != self.token());
@@ -208,7 +209,7 @@ mod tests {
     #[test]
     fn addressee_after_a_jump_is_doubted_until_the_next_member_list() {
         let mut session = Session::default();
-        session.begin(Alive {
+        session.begin(LiveSession {
             holder: Holder::new("a".parse().unwrap(), SessionToken::new(10)),
             since: Tick::ZERO,
             renew_at: Tick::ZERO,

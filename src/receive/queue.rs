@@ -71,8 +71,10 @@ pub struct QueueStatus {
     /// consumer does, the size doubles.
     pub was_full: bool,
     /// How many threads and tasks wait for an item or a batch.
+    #[doc(alias = "consumers")]
     pub takers: usize,
     /// How many threads and tasks wait for a permit.
+    #[doc(alias = "producers")]
     pub putters: usize,
 }
 

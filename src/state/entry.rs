@@ -66,6 +66,7 @@ pub enum Body {
     LeaderStarted,
     /// Raises the protocol version. Only the leader may write this, once every member supports that
     /// version.
+    #[doc(alias = "RaiseProtocolVersion")]
     RaiseRules {
         /// The new version.
         version: u32,

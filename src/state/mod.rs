@@ -68,7 +68,7 @@ pub use entry::{Body, CHANGES_MAX, Change, Entry, PARTS_MAX, Signature};
 pub(crate) use facts::FORGET_SESSIONS;
 pub use facts::Facts;
 pub use offer::Offer;
-pub(crate) use offer::change_both;
+pub(crate) use offer::merge_changes;
 pub use record::{Record, Row, State};
 pub use rejection::Rejection;
 pub use resolve::resolve_entry;

@@ -44,7 +44,7 @@ impl fmt::Display for Offer {
 }
 
 /// The same change for both parts of a merge.
-pub(crate) fn change_both(parts: [(&BundleId, &Row); 2], next: &Record) -> Vec<Change> {
+pub(crate) fn merge_changes(parts: [(&BundleId, &Row); 2], next: &Record) -> Vec<Change> {
     let change = |(bundle, row): (&BundleId, &Row)| Change {
         bundle: bundle.clone(),
         expected: row.version,

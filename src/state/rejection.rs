@@ -134,6 +134,7 @@ pub enum Rejection {
         floor: Position,
     },
     /// The protocol version is already this one or a newer one.
+    #[doc(alias = "ProtocolVersionNotNewer")]
     #[error("cannot raise the protocol version to {version}: it is already {current}")]
     RulesNotNewer {
         /// The requested version.

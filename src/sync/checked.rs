@@ -14,7 +14,7 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 /// Receives the next message. Only a timeout of zero ends the wait without one.
-pub(crate) fn receive_within<T>(
+pub(crate) fn recv_with_timeout<T>(
     receiver: &mpsc::Receiver<T>,
     limit: Duration,
 ) -> Result<T, mpsc::RecvTimeoutError> {
@@ -28,7 +28,11 @@ pub(crate) fn receive_within<T>(
 }
 
 /// Waits for a notification. The timeout is ignored.
-pub(crate) fn wait_within<T>(condvar: &Condvar, guard: &mut MutexGuard<'_, T>, _limit: Duration) {
+pub(crate) fn wait_with_timeout<T>(
+    condvar: &Condvar,
+    guard: &mut MutexGuard<'_, T>,
+    _limit: Duration,
+) {
     condvar.wait(guard);
 }
 

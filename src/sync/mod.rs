@@ -25,7 +25,7 @@ use {
 
 #[cfg(shuttle)]
 pub(crate) use checked::{
-    Condvar, Mutex, MutexGuard, RwLock, atomic, mpsc, receive_within, thread, wait_within,
+    Condvar, Mutex, MutexGuard, RwLock, atomic, mpsc, recv_with_timeout, thread, wait_with_timeout,
 };
 #[cfg(not(shuttle))]
 pub(crate) use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
@@ -45,7 +45,7 @@ fn read_lock_recursive<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
 
 /// Receives the next message. Waits no longer than the limit.
 #[cfg(not(shuttle))]
-pub(crate) fn receive_within<T>(
+pub(crate) fn recv_with_timeout<T>(
     receiver: &mpsc::Receiver<T>,
     limit: std::time::Duration,
 ) -> Result<T, mpsc::RecvTimeoutError> {
@@ -54,7 +54,7 @@ pub(crate) fn receive_within<T>(
 
 /// Waits for a notification, but no longer than the limit.
 #[cfg(not(shuttle))]
-pub(crate) fn wait_within<T>(
+pub(crate) fn wait_with_timeout<T>(
     condvar: &Condvar,
     guard: &mut MutexGuard<'_, T>,
     limit: std::time::Duration,

@@ -43,8 +43,10 @@ impl CrashCounts {
             return;
         }
         let (before, offer) = before;
-        let was_opening =
-            offer.and_then(Offer::destination).map(Destination::of) == Some(Destination::Opening);
+        let was_opening = offer
+            .and_then(Offer::destination)
+            .map(Destination::from_name)
+            == Some(Destination::Opening);
         let is_resolved = match (before, after.record.state()) {
             (_, State::Free | State::Deleted) => true,
             (State::Owned, State::Owned) => was_opening,
@@ -59,7 +61,7 @@ impl CrashCounts {
 
 #[inline]
 fn crash_count(record: &Record<impl Borrow<BrokerId>>) -> Option<u32> {
-    match Destination::of(record.destination()?.borrow()) {
+    match Destination::from_name(record.destination()?.borrow()) {
         Destination::Unassigned { crashes } if crashes > 0 => Some(crashes),
         _ => None,
     }

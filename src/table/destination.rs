@@ -36,7 +36,7 @@ impl<'a> Destination<'a> {
     /// Decodes a stored destination.
     #[must_use]
     #[inline]
-    pub fn of(name: &'a BrokerId) -> Self {
+    pub fn from_name(name: &'a BrokerId) -> Self {
         match name.as_str().strip_prefix(PREFIX) {
             None => Self::Broker(name),
             Some("probe") => Self::Probe,
@@ -108,10 +108,10 @@ mod tests {
             ("deedbook-signals:suspended", Destination::Suspended),
         ] {
             let name = BrokerId::new(name).unwrap();
-            assert_eq!(Destination::of(&name), destination);
+            assert_eq!(Destination::from_name(&name), destination);
             assert_eq!(destination.name(), name);
         }
         let broker = BrokerId::new("probe:8080").unwrap();
-        assert_eq!(Destination::of(&broker).broker(), Some(&broker));
+        assert_eq!(Destination::from_name(&broker).broker(), Some(&broker));
     }
 }

@@ -9,6 +9,7 @@ use crate::snapshot;
 #[non_exhaustive]
 pub enum Error {
     /// The log requires a newer protocol version than this library supports.
+    #[doc(alias = "UnsupportedProtocolVersion")]
     #[error(
         "the log uses protocol version {version}, but this library supports only {known}; upgrade to read further"
     )]

@@ -346,7 +346,7 @@ impl Table {
                 key,
             };
             let mut next = 0;
-            for (bundle, row) in self.rows.of(namespace, None) {
+            for (bundle, row) in self.rows.in_namespace(namespace, None) {
                 if row.record.state() == State::Deleted {
                     continue;
                 }

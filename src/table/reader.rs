@@ -124,7 +124,7 @@ impl Reader {
         }
         // Repeats only after an entry that was applied before.
         while let Some(item) = read_next(&mut self.feed)? {
-            let event = self.table.take_item(item);
+            let event = self.table.apply_feed_item(item);
             match event.inspect_err(|error| self.fatal_error = Some(error.clone()))? {
                 Some(event) => return Ok(Some(event)),
                 None => continue,
@@ -136,7 +136,7 @@ impl Reader {
 
 impl Table {
     /// Applies an item of a feed. None if it is an entry that was applied before.
-    pub(crate) fn take_item(&mut self, item: FeedItem) -> Result<Option<ReaderEvent>, Error> {
+    pub(crate) fn apply_feed_item(&mut self, item: FeedItem) -> Result<Option<ReaderEvent>, Error> {
         let event = match item {
             FeedItem::Jump(table) => {
                 let before = std::mem::replace(self, *table);

@@ -157,7 +157,7 @@ impl Rows {
     }
 
     /// The rows of a namespace in order, or those after a range.
-    pub(super) fn of<'a>(
+    pub(super) fn in_namespace<'a>(
         &'a self,
         namespace: &Namespace,
         after: Option<KeyRange>,

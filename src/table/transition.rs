@@ -81,7 +81,7 @@ impl<'a> Transition<'a> {
     /// had before; without it, the answer to a probe reads as [`Withdrawn`](Self::Withdrawn). The
     /// author is unknown after a jump to a snapshot.
     #[must_use]
-    pub fn of(
+    pub fn decode(
         change: &'a RowChange,
         previous: Option<&Offer>,
         author: Option<&BrokerId>,
@@ -92,7 +92,10 @@ impl<'a> Transition<'a> {
             return Self::Removed;
         };
         let before = change.before.as_ref().map_or(&Deleted, |row| &row.record);
-        let (bundle, to) = (&change.bundle, after.destination().map(Destination::of));
+        let (bundle, to) = (
+            &change.bundle,
+            after.destination().map(Destination::from_name),
+        );
         match (before, after) {
             (Deleted, Free) => Self::Created,
             (Deleted, Owned { owner }) => Self::Derived {
@@ -100,7 +103,7 @@ impl<'a> Transition<'a> {
             },
             (Free, Assigning { .. }) => Self::Assigned { to },
             (Assigning { destination }, Assigning { .. } | Free) => {
-                match Destination::of(destination).broker() {
+                match Destination::from_name(destination).broker() {
                     None => Self::Assigned { to },
                     Some(from) if author == Some(from) => Self::PassedOn { from, to },
                     Some(from) => Self::Reassigned { from, to },
@@ -110,7 +113,7 @@ impl<'a> Transition<'a> {
                 Self::Confirmed { owner: destination }
             }
             (Owned { owner }, Owned { owner: next }) if owner == next => {
-                Self::of_offer(bundle, &owner.broker, previous, table)
+                Self::decode_offer(bundle, &owner.broker, previous, table)
             }
             (Owned { owner: old }, Owned { owner })
             | (Releasing { source: old, .. }, Releasing { source: owner, .. })
@@ -150,13 +153,15 @@ impl<'a> Transition<'a> {
     }
 
     /// Decodes a change that keeps the owner.
-    fn of_offer(
+    fn decode_offer(
         bundle: &BundleId,
         from: &'a BrokerId,
         previous: Option<&Offer>,
         table: &'a Table,
     ) -> Self {
-        let previous = previous.and_then(Offer::destination).map(Destination::of);
+        let previous = previous
+            .and_then(Offer::destination)
+            .map(Destination::from_name);
         match (table.destination(bundle), table.merge_partner(bundle)) {
             (Some(Destination::Broker(to)), _) => Self::Offered { from, to },
             (Some(_), _) => Self::ProbeSent,
@@ -170,9 +175,12 @@ impl<'a> Transition<'a> {
 impl<'a> Destination<'a> {
     /// Like [`Table::destination`], for a caller that has the row.
     #[inline]
-    pub(crate) fn of_row(table: &'a Table, bundle: &BundleId, row: &'a Row) -> Option<Self> {
+    pub(crate) fn from_row(table: &'a Table, bundle: &BundleId, row: &'a Row) -> Option<Self> {
         let offered = || table.offer(bundle)?.destination();
-        row.record.destination().or_else(offered).map(Self::of)
+        row.record
+            .destination()
+            .or_else(offered)
+            .map(Self::from_name)
     }
 }
 
@@ -181,7 +189,7 @@ impl Table {
     #[doc(hidden)]
     #[must_use]
     pub fn destination(&self, bundle: &BundleId) -> Option<Destination<'_>> {
-        Destination::of_row(self, bundle, self.get(bundle)?)
+        Destination::from_row(self, bundle, self.get(bundle)?)
     }
 
     /// The other part of the merge that is offered for a bundle. The table keeps that offer with

@@ -2,7 +2,7 @@
 //! stopped, so every step must happen without a timeout.
 
 use super::{explore, explore_with};
-use crate::support::by_hand::ByHand;
+use crate::support::manual_broker::ManualBroker;
 use deedbook::channel::{Channel, Cluster, CommandError, Completion, OwnershipHandler, Route};
 use deedbook::clock::{ManualClock, Tick};
 use deedbook::ids::{BrokerId, BundleId, Cuts, Epoch, Fence, KeyRange, LogId, Position};
@@ -300,7 +300,7 @@ fn append_result_does_not_wait_for_a_later_one() {
 #[test]
 fn old_fence_never_returns_after_a_new_session() {
     explore(|| {
-        let mut own = ByHand::new(Box::new(AtRandom::default()), &[]);
+        let mut own = ManualBroker::new(Box::new(AtRandom::default()), &[]);
         let create = Request::CreateNamespace {
             namespace: bundle().namespace().clone(),
             cuts: None,

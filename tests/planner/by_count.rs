@@ -1,6 +1,6 @@
 //! Balancing by count is exact, and spreads each namespace.
 
-use crate::support::made_up_load::{below, for_each_seed};
+use crate::support::random_load::{below, for_each_seed};
 use crate::support::{broker, bundle_of, namespace};
 use deedbook::planner::{
     BundleLoad, ClusterLoad, Constrained, Constraints, Mode, Placement, Plan, Shedder, Strategy,

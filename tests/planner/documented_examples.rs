@@ -4,7 +4,7 @@
 
 use crate::support::load::{broker, messages, settle};
 use crate::support::shedding::{
-    carry_out_to, cluster, leave, plan, rule, verdict_of, with_traffic,
+    apply_plan_to, cluster, leave, plan, rule, verdict_of, with_traffic,
 };
 use deedbook::planner::avg::{self, AvgShedder};
 use deedbook::planner::overload::{self, OverloadShedder};
@@ -57,7 +57,7 @@ fn history_scoring_unloads_too_much() {
         let plan = plan(&mut shedder, &load);
         let colder = load.brokers[&broker("a")].bundles.len() < 50;
         shed_while_colder += usize::from(colder && leave(&plan, "a") > 0);
-        carry_out_to(&mut load, &plan, "b");
+        apply_plan_to(&mut load, &plan, "b");
     }
     assert!(shed_while_colder > 3, "{shed_while_colder} rounds");
     assert!(load.brokers[&broker("a")].bundles.len() < 20);
@@ -80,7 +80,7 @@ fn avg_strategy_sheds_once() {
             let expected = if round == 2 { 40 } else { 0 };
             assert_eq!(leave(&plan, "a"), expected, "{mode:?}, round {round}");
             assert_eq!(leave(&plan, "b"), 0, "{mode:?}, round {round}");
-            carry_out_to(&mut load, &plan, "b");
+            apply_plan_to(&mut load, &plan, "b");
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::every_strategy;
 use crate::support::load::{carry_out, potential, settle};
-use crate::support::made_up_load::{cluster, constraints, eager, follows, for_each_seed};
+use crate::support::random_load::{cluster, constraints, eager, follows, for_each_seed};
 use deedbook::planner::{BundleOutcome, Constraints, Measure, Mode, Settings, Strategy, compare};
 
 /// The others explain only brokers.

@@ -5,7 +5,7 @@
 //! `DEEDBOOK_SEEDS=100..200 cargo test --test planner placement_properties` runs other seeds.
 
 use crate::support::load::{bundle, settle};
-use crate::support::made_up_load::{below, cluster, for_each_seed};
+use crate::support::random_load::{below, cluster, for_each_seed};
 use deedbook::ids::BrokerId;
 use deedbook::planner::{
     ClusterLoad, Constraints, LeastLongTermMessageRate, LeastReportedUsage, LeastResourceUsage,

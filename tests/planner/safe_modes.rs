@@ -7,7 +7,7 @@
 use crate::every_strategy;
 use crate::support::load;
 use crate::support::load::{carry_out, potential, settle};
-use crate::support::made_up_load::{below, cluster, constraints, eager, follows, for_each_seed};
+use crate::support::random_load::{below, cluster, constraints, eager, follows, for_each_seed};
 use deedbook::ids::{BrokerId, BundleId, Namespace};
 use deedbook::planner::{
     BrokerVerdict, ClusterLoad, Constraints, Measure, Mode, Move, Plan, Settings, StopReason,

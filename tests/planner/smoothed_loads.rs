@@ -3,7 +3,7 @@
 
 use crate::support::load;
 use crate::support::load::{broker, bundle, bundle_load};
-use crate::support::made_up_load::{below, for_each_seed};
+use crate::support::random_load::{below, for_each_seed};
 use deedbook::planner::{
     Allowed, BrokerLoad, BundleLoad, Constraints, Mode, Resource, Smoother, SmootherConfig,
     StopReason, Strategy, Traffic, Weights,

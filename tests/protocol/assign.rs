@@ -1,7 +1,7 @@
 //! Assigning a free bundle to a broker.
 
 use super::scene::*;
-use crate::support::by_hand::ByHand;
+use crate::support::manual_broker::ManualBroker;
 use deedbook::ids::Position;
 use deedbook::planner::InTurn;
 use deedbook::protocol::{Action, Answer, Refused, Request};
@@ -48,8 +48,8 @@ fn bundle_is_owned_after_acquire_ends() {
     assert!(matches!(answer, Answer::Done { fence, .. } if fence == served));
 }
 
-/// The leader gives a promise that is not kept to another broker. So a broker whose hook takes long
-/// owns the bundle before, and keeps it.
+/// The leader reassigns an unconfirmed assignment, so a broker with a slow hook confirms early and
+/// keeps the bundle.
 #[test]
 fn slow_acquire_keeps_its_assignment() {
     let mut cluster = cluster(&["a", "b"]);
@@ -149,8 +149,8 @@ fn invalid_commands_append_nothing() {
     assert_eq!(cluster.end(), end);
 }
 
-/// A promise was made before this session began. An earlier process of the same name may use its
-/// fence, so the broker passes it on, without waiting for the leader's round.
+/// The assignment predates this session. An earlier process of the same name may use its fence, so
+/// the broker passes it on, without waiting for the leader's round.
 #[test]
 fn assignment_to_an_earlier_session_is_passed_on() {
     let mut cluster = cluster(&["a"]);
@@ -161,15 +161,15 @@ fn assignment_to_an_earlier_session_is_passed_on() {
         destination: broker("b"),
     };
     write(&mut cluster, author, None, &bundle, next).unwrap();
-    let promised = cluster.end();
+    let assigned_at = cluster.end();
     cluster.add_broker(&broker("b"));
     until_owned(&mut cluster, seconds(3), &bundle, "a");
     let hooks = hooks(&cluster, &bundle);
     assert_eq!(hooks.len(), 1);
-    assert!(hooks[0].1.get() >= promised.get());
+    assert!(hooks[0].1.get() >= assigned_at.get());
 }
 
-/// There is no other broker, so it promises the bundle to itself once more, with a new fence.
+/// There is no other broker, so it assigns the bundle to itself again, with a new fence.
 #[test]
 fn assignment_to_an_earlier_session_is_renewed_without_other_brokers() {
     let mut cluster = cluster(&["a"]);
@@ -178,19 +178,19 @@ fn assignment_to_an_earlier_session_is_renewed_without_other_brokers() {
     cluster.cut_log(&broker("a"), seconds(1));
     ask(&mut cluster, "a", &bundle, assign("a"));
     until(&mut cluster, seconds(5), &bundle, State::Assigning);
-    let promised = row(&cluster, &bundle).fence;
+    let assigned_at = row(&cluster, &bundle).fence;
     cluster.crash(&broker("a"));
     cluster.restart(&broker("a"));
     until_owned(&mut cluster, seconds(30), &bundle, "a");
     cluster.advance(seconds(1)).unwrap();
-    assert!(cluster.is_mine(&broker("a"), &bundle).unwrap() > promised);
+    assert!(cluster.is_mine(&broker("a"), &bundle).unwrap() > assigned_at);
 }
 
-/// All who let placement choose for one bundle get the broker that was chosen first, though the
-/// placement would choose another one each time.
+/// Concurrent placements of one bundle all get the first choice, although placement would choose
+/// another one each time.
 #[test]
 fn concurrent_placements_share_one_assignment() {
-    let mut own = ByHand::new(Box::new(InTurn::new()), &["b", "c"]);
+    let mut own = ManualBroker::new(Box::new(InTurn::new()), &["b", "c"]);
     let entries = own.ask(1, create_whole());
     own.read(entries);
     let place = |ticket| {

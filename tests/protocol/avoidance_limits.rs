@@ -143,7 +143,7 @@ fn forced_transfer_to_the_owner_withdraws_the_offer() {
 }
 
 #[test]
-fn stuck_trial_holds_up_a_drain_only_for_a_while() {
+fn stuck_trial_delays_a_drain_only_temporarily() {
     for hook in [HookKind::Release, HookKind::Acquire] {
         let mut cluster = scene(&["a", "c"], &["a"; 4]);
         // The first bundle is prepared first, and so becomes the trial.

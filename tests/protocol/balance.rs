@@ -23,11 +23,11 @@ const BROKERS: [&str; 3] = ["a:1", "b:1", "c:1"];
 /// A strategy that moves every bundle of `a` to `b` and `c` in turn, and remembers the number of
 /// its rounds.
 #[derive(Clone, Debug, Default)]
-struct AwayFromA {
+struct MoveAllFromA {
     rounds: usize,
 }
 
-impl Shedder for AwayFromA {
+impl Shedder for MoveAllFromA {
     fn plan(&mut self, load: &ClusterLoad, _: &Constraints) -> Plan {
         self.rounds += 1;
         let a = broker("a:1");
@@ -56,7 +56,7 @@ impl Shedder for AwayFromA {
 fn rounds(configure: impl FnOnce(&mut Config)) -> LeaderBalancer {
     let mut config = Config::default();
     configure(&mut config);
-    let shedder = Box::new(AwayFromA::default());
+    let shedder = Box::new(MoveAllFromA::default());
     let balancer = Balancer::new(shedder, config);
     LeaderBalancer::new(balancer, Schedule::default())
 }
@@ -68,12 +68,12 @@ fn scene(count: usize) -> Cluster {
 
 /// Returns the reports of all brokers, by the table.
 fn reports(cluster: &Cluster) -> Vec<Reported> {
-    let of = |name: &&str| {
+    let report = |name: &&str| {
         let rows = cluster.table().rows();
         let own = rows.filter(|(_, row)| {
             row.record
                 .holder()
-                .is_some_and(|h| h.broker == broker(name))
+                .is_some_and(|holder| holder.broker == broker(name))
         });
         Reported {
             broker: broker(name),
@@ -84,7 +84,7 @@ fn reports(cluster: &Cluster) -> Vec<Reported> {
             at: cluster.now(),
         }
     };
-    BROKERS.iter().map(of).collect()
+    BROKERS.iter().map(report).collect()
 }
 
 fn lead(rounds: &mut LeaderBalancer, cluster: &Cluster, epoch: u64) {
@@ -93,14 +93,14 @@ fn lead(rounds: &mut LeaderBalancer, cluster: &Cluster, epoch: u64) {
 
 /// Plans a round by these reports.
 fn round(rounds: &mut LeaderBalancer, cluster: &Cluster, reports: Vec<Reported>) -> Plan {
-    let picture = rounds.look(cluster.now(), cluster.table(), reports, |_| true);
-    let plan = rounds.plan(&picture, &Constraints::default());
-    rounds.begin(cluster.now(), cluster.table(), picture, plan.clone());
+    let view = rounds.look(cluster.now(), cluster.table(), reports, |_| true);
+    let plan = rounds.plan(&view, &Constraints::default());
+    rounds.begin(cluster.now(), cluster.table(), view, plan.clone());
     plan
 }
 
 /// Carries out these commands through the protocol of `a`.
-fn carry_out(rounds: &mut LeaderBalancer, cluster: &mut Cluster, due: &[BalanceCommand]) {
+fn execute(rounds: &mut LeaderBalancer, cluster: &mut Cluster, due: &[BalanceCommand]) {
     for order in due {
         let ticket = cluster.ask(&broker("a:1"), order.request());
         let answer = wait(cluster, ticket);
@@ -120,7 +120,7 @@ fn bundles(plan: &Plan) -> BTreeSet<BundleId> {
 }
 
 #[test]
-fn only_the_leader_plans_at_once_and_then_in_turn() {
+fn leader_plans_immediately_and_then_periodically() {
     let mut rounds = rounds(|_| {});
     assert!(!rounds.is_due(Tick::from_nanos(u64::MAX)));
     assert_eq!(rounds.next_wake(), None);
@@ -139,15 +139,11 @@ fn only_the_leader_plans_at_once_and_then_in_turn() {
     assert!(!rounds.is_due(cluster.now()));
     rounds.lead(cluster.now(), None);
     assert!(!rounds.is_due(next));
-    assert_eq!(
-        rounds.due(),
-        [],
-        "what is planned is another leader's by now"
-    );
+    assert_eq!(rounds.due(), [], "a former leader starts no planned move");
 }
 
 #[test]
-fn planned_moves_are_made_and_each_ends_in_a_report() {
+fn planned_moves_are_executed_and_reported() {
     let mut cluster = scene(2);
     let mut rounds = rounds(|_| {});
     lead(&mut rounds, &cluster, 1);
@@ -155,7 +151,7 @@ fn planned_moves_are_made_and_each_ends_in_a_report() {
     assert_eq!(plan.moves.len(), 2);
     let due = rounds.due();
     assert_eq!(rounds.under_way().count(), 2);
-    carry_out(&mut rounds, &mut cluster, &due);
+    execute(&mut rounds, &mut cluster, &due);
     assert_eq!(owner(&cluster, &bundle(0, 2)).as_deref(), Some("b:1"));
     assert_eq!(owner(&cluster, &bundle(1, 2)).as_deref(), Some("c:1"));
     assert_eq!(rounds.under_way().count(), 0);
@@ -167,7 +163,7 @@ fn planned_moves_are_made_and_each_ends_in_a_report() {
 }
 
 #[test]
-fn old_reports_and_brokers_that_are_no_destination_take_no_part() {
+fn stale_reports_and_leaving_brokers_are_excluded() {
     let mut cluster = scene(2);
     let old = reports(&cluster);
     cluster.advance(seconds(181)).unwrap();
@@ -177,25 +173,25 @@ fn old_reports_and_brokers_that_are_no_destination_take_no_part() {
     lead(&mut rounds, &cluster, 1);
     let now = cluster.now();
     let is_candidate = |name: &BrokerId| *name != broker("c:1");
-    let picture = rounds.look(now, cluster.table(), all, is_candidate);
-    assert_eq!(picture.stale, [broker("b:1")]);
-    assert_eq!(picture.leaving, [broker("c:1")]);
-    assert_eq!(picture.load.brokers.len(), 1);
+    let view = rounds.look(now, cluster.table(), all, is_candidate);
+    assert_eq!(view.stale, [broker("b:1")]);
+    assert_eq!(view.leaving, [broker("c:1")]);
+    assert_eq!(view.load.brokers.len(), 1);
     assert_eq!(
-        rounds.plan(&picture, &Constraints::default()).moves,
+        rounds.plan(&view, &Constraints::default()).moves,
         [],
         "there is nobody to move to"
     );
 
-    // A report of exactly the highest age counts.
+    // A report of exactly the maximum age is used.
     let mut edge = reports(&cluster);
     edge[1].at = Tick::from_nanos(edge[1].at.nanos() - 180 * 1_000_000_000);
-    let picture = rounds.look(now, cluster.table(), edge, |_| true);
-    assert_eq!(picture.stale, []);
+    let view = rounds.look(now, cluster.table(), edge, |_| true);
+    assert_eq!(view.stale, []);
 }
 
 #[test]
-fn moves_are_made_within_the_limits_of_a_round_at_once_and_of_a_broker() {
+fn moves_obey_the_round_cluster_and_broker_limits() {
     let mut cluster = scene(8);
     let mut rounds = rounds(|config| {
         config.moves_per_round_max = 6;
@@ -209,14 +205,14 @@ fn moves_are_made_within_the_limits_of_a_round_at_once_and_of_a_broker() {
     let due = rounds.due();
     assert_eq!(due.len(), 3);
     assert_eq!(rounds.due(), []);
-    carry_out(&mut rounds, &mut cluster, &due[..1]);
+    execute(&mut rounds, &mut cluster, &due[..1]);
     assert_eq!(rounds.under_way().count(), 2);
     let next = rounds.due();
-    assert_eq!(next.len(), 1, "one ended, so that one more is begun");
-    carry_out(&mut rounds, &mut cluster, &due[1..]);
-    carry_out(&mut rounds, &mut cluster, &next);
+    assert_eq!(next.len(), 1, "a finished move frees one slot");
+    execute(&mut rounds, &mut cluster, &due[1..]);
+    execute(&mut rounds, &mut cluster, &next);
     let rest = rounds.due();
-    carry_out(&mut rounds, &mut cluster, &rest);
+    execute(&mut rounds, &mut cluster, &rest);
     assert_eq!(
         rounds.reports().count(),
         6,
@@ -226,13 +222,13 @@ fn moves_are_made_within_the_limits_of_a_round_at_once_and_of_a_broker() {
 }
 
 #[test]
-fn a_moved_bundle_is_left_alone_until_it_has_cooled_down() {
+fn moved_bundle_stays_during_the_cool_down() {
     let mut cluster = scene(1);
     let mut rounds = rounds(|config| config.cool_down = seconds(600));
     lead(&mut rounds, &cluster, 1);
     round(&mut rounds, &cluster, reports(&cluster));
     let due = rounds.due();
-    carry_out(&mut rounds, &mut cluster, &due);
+    execute(&mut rounds, &mut cluster, &due);
     let moved = cluster.now();
     cluster.advance(seconds(1)).unwrap();
     // A user moves it back.
@@ -250,27 +246,27 @@ fn a_moved_bundle_is_left_alone_until_it_has_cooled_down() {
 
 /// A strategy may wait after a move, or for a newer report, so it gets both times.
 #[test]
-fn a_round_knows_how_old_reports_are_and_when_their_brokers_last_gave() {
+fn round_input_has_report_age_and_time_since_unload() {
     let mut cluster = scene(1);
     let mut rounds = rounds(|_| {});
     lead(&mut rounds, &cluster, 1);
     round(&mut rounds, &cluster, reports(&cluster));
     let due = rounds.due();
-    carry_out(&mut rounds, &mut cluster, &due);
+    execute(&mut rounds, &mut cluster, &due);
     cluster.advance(seconds(100)).unwrap();
     let reports = reports(&cluster);
     cluster.advance(seconds(30)).unwrap();
-    let picture = rounds.look(cluster.now(), cluster.table(), reports, |_| true);
+    let view = rounds.look(cluster.now(), cluster.table(), reports, |_| true);
     let found = |name| {
-        let of = &picture.load.brokers[&broker(name)];
-        (of.age, of.since_unload)
+        let load = &view.load.brokers[&broker(name)];
+        (load.age, load.since_unload)
     };
     assert_eq!(found("a:1"), (seconds(30), Some(seconds(100))));
     assert_eq!(found("b:1"), (seconds(30), None));
 }
 
 #[test]
-fn a_bundle_that_changed_since_it_was_planned_is_left_alone() {
+fn planned_move_is_refused_if_the_bundle_changed() {
     let mut cluster = scene(1);
     let mut rounds = rounds(|_| {});
     lead(&mut rounds, &cluster, 1);
@@ -281,7 +277,7 @@ fn a_bundle_that_changed_since_it_was_planned_is_left_alone() {
         cluster.advance(seconds(1)).unwrap();
     }
     let due = rounds.due();
-    carry_out(&mut rounds, &mut cluster, &due);
+    execute(&mut rounds, &mut cluster, &due);
     let report = rounds.reports().next().unwrap();
     let stale = |answer: &Answer| matches!(answer, Answer::Refused(Refused::StaleVersion { .. }));
     assert!(stale(&report.answer), "{report:?}");
@@ -292,7 +288,7 @@ fn a_bundle_that_changed_since_it_was_planned_is_left_alone() {
 }
 
 #[test]
-fn a_report_older_than_the_table_moves_nothing_that_moved_since() {
+fn outdated_report_does_not_move_a_bundle_twice() {
     let mut cluster = scene(2);
     let before = reports(&cluster);
     change(&mut cluster, "a:1", &bundle(0, 2), transfer("b:1"));
@@ -304,7 +300,7 @@ fn a_report_older_than_the_table_moves_nothing_that_moved_since() {
 }
 
 #[test]
-fn a_paused_balancer_waits_and_one_switched_off_drops_its_plan() {
+fn pause_keeps_the_plan_and_switch_off_drops_it() {
     let cluster = scene(4);
     let mut rounds = rounds(|config| config.moves_at_once_max = 1);
     lead(&mut rounds, &cluster, 1);
@@ -319,12 +315,12 @@ fn a_paused_balancer_waits_and_one_switched_off_drops_its_plan() {
     assert_eq!(
         rounds.reports().count(),
         1,
-        "what was asked for is followed"
+        "a move in flight is still reported"
     );
     assert_eq!(rounds.due(), []);
     assert_eq!(rounds.planned(), 3);
     rounds.switch(Switch::On);
-    assert_eq!(rounds.due().len(), 1, "what was planned goes on");
+    assert_eq!(rounds.due().len(), 1, "planned moves resume");
     rounds.switch(Switch::Off);
     assert_eq!(rounds.planned(), 0);
     assert_eq!(rounds.next_wake(), None);
@@ -333,24 +329,24 @@ fn a_paused_balancer_waits_and_one_switched_off_drops_its_plan() {
 }
 
 #[test]
-fn a_dry_run_plans_like_the_next_round_and_changes_nothing() {
+fn dry_run_plans_like_the_next_round_and_changes_nothing() {
     let cluster = scene(3);
     let mut rounds = rounds(|_| {});
     // A broker that does not lead can do it, too.
-    let picture = rounds.look(cluster.now(), cluster.table(), reports(&cluster), |_| true);
+    let view = rounds.look(cluster.now(), cluster.table(), reports(&cluster), |_| true);
     let free = Constraints::default();
-    let rehearsed = rounds.rehearse(&picture, &free);
-    assert_eq!(rehearsed, rounds.rehearse(&picture, &free));
+    let dry_run = rounds.rehearse(&view, &free);
+    assert_eq!(dry_run, rounds.rehearse(&view, &free));
     assert_eq!((rounds.planned(), rounds.due().len()), (0, 0));
     assert!(rounds.last().is_none());
     lead(&mut rounds, &cluster, 1);
     // The plan has the number of the strategy's round: still the first one.
-    assert_eq!(round(&mut rounds, &cluster, reports(&cluster)), rehearsed);
-    assert_eq!(rehearsed.moves[0].from_score_after, 1.0);
+    assert_eq!(round(&mut rounds, &cluster, reports(&cluster)), dry_run);
+    assert_eq!(dry_run.moves[0].from_score_after, 1.0);
 }
 
 #[test]
-fn a_new_epoch_starts_without_memory() {
+fn new_epoch_resets_the_strategy() {
     let cluster = scene(3);
     let mut rounds = rounds(|_| {});
     for (epoch, expected) in [(1, 1.0), (1, 2.0), (2, 1.0)] {
@@ -363,9 +359,9 @@ fn a_new_epoch_starts_without_memory() {
 
 /// A strategy that unloads one bundle from `a` without a destination.
 #[derive(Clone, Debug)]
-struct OffA;
+struct UnloadFromA;
 
-impl Shedder for OffA {
+impl Shedder for UnloadFromA {
     fn plan(&mut self, load: &ClusterLoad, _: &Constraints) -> Plan {
         let a = broker("a:1");
         let bundles = load.brokers.get(&a).into_iter();
@@ -383,9 +379,9 @@ impl Shedder for OffA {
 }
 
 #[test]
-fn an_unloaded_bundle_is_placed_at_the_next_look_up() {
+fn unloaded_bundle_is_placed_by_the_next_lookup() {
     let mut cluster = scene(2);
-    let balancer = Balancer::new(Box::new(OffA), Config::default());
+    let balancer = Balancer::new(Box::new(UnloadFromA), Config::default());
     let mut rounds = LeaderBalancer::new(balancer, Schedule::default());
     lead(&mut rounds, &cluster, 1);
     round(&mut rounds, &cluster, reports(&cluster));
@@ -400,7 +396,7 @@ fn an_unloaded_bundle_is_placed_at_the_next_look_up() {
         panic!("{due:?}");
     };
     assert_eq!((moved, to), (&bundle(0, 2), &None));
-    carry_out(&mut rounds, &mut cluster, &due);
+    execute(&mut rounds, &mut cluster, &due);
     assert_eq!(state(&cluster, &bundle(0, 2)), State::Free);
     let report = rounds.reports().next().unwrap();
     assert!(matches!(report.answer, Answer::Done { .. }), "{report:?}");
@@ -433,7 +429,7 @@ fn follow(cluster: &Cluster, recent: &mut RecentMoves) {
 
 /// A strategy that knows only of its own moves would move the same bundle again.
 #[test]
-fn a_bundle_that_an_earlier_leader_moved_is_left_alone() {
+fn cool_down_survives_a_change_of_leader() {
     let mut cluster = scene(3);
     let first = leader(&cluster).unwrap();
     let others = BROKERS.iter().filter(|name| **name != first);
@@ -452,7 +448,7 @@ fn a_bundle_that_an_earlier_leader_moved_is_left_alone() {
     follow(&cluster, &mut recent);
     lead(&mut rounds, &cluster, 2);
     let from: Vec<_> = recent.moved().map(|(_, gone)| gone.from.clone()).collect();
-    assert_eq!(from, [broker("b:1")], "who gave it last");
+    assert_eq!(from, [broker("b:1")], "the last source");
     rounds.note_moved(&recent);
     let plan = round(&mut rounds, &cluster, reports(&cluster));
     assert_eq!(bundles(&plan), [bundle(1, 3), bundle(2, 3)].into());

@@ -128,7 +128,7 @@ fn by_count_every(interval: u64) -> ByCount {
 
 /// The first new broker may be a scale-out, so it is filled.
 #[test]
-fn a_deploy_with_surge_pauses_balancing_from_its_first_departure_on() {
+fn surge_deploy_pauses_balancing_after_its_first_departure() {
     let owners = ["a", "b", "c", "d"].repeat(5);
     let mut scene = Scene::new(&["b", "c", "d"], &owners, ByCount::default());
     let moves = ["b", "c", "d"].map(|old| {
@@ -146,7 +146,7 @@ fn a_deploy_with_surge_pauses_balancing_from_its_first_departure_on() {
 /// Whatever a new broker gets before an old one leaves may have to move again. Each pod takes two
 /// minutes to start, which is longer than the pause.
 #[test]
-fn a_slow_deploy_spends_a_tenth_of_the_bundles_on_its_first_new_broker_and_none_on_the_next() {
+fn slow_deploy_moves_a_tenth_of_the_bundles_only_once() {
     let owners = ["a", "b", "c"].repeat(40);
     let mut scene = Scene::new(&["b", "c"], &owners, ByCount::default());
     let moves = ["b", "c"].map(|old| {
@@ -163,7 +163,7 @@ fn a_slow_deploy_spends_a_tenth_of_the_bundles_on_its_first_new_broker_and_none_
 
 /// One more broker may be the surge of a deploy. Two more, to three, are too many for that.
 #[test]
-fn a_scale_out_is_complete_after_one_pause_or_at_once_if_it_is_large() {
+fn scale_out_waits_for_one_pause_unless_it_is_large() {
     for (added, expected) in [(&["d"][..], [12, 30]), (&["d", "e"], [24, 24])] {
         let owners = ["a", "b", "c"].repeat(40);
         let mut scene = Scene::new(&["b", "c"], &owners, by_count_every(3600));
@@ -179,7 +179,7 @@ fn a_scale_out_is_complete_after_one_pause_or_at_once_if_it_is_large() {
 }
 
 #[test]
-fn a_rolling_restart_pauses_balancing_beside_a_crash_loop() {
+fn rolling_restart_pauses_balancing_during_a_crash_loop() {
     let owners = ["a", "b", "c"].repeat(4);
     let mut scene = Scene::new(&["b", "c"], &owners, ByCount::default());
     for _ in 0..2 {
@@ -196,7 +196,7 @@ fn a_rolling_restart_pauses_balancing_beside_a_crash_loop() {
 }
 
 #[test]
-fn a_crash_loop_does_not_keep_a_new_broker_empty() {
+fn crash_loop_does_not_keep_a_new_broker_empty() {
     let mut scene = Scene::new(&["b"], &["a", "b"].repeat(6), ByCount::default());
     for crash in 0..6 {
         if crash == 5 {
@@ -211,7 +211,7 @@ fn a_crash_loop_does_not_keep_a_new_broker_empty() {
 /// Its sessions last about 30 s with the lease, so it gets nothing for a minute, and its whole
 /// share after three.
 #[test]
-fn a_broker_that_kept_crashing_earns_its_share_gradually() {
+fn broker_that_kept_crashing_earns_its_share_gradually() {
     let mut scene = Scene::new(&["b"], &["a", "b"].repeat(12), by_count_every(10));
     let lost = [(); 4].map(|()| {
         let lost = scene.crash_after("flaky", 20);
@@ -255,7 +255,7 @@ fn bundles_are_not_sent_again_to_brokers_that_cannot_open_their_namespace() {
 }
 
 #[test]
-fn bundles_that_their_only_broker_cannot_open_leave_the_slots_to_other_moves() {
+fn unopenable_bundles_do_not_block_other_moves() {
     let mut scene = Scene::new(&["broken"], &["a"; 8], by_count_every(2));
     scene.confine(new_namespace().namespace(), &["broken"], &[]);
     scene

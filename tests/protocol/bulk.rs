@@ -1,7 +1,7 @@
-//! Many changes share an entry, and the pace of the log bounds what is under way.
+//! Many changes share an entry, and the pace of the log bounds what is in flight.
 
 use super::scene::*;
-use crate::support::by_hand::ByHand;
+use crate::support::manual_broker::ManualBroker;
 use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
 use deedbook::log::{Payload, codec};
 use deedbook::protocol::{Action, Answer, AtRandom, ENTRIES_UNDER_WAY_MAX, Request};
@@ -24,9 +24,9 @@ fn count(table: &Table, state: State) -> usize {
         .count()
 }
 
-/// A broker with so many free bundles.
-fn with_free(parts: u32) -> (ByHand, Vec<BundleId>) {
-    let mut own = ByHand::new(Box::<AtRandom>::default(), &[]);
+/// A broker with `parts` free bundles.
+fn with_free(parts: u32) -> (ManualBroker, Vec<BundleId>) {
+    let mut own = ManualBroker::new(Box::<AtRandom>::default(), &[]);
     let cuts = Cuts::even(KeyRange::FULL, parts);
     let entries = own.ask(
         0,
@@ -43,7 +43,7 @@ fn with_free(parts: u32) -> (ByHand, Vec<BundleId>) {
 }
 
 fn ask_all(
-    own: &mut ByHand,
+    own: &mut ManualBroker,
     first: u64,
     all: &[BundleId],
     action: impl Fn(&BundleId) -> Action,
@@ -165,7 +165,7 @@ fn lookup_without_a_valid_lease_is_assigned_later() {
     assert_eq!(count(cluster.table(), State::Free), 3);
 }
 
-/// Each end of a namespace outdates the creations and deletions that are under way.
+/// Each end of a namespace outdates the creations and deletions that are in flight.
 #[test]
 fn many_namespaces_can_be_created_and_deleted_concurrently() {
     let mut cluster = cluster(&["a", "b"]);

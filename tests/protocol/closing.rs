@@ -1,4 +1,4 @@
-//! A broker closes in order.
+//! Graceful shutdown of a broker.
 
 use super::scene::*;
 use deedbook::protocol::{Action, Answer};
@@ -59,22 +59,21 @@ fn close_hands_over_all_bundles() {
     assert_ne!(leader(&cluster).unwrap(), first);
 }
 
-/// No broker is left to take anything: promised and owned bundles become free, and none is owned
-/// afterwards.
+/// No broker is left, so assigned and owned bundles stay wanted, and none is owned afterwards.
 #[test]
 fn last_broker_leaves_its_bundles_wanted() {
     let mut cluster = owned_by(&["a"], &["a", "a"]);
-    let [owned, promised] = [0, 1].map(|index| bundle(index, 2));
-    change(&mut cluster, "a", &promised, Action::Unload);
+    let [owned, assigned] = [0, 1].map(|index| bundle(index, 2));
+    change(&mut cluster, "a", &assigned, Action::Unload);
     let author = cluster.members().leader_holder().unwrap().1;
     let next = Record::Assigning {
         destination: broker("a"),
     };
     cluster.close(&broker("a"), seconds(5));
-    write(&mut cluster, author, None, &promised, next).unwrap();
+    write(&mut cluster, author, None, &assigned, next).unwrap();
     let end = cluster.end();
     assert!(cluster.advance_until(seconds(5), has_closed("a")).unwrap());
-    assert!(is_unassigned(&cluster, &owned) && is_unassigned(&cluster, &promised));
+    assert!(is_unassigned(&cluster, &owned) && is_unassigned(&cluster, &assigned));
     assert!(cluster.close_report(&broker("a")).unwrap().left.is_empty());
     let claims = lines(&cluster, &["log ", "=> Owned"]);
     let late = |line: &&String| {
@@ -152,7 +151,7 @@ fn close_retries_failed_appends() {
     }
 }
 
-/// What the lost session was releasing is the leader's business.
+/// The leader takes over what the lost session was releasing.
 #[test]
 fn close_does_not_wait_for_bundles_of_a_lost_session() {
     let mut cluster = owned_by(&["a"], &["a"]);

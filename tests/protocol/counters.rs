@@ -5,7 +5,7 @@ use deedbook::protocol::{Action, Answer, Refused, Request};
 use deedbook::sim::Cluster;
 use deedbook::state::{Record, State};
 
-fn look_ups(cluster: &Cluster, name: &str, outcome: &str) -> u64 {
+fn lookup_count(cluster: &Cluster, name: &str, outcome: &str) -> u64 {
     let counters = cluster.protocol(&broker(name)).unwrap().counters();
     counters.look_ups.get(outcome).copied().unwrap_or_default()
 }
@@ -22,7 +22,7 @@ fn lookups_are_counted_by_outcome_and_deferred_ones_once() {
         answer(&mut cluster, "a", ask.clone()),
         Answer::Nobody { .. }
     ));
-    assert_eq!(look_ups(&cluster, "a", "nobody"), 1);
+    assert_eq!(lookup_count(&cluster, "a", "nobody"), 1);
     let counters = cluster.protocol(&broker("a")).unwrap().counters();
     assert_eq!(counters.look_ups_deferred, 0);
 
@@ -33,7 +33,7 @@ fn lookups_are_counted_by_outcome_and_deferred_ones_once() {
         answer(&mut cluster, "a", ask),
         Answer::Served { .. }
     ));
-    assert_eq!(look_ups(&cluster, "a", "served"), 2);
+    assert_eq!(lookup_count(&cluster, "a", "served"), 2);
     let counters = cluster.protocol(&broker("a")).unwrap().counters();
     assert_eq!(counters.look_ups_deferred, 1);
     assert_eq!(
@@ -53,7 +53,7 @@ fn refused_lookup_is_counted_as_a_lookup() {
     let bundle = bundle(0, 1);
     let refused = answer(&mut cluster, "a", Request::Owner { bundle });
     assert_eq!(refused, Answer::Refused(Refused::TooMany));
-    assert_eq!(look_ups(&cluster, "a", "refused"), 1);
+    assert_eq!(lookup_count(&cluster, "a", "refused"), 1);
     let counters = cluster.protocol(&broker("a")).unwrap().counters();
     assert!(counters.commands.is_empty(), "{:?}", counters.commands);
 }
@@ -72,7 +72,7 @@ fn commands_conflicts_and_hooks_are_counted() {
         .filter(|answer| matches!(answer, Answer::Conflict { .. }));
     assert_eq!(lost.count(), 1, "{answers:?}");
     cluster.advance(seconds(1)).unwrap();
-    // Both brokers read the entry that does not count; the one that appended it answers.
+    // Both brokers read the rejected entry; the one that appended it answers.
     for name in ["a", "b"] {
         let counters = cluster.protocol(&broker(name)).unwrap().counters();
         assert_eq!(counters.conflicts, [("stale_version", 1)].into());
@@ -101,7 +101,7 @@ fn status_lists_pending_takeovers() {
             .is_empty()
     );
     cluster.crash(&broker(dies));
-    // An end that does not prove its silence.
+    // This kind of end does not prove that it has stopped serving.
     cluster.end_session(&broker(dies));
     let waits = |cluster: &Cluster| cluster.protocol(&broker(&leads)).unwrap().waits();
     let seen = cluster.advance_until(seconds(60), |cluster| !waits(cluster).is_empty());
@@ -109,7 +109,7 @@ fn status_lists_pending_takeovers() {
     let wait = waits(&cluster).remove(0);
     assert_eq!((wait.holder, wait.bundles), (holder, 1));
     let seen = cluster.now();
-    // By the leader's own clock, which begins elsewhere.
+    // By the leader's own clock, which has another origin.
     assert_eq!(wait.until, wait.since.after(config().takeover_delay()));
 
     // The leader takes nothing before the session is certainly over, however fast its clock is, and
@@ -161,7 +161,7 @@ fn lookups_are_counted_in_every_state() {
         }
     }
     let counters = cluster.protocol(&broker("a")).unwrap().counters();
-    // Served: by the owner, or the one that divides it. Nobody: released, or free.
+    // Served: by the owner, even while it splits the bundle. Nobody: released, or free.
     let expected = [("served", 3 + 1), ("nobody", 2 + 1), ("refused", 2 + 3)];
     assert_eq!(counters.look_ups, expected.into());
     assert_eq!(counters.look_ups_deferred, 0);

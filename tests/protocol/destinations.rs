@@ -1,7 +1,7 @@
 //! Which broker may get a bundle: others are refused before anything is appended, and never placed.
 
 use super::scene::*;
-use crate::support::by_hand::ByHand;
+use crate::support::manual_broker::ManualBroker;
 use deedbook::ids::{BundleId, KeyRange, Namespace};
 use deedbook::planner::{Allowed, AtRandom, Barred, Constraints};
 use deedbook::protocol::{Answer, Config, Refused, Request};
@@ -82,7 +82,7 @@ fn dead_or_leaving_destination_is_refused_without_an_append() {
     let mut cluster = owned_by(&["a", "b", "c", "d"], &["a", "a"]);
     let [owned, free] = [0, 1].map(|index| bundle(index, 2));
     change(&mut cluster, "a", &free, deedbook::protocol::Action::Unload);
-    // One of them is dead. The other one is drained, and does not get far with that.
+    // One of them is dead. The other one is drained.
     cluster.crash(&broker("b"));
     let drained = Request::Drain {
         broker: broker("c"),
@@ -164,7 +164,7 @@ fn heartbeat_bundle_goes_only_to_its_broker() {
 /// the registry before it refuses.
 #[test]
 fn newly_joined_destination_is_accepted() {
-    let mut own = ByHand::new(Box::new(AtRandom::default()), &[]);
+    let mut own = ManualBroker::new(Box::new(AtRandom::default()), &[]);
     let created = own.ask(1, create_whole());
     own.read(created);
     own.joins_unseen("b");
@@ -176,7 +176,7 @@ fn newly_joined_destination_is_accepted() {
 }
 
 /// While the registry is out of reach, no broker can know whether there is such a broker. The
-/// client gets what is known when its time is over.
+/// client gets the last known row on timeout.
 #[test]
 fn command_for_an_unknown_destination_times_out_without_the_registry() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);

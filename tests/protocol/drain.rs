@@ -14,7 +14,7 @@ fn drain(name: &str) -> Request {
     }
 }
 
-/// Who restarts one broker after the other relies on that.
+/// A rolling restart relies on this.
 #[test]
 fn drain_and_close_end_when_other_brokers_serve() {
     for closes in [false, true] {
@@ -41,7 +41,7 @@ fn drain_and_close_end_when_other_brokers_serve() {
     }
 }
 
-/// The bundles that a broker holds or is promised, as the whole log says.
+/// The bundles that a broker holds or is assigned, according to the whole log.
 fn load(cluster: &Cluster, name: &str) -> Vec<BundleId> {
     let rows = cluster.table().rows();
     let concerned = rows.filter(|(_, row)| {
@@ -63,7 +63,7 @@ fn drain_completes_when_the_broker_is_empty() {
     // Two clients ask, and share one operation.
     let tickets = ["b", "c"].map(|name| cluster.ask(&broker(name), drain("a")));
     cluster.advance(seconds(1)).unwrap();
-    assert_eq!(load(&cluster, "a").len(), 3, "its hooks take their time");
+    assert_eq!(load(&cluster, "a").len(), 3, "its hooks are slow");
     for ticket in tickets {
         let answer = wait(&mut cluster, ticket);
         assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
@@ -78,10 +78,10 @@ fn drain_completes_when_the_broker_is_empty() {
     }
     // It remains a member, and accepts commands.
     let refused = change(&mut cluster, "a", &bundle(0, 4), transfer("a"));
-    let not_to_it = Answer::Refused(Refused::NotADestination {
+    let expected_refusal = Answer::Refused(Refused::NotADestination {
         broker: broker("a"),
     });
-    assert_eq!(refused, not_to_it);
+    assert_eq!(refused, expected_refusal);
 }
 
 /// The member list marks the broker before the log has shown what it got.
@@ -285,14 +285,14 @@ fn drained_broker_without_a_destination_serves_in_its_next_session() {
     assert!(cluster.is_mine(&a, &bundle).is_some());
 }
 
-/// Only the member list says which broker is drained: an answer of the registry may get lost.
+/// Only the member list shows which broker is drained: an answer of the registry may get lost.
 #[test]
 fn drain_repeats_a_lost_registry_call() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
     cluster.cut_registry(&broker("b"), seconds(4));
     let ticket = cluster.ask(&broker("b"), drain("a"));
     cluster.advance(seconds(3)).unwrap();
-    assert_eq!(load(&cluster, "a").len(), 1, "nobody has told it");
+    assert_eq!(load(&cluster, "a").len(), 1, "the drain has not reached it");
     let answer = wait(&mut cluster, ticket);
     assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
 }

@@ -1,14 +1,14 @@
-//! Lookups at a broker that is not certain of its session: it does not name itself.
+//! Lookups at a broker whose lease is in doubt: it does not name itself.
 
 use super::scene::*;
-use crate::support::by_hand::ByHand;
+use crate::support::manual_broker::ManualBroker;
 use deedbook::clock::Tick;
 use deedbook::ids::{BundleId, SessionToken};
 use deedbook::planner::AtRandom;
 use deedbook::protocol::{Answer, Effect, Input, Mine, NotMine, RegistryAnswer, Request, Ticket};
 
 /// Both lookups that can name the owner of a bundle.
-fn look_ups(bundle: &BundleId) -> [Request; 2] {
+fn lookups(bundle: &BundleId) -> [Request; 2] {
     let owner = Request::Owner {
         bundle: bundle.clone(),
     };
@@ -29,7 +29,7 @@ fn partitioned_broker_does_not_name_itself() {
     cluster.cut_log(&broker("a"), seconds(300));
     until_owned(&mut cluster, seconds(200), &bundle, "b");
     assert_eq!(cluster.mine(&broker("a"), &bundle), Some(Mine::Unknown));
-    for request in look_ups(&bundle) {
+    for request in lookups(&bundle) {
         let asked = cluster.now();
         let ticket = cluster.ask_within(&broker("a"), request, Some(seconds(3)));
         let answer = wait(&mut cluster, ticket);
@@ -46,8 +46,8 @@ fn partitioned_broker_does_not_name_itself() {
 }
 
 /// The broker `a`, which owns the only bundle, and the first moment when it is in doubt.
-fn owner_until_doubt() -> (ByHand, BundleId, Tick) {
-    let mut own = ByHand::new(Box::new(AtRandom::default()), &["b"]);
+fn owner_with_lease_deadline() -> (ManualBroker, BundleId, Tick) {
+    let mut own = ManualBroker::new(Box::new(AtRandom::default()), &["b"]);
     let created = own.ask(1, create_whole());
     own.read(created);
     let bundle = bundle(0, 1);
@@ -56,7 +56,7 @@ fn owner_until_doubt() -> (ByHand, BundleId, Tick) {
     (own, bundle, Tick::ZERO.after(config().certain_for()))
 }
 
-fn ask_at(own: &mut ByHand, now: Tick, ticket: u64, request: Request) -> Vec<(u64, Answer)> {
+fn ask_at(own: &mut ManualBroker, now: Tick, ticket: u64, request: Request) -> Vec<(u64, Answer)> {
     let input = Input::Ask {
         ticket: Ticket(ticket),
         request,
@@ -76,35 +76,34 @@ fn answers(effects: Vec<Effect>) -> Vec<(u64, Answer)> {
 /// The renewal came late, but the session lived on: all that waited are answered in that step.
 #[test]
 fn lookups_resume_when_the_lease_is_valid_again() {
-    let (mut own, bundle, doubt) = owner_until_doubt();
+    let (mut own, bundle, expired) = owner_with_lease_deadline();
     let served = Answer::Served {
         bundle: bundle.clone(),
         broker: broker("a"),
     };
-    let certain = Tick::from_nanos(doubt.nanos() - 1);
-    let [owner, locate] = look_ups(&bundle);
-    let answered = ask_at(&mut own, certain, 10, owner.clone());
+    let valid = Tick::from_nanos(expired.nanos() - 1);
+    let [owner, locate] = lookups(&bundle);
+    let answered = ask_at(&mut own, valid, 10, owner.clone());
     assert_eq!(answered, [(10, served.clone())]);
-    // Beside the queue the same holds, by the caller's clock.
-    let beside = |at| own.protocol.served_at(&bundle, || at);
-    assert_eq!(beside(certain), Some(served.clone()));
-    assert_eq!(beside(doubt), None);
-    assert_eq!(ask_at(&mut own, doubt, 11, owner), []);
-    assert_eq!(ask_at(&mut own, doubt, 12, locate), []);
+    // `served_at` gives the same answers, by the caller's clock.
+    let served_at = |at| own.protocol.served_at(&bundle, || at);
+    assert_eq!(served_at(valid), Some(served.clone()));
+    assert_eq!(served_at(expired), None);
+    assert_eq!(ask_at(&mut own, expired, 11, owner), []);
+    assert_eq!(ask_at(&mut own, expired, 12, locate), []);
     let renewed = RegistryAnswer::Renewed {
-        sent_at: certain,
+        sent_at: valid,
         session: own.protocol.session().unwrap().session,
         result: Ok(()),
     };
-    let answered = answers(own.protocol.step(doubt, Input::Registry(renewed)));
+    let answered = answers(own.protocol.step(expired, Input::Registry(renewed)));
     assert_eq!(answered, [(11, served.clone()), (12, served)]);
 }
 
-/// A new session is certain of itself, not of what the one before it held: another broker may have
-/// taken that over, which the log says later.
+/// A new session does not inherit the previous one's bundles: the log may still show a takeover.
 #[test]
 fn new_session_does_not_serve_the_bundles_of_the_previous_one() {
-    let (mut own, bundle, _) = owner_until_doubt();
+    let (mut own, bundle, _) = owner_with_lease_deadline();
     let before = own.protocol.session().unwrap().session;
     // No member list comes, so the last one still has the session before.
     let registered = RegistryAnswer::Registered {
@@ -114,9 +113,9 @@ fn new_session_does_not_serve_the_bundles_of_the_previous_one() {
     own.protocol.step(Tick::ZERO, Input::Registry(registered));
     assert!(own.protocol.is_ready(Tick::ZERO));
     assert!(own.protocol.members().unwrap().is_alive(before));
-    let said = own.protocol.is_mine(Tick::ZERO, &bundle);
-    assert_eq!(said, Mine::No(NotMine::NotHeld));
-    for request in look_ups(&bundle) {
+    let mine = own.protocol.is_mine(Tick::ZERO, &bundle);
+    assert_eq!(mine, Mine::No(NotMine::NotHeld));
+    for request in lookups(&bundle) {
         assert_eq!(ask_at(&mut own, Tick::ZERO, 10, request), []);
     }
 }

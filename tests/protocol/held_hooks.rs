@@ -1,4 +1,4 @@
-//! A cluster of the brokers a, b and c, whose hooks end when the test says so.
+//! A cluster of the brokers a, b and c, whose hooks the test completes.
 
 use crate::scene::{broker, cluster_with, own};
 use deedbook::sim::{Builder, Cluster, Delays, Span};
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The longest pause of a prepared handover in this cluster: the hooks `release` and `acquire`,
 /// and two entries that each go to the log and to a reader, at 1 ms for each of these six steps.
-pub(crate) const HAND_OVER: Duration = Duration::from_millis(6);
+pub(crate) const HANDOVER_PAUSE: Duration = Duration::from_millis(6);
 
 /// The hooks of all brokers.
 #[derive(Clone, Default)]
@@ -20,13 +20,13 @@ struct State {
     /// Such as `b prepare`.
     calls: Vec<String>,
     origins: Vec<(BundleId, Origin)>,
-    /// Calls that end so are held; all others are done at once.
+    /// Calls with this suffix are held; all others are done at once.
     holds: Option<&'static str>,
     held: Vec<Completion>,
 }
 
 impl Hooks {
-    /// Under version 2 of the rules, with one bundle for each of `owners`.
+    /// Under protocol version 2, with one bundle for each of `owners`.
     pub(crate) fn cluster(owners: &[&str]) -> (Cluster, Self) {
         Self::cluster_with(Cluster::builder(1).rules(2), owners)
     }
@@ -41,7 +41,7 @@ impl Hooks {
         });
         for name in ["a", "b", "c"] {
             let hooks = hooks.clone();
-            builder = builder.handled_by(broker(name), move || Of(name, hooks.clone()));
+            builder = builder.handled_by(broker(name), move || BrokerHooks(name, hooks.clone()));
         }
         let cluster = own(cluster_with(builder, &[]), owners);
         hooks.calls();
@@ -61,7 +61,7 @@ impl Hooks {
         self.held().into_iter().for_each(Completion::done);
     }
 
-    /// The calls since it was asked last.
+    /// The calls since the last time this was called.
     pub(crate) fn calls(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().calls)
     }
@@ -71,9 +71,9 @@ impl Hooks {
     }
 }
 
-struct Of(&'static str, Hooks);
+struct BrokerHooks(&'static str, Hooks);
 
-impl Of {
+impl BrokerHooks {
     fn call(&self, kind: &str, done: Option<Completion>) {
         let (call, mut state) = (format!("{} {kind}", self.0), self.1.0.lock());
         if state.holds.is_some_and(|held| call.ends_with(held)) {
@@ -85,7 +85,7 @@ impl Of {
     }
 }
 
-impl OwnershipHandler for Of {
+impl OwnershipHandler for BrokerHooks {
     fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
         self.call("acquire", Some(done));
     }

@@ -1,4 +1,4 @@
-//! The leader's clean-up round: a dead broker loses its bundles, a slow one keeps them.
+//! The leader's cleanup round: a dead broker loses its bundles, a slow one keeps them.
 
 use super::scene::*;
 use deedbook::ids::Epoch;
@@ -64,7 +64,7 @@ fn slow_live_broker_keeps_its_bundles() {
     until(&mut cluster, limit, &divided, State::Deleted);
 }
 
-/// The destination lives, but does not take the bundle that it is promised.
+/// The destination lives, but does not take the bundle that it is assigned.
 #[test]
 fn unconfirmed_assignment_is_reassigned() {
     let delays = Delays {
@@ -80,10 +80,10 @@ fn unconfirmed_assignment_is_reassigned() {
     cluster.advance(seconds(1)).unwrap();
     ask(&mut cluster, "a", &bundle, assign("b"));
     until(&mut cluster, seconds(2), &bundle, State::Assigning);
-    let promised = cluster.now();
+    let assigned_at = cluster.now();
     let kept = |cluster: &Cluster| owner(cluster, &bundle).is_some_and(|owner| owner != "b");
     assert!(cluster.advance_until(seconds(62), kept).unwrap());
-    let waited = cluster.now().since(promised);
+    let waited = cluster.now().since(assigned_at);
     assert!(waited >= seconds(29), "{waited:?}");
 }
 
@@ -124,7 +124,7 @@ fn assignments_of_one_entry_time_out_separately() {
 }
 
 #[test]
-fn assignment_to_a_dead_broker_is_reassigned_or_freed() {
+fn assignment_to_a_dead_broker_is_reassigned() {
     let mut cluster = cluster(&["a", "b"]);
     create(&mut cluster, 1);
     let bundle = bundle(0, 1);
@@ -141,8 +141,8 @@ fn assignment_to_a_dead_broker_is_reassigned_or_freed() {
     );
 }
 
-/// The destination takes the bundle and dies while the leader's change is on its way. That change
-/// does not count, and the next one does.
+/// The destination takes the bundle and dies while the leader's change is in flight. That change is
+/// rejected, and the next one is accepted.
 #[test]
 fn override_is_repeated_after_a_conflict() {
     let delays = Delays {
@@ -171,9 +171,9 @@ fn override_is_repeated_after_a_conflict() {
     let rejected = lines(&cluster, &["log ", "REJECTED"]);
     assert_eq!(rejected.len(), 1, "{rejected:?}");
     assert_eq!(crate::scene::owner(&cluster, &bundle).unwrap(), "z");
-    let healed_again =
+    let is_taken_over =
         |cluster: &Cluster| crate::scene::owner(cluster, &bundle).is_some_and(|owner| owner != "z");
-    assert!(cluster.advance_until(healed(), healed_again).unwrap());
+    assert!(cluster.advance_until(healed(), is_taken_over).unwrap());
 }
 
 #[test]
@@ -249,8 +249,8 @@ fn leader_recovers_from_a_lost_election_result() {
     }
 }
 
-/// A broker that does not know yet that another one has left may promise it a bundle. The bundle
-/// does not wait until the next round in turn.
+/// A broker that does not know yet that another one has left may assign it a bundle. The bundle
+/// does not wait until the next periodic round.
 #[test]
 fn assignment_to_a_departed_broker_is_reassigned_before_the_periodic_round() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b"]);
@@ -270,8 +270,8 @@ fn assignment_to_a_departed_broker_is_reassigned_before_the_periodic_round() {
     assert_ne!(owner(&cluster, &bundle).as_deref(), Some(gone));
 }
 
-/// A clean-up round appends nothing about living brokers, nor about bundles that are owned or were
-/// just divided.
+/// A cleanup round appends nothing about living brokers, nor about bundles that are owned or were
+/// just split.
 #[test]
 fn cleanup_of_a_healthy_table_appends_nothing() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
@@ -319,7 +319,7 @@ fn repeated_elections_leave_one_leader() {
     assert!(cluster.advance_until(seconds(120), healed).unwrap());
 }
 
-/// A hundred orphans get an owner, though only a few changes may be under way at once.
+/// A hundred orphans get an owner, though only a few changes may be in flight at once.
 #[test]
 fn takeover_obeys_the_override_limit() {
     let owners: Vec<&str> = std::iter::repeat_n("c", 100).collect();
@@ -330,14 +330,14 @@ fn takeover_obeys_the_override_limit() {
     let mut cluster = own(brokers, &owners);
     cluster.crash(&broker("c"));
     let dead = row(&cluster, &bundle(0, 100)).record;
-    let of_c = |cluster: &Cluster| cluster.table().held_by(dead.holder().unwrap()).count();
-    let mut left = of_c(&cluster);
+    let held_by_c = |cluster: &Cluster| cluster.table().held_by(dead.holder().unwrap()).count();
+    let mut left = held_by_c(&cluster);
     let limit = cluster.now().after(seconds(200));
     while left > 0 && cluster.now() < limit {
         cluster
             .advance(std::time::Duration::from_millis(1))
             .unwrap();
-        let now = of_c(&cluster);
+        let now = held_by_c(&cluster);
         assert!(left - now <= in_flight_max, "{} at once", left - now);
         left = now;
     }

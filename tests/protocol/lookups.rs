@@ -63,7 +63,7 @@ fn lookup_waits_while_the_owner_is_dead() {
     assert_ne!(server(&answer), "b");
 }
 
-/// When its time is over, the client gets what is known.
+/// On timeout, the client gets the last known row.
 #[test]
 fn lookup_times_out_without_a_takeover() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
@@ -206,7 +206,7 @@ fn lookup_that_loses_the_assignment_names_the_winner() {
     assert_eq!(server(&answer), owner(&cluster, &bundle).unwrap());
 }
 
-/// Clients locate keys in a namespace that does not exist. If the configuration says so, it is
+/// Clients locate keys in a namespace that does not exist. If the configuration allows it, it is
 /// created, once for all clients at all brokers, and each key is served.
 #[test]
 fn lookup_creates_a_namespace_on_demand() {
@@ -280,7 +280,7 @@ fn lookup_does_not_name_a_destination_that_cannot_append() {
     }
 }
 
-/// A lookup that meets a promise which no broker keeps ends, at its limit at the latest.
+/// A lookup ends by its timeout even if no broker confirms the assignment.
 #[test]
 fn lookup_during_an_assignment_completes() {
     let mut cluster = cluster(&["a", "b"]);

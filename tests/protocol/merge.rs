@@ -116,11 +116,11 @@ fn invalid_merge_is_refused_with_the_reason() {
 
 /// How many of 16 scattered bundles are left after each round of 100 s. `rate` gives the messages
 /// a second of a sixteenth in a round. Bundles must be small for 450 s, and two are to be left.
-fn left_by_the_leader(rate: impl Fn(usize) -> f64) -> Vec<usize> {
-    left_within(Config::default(), rate)
+fn bundle_counts(rate: impl Fn(usize) -> f64) -> Vec<usize> {
+    bundle_counts_within(Config::default(), rate)
 }
 
-fn left_within(limits: Config, rate: impl Fn(usize) -> f64) -> Vec<usize> {
+fn bundle_counts_within(limits: Config, rate: impl Fn(usize) -> f64) -> Vec<usize> {
     let (mut cluster, _) = Hooks::cluster(&["a", "b", "c", "c"].repeat(4));
     let mut config = MergeConfig::default();
     (config.small_for, config.namespace_bundles_min) = (seconds(450), 2);
@@ -130,10 +130,10 @@ fn left_within(limits: Config, rate: impl Fn(usize) -> f64) -> Vec<usize> {
         let report = |name| {
             let (broker, mut load) = (broker(name), BrokerLoad::default());
             for (bundle, _) in cluster.protocol(&broker).unwrap().held() {
-                let mut of = BundleLoad::default();
+                let mut bundle_load = BundleLoad::default();
                 let sixteenths = (bundle.range().width() as f64 / f64::from(1 << 28)).round();
-                of.short_term.message_rate_in = rate(number) * sixteenths;
-                load.bundles.insert(bundle.clone(), Some(of));
+                bundle_load.short_term.message_rate_in = rate(number) * sixteenths;
+                load.bundles.insert(bundle.clone(), Some(bundle_load));
             }
             Reported {
                 broker,
@@ -151,7 +151,7 @@ fn left_within(limits: Config, rate: impl Fn(usize) -> f64) -> Vec<usize> {
 
 #[test]
 fn leader_merges_bundles_that_stay_small() {
-    let left = left_by_the_leader(|_| 1.0);
+    let left = bundle_counts(|_| 1.0);
     assert_eq!(left[..5], [16; 5]);
     assert!(left[5] < 16, "{left:?}");
     assert_eq!(left[39], 2, "{left:?}");
@@ -162,14 +162,17 @@ fn leader_merges_bundles_that_stay_small() {
 fn moves_for_merges_wait_for_a_slot() {
     let mut limits = Config::default();
     limits.moves_at_once_max = 1;
-    assert_eq!(left_within(limits, |_| 3_750.0)[5..10], [12, 11, 10, 9, 8]);
+    assert_eq!(
+        bundle_counts_within(limits, |_| 3_750.0)[5..10],
+        [12, 11, 10, 9, 8]
+    );
 }
 
 /// Bundles are split above 30,000 messages a second, and are small up to 3,750.
 #[test]
 fn leader_does_not_merge_close_to_the_split_threshold() {
-    assert_eq!(left_by_the_leader(|_| 3_751.0)[39], 16);
-    assert_eq!(left_by_the_leader(|_| 3_750.0)[39], 8);
+    assert_eq!(bundle_counts(|_| 3_751.0)[39], 16);
+    assert_eq!(bundle_counts(|_| 3_750.0)[39], 8);
     let tide = |round: usize| {
         if round.is_multiple_of(5) {
             5_000.0
@@ -177,7 +180,7 @@ fn leader_does_not_merge_close_to_the_split_threshold() {
             1.0
         }
     };
-    assert_eq!(left_by_the_leader(tide)[39], 16);
+    assert_eq!(bundle_counts(tide)[39], 16);
 }
 
 #[test]

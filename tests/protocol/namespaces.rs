@@ -1,7 +1,7 @@
 //! Namespaces are created and deleted.
 
 use super::scene::*;
-use crate::support::by_hand::ByHand;
+use crate::support::manual_broker::ManualBroker;
 use deedbook::ids::Position;
 use deedbook::log::{AppendError, Doubt, Refusal};
 use deedbook::planner::InTurn;
@@ -36,8 +36,7 @@ fn concurrent_creations_have_one_winner() {
     assert_eq!(answers.iter().filter(lost).count(), 1, "{answers:?}");
 }
 
-/// Bundles that are owned, free, promised, on their way or being divided: all of them end, and
-/// soon.
+/// Bundles that are owned, free, assigned, in transit or splitting: all of them end, and soon.
 #[test]
 fn deletion_completes_in_every_bundle_state() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "b", "b", "c"]);
@@ -190,11 +189,11 @@ fn command_with_a_stale_namespace_version_is_refused() {
     assert!(is_gone(&cluster));
 }
 
-/// The first attempt arrives and its answer is lost; the next one is refused. That says nothing
-/// about the first one, so the client must not hear that nothing was appended.
+/// The first attempt arrives and its answer is lost; the next one is refused. The first one may
+/// still count, so the client must not be told that nothing was appended.
 #[test]
 fn refusal_after_a_lost_response_is_not_final() {
-    let mut own = ByHand::new(Box::new(InTurn::new()), &[]);
+    let mut own = ManualBroker::new(Box::new(InTurn::new()), &[]);
     let entries = own.ask(1, create_whole());
     own.appended(&entries[0], Err(AppendError::Unknown(Doubt::NoAnswer)));
     own.appended(&entries[0], Err(Refusal::Closed.into()));
@@ -204,11 +203,10 @@ fn refusal_after_a_lost_response_is_not_final() {
 }
 
 /// The first attempt counts, its answer is lost, and compaction removes it. So the log takes the
-/// second one for a new entry, which is rejected. The client must not hear that another one was
-/// faster.
+/// second one for a new entry, which is rejected. The client must not get a conflict.
 #[test]
 fn rejected_retry_may_have_been_accepted_before() {
-    let mut own = ByHand::new(Box::new(InTurn::new()), &[]);
+    let mut own = ManualBroker::new(Box::new(InTurn::new()), &[]);
     let entries = own.ask(1, create_whole());
     own.appended(&entries[0], Err(AppendError::Unknown(Doubt::NoAnswer)));
     let mut snapshot = own.protocol.table().clone();
@@ -258,7 +256,7 @@ fn recreated_namespace_starts_afresh() {
 /// An append that is refused ends its command at once, with the reason.
 #[test]
 fn command_fails_immediately_if_the_log_refuses_it() {
-    let mut own = ByHand::new(Box::new(InTurn::new()), &[]);
+    let mut own = ManualBroker::new(Box::new(InTurn::new()), &[]);
     let [entry] = &own.ask(7, create_whole())[..] else {
         panic!("one entry");
     };

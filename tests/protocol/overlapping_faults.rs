@@ -410,7 +410,7 @@ fn bundle_that_kills_its_broker_backs_off_while_another_broker_places_it() {
 }
 
 #[test]
-fn release_of_an_earlier_session_holds_up_a_recreated_namespace() {
+fn release_of_an_earlier_session_delays_a_recreated_namespace() {
     let mut cluster = owned_by(&["a"], &["a"]);
     let slow = HookFault::takes(seconds(50));
     break_hook(&mut cluster, "a", HookKind::Release, slow);

@@ -1,6 +1,6 @@
 //! The next owner prepares while the present one serves.
 
-use crate::held_hooks::{HAND_OVER, Hooks};
+use crate::held_hooks::{HANDOVER_PAUSE, Hooks};
 use crate::scene::*;
 use deedbook::Origin;
 use deedbook::protocol::{Action, Request, Ticket};
@@ -19,7 +19,7 @@ fn preparing() -> (Cluster, Hooks, Ticket) {
 }
 
 /// The command ends within the time, and a serves with the same fence all along.
-fn nothing_happens(cluster: &mut Cluster, ticket: Ticket, time: Duration) {
+fn assert_owner_unchanged(cluster: &mut Cluster, ticket: Ticket, time: Duration) {
     let whole = bundle(0, 1);
     let fence = row(cluster, &whole).fence;
     assert_eq!(unserved_during(cluster, time), Duration::ZERO);
@@ -32,11 +32,11 @@ fn nothing_happens(cluster: &mut Cluster, ticket: Ticket, time: Duration) {
 fn long_prepare_does_not_interrupt_service() {
     let (mut cluster, hooks, ticket) = preparing();
     assert_eq!(unserved_during(&mut cluster, seconds(1800)), Duration::ZERO);
-    let look_up = locate(&mut cluster, "b", &bundle(0, 1));
-    assert_eq!(outcome(&mut cluster, look_up), "served");
+    let lookup = locate(&mut cluster, "b", &bundle(0, 1));
+    assert_eq!(outcome(&mut cluster, lookup), "served");
     assert_eq!(cluster.outcome(ticket), None);
     hooks.finish();
-    assert_eq!(unserved_during(&mut cluster, seconds(2)), HAND_OVER);
+    assert_eq!(unserved_during(&mut cluster, seconds(2)), HANDOVER_PAUSE);
     assert_eq!(outcome(&mut cluster, ticket), "done");
     assert_eq!(hooks.calls(), ["a release", "b acquire"]);
     let source = broker("a");
@@ -50,7 +50,7 @@ fn long_prepare_does_not_interrupt_service() {
 fn failed_prepare_changes_nothing() {
     let (mut cluster, hooks, ticket) = preparing();
     drop(hooks.held());
-    nothing_happens(&mut cluster, ticket, seconds(2));
+    assert_owner_unchanged(&mut cluster, ticket, seconds(2));
     assert!(hooks.calls().is_empty());
 }
 
@@ -58,14 +58,14 @@ fn failed_prepare_changes_nothing() {
 fn destination_that_dies_in_prepare_changes_nothing() {
     let (mut cluster, hooks, ticket) = preparing();
     cluster.crash(&broker("b"));
-    nothing_happens(&mut cluster, ticket, seconds(11));
+    assert_owner_unchanged(&mut cluster, ticket, seconds(11));
     assert!(hooks.calls().is_empty());
 }
 
 #[test]
 fn hung_prepare_is_cancelled() {
     let (mut cluster, hooks, ticket) = preparing();
-    nothing_happens(&mut cluster, ticket, config().prepare_limit + seconds(60));
+    assert_owner_unchanged(&mut cluster, ticket, config().prepare_limit + seconds(60));
     assert_eq!(hooks.calls(), ["b cancel"]);
 }
 
@@ -75,7 +75,7 @@ fn transfer_to_the_owner_cancels_an_offer() {
     let cancel = ask(&mut cluster, "a", &bundle(0, 1), transfer("a"));
     assert_eq!(outcome(&mut cluster, cancel), "done");
     hooks.finish();
-    nothing_happens(&mut cluster, ticket, seconds(2));
+    assert_owner_unchanged(&mut cluster, ticket, seconds(2));
     assert_eq!(hooks.calls(), ["b cancel"]);
 }
 
@@ -125,7 +125,7 @@ fn drain_tries_another_broker_if_prepare_fails() {
     calls.sort();
     assert_eq!(calls, ["b prepare", "c prepare"]);
     hooks.finish();
-    assert_eq!(unserved_during(&mut cluster, seconds(2)), HAND_OVER);
+    assert_eq!(unserved_during(&mut cluster, seconds(2)), HANDOVER_PAUSE);
     assert_eq!(outcome(&mut cluster, ticket), "done");
 }
 
@@ -180,6 +180,6 @@ fn owner_can_refuse_a_split() {
     let [one, other] = hooks.held().try_into().unwrap();
     one.done();
     other.fail("too small");
-    nothing_happens(&mut cluster, ticket, seconds(2));
+    assert_owner_unchanged(&mut cluster, ticket, seconds(2));
     assert_eq!(hooks.calls(), ["a cancel"]);
 }

@@ -15,7 +15,9 @@ fn server(cluster: &Cluster, bundle: &BundleId) -> Option<String> {
 
 fn served(cluster: &Cluster, parts: u32) -> usize {
     let bundles = (0..parts as usize).map(|index| bundle(index, parts));
-    bundles.filter_map(|it| server(cluster, &it)).count()
+    bundles
+        .filter_map(|bundle| server(cluster, &bundle))
+        .count()
 }
 
 fn break_acquire(cluster: &mut Cluster, name: &str, fault: HookFault) {

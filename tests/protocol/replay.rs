@@ -11,7 +11,7 @@ fn follower(cluster: &Cluster, names: &[&'static str]) -> &'static str {
     names.iter().copied().rfind(|name| *name != leads).unwrap()
 }
 
-/// A broker was away, and goes on from a snapshot. Between what it knew and the snapshot its bundle
+/// A broker was away, and resumes from a snapshot. Between what it knew and the snapshot its bundle
 /// had several owners. Its own release hook runs once, the acquire hook of the last owner runs
 /// once, and no owner between keeps the bundle.
 #[test]
@@ -43,9 +43,9 @@ fn hooks_run_once_after_a_jump_to_a_snapshot() {
         "it jumped"
     );
     let ran = hooks(&cluster, &bundle).split_off(before);
-    let of = |hook: String| ran.iter().filter(|(name, _)| *name == hook).count();
-    assert_eq!(of(format!("{slow} release")), 1, "{ran:?}");
-    assert_eq!(of(format!("{slow} acquire")), 0, "{ran:?}");
+    let runs_of = |hook: String| ran.iter().filter(|(name, _)| *name == hook).count();
+    assert_eq!(runs_of(format!("{slow} release")), 1, "{ran:?}");
+    assert_eq!(runs_of(format!("{slow} acquire")), 0, "{ran:?}");
     let fence = row(&cluster, &bundle).fence;
     let last_hook = (format!("{last} acquire"), fence);
     assert_eq!(
@@ -57,7 +57,7 @@ fn hooks_run_once_after_a_jump_to_a_snapshot() {
     assert_eq!(cluster.is_mine(&broker(slow), &bundle), None);
 }
 
-/// A broker reads late that a bundle was promised, released or divided. It acts on that at once,
+/// A broker reads late that a bundle was assigned, released or split. It acts on that at once,
 /// without the leader's round, and each hook runs once.
 #[test]
 fn replay_resumes_changes_in_flight() {

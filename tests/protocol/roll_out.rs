@@ -1,8 +1,8 @@
-//! A rolling restart as a whole, and the leader's loop beside a simulated cluster.
+//! A rolling restart as a whole, and the leader's loop on a simulated cluster.
 
 use super::scene::*;
 use crate::avoidance::drain_a;
-use crate::held_hooks::{HAND_OVER, Hooks};
+use crate::held_hooks::{HANDOVER_PAUSE, Hooks};
 use deedbook::balance::{ByCount, LeaderBalancer, MergeStep, Reported, RoundInput};
 use deedbook::protocol::Protocol;
 use deedbook::sim::Cluster;
@@ -19,7 +19,7 @@ impl RoundInput for Input<'_> {
     }
 }
 
-/// Runs the loop once at the leader, with fresh reports. Says how many bundles it has balanced.
+/// Runs the loop once at the leader, with fresh reports. Returns the number of commands.
 pub(crate) fn round(
     cluster: &mut Cluster,
     balancer: &mut LeaderBalancer,
@@ -60,13 +60,13 @@ fn counts(cluster: &Cluster) -> [usize; 3] {
 
 /// The first restart may be the only one, so it is made up for at once.
 #[test]
-fn from_the_second_restart_on_the_balancer_holds_still_and_afterwards_all_have_their_share() {
+fn balancer_pauses_from_the_second_restart_and_then_evens_out() {
     let (mut cluster, _) = Hooks::cluster(&["a", "b", "c"].repeat(4));
     let mut balancer = LeaderBalancer::from(ByCount::default());
     for (name, expected) in [("a", 4), ("b", 0), ("c", 0)] {
         let name = broker(name);
         cluster.close(&name, seconds(30));
-        assert!(unserved_during(&mut cluster, seconds(5)) <= HAND_OVER);
+        assert!(unserved_during(&mut cluster, seconds(5)) <= HANDOVER_PAUSE);
         cluster.add_broker(&name);
         assert_eq!(moves_within(&mut cluster, &mut balancer, 40), expected);
     }
@@ -79,7 +79,7 @@ fn from_the_second_restart_on_the_balancer_holds_still_and_afterwards_all_have_t
 }
 
 #[test]
-fn brokers_that_keep_being_replaced_stop_balancing_for_half_an_hour_only() {
+fn constant_churn_pauses_balancing_for_at_most_half_an_hour() {
     let (mut cluster, _) = Hooks::cluster(&["a"; 12]);
     let mut balancer = LeaderBalancer::from(ByCount::default());
     let pod = |number: usize| broker(&format!("pod-{number}"));
@@ -101,9 +101,9 @@ fn brokers_that_keep_being_replaced_stop_balancing_for_half_an_hour_only() {
     assert!(matches!(first_move, Some(59..=63)), "{first_move:?}");
 }
 
-/// The offers come after 0, 1, 3, 6, ... seconds: the 20th after 190, the next after 210.
+/// The wait between offers doubles, up to 30 s.
 #[test]
-fn a_drain_that_all_refuse_backs_off_and_keeps_the_balancer_still() {
+fn refused_drain_backs_off_and_pauses_the_balancer() {
     let (mut cluster, hooks) = Hooks::cluster(&["a", "b", "b", "b", "b"]);
     let mut balancer = LeaderBalancer::from(ByCount::default());
     hooks.hold("prepare");
@@ -118,7 +118,7 @@ fn a_drain_that_all_refuse_backs_off_and_keeps_the_balancer_still() {
     assert!(cluster.is_mine(&broker("a"), &bundle(0, 5)).is_some());
 }
 
-/// A round has just run, and the next one in turn would come after a minute.
+/// A round has just run, and the next periodic one would come after a minute.
 #[test]
 fn balancing_by_count_starts_two_seconds_after_brokers_have_joined() {
     let (mut cluster, _) = Hooks::cluster(&["a", "b", "c"].repeat(5));

@@ -1,4 +1,4 @@
-//! Short ways to set a scene, and to see what happened in it.
+//! Helpers to set up a scenario and inspect its outcome.
 
 use deedbook::ids::{
     BrokerId, BundleId, Cuts, Epoch, Fence, Holder, KeyRange, Namespace, SessionToken,
@@ -89,7 +89,7 @@ pub(crate) fn create(cluster: &mut Cluster, parts: u32) {
     let first = cluster.running_brokers().next().unwrap().clone();
     let answer = answer(cluster, first.as_str(), request);
     assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
-    // All other brokers read of it.
+    // Let all other brokers read it.
     cluster.advance(seconds(1)).unwrap();
 }
 
@@ -177,7 +177,7 @@ pub(crate) fn until_unassigned(cluster: &mut Cluster, limit: Duration, bundle: &
     assert!(came.unwrap(), "{:?}", row(cluster, bundle));
 }
 
-/// The broker that owns the bundle, as the whole log says.
+/// The broker that owns the bundle, according to the whole log.
 pub(crate) fn owner(cluster: &Cluster, bundle: &BundleId) -> Option<String> {
     match cluster.table().get(bundle)?.record {
         Record::Owned { ref owner } => Some(owner.broker.to_string()),
@@ -230,7 +230,7 @@ pub(crate) fn slow_hooks(cluster: &mut Cluster, name: &str, millis: u64) {
     cluster.set_hooks(&broker(name), plan);
 }
 
-/// The leader, as the log says.
+/// The leader, according to the log.
 pub(crate) fn leader(cluster: &Cluster) -> Option<String> {
     let (_, holder) = cluster.members().leader_holder()?;
     Some(holder.broker.to_string())
@@ -262,7 +262,7 @@ pub(crate) fn write(
     })
 }
 
-/// Lets time pass, and says for how much of it no broker served the first key of the namespace.
+/// Advances time, and returns for how long no broker served the first key of the namespace.
 pub(crate) fn unserved_during(cluster: &mut Cluster, time: Duration) -> Duration {
     let is_served = |cluster: &Cluster| {
         let holding = cluster.table().rows().map(|(bundle, _)| bundle);
@@ -286,7 +286,7 @@ pub(crate) fn unserved_during(cluster: &mut Cluster, time: Duration) -> Duration
     sum
 }
 
-/// Waits for the answer, and says in a word how it ended.
+/// Waits for the answer, and returns its outcome label.
 pub(crate) fn outcome(cluster: &mut Cluster, ticket: Ticket) -> &'static str {
     wait(cluster, ticket).outcome()
 }

@@ -1,7 +1,7 @@
-//! Sessions are certain, in doubt, lost and begun again.
+//! Sessions that are valid, in doubt, lost and replaced.
 
 use super::scene::*;
-use crate::support::by_hand::ByHand;
+use crate::support::manual_broker::ManualBroker;
 use deedbook::clock::Tick;
 use deedbook::ids::{Epoch, Position, SessionToken};
 use deedbook::log::{AppendError, Doubt, Member, Members, Payload, TailItem};
@@ -13,9 +13,8 @@ use deedbook::state::{Body, Entry, RULES_VERSION};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Without renewal a broker stops saying "mine" before its session can be over for others. It
-/// releases its bundles, begins a new session, and takes back those that still name it, with a new
-/// fence.
+/// Without renewal a broker stops serving before others can see its session expire. It releases its
+/// bundles, begins a new session, and takes back those that still name it, with a new fence.
 #[test]
 fn lost_session_releases_its_bundles_and_registers_again() {
     let mut patient = config();
@@ -126,7 +125,7 @@ fn replaced_process_does_not_serve() {
 }
 
 /// Two processes of one name live. The newer one has the name; the other one waits, so that they do
-/// not end each other's sessions without end, and takes over when the newer one is gone.
+/// not keep ending each other's sessions, and takes over when the newer one is gone.
 #[test]
 fn two_processes_of_one_name_do_not_keep_replacing_each_other() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
@@ -223,8 +222,8 @@ fn ended_sessions_leave_no_timers() {
     );
 }
 
-/// A broker that reads of many members at once asks for the list once, and once more for those that
-/// it read of before the answer came.
+/// A broker that reads many membership records requests one list, and one more for those that it
+/// read before the answer.
 #[test]
 fn backlog_of_membership_records_causes_one_request() {
     let placement = Box::new(AtRandom::default());
@@ -248,7 +247,7 @@ fn backlog_of_membership_records_causes_one_request() {
         requests(&protocol.step(now, Input::Registry(answer)))
     };
     let again = answer(asked[0]);
-    assert_eq!(again.len(), 1, "what was read of meanwhile");
+    assert_eq!(again.len(), 1, "changes read meanwhile");
     assert_eq!(answer(again[0]), [0; 0]);
 }
 
@@ -265,13 +264,13 @@ fn requests(effects: &[Effect]) -> Vec<u64> {
 /// bundle at once, with a fence of its own.
 #[test]
 fn process_reclaims_the_bundles_of_its_last_session_immediately() {
-    let mut own = ByHand::new(Box::new(AtRandom::default()), &[]);
+    let mut own = ManualBroker::new(Box::new(AtRandom::default()), &[]);
     let created = own.ask(1, create_whole());
     own.read(created);
     let bundle = bundle(0, 1);
     let assigned = own.ask(2, request(&bundle, assign("a")));
     own.read(assigned);
-    let fence = |own: &ByHand| match own.protocol.is_mine(Tick::ZERO, &bundle) {
+    let fence = |own: &ManualBroker| match own.protocol.is_mine(Tick::ZERO, &bundle) {
         Mine::Yes { fence } => fence,
         other => panic!("{other:?}"),
     };
@@ -282,7 +281,7 @@ fn process_reclaims_the_bundles_of_its_last_session_immediately() {
 }
 
 /// Creates a namespace, and returns the entry that assigns its bundle to the broker, still unread.
-fn assignment_to_itself(own: &mut ByHand) -> Payload {
+fn assignment_to_itself(own: &mut ManualBroker) -> Payload {
     let entries = own.ask(1, create_whole());
     own.read(entries);
     let request = deedbook::protocol::Request::Bundle {
@@ -298,7 +297,7 @@ fn assignment_to_itself(own: &mut ByHand) -> Payload {
 #[test]
 fn repeated_record_does_not_hide_a_later_process_of_the_name() {
     let acquires = |is_replaced| {
-        let mut own = ByHand::new(Box::new(AtRandom::new(1)), &[]);
+        let mut own = ManualBroker::new(Box::new(AtRandom::new(1)), &[]);
         let assignment = assignment_to_itself(&mut own);
         let first = Position::new(own.protocol.session().unwrap().session.get());
         let joined = Payload::Member(Member::Joined {
@@ -320,25 +319,25 @@ fn repeated_record_does_not_hide_a_later_process_of_the_name() {
     assert!(!acquires(true));
 }
 
-/// `Owned` tells the whole cluster that a bundle is served, and completes the command.
+/// `Owned` announces that a bundle is served, and completes the command.
 #[test]
 fn broker_that_registered_during_replay_acquires_before_it_confirms() {
-    let mut own = ByHand::after_replay(Box::new(AtRandom::new(1)));
+    let mut own = ManualBroker::after_replay(Box::new(AtRandom::new(1)));
     let assignment = TailItem::Payload {
         payload: assignment_to_itself(&mut own),
         position: own.protocol.table().next(),
     };
     let effects = own.protocol.step(Tick::ZERO, Input::Tail(assignment));
-    let has = |is_it: fn(&Effect) -> bool| effects.iter().any(is_it);
+    let has = |is_match: fn(&Effect) -> bool| effects.iter().any(is_match);
     assert!(has(|effect| matches!(effect, Effect::RunHook { .. })));
     assert!(!has(|effect| matches!(effect, Effect::Append { .. })));
 }
 
-/// Rules that this library does not know stop it for good: its table stays as it was before them,
-/// although members still come and go after them.
+/// An unknown protocol version stops the broker permanently: it applies no later record, not even
+/// about members.
 #[test]
 fn reader_stops_at_a_newer_protocol_version() {
-    let mut own = ByHand::new(Box::new(AtRandom::new(1)), &[]);
+    let mut own = ManualBroker::new(Box::new(AtRandom::new(1)), &[]);
     let raise = Entry {
         author: holder("b", 1),
         counter: 1,
@@ -360,8 +359,8 @@ fn reader_stops_at_a_newer_protocol_version() {
     assert_eq!(own.protocol.table().next(), before);
 }
 
-/// Before a broker has a session and has read the log, it refuses all commands and is certain of
-/// nothing.
+/// Before a broker has a session and has read the log, it refuses all commands and `is_mine` is
+/// unknown.
 #[test]
 fn broker_refuses_requests_until_it_is_ready() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);

@@ -1,4 +1,4 @@
-//! Signals of operators: all leaders heed them.
+//! Signals of operators: all leaders obey them.
 
 use super::scene::*;
 use deedbook::balance::{LeaderBalancer, Reported, RoundInput};
@@ -25,7 +25,7 @@ impl RoundInput for At<'_> {
 fn done(cluster: &mut Cluster, request: Request) {
     let answer = answer(cluster, "b", request);
     assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
-    // All other brokers read of it.
+    // Let all other brokers read it.
     cluster.advance(seconds(1)).unwrap();
 }
 

@@ -79,7 +79,7 @@ fn split_with_a_hung_hook_is_cancelled() {
     assert_eq!(overdue(&cluster, "a"), ["split"]);
 }
 
-/// Under version 1 of the rules only the leader can take a splitting bundle, from a dead session.
+/// Under protocol version 1 only the leader can take a splitting bundle, from a dead session.
 #[test]
 fn uncancellable_split_ends_one_session() {
     let (mut cluster, hooks) = Hooks::cluster_with(Cluster::builder(1), &["b"]);

@@ -1,4 +1,4 @@
-//! A bundle is divided.
+//! Splitting a bundle.
 
 use super::scene::*;
 use deedbook::ids::{BundleId, Fence};
@@ -135,17 +135,17 @@ fn only_old_tombstones_are_removed() {
     change(&mut cluster, "a", &parent, split(&parent));
     let divided = cluster.now();
     until(&mut cluster, seconds(300), &parent, State::Init);
-    let stood = cluster.now().since(divided);
+    let age = cluster.now().since(divided);
     // The leader's clock may be fast.
-    assert!(stood >= seconds(118), "{stood:?}");
-    assert!(stood <= seconds(120 + 61), "{stood:?}");
+    assert!(age >= seconds(118), "{age:?}");
+    assert!(age <= seconds(120 + 61), "{age:?}");
     assert_eq!(state(&cluster, &owned), State::Owned);
     assert_eq!(state(&cluster, &free), State::Free);
     cluster.advance(seconds(300)).unwrap();
     assert_eq!(cluster.table().row_count(), 4);
 }
 
-/// The owner cannot reach the log. The split stays under way, no other broker gets it while the
+/// The owner cannot reach the log. The split stays in flight, no other broker gets it while the
 /// owner lives, and the owner finishes it when it reaches the log again.
 #[test]
 fn split_is_retried_after_a_failed_append() {
@@ -189,12 +189,12 @@ fn tombstone_is_removed_in_an_idle_log() {
             compacted.unwrap();
         }
         rounds += 1;
-        assert!(rounds < 200, "it lingers");
+        assert!(rounds < 200, "the tombstone was not removed");
     }
-    let stood = cluster.now().since(divided);
+    let age = cluster.now().since(divided);
     let limit = config().tombstone_delay * 3 / 2 + seconds(300);
-    assert!(stood >= config().tombstone_delay - seconds(60), "{stood:?}");
-    assert!(stood <= limit, "{stood:?}");
+    assert!(age >= config().tombstone_delay - seconds(60), "{age:?}");
+    assert!(age <= limit, "{age:?}");
     cluster.compact_now().unwrap().unwrap();
     assert_eq!(cluster.table().row_count(), 2);
 }

@@ -17,7 +17,7 @@ use deedbook::sim::{Cluster, Outcome};
 use deedbook::state::State;
 use std::collections::BTreeMap;
 
-/// What each owner would report if each of its bundles had so many messages, and ten topics.
+/// What each owner would report if each of its bundles had this message rate, and ten topics.
 fn load(cluster: &Cluster, rate: f64) -> ClusterLoad {
     let bundle_load = BundleLoad {
         short_term: Traffic {
@@ -50,7 +50,7 @@ fn round(splitter: &mut Splitter, cluster: &Cluster, rate: f64) -> SplitPlan {
 }
 
 /// Runs what is due through the protocol of `a`, and returns how each ended.
-fn carry_out(splitter: &mut Splitter, cluster: &mut Cluster) -> Vec<SplitReport> {
+fn execute(splitter: &mut Splitter, cluster: &mut Cluster) -> Vec<SplitReport> {
     let due = splitter.due();
     let asked: Vec<_> = due
         .iter()
@@ -80,7 +80,7 @@ fn oversized_bundle_is_split_until_it_fits() {
         assert!(plan.splits.is_empty() && plan.whole.len() == 2, "{plan:?}");
     }
     assert_eq!(round(&mut splitter, &cluster, 50_000.0).splits.len(), 2);
-    let reports = carry_out(&mut splitter, &mut cluster);
+    let reports = execute(&mut splitter, &mut cluster);
     assert!(reports.len() == 2 && reports.iter().all(is_done));
     cluster.advance(seconds(1)).unwrap();
     let live = load(&cluster, 0.0).brokers;
@@ -106,7 +106,7 @@ fn stale_report_does_not_split_a_bundle_twice() {
     let old = load(&cluster, 50_000.0);
     let plan = splitter.round(cluster.table(), old.clone(), Topics::new());
     assert_eq!(plan.splits.len(), 1);
-    assert!(is_done(&carry_out(&mut splitter, &mut cluster)[0]));
+    assert!(is_done(&execute(&mut splitter, &mut cluster)[0]));
     let plan = splitter.round(cluster.table(), old, Topics::new());
     assert_eq!(plan, SplitPlan::default());
 }
@@ -122,14 +122,14 @@ fn planned_split_is_skipped_if_the_bundle_changed() {
         change(&mut cluster, "a", &bundle(0, 1), action);
         cluster.advance(seconds(1)).unwrap();
     }
-    let report = &carry_out(&mut splitter, &mut cluster)[0];
+    let report = &execute(&mut splitter, &mut cluster)[0];
     let stale = matches!(report.answer, Answer::Refused(Refused::StaleVersion { .. }));
     assert!(stale, "{report:?}");
     assert_eq!(owner(&cluster, &bundle(0, 1)).as_deref(), Some("a"));
 }
 
-/// One split with this end. Afterwards none is in flight, and it counted once.
-fn ends(answer: Answer) {
+/// Checks a split that ends with this answer. Afterwards none is in flight, and it counted once.
+fn check_failed_split(answer: Answer) {
     let cluster = owned_by(&["a", "b"], &["a"]);
     let mut splitter = splitter(0);
     round(&mut splitter, &cluster, 50_000.0);
@@ -146,7 +146,7 @@ fn ends(answer: Answer) {
 
 #[test]
 fn split_fails_if_its_append_fails() {
-    ends(Answer::Refused(Refused::NoDestination));
+    check_failed_split(Answer::Refused(Refused::NoDestination));
 }
 
 #[test]
@@ -159,12 +159,12 @@ fn slow_split_times_out() {
     let ticket = cluster.ask_within(&broker("a"), order.request(), Some(seconds(3)));
     let answer = wait(&mut cluster, ticket);
     assert!(matches!(answer, Answer::TimedOut { .. }), "{answer:?}");
-    ends(answer);
+    check_failed_split(answer);
 }
 
 #[test]
 fn superseded_split_fails() {
-    ends(Answer::Superseded { row: None });
+    check_failed_split(Answer::Superseded { row: None });
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn close_ends_running_splits() {
     let ended = cluster.advance_until(limit, |cluster| cluster.outcome(ticket).is_some());
     assert!(ended.unwrap());
     match cluster.outcome(ticket) {
-        Some(Outcome::Answered(answer)) => ends(answer.clone()),
+        Some(Outcome::Answered(answer)) => check_failed_split(answer.clone()),
         other => panic!("{other:?}"),
     }
 }
@@ -221,7 +221,7 @@ fn disabled_strategy_is_not_called() {
     splitter.switch(Switch::Paused);
     assert!(splitter.due().is_empty());
     splitter.switch(Switch::On);
-    assert_eq!(splitter.due().len(), 1, "what was planned waited");
+    assert_eq!(splitter.due().len(), 1, "planned splits resume");
 }
 
 /// Only the owner runs the hook, and what is left of a deleted namespace disturbs nothing.
@@ -277,8 +277,8 @@ fn leader_splits_in_its_rounds() {
     let hot = reported.brokers.get_mut(&broker("a")).unwrap();
     // One is too big, and all together are too many: without the split the biggest would move.
     for (index, rate) in [50_000.0, 10_000.0, 10_000.0].into_iter().enumerate() {
-        let of = hot.bundles.get_mut(&bundle(index, 3)).unwrap();
-        of.as_mut().unwrap().short_term.message_rate_in = rate;
+        let entry = hot.bundles.get_mut(&bundle(index, 3)).unwrap();
+        entry.as_mut().unwrap().short_term.message_rate_in = rate;
     }
     hot.traffic.message_rate_in = 70_000.0;
     hot.cpu = Some(deedbook::planner::Resource::new(95.0, 100.0));
@@ -288,22 +288,23 @@ fn leader_splits_in_its_rounds() {
     };
     reported.brokers.insert(broker("b"), idle);
     let reports = |load: &ClusterLoad, cluster: &Cluster| -> Vec<Reported> {
-        let of = load.brokers.clone().into_iter();
-        of.map(|(broker, load)| Reported {
-            broker,
-            load,
-            at: cluster.now(),
-        })
-        .collect()
+        let brokers = load.brokers.clone().into_iter();
+        brokers
+            .map(|(broker, load)| Reported {
+                broker,
+                load,
+                at: cluster.now(),
+            })
+            .collect()
     };
-    let picture = rounds.look(
+    let view = rounds.look(
         cluster.now(),
         cluster.table(),
         reports(&reported, &cluster),
         |_| true,
     );
-    let plan = rounds.plan(&picture, &Constraints::default());
-    rounds.begin(cluster.now(), cluster.table(), picture, plan);
+    let plan = rounds.plan(&view, &Constraints::default());
+    rounds.begin(cluster.now(), cluster.table(), view, plan);
     assert_eq!(rounds.last().unwrap().splits.splits.len(), 1);
     let due = rounds.due();
     let mut kinds = BTreeMap::new();
@@ -314,14 +315,14 @@ fn leader_splits_in_its_rounds() {
     assert!(kinds[&bundle(0, 3)]);
     assert!(kinds.values().any(|is_split| !is_split), "{due:?}");
     // Until the split ends, its bundle is in no other round.
-    let picture = rounds.look(
+    let view = rounds.look(
         cluster.now(),
         cluster.table(),
         reports(&reported, &cluster),
         |_| true,
     );
-    let looked_at = &picture.load.brokers[&broker("a")].bundles;
-    assert!(!looked_at.contains_key(&bundle(0, 3)));
+    let considered = &view.load.brokers[&broker("a")].bundles;
+    assert!(!considered.contains_key(&bundle(0, 3)));
     for order in &due {
         let ticket = cluster.ask(&broker("a"), order.request());
         let answer = wait(&mut cluster, ticket);

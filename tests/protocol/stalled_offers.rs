@@ -1,4 +1,4 @@
-//! Offers that make no progress: hung prepares hold nothing up, and slow ones complete.
+//! Offers that make no progress: hung prepares block nothing, and slow ones complete.
 
 use crate::avoidance::drain_a;
 use crate::roll_out::Input;

@@ -68,8 +68,8 @@ fn system_bundles_are_taken_over_last() {
     }
 }
 
-/// A broker takes the promised system bundle and dies, while the leader takes over its other ones.
-/// The leader's change follows on the row as it is. If no other broker lives, the bundle is free.
+/// A broker takes the assigned system bundle and dies, while the leader takes over its other ones.
+/// The leader's change follows on the row as it is.
 #[test]
 fn system_bundle_is_checked_again_before_its_takeover() {
     let mut cluster = cluster(&["a", "b"]);
@@ -78,7 +78,7 @@ fn system_bundle_is_checked_again_before_its_takeover() {
     own_system(&mut cluster, &leads);
     change(&mut cluster, &leads, &system(), Action::Unload);
     cluster = own(cluster, &[dies; 25]);
-    // It takes the promised bundle, and dies before any broker hears of it.
+    // It takes the assigned bundle, and dies before the other broker reads that.
     ask(&mut cluster, &leads, &system(), assign(dies));
     until(&mut cluster, seconds(5), &system(), State::Owned);
     cluster.crash(&broker(dies));

@@ -1,4 +1,4 @@
-//! When a leader takes over whose own session is in doubt, and that no two brokers serve meanwhile.
+//! The timing of takeovers, and that no two brokers serve meanwhile.
 
 use super::scene::*;
 use deedbook::protocol::Config;
@@ -12,9 +12,8 @@ fn followers(cluster: &Cluster) -> [&'static str; 2] {
     [others.next().unwrap(), others.next().unwrap()]
 }
 
-/// A leader whose own session is in doubt cleans up nothing, and says that it is in doubt. The next
-/// leader sees that the session has expired, says for which broker it waits how long, and then
-/// takes over.
+/// A leader whose own session is in doubt cleans up nothing, and is not ready. The next leader sees
+/// that the session has expired, lists the pending takeover, and then takes over.
 #[test]
 fn leader_without_a_valid_lease_leaves_cleanup_to_its_successor() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "c"]);
@@ -27,7 +26,7 @@ fn leader_without_a_valid_lease_leaves_cleanup_to_its_successor() {
     let next = |cluster: &Cluster| leader(cluster).is_some_and(|name| name != first);
     assert!(cluster.advance_until(seconds(60), next).unwrap());
     assert_eq!(owner(&cluster, &bundle).as_deref(), Some(dies));
-    assert!(!cluster.is_ready(&broker(&first)), "it says so");
+    assert!(!cluster.is_ready(&broker(&first)), "it is not ready");
 
     let next = leader(&cluster).unwrap();
     let waits = |cluster: &Cluster| {
@@ -71,7 +70,7 @@ fn broker_that_returns_in_time_keeps_its_bundles() {
     assert!(after.fence > before.fence, "in a session of its own");
 }
 
-/// The bound on drift: an owner that is cut off is silent before another process takes over,
+/// The bound on drift: an owner that is cut off stops serving before another process takes over,
 /// however far their clocks drift apart within the bound. The other process has the same name, and
 /// so has not yet waited for the session's end. Each seed has other clocks. The simulator checks
 /// after each event that no two processes serve.

@@ -1,4 +1,4 @@
-//! The rules are raised in a running cluster.
+//! The protocol version is raised in a running cluster.
 
 use crate::scene::*;
 use deedbook::ids::Epoch;
@@ -65,8 +65,8 @@ fn older_broker_stops_after_the_version_is_raised() {
     assert_eq!(cluster.members().session_of(&older), None);
 }
 
-/// The entry that raises the rules does not arrive, and commands wait for it. The cluster fails if
-/// a broker floods the registry.
+/// The entry that raises the version does not arrive, and commands wait for it. The cluster fails
+/// if a broker floods the registry.
 #[test]
 fn commands_that_wait_for_the_new_version_request_no_member_lists() {
     let a = broker("a");

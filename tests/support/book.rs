@@ -71,12 +71,12 @@ impl SnapshotSource for VecSource {
 }
 
 #[derive(Default)]
-pub(crate) struct Book {
+pub(crate) struct TestLog {
     pub(crate) table: Table,
     snapshot_readers: Vec<Table>,
 }
 
-impl Book {
+impl TestLog {
     /// The namespace `t/n` in two halves, of which broker `a` in session 5 owns the lower one since
     /// position 3.
     pub(crate) fn with_owner() -> Self {

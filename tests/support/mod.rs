@@ -8,14 +8,14 @@
 #![allow(dead_code, reason = "not every test program uses every helper")]
 
 pub(crate) mod book;
-pub(crate) mod by_hand;
 pub(crate) mod fences;
 pub(crate) mod files;
 pub(crate) mod history;
 mod invalid_entries;
 pub(crate) mod load;
-pub(crate) mod made_up_load;
+pub(crate) mod manual_broker;
 pub(crate) mod model;
+pub(crate) mod random_load;
 pub(crate) mod shedding;
 pub(crate) mod weighted_moves;
 

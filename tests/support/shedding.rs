@@ -100,7 +100,7 @@ pub(crate) fn sources(plan: &Plan) -> Vec<String> {
 }
 
 /// Applies a plan, and gives everything that it unloads to one broker.
-pub(crate) fn carry_out_to(load: &mut ClusterLoad, plan: &Plan, name: &str) {
+pub(crate) fn apply_plan_to(load: &mut ClusterLoad, plan: &Plan, name: &str) {
     let moves = plan.unloads.iter().map(|one| Move {
         bundle: one.bundle.clone(),
         from: one.from.clone(),

@@ -1,7 +1,7 @@
 //! Two hard cases for readers of a compacted log: changes in progress, and commands that come too
 //! late. A reader of the whole log and each new reader judge every entry here.
 
-use crate::support::book::{Book, MIDDLE, changes, compacted, lower};
+use crate::support::book::{MIDDLE, TestLog, changes, compacted, lower};
 use crate::support::*;
 use deedbook::ids::BundleId;
 use deedbook::state::{Body, Record, Rejection, State};
@@ -15,7 +15,7 @@ fn children() -> [BundleId; 2] {
 
 #[test]
 fn assignment_continues_after_compaction() {
-    let mut book = Book::default();
+    let mut book = TestLog::default();
     book.write("a5", None, create("t/n", &[MIDDLE], 0)); // 1
     book.set_record("c5", assigning("b")); // 2
     book.compact();
@@ -31,7 +31,7 @@ fn assignment_continues_after_compaction() {
 /// A new reader continues the changes in progress.
 #[test]
 fn transfer_continues_after_compaction() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     book.set_record("c5", releasing("a5", Some("b"))); // 4
     book.compact();
     assert_eq!(book.row(), &row(releasing("a5", Some("b")), 4, 2));
@@ -43,7 +43,7 @@ fn transfer_continues_after_compaction() {
 
 #[test]
 fn split_continues_after_compaction() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     book.set_record("c5", splitting(Some("a5"), &[QUARTER])); // 4
     book.compact();
     book.set_record("a5", Record::Deleted); // 5
@@ -60,8 +60,8 @@ fn split_continues_after_compaction() {
 
 /// A parent that was split. `a5` owned it before, with version 3, which delayed commands have seen.
 /// Compacted after every step.
-fn split_parent() -> Book {
-    let mut book = Book::with_owner();
+fn split_parent() -> TestLog {
+    let mut book = TestLog::with_owner();
     book.compact();
     book.set_record("a5", splitting(Some("a5"), &[QUARTER])); // 4
     book.compact();
@@ -140,7 +140,7 @@ fn transfer_after_a_split_is_rejected() {
 /// author saw.
 #[test]
 fn command_from_a_stale_view_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     book.set_record("a5", releasing("a5", Some("b"))); // 4
     book.set_record("a5", assigning("b")); // 5
     book.skip_to(50);
@@ -169,7 +169,7 @@ fn command_from_a_stale_view_is_rejected() {
 /// its table. It gets each net change once, including removals, whatever happened in between.
 #[test]
 fn lagging_reader_gets_net_changes() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let upper = bundle(MIDDLE, u32::MAX);
     let slow = book.table.clone();
     book.set_record("c5", releasing("a5", Some("b"))); // 4
@@ -217,7 +217,7 @@ fn only_one_change_of_a_version_is_accepted() {
         (transfer(), split(), State::Releasing),
         (split(), transfer(), State::Splitting),
     ] {
-        let mut book = Book::with_owner();
+        let mut book = TestLog::with_owner();
         book.compact();
         book.write("b5", None, first); // 4
         let conflict = book.expect_rejection("c5", None, second);
@@ -237,7 +237,7 @@ fn only_one_change_of_a_version_is_accepted() {
 /// Two tables with different records under the same version are not equal.
 #[test]
 fn difference_compares_records_as_well_as_versions() {
-    let ours = Book::with_owner().table;
+    let ours = TestLog::with_owner().table;
     let rows = ours.rows().map(|(bundle, kept)| {
         let other = row(owned("b5"), 3, 2);
         (
@@ -261,7 +261,7 @@ fn difference_compares_records_as_well_as_versions() {
 /// wait of its author and names the accepted record. Compaction keeps the same one.
 #[test]
 fn losing_assignment_is_rejected() {
-    let mut book = Book::default();
+    let mut book = TestLog::default();
     book.write("a5", None, create("t/n", &[MIDDLE], 0)); // 1
     book.compact();
     book.write("a5", None, changes(1, Some(assigning("b")))); // 2

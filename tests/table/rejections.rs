@@ -1,6 +1,6 @@
 //! One test for each reason to reject an entry.
 
-use crate::support::book::{Book, MIDDLE, changes, lower};
+use crate::support::book::{MIDDLE, TestLog, changes, lower};
 use crate::support::*;
 use deedbook::ids::{Epoch, SessionToken};
 use deedbook::state::{Body, CHANGES_MAX, Rejection, State, rules};
@@ -10,7 +10,7 @@ use deedbook::state::{Body, CHANGES_MAX, Rejection, State, rules};
 #[test]
 fn stale_version_is_rejected() {
     for (version, epoch) in [(2, None), (2, Some(9)), (99, None), (99, Some(9))] {
-        let mut book = Book::with_owner();
+        let mut book = TestLog::with_owner();
         let change = changes(version, Some(releasing("a5", None)));
         let rejection = book.expect_rejection("b5", epoch, change);
         let (expected, found) = (at(version), at(3));
@@ -28,7 +28,7 @@ fn stale_version_is_rejected() {
 
 #[test]
 fn invalid_transition_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let rejection = book.expect_rejection("a5", None, changes(3, Some(free())));
     let (from, to) = (State::Owned, State::Free);
     assert_eq!(
@@ -56,7 +56,7 @@ fn invalid_transition_is_rejected() {
 
 #[test]
 fn wrong_author_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     book.set_record("c5", releasing("a5", Some("b")));
     let rejection = book.expect_rejection("b5", None, changes(4, Some(assigning("b"))));
     assert_eq!(
@@ -71,7 +71,7 @@ fn wrong_author_is_rejected() {
 
 #[test]
 fn violated_condition_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let rejection = book.expect_rejection("c5", None, changes(3, Some(releasing("a5", Some("a")))));
     let term = rules::Term::DestinationIsNotHolder;
     assert_eq!(
@@ -86,7 +86,7 @@ fn violated_condition_is_rejected() {
 
 #[test]
 fn cuts_outside_the_bundle_are_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let rejection = book.expect_rejection(
         "c5",
         None,
@@ -108,7 +108,7 @@ fn cuts_outside_the_bundle_are_rejected() {
 
 #[test]
 fn stale_session_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     // Even a rejected entry announces session 6.
     book.expect_rejection("a6", None, changes(1, None));
     let rejection = book.expect_rejection("a5", None, changes(3, Some(releasing("a5", None))));
@@ -126,7 +126,7 @@ fn stale_session_is_rejected() {
 
 #[test]
 fn stale_epoch_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     book.write("b5", Some(8), Body::LeaderStarted);
     let rejection = book.expect_rejection("a5", Some(7), changes(3, Some(free())));
     let (epoch, highest) = (Epoch::new(7), Epoch::new(8));
@@ -136,7 +136,7 @@ fn stale_epoch_is_rejected() {
 
 #[test]
 fn leader_entry_without_epoch_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     book.write("a5", None, delete("t/n"));
     for body in [
         Body::LeaderStarted,
@@ -150,7 +150,7 @@ fn leader_entry_without_epoch_is_rejected() {
 
 #[test]
 fn overlapping_bundle_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let across = bundle(0x7000_0000, 0x9000_0000);
     let body = Body::Changes(vec![change(&across, 0, Some(assigning("a")))]);
     let rejection = book.expect_rejection("a5", None, body);
@@ -161,7 +161,7 @@ fn overlapping_bundle_is_rejected() {
 
 #[test]
 fn duplicate_bundle_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let unload = || change(&lower(), 3, Some(releasing("a5", None)));
     let rejection = book.expect_rejection("a5", None, Body::Changes(vec![unload(), unload()]));
     assert_eq!(rejection, Rejection::DuplicateBundle { bundle: lower() });
@@ -170,7 +170,7 @@ fn duplicate_bundle_is_rejected() {
 
 #[test]
 fn invalid_change_count_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let rejection = book.expect_rejection("a5", None, Body::Changes(Vec::new()));
     assert_eq!(rejection, Rejection::ChangeCount { count: 0 });
     let unload = change(&lower(), 3, Some(releasing("a5", None)));
@@ -187,7 +187,7 @@ fn invalid_change_count_is_rejected() {
 
 #[test]
 fn change_in_namespace_being_deleted_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     book.write("a5", None, delete("t/n"));
     let wanted = Rejection::NamespaceBeingDeleted {
         namespace: namespace("t/n"),
@@ -209,7 +209,7 @@ fn change_in_namespace_being_deleted_is_rejected() {
 
 #[test]
 fn existing_namespace_cannot_be_created() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let rejection = book.expect_rejection("a5", None, create("t/n", &[], 3));
     assert_eq!(
         rejection,
@@ -222,7 +222,7 @@ fn existing_namespace_cannot_be_created() {
 
 #[test]
 fn unknown_namespace_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let wanted = Rejection::UnknownNamespace {
         namespace: namespace("t/m"),
     };
@@ -235,7 +235,7 @@ fn unknown_namespace_is_rejected() {
 
 #[test]
 fn unmarked_namespace_cannot_be_removed() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let rejection = book.expect_rejection("a5", Some(9), end("t/n"));
     assert_eq!(
         rejection,
@@ -248,7 +248,7 @@ fn unmarked_namespace_cannot_be_removed() {
 
 #[test]
 fn namespace_in_use_cannot_be_removed() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     book.write("a5", None, delete("t/n"));
     let rejection = book.expect_rejection("a5", Some(9), end("t/n"));
     let (bundle, state) = (lower(), State::Owned);
@@ -265,7 +265,7 @@ fn namespace_in_use_cannot_be_removed() {
 
 #[test]
 fn stale_view_is_rejected() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     book.write("a5", None, create("t/m", &[], 0)); // 4
     book.write("a5", None, delete("t/m")); // 5
     book.write("a5", Some(9), end("t/m")); // 6
@@ -292,7 +292,7 @@ fn stale_view_is_rejected() {
 
 #[test]
 fn protocol_version_must_increase() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let rejection = book.expect_rejection("a5", Some(9), Body::RaiseRules { version: 1 });
     assert_eq!(
         rejection,
@@ -307,7 +307,7 @@ fn protocol_version_must_increase() {
 /// In addition: a reader stops at a newer protocol version, and does not skip the entry.
 #[test]
 fn reader_stops_before_an_unsupported_protocol_version() {
-    let mut book = Book::with_owner();
+    let mut book = TestLog::with_owner();
     let digest = book.table.digest();
     let raise = entry("a5", Some(9), Body::RaiseRules { version: 3 });
     for _ in 0..2 {

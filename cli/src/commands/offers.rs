@@ -15,13 +15,16 @@ pub(super) fn offer_of(table: &Table, bundle: &BundleId) -> Option<Offer> {
 
 /// Whether an offer only asks the owner to confirm that it serves the bundle.
 pub(super) fn is_probe(offer: &Offer) -> bool {
-    let destination = offer.destination().map(Destination::of);
+    let destination = offer.destination().map(Destination::from_name);
     destination.is_some_and(|destination| destination.broker().is_none())
 }
 
 /// A record in words.
 pub(super) fn describe_record(record: &Record) -> String {
-    match (record.destination().map(Destination::of), record.holder()) {
+    match (
+        record.destination().map(Destination::from_name),
+        record.holder(),
+    ) {
         (None | Some(Destination::Broker(_)), _) => record.to_string(),
         (Some(to), Some(source)) => format!("Releasing from {source} -> {to}"),
         (Some(Destination::Suspended), None) => "suspended".to_owned(),
@@ -74,7 +77,8 @@ impl StepReader {
         table: &'a Table,
     ) -> Transition<'a> {
         let bundle = &change.bundle;
-        let transition = Transition::of(change, self.probes.remove(bundle).as_ref(), author, table);
+        let transition =
+            Transition::decode(change, self.probes.remove(bundle).as_ref(), author, table);
         let probe = table.offer(bundle).filter(|offer| is_probe(offer));
         self.probes
             .extend(probe.map(|probe| (bundle.clone(), probe.clone())));

@@ -40,7 +40,10 @@ fn load(broker: &Channel, percent: f64) -> BrokerLoad {
     BrokerLoad {
         cpu: Some(Resource::new(percent, 100.0)),
         traffic: bundles.iter().map(|_| traffic).sum(),
-        bundles: bundles.into_iter().map(|of| (of, Some(one))).collect(),
+        bundles: bundles
+            .into_iter()
+            .map(|bundle| (bundle, Some(one)))
+            .collect(),
         ..BrokerLoad::default()
     }
 }

@@ -72,7 +72,7 @@ fn append_throughput_is_compared_with_plain_puts() {
         for (session, in_flight_max) in [(101, 1), (102, 8), (103, 64)] {
             let count = 2_000 * in_flight_max.min(8) as u64;
             let (ours, ()) = timed(|| append_all(&*log, entries(session, count), in_flight_max));
-            let (plain, ()) = timed(|| etcd.put_plainly(count, in_flight_max));
+            let (plain, ()) = timed(|| etcd.put_plain_keys(count, in_flight_max));
             let rate = |seconds| count as f64 / seconds;
             println!(
                 "| {servers} servers, {in_flight_max} at once | {:.0} appends/s | {:.0} plain puts/s | {:.2} |",

@@ -136,7 +136,7 @@ pub(crate) fn command_result(answer: Answer) -> CommandResult {
 }
 
 /// Converts the protocol's answer to a lookup into the public result.
-pub(crate) fn look_up_result(answer: Answer) -> LookUpResult {
+pub(crate) fn lookup_result(answer: Answer) -> LookUpResult {
     match answer {
         Answer::Served { bundle, broker } => Ok(Owner {
             bundle,

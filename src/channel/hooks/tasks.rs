@@ -174,7 +174,7 @@ async fn unless_cancelled<T>(
 
 /// Adapts an async handler for simulated clusters: each hook is polled once, inline.
 #[cfg(feature = "sim")]
-pub(crate) fn polled_once(handler: impl AsyncHandler) -> impl OwnershipHandler {
+pub(crate) fn inline_handler(handler: impl AsyncHandler) -> impl OwnershipHandler {
     let runtime = |mut hook: super::async_handler::HookTask| {
         let _ = hook
             .as_mut()

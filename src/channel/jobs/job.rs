@@ -31,7 +31,12 @@ impl Job {
             return None;
         }
         let name = Namespace::new(&self.name).ok()?;
-        let bundle = |index| Some(BundleId::new(name.of_job(index).ok()?, KeyRange::FULL));
+        let bundle = |index| {
+            Some(BundleId::new(
+                name.job_partition(index).ok()?,
+                KeyRange::FULL,
+            ))
+        };
         (0..self.count).map(bundle).collect()
     }
 }

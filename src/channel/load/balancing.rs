@@ -339,7 +339,7 @@ impl BalancerHandle {
         let timeout = base_timeout.saturating_mul(2_u32.saturating_pow(*timeouts));
         let mut waited = Duration::ZERO;
         while waited < timeout {
-            if let Ok(planned) = sync::receive_within(&result, STOP_CHECK_INTERVAL) {
+            if let Ok(planned) = sync::recv_with_timeout(&result, STOP_CHECK_INTERVAL) {
                 if waited < base_timeout {
                     *timeouts = 0;
                 }
@@ -386,7 +386,7 @@ impl RoundInput for Input<'_> {
 pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<BalancerMessage>) {
     let mut timeouts = 0;
     loop {
-        match sync::receive_within(messages, balancer.sleep_for(core)) {
+        match sync::recv_with_timeout(messages, balancer.sleep_for(core)) {
             Ok(BalancerMessage::Wake) | Err(RecvTimeoutError::Timeout) => {}
             Ok(BalancerMessage::Ended(bundle, answer)) => {
                 balancer.record_end(core, &bundle, answer);

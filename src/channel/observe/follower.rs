@@ -192,7 +192,7 @@ impl Shared {
     /// Applies what was read, and then notifies the subscribers. A subscriber added in between may
     /// receive a change that its snapshot already has, but misses none.
     fn apply(&self, item: FeedItem) -> Result<(), Error> {
-        let event = self.table.write().take_item(item)?;
+        let event = self.table.write().apply_feed_item(item)?;
         match event {
             Some(ReaderEvent::Applied { applied, .. }) => {
                 self.listeners.notify(applied.outcome.iter().flatten());

@@ -123,7 +123,8 @@ impl Outages {
             }
             Some(Record::Free) => NotServed::Free,
             Some(record)
-                if record.destination().map(Destination::of) == Some(Destination::Suspended) =>
+                if record.destination().map(Destination::from_name)
+                    == Some(Destination::Suspended) =>
             {
                 NotServed::Suspended
             }
@@ -172,7 +173,7 @@ pub(crate) fn lacks_broker(protocol: &Protocol, (bundle, row): (&BundleId, &Row)
         sessions.any(|member| members.serves(&member.broker, bundle.namespace()))
     };
     row.record.holder().is_none()
-        && row.record.destination().map(Destination::of) != Some(Destination::Suspended)
+        && row.record.destination().map(Destination::from_name) != Some(Destination::Suspended)
         && !protocol.members().is_none_or(is_served)
 }
 

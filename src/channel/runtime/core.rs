@@ -6,7 +6,7 @@ use super::progress::Progress;
 use super::queue::{Message, Queue};
 use super::replies::{Replies, ReplyTo};
 use super::shutdown::Shutdown;
-use crate::channel::commands::results::{LookUpResult, look_up_result};
+use crate::channel::commands::results::{LookUpResult, lookup_result};
 use crate::channel::hooks::cancellations::Cancellations;
 use crate::channel::hooks::failed_hooks::FailedHooks;
 use crate::channel::jobs::runner::Runner;
@@ -84,7 +84,7 @@ impl Core {
 
     /// Creates a result that cannot complete while the caller holds the protocol lock.
     pub(crate) fn pending<T>(&self) -> (Completer<T>, Pending<T>) {
-        pending::channel_behind(self.protocol.id())
+        pending::channel_blocked_by(self.protocol.id())
     }
 
     /// Submits a request. The answer goes to `reply_to`, at the latest after `within` or the
@@ -157,14 +157,14 @@ impl Core {
     /// known owner.
     pub(crate) fn owner_now(&self, bundle: &BundleId) -> Option<LookUpResult> {
         let answer = self.served_at(&self.protocol.read(), bundle)?;
-        Some(look_up_result(answer))
+        Some(lookup_result(answer))
     }
 
     /// Like [`owner_now`](Self::owner_now), for a key.
     pub(crate) fn owner_of_key(&self, namespace: &Namespace, key: u32) -> Option<LookUpResult> {
         let protocol = self.protocol.read();
         let (bundle, _) = protocol.table().at_key(namespace, key)?;
-        self.served_at(&protocol, bundle).map(look_up_result)
+        self.served_at(&protocol, bundle).map(lookup_result)
     }
 
     /// Like [`owner_now`](Self::owner_now), for a caller that holds the protocol lock.

@@ -230,7 +230,7 @@ impl Stepper {
         }
         let is_ready = protocol.is_ready(now);
         self.was_ready = is_ready;
-        let lease_until = protocol.certain_until().filter(|until| now < *until);
+        let lease_until = protocol.lease_deadline().filter(|until| now < *until);
         if let Some(balancer) = &self.balancer {
             balancer.watch_members(&protocol);
         }

@@ -55,7 +55,7 @@ impl Lease {
                     self.publish(state, None);
                     state = self.state.lock();
                 }
-                Some(left) => sync::wait_within(&self.changed, &mut state, left),
+                Some(left) => sync::wait_with_timeout(&self.changed, &mut state, left),
             }
         }
     }

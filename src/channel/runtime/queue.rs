@@ -231,7 +231,7 @@ impl Queue {
             let until = state.next_timer.unwrap_or(now.after(IDLE_WAIT));
             let until = until.min(now.after(real_wait.unwrap_or(IDLE_WAIT)));
             state.standby_until = Some(until);
-            sync::wait_within(&self.wakes_standby, &mut state, until.since(now));
+            sync::wait_with_timeout(&self.wakes_standby, &mut state, until.since(now));
             state.standby_until = None;
         }
         None

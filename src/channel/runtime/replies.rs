@@ -1,7 +1,7 @@
 //! Callers that wait for an answer of the broker.
 
 use crate::channel::commands::results::{
-    CommandResult, LookUpResult, command_result, look_up_result,
+    CommandResult, LookUpResult, command_result, lookup_result,
 };
 use crate::ids::{IdMap, Position};
 use crate::pending::{self, Completer, Pending};
@@ -26,7 +26,7 @@ impl ReplyTo {
     fn send(self, answer: Answer) {
         match self {
             Self::Command(completer) => completer.complete(command_result(answer)),
-            Self::Lookup(completer) => completer.complete(look_up_result(answer)),
+            Self::Lookup(completer) => completer.complete(lookup_result(answer)),
             Self::Internal(reply) => reply(answer),
         }
     }

@@ -61,7 +61,7 @@ pub(crate) fn run(
         });
         core.queue.wake();
         match read {
-            None | Some(Poll::Pending) => _ = sync::receive_within(&woken, STOP_CHECK_INTERVAL),
+            None | Some(Poll::Pending) => _ = sync::recv_with_timeout(&woken, STOP_CHECK_INTERVAL),
             Some(Poll::Ready(Ok(()))) => {}
             // The feed continues where it stopped.
             Some(Poll::Ready(Err(error))) if is_transient(&error) => {

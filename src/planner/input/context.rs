@@ -13,6 +13,7 @@ pub struct Context {
     /// The metrics, labels and move costs that brokers report.
     pub profiles: Profiles,
     /// How long the last handover of a bundle took, with its hooks.
+    #[doc(alias = "handovers")]
     pub hand_overs: BTreeMap<BundleId, Duration>,
     /// How many moves the plan may hold.
     pub budget: Budget,

@@ -32,6 +32,7 @@ pub enum BundleOutcome<'p> {
         rule: &'p KeepReason,
     },
     /// It was not considered, because its owner sheds nothing.
+    #[doc(alias = "OwnerShedsNothing")]
     OwnerGivesNothing {
         /// The owner.
         owner: &'p BrokerId,

@@ -80,6 +80,7 @@ impl SplitReason {
 #[non_exhaustive]
 pub enum NoSplitReason {
     /// Its reported load is invalid.
+    #[doc(alias = "InvalidTraffic")]
     #[error("its reported traffic is invalid")]
     UnsoundTraffic,
     /// It has fewer than two topics, or all of them have one key.

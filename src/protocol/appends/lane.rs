@@ -1,4 +1,4 @@
-//! What waits to be appended: a few entries are in flight, and what comes meanwhile goes together.
+//! A queue of appends. A few entries are in flight, and changes that arrive meanwhile are batched.
 
 use crate::ids::{BrokerId, BundleId, Epoch, Namespace, first_repeated};
 use crate::log::ENTRY_BYTES_MAX;
@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct OperationId(pub(crate) u64);
 
-/// Why something is appended, and so which part hears of its end.
+/// Why something is appended, which determines the part that gets its outcome.
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
     /// This broker's next step with a bundle.
@@ -52,7 +52,7 @@ pub(crate) struct Lane {
     pub(crate) waiting: VecDeque<Item>,
     /// How many more entries may be sent.
     pub(crate) room: usize,
-    /// The most changes of the next entry.
+    /// The maximum number of changes in the next entry.
     changes_max: usize,
 }
 
@@ -65,17 +65,17 @@ impl Lane {
         }
     }
 
-    /// An entry of this many changes was rejected: smaller ones meet fewer rivals.
+    /// An entry of this many changes was rejected: smaller ones have fewer conflicts.
     pub(crate) fn shrink(&mut self, rejected: usize) {
         self.changes_max = self.changes_max.min(rejected.div_ceil(2));
     }
 
-    /// An entry has held no change up.
+    /// Doubles the batch size after an entry that delayed no change.
     pub(crate) fn grow(&mut self) {
         self.changes_max = CHANGES_MAX.min(self.changes_max * 2);
     }
 
-    /// Takes out the next entry, if there is room for one: its body, its epoch, and why each of its
+    /// Dequeues the next entry, if there is room for one: its body, its epoch, and why each of its
     /// parts is in it.
     pub(crate) fn next_entry(&mut self) -> Option<(Body, Option<Epoch>, Vec<Purpose>)> {
         let room = self.room.checked_sub(1)?;

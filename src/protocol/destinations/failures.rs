@@ -57,7 +57,7 @@ pub(super) struct Observed<'a> {
 }
 
 impl<'a> Observed<'a> {
-    /// The broker that has died while opening the bundle, if the change says so.
+    /// The broker that has died while opening the bundle, if the change shows that.
     pub(super) const fn crashed(&self) -> Option<&'a BrokerId> {
         use Transition::{PassedOn, Reassigned, Releasing, TakenOver};
         match self.transition {

@@ -59,7 +59,7 @@ struct Watch {
     was_prepared: bool,
     is_probe: bool,
     /// Whether a [broken](Failures::is_broken) bundle is being passed on. Unless it succeeds, that
-    /// says nothing about the destination: it is not a probe, and does not delay one.
+    /// is no evidence about the destination: it is not a probe, and does not delay one.
     is_retry: bool,
 }
 
@@ -118,7 +118,7 @@ impl Handovers {
         self.failures.unserved().cloned().collect()
     }
 
-    /// Notes that the ranking has chosen a broker, which is a probe if that broker is avoided.
+    /// Records that the ranking has chosen a broker, which is a probe if that broker is avoided.
     pub(crate) fn on_chosen(&mut self, now: Tick, bundle: &BundleId, broker: &BrokerId) {
         if !self.failures.is_broken(bundle)
             && let Some(health) = self.brokers.get_mut(broker)
@@ -146,7 +146,7 @@ impl Handovers {
         watch.is_some_and(|watch| watch.stage == Stage::Queued)
     }
 
-    /// Takes in the members. A broker starts each session with a clean record, except for its
+    /// Updates the members. A broker starts each session with a clean record, except for its
     /// crashes.
     pub fn on_members(&mut self, now: Tick, members: &Members, table: &Table) {
         let longest_hook = self.config.prepare_limit.max(self.config.hook_limit);
@@ -190,7 +190,7 @@ impl Handovers {
         }
     }
 
-    /// Takes in a change that the table has applied. Without an author, as after a jump to a
+    /// Processes a change that the table has applied. Without an author, as after a jump to a
     /// snapshot, it is not known how a handover ended.
     pub fn on_change(
         &mut self,
@@ -203,7 +203,7 @@ impl Handovers {
         let mut watch = self.watched.remove(bundle);
         let observed = Observed {
             now,
-            transition: Transition::of(change, None, author, table),
+            transition: Transition::decode(change, None, author, table),
             author,
             before: change.before.as_ref(),
             is_late: watch.as_ref().is_some_and(|watch| {
@@ -217,7 +217,7 @@ impl Handovers {
             self.end(bundle, watch);
             let is_live = || table.namespace(bundle.namespace()) == Some(Phase::Live);
             if let (Some(_), Some(row)) = (author, row)
-                && let Some(fault) = self.judge(observed, row, watch, stall)
+                && let Some(fault) = self.classify_step(observed, row, watch, stall)
                 && is_live()
             {
                 self.blame(now, bundle, watch, fault);
@@ -264,7 +264,8 @@ impl Handovers {
         table: &Table,
         last: Option<Watch>,
     ) -> Option<&mut Watch> {
-        let next = heading(bundle, row, table).filter(|(to, _)| self.brokers.contains_key(*to));
+        let next =
+            current_handover(bundle, row, table).filter(|(to, _)| self.brokers.contains_key(*to));
         let Some((to, mut stage)) = next else {
             let is_kept = |last: &Watch| match &row.record {
                 Record::Owned { owner } => owner.broker == last.to,
@@ -332,7 +333,7 @@ impl Handovers {
     }
 
     /// Credits the destination for the step that has ended a stage, or returns its fault.
-    fn judge(
+    fn classify_step(
         &mut self,
         change: Observed<'_>,
         row: &Row,
@@ -398,13 +399,17 @@ impl Handovers {
 }
 
 /// Returns the broker to which a bundle is going, and how far it is.
-fn heading<'a>(bundle: &BundleId, row: &'a Row, table: &'a Table) -> Option<(&'a BrokerId, Stage)> {
+fn current_handover<'a>(
+    bundle: &BundleId,
+    row: &'a Row,
+    table: &'a Table,
+) -> Option<(&'a BrokerId, Stage)> {
     let stage = match row.record.state() {
         State::Assigning => Stage::Assigned,
         State::Releasing => Stage::Releasing,
         _ => Stage::Offered,
     };
-    Some((Destination::of_row(table, bundle, row)?.broker()?, stage))
+    Some((Destination::from_row(table, bundle, row)?.broker()?, stage))
 }
 
 /// For how long after a late confirmation a hung `acquire` may still show.

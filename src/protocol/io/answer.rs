@@ -25,6 +25,7 @@ pub enum Answer {
         broker: BrokerId,
     },
     /// No broker serves the bundle.
+    #[doc(alias = "NoOwner")]
     Nobody {
         /// The bundle.
         bundle: BundleId,
@@ -118,7 +119,7 @@ pub enum Refused {
         broker: BrokerId,
         /// What the client saw.
         expected: SessionToken,
-        /// What it is.
+        /// The actual value.
         found: SessionToken,
     },
     /// The destination already owns the bundle.
@@ -131,6 +132,7 @@ pub enum Refused {
     #[error("no live broker may take it")]
     NoDestination,
     /// The broker cannot be drained: no other broker may take one of its bundles.
+    #[doc(alias = "NoEligibleBroker")]
     #[error("no other broker may take {bundle}: {}", match .rule {
         Some(rule) => format!("the first candidate {rule}"),
         None => "no other broker is available".to_owned(),
@@ -206,17 +208,19 @@ pub enum Refused {
         found: usize,
     },
     /// The command needs a newer protocol version than the log uses.
+    #[doc(alias = "ProtocolVersionTooOld")]
     #[error("this needs protocol version {needed}, which not all brokers support yet")]
     OlderRules {
         /// The version that the command needs.
         needed: u32,
     },
     /// The split strategy found no split point.
+    #[doc(alias = "NotSplit")]
     #[error("{bundle} was not split: {why}")]
     StaysWhole {
         /// The bundle.
         bundle: BundleId,
-        /// Why.
+        /// The reason.
         why: Whole,
     },
     /// The namespace's version differs from the one that the client saw.
@@ -236,7 +240,7 @@ pub enum Refused {
         bundle: BundleId,
         /// What the client saw.
         expected: Position,
-        /// What it is.
+        /// The actual value.
         found: Position,
     },
     /// The log refused the entry.

@@ -1,9 +1,9 @@
-//! All that a client can ask.
+//! The requests that a client can make.
 
 use crate::ids::{BrokerId, BundleId, Position};
 use crate::protocol::io::{Action, Merge, Request};
 
-/// A request. The public [`Request`] is exhaustive, so newer kinds stand beside it.
+/// A request. The public [`Request`] is exhaustive, so newer kinds are added here.
 #[derive(Debug)]
 pub(crate) enum Ask {
     Request(Request),
@@ -43,14 +43,14 @@ impl From<Request> for Ask {
 
 impl Ask {
     /// Whether it is a lookup; all others are commands.
-    pub(crate) const fn is_look_up(&self) -> bool {
+    pub(crate) const fn is_lookup(&self) -> bool {
         matches!(
             self,
             Self::Request(Request::Owner { .. } | Request::Locate { .. })
         )
     }
 
-    /// Whether it goes another way once the protocol version has offers.
+    /// Whether it is handled differently once the protocol version has offers.
     pub(crate) const fn is_prepared(&self) -> bool {
         match self {
             Self::Request(Request::Bundle { action, .. }) => {

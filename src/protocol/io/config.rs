@@ -32,15 +32,18 @@ pub struct Config {
     /// How long a bundle may stay assigned to a broker that does not confirm it, before the leader
     /// reassigns it. Also how long a broker may fail to use the log before it resigns and is no
     /// longer ready. Default: 30 s.
+    #[doc(alias = "assignment_timeout")]
     pub in_flight_limit: Duration,
     /// How long a bundle stays in the table after it was split or merged. Default: 3600 s.
     pub tombstone_delay: Duration,
     /// The timeout of `acquire`, `release` and `split`, from the call or from the last
     /// [heartbeat](crate::Completion::progress). After it the hook is overdue, and its bundle goes
     /// to another broker. Default: 60 s.
+    #[doc(alias = "hook_timeout")]
     pub hook_limit: Duration,
     /// How long a transfer, split or merge may be prepared before the owner cancels it. Also the
     /// longest time for which wake-ups keep an async hook from becoming overdue. Default: 3600 s.
+    #[doc(alias = "prepare_timeout")]
     pub prepare_limit: Duration,
     /// How many transfers are prepared at once in the whole cluster, whether the balancer, a drain
     /// or a command began them. Further offers wait in log order, while their owners serve.
@@ -57,8 +60,10 @@ pub struct Config {
     /// [`hook_limit`](Self::hook_limit) is used. Default: 1 s.
     pub request_grace: Duration,
     /// The default timeout of lookups. Default: 30 s.
+    #[doc(alias = "lookup_timeout")]
     pub lookup_limit: Duration,
     /// The default timeout of commands. Default: 60 s.
+    #[doc(alias = "command_timeout")]
     pub command_limit: Duration,
     /// The delay before a retry, and the unit of all backoffs. Default: 1 s.
     pub retry_interval: Duration,
@@ -118,6 +123,7 @@ impl Default for Config {
 impl Config {
     /// How long a broker may serve after it sent the last accepted renewal. Its clock may be
     /// slow.
+    #[doc(alias = "lease_duration")]
     #[must_use]
     pub fn certain_for(&self) -> Duration {
         self.session_ttl.mul_f64((1.0 - self.drift).max(0.0))
@@ -224,15 +230,15 @@ mod tests {
     use super::*;
 
     /// The owner that lost its session may have the slowest clock that the bound on drift allows,
-    /// and the leader the fastest: still the owner is silent before the leader takes over.
+    /// and the leader the fastest: the owner must still stop serving before the leader takes over.
     #[test]
-    fn within_the_drift_bound_an_owner_is_silent_before_the_leader_takes_over() {
+    fn owner_stops_before_the_takeover_within_the_drift_bound() {
         for drift in [0.0, 0.001, 0.01, 0.1, 0.5] {
             let config = Config {
                 drift,
                 ..Config::default()
             };
-            // The true time that passes while a clock shows this much.
+            // The real time that passes while each clock measures its interval.
             let silent_after = config.certain_for().div_f64(1.0 - drift);
             let taken_after = config.takeover_delay().div_f64(1.0 + drift);
             let nanosecond = Duration::from_nanos(1);

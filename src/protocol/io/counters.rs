@@ -10,8 +10,10 @@ use std::time::Duration;
 #[non_exhaustive]
 pub struct Counters {
     /// Completed lookups, by outcome.
+    #[doc(alias = "lookups")]
     pub look_ups: BTreeMap<&'static str, u64>,
     /// Lookups that could not be answered immediately.
+    #[doc(alias = "lookups_deferred")]
     pub look_ups_deferred: u64,
     /// Completed commands, by outcome.
     pub commands: BTreeMap<&'static str, u64>,
@@ -20,6 +22,7 @@ pub struct Counters {
     /// Accepted forced changes that this broker wrote as leader.
     pub overrides: u64,
     /// Rows that this broker, as leader, removed from the table.
+    #[doc(alias = "cleanups")]
     pub clean_ups: u64,
     /// Completed hooks, by kind: prepare, acquire, release, split.
     pub hooks: BTreeMap<&'static str, HookTimes>,
@@ -40,7 +43,7 @@ pub struct HookTimes {
 }
 
 impl Counters {
-    pub(crate) fn count_look_up(&mut self, answer: &Answer) {
+    pub(crate) fn count_lookup(&mut self, answer: &Answer) {
         *self.look_ups.entry(answer.outcome()).or_default() += 1;
     }
 
@@ -52,7 +55,7 @@ impl Counters {
         *self.conflicts.entry(rejection.name()).or_default() += 1;
     }
 
-    /// A forced change counts, which `removes` its row or not.
+    /// Counts an accepted forced change, as a cleanup if it `removes` its row.
     pub(crate) const fn count_override(&mut self, removes: bool) {
         if removes {
             self.clean_ups += 1;

@@ -79,9 +79,9 @@ pub(crate) enum Command {
     Prepare(Preparation),
     /// Answer a request.
     Answer { ticket: Ticket, answer: Answer },
-    /// Tell listeners about an entry, in log order.
+    /// Notify listeners of an entry, in log order.
     Applied(Applied),
-    /// Tell listeners about the net changes up to a snapshot.
+    /// Notify listeners of the net changes up to a snapshot.
     Jumped {
         horizon: Position,
         changes: Vec<RowChange>,

@@ -1,4 +1,4 @@
-//! What the protocol asks of the embedder.
+//! The protocol's callbacks into the application.
 
 use crate::ids::{BrokerId, BundleId, Fence};
 use std::time::Duration;
@@ -85,7 +85,7 @@ pub enum Preparation {
     /// Prepare to serve a bundle; answer with
     /// [`Input::HookDone`](crate::protocol::Input::HookDone).
     Begin {
-        /// Names the run.
+        /// Identifies the run.
         id: HookId,
         /// The bundle.
         bundle: BundleId,

@@ -1,4 +1,4 @@
-//! What a step leaves behind: commands, timers and counters.
+//! The output of a step: commands, timers and counters.
 
 use crate::clock::Tick;
 use crate::protocol::io::Ticket;
@@ -9,7 +9,7 @@ use crate::protocol::io::hook::HookId;
 use crate::protocol::io::timers::{Timer, Timers};
 use std::vec::Drain;
 
-/// Where all parts write what is to be done, now or later.
+/// Collects the commands and timers of all parts.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     commands: Vec<Command>,
@@ -27,7 +27,7 @@ impl Output {
         self.push(Command::Registry(call));
     }
 
-    /// Names the next run of a hook.
+    /// Allocates the ID of the next hook run.
     pub(crate) const fn next_hook(&mut self) -> HookId {
         self.hook_count += 1;
         HookId(self.hook_count)
@@ -44,7 +44,7 @@ impl Output {
     }
 
     pub(crate) fn answer_lookup(&mut self, ticket: Ticket, answer: Answer) {
-        self.counters.count_look_up(&answer);
+        self.counters.count_lookup(&answer);
         self.push(Command::Answer { ticket, answer });
     }
 

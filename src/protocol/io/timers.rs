@@ -1,4 +1,4 @@
-//! What becomes due, and when.
+//! The timers of the protocol.
 
 use crate::clock::Tick;
 use crate::ids::{BundleId, EntryId, SessionToken};
@@ -19,11 +19,11 @@ pub(crate) enum Timer {
     Renew,
     /// List the members.
     Members,
-    /// A clean-up round of the leader.
+    /// A cleanup round of the leader.
     Cleanup,
-    /// A request has waited long enough.
+    /// A request has timed out.
     Deadline(Ticket),
-    /// A hook has run long enough.
+    /// A hook may have timed out.
     Hook(HookId),
     /// An acquire hook has run for so long that its bundle is confirmed before it ends.
     Confirm(HookId),
@@ -33,11 +33,11 @@ pub(crate) enum Timer {
     Resend(EntryId),
     /// Reconcile a bundle again.
     Reconcile(BundleId),
-    /// The time for closing is nearly over: no handover is prepared any more.
-    CloseHurry,
-    /// The time for closing is over, but for its reserve.
+    /// The close deadline is near: further handovers skip `prepare`.
+    CloseSkipPrepares,
+    /// Only the reserve of the close timeout is left.
     CloseReserve,
-    /// The time for the last releases is over too.
+    /// The last releases have timed out.
     CloseEnd,
 }
 
@@ -45,10 +45,10 @@ pub(crate) enum Timer {
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     sorted: BTreeSet<(Tick, Timer)>,
-    /// Each request and each hook sets timers, mostly for the same time ahead. So each of these
-    /// kinds comes in order, and needs no search.
+    /// Requests and hooks mostly use fixed timeouts, so each of these kinds arrives in order and
+    /// needs no search.
     in_order: [VecDeque<(Tick, Timer)>; 3],
-    /// When the first of all becomes due.
+    /// The earliest deadline.
     next: Option<Tick>,
     /// How many timers were left by the last purge.
     kept: usize,
@@ -99,7 +99,7 @@ impl Timers {
         self.next
     }
 
-    /// Takes out the next one that is due.
+    /// Removes the next timer that is due.
     pub(crate) fn pop_due(&mut self, now: Tick) -> Option<Timer> {
         let due = self.next.filter(|next| *next <= now)?;
         let mut queues = self.in_order.iter_mut();

@@ -1,4 +1,4 @@
-//! The leader's clean-up round: orphans get an owner, the parents of old splits leave the table,
+//! The leader's cleanup round: orphans get an owner, the parents of old splits leave the table,
 //! deleted namespaces end, and the protocol version is raised.
 //!
 //! The leader takes bundles from dead holders only; it never interferes with one that is slow.
@@ -20,7 +20,7 @@ use crate::table::Destination;
 use siphasher::sip::SipHasher13;
 use std::time::Duration;
 
-/// One clean-up round: appends what the leader changes.
+/// One cleanup round: appends what the leader changes.
 pub(crate) struct Cleanup<'a> {
     pub(crate) view: &'a BrokerView,
     pub(crate) leadership: &'a mut Leadership,
@@ -37,7 +37,7 @@ struct Override<'a> {
 }
 
 impl<'a> Cleanup<'a> {
-    /// Runs the round, and plans the next one if this was the periodic one.
+    /// Runs the round, and schedules the next one if this was the periodic one.
     pub(crate) fn run(&mut self) {
         let view = self.view;
         let is_periodic = self.leadership.next_round <= view.now;
@@ -49,12 +49,12 @@ impl<'a> Cleanup<'a> {
         if !self.leadership.acts || !view.is_ready() {
             return;
         }
-        // What finds no room is changed in the round that follows the end of one of these.
+        // Changes beyond the limit are left to the round that runs when one of these completes.
         let in_flight = self.appends.override_count();
         let room = view.config.overrides_max.saturating_sub(in_flight);
         let mut overrides = self.orphans(room);
         overrides.extend(self.stuck(room.saturating_sub(overrides.len())));
-        overrides.extend(self.old_parents(room.saturating_sub(overrides.len())));
+        overrides.extend(self.expired_tombstones(room.saturating_sub(overrides.len())));
         self.leadership.has_more = overrides.len() >= room;
         for change in overrides {
             self.append(change);
@@ -123,7 +123,7 @@ impl<'a> Cleanup<'a> {
         .collect()
     }
 
-    /// What a bundle becomes whose holder is gone.
+    /// The next record of a bundle whose holder is dead.
     fn without_holder(&mut self, bundle: &BundleId, row: &Row) -> Record {
         let view = self.view;
         match &row.record {
@@ -183,7 +183,7 @@ impl<'a> Cleanup<'a> {
                 break;
             }
             let next = match &row.record {
-                Record::Assigning { destination } => self.instead_of(bundle, row, destination),
+                Record::Assigning { destination } => self.replacement_for(bundle, row, destination),
                 Record::Splitting { cuts, .. } => {
                     let source = self.new_source(bundle, None);
                     source.map(|source| Record::Splitting {
@@ -201,7 +201,7 @@ impl<'a> Cleanup<'a> {
     }
 
     /// What replaces an assignment to `destination`; none if the assignment remains.
-    fn instead_of(
+    fn replacement_for(
         &mut self,
         bundle: &BundleId,
         row: &Row,
@@ -213,7 +213,7 @@ impl<'a> Cleanup<'a> {
         // bundle on by itself.
         let is_alive = view.members.list()?.session_of(destination).is_some();
         let is_live = view.is_live(bundle.namespace());
-        let wait = match Destination::of(destination) {
+        let wait = match Destination::from_name(destination) {
             _ if is_alive => config.in_flight_limit,
             Destination::Unassigned { crashes } if is_live => {
                 with_jitter(config.crash_backoff(crashes), bundle, crashes)
@@ -230,7 +230,7 @@ impl<'a> Cleanup<'a> {
         if !self.leadership.is_older(view, self.output, row, wait) {
             return None;
         }
-        let next = match Destination::of(destination) {
+        let next = match Destination::from_name(destination) {
             _ if !is_live => None,
             Destination::Suspended => return None,
             Destination::Broker(_) if !is_alive && self.leadership.may_have_reached(view, row) => {
@@ -245,8 +245,8 @@ impl<'a> Cleanup<'a> {
         Some(assigning(next))
     }
 
-    /// Parents whose split was long enough ago, at most `room` of them: they leave the table.
-    fn old_parents(&mut self, room: usize) -> Vec<Override<'a>> {
+    /// Removes up to `room` tombstones that are older than `tombstone_delay`.
+    fn expired_tombstones(&mut self, room: usize) -> Vec<Override<'a>> {
         let view = self.view;
         let mut overrides = Vec::new();
         let mut next_due: Option<Tick> = None;

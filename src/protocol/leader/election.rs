@@ -1,4 +1,4 @@
-//! Becoming the leader, and ceasing to be it.
+//! Gaining and losing the leadership.
 
 use crate::ids::Epoch;
 use crate::protocol::appends::Appends;
@@ -19,7 +19,7 @@ pub(crate) struct Election<'a> {
 }
 
 impl Election<'_> {
-    /// Keeps or loses the leadership, or runs for it, as the member list says.
+    /// Keeps or loses the leadership, or campaigns for it, according to the member list.
     pub(crate) fn follow(&mut self) {
         let Some(list) = self.view.members.list() else {
             return;

@@ -1,4 +1,4 @@
-//! Closing in order: the broker hands its bundles over, resigns and ends its session.
+//! Graceful shutdown: the broker hands its bundles over, resigns and ends its session.
 
 use super::Machine;
 use crate::clock::Tick;
@@ -27,7 +27,7 @@ impl Machine {
             .set(reserve_at.after(reserve - reserve / 4), Timer::CloseEnd);
         // The last quarter is for the bundles that no broker has prepared by then.
         self.output
-            .set(view.now.after(time - time / 4), Timer::CloseHurry);
+            .set(view.now.after(time - time / 4), Timer::CloseSkipPrepares);
         if let Some(session) = view.session.token() {
             drain::mark(view, &mut self.appends, &mut self.output, session);
             self.bundles.tried.clear();
@@ -63,8 +63,8 @@ impl Machine {
             view.table.held_by(session).next().is_none()
                 && !assigned.any(|(_, row)| row.record.state() == State::Assigning)
         });
-        // Who restarts one broker after the other relies on that.
-        if is_empty && (view.holder().is_none() || self.given_away.has_arrived(view)) {
+        // A rolling restart relies on the bundles being served before `close` completes.
+        if is_empty && (view.holder().is_none() || self.outgoing.has_arrived(view)) {
             self.close();
         }
     }
@@ -76,7 +76,7 @@ impl Machine {
         self.reconcile();
     }
 
-    /// Closes, whatever is left.
+    /// Closes, even if bundles are left.
     pub(super) fn close(&mut self) {
         if !self.bundles.is_idle() {
             self.enter_phase(Phase::Ending);
@@ -102,7 +102,7 @@ impl Machine {
         self.output.push(Command::Closed(CloseReport { left }));
     }
 
-    /// What still arrives after the end is ended too.
+    /// Refuses requests and ends sessions that arrive after the close.
     pub(super) fn on_event_when_closed(&mut self, event: Event) {
         match event {
             Event::Ask {

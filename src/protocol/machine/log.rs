@@ -1,4 +1,5 @@
-//! What the log says: entries, members, jumps, and the end of what this broker appended.
+//! Events from the log: entries, membership records, jumps, and the outcomes of this broker's
+//! appends.
 
 use super::Machine;
 use crate::ids::{EntryId, Namespace, Position, SessionToken};
@@ -12,7 +13,7 @@ use crate::state::{Entry, Fact, Rejection, State};
 use crate::table::{Destination, Error, Table};
 use std::time::Duration;
 
-/// While more of its changes are in flight, a leader with nothing left over begins no round.
+/// A leader without a backlog starts no round while more changes than this are in flight.
 const FEW_OVERRIDES: usize = 100;
 
 impl Machine {
@@ -59,7 +60,7 @@ impl Machine {
                 self.destinations.tracker.excuse(&change.bundle);
                 self.view.log.requested = row.version;
             }
-            let destination = row.record.destination().map(Destination::of);
+            let destination = row.record.destination().map(Destination::from_name);
             if row.record.holder().is_some() || destination.is_none_or(|to| to.broker().is_some()) {
                 self.ownership().repeat_request(change, &row);
             } else if let Some(leadership) = &self.leadership
@@ -94,7 +95,7 @@ impl Machine {
                 self.lookups.touch_namespace(namespace);
             }
             Some(Fact::NamespaceMarked(namespace)) => {
-                self.plan_end(namespace.clone(), Duration::ZERO)
+                self.schedule_namespace_end(namespace.clone(), Duration::ZERO)
             }
             Some(Fact::NamespaceCreated(namespace)) => {
                 self.lookups.touch_namespace(namespace);
@@ -127,26 +128,27 @@ impl Machine {
         }
     }
 
-    /// Plans a round for a namespace that is being deleted, if this broker leads.
-    fn plan_end(&mut self, namespace: Namespace, wait: Duration) {
+    /// Schedules a round for a namespace that is being deleted, if this broker leads.
+    fn schedule_namespace_end(&mut self, namespace: Namespace, wait: Duration) {
         if let Some(leadership) = &mut self.leadership {
             leadership.ending.insert(namespace);
         }
-        self.plan_cleanup(wait);
+        self.schedule_cleanup(wait);
     }
 
-    /// A member came or went: asks for the list at once, not in turn.
+    /// A member joined or left: requests the list immediately.
     pub(super) fn on_member(&mut self, position: Position, member: &Member) {
         if self.view.stopped.is_some() {
             return;
         }
-        // The table cannot tell: after an initial replay, the records come behind it.
+        // The table's position cannot show this: after an initial replay, the records arrive after
+        // it.
         let is_repeated = position <= self.view.session.last_record;
         self.view.session.last_record = position.max(self.view.session.last_record);
         self.view.table.skip(position);
         self.view.session.is_in_log |= matches!(member, Member::Joined { .. });
         match member {
-            // An old record must not replace what newer ones said about this broker's sessions.
+            // An old record must not replace what newer ones recorded about this broker's sessions.
             _ if is_repeated => {}
             Member::Opened => {
                 self.view.gone_below = SessionToken::at(position);
@@ -166,7 +168,7 @@ impl Machine {
     fn on_members_changed(&mut self) {
         self.view.members.invalidate();
         if self.view.caught_up {
-            self.membership().list_members_at_once();
+            self.membership().list_members_now();
         }
     }
 
@@ -176,7 +178,7 @@ impl Machine {
             self.view.log.on_round_trip();
             self.view.members.apply_undrains(&self.view.table);
             if self.view.members.needs_request() {
-                self.membership().list_members_at_once();
+                self.membership().list_members_now();
             }
             self.publish_peers();
             self.touch_own();
@@ -188,7 +190,8 @@ impl Machine {
     pub(super) fn on_jump(&mut self, table: Table) {
         let changes = self.view.table.difference(&table);
         // A row that goes back means that the store has lost entries, which ends all sessions. This
-        // one must not act on its old rows until the registry says so: their fences are stale.
+        // one must not act on its old rows until the registry confirms that: their fences are
+        // stale.
         let mut rows = changes.iter().filter_map(|change| change.after.as_ref());
         let goes_back = rows.any(|row| row.version < self.view.table.next());
         let own = self.view.session.token();
@@ -223,7 +226,7 @@ impl Machine {
             self.touch_own();
         }
         self.on_rules();
-        self.plan_cleanup(Duration::ZERO);
+        self.schedule_cleanup(Duration::ZERO);
     }
 
     /// The log contains something newer than this library, so nothing after it can be trusted.
@@ -239,10 +242,10 @@ impl Machine {
         self.lookups.touch_all();
     }
 
-    /// It is known what became of an entry: tells the part that appended it.
+    /// Passes the outcome of an entry to the part that appended it.
     pub(super) fn on_resolved(&mut self, id: EntryId, resolution: Resolution) {
         for (purpose, resolution) in self.appends.resolve(&self.view, id, resolution) {
-            self.note_outcome(&resolution);
+            self.record_outcome(&resolution);
             // The first part of a fenced entry ends the session, and the others with it.
             if self.view.holder().is_some() {
                 self.on_part_resolved(purpose, resolution);
@@ -258,9 +261,9 @@ impl Machine {
             Purpose::Step(bundle) => match resolution {
                 // Its row has changed, which has touched it.
                 Resolution::Accepted { .. } => {}
-                Resolution::Passed => self.bundles.touch(&bundle),
-                // If the row has changed, it is reconciled anyway. If not, another attempt at once
-                // would end alike.
+                Resolution::Skipped => self.bundles.touch(&bundle),
+                // If the row has changed, it is reconciled anyway. If not, an immediate retry would
+                // fail the same way.
                 Resolution::Rejected(_) | Resolution::Refused(_) => {
                     let again = self.view.now.after(self.view.config.retry_interval);
                     self.output.set(again, Timer::Reconcile(bundle));
@@ -280,7 +283,7 @@ impl Machine {
             Purpose::Rules => self.on_override(&resolution),
             Purpose::End(_) if matches!(resolution, Resolution::Accepted { .. }) => {}
             Purpose::End(namespace) => {
-                self.plan_end(namespace, self.view.config.retry_interval);
+                self.schedule_namespace_end(namespace, self.view.config.retry_interval);
                 self.on_override(&resolution);
             }
         }
@@ -292,7 +295,7 @@ impl Machine {
             Resolution::Rejected(Rejection::StaleEpoch { .. })
             | Resolution::Refused(AppendRefused::Fenced) => self.leadership = None,
             Resolution::Accepted { .. }
-            | Resolution::Passed
+            | Resolution::Skipped
             | Resolution::Rejected(Rejection::StaleVersion { .. }) => {
                 // A round costs the same for one bundle and for several.
                 let has_more = self
@@ -305,12 +308,12 @@ impl Machine {
                     FEW_OVERRIDES
                 };
                 if self.appends.override_count() <= few {
-                    self.plan_cleanup(Duration::ZERO);
+                    self.schedule_cleanup(Duration::ZERO);
                 }
             }
-            // Another attempt at once would end alike.
+            // An immediate retry would fail the same way.
             Resolution::Rejected(_) | Resolution::Refused(_) => {
-                self.plan_cleanup(self.view.config.retry_interval);
+                self.schedule_cleanup(self.view.config.retry_interval);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What can be read of a broker between its steps.
+//! Read access to a broker's state between steps.
 
 use super::Machine;
 use crate::clock::Tick;
@@ -27,7 +27,7 @@ use std::time::Duration;
 ///
 /// # Examples
 ///
-/// A broker begins by registering. It acts once its session lives and it has read the log to its
+/// A broker begins by registering. It acts once it has a session and it has read the log to its
 /// end.
 ///
 /// ```
@@ -242,8 +242,8 @@ impl Protocol {
     }
 
     /// When the lease runs out unless it is renewed, if the broker may act at all.
-    pub(crate) fn certain_until(&self) -> Option<Tick> {
-        self.machine.view.certain_until()
+    pub(crate) fn lease_deadline(&self) -> Option<Tick> {
+        self.machine.view.lease_deadline()
     }
 
     /// The bundles that this broker is opening, is releasing or knows to have failed, the longest
@@ -252,7 +252,7 @@ impl Protocol {
         unserved::all(&self.machine.view, self.hooks(), now)
     }
 
-    /// The same for one bundle.
+    /// Like [`unserved`](Self::unserved), for one bundle.
     pub(crate) fn unserved_bundle(&self, now: Tick, bundle: &BundleId) -> Option<UnservedBundle> {
         unserved::one(&self.machine.view, self.hooks(), now, bundle, None)
     }

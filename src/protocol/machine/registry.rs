@@ -1,4 +1,4 @@
-//! What the registry says: this broker's session, the members, and who leads.
+//! Events from the registry: this broker's session, the members, and who leads.
 
 use super::Machine;
 use crate::clock::Tick;
@@ -8,7 +8,7 @@ use crate::protocol::appends::Resolution;
 use crate::protocol::io::RegistryAnswer;
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::timers::Timer;
-use crate::protocol::requests::given_away::GivenAway;
+use crate::protocol::requests::outgoing::OutgoingBundles;
 use crate::protocol::signals::apply_undrains;
 use crate::registry::Error;
 use crate::table::Destination;
@@ -61,7 +61,7 @@ impl Machine {
         self.touch_own();
     }
 
-    /// The session lives on. Lookups may have waited for that.
+    /// The session was renewed. Lookups may have waited for that.
     fn on_renewed(&mut self, sent_at: Tick) {
         let was_ready = self.view.is_ready();
         self.membership().on_renewed(sent_at);
@@ -74,12 +74,12 @@ impl Machine {
         let (members, output) = (&mut self.view.members, &mut self.output);
         let read_to = self.view.table.next();
         let result = result.map(|list| apply_undrains(list, &self.view.table));
-        let Some(news) = members.on_answer(request, result, read_to, output) else {
+        let Some(update) = members.on_answer(request, result, read_to, output) else {
             return;
         };
         let is_leaving = self.view.has_leaving_holder();
         let now = self.view.now;
-        self.view.members.note_changes(now, &news, is_leaving);
+        self.view.members.record_changes(now, &update, is_leaving);
         self.publish_peers();
         self.destinations.on_members(&self.view);
         self.membership().list_members_at_expiry();
@@ -88,16 +88,16 @@ impl Machine {
         self.check_peers();
         let view = &self.view;
         (self.preparations.arrivals.proven_to).retain(|source| view.is_standby(source));
-        if news.has_arrival {
+        if update.has_arrival {
             self.retry_with_arrivals();
         }
         let Some(list) = self.view.members.list() else {
             return;
         };
         if let Some(leadership) = &mut self.leadership {
-            leadership.watch_members(&self.view, &mut self.output, list, news.read_to);
+            leadership.watch_members(&self.view, &mut self.output, list, update.read_to);
         }
-        if self.view.session.is_over_by(list, request) {
+        if self.view.session.is_missing_from(list, request) {
             return self.on_session_lost();
         }
         // A drained broker stays so in later sessions of its process.
@@ -105,35 +105,34 @@ impl Machine {
         if let Some((own, info)) = own.and_then(|own| Some((own, list.sessions().get(&own)?))) {
             let is_marked = info.draining;
             self.view.leaving.is_broker |= !is_marked;
-            let is_certain = self.view.session.on_listed(request);
-            // The list says how an earlier session of this broker ended.
+            let ends_doubt = self.view.session.on_listed(request);
+            // The list shows how an earlier session of this broker ended.
             let is_earlier =
                 |holder: &Holder| holder.broker == self.view.me && holder.session < own;
             let takes_over = self.view.table.holders().any(is_earlier);
-            if is_marked && self.view.leaving.on_mark(own) || is_certain || takes_over {
+            if is_marked && self.view.leaving.on_mark(own) || ends_doubt || takes_over {
                 self.touch_own();
             }
         }
         self.announce_drains();
-        if news.changed {
+        if update.changed {
             self.lookups.touch_all();
-            // What was assigned to a broker that is gone need not wait for the next round in turn.
-            self.plan_cleanup(self.view.config.retry_interval);
+            // What was assigned to a broker that is gone need not wait for the next periodic round.
+            self.schedule_cleanup(self.view.config.retry_interval);
         }
         self.membership().register_if_free(request);
         self.election().follow();
         if self.view.leaving.on_members(request) {
             let assigned = self.view.table.destined_to(&self.view.me);
             let left = self.view.held().into_iter().chain(assigned);
-            self.given_away
-                .extend(left.map(|(bundle, _)| bundle.clone()));
+            self.outgoing.extend(left.map(|(bundle, _)| bundle.clone()));
             self.touch_own();
         }
         // Constraints, load and avoidance change without an event.
         let unassigned = Destination::UNASSIGNED.name();
         let has_waiting = self.view.table.destined_to(&unassigned).next().is_some();
         if has_waiting || self.view.rules_to_raise().is_some() {
-            self.plan_cleanup(Duration::ZERO);
+            self.schedule_cleanup(Duration::ZERO);
         }
         self.requests().begin_waiting();
     }
@@ -143,7 +142,8 @@ impl Machine {
         let view = &self.view;
         for (bundle, last) in &mut self.bundles.tried {
             let failure = self.destinations.tracker.failures.get(bundle);
-            let is_untried = |broker| failure.is_none_or(|it| !it.brokers.contains(broker));
+            let is_untried =
+                |broker| failure.is_none_or(|failure| !failure.brokers.contains(broker));
             if view.members.destinations().iter().any(is_untried) {
                 last.next_at = view.now;
                 self.output.set(view.now, Timer::Reconcile(bundle.clone()));
@@ -162,8 +162,8 @@ impl Machine {
         self.publisher.set_peers(&peers.collect());
     }
 
-    /// The leader's first entry has ended: if it counts, the leader acts from the next member list
-    /// on.
+    /// Handles the outcome of the leader's first entry. If it was accepted, the leader acts from
+    /// the next member list on.
     pub(super) fn on_leader_started(&mut self, resolution: &Resolution) {
         if !matches!(resolution, Resolution::Accepted { .. }) {
             self.leadership = None;
@@ -180,10 +180,10 @@ impl Machine {
     pub(super) fn on_session_lost(&mut self) {
         self.forget_session();
         let wait = self.view.config.retry_interval;
-        self.membership().ask_for_name(wait);
+        self.membership().check_name_is_free(wait);
     }
 
-    /// Ends the session of its own accord.
+    /// Ends the session voluntarily.
     pub(super) fn end_session(&mut self) {
         if let Some(token) = self.view.session.token() {
             self.output.call(RegistryCall::Leave(token));
@@ -194,13 +194,14 @@ impl Machine {
     fn forget_session(&mut self) {
         if self.view.session.end() {
             let table = &self.view.table;
-            (self.view.session).prune(|token| table.holders().any(|it| it.session == token));
+            (self.view.session)
+                .prune(|token| table.holders().any(|holder| holder.session == token));
             self.view.leaving.isolated_until = None;
             self.leadership = None;
             self.requests().on_session_lost();
             self.appends.forget();
-            // The leader sees to what that session held.
-            self.given_away = GivenAway::default();
+            // The leader takes over what that session held.
+            self.outgoing = OutgoingBundles::default();
             self.preparations.cancel_all(&mut self.output);
             self.touch_own();
         }

@@ -31,18 +31,18 @@ impl Machine {
         if view.log.check(&view.config, sample) {
             self.appends.append_marker();
         }
-        let is_in_the_way = view.log.is_stalled()
+        let blocks_others = view.log.is_stalled()
             && view.leaving.is_broker
-            && (view.log.is_blind() || !view.held().is_empty());
+            && (view.log.has_read_nothing() || !view.held().is_empty());
         // An election shows whether the log works for others. If it does not, all keep serving.
         if let Some(leader) = leader.filter(|leader| {
             view.log.is_stalled() && leader.session == own
-                || is_in_the_way && view.log.predates_stall(leader.epoch)
+                || blocks_others && view.log.predates_stall(leader.epoch)
         }) {
             self.leadership = None;
             self.output.call(RegistryCall::Resign(leader.epoch));
         }
-        if is_in_the_way && view.log.is_isolated(view.now, &view.config) {
+        if blocks_others && view.log.is_isolated(view.now, &view.config) {
             let deadline = view.now.after(view.config.hook_limit);
             view.leaving.isolated_until.get_or_insert(deadline);
             self.touch_own();
@@ -65,7 +65,8 @@ impl Machine {
             Record::Assigning { destination } => {
                 let any = || (self.destinations).check_any(view, bundle, None, Rank::Standby);
                 row.version == view.log.requested
-                    || Destination::of(destination) != Destination::Suspended && any().is_ok()
+                    || Destination::from_name(destination) != Destination::Suspended
+                        && any().is_ok()
             }
             record => {
                 record
@@ -87,8 +88,8 @@ impl Machine {
         }
     }
 
-    /// Notes what became of an entry of this broker.
-    pub(super) fn note_outcome(&mut self, resolution: &Resolution) {
+    /// Updates the log's health with the outcome of an entry of this broker.
+    pub(super) fn record_outcome(&mut self, resolution: &Resolution) {
         match resolution {
             Resolution::Refused(AppendRefused::Fenced) => {}
             Resolution::Refused(_) => self.view.log.on_refused(self.view.now),

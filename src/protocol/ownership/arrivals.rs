@@ -11,7 +11,7 @@ use crate::protocol::session::view::BrokerView;
 use crate::protocol::signals::SessionSignal;
 use std::collections::VecDeque;
 
-/// The most prepared bundles on their way from one broker to this one.
+/// The maximum number of prepared bundles in transit from one broker to this one.
 const ARRIVING_MAX: usize = 500;
 
 /// The most trials at once. Another one begins if the last is stuck, because that bundle may be at
@@ -23,7 +23,7 @@ const TRIALS_MAX: usize = 3;
 pub(crate) struct Arrivals {
     /// The source of each, and whether it is its turn.
     bundles: IdMap<BundleId, (BrokerId, bool)>,
-    /// A source with slow hooks holds up no other.
+    /// A source with slow hooks blocks no other.
     sources: IdMap<BrokerId, Source>,
     /// The drained brokers from which this one has acquired a bundle.
     pub(crate) proven_to: Vec<BrokerId>,
@@ -41,10 +41,10 @@ struct Source {
 impl Source {
     /// Gives the next waiting bundle its turn, if there is room.
     fn admit(&mut self, view: &BrokerView) -> Option<BundleId> {
-        let patience = (view.config.hook_limit).saturating_add(view.config.in_flight_limit);
+        let trial_timeout = (view.config.hook_limit).saturating_add(view.config.in_flight_limit);
         let most = match self.is_trial {
             false => ARRIVING_MAX,
-            true if view.now.since(self.admitted_at) >= patience => TRIALS_MAX,
+            true if view.now.since(self.admitted_at) >= trial_timeout => TRIALS_MAX,
             true => 1,
         };
         let next = (self.arriving < most).then(|| self.waiting.pop_front())??;
@@ -55,7 +55,7 @@ impl Source {
 
 impl Arrivals {
     /// Whether it is the bundle's turn. If not, it waits for it.
-    pub(crate) fn ask_turn(
+    pub(crate) fn try_admit(
         &mut self,
         view: &BrokerView,
         bundle: &BundleId,
@@ -92,7 +92,7 @@ impl Arrivals {
             return admitted;
         };
         if !has_turn {
-            // Behind a stuck trial it would keep the next one from beginning.
+            // Queued after a stuck trial, it would block the next one.
             if source.is_trial {
                 source.waiting.retain(|other| other != bundle);
                 self.bundles.remove(bundle);

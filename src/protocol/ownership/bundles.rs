@@ -24,8 +24,8 @@ pub(crate) struct Bundles {
     pub(crate) backoffs: IdMap<BundleId, Backoff>,
     /// The reclaimed bundles that an earlier process may have died opening.
     pub(crate) suspects: IdMap<BundleId, ()>,
-    /// The last try to give each bundle away.
-    pub(crate) tried: IdMap<BundleId, Try>,
+    /// The last attempt to hand each bundle over.
+    pub(crate) tried: IdMap<BundleId, HandoverAttempt>,
     touched: Touched,
     /// For a bundle whose hook runs, the bundles that wait for its end.
     awaited: IdMap<BundleId, Vec<BundleId>>,
@@ -35,9 +35,9 @@ pub(crate) struct Bundles {
     pub(crate) delayed: IdMap<BundleId, (Fence, Tick)>,
 }
 
-/// A try to give a bundle away.
+/// An attempt to hand a bundle over.
 #[derive(Debug, Default)]
-pub(crate) struct Try {
+pub(crate) struct HandoverAttempt {
     /// The wait after it.
     pub(crate) wait: Duration,
     /// When the next one may begin.
@@ -72,7 +72,7 @@ pub(crate) enum Stage {
         failures: u32,
         at: Tick,
     },
-    /// It is served, and ready to be divided.
+    /// It is served, and ready to be replaced by its children.
     Split { fence: Fence, cuts: Cuts },
     /// It is no longer served, and `release` waits for a free slot.
     Stopped { fence: Fence },
@@ -156,7 +156,7 @@ impl Bundles {
         if is_own_step
             && self.stage(bundle).is_some_and(Stage::is_running)
             && let Transition::Released { .. } | Transition::PassedOn { .. } =
-                Transition::of(change, None, Some(&view.me), &view.table)
+                Transition::decode(change, None, Some(&view.me), &view.table)
         {
             self.runs.expire(bundle);
             self.touch_with_waiting(bundle.clone());
@@ -171,7 +171,7 @@ impl Bundles {
     }
 
     /// Whether a replaced bundle that shares keys with this one has yet to be released. If so, this
-    /// one is reconciled again after that. An overdue hook holds up no other bundle.
+    /// one is reconciled again after that. An overdue hook blocks no other bundle.
     pub(crate) fn awaits_release(&mut self, bundle: &BundleId) -> bool {
         if self.replaced.is_empty() {
             return false;
@@ -231,7 +231,7 @@ impl Bundles {
 
     /// Whether a change may take an assignment from this broker. A suspension waits for its hooks.
     pub(crate) fn may_reassign(&self, bundle: &BundleId, next: &Record) -> bool {
-        next.destination().map(Destination::of) != Some(Destination::Suspended)
+        next.destination().map(Destination::from_name) != Some(Destination::Suspended)
             || self.stage(bundle).is_none()
             || self.is_overdue(bundle)
     }

@@ -30,14 +30,14 @@ impl Ownership<'_> {
             self.bundles.serves(bundle, row.fence),
             self.may_keep(bundle),
         );
-        let prepares = is_served && view.has_offers() && !view.leaving.hurries();
+        let prepares = is_served && view.has_offers() && !view.leaving.skips_prepares();
         let offered = view.table.destination(bundle).and_then(Destination::broker);
         if let Some(offered) = offered.filter(|_| prepares) {
             return self.redirect(bundle, row, offered);
         }
         // Destinations must know that the bundle can come back.
         let is_unannounced = may_keep && !view.is_standby(&view.me);
-        if is_served && (is_unannounced || (prepares || may_keep) && !self.may_try(bundle)) {
+        if is_served && (is_unannounced || (prepares || may_keep) && !self.may_retry(bundle)) {
             return;
         }
         let can_serve = may_keep && !self.bundles.is_overdue(bundle);
@@ -51,7 +51,7 @@ impl Ownership<'_> {
         let offered = offered.cloned();
         match offered.or_else(|| self.destinations.choose(view, bundle, None, worst)) {
             Some(destination) => {
-                self.delay_next_try(bundle, (1, OFFER_INTERVALS_MAX));
+                self.delay_next_attempt(bundle, (1, OFFER_INTERVALS_MAX));
                 match prepares {
                     true => self.append_step(bundle, row, assigning(Some(destination))),
                     false => self.pass_on(bundle, row, Some(destination)),
@@ -69,8 +69,8 @@ impl Ownership<'_> {
         }
     }
 
-    /// Sends an offer that makes no progress to a healthy broker. Each member list brings the
-    /// broker back to its offers.
+    /// Sends an offer that makes no progress to a healthy broker. Offers are checked again with
+    /// each member list.
     fn redirect(&mut self, bundle: &BundleId, row: &Row, offered: &BrokerId) {
         let (view, destinations) = (self.view, &mut *self.destinations);
         if destinations.tracker.should_redirect(view.now, bundle)
@@ -107,7 +107,7 @@ impl Ownership<'_> {
             }
             // An owner that lags reads the request right after the row. Requests are repeated.
             (Record::Releasing { .. }, Some(Record::Assigning { .. } | Record::Free)) => {
-                let run = self.bundles.runs.of_bundle(&change.bundle);
+                let run = self.bundles.runs.for_bundle(&change.bundle);
                 let reserve = view.config.close_reserve;
                 is_holder && run.is_none_or(|(_, run)| view.now.since(run.since) >= reserve)
             }
@@ -122,19 +122,19 @@ impl Ownership<'_> {
         }
     }
 
-    /// The bundle's hook has sent no heartbeat for too long. The broker continues without it, as
-    /// if it had failed: it does not say "mine" of what it gives up, and the fence stops late
-    /// writes. The bundle's next hook here still waits for this one.
+    /// The bundle's hook has sent no heartbeat for too long. The broker continues without it, as if
+    /// it had failed: `is_mine` is false for what it gives up, and the fence stops late writes. The
+    /// bundle's next hook here still waits for this one.
     pub(super) fn while_overdue(&mut self, bundle: &BundleId, row: &Row, want: Want) {
         let is_served = self.bundles.serves(bundle, row.fence);
         match want {
             Want::Release(destination) => self.finish_release(bundle, row, destination),
-            Want::Divide(_) if self.view.has_offers() => self.cancel_change(bundle, row),
-            Want::Divide(_) if !is_served => self.escape_split(bundle),
+            Want::Split(_) if self.view.has_offers() => self.cancel_change(bundle, row),
+            Want::Split(_) if !is_served => self.escape_split(bundle),
             Want::Serve if self.view.leaving.hands_over() => self.hand_over(bundle, row),
             Want::Serve | Want::Take if !is_served => self.pass_on_overdue(bundle, row),
             // The leader takes what an earlier session holds.
-            Want::Nothing | Want::TakeOver(_) | Want::Serve | Want::Take | Want::Divide(_) => {}
+            Want::Nothing | Want::TakeOver(_) | Want::Serve | Want::Take | Want::Split(_) => {}
         }
     }
 
@@ -144,14 +144,14 @@ impl Ownership<'_> {
         let (view, runs) = (self.view, &mut self.bundles.runs);
         if let Some(at) = runs.cancelled_by(view, bundle).filter(|at| view.now < *at) {
             self.output.set(at, Timer::Reconcile(bundle.clone()));
-        } else if runs.may_cost_session(bundle) {
+        } else if runs.may_end_session(bundle) {
             let session = view.session.token().unwrap_or_default();
             self.output.set(view.now, Timer::GiveUp(session));
         }
     }
 
-    /// Whether the last try to give the bundle away was long enough ago. If not, comes back then.
-    fn may_try(&mut self, bundle: &BundleId) -> bool {
+    /// Whether the backoff after the last handover attempt has elapsed. If not, sets a timer.
+    fn may_retry(&mut self, bundle: &BundleId) -> bool {
         let last = self.bundles.tried.get(bundle);
         let due = last.map(|last| last.next_at);
         let due = due.filter(|due| self.view.now < *due);
@@ -161,9 +161,9 @@ impl Ownership<'_> {
         due.is_none()
     }
 
-    /// Doubles the wait before the next try, within these numbers of retry intervals. It never
+    /// Doubles the wait before the next attempt, within these numbers of retry intervals. It never
     /// shortens it.
-    fn delay_next_try(&mut self, bundle: &BundleId, (least, most): (u32, u32)) {
+    fn delay_next_attempt(&mut self, bundle: &BundleId, (least, most): (u32, u32)) {
         let intervals = |count| self.view.config.retry_interval.saturating_mul(count);
         let last = self.bundles.tried.entry(bundle.clone()).or_default();
         let doubled = last.wait.saturating_mul(2);
@@ -173,10 +173,10 @@ impl Ownership<'_> {
         last.next_at = self.view.now.after(last.wait);
     }
 
-    /// A try to give the bundle away, if there was one, has cost a pause or a process.
+    /// Lengthens the backoff after a handover attempt that has caused a pause or killed a process.
     pub(super) fn on_return(&mut self, bundle: &BundleId) {
         if self.bundles.tried.contains_key(bundle) {
-            self.delay_next_try(bundle, RETURN_INTERVALS);
+            self.delay_next_attempt(bundle, RETURN_INTERVALS);
         }
     }
 }

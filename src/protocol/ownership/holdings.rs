@@ -31,8 +31,8 @@ mod slot;
 /// let holdings = protocol.holdings();
 /// let bundle = "acme/orders/0x00000000_0xffffffff".parse().unwrap();
 /// // It has no session yet.
-/// let said = std::thread::spawn(move || holdings.is_mine(&bundle, || Tick::ZERO));
-/// assert_eq!(said.join().unwrap(), Mine::Unknown);
+/// let answer = std::thread::spawn(move || holdings.is_mine(&bundle, || Tick::ZERO));
+/// assert_eq!(answer.join().unwrap(), Mine::Unknown);
 /// ```
 #[derive(Debug, Default)]
 pub struct Holdings {
@@ -40,7 +40,7 @@ pub struct Holdings {
     session: AtomicU64,
     /// When the lease of that session ends, in nanoseconds of the broker's clock; 0 while the
     /// broker may not act.
-    certain_until: AtomicU64,
+    lease_deadline: AtomicU64,
     layouts: SharedIdMap<Namespace, RangeList<Slot>>,
     /// The live sessions of other brokers.
     peers: SharedIdMap<SessionToken, BrokerId>,
@@ -81,7 +81,7 @@ impl Holdings {
     }
 
     /// Returns who serves a key, if any broker does. It names this broker exactly when
-    /// [`is_mine`](Self::is_mine) says yes.
+    /// [`is_mine`](Self::is_mine) does.
     #[inline]
     pub(crate) fn server_of(
         &self,
@@ -119,9 +119,9 @@ impl Holdings {
     fn check_lease(&self, holding: Holding, clock: impl FnOnce() -> Tick) -> Mine {
         // A new session is stored before its lease. So a thread that reads the new lease here also
         // reads the new session, and does not count what the old one held.
-        let certain_until = self.certain_until.load(Ordering::Acquire);
+        let lease_deadline = self.lease_deadline.load(Ordering::Acquire);
         let session = self.session.load(Ordering::Acquire);
-        if clock().nanos() >= certain_until {
+        if clock().nanos() >= lease_deadline {
             return Mine::Unknown;
         }
         match holding.hold.filter(|_| holding.session.get() == session) {
@@ -171,7 +171,7 @@ impl Publisher {
     }
 
     /// Publishes the added and removed bundles, the broker's session and the end of its lease.
-    pub(crate) fn end_step(&mut self, session: SessionToken, certain_until: Tick) {
+    pub(crate) fn end_step(&mut self, session: SessionToken, lease_deadline: Tick) {
         let holdings = &*self.holdings;
         while let Some((namespace, changes)) = self.reshaped.pop_first() {
             let (layouts, guard) = (&holdings.layouts, holdings.layouts.guard());
@@ -185,13 +185,13 @@ impl Publisher {
             };
         }
         if holdings.session.load(Ordering::Relaxed) != session.get() {
-            holdings.certain_until.store(0, Ordering::Release);
+            holdings.lease_deadline.store(0, Ordering::Release);
             holdings.session.store(session.get(), Ordering::Release);
         }
         // Even a store of the same value would take the cache line away from all readers.
-        let until = certain_until.nanos();
-        if holdings.certain_until.load(Ordering::Relaxed) != until {
-            holdings.certain_until.store(until, Ordering::Release);
+        let until = lease_deadline.nanos();
+        if holdings.lease_deadline.load(Ordering::Relaxed) != until {
+            holdings.lease_deadline.store(until, Ordering::Release);
         }
     }
 }
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_follow_a_split_and_an_ended_namespace_leaves_nothing() {
+    fn routing_table_follows_splits_and_deletions() {
         let (mut publisher, me) = (Publisher::default(), SessionToken::new(1));
         let (holdings, peer) = (Arc::clone(&publisher.holdings), "b".parse().unwrap());
         let server = |key| holdings.server_of(bundle(0, 1).namespace(), key, || Tick::ZERO);
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_session_held_is_not_the_new_ones() {
+    fn new_session_does_not_inherit_holdings() {
         let mut publisher = Publisher::default();
         let (holdings, fence) = (Arc::clone(&publisher.holdings), Fence::new(7));
         let ask = |at| holdings.is_mine(&bundle(0, 10), || Tick::from_nanos(at));

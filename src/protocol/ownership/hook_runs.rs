@@ -37,7 +37,7 @@ pub(crate) struct Run {
     /// Its last heartbeat.
     alive_at: Tick,
     /// Whether the broker has ended a session because of it.
-    has_cost_session: bool,
+    has_ended_session: bool,
 }
 
 impl HookRuns {
@@ -47,7 +47,7 @@ impl HookRuns {
     }
 
     /// Whether a hook of the bundle may start now. If not, the bundle waits for a slot.
-    pub(crate) fn ask_slot(&mut self, view: &BrokerView, bundle: &BundleId) -> bool {
+    pub(crate) fn try_take_slot(&mut self, view: &BrokerView, bundle: &BundleId) -> bool {
         let has_slot = self.has_slot(view);
         if !has_slot {
             self.waiting.push(bundle);
@@ -56,7 +56,7 @@ impl HookRuns {
     }
 
     /// The next waiting bundle, if a slot is free.
-    pub(crate) fn next_in_line(&mut self, view: &BrokerView) -> Option<BundleId> {
+    pub(crate) fn next_waiting(&mut self, view: &BrokerView) -> Option<BundleId> {
         self.has_slot(view).then(|| self.waiting.pop())?
     }
 
@@ -67,7 +67,7 @@ impl HookRuns {
             position: id,
             since: now,
             alive_at: now,
-            has_cost_session: false,
+            has_ended_session: false,
         };
         self.running.insert(id, run);
     }
@@ -83,14 +83,14 @@ impl HookRuns {
     /// Makes the running hook of a bundle overdue at once.
     pub(crate) fn expire(&mut self, bundle: &BundleId) {
         if !self.is_overdue(bundle)
-            && let Some((id, _)) = self.of_bundle(bundle)
+            && let Some((id, _)) = self.for_bundle(bundle)
         {
             self.overdue.insert(bundle.clone(), *id);
         }
     }
 
     /// Searches for the running hook of a bundle.
-    pub(crate) fn of_bundle(&self, bundle: &BundleId) -> Option<(&HookId, &Run)> {
+    pub(crate) fn for_bundle(&self, bundle: &BundleId) -> Option<(&HookId, &Run)> {
         self.running.iter().find(|(_, run)| run.bundle == *bundle)
     }
 
@@ -146,7 +146,7 @@ impl HookRuns {
         }
     }
 
-    /// Checks a hook's timeout. True if it has just become overdue.
+    /// Checks a hook's timeout. Returns whether it has just become overdue.
     pub(crate) fn check(&mut self, view: &BrokerView, output: &mut Output, id: HookId) -> bool {
         let Some(run) = self.running.get(&id) else {
             return false;
@@ -191,12 +191,13 @@ impl HookRuns {
         Some(overdue_at.after(view.config.retry_interval))
     }
 
-    /// Whether the broker may end its session to get rid of the bundle's overdue hook. True once.
-    pub(crate) fn may_cost_session(&mut self, bundle: &BundleId) -> bool {
+    /// Whether the broker may end its session to get rid of the bundle's overdue hook. Returns
+    /// `true` only once.
+    pub(crate) fn may_end_session(&mut self, bundle: &BundleId) -> bool {
         let run = self
             .overdue
             .get(bundle)
             .and_then(|id| self.running.get_mut(id));
-        run.is_some_and(|run| !std::mem::replace(&mut run.has_cost_session, true))
+        run.is_some_and(|run| !std::mem::replace(&mut run.has_ended_session, true))
     }
 }

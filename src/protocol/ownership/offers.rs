@@ -6,7 +6,7 @@ use crate::ids::{BrokerId, BundleId, Holder, SessionToken};
 use crate::protocol::destinations::Rank;
 use crate::protocol::io::hook::Origin;
 use crate::protocol::ownership::preparations::Readiness;
-use crate::state::{Body, Offer, Record, Row, change_both};
+use crate::state::{Body, Offer, Record, Row, merge_changes};
 use crate::table::Destination;
 
 impl Ownership<'_> {
@@ -40,7 +40,7 @@ impl Ownership<'_> {
                 self.take_offer(bundle, row, owner);
             }
             _ if owner != session => {}
-            Offer::Transfer { destination } if Destination::of(destination).is_probe() => {
+            Offer::Transfer { destination } if Destination::from_name(destination).is_probe() => {
                 if self.bundles.serves(bundle, row.fence) {
                     self.cancel_change(bundle, row);
                 }
@@ -60,13 +60,16 @@ impl Ownership<'_> {
         }
         let source = from.broker.clone();
         if self.prepare(bundle, row, [bundle.clone()], &Origin::Transfer { source })
-            && self.preparations.arrivals.ask_turn(self.view, bundle, from)
+            && self
+                .preparations
+                .arrivals
+                .try_admit(self.view, bundle, from)
         {
             self.append_step(bundle, row, releasing(row, Some(self.view.me.clone())));
         }
     }
 
-    /// The owner withdraws an offer whose destination is gone, takes too long, or holds up others.
+    /// The owner withdraws an offer whose destination is gone, takes too long, or blocks others.
     fn watch_offer(&mut self, bundle: &BundleId, row: &Row, destination: &BrokerId) {
         let view = self.view;
         self.preparations.watch(view, bundle, row);
@@ -92,7 +95,7 @@ impl Ownership<'_> {
             && !self.destinations.tracker.is_probe(bundle);
         if is_gone
             || is_risky
-            || self.destinations.tracker.must_give_way(view.now, bundle)
+            || self.destinations.tracker.must_yield(view.now, bundle)
             || self.preparations.readiness(view, bundle) == Some(Readiness::Failed)
         {
             self.cancel_change(bundle, row);
@@ -125,13 +128,13 @@ impl Ownership<'_> {
         if self.prepare(left, row, [merged], &origin)
             && let Some(purpose) = self.appends.begin_step(left, row)
         {
-            let body = Body::Changes(change_both(parts, &Record::Deleted));
+            let body = Body::Changes(merge_changes(parts, &Record::Deleted));
             self.appends.append(body, None, purpose);
         }
     }
 
-    /// Prepares bundles for what the row of `cause` wants; says whether all are ready. Calls it off
-    /// if one fails.
+    /// Prepares bundles for what the row of `cause` wants; returns whether all are ready. Cancels
+    /// the change if one fails.
     pub(super) fn prepare(
         &mut self,
         cause: &BundleId,
@@ -149,7 +152,7 @@ impl Ownership<'_> {
                     .begin_queued(self.view, self.output, cause, origin)
             }
             Some(Readiness::Failed) => self.cancel_change(cause, row),
-            None if !self.preparations.ask_slot(self.view, cause) => {}
+            None if !self.preparations.try_take_slot(self.view, cause) => {}
             None => {
                 let bundles: Vec<_> = bundles.into_iter().collect();
                 // An earlier ownership of the same bundle may not be released yet.
@@ -169,7 +172,7 @@ impl Ownership<'_> {
         false
     }
 
-    /// Comes back to `cause` when the hook of one of these bundles ends, unless one is overdue.
+    /// Reconciles `cause` again when the hook of one of these bundles ends, unless one is overdue.
     fn wait_for_hooks<'b>(
         &mut self,
         cause: &BundleId,
@@ -185,7 +188,7 @@ impl Ownership<'_> {
         self.reconcile_later(cause);
     }
 
-    /// Withdraws the offer of a bundle, or gives its split up: it is owned as before.
+    /// Withdraws the offer of a bundle, or cancels its split: it is owned as before.
     pub(super) fn cancel_change(&mut self, bundle: &BundleId, row: &Row) {
         if let Some(owner) = row.record.holder().cloned() {
             self.append_step(bundle, row, Record::Owned { owner });

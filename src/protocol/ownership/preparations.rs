@@ -54,7 +54,7 @@ struct Target {
 pub(crate) enum Readiness {
     Running,
     Ready,
-    /// A hook has failed, or the time is over.
+    /// A hook has failed, or the preparation has timed out.
     Failed,
 }
 
@@ -80,7 +80,7 @@ impl Preparations {
         })
     }
 
-    /// Starts the time of a row's preparations, which may be another broker's.
+    /// Starts the timeout of a row's preparations, which may be another broker's.
     pub(crate) fn watch(&mut self, view: &BrokerView, cause: &BundleId, row: &Row) {
         self.causes.entry(cause.clone()).or_insert(Cause {
             version: row.version,
@@ -93,7 +93,7 @@ impl Preparations {
     }
 
     /// Whether a hook may start now. If not, the cause waits for a slot.
-    pub(crate) fn ask_slot(&mut self, view: &BrokerView, cause: &BundleId) -> bool {
+    pub(crate) fn try_take_slot(&mut self, view: &BrokerView, cause: &BundleId) -> bool {
         let has_slot = self.running.len() < view.config.prepares_max;
         if !has_slot {
             self.waiting.push(cause);
@@ -102,7 +102,7 @@ impl Preparations {
     }
 
     /// The next waiting cause, if a slot is free.
-    pub(crate) fn next_in_line(&mut self, view: &BrokerView) -> Option<BundleId> {
+    pub(crate) fn next_waiting(&mut self, view: &BrokerView) -> Option<BundleId> {
         (self.running.len() < view.config.prepares_max).then(|| self.waiting.pop())?
     }
 
@@ -125,7 +125,7 @@ impl Preparations {
             && let Some(bundle) = watched.targets.get(watched.begun).cloned()
         {
             let version = watched.version;
-            if !self.ask_slot(view, cause) {
+            if !self.try_take_slot(view, cause) {
                 return;
             }
             self.causes
@@ -182,7 +182,8 @@ impl Preparations {
         }
     }
 
-    /// Cancels what a bundle's row wants no more, as a cause and as a prepared bundle.
+    /// Cancels the preparations that a bundle's row no longer needs, both as a cause and as a
+    /// target.
     pub(crate) fn cancel_outdated(
         &mut self,
         view: &BrokerView,
@@ -192,7 +193,7 @@ impl Preparations {
         if self.causes.is_empty() && self.targets.is_empty() {
             return;
         }
-        let is_over = |cause: &Cause| !stands(view, bundle, cause.version);
+        let is_over = |cause: &Cause| !has_version(view, bundle, cause.version);
         let is_over = self.causes.get(bundle).is_some_and(is_over);
         let ended = is_over.then(|| self.causes.remove(bundle)).flatten();
         for bundle in ended
@@ -201,8 +202,8 @@ impl Preparations {
             .chain([bundle])
         {
             let is_wanted = |target: &Target| {
-                stands(view, &target.cause, target.version)
-                    || target.run.is_none() && is_coming(view, bundle)
+                has_version(view, &target.cause, target.version)
+                    || target.run.is_none() && is_next_owner(view, bundle)
             };
             if !self.targets.get(bundle).is_none_or(is_wanted) {
                 self.cancel(output, bundle);
@@ -230,12 +231,12 @@ impl Preparations {
 }
 
 /// Whether the bundle's row still has this version.
-fn stands(view: &BrokerView, bundle: &BundleId, version: Position) -> bool {
+fn has_version(view: &BrokerView, bundle: &BundleId, version: Position) -> bool {
     Row::version_of(view.table.get(bundle)) == version
 }
 
-/// Whether the bundle's row says that this broker serves it next.
-fn is_coming(view: &BrokerView, bundle: &BundleId) -> bool {
+/// Whether the bundle's row names this broker as the next to serve it.
+fn is_next_owner(view: &BrokerView, bundle: &BundleId) -> bool {
     let row = view.table.get(bundle);
     let destination = row.map(|row| &row.record).and_then(Record::destination);
     destination == Some(&view.me) || row.is_some_and(|row| row.is_served_by(view.holder()))

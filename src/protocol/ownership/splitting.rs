@@ -13,7 +13,7 @@ const SPLIT_FAILURES_MAX: u32 = 5;
 
 impl Ownership<'_> {
     /// The bundle is served here, and its row asks for a split.
-    pub(super) fn divide(&mut self, bundle: &BundleId, row: &Row, cuts: Cuts, stage: &Stage) {
+    pub(super) fn run_split(&mut self, bundle: &BundleId, row: &Row, cuts: Cuts, stage: &Stage) {
         let view = self.view;
         let failures = match stage {
             Stage::Split { cuts: ready, .. } if *ready == cuts => {
@@ -33,7 +33,7 @@ impl Ownership<'_> {
             }
             _ => 0,
         };
-        if self.bundles.runs.ask_slot(view, bundle) {
+        if self.bundles.runs.try_take_slot(view, bundle) {
             let fence = row.fence;
             let hook = Hook::Split {
                 bundle: bundle.clone(),
@@ -51,10 +51,10 @@ impl Ownership<'_> {
         }
     }
 
-    /// The `split` hook runs, and holds up `release`. Tells the driver if it is no longer needed,
+    /// The `split` hook runs, and delays `release`. Notifies the driver if it is no longer needed,
     /// and if the bundle is no longer served.
     pub(super) fn while_split_runs(&mut self, bundle: &BundleId, row: Option<&Row>, want: &Want) {
-        let is_served = matches!(want, Want::Serve | Want::Divide(_))
+        let is_served = matches!(want, Want::Serve | Want::Split(_))
             && row.is_some_and(|row| self.bundles.serves(bundle, row.fence))
             && !self.view.leaving.stops_serving();
         if !is_served {

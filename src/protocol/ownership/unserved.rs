@@ -28,7 +28,7 @@ pub struct UnservedBundle {
     pub error: Option<String>,
 }
 
-/// All that this broker knows of, the longest unserved first.
+/// All unserved bundles that this broker knows of, the longest unserved first.
 pub(crate) fn all(
     view: &BrokerView,
     (bundles, failures): (&Bundles, &Failures),
@@ -75,8 +75,9 @@ pub(crate) fn one(
     };
     let opening = opening.filter(|(fence, _)| *fence == row.fence);
     let failure = failures.get(bundle);
-    let failure = failure.filter(|it| it.is_unserved() || it.attempts > 0 && opening.is_some());
-    let destination = row.record.destination().map(Destination::of);
+    let failure =
+        failure.filter(|last| last.is_unserved() || last.attempts > 0 && opening.is_some());
+    let destination = row.record.destination().map(Destination::from_name);
     let crashes = match destination {
         Some(Destination::Suspended) => return None,
         Some(_) => view.table.crashes(bundle),

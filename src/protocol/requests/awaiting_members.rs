@@ -58,7 +58,7 @@ impl AwaitingMembers {
         listed_from == Some(view.members.next_request())
     }
 
-    /// Takes out the commands that have nothing more to wait for.
+    /// Removes the commands that have nothing more to wait for.
     pub(crate) fn take(&mut self, view: &BrokerView) -> Vec<(Ticket, Ask)> {
         let listed = view.members.answered();
         let all = std::mem::take(&mut self.0).into_iter();
@@ -71,13 +71,13 @@ impl AwaitingMembers {
             .collect()
     }
 
-    /// Lets a command go. Returns the bundle that it is about, if it is about one.
+    /// Removes a waiting command. Returns the bundle that it is about, if it is about one.
     pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Option<BundleId>> {
         let waiting = self.0.remove(&ticket)?;
         Some(waiting.request.into_bundle())
     }
 
-    /// Takes out all commands.
+    /// Removes all commands.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = Ticket> + use<> {
         std::mem::take(&mut self.0).into_keys()
     }

@@ -11,7 +11,7 @@ use crate::protocol::ownership::{assigning, releasing};
 use crate::protocol::requests::Requests;
 use crate::protocol::requests::drain;
 use crate::protocol::requests::goal::{Goal, Reach, Subject};
-use crate::state::{Body, Change, OFFERS_SINCE, Offer, Phase, Record, Row, View, change_both};
+use crate::state::{Body, Change, OFFERS_SINCE, Offer, Phase, Record, Row, View, merge_changes};
 use crate::table::Destination;
 
 /// What a checked command needs.
@@ -183,7 +183,7 @@ impl<'a> Requests<'a> {
             return Err(Refused::OwnersDiffer { left, right });
         }
         let goal = Goal::Merged(right.clone());
-        if let Some(id) = self.operations.find_of_bundle(&left, &goal) {
+        if let Some(id) = self.operations.find_for_bundle(&left, &goal) {
             return Ok(id);
         }
         let is_offered = self.view.table.offer(&left) == Some(&Offer::Merge { right });
@@ -192,7 +192,7 @@ impl<'a> Requests<'a> {
             return Ok(self.operations.add(subject, true));
         }
         let destination = owner.broker.clone();
-        let changes = change_both(parts, &Record::Assigning { destination });
+        let changes = merge_changes(parts, &Record::Assigning { destination });
         Ok(self.append(subject, Body::Changes(changes)))
     }
 
@@ -214,7 +214,7 @@ impl<'a> Requests<'a> {
             Plan::Follow(goal) => (goal, None),
             Plan::Steer(goal) => return Ok(self.begin_steering(bundle.clone(), goal, Reach::Idle)),
         };
-        if let Some(id) = self.operations.find_of_bundle(bundle, &goal) {
+        if let Some(id) = self.operations.find_for_bundle(bundle, &goal) {
             return Ok(id);
         }
         let subject = Subject::Bundle(bundle.clone(), goal);
@@ -257,7 +257,7 @@ impl<'a> Requests<'a> {
                 let owner = owner
                     .filter(|_| self.view.has_offers())
                     .ok_or_else(wrong_state)?;
-                Ok(Plan::Append(Record::Owned { owner }, Goal::Undivided))
+                Ok(Plan::Append(Record::Owned { owner }, Goal::SplitCancelled))
             }
             (
                 Action::Transfer {
@@ -285,10 +285,10 @@ impl<'a> Requests<'a> {
                     source: Some(owner.clone()),
                     cuts: cuts.clone(),
                 };
-                Ok(Plan::Append(next, Goal::Divided(cuts)))
+                Ok(Plan::Append(next, Goal::Split(cuts)))
             }
             (Action::Split { cuts }, Record::Splitting { cuts: chosen, .. }) if cuts == *chosen => {
-                Ok(Plan::Follow(Goal::Divided(cuts)))
+                Ok(Plan::Follow(Goal::Split(cuts)))
             }
             _ => Err(wrong_state()),
         }
@@ -303,7 +303,7 @@ impl<'a> Requests<'a> {
         named: Option<BrokerId>,
     ) -> Result<Option<Plan>, Refused> {
         let view = self.view;
-        let next = row.record.destination().map(Destination::of);
+        let next = row.record.destination().map(Destination::from_name);
         Ok(Some(match (&row.record, next, named) {
             (Record::Free, _, named) => {
                 let destination = match named {

@@ -40,7 +40,7 @@ impl DeferredAssignments {
         }
     }
 
-    /// The session of an operation is over.
+    /// The session of an operation has ended.
     pub(crate) fn add_operation(&mut self, view: &BrokerView, subject: &Subject) {
         if let Subject::Bundle(bundle, Goal::OwnedBy(destination)) = subject {
             self.add_bundle(view, bundle, Some(destination.clone()));

@@ -1,7 +1,7 @@
 //! Draining brokers on request: the drained broker hands over its bundles, and the broker that was
 //! asked answers when others serve them.
 //!
-//! The member list says which session is drained. So every broker knows it, whichever leads, and
+//! The member list shows which session is drained. So every broker knows it, whichever leads, and
 //! only the drained broker has to act.
 
 use crate::ids::{BrokerId, SessionToken};
@@ -11,9 +11,9 @@ use crate::protocol::destinations::{Destinations, Rank};
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
-use crate::protocol::requests::given_away::left_at;
 use crate::protocol::requests::goal::Subject;
 use crate::protocol::requests::operations::Operations;
+use crate::protocol::requests::outgoing::bundles_at;
 use crate::protocol::session::view::BrokerView;
 use crate::protocol::signals::SessionSignal;
 
@@ -37,14 +37,14 @@ pub(crate) fn begin(
         });
     }
     check_destinations(destinations, view, &broker)?;
-    let left = left_at(view, &broker);
+    let left = bundles_at(view, &broker);
     let subject = Subject::Drained(broker, session);
     if let Some(id) = operations.find(&subject) {
         return Ok(id);
     }
     let id = operations.add(subject, true);
     if let Some(drain) = operations.drain_mut(id) {
-        drain.given_away.extend(left);
+        drain.outgoing.extend(left);
         // After its release, the log does not say which broker a bundle came from.
         drain.is_repeated = is_marked(view, session);
         let in_flight = view.table.in_flight();
@@ -57,7 +57,7 @@ pub(crate) fn begin(
             destination.is_some_and(|to| to.is_probe() || to.broker().is_some())
         });
         if drain.is_repeated {
-            drain.given_away.extend(unserved.cloned());
+            drain.outgoing.extend(unserved.cloned());
         }
     }
     Ok(id)
@@ -69,7 +69,7 @@ pub(crate) fn check_destinations(
     view: &BrokerView,
     broker: &BrokerId,
 ) -> Result<(), Refused> {
-    let left = left_at(view, broker);
+    let left = bundles_at(view, broker);
     let mut left = left.iter().filter(|bundle| view.needs_owner(bundle));
     left.try_for_each(|bundle| {
         destinations.check_any(view, bundle, Some(broker), Rank::CannotAcquire)
@@ -152,10 +152,10 @@ fn check(
         return;
     };
     if !std::mem::replace(&mut drain.is_marked, true) {
-        drain.given_away.extend(left_at(view, broker));
+        drain.outgoing.extend(bundles_at(view, broker));
     }
-    if has_nothing(view, broker) && drain.given_away.has_arrived(view) {
-        let mut moved = std::mem::take(&mut drain.given_away.arrived);
+    if has_nothing(view, broker) && drain.outgoing.has_arrived(view) {
+        let mut moved = std::mem::take(&mut drain.outgoing.arrived);
         if !drain.is_repeated && !operations.is_slow(view, id) {
             moved.clear();
         }

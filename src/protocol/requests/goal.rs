@@ -8,7 +8,7 @@ use crate::table::{Destination, Table};
 /// What a command is about. Two commands with equal subjects are one operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Subject {
-    /// A bundle, and what becomes of it.
+    /// A bundle, and its target state.
     Bundle(BundleId, Goal),
     /// A namespace that is created.
     Created(Namespace),
@@ -45,14 +45,14 @@ pub(crate) enum Goal {
     Served,
     Unloaded,
     Suspended,
-    Divided(Cuts),
+    Split(Cuts),
     /// Its split is cancelled.
-    Undivided,
+    SplitCancelled,
     /// With this bundle, which follows it.
     Merged(BundleId),
 }
 
-/// The state of a command that takes several steps to set its bundle on the way to its goal.
+/// The state of a command that takes several steps to start its bundle towards its goal.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Steering {
     pub(crate) reach: Reach,
@@ -76,37 +76,39 @@ pub(crate) enum Reach {
 pub(crate) enum Progress {
     /// It is reached, by the entry at this position; [`Position::ZERO`] if the row is gone.
     Complete(Position),
-    OnTheWay,
+    Pending,
     /// Another change took over.
     Superseded,
 }
 
 impl Goal {
-    /// How far the goal is, as the table and the bundle's row in it say.
+    /// The progress towards the goal, according to the table and the bundle's row.
     pub(crate) fn progress(&self, table: &Table, bundle: &BundleId, row: Option<&Row>) -> Progress {
         match (self, table.offer(bundle)) {
             (Self::OwnedBy(broker), Some(Offer::Transfer { destination }))
                 if broker == destination =>
             {
-                return Progress::OnTheWay;
+                return Progress::Pending;
             }
             (Self::Merged(with), Some(Offer::Merge { right })) if with == right => {
-                return Progress::OnTheWay;
+                return Progress::Pending;
             }
             _ => {}
         }
         let Some(row) = row else {
             return match self {
-                Self::Divided(_) | Self::Unloaded => Progress::Complete(Position::ZERO),
+                Self::Split(_) | Self::Unloaded => Progress::Complete(Position::ZERO),
                 _ => Progress::Superseded,
             };
         };
         let complete = Progress::Complete(row.version);
         match (self, &row.record) {
             (Self::OwnedBy(broker), record) => match record.state() {
-                State::Owned if record.holder().is_some_and(|h| h.broker == *broker) => complete,
+                State::Owned if record.holder().is_some_and(|owner| owner.broker == *broker) => {
+                    complete
+                }
                 State::Assigning | State::Releasing if record.destination() == Some(broker) => {
-                    Progress::OnTheWay
+                    Progress::Pending
                 }
                 _ => Progress::Superseded,
             },
@@ -114,11 +116,11 @@ impl Goal {
             (Self::Served | Self::Suspended, _) => match table.destination(bundle) {
                 Some(Destination::Suspended) if *self == Self::Suspended => complete,
                 Some(Destination::Suspended) | None => Progress::Superseded,
-                Some(_) => Progress::OnTheWay,
+                Some(_) => Progress::Pending,
             },
             (Self::Unloaded, Record::Free) => complete,
             (Self::Unloaded, Record::Assigning { destination })
-                if Destination::of(destination) == Destination::Suspended =>
+                if Destination::from_name(destination) == Destination::Suspended =>
             {
                 complete
             }
@@ -127,13 +129,13 @@ impl Goal {
                 Record::Releasing {
                     destination: None, ..
                 },
-            ) => Progress::OnTheWay,
-            (Self::Divided(_), Record::Deleted) => complete,
-            (Self::Divided(cuts), Record::Splitting { cuts: other, .. }) if cuts == other => {
-                Progress::OnTheWay
+            ) => Progress::Pending,
+            (Self::Split(_), Record::Deleted) => complete,
+            (Self::Split(cuts), Record::Splitting { cuts: other, .. }) if cuts == other => {
+                Progress::Pending
             }
-            (Self::Undivided, Record::Owned { .. }) => complete,
-            (Self::Undivided, Record::Splitting { .. }) => Progress::OnTheWay,
+            (Self::SplitCancelled, Record::Owned { .. }) => complete,
+            (Self::SplitCancelled, Record::Splitting { .. }) => Progress::Pending,
             // One entry has deleted both.
             (Self::Merged(right), Record::Deleted)
                 if table.get(right) == Some(row)
@@ -143,7 +145,7 @@ impl Goal {
             {
                 complete
             }
-            (Self::Unloaded | Self::Divided(_) | Self::Undivided | Self::Merged(_), _) => {
+            (Self::Unloaded | Self::Split(_) | Self::SplitCancelled | Self::Merged(_), _) => {
                 Progress::Superseded
             }
         }

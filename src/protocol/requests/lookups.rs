@@ -11,34 +11,34 @@ use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::ownership::holdings::Holdings;
 use crate::protocol::requests::Requests;
-use crate::protocol::requests::waiting_lookups::Question;
+use crate::protocol::requests::waiting_lookups::Lookup;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row, View};
 use crate::table::Destination;
 
 impl Requests<'_> {
     /// Answers a new lookup, or lets it wait.
-    pub(crate) fn begin_lookup(&mut self, ticket: Ticket, question: Question) {
-        if !self.look_up(ticket, question) {
+    pub(crate) fn begin_lookup(&mut self, ticket: Ticket, lookup: Lookup) {
+        if !self.answer_or_wait(ticket, lookup) {
             self.output.counters.look_ups_deferred += 1;
         }
     }
 
     /// Whether the lookup is answered; if not, it waits.
-    fn look_up(&mut self, ticket: Ticket, question: Question) -> bool {
-        let answer = self.try_answer(&question);
+    fn answer_or_wait(&mut self, ticket: Ticket, lookup: Lookup) -> bool {
+        let answer = self.try_answer(&lookup);
         let answered = answer.is_some();
-        if let (Some(Answer::Refused(Refused::NotReady)), Question::Locate(namespace, key)) =
-            (&answer, &question)
+        if let (Some(Answer::Refused(Refused::NotReady)), Lookup::Locate(namespace, key)) =
+            (&answer, &lookup)
         {
             self.deferred.add_key(self.view, namespace, *key);
         }
         match answer {
             Some(answer) => self.output.answer_lookup(ticket, answer),
             None => {
-                let bundle = question.bundle(self.view);
+                let bundle = lookup.bundle(self.view);
                 self.bundles.runs.waiting.prioritize(&bundle);
-                self.lookups.wait(ticket, question, bundle);
+                self.lookups.wait(ticket, lookup, bundle);
             }
         }
         answered
@@ -46,8 +46,8 @@ impl Requests<'_> {
 
     /// Answers the lookups of a bundle, as far as that is possible.
     pub(crate) fn check_lookups(&mut self, bundle: &BundleId) {
-        for (ticket, question) in self.lookups.take(bundle) {
-            self.look_up(ticket, question);
+        for (ticket, lookup) in self.lookups.take(bundle) {
+            self.answer_or_wait(ticket, lookup);
         }
     }
 
@@ -59,7 +59,7 @@ impl Requests<'_> {
     }
 
     /// The answer; none while the lookup has to wait.
-    fn try_answer(&mut self, question: &Question) -> Option<Answer> {
+    fn try_answer(&mut self, lookup: &Lookup) -> Option<Answer> {
         let view = self.view;
         if !view.reads() {
             return Some(Answer::Unknown { last_seen: None });
@@ -67,8 +67,8 @@ impl Requests<'_> {
         if !view.caught_up {
             return Some(Answer::Refused(Refused::NotReady));
         }
-        match question {
-            Question::Owner(bundle) => match view.table.get(bundle) {
+        match lookup {
+            Lookup::Owner(bundle) => match view.table.get(bundle) {
                 Some(_) if self.check_available(bundle).is_err() => {
                     let bundle = bundle.clone();
                     Some(Answer::Nobody { bundle })
@@ -81,7 +81,7 @@ impl Requests<'_> {
                     covering: view.table.covering(bundle),
                 })),
             },
-            Question::Locate(namespace, key) => {
+            Lookup::Locate(namespace, key) => {
                 let Some((bundle, row)) = view.table.at_key(namespace, *key) else {
                     return self.create_for_lookup(namespace);
                 };
@@ -112,7 +112,7 @@ impl Requests<'_> {
         }
     }
 
-    /// There is no such namespace: creates it, if the configuration says so, and waits.
+    /// There is no such namespace: creates it, if the configuration allows that, and waits.
     fn create_for_lookup(&mut self, namespace: &Namespace) -> Option<Answer> {
         let view = self.view;
         let namespace = namespace.clone();
@@ -164,10 +164,9 @@ pub(crate) fn served_at(
     matches!(answer, Answer::Served { .. }).then_some(answer)
 }
 
-/// The broker that serves a bundle, as its row says; none while a lookup has to wait, because the
-/// bundle is on its way. A broker is named only if it lives: otherwise the leader finds another one
-/// first. This broker names itself only when it would say of the bundle that it is its own, as
-/// [`Holdings::is_mine`] does. `clock` is read only for that.
+/// The broker that serves a bundle, according to its row. `None` while the bundle is in flight or
+/// its owner is dead. This broker names itself only when [`Holdings::is_mine`] would, and `clock`
+/// is read only for that.
 fn server_of(
     view: &BrokerView,
     holdings: &Holdings,
@@ -199,7 +198,7 @@ fn server_of(
     let serves = if server.broker == view.me {
         // What an earlier session of this broker held may be another broker's by now.
         let is_held = view.holder() == Some(server) && holdings.serves(bundle, server.session);
-        is_held && view.is_certain(clock())
+        is_held && view.has_valid_lease(clock())
     } else {
         view.members.list()?.is_alive(server.session)
     };

@@ -7,8 +7,8 @@ use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::touched::Touched;
-use crate::protocol::requests::given_away::GivenAway;
 use crate::protocol::requests::goal::{Goal, Progress, Steering, Subject};
+use crate::protocol::requests::outgoing::OutgoingBundles;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Phase, State};
 use serving::{Finishing, Wait};
@@ -40,13 +40,13 @@ pub(crate) struct Drain {
     pub(crate) is_marked: bool,
     /// Whether the broker was already drained, and so may have given bundles away long ago.
     pub(crate) is_repeated: bool,
-    pub(crate) given_away: GivenAway,
+    pub(crate) outgoing: OutgoingBundles,
 }
 
 #[derive(Debug)]
 struct Operation {
     subject: Subject,
-    /// Whether its entry counts. Until then the row says nothing about it.
+    /// Whether its entry was accepted. Until then the row does not reflect it.
     accepted: bool,
     tickets: BTreeSet<Ticket>,
     /// When it was first checked.
@@ -98,7 +98,7 @@ impl Operations {
         self.by_subject.get(subject).copied()
     }
 
-    pub(crate) fn find_of_bundle(&self, bundle: &BundleId, goal: &Goal) -> Option<OperationId> {
+    pub(crate) fn find_for_bundle(&self, bundle: &BundleId, goal: &Goal) -> Option<OperationId> {
         self.find_goal(bundle, |other| other == goal)
     }
 
@@ -107,14 +107,18 @@ impl Operations {
         self.find_goal(bundle, |goal| matches!(goal, Goal::OwnedBy(_)))
     }
 
-    fn find_goal(&self, bundle: &BundleId, is_it: impl Fn(&Goal) -> bool) -> Option<OperationId> {
+    fn find_goal(
+        &self,
+        bundle: &BundleId,
+        is_match: impl Fn(&Goal) -> bool,
+    ) -> Option<OperationId> {
         let mut ids = self.by_bundle.get(bundle)?.iter();
         let found = ids.find(|id| {
             // One that is finishing has passed its goal, and the bundle may have changed since.
             self.all.get(id).is_some_and(|operation| {
                 operation.finishing.is_none()
                     && operation.steering.is_none()
-                    && matches!(&operation.subject, Subject::Bundle(_, goal) if is_it(goal))
+                    && matches!(&operation.subject, Subject::Bundle(_, goal) if is_match(goal))
             })
         });
         found.copied()
@@ -177,8 +181,8 @@ impl Operations {
         }
     }
 
-    /// Lets a request go, and returns what it was about. The operation continues, unless it is
-    /// steered or only waits.
+    /// Removes a waiting request, and returns what it was about. The operation continues, unless it
+    /// is steered or only waits.
     pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Subject> {
         let id = self.by_ticket.remove(&ticket)?;
         let operation = self.all.get_mut(&id)?;
@@ -284,7 +288,7 @@ impl Operations {
         }
     }
 
-    /// Answers an operation if its bundle's row says that it is complete or superseded.
+    /// Answers an operation if its bundle's row shows that it is complete or superseded.
     pub(crate) fn check(&mut self, view: &BrokerView, output: &mut Output, id: OperationId) {
         if let Some(operation) = self
             .all
@@ -305,7 +309,7 @@ impl Operations {
         };
         let row = view.table.get(bundle);
         match goal.progress(&view.table, bundle, row) {
-            Progress::OnTheWay => {}
+            Progress::Pending => {}
             Progress::Complete(position) => {
                 // If the row is gone, the last entry read has completed it.
                 let read = view.table.next().previous();
@@ -327,7 +331,7 @@ impl Operations {
                         vec![bundle.clone()]
                     }
                     Goal::Served => vec![bundle.clone()],
-                    Goal::Divided(cuts) => bundle.children(cuts).collect(),
+                    Goal::Split(cuts) => bundle.children(cuts).collect(),
                     Goal::Merged(right) => Vec::from_iter(bundle.merged_with(right)),
                     _ => Vec::new(),
                 };

@@ -87,7 +87,7 @@ impl Requests<'_> {
                 _ => self.next_step(bundle, row, &goal, steering),
             });
             match (step, row) {
-                // A rejection brings the broker back here, because the party may miss the request.
+                // A rejection triggers another attempt, because the party may miss the request.
                 (Step::Append(next), Some(row)) => {
                     let sent = Some((row.version, view.now));
                     (self.operations).set_steering(id, Some(Steering { sent, ..steering }));
@@ -116,7 +116,8 @@ impl Requests<'_> {
             record if *record == arrival => Step::Follow,
             // Only `resume` and a transfer end a suspension.
             Record::Assigning { destination }
-                if target.is_none() && Destination::of(destination) == Destination::Suspended =>
+                if target.is_none()
+                    && Destination::from_name(destination) == Destination::Suspended =>
             {
                 Step::Follow
             }

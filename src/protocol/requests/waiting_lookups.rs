@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What a lookup asks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum Lookup {
     Owner(BundleId),
     Locate(Namespace, u32),
 }
 
-impl Question {
-    /// The bundle that it is about, as the table is; one of all keys if there is no such namespace.
+impl Lookup {
+    /// The bundle that it refers to in the current table, or the full key range if the namespace
+    /// does not exist.
     pub(crate) fn bundle(&self, view: &BrokerView) -> BundleId {
         match self {
             Self::Owner(bundle) => bundle.clone(),
@@ -28,7 +29,7 @@ impl Question {
 /// The lookups that wait.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingLookups {
-    waiting: BTreeMap<Ticket, (Question, BundleId)>,
+    waiting: BTreeMap<Ticket, (Lookup, BundleId)>,
     by_bundle: IdMap<BundleId, BTreeSet<Ticket>>,
     /// Bundles whose lookups are to be checked.
     touched: BTreeSet<BundleId>,
@@ -55,9 +56,9 @@ impl WaitingLookups {
     pub(crate) fn located(&self) -> impl Iterator<Item = (&Namespace, u32)> {
         self.waiting
             .values()
-            .filter_map(|(question, _)| match question {
-                Question::Locate(namespace, key) => Some((namespace, *key)),
-                Question::Owner(_) => None,
+            .filter_map(|(lookup, _)| match lookup {
+                Lookup::Locate(namespace, key) => Some((namespace, *key)),
+                Lookup::Owner(_) => None,
             })
     }
 
@@ -75,26 +76,26 @@ impl WaitingLookups {
         self.waiting.len()
     }
 
-    pub(crate) fn wait(&mut self, ticket: Ticket, question: Question, bundle: BundleId) {
+    pub(crate) fn wait(&mut self, ticket: Ticket, lookup: Lookup, bundle: BundleId) {
         let tickets = self.by_bundle.entry(bundle.clone()).or_default();
         tickets.insert(ticket);
-        self.waiting.insert(ticket, (question, bundle));
+        self.waiting.insert(ticket, (lookup, bundle));
     }
 
-    /// Lets a lookup go.
-    pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Question> {
-        let (question, bundle) = self.waiting.remove(&ticket)?;
+    /// Removes a waiting lookup.
+    pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Lookup> {
+        let (lookup, bundle) = self.waiting.remove(&ticket)?;
         if let Some(tickets) = self.by_bundle.get_mut(&bundle) {
             tickets.remove(&ticket);
             if tickets.is_empty() {
                 self.by_bundle.remove(&bundle);
             }
         }
-        Some(question)
+        Some(lookup)
     }
 
-    /// Takes out the lookups of a bundle.
-    pub(crate) fn take(&mut self, bundle: &BundleId) -> Vec<(Ticket, Question)> {
+    /// Removes the lookups of a bundle.
+    pub(crate) fn take(&mut self, bundle: &BundleId) -> Vec<(Ticket, Lookup)> {
         let tickets = self.by_bundle.get(bundle).cloned().unwrap_or_default();
         let taken = tickets.into_iter();
         taken
@@ -102,11 +103,11 @@ impl WaitingLookups {
             .collect()
     }
 
-    /// Takes out all lookups.
-    pub(crate) fn drain(&mut self) -> Vec<(Ticket, Question)> {
+    /// Removes all lookups.
+    pub(crate) fn drain(&mut self) -> Vec<(Ticket, Lookup)> {
         let all = std::mem::take(self).waiting;
         all.into_iter()
-            .map(|(ticket, (question, _))| (ticket, question))
+            .map(|(ticket, (lookup, _))| (ticket, lookup))
             .collect()
     }
 }

@@ -3,7 +3,7 @@
 use crate::clock::Tick;
 use crate::ids::SessionToken;
 
-/// How far this broker has left.
+/// The state of this broker's drain or shutdown.
 #[derive(Debug, Default)]
 pub(crate) struct Leaving {
     /// Whether a command drains this broker: it takes no bundles and gives away those that it has,
@@ -20,8 +20,8 @@ pub(crate) struct Leaving {
 
 #[derive(Debug)]
 struct Closing {
-    /// The first member list that was asked for after closing began. Bundles are handed over from
-    /// then on: a broker that left meanwhile must not get one.
+    /// The first member list requested after closing began. Bundles are handed over from then on: a
+    /// broker that left meanwhile must not get one.
     listed_from: u64,
     /// Whether that list has come.
     hands_over: bool,
@@ -34,8 +34,8 @@ pub(crate) enum Phase {
     /// Handovers are prepared.
     Preparing,
     /// There is no time left to prepare them.
-    Hurrying,
-    /// There is no time left for the log: all bundles are released, whatever their rows say.
+    SkippingPrepares,
+    /// There is no time left for the log: all bundles are released, regardless of their rows.
     Releasing,
     /// The remaining releases start, regardless of the limit on concurrent hooks.
     Ending,
@@ -43,7 +43,7 @@ pub(crate) enum Phase {
 }
 
 impl Leaving {
-    /// Begins to close; `next_list` is the next member list that will be asked for.
+    /// Begins to close; `next_list` is the next member list to be requested.
     pub(crate) fn begin_closing(&mut self, next_list: u64) {
         self.closing = Some(Closing {
             listed_from: next_list,
@@ -52,7 +52,7 @@ impl Leaving {
         });
     }
 
-    /// A member list shows the live session as leaving. True if the broker begins to be drained.
+    /// A member list shows the live session as leaving. Returns whether that starts a drain.
     pub(crate) fn on_mark(&mut self, session: SessionToken) -> bool {
         let begins = self.undraining != Some(session) && !self.is_leaving();
         self.is_drained |= begins;
@@ -74,7 +74,7 @@ impl Leaving {
         ends
     }
 
-    /// A member list has come; true if bundles are handed over from this one on.
+    /// Handles a member list. Returns whether it starts the handovers.
     pub(crate) fn on_members(&mut self, request: u64) -> bool {
         let Some(closing) = &mut self.closing else {
             return false;
@@ -97,8 +97,8 @@ impl Leaving {
             .is_some_and(|closing| closing.phase >= phase)
     }
 
-    pub(crate) fn hurries(&self) -> bool {
-        self.has_reached(Phase::Hurrying)
+    pub(crate) fn skips_prepares(&self) -> bool {
+        self.has_reached(Phase::SkippingPrepares)
     }
 
     pub(crate) fn stops_serving(&self) -> bool {

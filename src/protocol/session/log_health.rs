@@ -53,7 +53,7 @@ impl LogHealth {
     }
 
     /// Whether it has read nothing since it stalled, and so cannot know which bundles it holds.
-    pub(crate) fn is_blind(&self) -> bool {
+    pub(crate) fn has_read_nothing(&self) -> bool {
         (self.stall.as_ref()).is_some_and(|stall| stall.read_to == self.read_to)
     }
 

@@ -35,19 +35,19 @@ pub(crate) struct MemberList {
     has_joined: bool,
     /// When it last showed another one. No list shows this broker's own departure.
     restarted_at: Option<Tick>,
-    /// When to ask in turn again. Earlier timers are leftovers of sessions before.
+    /// When the next periodic request is due. Earlier timers are left over from previous sessions.
     pub(crate) ask_at: Tick,
-    /// The list asked for because a member came or went, until it comes.
-    hurried: Option<u64>,
-    /// Whether another member came or went since then.
+    /// The outstanding request that a membership change has triggered.
+    urgent_request: Option<u64>,
+    /// Whether the membership has changed again since then.
     again: bool,
     /// How far the table had read when each open request was sent.
     read_to: BTreeMap<u64, Position>,
 }
 
-/// What a new list brings.
-pub(crate) struct NewList {
-    /// How far the table had read when the list was asked for.
+/// The changes in a new member list.
+pub(crate) struct ListUpdate {
+    /// How far the table had read when the list was requested.
     pub(crate) read_to: Position,
     /// Whether it differs from the list before.
     pub(crate) changed: bool,
@@ -62,7 +62,7 @@ impl MemberList {
         self.list.as_ref()
     }
 
-    /// Whether a broker may get bundles: it lives, and does not leave.
+    /// Whether a broker may get bundles: it is alive and not leaving.
     pub(crate) fn has_destination(&self, broker: &BrokerId) -> bool {
         self.destinations.binary_search(broker).is_ok()
     }
@@ -71,7 +71,7 @@ impl MemberList {
         &self.destinations
     }
 
-    /// Whether the list was asked for after the entry at `position` was read. Then it has every
+    /// Whether the list was requested after the entry at `position` was read. Then it has every
     /// live broker that the entry names.
     pub(crate) fn is_newer_than(&self, position: Position) -> bool {
         position < self.answered_at
@@ -116,36 +116,36 @@ impl MemberList {
         self.requests > 0 && self.requests < self.current_from
     }
 
-    /// Asks for a list at once, since a member came or went. Until the answer is there, all that
-    /// come and go cause one more request together: a backlog must not flood the registry.
-    pub(crate) fn request_at_once(&mut self, read_to: Position, output: &mut Output) {
-        if self.hurried.is_some() {
+    /// Requests a list after a membership change. Further changes before the answer are coalesced
+    /// into one more request, so that a backlog cannot flood the registry.
+    pub(crate) fn request_now(&mut self, read_to: Position, output: &mut Output) {
+        if self.urgent_request.is_some() {
             self.again = true;
         } else {
-            self.hurried = Some(self.request(read_to, output));
+            self.urgent_request = Some(self.request(read_to, output));
         }
     }
 
-    /// Asks for the list whose turn it is.
-    pub(crate) fn request_in_turn(&mut self, read_to: Position, output: &mut Output) {
-        // If the answer to a hurried request was lost, this one replaces it.
-        (self.hurried, self.again) = (None, false);
+    /// Sends the periodic request.
+    pub(crate) fn request_periodic(&mut self, read_to: Position, output: &mut Output) {
+        // If the answer to an urgent request was lost, this one replaces it.
+        (self.urgent_request, self.again) = (None, false);
         self.request(read_to, output);
     }
 
-    /// Takes a list, unless it failed or a newer one is known.
+    /// Accepts a list, unless it failed or a newer one is known.
     pub(crate) fn on_answer(
         &mut self,
         request: u64,
         result: Result<Members, Error>,
         read_to_now: Position,
         output: &mut Output,
-    ) -> Option<NewList> {
+    ) -> Option<ListUpdate> {
         let read_to = self.read_to.remove(&request);
-        if self.hurried == Some(request) {
-            self.hurried = None;
+        if self.urgent_request == Some(request) {
+            self.urgent_request = None;
             if std::mem::take(&mut self.again) {
-                self.request_at_once(read_to_now, output);
+                self.request_now(read_to_now, output);
             }
         }
         let (Ok(list), Some(read_to)) = (result, read_to) else {
@@ -174,7 +174,7 @@ impl MemberList {
         let has_arrival = after.any(|(session, info)| !info.draining && is_new(session));
         self.answered_at = read_to;
         self.set(list);
-        Some(NewList {
+        Some(ListUpdate {
             read_to,
             changed,
             has_departure,
@@ -203,8 +203,8 @@ impl MemberList {
 
     /// Records who has come and gone. `is_leaving`: a broker that is not a destination still holds
     /// bundles.
-    pub(crate) fn note_changes(&mut self, now: Tick, news: &NewList, is_leaving: bool) {
-        if news.has_departure {
+    pub(crate) fn record_changes(&mut self, now: Tick, update: &ListUpdate, is_leaving: bool) {
+        if update.has_departure {
             let last = self.last_departure.max(self.restarted_at);
             let gap = last.map(|last| now.since(last));
             if std::mem::take(&mut self.has_arrival) {
@@ -213,9 +213,9 @@ impl MemberList {
                 self.restart_gap = self.restart_gap.and(self.restart_gap.max(gap));
             }
         }
-        if news.has_departure || is_leaving {
+        if update.has_departure || is_leaving {
             self.last_departure = Some(now);
         }
-        self.has_arrival |= news.has_arrival;
+        self.has_arrival |= update.has_arrival;
     }
 }

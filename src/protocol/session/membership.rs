@@ -8,7 +8,7 @@ use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::session::members::MemberList;
-use crate::protocol::session::{Alive, Session};
+use crate::protocol::session::{LiveSession, Session};
 use crate::registry::Registration;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ impl Membership<'_> {
             return;
         }
         if self.session.name_is_taken(self.me, self.members.list()) {
-            return self.ask_for_name(self.config.renew_interval());
+            return self.check_name_is_free(self.config.renew_interval());
         }
         self.output.call(RegistryCall::Register(self.registration));
         // If no answer comes, ask again once a session begun by this request would be over.
@@ -47,25 +47,25 @@ impl Membership<'_> {
         }
     }
 
-    /// Plans to register after a while, and not before.
+    /// Schedules the next registration after `wait`.
     pub(crate) fn register_after(&mut self, wait: Duration) {
         self.session.register_at = self.now.after(wait);
         self.output.set(self.session.register_at, Timer::Register);
     }
 
-    /// Asks for a member list, to see whether this broker's name is free. Registers when the list
-    /// says so, or after a while.
-    pub(crate) fn ask_for_name(&mut self, wait: Duration) {
+    /// Asks for a member list, to see whether this broker's name is free. Registers if it is, or
+    /// retries after `wait`.
+    pub(crate) fn check_name_is_free(&mut self, wait: Duration) {
         let request = self.members.request(self.read_to, self.output);
-        self.session.asks_for_name = Some(request);
+        self.session.name_check = Some(request);
         self.register_after(wait);
     }
 
-    /// A member list has come, asked for as `request`: it may say that the name is free.
+    /// Registers if the list that answers `request` shows that the name is free.
     pub(crate) fn register_if_free(&mut self, request: u64) {
-        let asked = self.session.asks_for_name;
+        let asked = self.session.name_check;
         if asked.is_some_and(|asked| request >= asked) {
-            self.session.asks_for_name = None;
+            self.session.name_check = None;
             if !self.session.name_is_taken(self.me, self.members.list()) {
                 self.register();
             }
@@ -74,7 +74,7 @@ impl Membership<'_> {
 
     /// Begins the session that a request sent at `sent_at` has given.
     pub(crate) fn begin_session(&mut self, token: SessionToken, sent_at: Tick) {
-        self.session.begin(Alive {
+        self.session.begin(LiveSession {
             holder: Holder::new(self.me.clone(), token),
             since: self.now,
             renew_at: sent_at,
@@ -82,7 +82,7 @@ impl Membership<'_> {
             listed_from: self.members.next_request(),
         });
         self.renew_after(sent_at);
-        self.list_members_in_turn();
+        self.list_members_periodically();
     }
 
     pub(crate) fn renew_if_due(&mut self) {
@@ -90,7 +90,7 @@ impl Membership<'_> {
         let due = alive.filter(|alive| alive.renew_at <= self.now);
         if let Some(token) = due.map(|alive| alive.holder.session) {
             self.output.call(RegistryCall::Renew(token));
-            // Renew in turn, whatever becomes of this request: it may get no answer.
+            // Schedule the next renewal now, because this request may get no answer.
             self.renew_after(self.now);
         }
     }
@@ -116,21 +116,21 @@ impl Membership<'_> {
         self.members.request(self.read_to, self.output)
     }
 
-    /// Lists the members at once, since one came or went.
-    pub(crate) fn list_members_at_once(&mut self) {
-        self.members.request_at_once(self.read_to, self.output);
+    /// Lists the members immediately, after a membership change.
+    pub(crate) fn list_members_now(&mut self) {
+        self.members.request_now(self.read_to, self.output);
     }
 
-    /// Lists the members, and again in turn.
-    fn list_members_in_turn(&mut self) {
+    /// Lists the members, and schedules the next periodic request.
+    fn list_members_periodically(&mut self) {
         if self.session.token().is_some() {
-            self.members.request_in_turn(self.read_to, self.output);
+            self.members.request_periodic(self.read_to, self.output);
             self.members.ask_at = self.now.after(self.config.renew_interval());
             self.output.set(self.members.ask_at, Timer::Members);
         }
     }
 
-    /// Lists the members ahead of their turn if a session may expire before it.
+    /// Lists the members early if a session may expire before the next periodic request.
     pub(crate) fn list_members_at_expiry(&mut self) {
         let Some(left) = self.members.list().and_then(Members::next_expiry) else {
             return;
@@ -146,7 +146,7 @@ impl Membership<'_> {
 
     pub(crate) fn list_members_if_due(&mut self) {
         if self.members.ask_at <= self.now {
-            self.list_members_in_turn();
+            self.list_members_periodically();
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::protocol::io::startup::Startup;
 use crate::protocol::session::leaving::Leaving;
 use crate::protocol::session::log_health::LogHealth;
 use crate::protocol::session::members::MemberList;
-use crate::protocol::session::{Alive, Session};
+use crate::protocol::session::{LiveSession, Session};
 use crate::protocol::signals::SessionSignal;
 use crate::state::{OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, View};
 use crate::table::{Destination, Error, Table};
@@ -21,14 +21,14 @@ pub(crate) struct BrokerView {
     pub(crate) me: BrokerId,
     pub(crate) config: Config,
     pub(crate) now: Tick,
-    /// The time of day at a moment, if it was told. For people only.
+    /// The last wall-clock time from the driver, and when it arrived. Used only for display.
     pub(crate) wall_clock: Option<(Tick, UnixTime)>,
     pub(crate) table: Table,
     /// Whether the log has been read to its end once. Nothing is appended before.
     pub(crate) caught_up: bool,
-    /// Why the log can be applied no further, if so.
+    /// The error that stopped entries from being applied.
     pub(crate) stopped: Option<Error>,
-    /// Whether the log can be read no further.
+    /// Whether reading the log has failed permanently.
     pub(crate) read_failed: bool,
     /// The processes of earlier sessions than this one are certainly gone: the log was opened for
     /// writing since, which the system allows to one process at a time.
@@ -64,7 +64,7 @@ impl BrokerView {
         }
     }
 
-    /// The time of day, as far as it was told.
+    /// The estimated wall-clock time, if the driver has provided one.
     pub(crate) fn time_of_day(&self) -> Option<UnixTime> {
         let (then, time) = self.wall_clock?;
         Some(time.after(self.now.since(then)))
@@ -81,15 +81,15 @@ impl BrokerView {
     }
 
     /// Until when this broker may act, if it may at all.
-    pub(crate) fn certain_until(&self) -> Option<Tick> {
+    pub(crate) fn lease_deadline(&self) -> Option<Tick> {
         let knows = self.caught_up && self.reads() && self.members.list().is_some();
-        let until = self.session.certain_until();
+        let until = self.session.lease_deadline();
         until.filter(|_| knows && !self.leaving.is_closed())
     }
 
     /// Whether this broker may act at `now`.
-    pub(crate) fn is_certain(&self, now: Tick) -> bool {
-        self.certain_until().is_some_and(|until| now < until)
+    pub(crate) fn has_valid_lease(&self, now: Tick) -> bool {
+        self.lease_deadline().is_some_and(|until| now < until)
     }
 
     /// Whether this broker may act, and can append.
@@ -99,12 +99,12 @@ impl BrokerView {
 
     pub(crate) fn is_ready_at(&self, now: Tick) -> bool {
         // An older member list may lack this process, so that placement would not choose it.
-        let is_listed = |own: &Alive| {
+        let is_listed = |own: &LiveSession| {
             let listed = || self.members.list()?.session_of(&self.me);
             let is_own = |session| session == own.holder.session || self.session.was_mine(session);
             own.listed_from <= self.members.answered() || listed().is_some_and(is_own)
         };
-        self.is_certain(now)
+        self.has_valid_lease(now)
             && self.session.alive().is_some_and(is_listed)
             && !self.log.is_stalled()
             && self.leaving.isolated_until.is_none()
@@ -231,7 +231,7 @@ impl BrokerView {
     /// Whether the log shows that the owner of a bundle is still opening it.
     pub(crate) fn is_opening(&self, bundle: &BundleId) -> bool {
         let offered = self.table.offer(bundle).and_then(Offer::destination);
-        offered.map(Destination::of) == Some(Destination::Opening)
+        offered.map(Destination::from_name) == Some(Destination::Opening)
     }
 
     /// The bundles that the live session holds, in order.

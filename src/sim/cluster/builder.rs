@@ -19,7 +19,7 @@ use super::runtime::trace::Trace;
 use super::state::{Balancing, LoadReports, SimulatedCluster, Upgrade};
 use super::workload::client_request::Clients;
 use super::workload::config::Workload;
-use crate::channel::{self, AsyncHandler, HookTask, OwnershipHandler, polled_once};
+use crate::channel::{self, AsyncHandler, HookTask, OwnershipHandler, inline_handler};
 use crate::clock::{Clock, ManualClock, Tick};
 use crate::ids::{BrokerId, LogId};
 use crate::log::{MemberLog, MemoryLog};
@@ -139,7 +139,7 @@ impl Builder {
         mut make: impl FnMut() -> H + Send + 'static,
     ) -> Self {
         self.with_async_hooks(broker.clone())
-            .handled_by(broker, move || polled_once(make()))
+            .handled_by(broker, move || inline_handler(make()))
     }
 
     /// Adds a broker with [jobs](channel::Builder::run). For each of its processes, `configure`
@@ -264,6 +264,7 @@ impl Builder {
 
     /// Sets the [protocol version](crate::channel::Builder::rules) that brokers announce. Version 2
     /// enables prepared handovers and merges. Default: 1.
+    #[doc(alias = "protocol_version")]
     pub const fn rules(mut self, version: u32) -> Self {
         self.rules = version;
         self

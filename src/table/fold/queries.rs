@@ -63,7 +63,7 @@ impl Table {
 
     /// The rows after a bundle, or all rows, ordered by namespace and range.
     pub fn rows_after(&self, last: Option<&BundleId>) -> impl Iterator<Item = (&BundleId, &Row)> {
-        let same = last.map(|last| self.rows.of(last.namespace(), Some(last.range())));
+        let same = last.map(|last| self.rows.in_namespace(last.namespace(), Some(last.range())));
         let namespaces = match last {
             Some(last) => Bound::Excluded(last.namespace()),
             None => Bound::Unbounded,
@@ -74,7 +74,7 @@ impl Table {
             .range::<Namespace, _>((namespaces, Bound::Unbounded));
         same.into_iter()
             .flatten()
-            .chain(later.flat_map(|(namespace, _)| self.rows.of(namespace, None)))
+            .chain(later.flat_map(|(namespace, _)| self.rows.in_namespace(namespace, None)))
     }
 
     /// How many rows there are.

@@ -33,7 +33,7 @@ impl View for Table {
         &'a self,
         namespace: &Namespace,
     ) -> Box<dyn Iterator<Item = (&'a BundleId, &'a Row)> + 'a> {
-        Box::new(self.rows.of(namespace, None))
+        Box::new(self.rows.in_namespace(namespace, None))
     }
 
     fn session_of(&self, broker: &BrokerId) -> Option<SessionToken> {

@@ -85,7 +85,7 @@ impl Log {
         let applied = self.table.apply(self.table.next(), &entry);
         let changes = applied.unwrap().unwrap().outcome.unwrap();
         let author = Some(&entry.author.broker);
-        let decode = |change| Transition::of(change, previous.as_ref(), author, &self.table);
+        let decode = |change| Transition::decode(change, previous.as_ref(), author, &self.table);
         assert_eq!(Vec::from_iter(changes.iter().map(decode)), expected);
     }
 

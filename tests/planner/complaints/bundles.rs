@@ -3,7 +3,7 @@
 
 use super::BOTH;
 use crate::support::load::{broker, bundle, bundle_load, bytes};
-use crate::support::shedding::{carry_out_to, cluster, leave, plan, rule, sources, verdict_of};
+use crate::support::shedding::{apply_plan_to, cluster, leave, plan, rule, sources, verdict_of};
 use deedbook::ids::{BundleId, Namespace};
 use deedbook::planner::avg::{self, AvgShedder};
 use deedbook::planner::overload::{Config, OverloadShedder};
@@ -146,7 +146,7 @@ fn reference_mode_oscillates_a_huge_bundle() {
             } else {
                 "a"
             };
-            carry_out_to(&mut load, &plan, to);
+            apply_plan_to(&mut load, &plan, to);
         }
         let expected = if mode == Mode::Reference { 10 } else { 0 };
         assert_eq!(moves, expected, "{mode:?}");

@@ -2,7 +2,7 @@
 
 use super::BOTH;
 use crate::support::load::broker;
-use crate::support::shedding::{carry_out_to, cluster, leave, plan, rule, sources, verdict_of};
+use crate::support::shedding::{apply_plan_to, cluster, leave, plan, rule, sources, verdict_of};
 use deedbook::planner::threshold::{Config, ThresholdShedder};
 use deedbook::planner::{ClusterLoad, Mode, Resource};
 
@@ -229,7 +229,7 @@ fn idle_broker_does_not_become_the_hot_one() {
     for _ in 0..50 {
         let plan = plan(&mut shedder, &load);
         assert_eq!(leave(&plan, "d"), 0);
-        carry_out_to(&mut load, &plan, "d");
+        apply_plan_to(&mut load, &plan, "d");
     }
     let filled = load.brokers[&broker("d")].bundles.len();
     assert!((45..=60).contains(&filled), "{filled}");

@@ -2,8 +2,8 @@
 
 use super::service::{Service, planner};
 use crate::support::load::{carry_out, settle};
-use crate::support::made_up_load::{below, cluster, follows, for_each_seed};
 use crate::support::namespace;
+use crate::support::random_load::{below, cluster, follows, for_each_seed};
 use deedbook::planner::payback::Places;
 use deedbook::planner::{Constraints, Shedder};
 

@@ -2,7 +2,7 @@
 
 use super::{MIB, bundle, cluster, messages, slice, whole_range};
 use crate::support;
-use crate::support::book::{Book, lower};
+use crate::support::book::{TestLog, lower};
 use deedbook::balance::{Splitter, find_cuts};
 use deedbook::ids::{BrokerId, BundleId, KeyRange};
 use deedbook::planner::split::{
@@ -298,7 +298,7 @@ fn traffic_cuts_keep_keys_together_and_ignore_idle_topics() {
 /// longer the owner.
 #[test]
 fn split_request_carries_the_row_version() {
-    let book = Book::with_owner();
+    let book = TestLog::with_owner();
     let parent = lower();
     let mut load = cluster(&[(parent.clone(), hot(9))]);
     let reported = load
@@ -385,7 +385,7 @@ fn configured_positions_cut_the_bundles_that_contain_them() {
 /// of bundles of its namespace matter.
 #[test]
 fn bundle_can_be_cut_on_request() {
-    let book = Book::with_owner();
+    let book = TestLog::with_owner();
     let parent = lower();
     let cut = |config, topics: &[TopicLoad], table| {
         find_cuts(&SplitStrategy::new(config).unwrap(), &parent, topics, table)

@@ -93,9 +93,9 @@ fn at_rest(setting: &Setting) -> Case {
     let name_elsewhere = on(0, |channel, request| {
         is_elsewhere(&by_name(channel, &request.name))
     });
-    let goal = |of| Goal {
+    let goal = |subject| Goal {
         figure: ONE_THREAD,
-        of,
+        of: subject,
         to: BASELINE,
         bound: Bound::AtMost(2.0),
     };

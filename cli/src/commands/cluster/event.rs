@@ -67,7 +67,7 @@ impl Event {
         let row = change.after.as_ref()?;
         let (kind, text) = match &row.record {
             Record::Free => ("free", "is free".to_owned()),
-            Record::Assigning { destination } => match Destination::of(destination) {
+            Record::Assigning { destination } => match Destination::from_name(destination) {
                 Destination::Broker(to) => ("assigning", format!("is assigned to {to}")),
                 _ => ("assigning", format!("is {}", describe_record(&row.record))),
             },
@@ -77,7 +77,7 @@ impl Event {
             }
             Record::Releasing { source, .. } => {
                 let mut text = format!("is being released by {}", source.broker);
-                let to = row.record.destination().map(Destination::of);
+                let to = row.record.destination().map(Destination::from_name);
                 text.extend(
                     to.and_then(Destination::broker)
                         .map(|to| format!(", for {to}")),

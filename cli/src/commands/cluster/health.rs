@@ -73,7 +73,7 @@ impl Hooks {
                     continue;
                 };
                 let holder = record.holder().map(|holder| &holder.broker);
-                let next = record.destination().map(Destination::of);
+                let next = record.destination().map(Destination::from_name);
                 let hook = match (record.state(), next) {
                     (State::Releasing, _) => Some("release"),
                     (State::Free | State::Deleted, _) | (_, Some(Destination::Suspended)) => {

@@ -263,7 +263,7 @@ impl Overview {
 }
 
 fn is_suspended(row: &Row) -> bool {
-    let destination = row.record.destination().map(Destination::of);
+    let destination = row.record.destination().map(Destination::from_name);
     row.record.holder().is_none() && destination == Some(Destination::Suspended)
 }
 

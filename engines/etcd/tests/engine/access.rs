@@ -1,6 +1,6 @@
 //! Servers with access control: passwords, and certificates on both sides.
 
-use crate::servers::line::Lines;
+use crate::servers::line::Proxies;
 use crate::servers::{Etcd, free_port, patient, until};
 use deedbook::ids::Position;
 use deedbook::log::{Append, AppendError, Guard, TailItem};
@@ -167,11 +167,15 @@ fn refusal_after_a_timeout_leaves_the_outcome_unknown() {
     let etcd = Etcd::one();
     add_user(&etcd, "writer", PermissionType::Readwrite);
     enable_auth(&etcd);
-    let (deaf, late) = (Lines::default(), Lines::default());
+    let (deaf, late) = (Proxies::default(), Proxies::default());
     let server = etcd.endpoints().remove(0);
     let options = patient().user("writer", "secret").timeout(LONG_TIMEOUT);
-    let cluster = EtcdCluster::connect([deaf.lay(&server), late.lay(&server)], options).unwrap();
-    deaf.hold_answers(true);
+    let cluster = EtcdCluster::connect(
+        [deaf.start_proxy(&server), late.start_proxy(&server)],
+        options,
+    )
+    .unwrap();
+    deaf.hold_responses(true);
     late.hold(true);
     let (entry, guard) = (entry(9, 1), Guard::None);
     let outcome = cluster.log().append(Append { entry, guard });

@@ -1,6 +1,6 @@
 //! The cost of idle connections and stalled readers.
 
-use crate::servers::line::Lines;
+use crate::servers::line::Proxies;
 use crate::servers::{Etcd, pass, patient, until};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{Cuts, KeyRange, Position};
@@ -36,15 +36,15 @@ fn idle_reader_keeps_its_watch() {
 #[test]
 fn idle_connection_sends_nothing() {
     let etcd = Etcd::one();
-    let lines = Lines::default();
-    let endpoint = lines.lay(&etcd.endpoints()[0]);
+    let lines = Proxies::default();
+    let endpoint = lines.start_proxy(&etcd.endpoints()[0]);
     let cluster = EtcdCluster::connect([endpoint], Options::default()).unwrap();
     // Acknowledgements may still follow the last answer. Pings would come every 6 s.
     pass(Duration::from_secs(1));
     until("the connection is silent", LIMIT, || {
-        let before = lines.asked_bytes();
+        let before = lines.request_bytes();
         pass(Duration::from_secs(7));
-        lines.asked_bytes() == before
+        lines.request_bytes() == before
     });
     drop(cluster);
 }

@@ -11,9 +11,9 @@ mod conformance;
 mod idle;
 mod loads;
 mod outages;
-mod put_back;
 mod recipes;
 mod registry;
+mod restore_backup;
 mod rooms_example;
 mod runtimes;
 #[path = "../servers/mod.rs"]

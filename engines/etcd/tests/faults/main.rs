@@ -33,7 +33,7 @@ use deedbook::testing::conformance::{entry, entry_of};
 use deedbook_etcd::{EtcdCluster, Options};
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions, GetOptions};
 use served::MonitoredStorage;
-use servers::line::Lines;
+use servers::line::Proxies;
 use servers::{Etcd, pass, patient, until};
 use std::time::Duration;
 use victim::Victim;
@@ -365,9 +365,9 @@ fn snapshot_of_a_killed_leader_is_discarded() {
 #[test]
 fn disconnected_broker_loses_its_bundles() {
     let etcd = Etcd::start(3, &[]);
-    let lines = Lines::default();
+    let lines = Proxies::default();
     let laid = etcd.endpoints();
-    let laid = laid.iter().map(|endpoint| lines.lay(endpoint));
+    let laid = laid.iter().map(|endpoint| lines.start_proxy(endpoint));
     let clusters = vec![
         etcd.connect(options()),
         etcd.connect(options()),

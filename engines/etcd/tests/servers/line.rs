@@ -13,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Injects faults into all proxies that were created with it.
 #[derive(Clone, Default)]
-pub(crate) struct Lines(Arc<State>);
+pub(crate) struct Proxies(Arc<State>);
 
 #[derive(Default)]
 struct State {
@@ -22,18 +22,18 @@ struct State {
     /// How often all connections were broken.
     breaks: AtomicU64,
     /// How many bytes clients have sent.
-    asked_bytes: AtomicU64,
+    request_bytes: AtomicU64,
 }
 
-impl Lines {
+impl Proxies {
     /// Holds back all data, or releases it. Neither side gets an error.
     pub(crate) fn hold(&self, holds: bool) {
         self.0.holds_requests.store(holds, Ordering::Relaxed);
-        self.hold_answers(holds);
+        self.hold_responses(holds);
     }
 
     /// The same for what servers send.
-    pub(crate) fn hold_answers(&self, holds: bool) {
+    pub(crate) fn hold_responses(&self, holds: bool) {
         self.0.holds_responses.store(holds, Ordering::Relaxed);
     }
 
@@ -43,12 +43,12 @@ impl Lines {
     }
 
     /// How many bytes clients have sent.
-    pub(crate) fn asked_bytes(&self) -> u64 {
-        self.0.asked_bytes.load(Ordering::Relaxed)
+    pub(crate) fn request_bytes(&self) -> u64 {
+        self.0.request_bytes.load(Ordering::Relaxed)
     }
 
     /// Starts a proxy to a server. Returns the endpoint to use instead of the server's.
-    pub(crate) fn lay(&self, endpoint: &str) -> String {
+    pub(crate) fn start_proxy(&self, endpoint: &str) -> String {
         let server: SocketAddr = endpoint.split_once("://").unwrap().1.parse().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -75,7 +75,7 @@ impl Lines {
             holds_requests,
             holds_responses,
             breaks,
-            asked_bytes,
+            request_bytes,
         } = &*self.0;
         let holds = if is_request {
             holds_requests
@@ -92,7 +92,7 @@ impl Lines {
                 Ok(0) => break,
                 Ok(count) => {
                     if is_request {
-                        asked_bytes.fetch_add(count as u64, Ordering::Relaxed);
+                        request_bytes.fetch_add(count as u64, Ordering::Relaxed);
                     }
                     if to.write_all(&bytes[..count]).is_err() {
                         break;

@@ -261,7 +261,7 @@ impl Etcd {
     }
 
     /// Writes this many keys without this library, for comparison.
-    pub(crate) fn put_plainly(&self, count: u64, at_once: usize) {
+    pub(crate) fn put_plain_keys(&self, count: u64, at_once: usize) {
         self.operate(0, |client| async move {
             let share = count / at_once as u64;
             let writers = (0..at_once).map(|writer| {
@@ -326,7 +326,7 @@ impl Etcd {
     }
 
     /// Restores that state.
-    pub(crate) fn put_back(&self, backup: &Path) {
+    pub(crate) fn restore_backup(&self, backup: &Path) {
         self.kill(0);
         let state = self.folder.path().join("n0");
         std::fs::remove_dir_all(&state).unwrap();

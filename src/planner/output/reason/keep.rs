@@ -10,6 +10,7 @@ pub enum KeepReason {
     #[error("no load data")]
     NoData,
     /// Its reported load is invalid.
+    #[doc(alias = "InvalidTraffic")]
     #[error("its load data is invalid")]
     UnsoundTraffic,
     /// It moved recently.

@@ -45,6 +45,7 @@ pub enum StopReason {
         high: Hits,
     },
     /// Its own traffic or its partner's is invalid, so the amount to move is unknown.
+    #[doc(alias = "InvalidTraffic")]
     #[error("{broker} reports invalid traffic")]
     UnsoundTraffic {
         /// The broker with the invalid traffic.
@@ -162,6 +163,7 @@ pub enum StopReason {
     #[error("{0}")]
     RoundSkipped(Skip),
     /// The round ended before this broker's turn: the cluster was even, or enough brokers had shed.
+    #[doc(alias = "Deferred")]
     #[error("the round ended before reaching it")]
     NotItsTurn,
     /// Its score is near the level of an even cluster, or below it.
@@ -226,6 +228,7 @@ pub enum StopReason {
         level: f64,
     },
     /// Its score is above the level of an even cluster, but no move would repay its cost.
+    #[doc(alias = "NoMoveIsWorthItsCost")]
     #[error(
         "{points:.1} points ({metric}) are above the level of an even cluster, {level:.1}, but no \
          allowed move would repay its cost"

@@ -22,8 +22,8 @@ impl CrashedBrokers {
         self.0.get(broker)?.health.avoided(now, None, || false)
     }
 
-    /// The entry at `report` says that a broker died over the assignment at `assigned`. One death
-    /// counts once, however many bundles it has interrupted.
+    /// The entry at `report` reports that a broker died while opening the assignment at `assigned`.
+    /// One death counts once, however many bundles it has interrupted.
     pub(super) fn on_crash(
         &mut self,
         (now, config): (Tick, &Config),

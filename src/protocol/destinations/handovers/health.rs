@@ -18,7 +18,7 @@ pub(super) const PROBE_INTERVALS_MAX: u32 = 3600;
 /// A destination has stalled when it takes this many times as long as the slowest recent prepare.
 const STALL_FACTOR: u32 = 4;
 
-/// A destination is not taken for hung before this many hook timeouts have passed.
+/// A destination is not considered hung before this many hook timeouts have passed.
 const HUNG_FACTOR: u32 = 8;
 
 /// The recent record of one session of a broker.
@@ -88,7 +88,7 @@ impl DestinationHealth {
         has_waited(slowest.saturating_mul(STALL_FACTOR).max(config.hook_limit)).then_some(stall)
     }
 
-    /// Returns why it is avoided, if it is. `others_are_quick` says whether a slow `acquire` is
+    /// Returns why it is avoided, if it is. `others_are_quick` returns whether a slow `acquire` is
     /// unusual in this cluster.
     pub(super) fn avoided(
         &self,
@@ -148,17 +148,17 @@ impl DestinationHealth {
         self.acquires_quickly = false;
     }
 
-    /// A handover has succeeded. One without an offer says nothing about `prepare`: the broker is
-    /// used again, but avoided at its next failure.
+    /// A handover has succeeded. One without an offer does not test `prepare`: the broker is used
+    /// again, but avoided at its next failure.
     pub(super) fn on_success(&mut self, was_prepared: bool) {
         (self.unproven, self.acquires_quickly) = (None, true);
         self.streak = self.streak.and_then(|streak| {
-            let of_prepare = matches!(
+            let is_prepare_fault = matches!(
                 streak.fault,
                 AvoidReason::PrepareFails | AvoidReason::PrepareHangs
             );
             let failures = streak.failures.min(FAILURES_MAX - 1);
-            (of_prepare && !was_prepared).then_some(Streak { failures, ..streak })
+            (is_prepare_fault && !was_prepared).then_some(Streak { failures, ..streak })
         });
     }
 

@@ -27,7 +27,7 @@ impl Handovers {
         is_trial || is_avoided
     }
 
-    /// Notes that this broker redirects an offer.
+    /// Records that this broker redirects an offer.
     pub(crate) fn on_redirect(&mut self, bundle: &BundleId) {
         if self.running_trial().is_none() {
             self.trial = Some(bundle.clone());
@@ -42,7 +42,7 @@ impl Handovers {
     /// Whether an offer to a stalled broker must be withdrawn, because offers to working brokers
     /// wait for the limit of the cluster. The oldest one of each broker stays if that leaves a slot
     /// free: the broker may only be slow.
-    pub(crate) fn must_give_way(&self, now: Tick, bundle: &BundleId) -> bool {
+    pub(crate) fn must_yield(&self, now: Tick, bundle: &BundleId) -> bool {
         let Some(watch) = self.watched.get(bundle).filter(|_| !self.queue.is_empty()) else {
             return false;
         };

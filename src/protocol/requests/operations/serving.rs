@@ -13,8 +13,8 @@ use crate::protocol::destinations::failures::Failures;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::output::Output;
 use crate::protocol::ownership::bundles::Bundles;
-use crate::protocol::requests::given_away::left_at;
 use crate::protocol::requests::goal::{Goal, Subject};
+use crate::protocol::requests::outgoing::bundles_at;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row};
 use crate::table::Destination;
@@ -75,7 +75,7 @@ impl Operations {
         let row = view.table.get(bundle);
         // The retry may be on this broker again, so the row alone does not show the failure.
         if row.is_some_and(|row| bundles.backoff(bundle, row.fence).is_some())
-            && let Some(id) = self.find_of_bundle(bundle, &Goal::OwnedBy(view.me.clone()))
+            && let Some(id) = self.find_for_bundle(bundle, &Goal::OwnedBy(view.me.clone()))
         {
             self.finish(output, id, &Answer::Superseded { row: row.cloned() });
         }
@@ -90,7 +90,7 @@ impl Operations {
             let Some(Finishing { answer, missing }) = &mut operation.finishing else {
                 return false;
             };
-            // These commands did not cause the `acquire`, so they need not outwait a later offer.
+            // These commands did not cause the `acquire`, so they need not wait for a later offer.
             let is_observer = matches!(
                 operation.subject,
                 Subject::Drained(..) | Subject::Bundle(_, Goal::Served)
@@ -144,7 +144,7 @@ impl Operations {
         if let (Subject::Drained(broker, _), Some(drain)) =
             (&operation.subject, self.drains.get_mut(&id))
         {
-            drain.given_away.extend(left_at(view, broker));
+            drain.outgoing.extend(bundles_at(view, broker));
         } else if let Some(Finishing { answer, .. }) = finishing {
             self.finish(output, id, &answer);
         }

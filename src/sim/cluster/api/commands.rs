@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use super::outcome::Outcome;
 use crate::channel::{
-    CommandError, CommandResult, LookUpError, LookUpResult, command_result, look_up_result,
+    CommandError, CommandResult, LookUpError, LookUpResult, command_result, lookup_result,
 };
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::{Mine, Request};
@@ -66,6 +66,7 @@ impl SimulatedCluster {
     /// # Errors
     ///
     /// As [`SimulatedCluster::advance`].
+    #[doc(alias = "lookup")]
     pub fn look_up(
         &mut self,
         broker: &BrokerId,
@@ -73,7 +74,7 @@ impl SimulatedCluster {
     ) -> Result<LookUpResult, Box<Failure>> {
         let outcome = self.wait_for(broker, request)?;
         Ok(match outcome {
-            Some(Outcome::Answered(answer)) => look_up_result(answer),
+            Some(Outcome::Answered(answer)) => lookup_result(answer),
             Some(Outcome::Lost) => Err(LookUpError::Closed),
             None => Err(LookUpError::TimedOut { last_seen: None }),
         })

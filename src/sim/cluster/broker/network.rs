@@ -17,6 +17,7 @@ pub struct Delays {
     /// A hook. Default: 1 to 200 ms.
     pub hook: Span,
     /// The timeout after which a request is considered lost. Default: 2 s.
+    #[doc(alias = "timeout")]
     pub time_out: Duration,
 }
 

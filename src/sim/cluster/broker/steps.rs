@@ -135,7 +135,7 @@ impl SimulatedCluster {
         let now = node.clock.local(true_time);
         let before = ServingState {
             session: node.protocol.session().map(|holder| holder.session),
-            has_lease: node.protocol.certain_until() > Some(now),
+            has_lease: node.protocol.lease_deadline() > Some(now),
         };
         let machine = &mut node.protocol.machine;
         let mut effects: Vec<_> = machine.step(now, event).collect();
@@ -181,7 +181,7 @@ impl SimulatedCluster {
         let now = node.clock.local(true_time);
         let session = node.protocol.session().map(|holder| holder.session);
         let ready = node.protocol.is_ready(now);
-        let has_lease = node.protocol.certain_until() > Some(now);
+        let has_lease = node.protocol.lease_deadline() > Some(now);
         let is_first_ready = ready && !node.was_ready;
         node.was_ready |= ready;
         let added: Vec<_> = if jumped || session != before.session || has_lease != before.has_lease

@@ -77,7 +77,7 @@ impl Availability {
         let may_free =
             self.may_free.remove(&(bundle.clone(), version)) || self.forced.contains(bundle);
         let next = next.filter(|record| {
-            record.destination().map(Destination::of) != Some(Destination::Suspended)
+            record.destination().map(Destination::from_name) != Some(Destination::Suspended)
         });
         match next {
             Some(record) if frees(record) && !may_free => {}

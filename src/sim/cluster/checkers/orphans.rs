@@ -94,7 +94,7 @@ impl Orphans {
 fn is_awaiting_destination(row: &Row) -> bool {
     match &row.record {
         // The availability checker covers a bundle that waits for the leader.
-        Record::Assigning { destination } => Destination::of(destination).broker().is_some(),
+        Record::Assigning { destination } => Destination::from_name(destination).broker().is_some(),
         record => matches!(record, Record::Splitting { source: None, .. }),
     }
 }

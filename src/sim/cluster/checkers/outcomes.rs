@@ -94,7 +94,8 @@ impl TrackedCommand {
                 // A command that finds its work done may only send a probe.
                 let is_own = |change: &Change| {
                     let to = change.next.as_ref().and_then(Record::destination);
-                    change.bundle == *bundle && to.map(Destination::of) != Some(Destination::Probe)
+                    change.bundle == *bundle
+                        && to.map(Destination::from_name) != Some(Destination::Probe)
                 };
                 entry.epoch.is_none() && changes.iter().any(is_own)
             }

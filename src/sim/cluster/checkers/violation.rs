@@ -361,6 +361,7 @@ pub enum Violation {
         allowed: Duration,
     },
     /// A bundle did not settle in time after the faults had ended.
+    #[doc(alias = "NotQuiescent")]
     #[error("liveness: {bundle} is still {row:?}")]
     NotAtRest {
         /// The bundle.
@@ -399,6 +400,7 @@ pub enum Violation {
     #[error("{0}")]
     Table(#[from] table::Error),
     /// A livelock: brokers keep causing events while no time passes.
+    #[doc(alias = "Livelock")]
     #[error("{events} events at one moment: the brokers are in a livelock")]
     TimeStandsStill {
         /// How many events.

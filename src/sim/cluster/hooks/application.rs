@@ -131,7 +131,7 @@ impl Application {
         now: Tick,
     ) -> (Vec<Ask>, Option<Tick>) {
         self.host.clock.set(now);
-        let lease = protocol.certain_until().filter(|until| now < *until);
+        let lease = protocol.lease_deadline().filter(|until| now < *until);
         if self.hooks.set_in_doubt(lease.is_none()) {
             self.hooks.notify_all();
         }

@@ -100,7 +100,7 @@ impl KeySpace {
                 condition: condition(bundle, row),
                 holder: row.record.holder().map(|holder| holder.broker.clone()),
                 next: (row.record.destination().or_else(offered))
-                    .and_then(|name| Destination::of(name).broker())
+                    .and_then(|name| Destination::from_name(name).broker())
                     .cloned(),
             };
             append(strips.entry(bundle.namespace()).or_default(), segment);

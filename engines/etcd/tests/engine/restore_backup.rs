@@ -1,7 +1,7 @@
 //! A restored backup is another history, which readers detect before they stop. An older state at a
 //! single lagging server is not.
 
-use crate::servers::line::Lines;
+use crate::servers::line::Proxies;
 use crate::servers::{Etcd, patient};
 use deedbook::ids::Position;
 use deedbook::log::{Append, EventLog, Guard, ReadError, TailItem};
@@ -32,7 +32,7 @@ fn reader_detects_a_restored_backup() {
     let read = tail.next(patience).unwrap();
     assert!(matches!(read, Some(TailItem::Payload { position, .. }) if position == last));
 
-    etcd.put_back(&backup);
+    etcd.restore_backup(&backup);
     // Other entries get the position of the lost one.
     let again = etcd.connect(patient()).log();
     (3..=6).for_each(|counter| _ = append(&again, counter));
@@ -58,9 +58,9 @@ fn reader_ignores_a_lagging_server() {
     let log = etcd.connect(patient()).log();
     append(&log, 1);
     let lagging = Etcd::behind(&etcd.copy_state());
-    let lines = Lines::default();
+    let lines = Proxies::default();
     let endpoints = [
-        lines.lay(&etcd.endpoints()[0]),
+        lines.start_proxy(&etcd.endpoints()[0]),
         lagging.endpoints().remove(0),
     ];
     let reading = EtcdCluster::connect(endpoints, Options::default()).unwrap();

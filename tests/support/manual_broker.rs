@@ -18,7 +18,7 @@ use std::sync::Arc;
 const NOW: Tick = Tick::ZERO;
 
 /// The broker `a`, which is ready.
-pub(crate) struct ByHand {
+pub(crate) struct ManualBroker {
     pub(crate) protocol: Protocol,
     /// The answers that it has given so far.
     pub(crate) answers: Vec<(Ticket, Answer)>,
@@ -29,7 +29,7 @@ pub(crate) struct ByHand {
     replays_own_record: bool,
 }
 
-impl ByHand {
+impl ManualBroker {
     /// A broker in a cluster with these other members.
     pub(crate) fn new(placement: Box<dyn Placement>, others: &[&str]) -> Self {
         Self::start(placement, others, false)
