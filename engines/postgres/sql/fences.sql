@@ -131,12 +131,13 @@ begin
     end if;
 end $$;
 
--- Prepares `deedbook_guard`, a statement with the arguments and the effect of `guard` that calls no
--- PL/pgSQL in the usual case. Its snapshot is older than its lock, but `xmax` is read from the page:
--- a claim that has committed in between has set it. A row lock sets it too; `guard` decides then.
-create or replace function deedbook.prepare_guard() returns void language plpgsql as $$
+-- Prepares a statement of this name, with the arguments and the effect of `guard` that calls no
+-- PL/pgSQL in the usual case. Its snapshot is older than its lock, but `xmax` is read from the
+-- page: a claim that has committed in between has set it. A row lock sets it too; `guard` decides
+-- then.
+create or replace function deedbook.prepare_guard(name text) returns void language plpgsql as $$
 begin
-    execute $sql$prepare deedbook_guard(text, bigint, bigint, bigint) as select where case
+    execute format('prepare %I', name) || $sql$(text, bigint, bigint, bigint) as select where case
         when case when pg_try_advisory_xact_lock_shared(deedbook.gate($1, $2, $4))
             then exists (select from deedbook.fences f, deedbook.continuous_since()
                 where (f.namespace, f.first_key, f.last_key, f.fence) = ($1, $2, $3, $4)

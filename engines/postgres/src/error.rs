@@ -11,6 +11,7 @@ use tokio_postgres::error::{Severity, SqlState};
 pub(crate) mod code {
     pub(crate) const READ_ONLY: &str = "25006";
     pub(crate) const NO_STATEMENT: &str = "26000";
+    pub(crate) const DENIED: &str = "42501";
     pub(crate) const NO_FUNCTION: &str = "42883";
     pub(crate) const LOCK_TIMEOUT: &str = "55P03";
     pub(crate) const FENCED: &str = "DB001";
@@ -122,7 +123,7 @@ impl Error {
         let kind = match code {
             Some("53100") => ErrorKind::StorageFull,
             Some(code::READ_ONLY) => ErrorKind::ReadOnlyFilesystem,
-            Some("28000" | "28P01" | "42501") => ErrorKind::PermissionDenied,
+            Some("28000" | "28P01" | code::DENIED) => ErrorKind::PermissionDenied,
             Some("3D000" | "3F000" | "42P01" | "42883") => ErrorKind::NotFound,
             Some("53300" | "55P03" | "57P03" | code::RECOVERING) => ErrorKind::ResourceBusy,
             None if lacks_password => ErrorKind::PermissionDenied,

@@ -6,6 +6,7 @@
 use crate::error::{Error, code};
 use crate::pool::Connection;
 use crate::sql;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 /// Begins a transaction and guards it, in one round trip once the connection has been used.
 pub(crate) async fn begin(
@@ -14,8 +15,11 @@ pub(crate) async fn begin(
     arguments: &str,
 ) -> Result<(), Error> {
     let mut begin = "begin";
-    if is_prepared(connection, schema).await? {
-        let execute = format!("begin; execute deedbook_guard({arguments})");
+    // A pooler that passes for a direct connection may give the session to another cluster.
+    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(schema);
+    let name = format!("deedbook_guard_{hash:x}");
+    if is_prepared(connection, schema, &name).await? {
+        let execute = format!("begin; execute {name}({arguments})");
         match connection.send(&execute).await {
             // The application has deallocated it, or an earlier schema was restored.
             Err(error) if matches!(error.code(), Some(code::NO_STATEMENT | code::NO_FUNCTION)) => {
@@ -31,15 +35,16 @@ pub(crate) async fn begin(
 }
 
 /// Tries to prepare the statement when a connection is first used. A standby could not plan it.
-async fn is_prepared(connection: &mut Connection, schema: &str) -> Result<bool, Error> {
+async fn is_prepared(connection: &mut Connection, schema: &str, name: &str) -> Result<bool, Error> {
     if let Some(has_guard) = *connection.open.has_guard.lock() {
         return Ok(has_guard);
     }
     let direct = sql::if_direct(&connection.open.canceller.host);
-    let prepare = format!("select {schema}.prepare_guard() {direct} and not pg_is_in_recovery()");
+    let prepare =
+        format!("select {schema}.prepare_guard('{name}') {direct} and not pg_is_in_recovery()");
     let has_guard = match connection.send(&prepare).await {
-        // Schemas before version 3 lack the function.
-        Err(error) if error.has_code(code::NO_FUNCTION) => false,
+        // Schemas before version 3 lack the function, and a role may lack the right to use it.
+        Err(error) if matches!(error.code(), Some(code::NO_FUNCTION | code::DENIED)) => false,
         rows => !rows?.is_empty(),
     };
     *connection.open.has_guard.lock() = Some(has_guard);

@@ -360,11 +360,11 @@ CREATE FUNCTION deedbook.mark_continuity() RETURNS void
     update "deedbook".lossless set database = "deedbook".database_oid();
     update "deedbook".lossless set writer = concat(tableoid, '/', xmin);
 $$;
-CREATE FUNCTION deedbook.prepare_guard() RETURNS void
+CREATE FUNCTION deedbook.prepare_guard(name text) RETURNS void
     LANGUAGE plpgsql
     AS $_$
 begin
-    execute $sql$prepare deedbook_guard(text, bigint, bigint, bigint) as select where case
+    execute format('prepare %I', name) || $sql$(text, bigint, bigint, bigint) as select where case
         when case when pg_try_advisory_xact_lock_shared("deedbook".gate($1, $2, $4))
             then exists (select from "deedbook".fences f, "deedbook".continuous_since()
                 where (f.namespace, f.first_key, f.last_key, f.fence) = ($1, $2, $3, $4)

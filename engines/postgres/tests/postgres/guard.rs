@@ -62,6 +62,14 @@ fn guard_is_not_prepared_through_a_pooler() {
 }
 
 #[test]
+fn guard_is_a_function_call_for_a_role_that_may_not_read_the_settings() {
+    let server = Postgres::start();
+    server.admin("revoke select on pg_settings from public");
+    let owner = Owner::start(&server.url(), options());
+    owner.run(&expect_prepared(0)).unwrap();
+}
+
+#[test]
 fn transactions_stay_guarded_when_the_prepared_statement_becomes_unusable() {
     let remove = "set client_min_messages = error; drop schema deedbook cascade";
     let earlier = format!("{remove}; {VERSION_2}; select deedbook.resume(0)");
