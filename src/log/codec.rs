@@ -24,7 +24,7 @@ pub(super) use interned::{EntryHeader, InternedChange, Names};
 use super::stored::StoredRecordV1;
 use super::{ENTRY_BYTES_MAX, Payload};
 use crate::ids::{BrokerId, NAME_BYTES_MAX};
-use crate::state::{Body, CHANGES_MAX, Entry, Record};
+use crate::state::{Body, CHANGES_MAX, Change, Entry, Record};
 use bytes::write_bytes;
 use std::sync::Arc;
 
@@ -62,12 +62,14 @@ pub fn encode(payload: &Payload) -> Result<Vec<u8>, Error> {
 ///
 /// As for [`encode`].
 pub(crate) fn check(payload: &Payload) -> Result<(), Error> {
+    // The most changes without cuts always fit, and a cut is smaller than a change.
+    let parts = |change: &Change| match &change.next {
+        Some(Record::Splitting { cuts, .. }) => 1 + cuts.as_slice().len(),
+        _ => 1,
+    };
     if let Payload::Entry(entry) = payload
         && let Body::Changes(changes) = &entry.body
-        && changes.len() <= CHANGES_MAX
-        && !changes
-            .iter()
-            .any(|change| matches!(change.next, Some(Record::Splitting { .. })))
+        && changes.iter().map(parts).sum::<usize>() <= CHANGES_MAX
     {
         return Ok(());
     }

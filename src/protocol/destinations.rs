@@ -92,7 +92,7 @@ impl Destinations {
     /// Informs placement which broker has a bundle, or is about to get it.
     fn follow(&mut self, view: &BrokerView, bundle: &BundleId, row: Option<&Row>) {
         let next = row.and_then(|row| Destination::from_row(&view.table, bundle, row)?.broker());
-        let is_offer = view.table.offer(bundle).is_some();
+        let is_offer = row.is_some_and(|row| row.record.destination().is_none());
         let next = next.filter(|broker| !is_offer || view.is_destination(broker));
         let holder = row.and_then(|row| Some(&row.record.holder()?.broker));
         self.placement.follow(bundle, next.or(holder));
@@ -112,10 +112,10 @@ impl Destinations {
 
     /// The members that take bundles of this namespace, down to the rank `worst`.
     fn candidates<'a>(
-        &'a self,
+        &self,
         view: &'a BrokerView,
-        bundle: &'a BundleId,
-        except: Option<&'a BrokerId>,
+        bundle: &BundleId,
+        except: Option<&BrokerId>,
         worst: Rank,
     ) -> impl Iterator<Item = (Rank, &'a BrokerId)> {
         let staying = view.members.destinations().iter();
@@ -138,23 +138,20 @@ impl Destinations {
     ) -> Option<BrokerId> {
         let failure = self.tracker.failures.get(bundle);
         let unserved = failure.filter(|failure| failure.is_unserved());
-        let order = |(rank, broker): (Rank, &BrokerId)| {
+        let candidates = self.candidates(view, bundle, except, worst);
+        let mut ranked = Vec::from_iter(candidates.map(|(rank, broker)| {
             let failed =
                 failure.and_then(|failure| failure.brokers.iter().position(|at| at == broker));
             let is_newcomer = unserved.is_some_and(|failure| {
                 let list = view.members.list();
                 list.and_then(|list| list.session_of(broker)) >= Some(failure.newcomers_from)
             });
-            let key = (unserved.and(failed), is_newcomer, rank, failed);
-            (key, broker.clone())
-        };
-        let mut ranked = Vec::from_iter(self.candidates(view, bundle, except, worst).map(order));
+            ((unserved.and(failed), is_newcomer, rank, failed), broker)
+        }));
         ranked.sort_unstable();
-        let (keys, brokers): (Vec<_>, Vec<_>) = ranked.into_iter().unzip();
-        let mut rest = brokers.as_slice();
-        let chosen = keys.chunk_by(PartialEq::eq).find_map(|equal| {
-            let equals = rest.split_off(..equal.len())?;
-            let chosen = self.placement.place(bundle, equals);
+        let chosen = ranked.chunk_by(|a, b| a.0 == b.0).find_map(|equals| {
+            let equals = Vec::from_iter(equals.iter().map(|&(_, broker)| broker.clone()));
+            let chosen = self.placement.place(bundle, &equals);
             chosen.filter(|broker| equals.contains(broker))
         })?;
         self.tracker.on_chosen(view.now, bundle, &chosen);

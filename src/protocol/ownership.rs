@@ -66,7 +66,7 @@ impl Ownership<'_> {
         }
         let want = self.want(row);
         self.preparations
-            .cancel_outdated(self.view, self.output, bundle);
+            .cancel_outdated(self.view, self.output, bundle, row);
         let is_overdue = self.bundles.is_overdue(bundle);
         let delayed =
             (!self.bundles.delayed.is_empty()).then(|| self.bundles.delayed.remove(bundle));

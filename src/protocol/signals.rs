@@ -8,7 +8,7 @@ use crate::ids::{BrokerId, Namespace, SessionToken};
 use crate::log::Members;
 use crate::state::{FORGET_SESSIONS, Phase, View};
 use crate::table::{Destination, Table};
-use std::sync::OnceLock;
+use std::sync::LazyLock;
 
 /// The tenant of all signals.
 const TENANT: &str = "deedbook-signals";
@@ -16,11 +16,12 @@ const TENANT: &str = "deedbook-signals";
 /// The signal that balancing is off: while this namespace exists, leaders begin no round.
 #[must_use]
 pub fn balancing_off() -> &'static Namespace {
-    static NAME: OnceLock<Namespace> = OnceLock::new();
-    NAME.get_or_init(|| {
-        let name = Namespace::new(format!("{TENANT}/balancing-off"));
-        name.expect("the name is valid")
-    })
+    static NAME: LazyLock<Namespace> = LazyLock::new(|| valid(format!("{TENANT}/balancing-off")));
+    &NAME
+}
+
+fn valid(name: impl AsRef<str>) -> Namespace {
+    Namespace::new(name).expect("the name is valid")
 }
 
 /// Whether operators have switched balancing off.
@@ -57,6 +58,9 @@ pub(crate) enum SessionSignal {
 }
 
 impl SessionSignal {
+    /// In the order of their declaration.
+    const ALL: [Self; 3] = [Self::Undrained, Self::Standby, Self::Forgotten];
+
     const fn prefix(self) -> &'static str {
         match self {
             Self::Undrained => "deedbook-signals/undrained-",
@@ -67,21 +71,24 @@ impl SessionSignal {
 
     /// The signal that a namespace represents, and its session.
     pub(crate) fn parse(namespace: &Namespace) -> Option<(Self, SessionToken)> {
-        [Self::Undrained, Self::Standby, Self::Forgotten]
-            .into_iter()
-            .find_map(|signal| {
-                let token = namespace.as_str().strip_prefix(signal.prefix())?;
-                Some((signal, SessionToken::new(token.parse().ok()?)))
-            })
+        Self::ALL.into_iter().find_map(|signal| {
+            let token = namespace.as_str().strip_prefix(signal.prefix())?;
+            Some((signal, SessionToken::new(token.parse().ok()?)))
+        })
     }
 
     pub(crate) fn namespace(self, session: SessionToken) -> Namespace {
-        let name = Namespace::new(format!("{}{}", self.prefix(), session.get()));
-        name.expect("the name is valid")
+        valid(format!("{}{}", self.prefix(), session.get()))
     }
 
     pub(crate) fn is_set(self, table: &Table, session: SessionToken) -> bool {
-        table.namespace(&self.namespace(session)) == Some(Phase::Live)
+        // Usually no session has the signal, and checking that costs less than building the name.
+        static PREFIXES: LazyLock<[Namespace; 3]> =
+            LazyLock::new(|| SessionSignal::ALL.map(|signal| valid(signal.prefix())));
+        let prefix = PREFIXES.get(self as usize);
+        let first = prefix.and_then(|prefix| table.facts().namespaces.range(prefix..).next());
+        first.is_some_and(|(name, _)| name.as_str().starts_with(self.prefix()))
+            && table.namespace(&self.namespace(session)) == Some(Phase::Live)
     }
 }
 
@@ -103,8 +110,8 @@ fn to_broker(signal: &str, broker: &BrokerId) -> Option<Namespace> {
 #[doc(hidden)]
 #[must_use]
 pub fn probe() -> &'static BrokerId {
-    static NAME: OnceLock<BrokerId> = OnceLock::new();
-    NAME.get_or_init(|| Destination::Probe.name())
+    static NAME: LazyLock<BrokerId> = LazyLock::new(|| Destination::Probe.name());
+    &NAME
 }
 
 /// Whether a namespace is a signal.

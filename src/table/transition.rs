@@ -162,12 +162,15 @@ impl<'a> Transition<'a> {
         let previous = previous
             .and_then(Offer::destination)
             .map(Destination::from_name);
-        match (table.destination(bundle), table.merge_partner(bundle)) {
-            (Some(Destination::Broker(to)), _) => Self::Offered { from, to },
-            (Some(_), _) => Self::ProbeSent,
-            (None, Some(with)) => Self::MergeOffered { with },
-            (None, None) if previous.is_some_and(Destination::is_probe) => Self::ProbeAnswered,
-            (None, None) => Self::Withdrawn,
+        let offered = table.offer(bundle).and_then(Offer::destination);
+        match offered.map(Destination::from_name) {
+            Some(Destination::Broker(to)) => Self::Offered { from, to },
+            Some(_) => Self::ProbeSent,
+            None => match table.merge_partner(bundle) {
+                Some(with) => Self::MergeOffered { with },
+                None if previous.is_some_and(Destination::is_probe) => Self::ProbeAnswered,
+                None => Self::Withdrawn,
+            },
         }
     }
 }
@@ -197,8 +200,10 @@ impl Table {
     #[doc(hidden)]
     #[must_use]
     pub fn merge_partner(&self, bundle: &BundleId) -> Option<&BundleId> {
-        if let Some(Offer::Merge { right }) = self.offer(bundle) {
-            return Some(right);
+        match self.offer(bundle) {
+            Some(Offer::Merge { right }) => return Some(right),
+            None if self.offer_count() > 0 => {}
+            _ => return None,
         }
         let key = bundle.range().lower().checked_sub(1)?;
         let (left, row) = self.at_key(bundle.namespace(), key)?;

@@ -213,11 +213,11 @@ impl Handovers {
         };
         let row = change.after.as_ref();
         if let Some(watch) = &mut watch {
-            let stall = self.stall(now, &watch.to);
+            let stall = (watch.stage == Stage::Offered).then(|| self.stall(now, &watch.to));
             self.end(bundle, watch);
             let is_live = || table.namespace(bundle.namespace()) == Some(Phase::Live);
             if let (Some(_), Some(row)) = (author, row)
-                && let Some(fault) = self.classify_step(observed, row, watch, stall)
+                && let Some(fault) = self.classify_step(observed, row, watch, stall.flatten())
                 && is_live()
             {
                 self.blame(now, bundle, watch, fault);

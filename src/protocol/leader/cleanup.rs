@@ -136,7 +136,7 @@ impl<'a> Cleanup<'a> {
             } => Record::Free,
             _ if self.view.table.is_ending(bundle.namespace()) => Record::Free,
             _ if view.is_opening(bundle) => assigning(view.after_crash(bundle)),
-            _ => match view.table.destination(bundle) {
+            _ => match Destination::from_row(&view.table, bundle, row) {
                 Some(Destination::Broker(next)) if view.is_destination(next) => {
                     assigning(Some(next.clone()))
                 }

@@ -233,7 +233,8 @@ impl Protocol {
     pub(crate) fn may_have_unserved(&self) -> bool {
         let (bundles, failures) = self.hooks();
         let mut candidates = unserved::candidates(&self.machine.view, bundles, failures);
-        candidates.next().is_some()
+        // Finding the first item of a map that once was large takes a scan.
+        candidates.size_hint().0 > 0 || candidates.next().is_some()
     }
 
     const fn hooks(&self) -> (&Bundles, &Failures) {

@@ -189,21 +189,20 @@ impl Preparations {
         view: &BrokerView,
         output: &mut Output,
         bundle: &BundleId,
+        row: Option<&Row>,
     ) {
-        if self.causes.is_empty() && self.targets.is_empty() {
-            return;
-        }
-        let is_over = |cause: &Cause| !has_version(view, bundle, cause.version);
+        let row_of = |other: &BundleId| match other == bundle {
+            true => row,
+            false => view.table.get(other),
+        };
+        let is_over = |cause: &Cause| Row::version_of(row) != cause.version;
         let is_over = self.causes.get(bundle).is_some_and(is_over);
         let ended = is_over.then(|| self.causes.remove(bundle)).flatten();
-        for bundle in ended
-            .iter()
-            .flat_map(|cause| &cause.targets)
-            .chain([bundle])
-        {
+        let targets = ended.iter().flat_map(|cause| &cause.targets);
+        for bundle in targets.chain([bundle]) {
             let is_wanted = |target: &Target| {
-                has_version(view, &target.cause, target.version)
-                    || target.run.is_none() && is_next_owner(view, bundle)
+                Row::version_of(row_of(&target.cause)) == target.version
+                    || target.run.is_none() && is_next_owner(view, row_of(bundle))
             };
             if !self.targets.get(bundle).is_none_or(is_wanted) {
                 self.cancel(output, bundle);
@@ -230,14 +229,8 @@ impl Preparations {
     }
 }
 
-/// Whether the bundle's row still has this version.
-fn has_version(view: &BrokerView, bundle: &BundleId, version: Position) -> bool {
-    Row::version_of(view.table.get(bundle)) == version
-}
-
-/// Whether the bundle's row names this broker as the next to serve it.
-fn is_next_owner(view: &BrokerView, bundle: &BundleId) -> bool {
-    let row = view.table.get(bundle);
+/// Whether a row names this broker as the next to serve its bundle.
+fn is_next_owner(view: &BrokerView, row: Option<&Row>) -> bool {
     let destination = row.map(|row| &row.record).and_then(Record::destination);
     destination == Some(&view.me) || row.is_some_and(|row| row.is_served_by(view.holder()))
 }

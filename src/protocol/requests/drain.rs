@@ -4,7 +4,7 @@
 //! The member list shows which session is drained. So every broker knows it, whichever leads, and
 //! only the drained broker has to act.
 
-use crate::ids::{BrokerId, SessionToken};
+use crate::ids::{BrokerId, Holder, SessionToken};
 use crate::protocol::appends::Appends;
 use crate::protocol::appends::lane::OperationId;
 use crate::protocol::destinations::{Destinations, Rank};
@@ -16,6 +16,7 @@ use crate::protocol::requests::operations::Operations;
 use crate::protocol::requests::outgoing::bundles_at;
 use crate::protocol::session::view::BrokerView;
 use crate::protocol::signals::SessionSignal;
+use crate::table::Table;
 
 /// Begins to drain a broker, unless that is in progress. Refuses if a bundle has nowhere to go.
 pub(crate) fn begin(
@@ -119,9 +120,8 @@ pub(crate) fn check_all(operations: &mut Operations, view: &BrokerView, output: 
     if !operations.has_drains() {
         return;
     }
-    let open: Vec<_> = operations.drains().collect();
-    for (id, broker, session) in open {
-        check(operations, view, output, id, &broker, session);
+    for (id, broker, session) in Vec::from_iter(operations.drains()) {
+        check(operations, view, output, id, &Holder::new(broker, session));
     }
 }
 
@@ -130,9 +130,9 @@ fn check(
     view: &BrokerView,
     output: &mut Output,
     id: OperationId,
-    broker: &BrokerId,
-    session: SessionToken,
+    drained: &Holder,
 ) {
+    let (broker, session) = (&drained.broker, drained.session);
     let Some(list) = view.members.list() else {
         return;
     };
@@ -154,7 +154,7 @@ fn check(
     if !std::mem::replace(&mut drain.is_marked, true) {
         drain.outgoing.extend(bundles_at(view, broker));
     }
-    if has_nothing(view, broker) && drain.outgoing.has_arrived(view) {
+    if has_nothing(&view.table, drained) && drain.outgoing.has_arrived(view) {
         let mut moved = std::mem::take(&mut drain.outgoing.arrived);
         if !drain.is_repeated && !operations.is_slow(view, id) {
             moved.clear();
@@ -164,8 +164,9 @@ fn check(
     }
 }
 
-fn has_nothing(view: &BrokerView, broker: &BrokerId) -> bool {
-    let mut held = view.table.holders().filter(|held| held.broker == *broker);
-    held.all(|holder| view.table.held_by(holder).next().is_none())
-        && view.table.destined_to(broker).next().is_none()
+/// Each step asks this, so the holders of the whole cluster are listed last.
+fn has_nothing(table: &Table, drained: &Holder) -> bool {
+    table.held_by(drained).next().is_none()
+        && table.destined_to(&drained.broker).next().is_none()
+        && table.holders().all(|other| other.broker != drained.broker)
 }

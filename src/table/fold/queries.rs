@@ -49,6 +49,10 @@ impl Table {
         self.offers.get(bundle)
     }
 
+    pub(in crate::table) fn offer_count(&self) -> usize {
+        self.offers.len()
+    }
+
     /// All offers, by namespace and range.
     pub fn offers(&self) -> impl Iterator<Item = (&BundleId, &Offer)> {
         let mut offers: Vec<_> = self.offers.iter().collect();

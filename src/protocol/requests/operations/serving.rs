@@ -16,6 +16,7 @@ use crate::protocol::ownership::bundles::Bundles;
 use crate::protocol::requests::goal::{Goal, Subject};
 use crate::protocol::requests::outgoing::bundles_at;
 use crate::protocol::session::view::BrokerView;
+use crate::protocol::signals;
 use crate::state::{Record, Row};
 use crate::table::Destination;
 
@@ -44,11 +45,8 @@ impl Operations {
         answer: Answer,
         bundles: Vec<BundleId>,
     ) {
-        let waited_for = self
-            .all
-            .get_mut(&id)
-            .filter(|operation| !operation.tickets.is_empty());
-        let Some(operation) = waited_for.filter(|_| !bundles.is_empty()) else {
+        let operation = self.all.get_mut(&id).filter(|_| !bundles.is_empty());
+        let Some(operation) = operation.filter(|operation| !operation.tickets.is_empty()) else {
             return self.finish(output, id, &answer);
         };
         let missing = bundles.len();
@@ -72,6 +70,9 @@ impl Operations {
         output: &mut Output,
         bundle: &BundleId,
     ) {
+        if self.waits.is_empty() && bundles.backoffs.is_empty() {
+            return;
+        }
         let row = view.table.get(bundle);
         // The retry may be on this broker again, so the row alone does not show the failure.
         if row.is_some_and(|row| bundles.backoff(bundle, row.fence).is_some())
@@ -166,7 +167,7 @@ impl Wait {
         if view.table.merge_partner(bundle).is_some() {
             self.probed = None;
         }
-        let destination = view.table.destination(bundle);
+        let destination = Destination::from_row(&view.table, bundle, row);
         match (&row.record, view.table.offer(bundle)) {
             (Record::Assigning { .. }, _) => destination != Some(Destination::Suspended),
             (Record::Releasing { .. }, _) => true,
@@ -179,7 +180,7 @@ impl Wait {
             _ if is_moving_on => false,
             (Record::Owned { .. }, None) if view.has_offers() && self.probed != Some(row.fence) => {
                 if view.is_live(bundle.namespace()) {
-                    let destination = Destination::Probe.name();
+                    let destination = signals::probe().clone();
                     appends.append_step(bundle, row, Record::Assigning { destination });
                 }
                 true
