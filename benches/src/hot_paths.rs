@@ -110,13 +110,16 @@ fn measured(work: &mut Work) {
 }
 
 /// Small enough to be counted in seconds, large enough to take the paths of large clusters.
-const BUNDLES: usize = 10_000;
+const BUNDLES: usize = 2_000;
 
-/// How many changes the replayed log holds.
-const CHANGES: usize = 30_000;
+/// How many changes a log holds.
+const CHANGES: usize = 6_000;
 
-/// Few enough to end long before their timeout under Valgrind.
-const COMMANDS: usize = 1_000;
+/// Enough changes for a replay to use its second thread.
+const REPLAYED_CHANGES: usize = 24_000;
+
+/// How many bundles the brokers work on.
+const COMMANDS: usize = 500;
 
 fn route(asked: usize) -> (usize, Work) {
     let (brokers, requests) = route::cluster(&Setting::quick());
@@ -128,9 +131,11 @@ fn route(asked: usize) -> (usize, Work) {
     (CHANGES, Box::new(work))
 }
 
-/// All commands are submitted at once, so that the batches hardly depend on scheduling.
+/// All commands are submitted at once, so that the batches hardly depend on scheduling. The clock
+/// stands still, or a slow run would also count health reports and a compaction.
 fn brokers(workload: Workload) -> (usize, Work) {
-    let brokers = Brokers::start(&Setting::quick(), Store::Memory, RULES_VERSION);
+    let clock = Arc::new(ManualClock::default());
+    let brokers = Brokers::with_clock(&Setting::quick(), Store::Memory, RULES_VERSION, clock);
     let brokers = brokers.with_bundles(COMMANDS, COMMANDS);
     let mut work = brokers.prepare(workload, usize::MAX);
     (COMMANDS, Box::new(move || _ = work()))
@@ -224,12 +229,12 @@ fn appending(append_group: fn(&FileLog, &[Arc<Entry>])) -> (usize, Work) {
 }
 
 /// A log with a history, opened by a reader.
-fn past() -> ReadOnlyFileLog {
+fn past(changes: usize) -> ReadOnlyFileLog {
     let storage = MemoryStorage::new();
     let log = builder(&storage).open().unwrap();
     let shape = Shape {
         bundles: BUNDLES as u64,
-        changes: CHANGES as u64,
+        changes: changes as u64,
         invalid_percent: 10,
         brokers: 100,
         seed: 1,
@@ -249,13 +254,13 @@ fn read(log: &Arc<dyn EventLog>) -> Table {
 }
 
 fn replay() -> (usize, Work) {
-    let log: Arc<dyn EventLog> = Arc::new(past());
+    let log: Arc<dyn EventLog> = Arc::new(past(REPLAYED_CHANGES));
     let mut kept = Vec::new();
-    (CHANGES, Box::new(move || kept.push(read(&log))))
+    (REPLAYED_CHANGES, Box::new(move || kept.push(read(&log))))
 }
 
 fn apply() -> (usize, Work) {
-    let log = past();
+    let log = past(CHANGES);
     let mut tail = log.tail(Position::ZERO.next()).unwrap();
     let mut entries = Vec::new();
     while let Some(TailItem::Payload { position, payload }) = tail.poll().unwrap() {
@@ -274,7 +279,7 @@ fn apply() -> (usize, Work) {
 
 /// The table of a log with a history.
 fn table() -> Table {
-    let log: Arc<dyn EventLog> = Arc::new(past());
+    let log: Arc<dyn EventLog> = Arc::new(past(CHANGES));
     read(&log)
 }
 
@@ -326,7 +331,7 @@ fn key() -> (usize, Work) {
 
 fn plan() -> (usize, Work) {
     let shape = RandomLoad {
-        brokers: 100,
+        brokers: 20,
         bundles: BUNDLES as u32,
         spread_points: 90.0,
         seed: 1,

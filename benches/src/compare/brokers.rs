@@ -3,12 +3,12 @@
 use super::sections::log::open;
 use super::{Figure, Latencies, Setting, Stopwatch, corpus};
 use deedbook::channel::{Channel, Cluster, CommandError, CommandResult};
-use deedbook::clock::BootClock;
+use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, LogId, Namespace};
+use deedbook::log::MemoryLog;
 use deedbook::log::file::Durability;
-use deedbook::log::{MemberLog, MemoryLog};
 use deedbook::pending::{self, Pending};
-use deedbook::protocol::Refused;
+use deedbook::protocol::{Config, Refused};
 use deedbook::state::{Row, State};
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
@@ -90,21 +90,35 @@ fn name(index: usize) -> BrokerId {
 
 impl Brokers {
     pub(crate) fn start(setting: &Setting, store: Store, rules: u32) -> Self {
-        let clock = Arc::new(BootClock);
+        Self::with_clock(setting, store, rules, Arc::new(BootClock))
+    }
+
+    pub(crate) fn with_clock(
+        setting: &Setting,
+        store: Store,
+        rules: u32,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         let (cluster, dir) = match store {
             Store::Memory => {
-                let log = MemoryLog::new(LogId::new(1), clock);
-                (cluster(log), None)
+                let log = MemoryLog::new(LogId::new(1), Arc::clone(&clock));
+                (Cluster::embedded(Arc::new(log), clock, SESSION_TTL), None)
             }
             Store::Files(durability) => {
                 let dir = setting.scratch();
                 let log = open(dir.path(), setting, durability);
-                (cluster(log), Some(dir))
+                (
+                    Cluster::embedded(Arc::new(log), clock, SESSION_TTL),
+                    Some(dir),
+                )
             }
         };
         let start = |index| {
-            let channel = Channel::join(cluster.clone(), name(index)).rules(rules);
-            let channel = channel.start().unwrap();
+            // A takeover then starts as soon as a session ends, and can be timed from there.
+            let mut config = Config::default();
+            config.expiry_margin = Duration::ZERO;
+            let channel = Channel::join(cluster.clone(), name(index)).config(config);
+            let channel = channel.rules(rules).start().unwrap();
             assert!(channel.wait_ready(LIMIT_OF_ALL));
             channel
         };
@@ -210,31 +224,25 @@ impl Brokers {
                 Workload::Takeover => {
                     let owned = self.all_owned();
                     self.cluster.registry().close_session(session).unwrap();
-                    return owned.wait().unwrap();
+                    owned.wait().unwrap();
                 }
             }
             watch
         }
     }
 
-    /// Starts a stopwatch at the first change of a row, and returns it once each bundle has a new
-    /// owner.
-    fn all_owned(&self) -> Pending<Stopwatch> {
+    /// Completes once each bundle has a new owner.
+    fn all_owned(&self) -> Pending<()> {
         let (completer, pending) = pending::channel();
-        let (mut completer, mut left, mut since) = (Some(completer), self.bundles.len(), None);
+        let (mut completer, mut left) = (Some(completer), self.bundles.len());
         self.channels[0].listen(move |_, row| {
-            let watch = *since.get_or_insert_with(Stopwatch::start);
             left -= usize::from(left > 0 && Row::state_of(row) == State::Owned);
             if left == 0
                 && let Some(completer) = completer.take()
             {
-                completer.complete(watch);
+                completer.complete(());
             }
         });
         pending
     }
-}
-
-fn cluster(log: impl MemberLog + 'static) -> Cluster {
-    Cluster::embedded(Arc::new(log), Arc::new(BootClock), SESSION_TTL)
 }

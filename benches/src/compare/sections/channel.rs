@@ -75,7 +75,7 @@ fn operations(setting: &Setting, store: Store, in_flight: usize) -> Case {
     }
 }
 
-/// How long the bundles of a dead broker have no owner, from when they are taken from it.
+/// How long the bundles of a dead broker have no owner, from the end of its session.
 fn failover(setting: &Setting) -> Case {
     let bundles = setting.count(corpus::BUNDLE_COUNT, 20);
     let setting = setting.clone();
