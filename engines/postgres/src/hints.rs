@@ -26,7 +26,7 @@ pub(crate) struct Activity {
     /// The highest position that this process has written.
     pub(crate) written: Position,
     /// The number of notifications from other processes.
-    notifications: u64,
+    pub(crate) notifications: u64,
 }
 
 /// The notifications of one log.

@@ -8,8 +8,11 @@ use crate::options::Options;
 use crate::pool::Pool;
 use crate::schema;
 use crate::sql::{self, Row};
+use deedbook::clock::Tick;
 use deedbook::ids::{LogId, Position};
 use deedbook::pending::{self, Abandoned, Pending};
+use deedbook::state::Entry;
+use parking_lot::Mutex;
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
@@ -35,6 +38,13 @@ pub(crate) enum Lane {
     Write,
 }
 
+/// The entries that one call has added to the log, at consecutive positions.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Batch {
+    pub(crate) entries: Vec<(Position, Arc<Entry>)>,
+    pub(crate) sent_at: Tick,
+}
+
 /// The schema of one log. Tasks hold this and not the [`Link`], so that they end with the link.
 #[derive(Debug)]
 pub(crate) struct Database {
@@ -50,6 +60,8 @@ pub(crate) struct Database {
     /// lost commits.
     seen: AtomicU64,
     pub(crate) hints: Arc<Hints>,
+    /// Guards the last batch that this process has committed.
+    pub(crate) last_batch: Mutex<Batch>,
 }
 
 impl Database {
@@ -69,6 +81,7 @@ impl Database {
             only_reads: options.only_reads,
             seen: AtomicU64::new(0),
             hints,
+            last_batch: Mutex::default(),
         })
     }
 

@@ -1,11 +1,12 @@
 //! The log: rows of `records`, appended in batches.
 
 use crate::error::Error;
-use crate::link::{Database, Lane, Link};
+use crate::link::{Batch, Database, Lane, Link};
 use crate::options::SESSION_TTL_MIN;
 use crate::snapshot::{Sink, Source};
 use crate::sql::{self, Row};
 use crate::tail::PostgresTail;
+use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{Epoch, LogId, Position};
 use deedbook::log::{
     Append, AppendRefused, AppendResult, Appended, ENTRY_BYTES_MAX, EventLog, Guard, Limits,
@@ -53,7 +54,7 @@ async fn write_batches(database: Arc<Database>, mut queued: mpsc::Receiver<Queue
                 Ok(value) => {
                     bytes += value.len();
                     values.push(value);
-                    waiting.push(completer);
+                    waiting.push((append.entry, completer));
                 }
                 Err(refusal) => completer.complete(Err(refusal.into())),
             }
@@ -63,12 +64,21 @@ async fn write_batches(database: Arc<Database>, mut queued: mpsc::Receiver<Queue
         }
         let (values, schema) = (values.join(", "), database.schema());
         let function = format!("append(array[{values}]::{schema}.entry[])");
+        let sent_at = BootClock.now();
         let answer = database.call(Lane::Write, &function).await;
-        for (index, completer) in waiting.into_iter().enumerate() {
-            completer.complete(match &answer {
+        let (mut entries, mut results) = (Vec::new(), Vec::new());
+        for (index, (entry, completer)) in waiting.into_iter().enumerate() {
+            let result = match &answer {
                 Ok(rows) => result_of(&database, rows.get(index)),
                 Err(error) => Err(error.clone().into()),
-            });
+            };
+            let added = result.as_ref().ok().filter(|appended| !appended.already);
+            entries.extend(added.map(|appended| (appended.position, entry)));
+            results.push((completer, result));
+        }
+        *database.last_batch.lock() = Batch { entries, sent_at };
+        for (completer, result) in results {
+            completer.complete(result);
         }
     }
 }

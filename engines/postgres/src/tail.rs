@@ -3,7 +3,7 @@
 
 use crate::error::{Error, code};
 use crate::hints::Activity;
-use crate::link::{Database, Lane, Link};
+use crate::link::{Batch, Database, Lane, Link};
 use crate::schema::log_id;
 use crate::sql::{self, Row};
 use deedbook::clock::{BootClock, Clock, Tick};
@@ -28,8 +28,8 @@ pub(crate) struct PostgresTail {
     items: VecDeque<TailItem>,
     /// The poll that is scheduled or in flight. Dropping it cancels it.
     poll: Option<(JoinSet<()>, mpsc::Receiver<Page>)>,
-    /// Whether the last page ended before the end of the log.
-    has_more: bool,
+    /// The position of the log's next record, if the last page reached the end.
+    end: Option<Position>,
     /// Whether `CaughtUp` was queued after the last record.
     has_reported: bool,
     /// The writes and notifications that a poll has covered.
@@ -46,7 +46,14 @@ pub(crate) struct PostgresTail {
 struct Page {
     asked_at: Tick,
     covered: Activity,
-    rows: Result<Vec<Row>, Error>,
+    records: Result<Records, Error>,
+}
+
+#[derive(Debug)]
+enum Records {
+    Rows(Vec<Row>),
+    /// A batch of this process that directly follows the last page, so it needed no query.
+    Own(Batch),
 }
 
 impl PostgresTail {
@@ -58,7 +65,7 @@ impl PostgresTail {
             next: from,
             items: VecDeque::new(),
             poll: None,
-            has_more: true,
+            end: None,
             has_reported: false,
             covered: Activity::default(),
             wrote_at: None,
@@ -76,7 +83,7 @@ impl PostgresTail {
     /// The time until the next poll. A process that has just written expects the next step of a
     /// handover, so it polls fastest. Both rates decay with time.
     fn interval(&self) -> Duration {
-        if self.has_more {
+        if self.end.is_none() {
             return Duration::ZERO;
         }
         let now = BootClock.now();
@@ -95,10 +102,11 @@ impl PostgresTail {
     /// Waits for a page, no longer than `limit` unless records are known to be there.
     fn fetch(&mut self, limit: Duration) -> Result<(), ReadError> {
         let (database, interval) = (&self.link.database, self.interval());
-        let is_behind = self.has_more || self.lacks_own_write();
+        let is_behind = self.end.is_none() || self.lacks_own_write();
         let (_, answer) = self.poll.get_or_insert_with(|| {
             let ((sender, answer), mut task) = (mpsc::channel(), JoinSet::new());
-            let page = poll(Arc::clone(database), self.next, self.covered, interval);
+            let place = (self.next, self.end);
+            let page = poll(Arc::clone(database), place, self.covered, interval);
             let send = async move { drop(sender.send(page.await)) };
             task.spawn_on(send, &self.link.thread.handle);
             (task, answer)
@@ -113,8 +121,9 @@ impl PostgresTail {
             self.wrote_at = Some(page.asked_at);
         }
         self.covered = page.covered;
-        match page.rows {
-            Ok(rows) => {
+        match page.records {
+            Ok(Records::Own(batch)) => self.take_own(batch),
+            Ok(Records::Rows(rows)) => {
                 self.live_at = page.asked_at;
                 self.failure = self.take(&rows).err();
             }
@@ -133,17 +142,30 @@ impl PostgresTail {
         }
     }
 
+    fn push(&mut self, position: Position, payload: Payload) {
+        self.items
+            .push_back(TailItem::Payload { position, payload });
+        self.next = position.next();
+    }
+
+    /// The batch was the end of the log when it was committed.
+    fn take_own(&mut self, batch: Batch) {
+        for (position, entry) in batch.entries {
+            self.push(position, Payload::Entry(entry));
+        }
+        self.items.push_back(TailItem::CaughtUp { next: self.next });
+        self.live_at = self.live_at.max(batch.sent_at);
+        (self.end, self.changed_at) = (Some(self.next), self.live_at);
+    }
+
     fn take(&mut self, rows: &[Row]) -> Result<(), ReadError> {
-        self.has_more = false;
         let path = PathBuf::from(self.link.database.address().to_string());
         for row in rows {
             let position = Position::new(row.number(0).unwrap_or(0));
+            self.end = (row.text(1) == Some("end")).then_some(position);
             let payload = match row.text(1) {
                 Some("trimmed") => return Err(ReadError::Trimmed { horizon: position }),
-                Some("more") => {
-                    self.has_more = true;
-                    break;
-                }
+                Some("more") => break,
                 Some("end") if self.has_reported => break,
                 // After a restore the end lies far beyond the last record, above all lost ones.
                 // The snapshot that replaces those will be at the end. Stay below it, so that a
@@ -164,18 +186,18 @@ impl PostgresTail {
                 })?),
             };
             self.link.database.note_read(position);
-            self.items
-                .push_back(TailItem::Payload { position, payload });
-            (self.next, self.has_reported) = (position.next(), false);
+            self.push(position, payload);
+            self.has_reported = false;
         }
         Ok(())
     }
 }
 
-/// Reads a page after `interval`, or as soon as there is activity beyond `known`.
+/// Reads a page after `interval`, or as soon as there is activity beyond `known`. `end` is that of
+/// the last page: it lies beyond `from` if the server has lost the batch there.
 async fn poll(
     database: Arc<Database>,
-    from: Position,
+    (from, end): (Position, Option<Position>),
     known: Activity,
     interval: Duration,
 ) -> Page {
@@ -185,6 +207,27 @@ async fn poll(
         let _ = timeout(interval, activity.wait_for(|current| *current != known)).await;
     }
     let (asked_at, covered) = (BootClock.now(), *activity.borrow());
+    let records = match own_batch(&database, from, covered.written) {
+        Some(batch) if end == Some(from) && covered.notifications == known.notifications => {
+            Ok(Records::Own(batch))
+        }
+        _ => read(&database, from).await.map(Records::Rows),
+    };
+    Page {
+        asked_at,
+        covered,
+        records,
+    }
+}
+
+/// The last batch of this process, if it has exactly these positions.
+fn own_batch(database: &Database, first: Position, last: Position) -> Option<Batch> {
+    let batch = database.last_batch.lock();
+    let range = (batch.entries.first()?.0, batch.entries.last()?.0);
+    (range == (first, last)).then(|| batch.clone())
+}
+
+async fn read(database: &Database, from: Position) -> Result<Vec<Row>, Error> {
     let (schema, from) = (database.schema(), sql::number(from.get()));
     let query = if database.only_reads {
         // The end as it will be after `resume`, so that a copy continues above all lost positions.
@@ -197,11 +240,7 @@ async fn poll(
     } else {
         format!("select * from {schema}.read({from})")
     };
-    Page {
-        asked_at,
-        covered,
-        rows: database.run(Lane::Quick, &query).await,
-    }
+    database.run(Lane::Quick, &query).await
 }
 
 /// The kinds are stored; keep them stable.

@@ -16,6 +16,7 @@ mod guard;
 mod hints;
 mod inspection;
 mod outbox;
+mod reading;
 mod recovery;
 mod server;
 mod switchover;

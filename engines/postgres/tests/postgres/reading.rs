@@ -1,0 +1,50 @@
+//! A reader takes the entries of its own process from memory, if that skips and invents nothing.
+
+use crate::faults::append;
+use crate::server::{PATIENCE, Postgres, options, until};
+use deedbook::ids::Position;
+use deedbook::log::{Tail, TailItem};
+use std::time::Duration;
+
+/// The positions of the records up to the next `CaughtUp`.
+fn read_to_end(tail: &mut dyn Tail) -> Vec<Position> {
+    let next = || match tail.next(PATIENCE).unwrap().unwrap() {
+        TailItem::Payload { position, .. } => Some(position),
+        _ => None,
+    };
+    std::iter::from_fn(next).collect()
+}
+
+#[test]
+fn own_entry_needs_no_query_unless_another_precedes_it() {
+    let server = Postgres::start();
+    let [own, other] = [(); 2].map(|()| server.connect(options()));
+    // It does not poll between these calls.
+    let mut tail = own.log().tail(Position::new(1)).unwrap();
+    assert_eq!(read_to_end(&mut *tail), []);
+
+    server.admin("alter function deedbook.read rename to hidden");
+    for counter in [1, 2] {
+        let position = append(&own, counter).unwrap().position;
+        assert_eq!(read_to_end(&mut *tail), [position]);
+    }
+    server.admin("alter function deedbook.hidden rename to read");
+
+    let both = [(&other, 3), (&own, 4)].map(|(writer, counter)| append(writer, counter).unwrap());
+    assert_eq!(read_to_end(&mut *tail), both.map(|one| one.position));
+}
+
+#[test]
+fn own_entry_that_the_server_has_lost_is_not_read() {
+    let server = Postgres::start();
+    let cluster = server.connect(options());
+    let lost = append(&cluster, 1).unwrap().position;
+    server.admin("delete from deedbook.records; select deedbook.declare_loss()");
+    let mut tail = cluster.log().tail(lost).unwrap();
+    assert_eq!(read_to_end(&mut *tail), []);
+    let opened_at = tail.live_at();
+    until("it has polled again", || {
+        assert!(tail.next(Duration::ZERO).unwrap().is_none());
+        tail.live_at() > opened_at
+    });
+}
