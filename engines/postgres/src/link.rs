@@ -43,6 +43,7 @@ pub(crate) enum Lane {
 pub(crate) struct Batch {
     pub(crate) entries: Vec<(Position, Arc<Entry>)>,
     pub(crate) sent_at: Tick,
+    pub(crate) duration: Duration,
 }
 
 /// The schema of one log. Tasks hold this and not the [`Link`], so that they end with the link.

@@ -14,10 +14,18 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// The time between two polls of an idle log.
 const IDLE_INTERVAL: Duration = Duration::from_millis(140);
+
+/// After a page, nothing starts a poll for this long per change, up to a limit. The broker is still
+/// applying the page, and what arrives meanwhile shares one poll.
+const PAUSE_PER_CHANGE: Duration = Duration::from_micros(10);
+const PAUSE_MAX: Duration = Duration::from_millis(8);
+
+/// A shorter pause is skipped, because the timer would round it up.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// A reader of the log.
 #[derive(Debug)]
@@ -34,6 +42,8 @@ pub(crate) struct PostgresTail {
     has_reported: bool,
     /// The writes and notifications that a poll has covered.
     covered: Activity,
+    /// The pause for the changes of the last page.
+    pause: Duration,
     wrote_at: Option<Tick>,
     changed_at: Tick,
     live_at: Tick,
@@ -68,6 +78,7 @@ impl PostgresTail {
             end: None,
             has_reported: false,
             covered: Activity::default(),
+            pause: Duration::ZERO,
             wrote_at: None,
             changed_at: now,
             live_at: now,
@@ -81,16 +92,17 @@ impl PostgresTail {
     }
 
     /// The time until the next poll. A process that has just written expects the next step of a
-    /// handover, so it polls fastest. Both rates decay with time.
+    /// handover, so it polls fastest, but that step needs an append too. Both rates decay.
     fn interval(&self) -> Duration {
         if self.end.is_none() {
             return Duration::ZERO;
         }
         let now = BootClock.now();
         let after_change = (now.since(self.changed_at) / 4).max(Duration::from_millis(20));
+        let append = self.link.database.last_batch.lock().duration;
         let after_write = self
             .wrote_at
-            .map_or(IDLE_INTERVAL, |time| now.since(time) / 16);
+            .map_or(IDLE_INTERVAL, |time| (now.since(time) / 4).max(append));
         let interval = after_change.min(after_write);
         interval.clamp(Duration::from_millis(2), IDLE_INTERVAL)
     }
@@ -107,7 +119,13 @@ impl PostgresTail {
             let ((sender, answer), mut task) = (mpsc::channel(), JoinSet::new());
             let place = (self.next, self.end);
             let page = poll(Arc::clone(database), place, self.covered, interval);
-            let send = async move { drop(sender.send(page.await)) };
+            let pause = self.end.map_or(Duration::ZERO, |_| self.pause);
+            let send = async move {
+                if pause >= PAUSE_MIN {
+                    sleep(pause).await;
+                }
+                drop(sender.send(page.await));
+            };
             task.spawn_on(send, &self.link.thread.handle);
             (task, answer)
         });
@@ -116,7 +134,7 @@ impl PostgresTail {
             Err(mpsc::RecvTimeoutError::Timeout) => return Ok(()),
             Err(mpsc::RecvTimeoutError::Disconnected) => return Err(ReadError::Closed),
         };
-        self.poll = None;
+        (self.poll, self.pause) = (None, Duration::ZERO);
         if page.covered.written > self.covered.written {
             self.wrote_at = Some(page.asked_at);
         }
@@ -143,6 +161,10 @@ impl PostgresTail {
     }
 
     fn push(&mut self, position: Position, payload: Payload) {
+        if let Payload::Entry(entry) = &payload {
+            let pause = PAUSE_PER_CHANGE * entry.changes().len() as u32;
+            self.pause = PAUSE_MAX.min(self.pause + pause);
+        }
         self.items
             .push_back(TailItem::Payload { position, payload });
         self.next = position.next();

@@ -28,19 +28,18 @@ fn idle_broker_reads_a_write_before_its_next_poll_is_due_also_after_a_reconnect(
     let server = Postgres::start();
     let ((reader, session), (writer, _)) = (member(&server.url(), 1), member(&server.url(), 2));
     let mut tail = reader.log().tail(Position::ZERO).unwrap();
-    // Polls reach the idle interval 16 intervals after an own write, and 4 after another's.
-    let (mut counters, mut intervals) = (1.., 17);
+    let mut counters = 1..;
     for _ in 0..2 {
         until("a write is read early", || {
             let _ = reader.registry().renew(session);
             let mut changed_at = BootClock.now();
-            while tail.live_at().since(changed_at) < IDLE_INTERVAL * intervals {
+            // Polls reach the idle interval four intervals after a write.
+            while tail.live_at().since(changed_at) < IDLE_INTERVAL * 5 {
                 if let Ok(Some(_)) = tail.next(Duration::from_millis(1)) {
                     changed_at = BootClock.now();
                 }
             }
             let polled_at = tail.live_at();
-            intervals = 4;
             append(&writer, counters.next().unwrap()).is_ok()
                 && matches!(tail.next(PATIENCE), Ok(Some(TailItem::Payload { .. })))
                 && tail.live_at().since(polled_at) < IDLE_INTERVAL
