@@ -7,6 +7,7 @@ mod deploys;
 mod exhaustive;
 mod fast_run;
 mod hook_faults;
+mod receiver_queues;
 mod sick_brokers;
 mod simulation;
 mod slow_moves;
