@@ -5,10 +5,11 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 
 /// A map with ids as keys. Its order is arbitrary and differs between processes. Sort where the
 /// order is visible.
-pub(crate) type IdMap<K, V> = HashMap<K, V, BuildHasherDefault<IdHasher>>;
+pub(crate) type IdMap<K, V> = HashMap<K, V, BuildHasherDefault<IdHasher<BULK_NEIGHBOURS>>>;
 
-/// The same map for several threads. Reading takes no lock.
-pub(crate) type SharedIdMap<K, V> = papaya::HashMap<K, V, BuildHasherDefault<IdHasher>>;
+/// A map for several threads. Reading takes no lock.
+pub(crate) type SharedIdMap<K, V> =
+    papaya::HashMap<K, V, BuildHasherDefault<IdHasher<LOOKUP_NEIGHBOURS>>>;
 
 /// The first id that equals an earlier one, with its index. Sorted ids are checked without a map.
 pub(crate) fn first_repeated<'a, Id: Ord + Hash>(
@@ -22,10 +23,10 @@ pub(crate) fn first_repeated<'a, Id: Ord + Hash>(
         .find(|(_, id)| seen.insert(*id, ()).is_some())
 }
 
-/// The hash of an id in these maps.
+/// The hash of an id for the rows of a table.
 #[inline]
 pub(crate) fn id_hash(id: &impl Hash) -> u64 {
-    let mut hasher = IdHasher::default();
+    let mut hasher = IdHasher::<LOOKUP_NEIGHBOURS>::default();
     id.hash(&mut hasher);
     hasher.finish()
 }
@@ -34,7 +35,7 @@ pub(crate) fn id_hash(id: &impl Hash) -> u64 {
 /// same [`id_hash`]. A table has few of these, but a log may name any number.
 #[inline]
 pub(crate) fn scattered_hash(id: &impl Hash) -> u64 {
-    let mut hasher = IdHasher::default();
+    let mut hasher = IdHasher::<LOOKUP_NEIGHBOURS>::default();
     id.hash(&mut hasher);
     let name = hasher.mixed ^ hasher.last;
     match hasher.bounds.map(u64::from) {
@@ -47,9 +48,9 @@ pub(crate) fn scattered_hash(id: &impl Hash) -> u64 {
 /// processes.
 ///
 /// Bulk operations visit bundles in order, and number their hooks and requests consecutively. So
-/// groups of adjacent keys get adjacent buckets, which share a cache line.
+/// groups of `NEIGHBOURS` adjacent keys get adjacent buckets, which the CPU prefetches.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct IdHasher {
+pub(crate) struct IdHasher<const NEIGHBOURS: u64> {
     mixed: u64,
     /// The last number, which is not mixed in yet.
     last: u64,
@@ -60,8 +61,11 @@ pub(crate) struct IdHasher {
 /// The multiplier of Fibonacci hashing: the fraction of the golden ratio.
 const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// How many neighbours stay together.
-const NEIGHBOURS: u64 = 8;
+/// The size of a group in an [`IdMap`]. The large ones are mostly used in order.
+const BULK_NEIGHBOURS: u64 = 64;
+
+/// The size of a group in the routing maps and the table. Larger groups lengthen probe sequences.
+const LOOKUP_NEIGHBOURS: u64 = 8;
 
 /// The bits that hashbrown uses as a tag within a group. The low bits choose the bucket.
 const TAG_BITS: u64 = 0x7f << 57;
@@ -81,7 +85,7 @@ fn range_index(lower: u32, upper: u32) -> u64 {
     u64::from(width) << 32 | u64::from(lower >> width)
 }
 
-impl Hasher for IdHasher {
+impl<const NEIGHBOURS: u64> Hasher for IdHasher<NEIGHBOURS> {
     #[inline]
     fn write_u64(&mut self, number: u64) {
         self.mixed = mix(self.mixed ^ self.last);
@@ -125,6 +129,7 @@ mod tests {
     use super::*;
     use crate::ids::{Cuts, KeyRange};
     use std::collections::BTreeSet;
+    use std::hash::BuildHasher;
 
     /// An arbitrary hash of a namespace.
     const NAME: u64 = 0xd6e8_feb8_6659_fd93;
@@ -135,13 +140,13 @@ mod tests {
         buckets.len() > 2800
     }
 
-    #[test]
-    fn hash_keeps_neighbours_adjacent_and_distributes_well() {
+    fn check_hasher<const NEIGHBOURS: u64>() {
+        let hasher = BuildHasherDefault::<IdHasher<NEIGHBOURS>>::new();
         for parts in [4096, 5000, 65_536] {
             let cuts = Cuts::even(KeyRange::FULL, parts).unwrap();
             let hashes = || {
                 cuts.parts(KeyRange::FULL)
-                    .map(|range| id_hash(&(NAME, range)))
+                    .map(|range| hasher.hash_one((NAME, range)))
             };
             assert!(is_well_distributed(hashes()), "{parts} parts");
             let near = hashes()
@@ -150,8 +155,14 @@ mod tests {
             assert!(near.count() > parts as usize / 2, "{parts} parts");
         }
         assert!(is_well_distributed(
-            (0_u64..).map(|number| id_hash(&number))
+            (0_u64..).map(|number| hasher.hash_one(number))
         ));
+    }
+
+    #[test]
+    fn hash_keeps_neighbours_adjacent_and_distributes_well() {
+        check_hasher::<LOOKUP_NEIGHBOURS>();
+        check_hasher::<BULK_NEIGHBOURS>();
     }
 
     #[test]
