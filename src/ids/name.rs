@@ -53,17 +53,18 @@ struct Name(Arc<Text>);
 
 #[repr(C)]
 struct Text {
+    /// Keeps the other fields out of the cache line of the reference count, which all threads
+    /// write.
+    _padding: [u64; 6],
     text: Box<str>,
-    /// Keeps the hash out of the cache line of the reference count, which all threads write.
-    _padding: [u64; 4],
     /// Differs between processes, so that it is impossible to choose names whose hashes collide.
     hash: u64,
 }
 
 impl Text {
     #[inline(never)]
-    fn equals(&self, other: &Self) -> bool {
-        self.hash == other.hash && self.text == other.text
+    fn has_same_text(&self, other: &Self) -> bool {
+        self.text == other.text
     }
 }
 
@@ -73,8 +74,8 @@ impl Name {
         let hash = KEYS.get_or_init(RandomState::new).hash_one(text);
         let text = text.into();
         Self(Arc::new(Text {
+            _padding: [0; 6],
             text,
-            _padding: [0; 4],
             hash,
         }))
     }
@@ -87,7 +88,8 @@ impl Name {
 impl PartialEq for Name {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || self.0.equals(&other.0)
+        Arc::ptr_eq(&self.0, &other.0)
+            || self.0.hash == other.0.hash && self.0.has_same_text(&other.0)
     }
 }
 
