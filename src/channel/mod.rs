@@ -48,7 +48,7 @@
 // | `Runner::owned` | the partitions of jobs that this broker owns | to start tasks, or record the end of one | `Opened::waiters` |
 // | `OpenBundle::kept` | the references to the embedder's value | to take it out | |
 // | `Opened::waiters` | waiters for the loss of an ownership | to add or take one | |
-// | `Completion`'s state | whether a hook has ended | to record that | |
+// | `Run::on_failure` | a hook's cleanup callback | to put or take it | |
 // | `LoadReports::reader` | the sender to the thread that reads load reports | to wake or start it | |
 // | `BalancerHandle::balancer` | the balancer | before and after a plan | `recent`, `published`, `protocol` to read |
 // | `BalancerHandle::recent` | recently moved bundles | to record or copy them | |

@@ -12,16 +12,10 @@ mod reentrant;
 pub(crate) use pipeline::pipeline;
 pub(crate) use reentrant::{LockId, ReentrantLock};
 
-#[cfg(shuttle)]
-use shuttle::{
-    sync::{RwLockReadGuard, RwLockWriteGuard},
-    thread_local,
-};
 #[cfg(not(shuttle))]
-use {
-    parking_lot::{RwLockReadGuard, RwLockWriteGuard},
-    std::thread_local,
-};
+use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
+#[cfg(shuttle)]
+use shuttle::sync::{RwLockReadGuard, RwLockWriteGuard};
 
 #[cfg(shuttle)]
 pub(crate) use checked::{
@@ -29,10 +23,12 @@ pub(crate) use checked::{
 };
 #[cfg(not(shuttle))]
 pub(crate) use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
+#[cfg(shuttle)]
+pub(crate) use shuttle::thread_local;
 #[cfg(not(shuttle))]
 pub(crate) use std::{
     sync::{atomic, mpsc},
-    thread,
+    thread, thread_local,
 };
 
 /// Locks for reading, ahead of a writer that waits for other readers.

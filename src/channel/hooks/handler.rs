@@ -3,9 +3,10 @@
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::pending::Pending;
 use crate::protocol::{Hook, HookEnd, HookId, Origin, Preparation};
-use crate::sync::Mutex;
-use crate::sync::thread::{self, ThreadId};
+use crate::sync::atomic::{AtomicBool, Ordering};
+use crate::sync::{Mutex, thread_local};
 use std::any::Any;
+use std::cell::Cell;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -137,12 +138,18 @@ fn call_hook(handler: &dyn OwnershipHandler, hook: &Hook, done: Completion) {
     });
 }
 
+thread_local! {
+    /// The address of the run whose hook this thread is calling. If the hook panics, the caller
+    /// reports that with the panic message.
+    static CALLING: Cell<usize> = const { Cell::new(0) };
+}
+
 /// Calls a hook of the embedder. A panic counts as a failure.
 fn call_catching_panic(done: Completion, hook: impl FnOnce(Completion)) {
     let run = Arc::clone(&done.0);
-    run.called_on(Some(thread::current().id()));
+    let outer = CALLING.with(|calling| calling.replace(run.address()));
     let called = catch_unwind(AssertUnwindSafe(|| hook(done)));
-    run.called_on(None);
+    CALLING.with(|calling| calling.set(outer));
     if let Err(panic) = called {
         run.end(Err(&describe_panic(&*panic)));
     }
@@ -179,18 +186,10 @@ pub(crate) trait HookReport: Send + Sync + 'static {
 
 /// A run of a hook.
 struct Run<R: ?Sized> {
-    /// Guards the state; nothing is called and nothing else is locked inside.
-    state: Mutex<RunState>,
+    has_ended: AtomicBool,
+    /// Guards the callback for a failure. Held to put or take it.
+    on_failure: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     report: R,
-}
-
-#[derive(Default)]
-struct RunState {
-    has_ended: bool,
-    /// The thread that is calling the hook. If the hook panics, the caller reports that with the
-    /// panic message.
-    called_on: Option<ThreadId>,
-    on_failure: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl fmt::Debug for Completion {
@@ -201,8 +200,11 @@ impl fmt::Debug for Completion {
 
 impl Completion {
     pub(crate) fn new(report: impl HookReport) -> Self {
-        let state = Mutex::default();
-        Self(Arc::new(Run { state, report }))
+        Self(Arc::new(Run {
+            has_ended: AtomicBool::new(false),
+            on_failure: Mutex::default(),
+            report,
+        }))
     }
 
     /// Sends a heartbeat, which restarts the hook's [timeout](crate::protocol::Config::hook_limit).
@@ -221,7 +223,7 @@ impl Completion {
 
     /// Runs `undo` if the hook fails, before the failure is reported.
     pub(crate) fn on_failure(&self, undo: impl FnOnce() + Send + 'static) {
-        self.0.state.lock().on_failure = Some(Box::new(undo));
+        *self.0.on_failure.lock() = Some(Box::new(undo));
     }
 
     /// Reports success.
@@ -250,24 +252,24 @@ impl Drop for Completion {
 }
 
 impl Run<dyn HookReport> {
-    fn called_on(&self, thread: Option<ThreadId>) {
-        self.state.lock().called_on = thread;
+    fn address(&self) -> usize {
+        std::ptr::from_ref(self).addr()
     }
 
     /// Whether the call of the hook is panicking on this thread.
     fn is_panicking_in_call(&self) -> bool {
-        std::thread::panicking() && self.state.lock().called_on == Some(thread::current().id())
+        std::thread::panicking()
+            && CALLING
+                .try_with(Cell::get)
+                .is_ok_and(|run| run == self.address())
     }
 
     /// Reports the result, unless one was already reported.
     fn end(&self, end: Result<(), &str>) {
-        let mut state = self.state.lock();
-        if std::mem::replace(&mut state.has_ended, true) {
+        if self.has_ended.load(Ordering::Relaxed) || self.has_ended.swap(true, Ordering::Relaxed) {
             return;
         }
-        let undo = state.on_failure.take();
-        drop(state);
-        if let Some(undo) = undo.filter(|_| end.is_err()) {
+        if let Some(undo) = end.err().and_then(|_| self.on_failure.lock().take()) {
             undo();
         }
         self.report.end(end.map_err(str::to_owned));

@@ -7,7 +7,7 @@ use crate::channel::runtime::queue::Message;
 use crate::ids::BundleId;
 use crate::pending::Pending;
 use crate::protocol::{Event, HookEnd, HookId};
-use crate::sync::atomic::{AtomicU64, Ordering};
+use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Arc;
 
 /// Calls and heartbeats are reported at most once in a period of this many nanoseconds.
@@ -20,6 +20,8 @@ struct HookRun {
     bundle: BundleId,
     /// The period of its last heartbeat.
     last_heartbeat_period: AtomicU64,
+    /// Whether it is registered in `Core::cancellations`.
+    is_cancellable: AtomicBool,
 }
 
 /// Calls hooks in order. Reports progress to the protocol, so that time spent in the queue does not
@@ -43,6 +45,7 @@ pub(crate) fn call_all(
                 kind,
                 bundle: bundle.clone(),
                 last_heartbeat_period: AtomicU64::new(0),
+                is_cancellable: AtomicBool::new(false),
             })
         });
     }
@@ -53,12 +56,6 @@ fn current_period(core: &Core) -> u64 {
 }
 
 impl HookRun {
-    /// A `prepare` may run concurrently with another hook of its bundle, and the protocol cancels
-    /// it itself.
-    fn can_be_overdue(&self) -> bool {
-        self.kind != "prepare"
-    }
-
     fn report_heartbeat(&self, event: Event) {
         let period = current_period(&self.core);
         if self.last_heartbeat_period.swap(period, Ordering::Relaxed) != period {
@@ -77,13 +74,16 @@ impl HookReport for HookRun {
     }
 
     fn overdue(&self) -> Option<Pending<()>> {
-        self.can_be_overdue()
-            .then(|| self.core.cancellations.add(&self.bundle))
+        // A `prepare` may run concurrently with another hook of its bundle, and the protocol
+        // cancels it itself.
+        let is_cancellable = self.kind != "prepare";
+        self.is_cancellable.store(is_cancellable, Ordering::Relaxed);
+        is_cancellable.then(|| self.core.cancellations.add(&self.bundle))
     }
 
     fn end(&self, end: HookEnd) {
         let id = self.id;
-        if self.can_be_overdue() {
+        if self.is_cancellable.load(Ordering::Relaxed) {
             self.core.cancellations.remove(&self.bundle);
         }
         if let Err(reason) = end.clone() {

@@ -8,7 +8,7 @@ use crate::channel::routing::open_bundles::Ownerships;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
 use crate::clock::{BootClock, Clock, Tick};
-use crate::ids::BundleId;
+use crate::ids::{BundleId, IdMap};
 use crate::protocol::{Config, Event, HookEnd, HookId};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,7 +25,7 @@ pub(crate) struct Releases {
     /// The delayed calls, each with its deadline.
     waiting: BTreeMap<HookId, (Tick, HookCall)>,
     /// The releases that have not ended, and those that have failed during `close`.
-    unflushed: BTreeMap<HookId, BundleId>,
+    unflushed: IdMap<HookId, BundleId>,
 }
 
 impl Releases {
@@ -43,7 +43,7 @@ impl Releases {
             close_reserve: config.close_reserve,
             closes_at: None,
             waiting: BTreeMap::new(),
-            unflushed: BTreeMap::new(),
+            unflushed: IdMap::default(),
         }
     }
 

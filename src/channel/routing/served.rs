@@ -45,7 +45,8 @@ pub(crate) struct Opened<T> {
     broker: Arc<BrokerLink>,
     has_ended: AtomicBool,
     /// Guards the waiters for a change of the ownership. They are completed outside the lock.
-    waiters: Mutex<Waiters>,
+    /// Allocated on first use.
+    waiters: Mutex<Option<Box<Waiters>>>,
 }
 
 #[derive(Default)]
@@ -165,11 +166,14 @@ impl<T> Opened<T> {
 
     /// Completes the waits for the current state of the ownership.
     pub(crate) fn notify(&self) {
-        let mut waiters = self.waiters.lock();
+        let mut guard = self.waiters.lock();
+        let Some(waiters) = guard.as_mut() else {
+            return;
+        };
         let loss = self.loss();
         let lost = loss.map(|loss| (mem::take(&mut waiters.lost), loss));
         let regained = (loss != Some(Loss::InDoubt)).then(|| mem::take(&mut waiters.regained));
-        drop(waiters);
+        drop(guard);
         if let Some((waiting, loss)) = lost {
             waiting.complete(loss);
         }
@@ -185,10 +189,11 @@ impl<T> Opened<T> {
     }
 
     pub(crate) fn set_split_cancelled(&self, is_cancelled: bool) {
-        let mut waiters = self.waiters.lock();
+        let mut guard = self.waiters.lock();
+        let waiters = guard.get_or_insert_default();
         waiters.is_split_cancelled = is_cancelled;
         let waiting = mem::take(&mut waiters.split_cancelled);
-        drop(waiters);
+        drop(guard);
         waiting.complete(());
     }
 
@@ -198,12 +203,13 @@ impl<T> Opened<T> {
         answer: impl FnOnce(&Waiters) -> Option<A>,
         list: impl FnOnce(&mut Waiters) -> &mut WaitList<A>,
     ) -> Pending<A> {
-        let mut waiters = self.waiters.lock();
-        if let Some(answer) = answer(&waiters) {
+        let mut guard = self.waiters.lock();
+        let waiters = guard.get_or_insert_default();
+        if let Some(answer) = answer(waiters) {
             return pending::ready(answer);
         }
-        let (pending, _abandoned) = list(&mut waiters).add();
-        drop(waiters);
+        let (pending, _abandoned) = list(waiters).add();
+        drop(guard);
         pending
     }
 }
