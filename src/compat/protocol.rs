@@ -123,7 +123,7 @@ impl From<Input> for Event {
             Input::Jumped(table) => Self::Jumped(table),
             Input::ReadFailed => Self::ReadFailed,
             Input::Appended { id, result } => Self::Appended { id, result },
-            Input::Registry(answer) => Self::Registry(answer),
+            Input::Registry(answer) => Self::Registry(Box::new(answer)),
             Input::Ask {
                 ticket,
                 request,

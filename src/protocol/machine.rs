@@ -277,7 +277,7 @@ impl Machine {
                     self.on_resolved(id, resolution);
                 }
             }
-            Event::Registry(answer) => self.on_registry(answer),
+            Event::Registry(answer) => self.on_registry(*answer),
             Event::Ask {
                 ticket,
                 request,

@@ -32,7 +32,8 @@ pub(crate) fn run(
             core.problems.set_unhealthy(error);
         }
         if let Some(answer) = call_registry(core, registry, &call) {
-            core.queue.push(Message::Step(Event::Registry(answer)));
+            core.queue
+                .push(Message::Step(Event::Registry(Box::new(answer))));
         }
     }
 }

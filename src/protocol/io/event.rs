@@ -25,7 +25,7 @@ pub(crate) enum Event {
     /// The result of a [`Command::Append`].
     Appended { id: EntryId, result: AppendResult },
     /// The result of a call to the registry.
-    Registry(RegistryAnswer),
+    Registry(Box<RegistryAnswer>),
     /// A client's request. Without a deadline, the configured timeout applies.
     Ask {
         ticket: Ticket,

@@ -109,9 +109,14 @@ impl Machine {
                 ticket, request, ..
             } => self.on_request(ticket, request, None),
             // This session would otherwise outlive its broker.
-            Event::Registry(RegistryAnswer::Registered {
-                result: Ok(token), ..
-            }) => self.output.call(RegistryCall::Leave(token)),
+            Event::Registry(answer) => {
+                if let RegistryAnswer::Registered {
+                    result: Ok(token), ..
+                } = *answer
+                {
+                    self.output.call(RegistryCall::Leave(token));
+                }
+            }
             _ => {}
         }
     }

@@ -149,7 +149,7 @@ impl SimulatedCluster {
     /// Ends a request without answer. Sometimes the broker gets an error, sometimes nothing.
     fn time_out_request(&mut self, id: NodeId, request: RegistryCall, sent_at: Tick) {
         if let Some(answer) = no_answer(request, sent_at).filter(|_| self.rng.per_mille(700)) {
-            let arrive = Event::Deliver(id, protocol::Event::Registry(answer));
+            let arrive = Event::Deliver(id, protocol::Event::Registry(Box::new(answer)));
             self.queue.schedule(self.delays.time_out, arrive);
         }
     }
@@ -171,7 +171,7 @@ impl SimulatedCluster {
         }
         if let Some(answer) = answer {
             let delay = self.rng.between(self.delays.registry);
-            let arrive = Event::Deliver(id, protocol::Event::Registry(answer));
+            let arrive = Event::Deliver(id, protocol::Event::Registry(Box::new(answer)));
             self.queue.schedule(delay, arrive);
         }
     }
