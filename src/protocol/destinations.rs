@@ -19,6 +19,7 @@ use crate::protocol::session::view::BrokerView;
 use crate::state::Row;
 use crate::table::{Destination, RowChange};
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 
 /// How good a destination a broker is, the best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,9 +137,36 @@ impl Destinations {
         except: Option<&BrokerId>,
         worst: Rank,
     ) -> Option<BrokerId> {
+        // Usually all destinations are equally good, and need no ranking.
+        let all = view.members.destinations();
+        let is_best =
+            |broker| self.rank(view, broker) == Rank::Healthy && view.serves(broker, bundle);
+        let are_equal = except.is_none()
+            && !view.leaving.is_leaving()
+            && self.tracker.failures.get(bundle).is_none()
+            && all.iter().all(is_best);
+        let chosen = match are_equal {
+            true => self
+                .place(bundle, all)
+                .or_else(|| self.choose_by_rank(view, bundle, except, Rank::Standby..=worst)),
+            false => self.choose_by_rank(view, bundle, except, Rank::Healthy..=worst),
+        }?;
+        self.tracker.on_chosen(view.now, bundle, &chosen);
+        self.chosen.push_back((view.now, bundle.clone()));
+        Some(chosen)
+    }
+
+    fn choose_by_rank(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        except: Option<&BrokerId>,
+        ranks: RangeInclusive<Rank>,
+    ) -> Option<BrokerId> {
         let failure = self.tracker.failures.get(bundle);
         let unserved = failure.filter(|failure| failure.is_unserved());
-        let candidates = self.candidates(view, bundle, except, worst);
+        let candidates = self.candidates(view, bundle, except, *ranks.end());
+        let candidates = candidates.filter(|(rank, _)| ranks.contains(rank));
         let mut ranked = Vec::from_iter(candidates.map(|(rank, broker)| {
             let failed =
                 failure.and_then(|failure| failure.brokers.iter().position(|at| at == broker));
@@ -149,14 +177,17 @@ impl Destinations {
             ((unserved.and(failed), is_newcomer, rank, failed), broker)
         }));
         ranked.sort_unstable();
-        let chosen = ranked.chunk_by(|a, b| a.0 == b.0).find_map(|equals| {
+        ranked.chunk_by(|a, b| a.0 == b.0).find_map(|equals| {
             let equals = Vec::from_iter(equals.iter().map(|&(_, broker)| broker.clone()));
-            let chosen = self.placement.place(bundle, &equals);
-            chosen.filter(|broker| equals.contains(broker))
-        })?;
-        self.tracker.on_chosen(view.now, bundle, &chosen);
-        self.chosen.push_back((view.now, bundle.clone()));
-        Some(chosen)
+            self.place(bundle, &equals)
+        })
+    }
+
+    /// Lets placement choose among equally ranked brokers.
+    fn place(&mut self, bundle: &BundleId, equals: &[BrokerId]) -> Option<BrokerId> {
+        equals.first()?;
+        let chosen = self.placement.place(bundle, equals);
+        chosen.filter(|broker| equals.contains(broker))
     }
 
     /// A broker for the bundle, other than its current owner or destination.

@@ -2,7 +2,7 @@
 
 use crate::setup::*;
 use deedbook::balance::{ByCount, Switch};
-use deedbook::channel::StartError;
+use deedbook::channel::{CommandError, StartError};
 use deedbook::planner::{BrokerLoad, Placement, Profiles};
 use deedbook::protocol::{Config, Refused};
 use deedbook::{BrokerId, BundleId, Channel, Cluster, Cuts, KeyRange, LookUpError, Route};
@@ -85,6 +85,26 @@ fn faulty_placement_falls_back_to_the_default() {
     own.set(a.clone()).unwrap();
     a.place(&whole()).wait_result().unwrap();
     a.close(LIMIT).wait().unwrap();
+}
+
+/// Declines every bundle, and sends the candidates to the test.
+#[derive(Debug)]
+struct DecliningPlacement(mpsc::Sender<Vec<BrokerId>>);
+
+impl Placement for DecliningPlacement {
+    fn place(&mut self, _: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        self.0.send(candidates.to_vec()).unwrap();
+        None
+    }
+}
+
+#[test]
+fn placement_that_declines_is_asked_once() {
+    let ((cluster, _clock), (sender, asked)) = (manual_cluster(), mpsc::channel());
+    let a = start(Channel::join(cluster, name("a")).placement(DecliningPlacement(sender)));
+    let refused = Err(CommandError::Refused(Refused::NoDestination));
+    assert_eq!(a.place(&whole()).wait_result(), refused);
+    assert_eq!(Vec::from_iter(asked.try_iter()), [[name("a")]]);
 }
 
 /// Routes two keys during a protocol step, and sends the results to the test.
